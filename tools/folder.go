@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/filelock"
 )
 
 // errInUse says that a broker runs on a folder.
@@ -25,7 +25,7 @@ func shareFolder(data string) (release func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	return hold(lock, unix.LOCK_SH)
+	return hold(filelock.Shared(lock))
 }
 
 // ownFolder takes the lock of a data folder, as a broker does.
@@ -37,20 +37,19 @@ func ownFolder(data string) (release func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	release, err = hold(lock, unix.LOCK_EX)
+	release, err = hold(filelock.Exclusive(lock))
 	if errors.Is(err, errInUse) {
 		err = fmt.Errorf("data folder %s is in use by another millrace (it holds %s); stop it first", data, lock.Name())
 	}
 	return release, err
 }
 
-// hold locks an open file until it is closed, which release does, and is errInUse if somebody holds it otherwise.
-func hold(lock *os.File, how int) (release func(), err error) {
-	if err := unix.Flock(int(lock.Fd()), how|unix.LOCK_NB); err != nil {
-		lock.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			err = errInUse
-		}
+// hold returns the function that releases a lock, or errInUse if another process holds it.
+func hold(lock *filelock.Lock, err error) (release func(), _ error) {
+	if errors.Is(err, filelock.ErrHeld) {
+		return nil, errInUse
+	}
+	if err != nil {
 		return nil, err
 	}
 	return func() { lock.Close() }, nil

@@ -40,9 +40,9 @@ func cut(dir string, from segment.LSN) error {
 			return fmt.Errorf("%s is compacted", path)
 		case n.kind != segmentKind:
 		case n.base < from:
-			return errors.Join(shorten(path, n, from), lock.Sync())
+			return errors.Join(shorten(path, n, from), lock.File.Sync())
 		default:
-			if err := errors.Join(os.Remove(path), lock.Sync()); err != nil {
+			if err := errors.Join(os.Remove(path), lock.File.Sync()); err != nil {
 				return err
 			}
 		}

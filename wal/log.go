@@ -9,8 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -19,7 +18,8 @@ type Log struct {
 	// Immutable after Open.
 	cfg      Config
 	disk     Disk
-	dir      *os.File // locked while the log is open; fsynced for names
+	lock     *filelock.Lock // on dir
+	dir      *os.File       // synced to make file names durable
 	recovery Recovery
 
 	found found // left by Open for Start, which cleans it up
@@ -142,11 +142,11 @@ func Open(cfg Config) (*Log, error) {
 	if l.cache, err = newBlockCache(); err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	dir, err := lockDir(cfg.Dir)
+	lock, err := lockDir(cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	l.dir = dir
+	l.lock, l.dir = lock, lock.File
 	if err = l.recover(); errors.Is(err, errStalePages) {
 		l.logger.Warn("an earlier write did not reach the disk; reading the end of the log again", "folder", cfg.Dir)
 		l.found = found{}
@@ -169,7 +169,7 @@ func (l *Log) Synced() segment.LSN { return segment.LSN(l.synced.Load()) }
 func (l *Log) Segments() []SegmentInfo { return l.infos() }
 
 // lockDir opens the directory, makes it when missing, and keeps other logs out of it.
-func lockDir(path string) (*os.File, error) {
+func lockDir(path string) (*filelock.Lock, error) {
 	if err := os.MkdirAll(path, 0o750); err != nil {
 		return nil, err
 	}
@@ -177,11 +177,11 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		dir.Close()
+	lock, err := filelock.Exclusive(dir)
+	if err != nil {
 		return nil, fmt.Errorf("%s is in use by another log: %w", path, err)
 	}
-	return dir, nil
+	return lock, nil
 }
 
 // release closes everything that Open has opened.
@@ -201,7 +201,7 @@ func (l *Log) release() {
 		s.file.Close()
 	}
 	l.mu.spares = nil
-	l.dir.Close()
+	l.lock.Close()
 }
 
 // longLock is a mutex that may be held across waits for timers or for a hung disk. Fake time would stand still while a goroutine waits

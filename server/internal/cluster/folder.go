@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -25,7 +26,7 @@ const (
 )
 
 // lock keeps other nodes out of the folder, also while its store is closed for a change of role.
-func (f folder) lock() (*os.File, error) {
+func (f folder) lock() (*filelock.Lock, error) {
 	if err := os.MkdirAll(f.path, 0o750); err != nil {
 		return nil, fmt.Errorf("data folder %s: %w", f.path, err)
 	}
@@ -33,15 +34,15 @@ func (f folder) lock() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		dir.Close()
+	lock, err := filelock.Exclusive(dir)
+	if err != nil {
 		return nil, fmt.Errorf("data folder %s is in use by another millrace; stop that one or choose another --data", f.path)
 	}
 	if err := store.CheckUnused(f.path); err != nil {
-		dir.Close()
+		lock.Close()
 		return nil, err
 	}
-	return dir, nil
+	return lock, nil
 }
 
 // logFiles returns the names of the files with records in a directory. Spares are not among them.

@@ -3,9 +3,6 @@ package modeltest
 import (
 	"errors"
 	"log/slog"
-	"os"
-	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/follower"
@@ -39,17 +36,7 @@ func (r *run) unfollow() error {
 		return nil
 	}
 	r.replica = nil
-	return errors.Join(rep.feed.Close(), rep.follower.Close(), awaitUnlocked(filepath.Join(rep.dir, "LOCK")), awaitUnlocked(filepath.Join(rep.dir, "log")))
-}
-
-// awaitUnlocked waits until nobody has a lock on a file. A process that another seed is starting shares this one's locks until its exec.
-func awaitUnlocked(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_EX), syscall.Flock(int(f.Fd()), syscall.LOCK_UN))
+	return errors.Join(rep.feed.Close(), rep.follower.Close())
 }
 
 // feedFollower must be called before the broker has written a whole history, because the broker does not wait for a follower.

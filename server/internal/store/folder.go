@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/filelock"
 )
 
 // ErrInUse marks a data folder that another process has open.
@@ -23,28 +23,25 @@ func CheckUnused(dir string) error {
 	return lock.Close()
 }
 
-// lockFolder locks the data folder against a second process and denies other users access to its files. The kernel releases the lock
-// however the process ends.
-func lockFolder(dir string) (*os.File, error) {
+// lockFolder locks the data folder against a second process and denies other users access to its files.
+func lockFolder(dir string) (*filelock.Lock, error) {
 	path := filepath.Join(dir, "LOCK")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		f.Close()
+	lock, err := filelock.Exclusive(f)
+	if errors.Is(err, filelock.ErrHeld) {
 		return nil, fmt.Errorf("data folder %s is %w (it holds %s); stop that process or choose a different --data", dir, ErrInUse, path)
 	}
 	if err != nil {
-		f.Close()
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
 	if err := restrictAccess(dir); err != nil {
-		f.Close()
+		lock.Close()
 		return nil, fmt.Errorf("restrict the permissions of data folder %s: %w", dir, err)
 	}
-	return f, nil
+	return lock, nil
 }
 
 // syncFolders syncs the data folder and its parent. Otherwise a power cut could lose the log and index folders, with their synced files.

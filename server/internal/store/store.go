@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -28,7 +29,7 @@ type Store struct {
 
 	// Immutable after Open.
 	cfg         Config
-	lock        *os.File
+	lock        *filelock.Lock
 	Log         *wal.Log
 	Recovery    Recovery
 	Checkpoints *Checkpointer

@@ -1,0 +1,2 @@
+// Package filelock takes advisory locks on files and directories. The kernel releases them however the process ends.
+package filelock
