@@ -26,6 +26,7 @@ func (t *term) newBridges(cfg *Config) *bridge.Supervisor {
 	return bridge.New(bridge.Config{
 		Broker: t.broker, Serve: t.serveBridge, Hosts: hosts, Logger: t.server.logger,
 		Planners: []bridge.Planner{bridge.PlanShovels, federation.Plan},
+		Resumers: map[bridge.Kind]bridge.Resumer{bridge.Shovel: bridge.ResumeShovel, bridge.FederatedExchange: federation.Resume},
 	})
 }
 

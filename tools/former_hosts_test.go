@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -44,5 +45,22 @@ func TestClientStateIsNotExportedAsMessages(t *testing.T) {
 	code, out, errOut := log(t, "export", "--output", filepath.Join(t.TempDir(), "archive"), "--data", data)
 	if code != 0 || !strings.Contains(out+errOut, "1 message") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
+	}
+}
+
+func TestSettingsOfABridgeAreNeitherShownNorSearched(t *testing.T) {
+	var record segment.LSN
+	data := writeLog(t, func(w *logWriter) {
+		state := w.change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
+		record = w.publish("", schema.BridgeCleanup.Key("link"), "hunter2", segment.QueueID(state))
+	})
+	for _, command := range []string{"cat", "cat --json", "tail", fmt.Sprint("explain ", record)} {
+		code, out, errOut := log(t, append(strings.Fields(command), "--data", data)...)
+		if code != 0 || out == "" || strings.Contains(out+errOut, "hunter2") {
+			t.Errorf("%s: exit code %d: %s%s", command, code, out, errOut)
+		}
+	}
+	if _, out, _ := log(t, "cat", "--body", "hunter", "--data", data); out != "" {
+		t.Errorf("a filter finds the password: %s", out)
 	}
 }

@@ -140,9 +140,12 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// isInternal reports whether the present record, a publish, stores an MQTT session, a will, deduplication keys or a step of a prepared
-// transaction. A retained message does not.
+// isInternal reports whether the present record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
+// keys or a step of a prepared transaction. A retained message does not.
 func (p *past) isInternal() bool {
+	if publish, _ := p.record().Publish(); history.IsSecret(&publish) {
+		return true
+	}
 	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
 		return false
 	}
@@ -225,7 +228,7 @@ func (s *logSource) chosen(t *history.Topology, last history.Moment) (queues []*
 
 // give makes a message of the present record. Of its queues it names those that held it, or all if held is nil.
 func (s *logSource) give(fn func(*archive.Message) error, held *heldMessages) error {
-	r := s.p.record()
+	r := history.MaskBody(s.p.record())
 	publish, err := r.Publish()
 	if err != nil {
 		s.p.fault(err)

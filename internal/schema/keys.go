@@ -15,6 +15,7 @@ const (
 
 	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream; the names of links' own queues
 	BridgeNumbers  KeyPrefix = 'n' // a page of the sequence numbers that a link has given to messages
+	BridgeCleanup  KeyPrefix = 'c' // the settings with which a link removes its queue at a source; tools must not show them
 )
 
 // MQTT is the owner of the MQTT front end's prefixes.
@@ -26,7 +27,7 @@ const Bridge = "bridge"
 // owners does not compile if a letter is used twice.
 var owners = [256]string{
 	MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT,
-	ShovelProgress: Bridge, BridgeNumbers: Bridge,
+	ShovelProgress: Bridge, BridgeNumbers: Bridge, BridgeCleanup: Bridge,
 }
 
 // PrefixOf returns the prefix of a key.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -101,7 +102,7 @@ func New(out io.Writer, cfg Config) *Renderer {
 
 // Write shows a record. What of the record is malformed is shown as that: the error is the stream's.
 func (r *Renderer) Write(e Entry) error {
-	r.buffer = r.buffer[:0]
+	r.buffer, e.Record = r.buffer[:0], history.MaskBody(e.Record)
 	switch r.cfg.Format {
 	case JSON:
 		r.json(&e)

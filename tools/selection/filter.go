@@ -148,7 +148,7 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 	if !f.messages && f.where == nil {
 		return true
 	}
-	p, err := r.Publish()
+	p, err := history.MaskBody(r).Publish()
 	return err == nil && f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
 }
 

@@ -10,11 +10,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
-// A link's queue at its source grows until the link removes it, so a cleanup is retried while the source is unreachable. The retries need
-// the old password, which the state no longer has. They therefore end with the supervisor.
+// A link's queue at its source grows until the link removes it, so a cleanup is retried while the source is unreachable.
+// The retries outlast the supervisor: see cleanup_record.go.
 const (
 	// retireTimeout limits the first attempt of a removed link. A new link of the same name waits for that attempt.
 	retireTimeout = 10 * time.Second
@@ -27,22 +28,49 @@ const (
 
 // formerSource is a source of a link's earlier settings, at which it may still have a queue.
 type formerSource struct {
-	job  *job // its link is a Leaver
-	uri  spec.URI
-	done bool
+	job   *job // its link is a Leaver
+	uri   spec.URI
+	since time.Time
+	key   string // of its cleanupRecord
+	done  bool
 }
 
-// noteFormerSources updates the sources to leave, when next takes the place of last.
-func (r *runner) noteFormerSources(last, next *job) {
+// noteFormerSources updates the sources to leave, when next takes the place of the last job.
+func (r *runner) noteFormerSources(next *job) {
 	r.former = slices.DeleteFunc(r.former, func(f formerSource) bool {
-		return !slices.ContainsFunc(f.job.Link.(Leaver).Leaves(next.Link), f.uri.SameHost)
+		returns := !slices.ContainsFunc(f.job.Link.(Leaver).Leaves(next.Link), f.uri.SameHost)
+		if returns {
+			f.job.store(f.key, nil)
+		}
+		return returns
 	})
-	if link, ok := last.Link.(Leaver); ok {
-		for _, u := range link.Leaves(next.Link) {
-			r.former = append(r.former, formerSource{job: last, uri: u})
+	if r.last == nil {
+		return
+	}
+	if link, ok := r.last.Link.(Leaver); ok {
+		leaves := link.Leaves(next.Link)
+		for i, u := range link.Sources() {
+			if len(r.former) < maxFormerSources && slices.ContainsFunc(leaves, u.SameHost) {
+				r.addFormerSource(r.last, i)
+			}
 		}
 	}
-	r.former = r.former[:min(len(r.former), maxFormerSources)]
+}
+
+// cleanUpRemoved retires a removed link and leaves its former sources, until that is done or ctx ends.
+func (r *runner) cleanUpRemoved(ctx context.Context) {
+	j := r.last
+	if j == nil && len(r.former) > 0 {
+		j = r.former[0].job
+	}
+	wait := r.leaveFormerSources(ctx, nil)
+	if r.last != nil && r.retire(ctx, j) {
+		j.store(r.recordKey(), nil)
+		r.last = nil
+	}
+	if wait(); j != nil && r.last == nil && len(r.former) == 0 {
+		r.finishShovel(j)
+	}
 }
 
 // leaveFormerSources starts a goroutine for each former source. next is nil if the link was removed.
@@ -52,10 +80,10 @@ func (r *runner) leaveFormerSources(ctx context.Context, next *job) (wait func()
 		f := &r.former[i]
 		leaving.Go(func() {
 			if next == nil || next.awaitConnected(ctx) {
-				f.done = r.retryCleanup(ctx, f.job, func(ctx context.Context) error { return r.leave(ctx, f, next) })
+				f.done = r.retryCleanup(ctx, f.job, f.since, func(ctx context.Context) error { return r.leave(ctx, f, next) })
 			}
-			if !f.done && r.supervisor.serving.Err() != nil {
-				f.job.log.logger.Warn("a bridge may have left a queue at its former source; delete it", "source", f.uri)
+			if f.done {
+				f.job.store(f.key, nil)
 			}
 		})
 	}
@@ -90,17 +118,44 @@ func (r *runner) leave(ctx context.Context, f *formerSource, next *job) error {
 	})
 }
 
+// Siblings yields the other links that federate the same exchange from the same remote name, each with an attempt that lasts for the
+// visit. One of them may be this link under a new upstream name.
+func (a *Attempt) Siblings(yield func(*Attempt) bool) {
+	for _, r := range a.supervisor.currentRunners() {
+		renamed := r.key
+		if renamed.Name = a.job.Name; renamed != a.job.Key || r.key == a.job.Key {
+			continue
+		}
+		r.mu.Lock()
+		j := r.mu.job
+		r.mu.Unlock()
+		if j == nil {
+			continue
+		}
+		if sibling, err := newAttempt(a.lasting, a.supervisor, r.newJob(j.Plan)); err == nil {
+			more := yield(sibling)
+			if sibling.end(); !more {
+				return
+			}
+		}
+	}
+}
+
 // retire cleans up after a removed link. It returns false if ctx has ended first.
 func (r *runner) retire(ctx context.Context, j *job) bool {
-	j.log.logger.Info("bridge removed")
+	if j.removed.IsZero() {
+		j.log.logger.Info("bridge removed")
+		j.removed = time.Now()
+		r.saveLink(j)
+	}
 	if err := r.supervisor.pages.remove(r.key.ID()); err != nil {
 		j.log.logger.Warn("cannot remove the sequence numbers of a removed bridge", "error", err)
 	}
 	first, cancel := context.WithTimeout(r.supervisor.serving, retireTimeout)
 	defer cancel()
 	link, ok := j.Link.(Retirer)
-	return !ok || r.retryCleanup(ctx, j, func(ctx context.Context) error {
-		if first.Err() == nil {
+	return !ok || r.retryCleanup(ctx, j, j.removed, func(ctx context.Context) error {
+		if first.Err() == nil && !j.resumed {
 			ctx = first
 			defer cancel()
 		}
@@ -111,7 +166,9 @@ func (r *runner) retire(ctx context.Context, j *job) bool {
 // cleanUp calls f with the rights of a job's owner. A refusal of those rights is final.
 func (r *runner) cleanUp(ctx context.Context, j *job, f func(context.Context, *Attempt) error) error {
 	a, err := newAttempt(ctx, r.supervisor, j)
-	if err != nil {
+	if errors.Is(err, access.ErrUnavailable) {
+		return err
+	} else if err != nil {
 		return forward.Final(err)
 	}
 	defer a.end()
@@ -123,9 +180,9 @@ func (r *runner) cleanUp(ctx context.Context, j *job, f func(context.Context, *A
 }
 
 // retryCleanup calls try until it succeeds or is given up. It returns false if ctx has ended first.
-func (r *runner) retryCleanup(ctx context.Context, j *job, try func(context.Context) error) bool {
+func (r *runner) retryCleanup(ctx context.Context, j *job, began time.Time, try func(context.Context) error) bool {
 	defer r.supervisor.cleanups.Add(-1)
-	tooMany, began := r.supervisor.cleanups.Add(1) > maxCleanups, time.Now()
+	tooMany := r.supervisor.cleanups.Add(1) > maxCleanups
 	var failure error
 	attempts := 0
 	_ = forward.Retry(ctx, new(forward.Meter), j.ReconnectDelay, func(ctx context.Context) error { // failure has the error
@@ -137,7 +194,7 @@ func (r *runner) retryCleanup(ctx context.Context, j *job, try func(context.Cont
 		}
 		return failure
 	})
-	if failure != nil && (ctx.Err() == nil || r.supervisor.serving.Err() != nil) {
+	if failure != nil && (ctx.Err() == nil || r.supervisor.serving.Err() != nil && !r.supervisor.cfg.Broker.KeepsShovelQueues()) {
 		j.log.logger.Warn("a bridge's queue at its former source is not removed", "error", failure)
 	}
 	return failure == nil || ctx.Err() == nil

@@ -16,6 +16,8 @@ type job struct {
 	meter   forward.Meter
 	log     causeLog
 	queues  *sourceQueues // the runner's
+	resumed bool          // made from a cleanupRecord
+	removed time.Time     // zero while the link is wanted; owned by the runner
 
 	mu struct { // a leaf lock
 		sync.Mutex

@@ -60,7 +60,9 @@ type Plan struct {
 	Source, Destination End
 	// ReconnectDelay is the longest wait between attempts. With 0, a link that has failed stays down until it is restarted.
 	ReconnectDelay time.Duration
-	Link           Link
+	// Transient is set if a restart may end the link until a client declares its exchange again. That is no reason for a cleanup.
+	Transient bool
+	Link      Link
 
 	host *broker.VHost // set by the supervisor; a host that is deleted and made again is another
 }
@@ -88,12 +90,30 @@ type Retirer interface {
 
 // Leaver is a [Link] whose queue at a source must not go on growing after its settings have changed.
 type Leaver interface {
+	Link
+	// Sources returns the sources at which the link may have a queue to remove.
+	Sources() []spec.URI
+	// Save returns the input of the link's [Resumer].
+	Save() Saved
 	// Leaves returns the link's sources that next may not read.
 	Leaves(next Link) []spec.URI
 	// Leave unbinds the queue at one of them, and deletes it if it is empty. It does nothing if the next link reads that queue at another
 	// address. It runs beside that link, once that has connected, and is retried like Retire. next is nil if the link was removed.
 	Leave(ctx context.Context, a *Attempt, source spec.URI, next *Attempt) error
 }
+
+// Saved is the part of a link that its cleanup needs after a restart.
+type Saved struct {
+	// Value is that of the link's parameter, with its passwords.
+	Value []byte `json:"value"`
+	// Delegates are the encoded logins of further users whose permissions limit the link.
+	Delegates [][]byte `json:"delegates,omitempty"`
+	// Queue is the name of a federation link's queue, if it is known.
+	Queue []byte `json:"queue,omitempty"`
+}
+
+// Resumer makes a link of an earlier term again. That link only cleans up, and is never run.
+type Resumer func(b *broker.Broker, vh *broker.VHost, key Key, saved Saved) (Leaver, error)
 
 // Planner returns the links that a virtual host should have. It is called without a lock, one call at a time, after each change of
 // parameters. If follows is true, it is also called after each change of the host's exchanges, queues or policies.

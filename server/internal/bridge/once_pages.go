@@ -33,14 +33,10 @@ func (p *pages) find(b *broker.Broker, wanted map[Key]*Plan) (err error) {
 	p.byLink = make(map[string]*linkPages)
 	for _, h := range b.Hosts() {
 		vh := h.Leader().(*broker.VHost)
-		vh.Queues.Lock()
-		for key := range vh.EachState {
-			if schema.PrefixOf(key) == schema.BridgeNumbers {
-				id, _, _ := strings.Cut(strings.TrimPrefix(key, schema.BridgeNumbers.Key("")), "/")
-				p.of(vh, id).keys[key] = struct{}{}
-			}
+		for _, key := range stateKeys(vh, schema.BridgeNumbers) {
+			id, _, _ := strings.Cut(strings.TrimPrefix(key, schema.BridgeNumbers.Key("")), "/")
+			p.of(vh, id).keys[key] = struct{}{}
 		}
-		vh.Queues.Unlock()
 	}
 	unwanted := maps.Clone(p.byLink)
 	for key := range wanted {

@@ -17,8 +17,11 @@ type runner struct {
 	supervisor *Supervisor
 	key        Key
 
-	queues sourceQueues   // of a shovel
-	former []formerSource // owned by run
+	queues sourceQueues // of a shovel
+
+	// Owned by run.
+	last   *job // has run, and is not retired
+	former []formerSource
 
 	mu struct { // a leaf lock below the supervisor's
 		sync.Mutex
@@ -28,10 +31,9 @@ type runner struct {
 	}
 }
 
-func newRunner(s *Supervisor, plan *Plan) *runner {
-	r := &runner{supervisor: s, key: plan.Key}
+func newRunner(s *Supervisor, key Key) *runner {
+	r := &runner{supervisor: s, key: key}
 	r.mu.interrupt = func() {}
-	r.want(plan)
 	return r
 }
 
@@ -84,36 +86,29 @@ func (r *runner) reviewOwner(before, after *access.State) {
 
 func (r *runner) run() {
 	s := r.supervisor
-	var last *job // has run, and is not retired
 	for s.serving.Err() == nil {
 		ctx, interrupt := context.WithCancel(s.serving)
 		r.mu.Lock()
 		j := r.mu.job
 		r.mu.interrupt = interrupt
 		r.mu.Unlock()
-		switch {
-		case j != nil:
-			if j == last {
+		if j == nil {
+			r.cleanUpRemoved(ctx)
+		} else {
+			if j == r.last {
 				j.meter.Report(forward.Starting, nil)
-			} else if last != nil {
-				r.replaceShovel(last, j)
-				r.noteFormerSources(last, j)
+			} else {
+				r.replaceShovel(r.last, j)
+				r.noteFormerSources(j)
 			}
 			wait := r.leaveFormerSources(ctx, j)
 			r.serve(ctx, j)
 			<-ctx.Done()
 			wait()
-			last = j
-		case last != nil:
-			wait := r.leaveFormerSources(ctx, nil)
-			retired := r.retire(ctx, last)
-			if wait(); retired && len(r.former) == 0 {
-				r.finishShovel(last)
-				last = nil
-			}
+			r.last = j
 		}
 		interrupt()
-		if last == nil && s.forget(r) {
+		if r.last == nil && len(r.former) == 0 && s.forget(r) {
 			return
 		}
 	}
@@ -122,6 +117,7 @@ func (r *runner) run() {
 // serve makes attempts until ctx ends, or the link does.
 func (r *runner) serve(ctx context.Context, j *job) {
 	_ = forward.Retry(ctx, &j.meter, j.ReconnectDelay, func(ctx context.Context) error { // the meter has the error
+		r.saveLink(j)
 		err := r.attempt(ctx, j)
 		if err != nil && j.ReconnectDelay == 0 {
 			return forward.Final(err)

@@ -19,8 +19,39 @@ import (
 
 // This file removes each [sourceQueue] that its shovel no longer needs.
 
+// ResumeShovel is the [Resumer] of shovels.
+func ResumeShovel(b *broker.Broker, vh *broker.VHost, _ Key, saved Saved) (Leaver, error) {
+	s := &shovel{broker: b, host: vh}
+	s.parameter.Value = string(saved.Value)
+	var err error
+	s.Shovel, err = spec.ParseShovel(s.parameter.Value)
+	return s, err
+}
+
+// Save implements [Leaver].
+func (s *shovel) Save() Saved { return Saved{Value: []byte(s.parameter.Value)} }
+
+// Sources implements [Leaver].
+func (s *shovel) Sources() []spec.URI {
+	if s.Source.Queue != "" {
+		return nil
+	}
+	return s.Source.URIs
+}
+
+// loadQueues reads the list of a resumed shovel, which has not run. The list of a deleted virtual host must not replace its successor's.
+func (s *shovel) loadQueues(a *Attempt) error {
+	if !a.job.resumed || s.broker.VHost(s.host.Name) != s.host {
+		return nil
+	}
+	return a.job.queues.load(s.host, sourceQueuesKey(a.job.Key))
+}
+
 // deleteSourceQueues deletes the queues that the shovel's settings lead to, with their messages.
 func (s *shovel) deleteSourceQueues(ctx context.Context, a *Attempt) (err error) {
+	if err := s.loadQueues(a); err != nil {
+		return err
+	}
 	for _, u := range s.Source.URIs {
 		for _, q := range a.job.queues.all() {
 			if q.Broker == brokerOf(u) {
@@ -44,6 +75,9 @@ func (s *shovel) Leaves(next Link) []spec.URI {
 
 // Leave implements [Leaver].
 func (s *shovel) Leave(ctx context.Context, a *Attempt, source spec.URI, next *Attempt) (err error) {
+	if err := s.loadQueues(a); err != nil {
+		return err
+	}
 	for _, q := range a.job.queues.all() {
 		if q.Broker == brokerOf(source) && (next == nil || !next.Link().(*shovel).needs(q)) {
 			err = errors.Join(err, q.remove(ctx, a, source, true))
@@ -64,9 +98,12 @@ func (q sourceQueue) remove(ctx context.Context, a *Attempt, u spec.URI, keepMes
 	conn, err := a.DialOne(ctx, Source, u)
 	if err == nil {
 		defer conn.Close()
-		if conn.SetTimeout(client.CallTimeout); keepMessages {
-			err = q.unbind(conn)
+		if conn.SetTimeout(client.CallTimeout); a.job.resumed {
+			err = q.checkUnused(conn)
 		}
+	}
+	if err == nil && keepMessages {
+		err = q.unbind(conn)
 	}
 	if err == nil {
 		_, err = conn.Ask(&amqp.QueueDelete{Queue: q.Name, IfEmpty: keepMessages}, amqp.QueueDeleteOkID)
@@ -80,8 +117,20 @@ func (q sourceQueue) remove(ctx context.Context, a *Attempt, u spec.URI, keepMes
 	return a.job.queues.replace(q.Name)
 }
 
+// checkUnused gives up a queue that has a consumer. This broker may have started from a backup of the one that reads it.
+func (q sourceQueue) checkUnused(conn *client.Conn) error {
+	_, found, err := findSourceQueue(conn, []sourceQueue{q})
+	if found != nil && found.ConsumerCount > 0 {
+		return forward.Final(errors.New("it has a consumer"))
+	}
+	return err
+}
+
 // replaceShovel deletes the queues of a shovel that was deleted and created again. The new shovel takes over those that are unreachable.
 func (r *runner) replaceShovel(old, next *job) {
+	if old == nil || old.resumed { // next may already have used the queues
+		return
+	}
 	s, _ := old.Link.(*shovel)
 	successor, _ := next.Link.(*shovel)
 	if s == nil || successor == nil || len(r.queues.all()) == 0 || s.parameter.ID == successor.parameter.ID && s.host == successor.host {
@@ -97,14 +146,18 @@ func (r *runner) replaceShovel(old, next *job) {
 // finishShovel abandons the queues that a deleted shovel could not delete.
 func (r *runner) finishShovel(j *job) {
 	if j.Kind == Shovel && r.queues.load(j.host, sourceQueuesKey(j.Key)) == nil { // without its owner's rights, the shovel has never read them
-		r.supervisor.abandon(&r.queues, j.log.logger)
+		r.supervisor.abandon(&r.queues, false, j.log.logger)
 	}
 }
 
 // abandon forgets the queues of a shovel that is gone. It deletes those of this broker, which needs no login, and logs the others.
-func (s *Supervisor) abandon(queues *sourceQueues, logger *slog.Logger) {
+// If a cleanup is pending, it leaves the others to that.
+func (s *Supervisor) abandon(queues *sourceQueues, pending bool, logger *slog.Logger) {
 	for _, left := range queues.all() {
 		if vh := s.cfg.Broker.VHost(left.VHost); left.Broker != "" || vh == nil {
+			if pending {
+				continue
+			}
 			logger.Warn("a deleted shovel has left a queue that may still collect messages; delete it",
 				"queue", left.Name, "queue_vhost", left.VHost, "broker", cmp.Or(left.Broker, "this one"))
 		} else if q := vh.QueueNamed(left.Name); q != nil && q.Arguments[ShovelArgument] != nil {
@@ -115,23 +168,19 @@ func (s *Supervisor) abandon(queues *sourceQueues, logger *slog.Logger) {
 }
 
 // abandonUnwanted calls abandon for the shovels that were deleted shortly before a crash or a change of leader. No link runs yet.
-func (s *Supervisor) abandonUnwanted() {
-	for _, h := range s.cfg.Broker.Hosts() {
-		vh, keys := h.Leader().(*broker.VHost), make(map[string]bool)
-		vh.Queues.Lock()
-		for key := range vh.EachState {
-			if schema.PrefixOf(key) == schema.ShovelProgress && strings.HasSuffix(key, sourceQueuesSuffix) {
-				keys[key] = true
-			}
+func (s *Supervisor) abandonUnwanted(vh *broker.VHost, resumed map[Key]*runner) {
+	wanted, pending := make(map[string]bool), make(map[string]bool)
+	for p := range s.cfg.Broker.Access().ParametersIn(vh.Name, spec.ShovelComponent) {
+		wanted[sourceQueuesKey(Key{Kind: Shovel, VHost: p.VHost, Name: p.Name})] = true
+	}
+	for key := range resumed {
+		if key.VHost == vh.Name {
+			pending[sourceQueuesKey(key)] = true
 		}
-		vh.Queues.Unlock()
-		for p := range s.cfg.Broker.Access().ParametersIn(vh.Name, spec.ShovelComponent) {
-			delete(keys, sourceQueuesKey(Key{Kind: Shovel, VHost: p.VHost, Name: p.Name}))
-		}
-		for key := range keys {
-			if queues := new(sourceQueues); queues.load(vh, key) == nil {
-				s.abandon(queues, s.cfg.Logger.With("vhost", vh.Name))
-			}
+	}
+	for _, key := range stateKeys(vh, schema.ShovelProgress) {
+		if queues := new(sourceQueues); strings.HasSuffix(key, sourceQueuesSuffix) && !wanted[key] && queues.load(vh, key) == nil {
+			s.abandon(queues, pending[key], s.cfg.Logger.With("vhost", vh.Name))
 		}
 	}
 }

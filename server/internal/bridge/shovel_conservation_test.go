@@ -205,6 +205,49 @@ func TestQueueIsRemovedOnceAFormerSourceIsReachable(t *testing.T) {
 	}
 }
 
+// cutOff runs a shovel from an exchange of far, and then makes far unreachable.
+func (s *site) cutOff(far *site) *brokertest.Proxy {
+	proxy := brokertest.StartProxy(s.t, far.AMQP)
+	s.setShovel("guest", fromExchange(proxy.Address))
+	s.awaitRunning()
+	proxy.Redirect("")
+	proxy.Cut()
+	name := far.awaitOwnQueues(1)[0]
+	brokertest.Eventually(s.t, "no consumer", func() bool {
+		q, err := far.QueueDeclarePassive(name, true, false, false, false, nil)
+		return err == nil && q.Consumers == 0
+	})
+	return proxy
+}
+
+func TestCleanupOutlastsARestart(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	for _, leave := range []func(){
+		func() { near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil) },
+		func() { near.setShovel("guest", object{}); near.awaitRunning() },
+	} {
+		proxy := near.cutOff(far)
+		leave()
+		near = near.restart()
+		proxy.Redirect(far.AMQP)
+		far.awaitOwnQueues(0)
+	}
+}
+
+func TestShovelThatIsMadeAgainEndsItsResumedCleanup(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	proxy := near.cutOff(far)
+	far.publish("amq.fanout", "", "kept")
+	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near = near.restart()
+	near.setShovel("guest", fromExchange(proxy.Address))
+	near = near.restart()
+	proxy.Redirect(far.AMQP)
+	near.take("to", "kept")
+}
+
 func TestShovelMissesNothingWhenItsSourceGetsAnotherAddress(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})

@@ -24,6 +24,8 @@ type Config struct {
 	Serve func(net.Conn)
 	// Planners say which links should run.
 	Planners []Planner
+	// Resumers has an entry for each kind of link that is a [Leaver].
+	Resumers map[Kind]Resumer
 	Hosts    Hosts
 	Logger   *slog.Logger
 }
@@ -43,7 +45,7 @@ type Supervisor struct {
 	connections atomic.Uint64 // counts those to this broker, whose names must differ
 	pages       pages
 	cleanups    atomic.Int32 // calls of retryCleanup in progress
-	swept       sync.Once    // for abandonUnwanted
+	resumed     sync.Once
 	hosts       atomic.Pointer[Hosts]
 	followed    sync.Map   // the set of each *broker.VHost whose topology matters
 	planning    sync.Mutex // held from taking the stale plans until the new ones apply; it comes before mu
@@ -209,8 +211,15 @@ func (s *Supervisor) replan() {
 	if err := s.pages.find(s.cfg.Broker, wanted); err != nil {
 		s.cfg.Logger.Warn("cannot remove the sequence numbers of deleted bridges", "error", err)
 	}
-	s.swept.Do(s.abandonUnwanted)
-	s.apply(wanted, func(vhost string) bool {
+	resumed := make(map[Key]*runner)
+	s.resumed.Do(func() {
+		for vh := range present {
+			if planned[vh.Name] { // otherwise its links would pass for removed
+				s.resume(vh, resumed)
+			}
+		}
+	})
+	s.apply(wanted, resumed, func(vhost string) bool {
 		done, tried := planned[vhost]
 		return done || all && !tried // the host was deleted
 	})
@@ -237,12 +246,16 @@ func (s *Supervisor) plan(vh *broker.VHost, wanted map[Key]*Plan) bool {
 	return err == nil
 }
 
-// apply starts or changes the wanted links, and removes the others of the virtual hosts that were planned.
-func (s *Supervisor) apply(wanted map[Key]*Plan, planned func(vhost string) bool) {
+// apply starts or changes the wanted links, and removes the others of the virtual hosts that were planned. It also starts the
+// resumed runners, once they have their plans.
+func (s *Supervisor) apply(wanted map[Key]*Plan, resumed map[Key]*runner, planned func(vhost string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.serving.Err() != nil {
 		return
+	}
+	for key, r := range resumed {
+		s.startLocked(r, wanted[key])
 	}
 	for key, r := range s.mu.runners {
 		if wanted[key] == nil && planned(key.VHost) {
@@ -254,10 +267,14 @@ func (s *Supervisor) apply(wanted map[Key]*Plan, planned func(vhost string) bool
 			r.want(plan)
 			continue
 		}
-		r := newRunner(s, plan)
-		s.mu.runners[key] = r
-		s.workers.Go(r.run)
+		s.startLocked(newRunner(s, key), plan)
 	}
+}
+
+func (s *Supervisor) startLocked(r *runner, plan *Plan) {
+	r.want(plan)
+	s.mu.runners[r.key] = r
+	s.workers.Go(r.run)
 }
 
 // forget removes a runner that has ended, unless its link is wanted again.

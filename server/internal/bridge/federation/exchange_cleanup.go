@@ -1,16 +1,56 @@
 package federation
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
+
+// Resume is the [bridge.Resumer] of federated exchanges.
+func Resume(b *broker.Broker, vh *broker.VHost, key bridge.Key, saved bridge.Saved) (_ bridge.Leaver, err error) {
+	c := &choice{parameter: access.VHostParameter{Name: key.Name, Value: string(saved.Value)}}
+	if c.upstream, err = spec.ParseUpstream(vh.Name, c.parameter.Value); err != nil {
+		return nil, err
+	}
+	c.upstream.KeepResources = false // a set has overridden it, or the link would not have been saved
+	for _, encoded := range saved.Delegates {
+		user, err := access.ParseSavedLogin(encoded)
+		if err != nil {
+			return nil, err
+		}
+		c.delegates = append(c.delegates, delegate{user: user})
+	}
+	l := exchangeLink{link{wanted{Key: key, choice: c}, b, vh}, new(string(saved.Queue))}
+	if *l.declared == "" {
+		err = l.loadQueueName()
+	}
+	return l, err
+}
+
+// Save implements [bridge.Leaver].
+func (l exchangeLink) Save() bridge.Saved {
+	saved := bridge.Saved{Value: []byte(l.parameter.Value), Queue: []byte(*l.declared)}
+	for _, d := range l.delegates {
+		saved.Delegates = append(saved.Delegates, d.user.AppendTo(nil))
+	}
+	return saved
+}
+
+// Sources implements [bridge.Leaver].
+func (l exchangeLink) Sources() []spec.URI {
+	if l.upstream.KeepResources {
+		return nil
+	}
+	return l.upstream.URIs
+}
 
 // Retire implements [bridge.Retirer].
 func (l exchangeLink) Retire(ctx context.Context, a *bridge.Attempt) error {
@@ -30,7 +70,7 @@ func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	s, _, err := l.connect(ctx, a, l.upstream.URIs)
+	s, uri, err := l.connect(ctx, a, l.upstream.URIs)
 	if err != nil {
 		return err
 	}
@@ -38,7 +78,29 @@ func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
 	if err := l.useFormerQueue(ctx, s); err != nil {
 		return err
 	}
-	return s.remove(l.mayReturn())
+	return removeUnlessTakenOver(ctx, a, s, uri, l.mayReturn())
+}
+
+// removeUnlessTakenOver removes a site, unless the link of another upstream leads to the same queue. That link may have no consumer yet.
+// One that cannot connect is judged by its addresses, so that it does not hold up the cleanup.
+func removeUnlessTakenOver(ctx context.Context, a *bridge.Attempt, s *site, uri spec.URI, keepMessages bool) error {
+	if s.queue != queueName(s.bindings.local, s.bindings.upstream) { // no new link has a name from before the cluster was renamed
+		return s.remove(keepMessages)
+	}
+	for sibling := range a.Siblings {
+		other, ok := sibling.Link().(exchangeLink)
+		if !ok {
+			continue
+		}
+		if slices.ContainsFunc(other.upstream.URIs, uri.SameHost) {
+			return nil
+		}
+		// Another cleanup may hold the probe.
+		if same, err := other.leadsTo(ctx, sibling, s); same || client.ClosedWith(err, amqp.ResourceLocked) || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+	}
+	return s.remove(keepMessages)
 }
 
 // mayReturn reports whether the link's exchange and its upstream still exist, the latter under any name. The link's end may then be an
@@ -83,7 +145,7 @@ func (l exchangeLink) Leave(ctx context.Context, a *bridge.Attempt, source spec.
 			return err
 		}
 	}
-	return s.remove(true)
+	return removeUnlessTakenOver(ctx, a, s, source, true)
 }
 
 // leadsTo reports whether the link's upstream is the virtual host of a site. Neither addresses nor cluster names are unique, so it declares

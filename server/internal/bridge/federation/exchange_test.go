@@ -409,6 +409,73 @@ func TestQueueIsRemovedOnceAFormerUpstreamIsReachable(t *testing.T) {
 	other.wantLeft("down", "down B")
 }
 
+// cutOff federates from up, and then makes up unreachable.
+func (n *node) cutOff(up *node) *brokertest.Proxy {
+	proxy := brokertest.StartProxy(n.T, up.AMQP)
+	n.upstream("u", proxy.Address, nil)
+	n.wantLink("running", "")
+	proxy.Redirect("")
+	proxy.Cut()
+	brokertest.Eventually(n.T, "no consumer", func() bool {
+		q, err := up.QueueDeclarePassive("federation: x -> down", true, false, false, false, nil)
+		return err == nil && q.Consumers == 0
+	})
+	return proxy
+}
+
+func TestCleanupOutlastsARestart(t *testing.T) {
+	t.Parallel()
+	up, other, down := startNode(t, "up"), startNode(t, "up"), startNode(t, "down")
+	down.federate("topic", nil)
+	for _, leave := range []func(){
+		func() { down.drop("parameters/federation-upstream/%2F/u") },
+		func() { down.upstream("u", other.AMQP, nil); down.wantLink("running", "") },
+	} {
+		proxy := down.cutOff(up)
+		leave()
+		down = nodeOf(t, down.Restart(t))
+		proxy.Redirect(up.AMQP)
+		up.wantLeft()
+	}
+}
+
+func TestResumedCleanupSparesTheQueueOfARenamedUpstream(t *testing.T) {
+	t.Parallel()
+	up, down := startNode(t, "up"), startNode(t, "down")
+	down.federate("topic", nil)
+	down.subscribe("q", "k")
+	old, renamed := down.cutOff(up), brokertest.StartProxy(t, "")
+	up.publish("k", "kept")
+	down.drop("parameters/federation-upstream/%2F/u")
+	down = nodeOf(t, down.Restart(t))
+	down.upstream("v", renamed.Address, object{"reconnect-delay": 0}) // stays down, so no consumer protects the queue
+	down.wantLink("down", renamed.Address)
+	before := renamed.Accepted()
+	renamed.Redirect(up.AMQP)
+	old.Redirect(up.AMQP)
+	brokertest.Eventually(t, "the cleanup's probe", func() bool { return renamed.Accepted() > before })
+	down.upstream("v", renamed.Address, nil)
+	down.wantOnly("q", "kept")
+}
+
+func TestRestartKeepsTheBacklogOfATransientExchange(t *testing.T) {
+	t.Parallel()
+	up, down := startNode(t, "up"), startNode(t, "down")
+	down.Must(down.ExchangeDeclare("x", "topic", false, false, false, false, nil))
+	down.put("policies/%2F/federate", object{"pattern": "^x$", "definition": object{"federation-upstream": "u"}})
+	down.subscribe("q", "k")
+	proxy := down.cutOff(up)
+	up.publish("k", "kept")
+	up.Must(down.Stop())
+	proxy.Redirect(up.AMQP)
+	down = nodeOf(t, down.Restart(t))
+	down.drop("policies/%2F/federate")
+	down.Must(down.ExchangeDeclare("x", "topic", true, false, false, false, nil))
+	down.subscribe("q", "k")
+	down.federate("topic", nil)
+	down.wantOnly("q", "kept")
+}
+
 func TestAnotherAddressOfTheUpstreamKeepsTheQueue(t *testing.T) {
 	t.Parallel()
 	up, down := pair(t, nil)

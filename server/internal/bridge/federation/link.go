@@ -64,6 +64,9 @@ func (l link) plan() bridge.Plan {
 	} else {
 		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l, new(string)}
 		p.Version += fmt.Sprint(" ", l.exchange.Type, l.exchange.Arguments)
+		if p.Transient = !l.exchange.Durable || l.exchange.AutoDelete; p.Transient {
+			p.Version += " transient"
+		}
 	}
 	return p
 }
