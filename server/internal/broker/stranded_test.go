@@ -157,6 +157,27 @@ func TestMessagesOfADeletedDelayedExchangeAreRescuedAndWaitOn(t *testing.T) {
 	}
 }
 
+func TestRescuedDelayedMessageKeepsItsDueTimeWhenItIsRestoredAgain(t *testing.T) {
+	withCheckBacks(t, broker.Config{RetainBytes: 1 << 20}, func(t *testing.T, f *fixture, c *client) {
+		c.delayInto("orders")
+		c.post("later", "", withXDelay(5*time.Second), "waits")
+		f.succeeds(c.DeleteExchange("later", false))
+		c.delayInto("orders")
+		c.rescueAll()
+		c.purge("orders")
+		c.undoLast("orders", "")
+		want(t, "ready after an undo", c.ready("orders"), 0)
+		elapse(time.Second)
+		before := time.Now()
+		elapse(time.Second)
+		c.purge("orders")
+		c.seek("orders", before)
+		want(t, "ready after a seek", c.ready("orders"), 0)
+		elapse(4 * time.Second)
+		want(t, "messages", c.empty("orders"), "waits")
+	})
+}
+
 func TestDelayedMessageOlderThanTheHistoryIsRescued(t *testing.T) {
 	t.Parallel()
 	f := openWith(t, shortHistory)

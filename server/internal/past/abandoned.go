@@ -93,3 +93,25 @@ func (s *rescuer) resume(p *published, delays []*deletedDelay, l *ledger) (found
 	}
 	return slices.DeleteFunc(found, func(q *queue.Queue) bool { return slices.Contains(p.queues, q.ID) }), nil
 }
+
+// restoredDues has the due times that restores have given to messages, in ms. The record of an abandoned message lacks its own.
+type restoredDues map[queuedMessage]int64
+
+type queuedMessage struct {
+	queue segment.QueueID
+	lsn   segment.LSN
+}
+
+// note adds a restored message, unless d is nil.
+func (d restoredDues) note(q segment.QueueID, m *segment.Restored) {
+	if d != nil && m.Due != 0 {
+		d[queuedMessage{q, m.LSN}] = m.Due
+	}
+}
+
+// apply gives a message the due time that it had in a queue or its predecessors.
+func (d restoredDues) apply(p *published, lineage []segment.QueueID) {
+	for _, q := range lineage {
+		p.Due = max(p.Due, d[queuedMessage{q, p.LSN}])
+	}
+}

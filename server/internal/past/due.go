@@ -69,11 +69,12 @@ type Cut struct {
 	record segment.LSN // the first one at or after the time
 	// scheduled are the older records that were waiting in the queue at that time. One that had been cancelled or released is not.
 	scheduled roaring64.Bitmap
+	dues      restoredDues
 }
 
 // Cut prepares a seek. It reads only the log before the time, so q need not hold still.
 func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
-	c = &Cut{time: at}
+	c = &Cut{time: at, dues: restoredDues{}}
 	if c.record, err = h.Log.FindExactly(at); err != nil {
 		return nil, err
 	}
@@ -88,6 +89,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 			for m := range restore.Messages.All {
 				if m.Due >= max(at.UnixMilli(), 1) && own(restore.Queue) {
 					c.scheduled.Add(uint64(m.LSN))
+					c.dues.note(restore.Queue, &m)
 				}
 			}
 			return err

@@ -18,7 +18,7 @@ import (
 // what restores have brought. It is read before the messages, because a later record can show that a queue has had an earlier one.
 type ledger struct {
 	history History
-	// Restores up to this record are ignored.
+	// Restores up to this record are ignored, except for their due times.
 	restoresAfter segment.LSN
 
 	links        []link // ascending by copy
@@ -32,6 +32,7 @@ type ledger struct {
 	delays       map[segment.QueueID]*deletedDelay     // nil except in a rescue
 	forwarded    map[string]*roaring64.Bitmap          // by exchange; empty except in a rescue
 	undos        []*loggedUndo                         // nil unless restoresAfter is set
+	dues         restoredDues                          // nil except in an undo or a seek
 
 	from      segment.LSN             // the first record read
 	exchanges map[string]incarnations // those declared in the records read
@@ -172,8 +173,14 @@ func bindingKey(b *router.Binding) string {
 
 func (l *ledger) restore(r segment.Record, batch *state.Restore) error {
 	restore, err := r.Restore()
-	if err != nil || r.LSN() <= l.restoresAfter {
+	if err != nil {
 		return err
+	}
+	for m := range restore.Messages.All {
+		l.dues.note(restore.Queue, &m)
+	}
+	if r.LSN() <= l.restoresAfter {
+		return nil
 	}
 	if l.restored[restore.Queue] == nil {
 		l.restored[restore.Queue] = roaring64.New()

@@ -48,6 +48,7 @@ func (found *Lost) add(p *published, repeats *repeats) error {
 		found.Repeats++
 		return nil
 	}
+	repeats.dues.apply(p, repeats.all.lineage)
 	return p.addTo(&found.Messages)
 }
 

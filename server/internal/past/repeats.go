@@ -24,7 +24,7 @@ type repeats struct {
 // It sets what found says about the queue.
 func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
 	r, last := &repeats{ledger: h.newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
-	r.restoresAfter = l.Records.From
+	r.restoresAfter, r.dues = l.Records.From, restoredDues{}
 	if err := r.read(min(first, l.Records.From), last); err != nil {
 		return nil, err
 	}

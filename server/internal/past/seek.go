@@ -40,6 +40,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 		from = max(from, segment.LSN(q.ID))
 	}
 	ledger := h.newLedger()
+	ledger.dues = c.dues
 	if err := ledger.read(from, last); err != nil {
 		return nil, err
 	}
@@ -74,6 +75,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	expired := q.Rules().ExpiredBy(now)
 	h.Host.Queues.Unlock()
 	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
+		c.dues.apply(p, had.lineage)
 		switch {
 		case !gone.Contains(uint64(p.LSN)) || !start.includes(p):
 		case has.hasMessage(p):
