@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -177,6 +178,9 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	if err := c.host.AwaitIndex(); err != nil {
 		return 0, err
 	}
+	c.host.Transfers.RLock()
+	unlock := sync.OnceFunc(c.host.Transfers.RUnlock)
+	defer unlock()
 	defer m.reset()
 	view := c.vhost.broker.NewView()
 	defer view.Release()
@@ -198,6 +202,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	if m.result = staged; last == 0 {
 		return done, nil
 	}
+	unlock()
 	// The count of moved messages is a promise like a confirm: it stands on the sync of the batch.
 	return done, c.vhost.broker.term.AwaitSafe(last)
 }

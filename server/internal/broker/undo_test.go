@@ -280,6 +280,34 @@ func TestUndoOfChainedMovesLeavesOneMessage(t *testing.T) {
 	}
 }
 
+func TestUndoTakesBackACopyThatIsMovingOn(t *testing.T) {
+	c := withHistory(t)
+	c.send(c.durable("a"), "1")
+	c.send("a", "2")
+	c.moveTo("a", c.durable("b"))
+	c.durable("c")
+	operator, undone, addressed := c.f.client(), make(chan error, 1), 0
+	_, err := c.ch.Move("b", 2, func(*message.Message) (broker.Address, bool) {
+		if addressed++; addressed == 2 { // the move has taken the first message
+			go func() {
+				_, err := operator.Undo(past.Query{Queue: "a"}, false)
+				undone <- err
+			}()
+			c.f.eventually("an undo that waits or is done", func() bool {
+				transfers := &c.f.broker.VHost("/").Transfers
+				if !transfers.TryRLock() {
+					return true
+				}
+				transfers.RUnlock()
+				return len(undone) > 0
+			})
+		}
+		return broker.Address{Queue: "c"}, true
+	}, func() error { return nil })
+	c.f.succeeds(err, <-undone)
+	want(t, "ready", []int{c.ready("a"), c.ready("b"), c.ready("c")}, []int{2, 0, 0})
+}
+
 func TestUndoOfAMoveLeavesTheLostCopiesOfOtherQueuesRestorable(t *testing.T) {
 	c := withHistory(t)
 	c.durableBound("amq.fanout", "a", "")

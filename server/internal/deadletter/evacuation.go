@@ -28,7 +28,7 @@ func (w *Worker) Evacuate(h *state.Host, q *queue.Queue, then func(error)) {
 	w.Wake()
 }
 
-// evacuateSome advances each evacuation by one batch. more reports that one can go on at once, waits that one needs room in its index.
+// evacuateSome advances each evacuation by one batch. more reports that one can go on at once, waits that one cannot begin.
 func (w *Worker) evacuateSome() (more, waits bool) {
 	w.requests.Lock()
 	w.evacuations, w.requests.list = append(w.evacuations, w.requests.list...), nil
@@ -45,12 +45,12 @@ func (w *Worker) evacuateSome() (more, waits bool) {
 		if started[v.Queue] {
 			return false
 		}
-		if v.host.CheckIndex() {
+		if !begin(v.host) {
 			waits = true
 			return false
 		}
 		over, err := w.evacuate(v)
-		if over {
+		if v.host.Transfers.RUnlock(); over {
 			v.then(err)
 		} else {
 			more, started[v.Queue] = true, true

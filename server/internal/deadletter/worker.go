@@ -125,12 +125,14 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 				return false // the next start finds what is left
 			default:
 			}
-			now := time.UnixMilli(w.cfg.Now())
-			if !w.take(h, now) {
+			if !begin(h) {
 				refused = true
 				continue
 			}
-			if err := w.carry(h, now); errors.Is(err, group.ErrNotLeader) {
+			now := time.UnixMilli(w.cfg.Now())
+			w.take(h, now)
+			err := w.carry(h, now)
+			if h.Transfers.RUnlock(); errors.Is(err, group.ErrNotLeader) {
 				return false // the next leader decides again
 			} else if err != nil {
 				w.cfg.Logger.Error("dead-lettering failed; the messages will be dead-lettered after the next start",
@@ -153,20 +155,20 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 	return refused
 }
 
-// take fetches the host's next deaths. It reports false if they must wait for room in its index.
-func (w *Worker) take(h *state.Host, now time.Time) bool {
-	if h.CheckIndex() {
-		return false
-	}
-	if held := w.held[h]; held != nil {
-		w.deaths = held
-		delete(w.held, h)
-		return true
-	}
+// begin read-locks a host's transfers. It reports false if they must wait for room in the index, or for an undo.
+func begin(h *state.Host) bool { return !h.CheckIndex() && h.Transfers.TryRLock() }
+
+// take fetches the host's next deaths.
+func (w *Worker) take(h *state.Host, now time.Time) {
 	h.Queues.Lock()
+	defer h.Unlock() // there may be room for more of them
+	if held := w.held[h]; held != nil {
+		// An undo may have removed some meanwhile.
+		w.deaths = slices.DeleteFunc(held, func(d queue.Death) bool { return d.Queue.Deleted() || !d.Queue.Has(d.LSN) && d.Queue.Err() == nil })
+		delete(w.held, h)
+		return
+	}
 	w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths[:0], now.UnixMilli())
-	h.Unlock() // there may be room for more of them
-	return true
 }
 
 // markDeaths records deaths that were taken but not carried, so that the next start dead-letters them.

@@ -23,6 +23,10 @@ type Host struct {
 
 	traced, ignoresTransactionID, ignoresSequence atomic.Bool // written under the same locks as State.Control
 
+	// Transfers is read-locked from taking messages for a move or for dead-lettering until the log has their copies. An undo that
+	// removes copies locks it, so that none moves on unseen. It comes before the topology lock.
+	Transfers sync.RWMutex
+
 	// Written with this lock and the log's append lock held, read under either.
 	Topology struct {
 		sync.RWMutex

@@ -1,6 +1,9 @@
 package topology
 
 import (
+	"sync"
+	"time"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -45,6 +48,30 @@ func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
 	}
 	tell((*queue.Queue).BeginRestore)
 	return func() { tell((*queue.Queue).EndRestore) }, h.of.cfg.AwaitJournal()
+}
+
+// pauseTimeout limits the wait for a transfer. On a full disk, that transfer may wait for a checkpoint, which waits for the restore.
+const pauseTimeout = 30 * time.Second
+
+// pauseTransfers waits for the batches of moves and dead letters that are under way, and holds back further ones. resume is idempotent.
+func (h *Host) pauseTransfers() (resume func(), err error) {
+	paused, resumed := make(chan struct{}), make(chan struct{})
+	resume = sync.OnceFunc(func() { close(resumed) })
+	go func() {
+		h.Transfers.Lock()
+		close(paused)
+		<-resumed
+		h.Transfers.Unlock()
+		h.of.cfg.Letters.Wake()
+	}()
+	select {
+	case <-paused:
+		return resume, nil
+	case <-h.of.cfg.Stop:
+	case <-time.After(pauseTimeout):
+	}
+	resume()
+	return nil, refusal.Errorf(refusal.Precondition, "messages in vhost '%s' are still being moved or dead-lettered; try again", h.Name)
 }
 
 // targetOf returns the target of a restore: q, or if that is nil a queue that is yet to be declared. No lock may be held.

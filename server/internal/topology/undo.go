@@ -80,6 +80,16 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 	if err := h.fitUndo(u); err != nil {
 		return err
 	}
+	resume := func() {}
+	if u.HasLetters() && !dryRun {
+		if resume, err = h.pauseTransfers(); err != nil {
+			return err
+		}
+		defer resume()
+	}
+	if err := h.history().FindLetters(u.Lost); err != nil {
+		return err
+	}
 	for other := range u.Letters {
 		if err := c.MayUse(access.Read, access.Queue(other.Name)); err != nil {
 			return err
@@ -112,7 +122,7 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		err = c.undoLocked(u, q, changes)
 	}
 	h.Topology.Unlock()
-	if err != nil || dryRun {
+	if resume(); err != nil || dryRun {
 		return err
 	}
 	return h.settleRestore()

@@ -48,7 +48,7 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the TTL of its messages has ended in that queue; "+
 			"move their copies back with 'millrace queue move', which starts the TTL again", u.Loss)
 	}
-	return h.history().FindLetters(u.Lost)
+	return nil
 }
 
 // checkStillFits refuses an undo if publishers have taken its room since fitUndo.
