@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -207,18 +205,13 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 	return &Running{Address: child.address, Meter: NewMeter(child.pid()), Version: child.version, child: child}, nil
 }
 
-// CPU is the time that the process of a broker that was started here has used until now, user and system. It is exact
-// where a Meter counts in ticks of 10 ms, and leaves out child processes.
+// CPU is the time that the process of a broker that was started here has used until now, user and system. Unlike
+// a Meter, it leaves out child processes.
 func (r *Running) CPU() (time.Duration, error) {
 	if r.child == nil {
 		return 0, errors.New("the process id of the running broker is unknown")
 	}
-	// clock_getcpuclockid(3): the process id inverted, and 2 for what the scheduler has counted.
-	var used unix.Timespec
-	if err := unix.ClockGettime(int32(^r.child.pid()<<3|2), &used); err != nil {
-		return 0, fmt.Errorf("CPU time of process %d: %w", r.child.pid(), err)
-	}
-	return time.Duration(used.Nano()), nil
+	return processCPU(r.child.pid())
 }
 
 // Stop ends a broker that was started, and removes its folder. What it complained about is an error.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 )
@@ -16,6 +17,7 @@ type Usage struct {
 	PeakAnon int64         // resident bytes without mapped files: what nothing but the processes could give back
 	Mallocs  uint64        // heap allocations, of a broker in this process
 	Beside   time.Duration // CPU time of other loads that belong to the measurement
+	DiskRead *int64        // bytes read from storage; nil if unknown
 }
 
 // Meter measures processes and their children by what /proc tells of them. RabbitMQ is such a tree.
@@ -24,6 +26,7 @@ type Meter struct {
 	proc  string // where /proc is
 
 	cpu      time.Duration // at Begin
+	read     int64         // at Begin; negative if unknown
 	stop     chan struct{}
 	sampling sync.WaitGroup
 	peakAnon int64 // owned by the sampler until it has ended
@@ -54,6 +57,7 @@ func (m *Meter) Begin() error {
 	if m.cpu, err = m.cpuTime(pids); err != nil {
 		return err
 	}
+	m.read = m.diskRead(pids)
 	m.stop = make(chan struct{})
 	m.peakAnon = 0
 	m.look(pids) // now, and not when the sampler has its turn
@@ -100,7 +104,28 @@ func (m *Meter) End() (Usage, error) {
 		return Usage{}, err
 	}
 	peak, err := m.memory(pids, "VmHWM")
-	return Usage{CPU: cpu - m.cpu, PeakRSS: peak, PeakAnon: m.peakAnon}, err
+	used := Usage{CPU: cpu - m.cpu, PeakRSS: peak, PeakAnon: m.peakAnon}
+	if read := m.diskRead(pids); m.read >= 0 && read >= m.read {
+		used.DiskRead = new(read - m.read)
+	}
+	return used, err
+}
+
+// diskRead returns the bytes that the processes have read from storage, or -1. Only their owner and root may see that number.
+func (m *Meter) diskRead(pids []int) (sum int64) {
+	for _, pid := range pids {
+		text, err := os.ReadFile(m.file(pid, "io"))
+		if m.gone(pid, err) {
+			continue
+		}
+		var n int64
+		_, value, _ := strings.Cut(string(text), "\nread_bytes:")
+		if _, err := fmt.Sscan(value, &n); err != nil {
+			return -1
+		}
+		sum += n
+	}
+	return sum
 }
 
 // Resident is how many bytes of memory the processes hold now, mapped files among them.
@@ -124,6 +149,10 @@ func (m *Meter) cpuTime(pids []int) (sum time.Duration, err error) {
 		cpu, err := statCPU(stat)
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", m.file(pid, "stat"), err)
+		}
+		if own, err := processCPU(pid); err == nil && m.proc == "/proc" { // a short drain takes only a few ticks
+			children, _ := statTimes(stat, 16, 17) // statCPU has checked them
+			cpu = own + children
 		}
 		sum += cpu
 	}

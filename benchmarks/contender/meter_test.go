@@ -77,7 +77,8 @@ func TestMeterAddsUpATree(t *testing.T) {
 		}
 		stat := fmt.Sprintf("%d (beam.smp) S %d 7 7 0 -1 4194304 100 200 3 4 %d 0 %d 0 20 0", pid, parent, ticks, waitedFor)
 		status := fmt.Sprintf("Name:\tbeam.smp\nVmHWM:\t%d kB\nVmRSS:\t%d kB\nRssAnon:\t%d kB\n", kib, kib, kib)
-		for name, text := range map[string]string{"stat": stat, "status": status} {
+		io := fmt.Sprintf("rchar: 1\nread_bytes: %d\nwrite_bytes: 2\n", 512*(ticks+waitedFor))
+		for name, text := range map[string]string{"stat": stat, "status": status, "io": io} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -99,6 +100,9 @@ func TestMeterAddsUpATree(t *testing.T) {
 	used, err := m.End()
 	if err != nil || used.CPU != 13*clockTick || used.PeakRSS != 1200<<10 || used.PeakAnon < 1100<<10 {
 		t.Errorf("%+v, %v", used, err)
+	}
+	if used.DiskRead == nil || *used.DiskRead != 13*512 {
+		t.Errorf("disk reads are missing or wrong: %+v", used)
 	}
 	if err := os.RemoveAll(filepath.Join(proc, "10")); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // clockTick is the unit of times in /proc: USER_HZ is 100 on every platform that Go runs on.
@@ -63,8 +65,21 @@ func (m *Meter) children() (map[int][]int, error) {
 
 // statCPU reads user and system time from /proc/PID/stat, and those of children that have ended and been
 // waited for: with them, the sum over a tree only grows when children end.
-func statCPU(stat []byte) (sum time.Duration, err error) {
-	for field := 14; field <= 17; field++ {
+func statCPU(stat []byte) (time.Duration, error) { return statTimes(stat, 14, 17) }
+
+// processCPU returns the exact CPU time of a process, without its children.
+func processCPU(pid int) (time.Duration, error) {
+	// clock_getcpuclockid(3): the process id inverted, and 2 for what the scheduler has counted.
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil {
+		return 0, fmt.Errorf("CPU time of process %d: %w", pid, err)
+	}
+	return time.Duration(used.Nano()), nil
+}
+
+// statTimes adds up a range of fields that count clock ticks.
+func statTimes(stat []byte, first, last int) (sum time.Duration, err error) {
+	for field := first; field <= last; field++ {
 		ticks, err := statNumber(stat, field)
 		if err != nil {
 			return 0, err
