@@ -73,7 +73,7 @@ func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions
 	against := flags.StringArray("against", nil, "broker to measure; can be repeated, and the first is the baseline")
 	flags.IntVar(&o.cfg.Rounds, "rounds", 1, "runs per workload and broker; the report shows medians")
 	flags.Float64Var(&o.cfg.Scale, "scale", 1, "multiply all message counts by this factor")
-	flags.DurationVar(&o.cfg.RunTime, "run-time", 0, "in the suites compare, ordinary, amqp1 and amqp010, send fewer messages so that a run fits into this time; 0 is unlimited")
+	flags.DurationVar(&o.cfg.RunTime, "run-time", 0, "in the suites compare, ordinary, apps, amqp1 and amqp010, send fewer messages so that a run fits into this time; 0 is unlimited")
 	flags.StringSliceVar(&o.cfg.Only, "only", nil, "run only these workloads: names, W numbers, or a varied parameter such as bindings")
 	flags.StringVar(&o.out, "out", "", "folder for report.md, results.json and the charts")
 	flags.StringArrayVar(&o.notes, "note", nil, "add a line to the report, such as a version; can be repeated")

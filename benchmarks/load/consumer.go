@@ -143,6 +143,8 @@ type progress struct {
 	measured goal // when the measurement ends
 	all      goal // when nothing more is to come
 	aborted  atomic.Bool
+
+	operations atomic.Uint64 // performed by the producers of modeApp
 }
 
 // free says that nobody needs to keep in step any more.

@@ -4,6 +4,8 @@
 // The generator has its own client so that it costs far less than a broker. It encodes a message once and only restamps it,
 // parses input in place, and does not allocate per message. Its cost is still reported beside the broker's.
 //
+// The workloads of [Apps] imitate stock clients instead. They make blocking calls, and write each publish and ack separately.
+//
 // Results from a broker that loses messages are worthless, so every run is checked. Each body carries its producer and
 // sequence number. A lost, duplicated, reordered or misrouted message is a fault. [Workload.Unchecked] lists the checks
 // that a workload does not allow, and why.

@@ -53,10 +53,7 @@ func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *mag
 		count += len(routes)
 	}
 	m := &magazine{stamped: w.stamped(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
-	content := make([]byte, w.Size.most())
-	for i := range content { // not all zeros, for brokers that compress
-		content[i] = byte(i*7 + i>>8)
-	}
+	content := newBody(w.Size.most())
 	for i, size := range w.Size.sample(count) {
 		buf, s := encode(m.buf, routes[i%len(routes)], content[:size])
 		s.start, s.end = len(m.buf), len(buf)
@@ -64,6 +61,15 @@ func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *mag
 		m.slots = append(m.slots, s)
 	}
 	return m
+}
+
+// newBody returns a body that is not all zeros, since a broker may compress it.
+func newBody(size int) []byte {
+	body := make([]byte, size)
+	for i := range body {
+		body[i] = byte(i*7 + i>>8)
+	}
+	return body
 }
 
 // properties returns the properties of the messages that take a route.

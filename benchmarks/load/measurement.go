@@ -84,6 +84,9 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 			return nil, fmt.Errorf("declare the workload's queues and exchanges: %w", err)
 		}
 	}
+	if w.Mode == modeApp {
+		return m.runApp(ctx)
+	}
 	m.byQueue = make([][]*ledger, w.Queues)
 	m.progress = newProgress()
 	m.published = account{m.routing, make([]uint64, w.Producers)}

@@ -126,6 +126,9 @@ func (m *Measurement) end(r *running, result *Result) error {
 	used, err := m.Meter.End()
 	r.window.machine.End(processors.Own() - r.window.own + used.CPU + used.Beside)
 	result.Broker = costOf(used)
+	if r.consume && !r.produce {
+		result.Broker.DiskRead = used.DiskRead
+	}
 	if len(m.links) < manyConnections || err != nil {
 		return err
 	}
@@ -157,7 +160,8 @@ func (c *counters) published(w *Workload) uint64 {
 }
 
 func (m *Measurement) counters() counters {
-	c := counters{delivered: uint64(m.progress.count.Load())}
+	operations := m.progress.operations.Load()
+	c := counters{sent: operations, confirmed: operations, delivered: uint64(m.progress.count.Load())}
 	for _, p := range m.producers {
 		c.sent += p.sent.Load()
 		c.confirmed += p.confirmed.Load()

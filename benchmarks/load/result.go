@@ -58,6 +58,7 @@ type Cost struct {
 	PeakRSS  int64         `json:"peak_rss"`  // with the log's mapped files
 	PeakAnon int64         `json:"peak_anon"` // without
 	Mallocs  uint64        `json:"mallocs,omitempty"`
+	DiskRead *int64        `json:"disk_read,omitempty"` // bytes, of a drain; nil if unknown
 }
 
 // Neighbour is another load on the same broker.

@@ -54,6 +54,11 @@ func (w *Workload) nameOf(i int) string {
 }
 
 func declaration(w *Workload, name string) amqp.Method {
+	if w.app.ttl > 0 && name == w.queueName(1) {
+		return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: amqp.Table{
+			"x-message-ttl": int32(w.app.ttl.Milliseconds()), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": w.queueName(0),
+		}}
+	}
 	return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: w.Arguments}
 }
 

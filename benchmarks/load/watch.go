@@ -67,7 +67,10 @@ func (m *Measurement) timers(r *running) (warm, enough <-chan time.Time) {
 
 // setGoals says how many deliveries are to come, now that all is published.
 func (m *Measurement) setGoals(ctx context.Context, r *running) error {
-	if r.workload.Mode == ModeConsume {
+	switch r.workload.Mode {
+	case modeApp:
+		return nil // its goals are known from the start
+	case ModeConsume:
 		return m.aimAtWhatIsThere(ctx)
 	}
 	before := m.deliveries()
@@ -176,7 +179,7 @@ func (s *stall) check() error {
 		return nil
 	}
 	idle := at - s.since
-	if idle < m.Patience {
+	if idle < m.Patience+m.Workload.app.ttl {
 		return nil
 	}
 	return fmt.Errorf("no progress for %v, with %d messages sent, %d confirmed and %s delivered",

@@ -40,6 +40,9 @@ func startServer(tb testing.TB, segmentSize int64) client.Address {
 // published and later delivered, and the parts have metrics of their own. cpu-µs/msg is the whole
 // process's, the generator's small part included; allocs/msg is the server's, since the generator has
 // none per message (TestGeneratorAllocatesNothing).
+//
+// The operations of Apps differ a hundredfold in cost. Each runs b.N millionths of its full size at most, so that none dominates
+// the profile. Their allocs/msg include the generator's.
 func BenchmarkWholePath(b *testing.B) {
 	for _, w := range Catalogue() {
 		if w.Rate > 0 || w.Mode == ModeDeclare {
@@ -49,21 +52,32 @@ func BenchmarkWholePath(b *testing.B) {
 			continue // this server has no TLS port
 		}
 		b.Run(w.Name, func(b *testing.B) {
-			b.StopTimer()
 			w.Messages = b.N
-			m := Measurement{Workload: w, Address: startServer(b, 0), Meter: &benchmarkMeter{b: b}}
-			results, err := m.Run(b.Context())
-			if err != nil {
-				b.Fatal(err)
+			for _, r := range runBenchmark(b, w) {
+				reportMetrics(b, r, float64(b.N))
 			}
-			for _, r := range results {
-				reportMetrics(b, r)
-			}
+		})
+	}
+	for _, w := range Apps() {
+		b.Run("apps/"+w.Name, func(b *testing.B) {
+			r := runBenchmark(b, scaleApp(w, min(float64(b.N)/1e6, 1)))[0]
+			reportMetrics(b, r, float64(r.messages()))
+			b.ReportMetric(1e3*r.PerMessage(r.Elapsed), "ns/op")
 		})
 	}
 }
 
-func reportMetrics(b *testing.B, r Result) {
+func runBenchmark(b *testing.B, w Workload) []Result {
+	b.StopTimer()
+	m := Measurement{Workload: w, Address: startServer(b, 0), Meter: &benchmarkMeter{b: b}}
+	results, err := m.Run(b.Context())
+	if err != nil {
+		b.Fatal(err)
+	}
+	return results
+}
+
+func reportMetrics(b *testing.B, r Result, n float64) {
 	if r.Failed() {
 		b.Errorf("%s: %s", r.Title(), r.Trouble())
 	}
@@ -71,7 +85,6 @@ func reportMetrics(b *testing.B, r Result) {
 	if r.Phase != "" {
 		prefix = r.Phase + "-"
 	}
-	n := float64(b.N)
 	b.ReportMetric(n/r.Elapsed.Seconds(), prefix+"msgs/s")
 	b.ReportMetric(r.PerMessage(r.Broker.CPU), prefix+"cpu-µs/msg")
 	b.ReportMetric(float64(r.Broker.Mallocs)/n, prefix+"allocs/msg")

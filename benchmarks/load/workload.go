@@ -87,6 +87,8 @@ type Workload struct {
 	Prefill int
 	// PerDelivery divides costs by deliveries, not by publishes.
 	PerDelivery bool
+
+	app app
 }
 
 // Mode is what a run is made of.

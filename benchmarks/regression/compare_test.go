@@ -201,3 +201,11 @@ func TestWrongArgumentsAreNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestAppsAreSelectedTogetherOrSingly(t *testing.T) {
+	for names, want := range map[string]int{"apps": 10, "rpc,a5": 2, "W1,apps,tx": 11} {
+		if found, err := find(names); err != nil || len(found) != want {
+			t.Errorf("%s: %d workloads, %v; want %d", names, len(found), err, want)
+		}
+	}
+}

@@ -68,8 +68,8 @@ func parse(args []string, errOut io.Writer) (o options, ok bool) {
 	flags.SetOutput(errOut)
 	base := flags.String("base", "", "millrace executable to compare with")
 	head := flags.String("head", "", "millrace executable that may be slower")
-	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10", "workloads, by name or W number")
-	flags.DurationVar(&o.time, "time", 20*time.Minute, "stop after this time, even if the result is still open")
+	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10,apps", "workloads, by name or number; apps is A1 to A10")
+	flags.DurationVar(&o.time, "time", 40*time.Minute, "stop after this time, even if the result is still open")
 	scale := flags.Float64("scale", 0.2, "multiply numbers of messages; at 0.2 a run takes half a second of CPU; with -in-turns the default is 1")
 	data := flags.String("data", "", "folder for the brokers' temporary data")
 	flags.BoolVar(&o.inTurns, "in-turns", false, "run the builds one after the other, count the kernel's threads too, and show wall time")
@@ -134,13 +134,20 @@ func positive(name string, value float64) error {
 // find returns the workloads that are named, each once.
 func find(names string) (found []load.Workload, err error) {
 	for name := range strings.SplitSeq(names, ",") {
-		w, ok := load.Find(strings.TrimSpace(name))
-		if !ok {
-			err = errors.Join(err, fmt.Errorf("no workload %q; 'millrace bench list' lists them", name))
-			continue
+		name = strings.TrimSpace(name)
+		named := slices.DeleteFunc(load.Apps(), func(w load.Workload) bool {
+			return name != "apps" && name != w.Name && !strings.EqualFold(name, w.ID)
+		})
+		if w, ok := load.Find(name); ok {
+			named = append(named, w)
 		}
-		if !slices.ContainsFunc(found, func(other load.Workload) bool { return other.Name == w.Name }) {
-			found = append(found, w)
+		if len(named) == 0 {
+			err = errors.Join(err, fmt.Errorf("no workload %q; 'millrace bench list' lists them", name))
+		}
+		for _, w := range named {
+			if !slices.ContainsFunc(found, func(other load.Workload) bool { return other.Name == w.Name }) {
+				found = append(found, w)
+			}
 		}
 	}
 	return found, err

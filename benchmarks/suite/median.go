@@ -135,6 +135,14 @@ func cost(result *load.Result) float64 {
 	return result.PerMessage(cpu)
 }
 
+// diskRead is the number of bytes that the broker read from disk for each message of a drain.
+func diskRead(result *load.Result) float64 {
+	if result.Broker == nil || result.Broker.DiskRead == nil || result.Delivered == 0 {
+		return math.NaN()
+	}
+	return float64(*result.Broker.DiskRead) / float64(result.Delivered)
+}
+
 // generator is the load generator's CPU time in microseconds.
 func generator(result *load.Result) float64 { return result.PerMessage(result.GeneratorCPU) }
 
@@ -163,8 +171,8 @@ func growth(result *load.Result) float64 {
 }
 
 // declaring is how many seconds all declarations took.
-func declaring(result *load.Result) float64 {
-	if result.Declared == 0 {
+func (r *Row) declaring(result *load.Result) float64 {
+	if r.Case.Workload.Mode != load.ModeDeclare || result.Declared == 0 {
 		return math.NaN()
 	}
 	return result.Elapsed.Seconds()

@@ -63,6 +63,10 @@ func (r *Report) compared(rows []*Row) []section {
 			table: r.sideBySide(rows, less, func(*Row) metric { return cost }), chart: chartCost,
 		},
 		{
+			title: "Disk reads", text: "Bytes that the broker read from disk per drained message. Reads from the page cache do not count. Lower is better.",
+			table: r.sideBySide(rows, neither, func(*Row) metric { return diskRead }),
+		},
+		{
 			title: "Cost of AMQP 1.0", text: "Each broker's CPU time over AMQP 1.0, divided by its own over AMQP 0-9-1.",
 			table: r.protocolCosts(rows, "A"),
 		},
@@ -84,7 +88,7 @@ func (r *Report) compared(rows []*Row) []section {
 		},
 		{
 			title: "Declaration time", text: "Seconds to declare all queues, one at a time. Lower is better.",
-			table: r.sideBySide(rows, less, func(*Row) metric { return declaring }),
+			table: r.sideBySide(rows, less, func(row *Row) metric { return row.declaring }),
 		},
 		{
 			title: "Evenness", text: "The least-served consumer's deliveries as a percentage of an even share, while all queues and consumers were busy. 100 is perfectly even.",

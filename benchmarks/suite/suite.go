@@ -27,7 +27,7 @@ type Case struct {
 
 // All returns the suites.
 func All() []Suite {
-	return []Suite{Compare(), Ordinary(), AMQP1(), AMQP010(), Scaling(), Neighbours()}
+	return []Suite{Compare(), Ordinary(), apps(), AMQP1(), AMQP010(), Scaling(), Neighbours()}
 }
 
 // Find returns the suite of that name.
@@ -47,6 +47,14 @@ func Compare() Suite {
 		if w.AMQP091() {
 			s.Cases = append(s.Cases, Case{Workload: w})
 		}
+	}
+	return s
+}
+
+func apps() Suite {
+	s := Suite{Name: "apps", Summary: "ten kinds of application, with message properties and single acks"}
+	for _, w := range load.Apps() {
+		s.Cases = append(s.Cases, Case{Workload: w})
 	}
 	return s
 }

@@ -160,6 +160,7 @@ func sample(t *testing.T) *Report {
 	backlog := o.rowsOf(Case{Workload: find("W4")})
 	backlog[0].Results[0], backlog[1].Results[0] = []load.Result{result(7, 1)}, []load.Result{result(8, 1)}
 	backlog[1].Results[0][0].Faults.Lost = 3
+	backlog[1].Results[0][0].Broker.DiskRead = new(int64(8 * 4096))
 	backlog[1].Results[0][0].Evenness = &load.Evenness{Consumers: load.Shares{Count: 2, LeastOfEven: 0.95}}
 	declared := o.rowsOf(Case{Workload: find("W11")})[0]
 	declared.Results[0] = []load.Result{{Declared: 10_000, Elapsed: 2 * time.Second, Growth: &load.Growth{What: "queue", Count: 10_000, Bytes: 20_480_000}}}
@@ -182,6 +183,7 @@ func TestReportHasMediansAndRatios(t *testing.T) {
 		"| W9 | persistent 1 KiB, confirmed, 5,000 per second: end to end | 0.120 / 0.800 / 3.00 | rate not reached |",
 		"other processes used CPU time in 2 of 2 measurements; at worst (paced-1k, fast, round 1) other processes used 0.5 of 2 CPUs",
 		"| W4 | persistent 1 KiB, confirmed, publish only | 7.00 | – | – |", "| W5 | drain of that backlog | 8.00 | – | – |",
+		"## Disk reads", "| W5 | drain of that backlog | 4,096 | – |",
 		"| W11 | 10,000 durable queues declared | 5,000 | – | – |",
 		"| W11 | 10,000 durable queues declared | 2.00 | – | – |",
 		"## Evenness", "| W5 | drain of that backlog | 95.0 | – |",
