@@ -30,6 +30,7 @@ type conn struct {
 	}
 
 	in         frontend.Input
+	nagle      frontend.NagleWatch
 	assembler  wire.Assembler
 	state      state
 	login      access.Login
@@ -131,7 +132,7 @@ func (c *conn) readOnce() error {
 		c.readFailed = true
 		return err
 	}
-	if c.now = c.Config.Now(); c.answered {
+	if c.now = c.Config.Now(); c.nagle.NeedsAck(c.Conn, c.now) || c.answered {
 		c.answered = false
 		c.QuickAck()
 	}

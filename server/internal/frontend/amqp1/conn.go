@@ -34,6 +34,7 @@ type conn struct {
 	channelMax             uint16
 
 	in         frontend.Input
+	nagle      frontend.NagleWatch
 	state      state
 	mechanism  wire.Symbol // while a challenge waits for its response
 	login      access.Login
@@ -113,7 +114,7 @@ func (c *conn) readOnce() error {
 		c.readFailed = true
 		return err
 	}
-	if c.now = c.Config.Now(); c.answered {
+	if c.now = c.Config.Now(); c.nagle.NeedsAck(c.Conn, c.now) || c.answered {
 		c.answered = false
 		c.QuickAck()
 	}

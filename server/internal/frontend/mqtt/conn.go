@@ -25,6 +25,7 @@ type conn struct {
 	server *Server // immutable
 
 	in      input
+	nagle   frontend.NagleWatch
 	channel *broker.Session // nil until first needed
 	session *session
 
@@ -137,6 +138,9 @@ func (c *conn) read() error {
 			continue
 		}
 		c.lastInput = c.server.broker.Now()
+		if c.nagle.NeedsAck(&c.Conn, c.lastInput) {
+			c.QuickAck()
+		}
 		if c.Throttle(len(data), c.lastInput) {
 			c.lastInput = c.server.broker.Now()
 		}
