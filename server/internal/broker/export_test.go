@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -260,3 +261,12 @@ func (vh *VHost) StoreBatch(batch *state.Batch) error {
 
 // TermLog returns the log that takes changes of the topology.
 func (b *Broker) TermLog() state.Log { return b.term }
+
+// UnreadIDs returns how many records a lookup of an unknown message id would read first.
+func (c *Connection) UnreadIDs() (n int) {
+	for q := range c.vhost.QueuesInTurn {
+		some, _, _ := q.Candidates(nil, queue.WaiterNames{}, Scheduled|Retrying|Parked, 0, waitersAtOnce)
+		n += len(some)
+	}
+	return n
+}

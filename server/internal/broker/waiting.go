@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -156,17 +157,15 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 	}
 	var some []queue.Waiter
 	for more := true; more && after < last; {
-		vh.Queues.Lock()
-		some, err = q.Waiters(some[:0], query.States, after, waitersAtOnce)
-		vh.Queues.Unlock()
-		if err != nil || len(some) == 0 {
+		if len(query.MessageIDs) > 0 {
+			some, after, err = filter.nextByID(vh, q, some[:0], after)
+		} else {
+			some, after, err = filter.next(vh, q, some[:0], after)
+		}
+		if err != nil {
 			return err
 		}
-		after = some[len(some)-1].LSN
 		some = slices.DeleteFunc(some, func(w queue.Waiter) bool { return w.LSN > last })
-		if some, err = filter.apply(vh.broker, some); err != nil {
-			return err
-		}
 		if _, err := c.mayRead(name); err != nil || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
@@ -179,49 +178,85 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 	return nil
 }
 
-// waiterFilter holds the message ids and records of a query.
+// waiterFilter selects the messages of a query.
 type waiterFilter struct {
+	states  WaitState
 	ids     map[string]bool
 	records map[segment.LSN]bool
+	names   queue.WaiterNames
 }
 
-func newWaiterFilter(query WaitingQuery) waiterFilter {
-	f := waiterFilter{make(map[string]bool), make(map[segment.LSN]bool)}
+func newWaiterFilter(query WaitingQuery) *waiterFilter {
+	f := &waiterFilter{states: query.States, ids: make(map[string]bool), records: make(map[segment.LSN]bool)}
 	for _, id := range query.MessageIDs {
 		f.ids[id] = true
+	}
+	for id := range f.ids {
+		f.names.IDs = append(f.names.IDs, queue.IDKey([]byte(id)))
 	}
 	for _, lsn := range query.Records {
 		f.records[lsn] = true
 	}
+	f.names.Records = slices.Collect(maps.Keys(f.records))
 	return f
 }
 
-// apply removes the waiters that the query does not name. It reads message ids from the log.
-func (f waiterFilter) apply(b *Broker, all []queue.Waiter) ([]queue.Waiter, error) {
-	if len(f.ids)+len(f.records) == 0 {
-		return all, nil
+// next returns selected messages after a record, in the empty slice buf, and the record up to which it has searched.
+func (f *waiterFilter) next(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
+	vh.Queues.Lock()
+	some, err := q.Waiters(buf, f.states, after, waitersAtOnce)
+	vh.Queues.Unlock()
+	if err != nil || len(some) == 0 {
+		return nil, ^segment.LSN(0), err
 	}
+	reached := some[len(some)-1].LSN
+	return slices.DeleteFunc(some, func(w queue.Waiter) bool { return len(f.records) > 0 && !f.records[w.LSN] }), reached, nil
+}
+
+// nextByID is next for a query with message ids. It reads the ids of the queue's candidates from the log.
+func (f *waiterFilter) nextByID(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
+	vh.Queues.Lock()
+	some, reached, err := q.Candidates(buf, f.names, f.states, after, waitersAtOnce)
+	vh.unlockState()
+	if err != nil || len(some) == 0 {
+		return some, reached, err
+	}
+	named, err := f.readIDs(vh.broker, some)
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	q.NoteIDs(some)
+	return append(some[:0], named...), reached, err
+}
+
+// readIDs sets the IDs of candidates, and returns those that the query names.
+func (f *waiterFilter) readIDs(b *Broker, candidates []queue.Waiter) (named []queue.Waiter, _ error) {
 	view := b.NewView()
 	defer view.Release()
-	kept := all[:0]
-	for _, w := range all {
-		named := f.records[w.LSN]
-		if !named && len(f.ids) > 0 {
-			err := view.Read(w.LSN, func(record segment.Record) error {
-				m, err := message.Stored(record)
-				named = err == nil && m.Header.Has(amqp.PropertyMessageID) && f.ids[string(m.Header.Shortstr(amqp.PropertyMessageID))]
-				return err
-			})
-			if err != nil && b.historyAwaitsRepair(w.LSN) {
-				return nil, ErrNotLeader
-			}
-			if err != nil && !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt) { // it has left the queue, or has no id any more
-				return nil, fmt.Errorf("record %d: %w", w.LSN, err)
-			}
+	for i, w := range candidates {
+		if f.records[w.LSN] {
+			named = append(named, w)
+			continue
 		}
-		if named {
-			kept = append(kept, w)
+		key, wanted := queue.NoKey, false
+		err := view.Read(w.LSN, func(record segment.Record) error {
+			m, err := message.Stored(record)
+			if err == nil && m.Header.Has(amqp.PropertyMessageID) {
+				id := m.Header.Shortstr(amqp.PropertyMessageID)
+				key, wanted = queue.IDKey(id), f.ids[string(id)]
+			}
+			return err
+		})
+		switch {
+		case err == nil:
+			candidates[i].ID = key
+		case b.historyAwaitsRepair(w.LSN):
+			return nil, ErrNotLeader
+		case !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt): // it has left the queue, or has no id any more
+			return nil, fmt.Errorf("record %d: %w", w.LSN, err)
+		}
+		if wanted {
+			named = append(named, w)
 		}
 	}
-	return kept, nil
+	return named, nil
 }

@@ -87,6 +87,25 @@ func TestWaitsSurviveCompaction(t *testing.T) {
 	}, checkWaits)
 }
 
+func TestCancelByIDReadsEachIDOnceAndFindsRestoredMessages(t *testing.T) {
+	c := withHistory(t)
+	c.durable("q")
+	for _, id := range []string{"twice", "a", "", "twice", "b", "c"} {
+		c.sendWith("q", id, delayedBy(aDay))
+	}
+	cancel := func() int {
+		n, err := c.DropWaiting(t.Context(), "q", broker.WaitingQuery{States: anyWait, MessageIDs: []string{"twice"}})
+		want(t, "cancel", err, nil)
+		return n
+	}
+	want(t, "cancelled", []int{cancel(), cancel()}, []int{2, 0})
+	want(t, "records to read", c.UnreadIDs(), 0)
+	c.undoLast("q", past.Cancellation)
+	want(t, "records to read after the undo", c.UnreadIDs(), 2)
+	c.sendWith("q", "twice", delayedBy(aDay))
+	want(t, "cancelled after the undo", cancel(), 3)
+}
+
 func TestCommittedRetrySurvives(t *testing.T) {
 	afterEach(t, func(f *fixture, c *client) {
 		c.durableWith("q", amqp.Table{"x-retry-delays": "1h", "x-delayed-retry-type": "all", "x-delayed-retry-min": (2 * time.Hour).Milliseconds()})

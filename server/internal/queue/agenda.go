@@ -17,7 +17,7 @@ type Agenda struct {
 	OnChange func()
 	// Now, if set, returns the time in ms at which a message begins to wait. Otherwise that is the time of the last dispatch.
 	Now func() int64
-	// KeyLimit, if set, returns the bytes that all queues may use for their groups; 0 is no limit.
+	// KeyLimit, if set, returns the bytes that all queues may use for their groups, and again for their id indexes; 0 is no limit.
 	KeyLimit func() int64
 
 	dispatched   int64 // when, in ms
@@ -25,6 +25,7 @@ type Agenda struct {
 	keyBytes     int64
 	keyless      []keyless // see keys.go
 	ownerBytes   int64     // see group_owners.go
+	idBytes      int64     // see waiter_ids.go
 	outOfMemory  []*Queue  // their scans for groups wait for KeyLimit
 
 	changes []*Change

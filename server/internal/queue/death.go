@@ -268,6 +268,9 @@ func (q *Queue) nextTime() int64 {
 	if q.waits {
 		at = earlier(at, q.nextWake())
 	}
+	if q.ids != nil {
+		at = earlier(at, q.ids.expires)
+	}
 	if q.mayExpire() {
 		at = earlier(at, q.used+q.rules.Expires)
 	}

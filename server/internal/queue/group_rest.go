@@ -130,7 +130,7 @@ func (q *Queue) storeShortened(key Key, g messageGroup, n int) {
 	all.byKey[key] = g
 }
 
-// withinKeyLimit reports whether the groups of all queues may use the given memory.
+// withinKeyLimit reports whether the groups, or the id indexes, of all queues may use the given memory.
 func (a *Agenda) withinKeyLimit(bytes int64) bool {
 	if a.KeyLimit == nil {
 		return true

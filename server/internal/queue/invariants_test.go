@@ -78,3 +78,6 @@ func (l *lane) checkWaited() error {
 	}
 	return nil
 }
+
+// IDBytes returns the memory of all id indexes.
+func IDBytes(a *Agenda) int64 { return a.idBytes }

@@ -118,6 +118,7 @@ type Queue struct {
 	letters  *deadLetters
 
 	waits     bool        // messages may wait: see waiting.go
+	ids       *idIndex    // nil unless waiting messages were looked up by id
 	postponed []postponed // the earliest first
 	keys      *keys       // nil without a key header
 	selecting []*Consumer // those with selections
@@ -356,6 +357,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.closeDeleted()
 	q.deleted = true
 	q.removeAll()
+	q.discardIDs()
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
 	for _, l := range q.levels {

@@ -53,7 +53,14 @@ func (q *Queue) PrepareRestore(messages *segment.RestoreList) error {
 
 // Restore adds older messages. Their time to live counts from the time that the list gives them.
 func (q *Queue) Restore(messages *segment.RestoreList) {
-	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Insert(entries) })
+	q.byLane(messages, func(l *lane, entries []index.Entry) {
+		l.Insert(entries)
+		for i := range entries {
+			if entries[i].Wait != 0 {
+				q.noteWaiter(entries[i].LSN)
+			}
+		}
+	})
 	q.rescan()
 	q.changing()
 	q.agenda.schedule(q)

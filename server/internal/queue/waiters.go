@@ -21,8 +21,10 @@ const (
 type Waiter struct {
 	LSN  segment.LSN
 	Wait segment.Wait
+	ID   Key // for NoteIDs: an IDKey, NoKey if the message has no id, or 0 if it was not read
 
-	released entry // set by BeginRelease
+	state    index.States // set by Candidates
+	released entry        // set by BeginRelease
 }
 
 // Waiters appends up to most messages after a record that wait for one of the given reasons, in log order.

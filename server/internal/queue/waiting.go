@@ -78,6 +78,7 @@ func (q *Queue) startWait(e entry, w segment.Wait) {
 	}
 	l.SetWait(e.position, w)
 	l.Hold(e.position)
+	q.noteWaiter(e.lsn)
 	q.waits = true
 	q.changing()
 	q.agenda.schedule(q) // sets the timer
@@ -116,12 +117,14 @@ func (q *Queue) endWaits(now int64) {
 		}
 	}
 	q.admitDue()
+	q.expireIDs(now)
 }
 
 // PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
 // must follow before the state lock is released.
 func (q *Queue) PreparePurge() {
 	q.restoreAside()
+	q.discardIDs()
 	if q.waits {
 		for l := range q.lanes.each {
 			l.UnholdAll()

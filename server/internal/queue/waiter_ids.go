@@ -1,0 +1,182 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Message ids are only in the log. So that a lookup by id need not read every waiting message, the queue remembers hashes of the ids that
+// lookups have read. Publishes and removals do not touch this id index: a lookup adds the new messages, and checks the entries that it finds.
+// The index is not stored, and may be discarded at any time.
+
+// idIndex lists every waiting message up to a record, except those that are known to have no id. A message's key is the [IDKey] of its id.
+// Until the id has been read, the key is the message's state. Entries may outlast the wait.
+type idIndex struct {
+	records keyedRecords
+	covered segment.LSN
+	expires int64 // in ms
+	full    bool  // memory was too short to cover all messages
+	bytes   int64 // counted in Agenda.idBytes
+}
+
+const (
+	// idIndexIdleMillis is how long an unused id index is kept.
+	idIndexIdleMillis = 3_600_000
+	// idIndexFullMillis is how long a full one is kept, because the messages that it covers may have left.
+	idIndexFullMillis = 60_000
+)
+
+// IDKey returns the key of a message id.
+func IDKey(id []byte) Key { return max(MakeKey(id), Key(index.StatesAll)+1) }
+
+// WaiterNames selects the messages that have one of the ids, and those in one of the records.
+type WaiterNames struct {
+	IDs     []Key // from IDKey, without repeats
+	Records []segment.LSN
+}
+
+// Candidates is like Waiters, but leaves out messages that are known not to be named. The caller reads the ids of the others, and
+// reports them to NoteIDs. The search has come as far as reached, and goes on from there even if nothing was appended.
+func (q *Queue) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, most int) (_ []Waiter, reached segment.LSN, _ error) {
+	if n, _ := q.count(in & index.StatesWaiting); n == 0 || q.deleted {
+		return dst, lastLSN, q.Err()
+	}
+	x := q.useIDs()
+	defer q.agenda.setTimer(q)
+	if after >= x.covered && !q.extendIDs(most) {
+		all, err := q.Waiters(dst, in, after, most)
+		if len(all) == len(dst) {
+			return all, lastLSN, err
+		}
+		return all, all[len(all)-1].LSN, err
+	}
+	found, reached := x.find(names, in, after, most)
+	for _, r := range found {
+		switch _, e, state := q.lookup(r.lsn); {
+		case q.Err() != nil:
+			return dst, after, q.Err()
+		case state&index.StatesWaiting == 0, r.key <= Key(index.StatesAll) && r.key != Key(state) && r.key != 0:
+			x.records.remove(r)
+		case state&in != 0 && r.lsn > after:
+			dst, after = append(dst, Waiter{LSN: r.lsn, Wait: e.Wait, state: state}), r.lsn
+		}
+	}
+	q.chargeIDs()
+	return dst, max(reached, after), q.Err()
+}
+
+// find returns the entries in (after, reached] that may be named, in log order. There are about most of them unless the index ends sooner.
+// Named records have the key 0.
+func (x *idIndex) find(names WaiterNames, in WaitStates, after segment.LSN, most int) (found []keyedRecord, reached segment.LSN) {
+	reached = x.covered
+	trim := func() {
+		slices.SortFunc(found, func(a, b keyedRecord) int { return cmp.Compare(a.lsn, b.lsn) })
+		if len(found) > most {
+			reached = found[most-1].lsn
+			found = slices.DeleteFunc(found, func(r keyedRecord) bool { return r.lsn > reached })
+		}
+	}
+	for _, lsn := range names.Records {
+		if after < lsn && lsn <= reached {
+			found = append(found, keyedRecord{lsn: lsn})
+		}
+	}
+	keys := slices.Clip(names.IDs)
+	for rest := in; rest != 0; rest &= rest - 1 {
+		keys = append(keys, Key(rest&-rest))
+	}
+	for _, key := range keys {
+		for r := range x.records.after(key, after) {
+			if r.lsn > reached {
+				break
+			}
+			if found = append(found, r); len(found) > 2*most {
+				trim()
+			}
+		}
+	}
+	trim()
+	return found, reached
+}
+
+// NoteIDs remembers the ID of each candidate that has it set.
+func (q *Queue) NoteIDs(candidates []Waiter) {
+	if q.ids == nil {
+		return
+	}
+	for _, w := range candidates {
+		if w.ID != 0 && q.ids.records.remove(keyedRecord{Key(w.state), w.LSN}) && w.ID != NoKey {
+			q.ids.records.add(keyedRecord{w.ID, w.LSN})
+		}
+	}
+	q.chargeIDs()
+}
+
+// useIDs returns the id index, which it creates if necessary.
+func (q *Queue) useIDs() *idIndex {
+	if q.ids == nil {
+		q.ids = &idIndex{}
+	}
+	if !q.ids.full {
+		q.ids.expires = q.agenda.now() + idIndexIdleMillis
+	}
+	return q.ids
+}
+
+// extendIDs makes the id index cover up to most further messages, and reports whether it has grown.
+func (q *Queue) extendIDs(most int) bool {
+	x, before := q.ids, q.ids.covered
+	if !q.agenda.withinKeyLimit(q.agenda.idBytes / 3 * 4) { // leaves room for older messages that begin to wait
+		x.full, x.expires = true, min(x.expires, q.agenda.now()+idIndexFullMillis)
+		return false
+	}
+	for range most {
+		l, e, state := q.seek(x.covered+1, index.StatesWaiting)
+		if l == nil {
+			break
+		}
+		x.records.add(keyedRecord{Key(state), e.LSN})
+		x.covered = e.LSN
+	}
+	q.chargeIDs()
+	return x.covered > before
+}
+
+// noteWaiter must be called for each message that begins to wait, unless it has just been pushed.
+func (q *Queue) noteWaiter(lsn segment.LSN) {
+	if q.ids == nil || lsn > q.ids.covered {
+		return
+	}
+	_, _, state := q.lookup(lsn)
+	q.ids.records.add(keyedRecord{Key(state), lsn})
+	if q.chargeIDs(); q.Err() != nil || !q.agenda.withinKeyLimit(q.agenda.idBytes) {
+		q.discardIDs()
+	}
+}
+
+func (q *Queue) chargeIDs() {
+	bytes := q.ids.records.bytes()
+	q.agenda.idBytes += bytes - q.ids.bytes
+	q.ids.bytes = bytes
+}
+
+// expireIDs discards an id index that has expired or is mostly stale. In the second case, the next lookup reads fewer messages than
+// there were stale entries, so the cost per message stays constant.
+func (q *Queue) expireIDs(now int64) {
+	if q.ids == nil {
+		return
+	}
+	if waiting, _ := q.count(index.StatesWaiting); q.ids.expires <= now || q.ids.records.len > 2*waiting {
+		q.discardIDs()
+	}
+}
+
+func (q *Queue) discardIDs() {
+	if q.ids != nil {
+		q.agenda.idBytes -= q.ids.bytes
+		q.ids = nil
+	}
+}
