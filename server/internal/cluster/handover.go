@@ -128,6 +128,9 @@ func (o *opening) handOverLocked(successor member, why string) {
 	}
 	close(o.drain)
 	r.spawnLocked(func() {
+		r.mu.Lock()
+		o.proposeLocked() // later batches are proposed at once
+		r.unlock()
 		// A hung disk may block the broker, so nothing here waits for it without a limit.
 		select {
 		case <-o.drained:

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/follower"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -86,17 +84,8 @@ func (o *opening) appended(b wal.Stored) {
 		for _, s := range o.senders {
 			signal(s.wake)
 		}
-	case o.serving.Err() == nil: // otherwise raft may be handing over, and the batch is cut later
-		entry, err := entryOf(b)
-		r.driveLocked(input{}, func() {
-			if err == nil {
-				err = r.raft.Step(&pb.Message{Type: pb.MsgProp.Enum(), From: new(uint64(r.id)), Entries: []*pb.Entry{entry}})
-			}
-		})
-		if err != nil { // a later proposal would get this batch's index
-			r.logger.Error("a batch could not be proposed", "error", err)
-			r.cancel(errStartOver)
-		}
+	default:
+		o.queueProposalLocked(b)
 	}
 	r.noteSyncedLocked(o.log.Synced()) // the syncer does not take the append lock, so it may be done already
 }
@@ -215,7 +204,9 @@ type leadership struct {
 	since        time.Time
 	senders      map[memberID]*sender
 	joining      map[string]member
-	pastCommits  [2]uint64 // the commit index at the last two reports
+	pastCommits  [2]uint64     // the commit index at the last two reports
+	proposals    []wal.Stored  // written, and not yet given to raft
+	wakeProposer chan struct{} // nil until the proposer runs
 	handingOver  bool
 	unfit        string // why the node wants to hand over
 	unfitAt      time.Time
