@@ -1,6 +1,7 @@
 package routingkey
 
 import (
+	"bytes"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/xnative"
@@ -26,7 +27,7 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 		keys = append(keys, []byte(OfFilter(string(topic))))
 	}
 	// In other protocols CC and BCC mean nothing, and for a moved message those queues got their copies when it was first published.
-	if flags&(segment.FlagNative|segment.FlagMoved) != 0 {
+	if flags&(segment.FlagNative|segment.FlagMoved) != 0 || !bytes.Contains(table, []byte("CC")) {
 		return keys
 	}
 	for _, name := range [...]string{"CC", "BCC"} { // CC-01

@@ -14,7 +14,7 @@ const TopicHeader = "x-mqtt-topic"
 // so a header that was copied to a message with another key has no effect.
 func HeaderTopic(h *amqp.Header, key []byte) []byte {
 	table, ok := h.Headers()
-	if !ok {
+	if !ok || !bytes.Contains(table, []byte(TopicHeader)) { // searching is faster than parsing
 		return nil
 	}
 	value, _, _ := table.Lookup(TopicHeader)
