@@ -72,17 +72,29 @@ func (m *Mapping) ReleasePages() error { return unix.Madvise(m.data, unix.MADV_D
 // BringIn reads a part from the disk unless the kernel has all of it, and reports whether it had to. from is a multiple of the page size.
 // What fails here shows when the bytes are read, and before Linux 5.14 it reads nothing. The caller has a lease.
 func (m *Mapping) BringIn(from, to int64) (missed bool) {
-	size := int64(len(m.data))
+	if m.Cached(from, to) {
+		return false
+	}
+	_ = unix.Madvise(m.part(from, to), unix.MADV_POPULATE_READ)
+	return true
+}
+
+// Cached reports whether the kernel has all pages of a part, or does not tell. from is a multiple of the page size. The caller has a lease.
+func (m *Mapping) Cached(from, to int64) bool {
 	var resident [64]byte
 	page := os.Getpagesize()
-	for part := range slices.Chunk(m.data[min(from, size):min(to, size)], len(resident)*page) {
+	for part := range slices.Chunk(m.part(from, to), len(resident)*page) {
 		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&resident)))
 		if errno == 0 && slices.Contains(resident[:(len(part)+page-1)/page], 0) {
-			_ = unix.Madvise(part, unix.MADV_POPULATE_READ)
-			missed = true
+			return false
 		}
 	}
-	return missed
+	return true
+}
+
+func (m *Mapping) part(from, to int64) []byte {
+	size := int64(len(m.data))
+	return m.data[min(from, size):min(to, size)]
 }
 
 // Cool releases pages.

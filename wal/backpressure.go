@@ -26,6 +26,12 @@ func (l *Log) Tight() <-chan struct{} {
 	return l.mu.roomChanged
 }
 
+// throttled reports whether Tight was called recently.
+func (l *Log) throttled() bool {
+	at := l.throttledAt.Load()
+	return at != 0 && l.cfg.Now()-at < gentleFor.Milliseconds()
+}
+
 // signalRoomLocked wakes appends that wait for a spare, and callers that wait for Tight.
 func (l *Log) signalRoomLocked() {
 	l.room.Broadcast()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // A goroutine that waits for the disk in a page fault keeps its processor, and Go does not know. Two consumers of an old backlog could
@@ -24,9 +26,45 @@ const coldRounds = int32(time.Second / releaseEvery)
 // Cold reports whether the record given last is in a file that comes from the disk. After Release it is false.
 func (v *View) Cold() bool { return v.current != nil && v.current.coldFor.Load() > 0 }
 
+// partShift is the base 2 logarithm of the size of the file's parts.
+func (s *segmentFile) partShift() int {
+	return max(bits.Len64(uint64(s.size-1)/uint64(64*len(s.warmed))), 18)
+}
+
+// cached reports whether the parts that hold a range of records are in memory. The caller holds a lease.
+func (s *segmentFile) cached(from, to int64) bool {
+	shift := s.partShift()
+	for part := from >> shift; part <= (to-1)>>shift; part++ {
+		if s.warmed.has(part) {
+			continue
+		}
+		if !s.mapping.Cached(part<<shift, min((part+1)<<shift, s.end.Load())) {
+			return false
+		}
+		s.warmed.add(part)
+		s.seen.add(part)
+	}
+	return true
+}
+
+// warmTable is called before a footer's entry for the i-th record is read. It reads no records. The caller holds a lease.
+func (s *segmentFile) warmTable(f *segment.Footer, i int) {
+	shift := s.partShift()
+	part := f.EntryOffset(i) >> shift
+	if s.tableWarmed.has(part) {
+		return
+	}
+	// With the first entry of the next part, which tells where this part's last record ends.
+	if r := s.pages(max(part<<shift, f.EntryOffset(0)), (part+1)<<shift+1); !r.cached() {
+		r.request()
+		r.await()
+	}
+	s.tableWarmed.add(part)
+}
+
 // warm is called before the bytes from one offset to another are read. The caller holds a lease.
 func (s *segmentFile) warm(from, to int64) {
-	shift := max(bits.Len64(uint64(s.size-1)/uint64(64*len(s.warmed))), 18)
+	shift := s.partShift()
 	for part := max(from, 0) >> shift; part <= min(to, s.size-1)>>shift; part++ { // a damaged table may name any place
 		if !s.warmed.has(part) {
 			s.warmPart(part, shift)
@@ -46,6 +84,7 @@ func (s *segmentFile) warmPart(part int64, shift int) {
 		s.coldFor.Store(coldRounds)
 	}
 	s.warmed.add(part)
+	s.seen.add(part)
 }
 
 // readFarAhead asks the kernel for huge pages, or withdraws that. From Linux 5.18 on it then reads 4 MiB at a time, in the background
@@ -66,6 +105,7 @@ func (s *segmentFile) readFarAhead(on bool) {
 func (s *segmentFile) forgetWarm() {
 	for i := range s.warmed {
 		s.warmed[i].Store(0)
+		s.tableWarmed[i].Store(0)
 	}
 	s.readFarAhead(false)
 	if s.coldFor.Load() > 0 {

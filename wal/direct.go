@@ -214,6 +214,7 @@ func (l *Log) bufferLocked(batch []byte) (buffered bool, err error) {
 			return false, l.removeWriteBufferLocked()
 		}
 	}
+	l.direct.rule.buffered()
 	for len(batch) > 0 {
 		n, err := b.append(batch)
 		if batch = batch[n:]; errors.Is(err, errBufferFull) {

@@ -3,12 +3,14 @@ package wal
 import "time"
 
 // Bypassing the page cache saves CPU time in proportion to the rate, but a backlog must then be read back from the disk. So the log
-// does it only while the rate is high and the disk is fast.
+// does it only while the rate is high and the disk is fast, or while appends are frequent: each is otherwise a system call under the lock.
 const (
 	// bypassRate is the rate from which appends bypass the page cache, in bytes per second. They return to it below half of that.
 	bypassRate = 64 << 20
 	// bypassAfter is how many bytes must be appended at that rate first. A shorter burst is not worth a write buffer.
 	bypassAfter = 8 << 20
+	// frequentAppends is the same as bypassRate in appends per second. That many must be made first.
+	frequentAppends = 8000
 	// slowDisk is the throughput below which the disk limits the log, and not the CPU, in bytes per second.
 	slowDisk = 150 << 20
 	// reviewEvery is how often the decision is reviewed while appends bypass the page cache.
@@ -20,19 +22,24 @@ const (
 // bypassRule decides when appends bypass the page cache. Times are in ms, and written is the number of bytes appended since Start.
 type bypassRule struct {
 	since, written int64 // at the start of the current measurement
-	fast           bool  // the last measurement reached bypassRate
+	appends        int64 // since then
+	fast           bool  // the last measurement reached bypassRate or frequentAppends
 	pausedUntil    int64
 	refused        bool // the system does not support direct writes
 }
 
 // appended is called for each append through the page cache. It reports whether later ones should bypass it.
 func (r *bypassRule) appended(now, written int64) bool {
-	if written-r.written < bypassAfter {
+	if r.appends++; written-r.written < bypassAfter && r.appends < frequentAppends {
 		return false
 	}
-	r.fast = r.measure(now, written, bypassRate) && now >= r.pausedUntil && !r.refused
+	bulky, frequent := r.measure(now, written, 1)
+	r.fast = (bulky || frequent) && now >= r.pausedUntil && !r.refused
 	return r.fast
 }
+
+// buffered is called for each append that bypasses the page cache.
+func (r *bypassRule) buffered() { r.appends++ }
 
 // wanted reports whether the log should create a write buffer now.
 func (r *bypassRule) wanted(mode DirectWrites) bool {
@@ -40,12 +47,14 @@ func (r *bypassRule) wanted(mode DirectWrites) bool {
 }
 
 // begin records that appends bypass the page cache from now on.
-func (r *bypassRule) begin(now, written int64) { r.since, r.written, r.fast = now, written, false }
+func (r *bypassRule) begin(now, written int64) {
+	r.since, r.written, r.appends, r.fast = now, written, 0, false
+}
 
 // review reports whether appends should go on bypassing the page cache. throughput is the disk's, in bytes per second.
 func (r *bypassRule) review(now, written int64, throughput float64) bool {
-	if !r.measure(now, written, bypassRate/2) {
-		return false
+	if bulky, frequent := r.measure(now, written, 2); !bulky {
+		return frequent // small writes say nothing about the disk's throughput
 	}
 	if throughput < slowDisk {
 		r.pause(now)
@@ -55,9 +64,10 @@ func (r *bypassRule) review(now, written int64, throughput float64) bool {
 
 func (r *bypassRule) pause(now int64) { r.pausedUntil, r.fast = now+bypassPause, false }
 
-// measure reports whether the log has grown at the given rate since the last call.
-func (r *bypassRule) measure(now, written, rate int64) bool {
-	reached := float64(written-r.written)*1000 > float64(now-r.since)*float64(rate)
-	r.since, r.written = now, written
-	return reached
+// measure reports whether bytes and appends have reached their rates, divided by divisor, since the last call.
+func (r *bypassRule) measure(now, written int64, divisor float64) (bulky, frequent bool) {
+	seconds := float64(now-r.since) / 1000 / divisor
+	bulky, frequent = float64(written-r.written) > seconds*bypassRate, float64(r.appends) > seconds*frequentAppends
+	r.since, r.written, r.appends = now, written, 0
+	return bulky, frequent
 }

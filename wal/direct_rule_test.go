@@ -37,3 +37,30 @@ func TestBypassRule(t *testing.T) {
 		}
 	}
 }
+
+func TestFrequentSmallAppendsBypassThePageCache(t *testing.T) {
+	t.Parallel()
+	var r bypassRule
+	var now, written int64
+	bypassing := false
+	for _, step := range []struct {
+		perMs int
+		want  bool
+	}{{5, false}, {10, true}, {5, true}, {3, false}} {
+		for end := now + 3000; now < end; now++ {
+			for range step.perMs {
+				if written += 500; bypassing {
+					r.buffered()
+				} else if bypassing = r.appended(now, written); bypassing {
+					r.begin(now, written)
+				}
+			}
+			if bypassing && now-r.since >= reviewEvery.Milliseconds() {
+				bypassing = r.review(now, written, slowDisk/10)
+			}
+		}
+		if bypassing != step.want {
+			t.Fatalf("%d appends in a ms: bypassing is %v", step.perMs, bypassing)
+		}
+	}
+}

@@ -59,7 +59,10 @@
 //
 // # Reading
 //
-// Reads go through read-only mappings. A failed read is not cached: when a file was skipped for a second after an error,
+// Reads go through read-only mappings, except for small records far apart (scattered.go). sparse.go decides how much is
+// read from the disk.
+//
+// A failed read is not cached: when a file was skipped for a second after an error,
 // a brief fault cost thousands of messages. Checksums are skipped only for records in the write buffer and for recent,
 // unsynced ones (see recent in file.go), which saves 7% of CPU time with small messages. Synced records at the end of a
 // file must be checked; without that, damaged ones were delivered.

@@ -31,21 +31,25 @@ type segmentFile struct {
 
 	old *oldFile // immutable; nil = a segment, which has the fields below
 
-	tables   sync.Mutex  // a leaf lock; held while a footer's tables are checked or rebuilt
-	wasRead  atomic.Bool // it was read since the page releaser ran last
-	warmed   warmParts
-	coldFor  atomic.Int32 // rounds of the page releaser for which it counts as read from disk
-	readCold atomic.Int64 // bytes read from the disk since uncacheDrained ran last
-	farAhead atomic.Bool  // see readFarAhead
-	uncached bool         // see uncacheConsumed; guarded by fileList.retiring
-	bypassed atomic.Bool  // a part of it was written past the page cache
-	buffered bufferedRange
-	places   atomic.Pointer[places]
-	sets     atomic.Pointer[[]uint32] // route-set records, number minus base; for segments without footer
-	end      atomic.Int64             // where the last batch ends
-	last     atomic.Uint64            // base-1 when empty
-	minTime  atomic.Int64             // of batches, ms
-	maxTime  atomic.Int64
+	tables      sync.Mutex  // a leaf lock; held while a footer's tables are checked or rebuilt
+	wasRead     atomic.Bool // it was read since the page releaser ran last
+	warmed      warmParts
+	tableWarmed warmParts                  // see warmTable
+	seen        warmParts                  // the parts that have ever been warm
+	reading     atomic.Pointer[descriptor] // see descriptors
+	demand      demand
+	coldFor     atomic.Int32 // rounds of the page releaser for which it counts as read from disk
+	readCold    atomic.Int64 // bytes read from the disk since uncacheDrained ran last
+	farAhead    atomic.Bool  // see readFarAhead
+	uncached    bool         // see uncacheConsumed; guarded by fileList.retiring
+	bypassed    atomic.Bool  // a part of it was written past the page cache
+	buffered    bufferedRange
+	places      atomic.Pointer[places]
+	sets        atomic.Pointer[[]uint32] // route-set records, number minus base; for segments without footer
+	end         atomic.Int64             // where the last batch ends
+	last        atomic.Uint64            // base-1 when empty
+	minTime     atomic.Int64             // of batches, ms
+	maxTime     atomic.Int64
 }
 
 // places says where records are: offsets while the segment is written, its footer once it has one.
@@ -91,18 +95,15 @@ func (s *segmentFile) record(lsn segment.LSN, v *View) (segment.Record, error) {
 // recordAt returns the record at the place that p gives, if number and checksum fit. An unreadable page, of the table or the
 // record, causes a fault (see fault.go).
 func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Record, error) {
-	if p.footer != nil {
-		entry := p.footer.EntryOffset(int(lsn - s.base))
-		s.warm(entry, entry)
-	}
-	at := p.at(int(lsn - s.base))
+	at := s.place(p, lsn)
 	if at == 0 {
 		return nil, s.damaged(lsn, at, "record was lost to corruption")
 	}
 	end := s.end.Load()
-	onDisk := (p.footer != nil || s.bypassed.Load()) && !s.buffered.has(at, at+1) // unless the kernel has cached it
-	if onDisk {
-		s.warm(at, at+blockSize)
+	if prefetched := v.takePrefetched(lsn); s.onDisk(p, at) {
+		if record := v.fromDisk(s, lsn, at, prefetched); record != nil {
+			return record, nil
+		}
 	}
 	record, err := segment.RecordAt(s.mapping.Bytes()[:end], int(at))
 	if err != nil {
@@ -110,9 +111,6 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 	}
 	if at < s.buffered.from.Load() && s.buffered.to.Load() > 0 {
 		s.buffered.missed.Add(int64(len(record)))
-	}
-	if onDisk && len(record) > blockSize {
-		s.warm(at, at+int64(len(record)))
 	}
 	if v.log == nil {
 		// Another process may overwrite the file after the check, so the copy is checked and returned.
@@ -127,6 +125,19 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 		return nil, s.damaged(lsn, at, "record checksum mismatch")
 	}
 	return record, nil
+}
+
+// place returns the offset of a record, or 0 if it is lost. It may fault.
+func (s *segmentFile) place(p *places, lsn segment.LSN) int64 {
+	if p.footer != nil && p.rebuilt == nil {
+		s.warmTable(p.footer, int(lsn-s.base))
+	}
+	return p.at(int(lsn - s.base))
+}
+
+// onDisk reports whether the record at an offset must be read from the disk, unless the kernel has cached it.
+func (s *segmentFile) onDisk(p *places, at int64) bool {
+	return (p.footer != nil || s.bypassed.Load()) && !s.buffered.has(at, at+1) && at < s.end.Load() // a damaged table may name any place
 }
 
 // gone returns an error that matches ErrGone if another process has removed the file: its name is missing or belongs to another

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -21,6 +22,8 @@ type Log struct {
 	lock     *filelock.Lock // on dir
 	dir      *os.File       // synced to make file names durable
 	recovery Recovery
+
+	descriptors descriptors
 
 	found found // left by Open for Start, which cleans it up
 
@@ -37,7 +40,7 @@ type Log struct {
 
 	// mu orders appends. It is held across writes and renames, never across a sync.
 	mu struct {
-		sync.Mutex
+		locktime.Mutex
 		active          *segmentFile
 		sets            map[uint64]struct{} // route sets that the active segment defines
 		definitions     segment.Batch       // scratch: route sets that it still has to define
@@ -128,6 +131,7 @@ func Open(cfg Config) (*Log, error) {
 		failed:           make(chan error, 1),
 		compacting:       make(longLock, 1),
 	}
+	l.mu.Account = &l.stats.lock
 	l.room.L, l.retiring = &l.mu, make(longLock, 1)
 	l.syncTimer = time.NewTimer(time.Hour)
 	l.syncTimer.Stop()
@@ -201,6 +205,7 @@ func (l *Log) release() {
 		s.file.Close()
 	}
 	l.mu.spares = nil
+	l.descriptors.closeAll(true)
 	l.lock.Close()
 }
 

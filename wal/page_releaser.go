@@ -30,6 +30,7 @@ func (l *Log) releasePages() {
 			read, due = nil, time.After(releaseEvery)
 		case <-due:
 			read, due = l.wakePageReleaser, nil
+			l.descriptors.closeAll(false)
 			l.releaseRead()
 		case <-drained:
 			start := time.Now()

@@ -24,6 +24,7 @@ const (
 	// While heavy publishers are throttled (see Tight), less is written at once: the syncs of light ones wait behind it.
 	gentleCredit = 1 << 20
 	gentleTick   = 2 * time.Millisecond
+	gentleSpares = 4           // see spareLimit
 	gentleFor    = time.Second // after it was asked
 
 	// fullReports is the time between two lines in the log. At the limit of space or descriptors there is room now and then.
@@ -195,7 +196,7 @@ func hasOtherNames(info os.FileInfo) bool {
 func (l *Log) limitPreallocation(written int64) error {
 	p := &l.preallocationLimiter
 	p.most, p.tick = maxCredit, limiterTick
-	if l.cfg.Now()-l.throttledAt.Load() < gentleFor.Milliseconds() {
+	if l.throttled() {
 		p.most, p.tick = gentleCredit, gentleTick
 	}
 	return p.take(l.backgroundCtx, written, l.Written, func() bool {

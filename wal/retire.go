@@ -152,7 +152,7 @@ func (l *Log) recycle(s *segmentFile, path string) error {
 		return nil
 	}
 	l.mu.Lock()
-	reuse = reuse && s.size == l.cfg.SegmentSize && len(l.mu.spares)+len(l.mu.recycled) < maxSpares
+	reuse = reuse && s.size == l.cfg.SegmentSize && len(l.mu.spares)+len(l.mu.recycled) < l.spareLimit()
 	if reuse {
 		l.mu.recycled = append(l.mu.recycled, path)
 		l.mu.spareErr = nil
@@ -163,4 +163,13 @@ func (l *Log) recycle(s *segmentFile, path string) error {
 	}
 	wake(l.wakePreallocator)
 	return nil
+}
+
+// spareLimit returns how many spares are kept. Deleting a file can stall the disk for tens of milliseconds, so while heavy publishers
+// are throttled for light ones, the log keeps more. Those publishers soon use them.
+func (l *Log) spareLimit() int {
+	if l.throttled() {
+		return maxSpares + gentleSpares
+	}
+	return maxSpares
 }

@@ -6,10 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Stats counts what the log has done since Start, for whoever watches it.
+// Stats counts what the log has done since Start.
 type Stats struct {
 	// AppendTime is how long appends took, with the wait for those before them, and SyncTime how long each fdatasync took that
 	// made records durable. Both are in microseconds, rounded up; their sums are in nanoseconds. Of eight appends about one is timed,
@@ -19,6 +20,8 @@ type Stats struct {
 	AppendRecords, SyncRecords Distribution
 	// Appended is Written, and Direct the part of it that bypassed the page cache.
 	Appended, Direct int64
+	// LockHeld and LockWaited are the times of the append lock.
+	LockHeld, LockWaited time.Duration
 	// Spares are files that are ready to become segments, or wait to be wiped for it.
 	Spares     int
 	SpareBytes int64
@@ -49,7 +52,7 @@ type distribution struct {
 	sum    atomic.Uint64
 }
 
-// add adds a time that stands for so many.
+// add adds a sampled time, with the number of events that it stands for.
 func (d *distribution) add(took time.Duration, of uint64) {
 	d.counts[bucketOf(uint64((took+time.Microsecond-1)/time.Microsecond))].Add(of)
 	d.sum.Add(of * uint64(took))
@@ -73,6 +76,7 @@ func (d *distribution) read() (r Distribution) {
 type stats struct {
 	opened               time.Time // only its monotonic reading counts
 	appendTime, syncTime distribution
+	lock                 locktime.Account
 }
 
 // now is for durations only: it reads one clock, where time.Now reads two.
@@ -84,6 +88,7 @@ func (l *Log) Stats() Stats {
 		AppendTime: l.stats.appendTime.read(), SyncTime: l.stats.syncTime.read(),
 		Appended: l.Written(), Direct: l.direct.written.Load(),
 	}
+	s.LockHeld, s.LockWaited = l.stats.lock.Times()
 	l.syncing.Lock()
 	s.SyncRecords = l.syncing.synced
 	l.syncing.Unlock()

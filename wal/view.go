@@ -16,6 +16,9 @@ type View struct {
 	current *segmentFile // of the record given last; holds a lease
 	held    []*segmentFile
 
+	prefetcher
+	copier
+
 	block  []byte // of an old-generation file, that the record given last is in
 	blocks int    // that records given since Release keep in memory
 	copied []byte // the record given last, of a file that another process may use again at any time
@@ -74,7 +77,8 @@ func (v *View) Release() {
 		v.held[i] = nil
 	}
 	v.held, v.current = v.held[:0], nil
-	v.block, v.blocks = nil, 0
+	v.block, v.blocks, v.loaded = nil, 0, pageRange{}
+	v.releaseCopies()
 }
 
 // enter makes the segment of lsn the current one.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -62,7 +63,7 @@ type Host struct {
 
 	// The state lock. It guards the contents of the queues, and every queue.Session and queue.Consumer of this host.
 	Queues struct {
-		sync.Mutex
+		locktime.Mutex
 		ByID    map[segment.QueueID]*queue.Queue
 		Agenda  *queue.Agenda
 		clients clientState
@@ -105,7 +106,7 @@ func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.R
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
-	h.leader = noLeader{h}
+	h.leader, h.Queues.Account = noLeader{h}, &of.Locks
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()

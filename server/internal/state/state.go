@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -30,7 +31,8 @@ type State struct {
 	// CheckpointWanted asks for an early checkpoint, which lets queues free their entries. The checkpointer clears it.
 	CheckpointWanted atomic.Bool
 
-	Duplicates atomic.Uint64 // messages that were dropped as duplicates since the start, by any of their queues
+	Locks      locktime.Account // of the state locks of all hosts
+	Duplicates atomic.Uint64    // messages that were dropped as duplicates since the start, by any of their queues
 
 	activity chan struct{} // capacity 1; see Activity
 

@@ -1,0 +1,53 @@
+package locktime
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// sampled is the number of uses of which one is timed, because the clock costs more than the lock. It is prime, so that the samples do not
+// follow a pattern of callers.
+const sampled = 31
+
+// Account sums the times of any number of locks. It is safe for concurrent use.
+type Account struct{ held, waited atomic.Int64 }
+
+// Times returns the estimated time for which the locks were held, and the time that goroutines have waited for them.
+func (a *Account) Times() (held, waited time.Duration) {
+	return time.Duration(a.held.Load()), time.Duration(a.waited.Load())
+}
+
+// Mutex is a sync.Mutex that adds its times to an account.
+type Mutex struct {
+	// Account must be set before the first use.
+	Account *Account
+
+	mu    sync.Mutex
+	uses  int       // since the last sample
+	since time.Time // when the sampled use began
+}
+
+// Lock locks m.
+func (m *Mutex) Lock() {
+	if !m.mu.TryLock() {
+		start := time.Now()
+		m.mu.Lock()
+		m.Account.waited.Add(int64(time.Since(start)))
+	}
+	if m.uses++; m.uses == sampled {
+		m.since = time.Now()
+	}
+}
+
+// TryLock locks m if it is free. That use is not timed.
+func (m *Mutex) TryLock() bool { return m.mu.TryLock() }
+
+// Unlock unlocks m.
+func (m *Mutex) Unlock() {
+	if m.uses == sampled {
+		m.uses = 0
+		m.Account.held.Add(sampled * int64(time.Since(m.since)))
+	}
+	m.mu.Unlock()
+}

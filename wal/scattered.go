@@ -1,0 +1,153 @@
+package wal
+
+import (
+	"os"
+	"sync"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A page fault maps 64 KiB, and the page releaser unmaps them again. For a small record far from the last one, that costs several times
+// more than a copy. So a view reads such a record with a system call. If that fails in any way, it uses the mapping, which finds the cause.
+const (
+	maxCopied    = 8 << 10  // the largest record that is copied
+	scatteredGap = 32 << 10 // the least distance from the previous record
+	// copySpace is the most that a view copies between two calls of Release.
+	copySpace = 160 << 10
+	// maxDescriptors bounds the descriptors for these reads.
+	maxDescriptors = 64
+)
+
+var copySpaces = sync.Pool{New: func() any { return new([copySpace]byte) }}
+
+// copier is a view's state for copying scattered records.
+type copier struct {
+	position int64 // the end of the previous record from the disk, in whichever file
+	space    *[copySpace]byte
+	used     int64
+
+	into   []byte // the current read
+	offset int64
+	filled bool
+	try    func(fd uintptr) // created once, because each method value is an allocation
+}
+
+func (c *copier) releaseCopies() {
+	if c.space != nil {
+		copySpaces.Put(c.space)
+		c.space, c.used, c.into = nil, 0, nil
+	}
+}
+
+// fromDisk prepares the read of a record that may not be cached. It returns a checked copy, or nil if the caller must use the mapping.
+func (v *View) fromDisk(s *segmentFile, lsn segment.LSN, at int64, prefetched bool) segment.Record {
+	end := s.recordEnd(lsn, at)
+	pages, file := s.pages(at, end), v.fileToCopy(s, at, end)
+	if file == nil {
+		if !prefetched {
+			v.load(pages)
+		}
+		return nil
+	}
+	if v.space == nil {
+		v.space = copySpaces.Get().(*[copySpace]byte)
+	}
+	v.into, v.offset, v.filled = v.space[v.used:v.used+end-at], at, false
+	if prefetched || s.seen.has(at>>s.partShift()) { // a miss would start a small read in a part that may be due for a large one
+		if v.try == nil {
+			v.try = v.readCached
+		}
+		_ = file.raw.Control(v.try)
+	}
+	switch {
+	case prefetched:
+	case v.filled:
+		v.want(pages)
+	default:
+		v.load(pages)
+	}
+	if !v.filled {
+		if _, err := file.ReadAt(v.into, at); err != nil {
+			return nil
+		}
+	}
+	record, err := segment.RecordAt(v.into, 0)
+	if err != nil || record.LSN() != lsn || !record.Valid() {
+		return nil
+	}
+	v.used += end - at
+	return record
+}
+
+// fileToCopy returns the file to copy a record from, or nil if the record should not be copied.
+func (v *View) fileToCopy(s *segmentFile, at, end int64) *descriptor {
+	before := v.position
+	v.position = end
+	if max(at-before, before-at) < scatteredGap || before == 0 || end-at > maxCopied || v.used+end-at > copySpace ||
+		v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
+		return nil
+	}
+	if file := s.reading.Load(); file != nil {
+		return file
+	}
+	defer wake(v.files.wakePageReleaser)
+	return v.log.descriptors.open(s)
+}
+
+// readCached reads without waiting for the disk, so Go's scheduler need not know of the call.
+func (c *copier) readCached(fd uintptr) {
+	vector := unix.Iovec{Base: &c.into[0]}
+	vector.SetLen(len(c.into))
+	n, _, errno := unix.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&vector)), 1, uintptr(c.offset), 0, unix.RWF_NOWAIT)
+	c.filled = errno == 0 && int(n) == len(c.into)
+}
+
+type descriptor struct {
+	*os.File
+	raw syscall.RawConn
+}
+
+// descriptors lists the segments that are open for copying. The page releaser closes them in each round, so none keeps a deleted file's space.
+type descriptors struct {
+	mu       sync.Mutex // a leaf lock
+	segments []*segmentFile
+	refuses  bool // until the next round
+}
+
+// open returns nil if descriptors are short, or the segment has been deleted.
+func (r *descriptors) open(s *segmentFile) *descriptor {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if file := s.reading.Load(); file != nil || r.refuses || len(r.segments) == maxDescriptors {
+		return file
+	}
+	f, err := os.Open(s.path)
+	if r.refuses = err != nil; r.refuses {
+		return nil
+	}
+	var limit unix.Rlimit
+	if r.refuses = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil || uint64(f.Fd()) > limit.Cur/2; r.refuses {
+		f.Close()
+		return nil
+	}
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // without it the kernel may read more than is asked for
+	file := &descriptor{File: f}
+	file.raw, _ = f.SyscallConn() // fails only for a nil file
+	s.reading.Store(file)
+	r.segments = append(r.segments, s)
+	return file
+}
+
+// closeAll closes the files. After the final call no more are opened.
+func (r *descriptors) closeAll(final bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.segments {
+		s.reading.Swap(nil).Close()
+	}
+	r.segments, r.refuses = nil, final
+}

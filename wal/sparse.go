@@ -1,0 +1,212 @@
+package wal
+
+import (
+	"iter"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Queues share the log, so the backlog of one queue in a hundred is a hundredth of each file. Reading ahead would then read a hundred
+// times too much. Reading page by page costs several times more per byte. So a file is read page by page until its readers together
+// want enough of it, and in bulk from then on.
+const (
+	// A range of a file is dense if one in denseShare of its pages is wanted.
+	denseShare = 8
+	// denseFrom is the fewest wanted bytes that make a range dense. Fewer may be one publisher's batch.
+	denseFrom = 256 << 10
+	// demandMemory is how long the demand for a file is remembered after its last read.
+	demandMemory = 2 * time.Second
+
+	// Prefetch requests at most this much at once.
+	prefetchRecords = 128
+	prefetchBytes   = 2 << 20
+)
+
+// demand measures how much of a file its readers want.
+type demand struct {
+	mu       sync.Mutex // taken before that of the previous file
+	last     time.Time
+	from, to int64 // the range in which pages were wanted
+	bytes    int64 // in those pages
+	inherits bool  // the previous file was dense when this one was begun
+}
+
+// add counts a wanted range, and reports whether the file should be read in bulk. previous may return nil.
+func (d *demand) add(from, to int64, now time.Time, previous func() *demand) (bulk bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if now.Sub(d.last) > demandMemory {
+		d.from, d.to, d.bytes, d.inherits = from, to, 0, previous().dense(now)
+	}
+	d.last, d.from, d.to = now, min(d.from, from), max(d.to, to)
+	bulk = d.inherits || d.denseLocked() // without this range, or any large record would be dense
+	d.bytes += to - from
+	return bulk
+}
+
+func (d *demand) dense(now time.Time) bool {
+	if d == nil {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return now.Sub(d.last) <= demandMemory && d.denseLocked()
+}
+
+func (d *demand) denseLocked() bool { return d.bytes >= max((d.to-d.from)/denseShare, denseFrom) }
+
+// pageRange is a range of whole pages of a file. Its user must hold a lease. A failure to read it shows when the bytes are used.
+type pageRange struct {
+	file     *segmentFile
+	from, to int64
+}
+
+func (s *segmentFile) pages(from, to int64) pageRange {
+	mask := directPage - 1
+	return pageRange{s, from &^ mask, min((to+mask)&^mask, s.size)}
+}
+
+// recordEnd returns an offset by which the record at another one ends, without reading it. It may fault.
+func (s *segmentFile) recordEnd(lsn segment.LSN, at int64) int64 {
+	if lsn == s.lastLSN() {
+		return s.end.Load()
+	}
+	return min(max(s.places.Load().at(int(lsn+1-s.base)), at+1), s.end.Load()) // the next record may be lost
+}
+
+func (r pageRange) cached() bool { return r.file.mapping.Cached(r.from, r.to) }
+
+// request starts to read the pages, and no others.
+func (r pageRange) request() {
+	const step = 128 << 10 // the kernel reads no more for one call than the device's read-ahead, which is this by default
+	for ; r.from < r.to; r.from += step {
+		_ = unix.Madvise(r.file.mapping.Bytes()[r.from:min(r.from+step, r.to)], unix.MADV_WILLNEED)
+	}
+}
+
+// await waits for the pages in a system call, and maps them.
+func (r pageRange) await() {
+	_ = unix.Madvise(r.file.mapping.Bytes()[r.from:r.to], unix.MADV_POPULATE_READ)
+}
+
+// prefetcher is a view's state for reading page by page.
+type prefetcher struct {
+	loaded     pageRange     // the pages of the previous record; reset by Release
+	sparse     bool          // the previous record had to be read page by page
+	prefetched []segment.LSN // the records of the last Prefetch
+	taken      int           // how many of them have been read
+}
+
+// load brings the pages of a record into memory.
+func (v *View) load(r pageRange) {
+	if r, ok := v.missing(r); ok {
+		r.request()
+		r.await()
+	}
+}
+
+// missing returns those pages of a record that the caller must read. If the file is dense, it reads them itself, in bulk.
+func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
+	s, before := r.file, v.loaded
+	if v.loaded = r; before.file == s && before.from <= r.from && r.from < before.to {
+		r.from = before.to
+	}
+	if r.from >= r.to {
+		return r, false
+	}
+	v.sparse = false
+	switch {
+	case s.coldFor.Load() == 0 && s.cached(r.from, r.to):
+	case v.want(r):
+		s.warm(r.from, r.to-1)
+	case !r.cached():
+		s.coldFor.Store(coldRounds)
+		s.readCold.Add(r.to - r.from)
+		v.sparse = true
+	}
+	return r, v.sparse
+}
+
+// want adds pages to their file's demand, and reports whether the file should be read in bulk.
+func (v *View) want(r pageRange) (bulk bool) {
+	return r.file.demand.add(r.from, r.to, time.Now(), func() *demand {
+		if previous := v.files.find(r.file.base - 1); previous != nil && previous.base < r.file.base {
+			return &previous.demand
+		}
+		return nil
+	})
+}
+
+// WantsPrefetch reports whether the view is reading scattered records from the disk, and has used up those of the last Prefetch.
+func (v *View) WantsPrefetch() bool { return v.sparse && v.taken == len(v.prefetched) }
+
+// Prefetch has the disk read the first of these records together, and waits for them. The caller should then read them in this order.
+// Errors are left to those reads.
+func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
+	v.prefetched, v.taken = v.prefetched[:0], 0
+	for lsn := range records {
+		if v.prefetched = append(v.prefetched, lsn); len(v.prefetched) == prefetchRecords {
+			break
+		}
+	}
+	ranges, bytes := make([]pageRange, 0, len(v.prefetched)), int64(0)
+	_ = v.use(nil, func(segment.Record) error {
+		for i, lsn := range v.prefetched {
+			if bytes >= prefetchBytes {
+				v.prefetched = v.prefetched[:i]
+				break
+			}
+			r, ok := v.missingOf(lsn)
+			if !ok {
+				continue
+			}
+			if n := len(ranges) - 1; n >= 0 && ranges[n].file == r.file && ranges[n].to == r.from {
+				ranges[n].to = r.to
+			} else {
+				ranges = append(ranges, r)
+			}
+			bytes += r.to - r.from
+		}
+		return nil
+	})
+	v.sparse = len(ranges) > 0
+	for _, r := range ranges {
+		r.request()
+	}
+	for i, r := range ranges {
+		if i == len(ranges)-1 || r.to-r.from > maxCopied { // small records are copied, and will hardly arrive after the last one
+			r.await()
+		}
+	}
+}
+
+// missingOf is missing for a record that has not been looked up. It may fault.
+func (v *View) missingOf(lsn segment.LSN) (_ pageRange, ok bool) {
+	s, err := v.at(lsn)
+	if err != nil || s.old != nil {
+		return pageRange{}, false
+	}
+	p := s.places.Load()
+	at := s.place(p, lsn)
+	if at == 0 || !s.onDisk(p, at) {
+		return pageRange{}, false
+	}
+	return v.missing(s.pages(at, s.recordEnd(lsn, at)))
+}
+
+// takePrefetched reports whether lsn is the next prefetched record. If it is not, the rest are forgotten.
+func (p *prefetcher) takePrefetched(lsn segment.LSN) bool {
+	if p.taken == len(p.prefetched) {
+		return false
+	}
+	if p.prefetched[p.taken] != lsn {
+		p.taken = len(p.prefetched)
+		return false
+	}
+	p.taken++
+	return true
+}
