@@ -119,8 +119,8 @@ type Config struct {
 	SyncGather time.Duration
 	// KeepUnroutable writes messages that no binding matches to the log, in a bounded share of its history, so that they can be rescued.
 	KeepUnroutable bool
-	// HeavyRate limits the combined bytes per second and processor of heavy publishers while light publishers are active; negative
-	// disables the limit.
+	// HeavyRate is the lowest rate to which heavy publishers together are throttled for light ones, in bytes per second and processor;
+	// negative disables throttling.
 	HeavyRate int64
 	// Repair starts the server even if log files are unreadable, which loses their records, or have damaged headers that cannot be
 	// reconstructed.

@@ -169,7 +169,7 @@ func (f *serveFlags) clients(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.NackCounts, "quorum-nack-counts", false,
 		"count basic.nack and basic.recover towards the delivery limit of quorum queues, as RabbitMQ 3.8 to 4.2 do")
 	flags.Var(sizeVar(&f.heavyRate, 16<<20), "heavy-rate",
-		"throttle heavy publishers to this many bytes per second and CPU while light publishers are active; reads from disk then get at least twice that; 0 disables it")
+		"lowest rate, in bytes per second and CPU, to which heavy publishers are throttled when they delay light ones; reads from disk get at least twice that; 0 disables throttling")
 	flags.DurationVar(&f.cfg.Heartbeat, "heartbeat", time.Minute, "heartbeat timeout proposed to AMQP clients; 0 leaves it to the client")
 	flags.DurationVar(&f.loginWait, "login-wait", 5*time.Second,
 		"maximum login delay after failed logins from the same address; 0 disables it")

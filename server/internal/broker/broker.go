@@ -65,8 +65,8 @@ type Config struct {
 	Checks     int
 	// IgnoreTransactionHeaders disables transactional messages.
 	IgnoreTransactionHeaders bool
-	// HeavyRate limits all heavy publishers together, in bytes per second and CPU, while light publishers are active: 16 MiB by default;
-	// negative disables it.
+	// HeavyRate is the lowest rate to which heavy publishers together are throttled for light ones, in bytes per second and CPU: 16 MiB by
+	// default; negative disables throttling.
 	HeavyRate int64
 	// DefaultQueueType applies in virtual hosts that have no default of their own.
 	DefaultQueueType policy.Type
@@ -192,6 +192,7 @@ type Broker struct {
 
 	confirms         confirmer
 	turns            turns // throttles heavy publishers
+	allowance        allowance
 	drains           drainRate
 	journal          *journalWriter
 	letters          *deadletter.Worker
@@ -415,6 +416,9 @@ func (b *Broker) logSynced(segment.LSN) {
 // safeMoved releases the promises that waited for records up to lsn. The term calls it, on a single node from the log's syncer.
 func (b *Broker) safeMoved(lsn segment.LSN) {
 	b.confirms.synced(lsn)
+	if probe := b.allowance.probe.Load(); probe != 0 && probe <= uint64(lsn) {
+		b.allowance.endProbe(b.clock.time.elapsed())
+	}
 	b.syncedDispatcher.wake()
 	b.streamReader.logGrows()
 }

@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -14,10 +17,18 @@ type confirmer struct {
 		sync.Mutex
 		waiters []*Connection
 	}
-	walked []*Connection // the list being walked; the syncer's alone
+	took    atomic.Int64 // time spent in synced
+	workers atomic.Int32 // goroutines that are writing confirms
+
+	// Owned by the caller of synced.
+	walked []*Connection
+	told   []Sender
 }
 
-// synced says that the watermark has moved. The log's syncer calls it.
+// inlineConfirms is the most connections that the syncer writes to itself, and the fewest that are worth a goroutine.
+const inlineConfirms = 16
+
+// synced confirms what has become safe. On a single node the log's syncer calls it, so the next sync waits for it.
 func (f *confirmer) synced(lsn segment.LSN) {
 	f.mu.Lock()
 	f.walked, f.mu.waiters = f.mu.waiters, f.walked[:0]
@@ -25,12 +36,45 @@ func (f *confirmer) synced(lsn segment.LSN) {
 		c.listed = false
 	}
 	f.mu.Unlock()
+	start := time.Now()
 	for _, c := range f.walked {
-		if c.confirmTo(lsn, true) {
+		told, waits := c.queueConfirms(lsn, true)
+		if told && c.sender != nil {
+			f.told = append(f.told, c.sender)
+		}
+		if waits {
 			f.list(c)
 		}
 	}
+	f.send(f.told)
 	clear(f.walked)
+	clear(f.told)
+	f.told = f.told[:0]
+	f.took.Add(int64(time.Since(start)))
+}
+
+// send has queued confirms written, by up to one goroutine for every two CPUs. The outboxes have fixed their order, and a connection that
+// closes writes its own, so nothing waits for these goroutines.
+func (f *confirmer) send(to []Sender) {
+	if len(to) > inlineConfirms {
+		free := max(runtime.GOMAXPROCS(0)/2, 1) - int(f.workers.Load())
+		for n := min(free, len(to)/inlineConfirms); n > 0; n-- {
+			share := slices.Clone(to[:len(to)/n])
+			to = to[len(share):]
+			f.workers.Add(1)
+			go func() {
+				defer f.workers.Add(-1)
+				sendConfirms(share)
+			}()
+		}
+	}
+	sendConfirms(to)
+}
+
+func sendConfirms(to []Sender) {
+	for _, s := range to {
+		s.SendNow(true)
+	}
 }
 
 func (f *confirmer) list(c *Connection) {
@@ -76,9 +120,9 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	c.confirms.Unlock()
 
 	b := c.vhost.broker
-	if c.confirmTo(b.term.Safe(), false) {
+	if c.confirmTo(b.term.Safe()) {
 		b.confirms.list(c)
-		c.confirmTo(b.term.Safe(), false) // a sync may have ended before the client was listed
+		c.confirmTo(b.term.Safe()) // a sync may have ended before the client was listed
 	}
 }
 
@@ -89,7 +133,7 @@ func (c *Connection) AwaitConfirms() error {
 	if err := b.term.AwaitSafe(last); err != nil {
 		return err
 	}
-	c.confirmTo(last, false)
+	c.confirmTo(last)
 	return nil
 }
 
@@ -105,17 +149,23 @@ func (c *Connection) awaitWholeBatch() {
 
 // confirmTo sends the confirms that a log synced up to lsn allows, and reports whether publishes still
 // wait. It is safe to call at any time with any watermark that the log has reached.
-func (c *Connection) confirmTo(lsn segment.LSN, syncer bool) (waits bool) {
+func (c *Connection) confirmTo(lsn segment.LSN) (waits bool) {
+	told, waits := c.queueConfirms(lsn, false)
+	if told && c.sender != nil {
+		c.sender.SendNow(false)
+	}
+	return waits
+}
+
+// queueConfirms is confirmTo, but leaves the confirms in the sink.
+func (c *Connection) queueConfirms(lsn segment.LSN, syncer bool) (told, waits bool) {
 	c.confirms.Lock()
-	told := c.confirmToLocked(lsn)
+	defer c.confirms.Unlock()
+	told = c.confirmToLocked(lsn)
 	if waits = len(c.confirms.waiting) > 0; told && !waits && syncer {
 		c.confirms.answered = c.vhost.broker.clock.time.elapsed()
 	}
-	c.confirms.Unlock()
-	if told && c.sender != nil {
-		c.sender.SendNow(syncer)
-	}
-	return waits
+	return told, waits
 }
 
 // confirmToLocked reports whether it had something to tell.
@@ -148,12 +198,12 @@ func (c *Connection) confirm(s *Session, safe []pendingConfirm) {
 	seq := safe[len(safe)-1].seq
 	// This is the promise. It stands on the term's Safe: every record of a persistent message among these has been covered by an
 	// fdatasync that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
-	c.publishing.Load().confirmed.Add(seq - f.last) // first: who has heard of the confirm may ask for the count
+	c.publishing.Load().confirmed.Add(seq - f.last) // first: a client that has the confirm may ask for the count
 	c.sink.Confirm(s.Number, seq, seq > f.last+1)
 	f.last = seq
 }
 
-// confirmAlone tells a publisher of one message: that a queue did not take it, or that nobody wants it.
+// confirmAlone tells a publisher of one message: that a queue did not take it, or that it is unroutable.
 func (c *Connection) confirmAlone(s *Session, one *singleConfirm) {
 	if s.confirms.closed {
 		return
@@ -171,7 +221,7 @@ func (c *Connection) confirmAlone(s *Session, one *singleConfirm) {
 	s.confirms.last = one.seq
 }
 
-// Return has the last publish, which nobody wants, returned: frames are sent right before its confirm (PUB-05), and behind
+// Return has the last publish, which is unroutable, returned: frames are sent right before its confirm (PUB-05), and behind
 // those of all that was published before. So a client that counts confirms, or takes the next one for that of the returned
 // message, is right.
 func (s *Session) Return(frames []byte) {

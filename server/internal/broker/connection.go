@@ -49,7 +49,7 @@ type Replier interface {
 	Content(channel uint16, p *message.Message) []byte
 }
 
-// Sender is a [Sink] that the broker prompts to send the output of Deliver, Confirm, Return and Refuse. Other sinks send on their own.
+// Sender is a [Sink] that the broker prompts to send the output of Deliver, Confirm, Return, Refuse and Reply. Other sinks send on their own.
 type Sender interface {
 	// SendLater sends the queued output from one of the sink's goroutines.
 	SendLater()
@@ -128,6 +128,7 @@ type reader struct {
 	safely     []safeSettle
 	reserving  []*Session // sessions with settlements that take effect with the batch
 	confirming []*Session // sessions with staged publishes to confirm
+	answered   []Sender   // requesters with direct replies to send
 	routes     routes
 	copies     [][]byte              // scratch
 	forward    *deadletter.Forwarder // for dead letters that were never in a queue; created on first use
@@ -154,7 +155,7 @@ var nothingPublished publishCounts
 // is staged. The reader must call [Connection.Wake] before it uses the connection again. Deliveries, confirms and
 // operator requests continue in the meantime.
 func (c *Connection) Rest() bool {
-	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed)+len(c.runs) > 0 {
+	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed)+len(c.runs)+len(c.answered) > 0 {
 		return false
 	}
 	c.confirms.Lock()

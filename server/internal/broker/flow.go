@@ -5,13 +5,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Flow control. All publishers share the CPUs and the log's lock, syncs and preallocated segments. A publisher at full
 // speed uses all of these, and light publishers would see the same latency as it does. So while a light publisher is
 // active, a heavy one pauses before it handles its input:
 //
-//   - until its turn comes: heavy publishers share a rate, which leaves the CPUs and the disk idle most of the time;
+//   - until its turn comes: heavy publishers share a rate, which rises while latency stays low (see allowance.go);
 //   - while the log is about to run out of segments: an append would then block, and block all other publishers too;
 //   - while the light publisher needs syncs and the next sync already has a lot of data to write.
 //
@@ -21,9 +23,8 @@ import (
 // others wait for at most one of its messages, and would wait just as long for each if it sent fewer per second.
 //
 // Tried and rejected: a single threshold of 6 MiB/s between light and heavy, or treating every connection as light
-// until it has published that much (ordinary publishers throttled each other and lost 25 to 40%); no limit on unsynced
-// data, or 256 KiB reads while throttled (higher p99 for light publishers); creating segments at nice 10 (p99 of 12
-// ms, once 100 ms).
+// until it has published that much (ordinary publishers throttled each other and lost 25 to 40%); creating segments at
+// nice 10 (p99 of 12 ms, once 100 ms).
 const (
 	// lightRate is the most bytes per second that a light publisher sends, in both the previous and the current window.
 	lightRate = 4 << 20
@@ -34,13 +35,14 @@ const (
 	flowWindow = 1000
 	// lightMemory is how long a light publisher counts as active after a batch, in ms.
 	lightMemory = 100
-	// turnRate is the default rate that all heavy publishers share, in bytes per second per CPU. At twice this rate, the
-	// p99 latency of light publishers is three times what it is when they run alone.
+	// turnRate is the default for the lowest rate that all heavy publishers share, in bytes per second per CPU.
 	turnRate = 16 << 20
 	// longestTurn bounds the wait for a turn.
 	longestTurn = 100 * time.Millisecond
-	// maxUnsynced is the most unsynced data at which a heavy publisher may continue. Its own input comes on top.
-	maxUnsynced = 64 << 10
+	// shortestTurn is the shortest wait that Go's timers can keep. Shorter ones add up.
+	shortestTurn = time.Millisecond
+	// turnBytes is [allowance.bytes] at the lowest rate.
+	turnBytes = 64 << 10
 )
 
 // flow measures a connection's publish rate. It is owned by the connection's reader.
@@ -96,6 +98,9 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 	defer t.mu.Unlock()
 	wait := min(max(t.mu.next.Sub(now), 0), longestTurn)
 	t.mu.next = now.Add(wait + time.Duration(bytes)*time.Second/time.Duration(rate))
+	if wait < shortestTurn {
+		return 0
+	}
 	return wait
 }
 
@@ -129,13 +134,27 @@ func (c *Connection) ShouldThrottle(now int64) bool {
 	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightAtWork(now) && now-c.flow.lightSince >= lightMemory
 }
 
-// Turn returns how long the connection must pause before it handles the given number of bytes.
-func (c *Connection) Turn(bytes int) time.Duration {
+// Turn returns how long the connection must pause before it handles the given number of bytes, and how many it may read next.
+func (c *Connection) Turn(bytes int) (pause time.Duration, next int) {
 	b := c.vhost.broker
-	return b.turns.take(bytes, time.Now(), b.sharedRate())
+	b.allowance.review(b.clock.time.elapsed())
+	return b.turns.take(bytes, time.Now(), b.allowance.scale(b.sharedRate())), int(b.allowance.bytes())
 }
 
-// sharedRate returns the rate that heavy publishers share, in bytes per second.
+// WaitedForCPU records how long a throttled connection took to continue after it had let the others run.
+func (c *Connection) WaitedForCPU(d time.Duration) { c.vhost.broker.allowance.waitedForCPU(d) }
+
+// timeConfirm measures how long a durable batch takes to become safe, if that is what a light publisher would wait for.
+func (c *Connection) timeConfirm(last segment.LSN, patience time.Duration, now int64) {
+	if b := c.vhost.broker; b.allowance.probe.Load() == 0 && now-b.turns.durable.Load() < lightMemory {
+		b.allowance.startProbe(last, b.clock.time.elapsed()+patience)
+		if b.term.Safe() >= last { // another sync has covered it, and the next may be far off
+			b.allowance.probe.CompareAndSwap(uint64(last), 0)
+		}
+	}
+}
+
+// sharedRate returns the lowest rate that heavy publishers share, in bytes per second.
 func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOMAXPROCS(0)) }
 
 // LogBackpressure returns nil if the log can take more from a heavy publisher. Otherwise it returns a channel that is
@@ -148,8 +167,11 @@ func (c *Connection) LogBackpressure(now int64) <-chan struct{} {
 	if now-t.durable.Load() >= lightMemory {
 		return nil
 	}
-	return log.Behind(maxUnsynced)
+	return log.Behind(c.vhost.broker.allowance.bytes())
 }
 
 // Held records that the connection was throttled for d.
-func (c *Connection) Held(d time.Duration) { c.flow.held += d.Milliseconds() }
+func (c *Connection) Held(d time.Duration) {
+	c.flow.held += d.Milliseconds()
+	c.vhost.broker.allowance.held.Store(true)
+}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -90,3 +91,12 @@ func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
 
 // CopyIndex calls [store.Store.CopyIndex].
 func (b *Broker) CopyIndex(name string) error { return b.store.CopyIndex(name) }
+
+// SerialTimes are the times of the broker's parts that one goroutine at a time runs. Those of the append lock are in [wal.Stats].
+type SerialTimes struct{ StateHeld, StateWaited, Confirming time.Duration }
+
+// SerialTimes returns the sums since the start.
+func (b *Broker) SerialTimes() SerialTimes {
+	held, waited := b.state.Locks.Times()
+	return SerialTimes{held, waited, time.Duration(b.confirms.took.Load())}
+}

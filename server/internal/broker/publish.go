@@ -215,6 +215,7 @@ func (s *Session) HasSettles() bool { return s.settles > 0 }
 // up with [Connection.Drop]. Any other error means that the log did not take the batch: none of it is stored and
 // none will be confirmed.
 func (c *Connection) Flush() error {
+	c.sendReplies()
 	c.routes.park()
 	c.publishing.Load().book()
 	if c.toSame.n > 0 {
@@ -248,7 +249,9 @@ func (c *Connection) Flush() error {
 		c.awaitWholeBatch()
 	}
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
-		b.log.SyncWithin(c.syncPatience())
+		patience := c.syncPatience()
+		c.timeConfirm(stored.Last, patience, stored.Time)
+		b.log.SyncWithin(patience)
 	}
 	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
 	c.concludeLocked()
@@ -392,6 +395,7 @@ func (e SettleErrors) has(channel uint16) bool {
 // Drop gives up the publishes that are staged: they are not stored and will not be confirmed. Later publishes on their
 // sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
 func (c *Connection) Drop() {
+	c.sendReplies()
 	c.batch.Reset()
 	if c.borrowed.pending() {
 		c.borrowed.end()

@@ -143,7 +143,26 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	}
 	i := slices.IndexFunc(requester.replies, func(r replyConsumer) bool { return r.name == string(p.Keys.RoutingKey()) })
 	requester.connection.sink.(Replier).Reply(requester.Number, requester.replies[i].tag, requester.Session.NextTag(), p.Keys, content)
+	switch to := requester.connection.sender; {
+	case to == nil:
+	case slices.Contains(c.answered, to), len(c.answered) == inlineReplies: // a run of replies must not pile up in the outbox
+		to.SendLater()
+	default:
+		c.answered = append(c.answered, to)
+	}
 	return true
+}
+
+// inlineReplies is the most requesters that a connection's reader writes to for one batch.
+const inlineReplies = 16
+
+// sendReplies sends the direct replies of this batch. The caller must hold no lock.
+func (c *Connection) sendReplies() {
+	for _, to := range c.answered {
+		to.SendNow(false)
+	}
+	clear(c.answered)
+	c.answered = c.answered[:0]
 }
 
 // awaitsReply reports whether the requester that an answer is for is still there.

@@ -106,6 +106,7 @@ func (s *Session) Commit() error {
 	for _, p := range tx.replies {
 		c.reply(p)
 	}
+	c.sendReplies()
 	s.resetTx()
 	return nil
 }

@@ -83,7 +83,7 @@ type reading struct {
 	limited    bool        // a rate limit applies, as of the last read
 	polling    atomic.Bool // PollStorage has set a timer, which clears this
 	postponed  *postponed  // nil unless frames wait for max-stored-bytes
-	throttled  bool        // the last read was throttled
+	turn       int         // the most to read next, if the last read was throttled; otherwise 0
 	waited     bool        // the reader has waited since the last stall check
 
 	// The current read of the socket.

@@ -20,13 +20,14 @@ type Outbox struct {
 		sequence
 		closed            bool
 		holding           bool
+		corked            bool     // see Hold
 		cancels, confirms sequence // held notices
 		taken             int      // bytes of the sequence that the writer has
 		counted           int      // bytes counted as the connection's memory
 	}
 	conn *Conn
-	// wake signals the writer. Deliveries and confirms do not: the broker decides when to send them, see [broker.Sender].
-	wake chan struct{}
+	// writer is woken by most additions. The broker decides when deliveries, confirms and direct replies are sent: see [broker.Sender].
+	writer *Writer
 	// drained signals that the writer has taken the contents.
 	drained chan struct{}
 }
@@ -38,18 +39,23 @@ const (
 	maxItems = 32 << 10
 )
 
-// update calls change under the lock, unless the outbox is closed, and wakes the writer if the outbox was empty.
-func (o *Outbox) update(change func()) {
+// update calls change under the lock, unless the outbox is closed. It reports whether that has added anything to send.
+func (o *Outbox) update(change func()) (added bool) {
 	o.mu.Lock()
-	wasEmpty := len(o.mu.items) == 0
-	if !o.mu.closed {
-		change()
-		o.recountLocked()
+	defer o.mu.Unlock()
+	if o.mu.closed {
+		return false
 	}
-	wake := wasEmpty && len(o.mu.items) > 0
-	o.mu.Unlock()
-	if wake {
-		signal(o.wake)
+	before := len(o.mu.items) + len(o.mu.frames)
+	change()
+	o.recountLocked()
+	return len(o.mu.items)+len(o.mu.frames) > before
+}
+
+// updateAndWake is update, and has the writer send what was added.
+func (o *Outbox) updateAndWake(change func()) {
+	if o.update(change) {
+		o.writer.SendLater()
 	}
 }
 
@@ -62,11 +68,24 @@ func (o *Outbox) recountLocked() {
 }
 
 // Add adds the frames that encode appends to dst.
-func (o *Outbox) Add(encode func(dst []byte) []byte) { o.update(func() { o.mu.add(encode) }) }
+func (o *Outbox) Add(encode func(dst []byte) []byte) {
+	corked := false
+	if o.update(func() { o.mu.add(encode); corked = o.mu.corked }) && !corked {
+		o.writer.SendLater()
+	}
+}
+
+// AddMessage adds a message that is in no queue: the frames that encode appends, and then content, of which it takes ownership.
+func (o *Outbox) AddMessage(encode func(dst []byte) []byte, content []byte) {
+	o.update(func() {
+		o.mu.add(encode)
+		o.mu.addEncoded(content)
+	})
+}
 
 // AddEncoded adds frames and takes ownership of them. Large frames are encoded by the caller, because deliveries wait
 // for the outbox's lock.
-func (o *Outbox) AddEncoded(frames []byte) { o.update(func() { o.mu.addEncoded(frames) }) }
+func (o *Outbox) AddEncoded(frames []byte) { o.updateAndWake(func() { o.mu.addEncoded(frames) }) }
 
 // AddCall has the writer's own goroutine call f when it has gathered all earlier items. That serves frames whose content depends on what
 // was sent before them.
@@ -74,7 +93,7 @@ func (o *Outbox) AddCall(f func(*Output)) { o.AddEncodedThenCall(nil, f) }
 
 // AddEncodedThenCall is AddEncoded and AddCall with nothing between them.
 func (o *Outbox) AddEncodedThenCall(frames []byte, f func(*Output)) {
-	o.update(func() {
+	o.updateAndWake(func() {
 		o.mu.addEncoded(frames)
 		o.mu.addItem(isCall)
 		o.mu.calls = append(o.mu.calls, f)
@@ -83,22 +102,17 @@ func (o *Outbox) AddEncodedThenCall(frames []byte, f func(*Output)) {
 
 // AddCancel adds a notice that a consumer has ended.
 func (o *Outbox) AddCancel(encode func(dst []byte) []byte) {
-	o.update(func() { o.targetLocked(&o.mu.cancels).add(encode) })
+	o.updateAndWake(func() { o.targetLocked(&o.mu.cancels).add(encode) })
 }
 
 // AddConfirm adds a confirm.
 func (o *Outbox) AddConfirm(encode func(dst []byte) []byte) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.mu.closed {
-		o.targetLocked(&o.mu.confirms).add(encode)
-		o.recountLocked()
-	}
+	o.update(func() { o.targetLocked(&o.mu.confirms).add(encode) })
 }
 
 // AddReturn is AddEncoded for a returned message, which keeps its place among the confirms.
 func (o *Outbox) AddReturn(frames []byte) {
-	o.update(func() { o.targetLocked(&o.mu.confirms).addEncoded(frames) })
+	o.updateAndWake(func() { o.targetLocked(&o.mu.confirms).addEncoded(frames) })
 }
 
 // targetLocked returns the sequence that a notice goes to.
@@ -122,19 +136,32 @@ func (o *Outbox) Deliver(ds []queue.Delivery) {
 	o.recountLocked()
 }
 
-// Hold makes notices wait.
-func (o *Outbox) Hold() { o.update(func() { o.mu.holding = true }) }
+// Hold makes notices wait until [Outbox.Release]. If cork is true, so do the frames of Add, which the reader then sends itself. A reader
+// corks only for the last request that it has read, so that no reply waits for a later request.
+func (o *Outbox) Hold(cork bool) { o.update(func() { o.mu.holding, o.mu.corked = true, cork }) }
+
+// Release ends a Hold and sends all that has waited. It reports whether there was anything to send. The caller must hold no lock.
+func (o *Outbox) Release() (sends bool) {
+	o.update(func() {
+		o.mu.holding, o.mu.corked = false, false
+		o.moveNoticesLocked()
+		sends = len(o.mu.items) > 0
+	})
+	if sends {
+		o.writer.SendNow(false)
+	}
+	return sends
+}
 
 // SendCancels sends the held cancels. The reader calls it after each reply.
-func (o *Outbox) SendCancels() { o.update(func() { o.mu.moveFrom(&o.mu.cancels) }) }
+func (o *Outbox) SendCancels() { o.updateAndWake(func() { o.mu.moveFrom(&o.mu.cancels) }) }
 
-// SendNotices sends all held notices, and goes on holding new ones if hold is true.
-func (o *Outbox) SendNotices(hold bool) {
-	o.update(func() {
-		o.mu.holding = hold
-		o.mu.moveFrom(&o.mu.cancels)
-		o.mu.moveFrom(&o.mu.confirms)
-	})
+// SendNotices sends the notices that are held so far.
+func (o *Outbox) SendNotices() { o.updateAndWake(o.moveNoticesLocked) }
+
+func (o *Outbox) moveNoticesLocked() {
+	o.mu.moveFrom(&o.mu.cancels)
+	o.mu.moveFrom(&o.mu.confirms)
 }
 
 // Full reports whether so many replies are waiting that the reader must stop.
@@ -152,12 +179,12 @@ func (o *Outbox) AwaitDrain(c *Conn) (err error) {
 	return err
 }
 
-// Close rejects further additions. The writer still sends the contents.
-func (o *Outbox) Close() {
+// close rejects further additions, and reports whether the outbox is empty.
+func (o *Outbox) close() (empty bool) {
 	o.mu.Lock()
+	defer o.mu.Unlock()
 	o.mu.closed = true
-	o.mu.Unlock()
-	signal(o.wake)
+	return len(o.mu.items) == 0
 }
 
 // take moves the contents to out, and reports whether the outbox is still open.

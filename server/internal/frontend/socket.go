@@ -80,9 +80,6 @@ type ReadBuffer interface {
 	Idle()
 }
 
-// throttledRead is the most that a throttled connection reads at once.
-const throttledRead = 64 << 10
-
 // Read waits for input and reads once. Besides I/O errors it returns [ErrWoken], the reason of an interrupt, or
 // [os.ErrDeadlineExceeded].
 func (c *Conn) Read(into ReadBuffer) (n int, err error) {
@@ -93,7 +90,7 @@ func (c *Conn) Read(into ReadBuffer) (n int, err error) {
 }
 
 func (c *Conn) readSocket(into ReadBuffer) (n int, err error) {
-	if s, secure := &c.socket, c.secure(); secure != nil || s.direct && !s.buffered && !c.throttled {
+	if s, secure := &c.socket, c.secure(); secure != nil || s.direct && !s.buffered && c.turn == 0 {
 		c.into, c.decrypt = into, secure
 		err = s.raw.Read(c.receive)
 		if err = cmp.Or(err, c.err); err == nil {
@@ -114,8 +111,8 @@ func (c *Conn) readSocket(into ReadBuffer) (n int, err error) {
 
 func (r *reading) room(into ReadBuffer) []byte {
 	room := into.Room()
-	if r.throttled {
-		return room[:min(len(room), throttledRead)]
+	if r.turn > 0 {
+		return room[:min(len(room), r.turn)]
 	}
 	return room
 }

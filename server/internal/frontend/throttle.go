@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -25,18 +26,31 @@ func (c *Conn) Throttle(bytes int, now int64) bool {
 	if c.Client == nil {
 		return false
 	}
-	if c.throttled = c.Client.ShouldThrottle(now); c.throttled {
-		began := time.Now()
-		c.sleep(nil, c.Client.Turn(bytes))
-		for now = c.Config.Broker.Now(); c.Client.ShouldThrottle(now); now = c.Config.Broker.Now() {
-			if eased := c.Client.LogBackpressure(now); eased == nil || !c.sleep(eased, maxThrottle-time.Since(began)) {
-				break
-			}
-		}
-		c.Client.Held(time.Since(began))
+	if c.turn = 0; c.Client.ShouldThrottle(now) {
+		c.awaitTurn(bytes)
 	}
 	c.limited = c.Client.RateLimited()
-	return c.throttled
+	return c.turn > 0
+}
+
+func (c *Conn) awaitTurn(bytes int) {
+	began := time.Now()
+	pause, next := c.Client.Turn(bytes)
+	held := pause > 0
+	if c.turn = next; held {
+		c.sleep(nil, pause)
+	}
+	for now := c.Config.Broker.Now(); c.Client.ShouldThrottle(now); now = c.Config.Broker.Now() {
+		eased := c.Client.LogBackpressure(now)
+		if held = held || eased != nil; eased == nil || !c.sleep(eased, maxThrottle-time.Since(began)) {
+			break
+		}
+	}
+	yielded := time.Now()
+	transport.Yield()
+	if c.Client.WaitedForCPU(time.Since(yielded)); held {
+		c.Client.Held(time.Since(began))
+	}
 }
 
 // Spend counts a published message against the rate limits, and reports whether the caller must call KeepRate.

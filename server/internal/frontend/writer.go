@@ -3,6 +3,7 @@ package frontend
 import (
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -25,13 +26,17 @@ const (
 	InlineItems = 8
 )
 
-// Writer sends what its [Outbox] holds.
+// Writer sends what its [Outbox] holds. Its goroutine starts with the first output that [Writer.SendNow] cannot write, so a short
+// connection needs none.
 type Writer struct {
 	Outbox
-	encoder   Encoder
-	heartbeat chan time.Duration
+	encoder Encoder
+	started atomic.Bool   // run has been started, or never will be
+	wake    chan struct{} // capacity 1
+	done    chan struct{} // closed by finish
+	beats   atomic.Pointer[heartbeats]
 
-	// mu is held by the goroutine that writes: Run, or for a few microseconds a caller of SendNow. It guards the rest.
+	// mu is held by the goroutine that writes: run, or for a few microseconds a caller of SendNow. It guards the rest.
 	mu     sync.Mutex
 	out    Output
 	taken  sequence // from the outbox
@@ -41,55 +46,82 @@ type Writer struct {
 	calls  int      // how many of taken.calls were made
 	fault  int      // 1 + the index of the item whose first read faulted
 	inline bool     // SendNow is encoding, and must not block in a write
-	resume bool     // SendNow has left it to Run to resume the consumers
+	resume bool     // SendNow has left it to run to resume the consumers
 }
 
-// Init prepares the writer to send to c.
+type heartbeats struct {
+	interval time.Duration
+	timer    *time.Timer
+	due      atomic.Bool
+}
+
+// Init prepares the writer to send to c. The caller must finish with Close.
 func (w *Writer) Init(c *Conn, encoder Encoder) {
-	w.encoder, w.heartbeat = encoder, make(chan time.Duration, 1)
-	w.wake, w.drained = make(chan struct{}, 1), make(chan struct{}, 1)
-	w.conn = c
+	w.wake, w.drained, w.done = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
+	w.conn, w.encoder, w.writer = c, encoder, w
 	w.out.Bind(c)
 }
 
-// StartHeartbeats sends a heartbeat whenever nothing was written for the interval. It may be called once.
-func (w *Writer) StartHeartbeats(interval time.Duration) { w.heartbeat <- interval }
-
-// Start starts the goroutine that writes. The channel is closed when that has ended, and has told the broker that nothing more is sent.
-func (w *Writer) Start() (written <-chan struct{}) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if w.Run(); w.conn.Client != nil {
-			w.conn.Client.Gone()
-		}
-	}()
-	return done
+// StartHeartbeats sends a heartbeat whenever the writer's goroutine was idle for the interval. The reader may call it once.
+func (w *Writer) StartHeartbeats(interval time.Duration) {
+	h := &heartbeats{interval: interval}
+	h.timer = time.AfterFunc(time.Hour, func() {
+		h.due.Store(true)
+		w.SendLater()
+	})
+	w.beats.Store(h)
+	h.timer.Reset(interval) // only now, so that run finds h
 }
 
-// Run writes until the outbox is closed and empty.
-func (w *Writer) Run() {
+// Close rejects further output, and does not wait. The channel is closed when the rest is written, and the broker knows that nothing
+// more will be sent.
+func (w *Writer) Close() (written <-chan struct{}) {
+	if w.close() && w.idle() && w.started.CompareAndSwap(false, true) {
+		w.finish()
+	} else {
+		w.SendLater()
+	}
+	return w.done
+}
+
+// idle reports whether nothing is being written, and SendNow has left no work.
+func (w *Writer) idle() bool {
+	if !w.mu.TryLock() {
+		return false
+	}
+	defer w.mu.Unlock()
+	return !w.hasLeftovers()
+}
+
+func (w *Writer) hasLeftovers() bool { return w.out.Pending() || w.resume || w.out.unreadables > 0 }
+
+// run writes until the outbox is closed and empty.
+func (w *Writer) run() {
+	defer w.finish()
 	debug.SetPanicOnFault(true) // see encode
-	timer := time.NewTimer(time.Hour)
-	timer.Stop()
-	defer timer.Stop()
-	for interval, open := time.Duration(0), true; open; {
-		select {
-		case interval = <-w.heartbeat:
-		case <-w.wake:
-			w.mu.Lock()
-			open = w.drain()
-			w.mu.Unlock()
-		case <-timer.C:
-			w.mu.Lock()
+	for open := true; open; {
+		<-w.wake
+		h := w.beats.Load()
+		w.mu.Lock()
+		if open = w.drain(); open && h != nil && h.due.Swap(false) {
 			w.out.Buf = w.encoder.AppendHeartbeat(w.out.Buf)
 			w.out.Flush()
-			w.mu.Unlock()
 		}
-		if interval > 0 {
-			timer.Reset(interval)
+		w.mu.Unlock()
+		if h != nil {
+			h.timer.Reset(h.interval)
 		}
 	}
+}
+
+func (w *Writer) finish() {
+	if h := w.beats.Load(); h != nil {
+		h.timer.Stop()
+	}
+	if w.conn.Client != nil {
+		w.conn.Client.Gone()
+	}
+	close(w.done)
 }
 
 // drain writes until the outbox is empty, and reports whether it is still open.
@@ -110,7 +142,12 @@ func (w *Writer) drain() (open bool) {
 }
 
 // SendLater implements [broker.Sender].
-func (w *Writer) SendLater() { signal(w.wake) }
+func (w *Writer) SendLater() {
+	signal(w.wake)
+	if !w.started.Load() && w.started.CompareAndSwap(false, true) {
+		go w.run()
+	}
+}
 
 // SendNow implements [broker.Sender]. Waking a goroutine costs more than a message. So the caller writes a few small
 // items itself, if the connection is idle and the socket takes them at once.
@@ -120,7 +157,7 @@ func (w *Writer) SendNow(syncer bool) {
 	}
 }
 
-// sendInline returns false if it leaves work for Run.
+// sendInline returns false if it leaves work for run.
 func (w *Writer) sendInline(deliveries bool) bool {
 	if !w.out.conn.NonBlocking() || !w.mu.TryLock() {
 		return false
@@ -142,7 +179,7 @@ func (w *Writer) sendInline(deliveries bool) bool {
 		w.resume = w.out.conn.Client.SentSome(w.out.messages, w.out.bytes) || w.resume
 		w.out.messages, w.out.bytes, w.out.traceKnown = 0, 0, false
 	}
-	return !w.out.Pending() && !w.resume && w.out.unreadables == 0
+	return !w.hasLeftovers()
 }
 
 // encodeAll encodes the items taken from the outbox, and writes whenever the buffer is full.
@@ -195,12 +232,24 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 	if w.out.failed {
 		return nil
 	}
+	if w.out.View.WantsPrefetch() {
+		w.out.View.Prefetch(w.upcoming)
+	}
 	record, err := w.out.View.Record(d.LSN)
 	if err != nil {
 		return err
 	}
 	w.out.Trace(d, record)
 	return w.encoder.AppendDelivery(&w.out, d, record)
+}
+
+// upcoming yields the records of the deliveries that are not encoded yet.
+func (w *Writer) upcoming(yield func(segment.LSN) bool) {
+	for i := w.next; i < len(w.taken.items); i++ {
+		if it := &w.taken.items[i]; it.frames == 0 && !yield(it.delivery.LSN) {
+			return
+		}
+	}
 }
 
 func (w *Writer) finishDelivery(d *queue.Delivery, err error) {

@@ -38,6 +38,15 @@ var logMetrics = []metric{
 		powers(func(l *monitor.Log) *wal.Distribution { return &l.SyncTime }, 1e6, 1e9),
 	},
 	{heading{"", "millrace_log_fdatasync_records", "Records per fdatasync.", histogram}, powers(func(l *monitor.Log) *wal.Distribution { return &l.SyncRecords }, 1, 1)},
+	{heading{"", "millrace_serial_seconds_total", "Time spent in the parts that one CPU at a time runs.", counter}, func(s *scrape) []*dto.Metric {
+		return []*dto.Metric{
+			series(s.log.LockHeld.Seconds(), "part", "append"), series(s.log.StateHeld.Seconds(), "part", "state"),
+			series(s.log.Confirming.Seconds(), "part", "confirm"),
+		}
+	}},
+	{heading{"", "millrace_serial_wait_seconds_total", "Time spent waiting for the append lock and the state locks.", counter}, func(s *scrape) []*dto.Metric {
+		return []*dto.Metric{series(s.log.LockWaited.Seconds(), "part", "append"), series(s.log.StateWaited.Seconds(), "part", "state")}
+	}},
 	{heading{"", "millrace_log_appended_bytes_total", "Bytes appended to the log.", counter}, number(func(s *scrape) float64 { return float64(s.log.Appended) })},
 	{heading{"", "millrace_log_direct_bytes_total", "Bytes written to the log with direct I/O.", counter}, number(func(s *scrape) float64 { return float64(s.log.Direct) })},
 	{heading{"", "millrace_log_last_record", "Number of the last record.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Last) })},

@@ -4,12 +4,14 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // Log is how the log is.
 type Log struct {
 	wal.Stats
+	broker.SerialTimes
 	Last  segment.LSN
 	Files map[FileState]Files
 	// Unsynced is what a power cut would take, Unsaved what a restart would replay because no checkpoint has it.
@@ -53,7 +55,7 @@ type Compacted struct {
 // Log looks at the log.
 func (m *Monitor) Log() Log {
 	b := m.broker
-	l := Log{Stats: b.Log().Stats(), Files: make(map[FileState]Files), Damaged: b.Recovery().Log.Lost()}
+	l := Log{Stats: b.Log().Stats(), SerialTimes: b.SerialTimes(), Files: make(map[FileState]Files), Damaged: b.Recovery().Log.Lost()}
 	l.Unsynced = m.LagFrom(b.Log().Durable() + 1)
 	l.Unsaved = m.LagFrom(b.Checkpointed() + 1)
 	l.Last = b.Log().Last()

@@ -85,13 +85,11 @@ func Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
 	c.Facts().Protocol = "AMQP 0-10"
 	c.HandOver(c)
 	c.out.Init(c.Conn, c)
-	written := c.out.Start()
 
 	c.start()
 	c.end(c.read())
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	c.out.Close()
-	<-written
+	<-c.out.Close()
 	if c.CloseWrite(); c.state == running {
 		c.Close()
 	} else {

@@ -90,7 +90,7 @@ func (c *conn) closeChannel(e *channelError) error {
 	c.open--
 	err := c.flush()
 	ch.release()
-	c.out.SendNotices(c.holding)
+	c.out.SendNotices()
 	c.send(e.channel, e.err.ChannelClose())
 	return err
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// conn is one connection. It has two goroutines: the writer, and the reader, which runs Serve and owns all fields
+// conn is one connection. It has up to two goroutines: the writer, and the reader, which runs Serve and owns all fields
 // unless noted otherwise.
 type conn struct {
 	frontend.Conn
@@ -28,6 +28,7 @@ type conn struct {
 	requests frontend.Requests
 
 	in       frontend.Input
+	nagle    frontend.NagleWatch
 	state    state
 	channels map[uint16]*channel
 	recent   *channel // the channel used last, nil or in channels
@@ -87,6 +88,7 @@ type features struct {
 // Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's
 // goroutines have ended.
 func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
+	growStack(0)
 	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
 	c.Facts().Protocol = "AMQP 0-9-1"
 	c.Open(front, nc, c)
@@ -99,10 +101,10 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		}
 	}
 	c.out.Init(&c.Conn, c)
-	written := c.out.Start()
 
 	if err == nil {
 		err = c.handleInput()
+		c.releaseNotices()
 	}
 	if err == nil {
 		err = c.read()
@@ -112,7 +114,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	}
 	c.end(err)
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last close or close-ok
-	c.out.Close()
+	written := c.out.Close()
 	if c.state == ended {
 		c.Linger(hangUpTimeout, written)
 		return
@@ -122,6 +124,15 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	} else {
 		c.Close()
 	}
+}
+
+// growStack makes the goroutine's stack 16 KiB while it is shallow. A connection needs that much, and would otherwise have a deep stack
+// copied two or three times.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [8 << 10]byte
+	return frame[i]
 }
 
 const (
@@ -134,14 +145,11 @@ const (
 // read reads and handles frames, in any state, until the connection ends.
 func (c *conn) read() error {
 	for {
-		err, polled := c.in.Fill(&c.Conn), false
+		err, polled, delaysAcks := c.in.Fill(&c.Conn), false, false
 		switch {
 		case err == nil:
 			c.now = c.Config.Now()
-			if c.expectsReply {
-				c.QuickAck()
-				c.expectsReply = c.state != running
-			}
+			delaysAcks, c.expectsReply = c.nagle.NeedsAck(&c.Conn, c.now) || c.expectsReply, c.state != running
 			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
 				c.restartClock()
 			}
@@ -161,7 +169,10 @@ func (c *conn) read() error {
 				err = cmp.Or(c.handleInput(), err)
 			}
 		}
-		if c.releaseNotices(); err == nil && c.state == running {
+		if answered := c.releaseNotices(); delaysAcks && !answered { // an answer carries the ack
+			c.QuickAck()
+		}
+		if err == nil && c.state == running {
 			err = c.afterFrame(c.out.AwaitDrain(&c.Conn))
 		}
 		if err != nil {
@@ -176,22 +187,22 @@ func (c *conn) read() error {
 // holdNotices holds notices in the outbox because a reply will follow. A connection that only publishes and acks gets
 // no replies and does not pay for this.
 func (c *conn) holdNotices() {
-	if !c.holding {
-		c.holding = true
-		c.out.Hold()
-	}
+	c.holding = true
+	c.out.Hold(len(c.in.Unread()) == 0 && !c.Postponing())
 }
 
-// releaseNotices releases the held notices. It is called when all input is answered or the reader is about to wait.
-func (c *conn) releaseNotices() {
+// releaseNotices releases the held notices. It is called when all input is answered or the reader is about to wait. It
+// reports whether it had anything to send.
+func (c *conn) releaseNotices() (sends bool) {
 	if !c.holding {
-		return
+		return false
 	}
 	c.holding = false
-	c.out.SendNotices(false)
+	sends = c.out.Release()
 	if c.Client != nil {
 		c.Client.Handled()
 	}
+	return sends
 }
 
 // handleInput handles the frames that have been read, and flushes what they staged.
@@ -402,7 +413,7 @@ func (c *conn) closeConnection(e *amqp.Error) error {
 	}
 	blind := e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
 	c.closeChannels() // other clients should not wait for a close-ok that may never come
-	c.out.SendNotices(c.holding)
+	c.out.SendNotices()
 	c.send(0, c.forVersion(e.ConnectionClose()))
 	c.state = closing
 	if blind { // RabbitMQ does this to all clients when it stops

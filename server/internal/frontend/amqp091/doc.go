@@ -4,7 +4,7 @@
 //
 // # Goroutines
 //
-// Each connection has two. The reader, which is the caller of [Serve], owns the state of the connection and its
+// A connection has up to two. The reader, which is the caller of [Serve], owns the state of the connection and its
 // channels. It reads a buffer, handles every frame in it, and flushes the staged work to the broker in one batch. The
 // writer runs a [frontend.Writer]. All output from any goroutine goes through its outbox, so the order of decisions is
 // the order on the wire. A goroutine that adds a small amount of output sends it directly if the socket does not block.

@@ -2,7 +2,9 @@ package amqp091
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
@@ -49,18 +51,11 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	switch protocol {
 	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
 		c.in.Advance(n)
-		start := &amqp.ConnectionStart{
-			VersionMajor: 0, VersionMinor: 9,
-			ServerProperties: c.serverProperties(), Mechanisms: c.cfg.SASL.OfferedText(c.cfg.Listener), Locales: "en_US",
+		c.old = protocol == amqp.ProtocolAMQP08
+		if c.holdNotices(); c.MustAnswer() {
+			start := c.greeting().frame()
+			c.out.Add(func(dst []byte) []byte { return append(dst, start...) })
 		}
-		if c.old = protocol == amqp.ProtocolAMQP08; c.old {
-			start.VersionMajor, start.VersionMinor = 8, 0
-			start.ServerProperties["capabilities"] = amqp.Table{} // capabilities postdate 0-8 and use a type that its clients cannot read
-			delete(start.ServerProperties, amqp.TransferProperty) // booleans too
-			delete(start.ServerProperties, amqp.OnceProperty)
-			delete(start.ServerProperties, amqp.BridgeProperty)
-		}
-		c.answer(start)
 		c.state = awaitStartOk
 		return true, nil
 	}
@@ -72,34 +67,6 @@ func (c *conn) protocolHeader() (done bool, err error) {
 func (c *conn) answer(m amqp.Method) {
 	if c.MustAnswer() {
 		c.send(0, m)
-	}
-}
-
-// serverProperties returns the properties for connection.start. Clients branch on them (CONN-02, CONN-03), hence the product name.
-func (c *conn) serverProperties() amqp.Table {
-	capabilities := amqp.Table{}
-	for _, name := range []string{
-		"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
-		"connection.blocked", "consumer_priorities", "authentication_failure_close", "per_consumer_qos",
-		"direct_reply_to",
-	} {
-		capabilities[name] = true
-	}
-	return amqp.Table{
-		"capabilities":   capabilities,
-		"product":        "RabbitMQ",
-		"version":        "4.1.0",
-		"cluster_name":   c.Config.Access().ClusterName(),
-		"platform":       "Go",
-		"copyright":      "The Millrace authors",
-		"information":    "Licensed under the Apache License 2.0",
-		"broker":         "Millrace",
-		"broker_version": c.cfg.Version,
-		"sync":           c.Config.SyncLevel(), // the durability that a confirm guarantees
-
-		amqp.TransferProperty: true,
-		amqp.OnceProperty:     true,
-		amqp.BridgeProperty:   true,
 	}
 }
 
@@ -129,7 +96,7 @@ func (c *conn) method(payload []byte) error {
 			}
 		}
 		c.closeChannels() // before the reply, so exclusive queue names are free when the client sees it (ERR-08)
-		c.out.SendNotices(c.holding)
+		c.out.SendNotices()
 		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
 		c.state = ended
 		return frontend.ErrEnd
@@ -237,7 +204,9 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 	if err := c.Client.Reserve(connBytes + frontend.TableMemory(facts.Properties)); err != nil {
 		return err
 	}
-	c.Logger().Debug("connection open")
+	if c.Config.Logger.Enabled(context.Background(), slog.LevelDebug) {
+		c.Logger().Debug("connection open")
+	}
 	c.send(0, &amqp.ConnectionOpenOk{})
 	c.state = running
 	c.SetReadDeadline(time.Time{}) // clear the handshake deadline; extendDeadline sets the next one

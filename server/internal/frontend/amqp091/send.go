@@ -156,12 +156,11 @@ func (c *conn) Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.K
 	if c.out.Full() {
 		return
 	}
-	c.out.Add(func(dst []byte) []byte {
+	c.out.AddMessage(func(dst []byte) []byte {
 		start := len(dst)
 		dst = amqp.AppendDeliver(amqp.BeginFrame(dst, amqp.FrameMethod, channel), consumer, uint64(tag), false, keys)
 		return amqp.EndFrame(dst, start)
-	})
-	c.out.AddEncoded(content)
+	}, content)
 }
 
 // Content implements [broker.Replier].

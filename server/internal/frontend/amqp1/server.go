@@ -42,12 +42,10 @@ func (s *Server) Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
 	c.Facts().Protocol = "AMQP 1-0"
 	c.HandOver(c)
 	c.out.Init(c.Conn, c)
-	written := c.out.Start()
 
 	c.end(c.read())
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	c.out.Close()
-	<-written
+	<-c.out.Close()
 	c.CloseWrite()
 	c.Linger(c.lingerTime(), nil)
 }

@@ -83,6 +83,9 @@ func (w *writer) flushAll() {
 func (w *writer) encode(atOnce int) {
 	w.gather(w.frames, nil)
 	for i := range w.deliveries {
+		if w.View.WantsPrefetch() {
+			w.prefetch(w.deliveries[i:])
+		}
 		if !w.delivery(&w.deliveries[i]) {
 			w.putBack(w.deliveries[i:])
 			break
@@ -91,6 +94,16 @@ func (w *writer) encode(atOnce int) {
 			w.flush(w.FlushFull)
 		}
 	}
+}
+
+func (w *writer) prefetch(ds []queue.Delivery) {
+	w.View.Prefetch(func(yield func(segment.LSN) bool) {
+		for i := range ds {
+			if !yield(ds[i].LSN) {
+				return
+			}
+		}
+	})
 }
 
 // gather adds a body, or other bytes that stay valid until the next flush. It does not copy large ones, so a client that does not read
