@@ -97,6 +97,7 @@ func (s *segmentFile) readFarAhead(on bool) {
 	advice := unix.MADV_NOHUGEPAGE
 	if on {
 		advice = unix.MADV_HUGEPAGE
+		s.wasFarAhead.Store(true)
 	}
 	_ = unix.Madvise(s.mapping.Bytes(), advice) // a kernel without huge pages reads ahead as usual
 }

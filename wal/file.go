@@ -41,6 +41,8 @@ type segmentFile struct {
 	coldFor     atomic.Int32 // rounds of the page releaser for which it counts as read from disk
 	readCold    atomic.Int64 // bytes read from the disk since uncacheDrained ran last
 	farAhead    atomic.Bool  // see readFarAhead
+	wasFarAhead atomic.Bool
+	piecemeal   atomic.Int64 // bytes that were read from the disk page by page
 	uncached    bool         // see uncacheConsumed; guarded by fileList.retiring
 	bypassed    atomic.Bool  // a part of it was written past the page cache
 	buffered    bufferedRange

@@ -88,7 +88,7 @@ func (v *View) fileToCopy(s *segmentFile, at, end int64) *descriptor {
 	before := v.position
 	v.position = end
 	if max(at-before, before-at) < scatteredGap || before == 0 || end-at > maxCopied || v.used+end-at > copySpace ||
-		v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
+		s.inHugePages() || v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
 		return nil
 	}
 	if file := s.reading.Load(); file != nil {
@@ -96,6 +96,12 @@ func (v *View) fileToCopy(s *segmentFile, at, end int64) *descriptor {
 	}
 	defer wake(v.files.wakePageReleaser)
 	return v.log.descriptors.open(s)
+}
+
+// inHugePages reports whether most of the file was read far ahead. One fault then maps 2 MiB, which is cheaper than copies. A single
+// small page that is cached already prevents a huge one.
+func (s *segmentFile) inHugePages() bool {
+	return s.wasFarAhead.Load() && s.piecemeal.Load() < s.size/64
 }
 
 // readCached reads without waiting for the disk, so Go's scheduler need not know of the call.

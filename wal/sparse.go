@@ -3,6 +3,7 @@ package wal
 import (
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +19,8 @@ const (
 	denseShare = 8
 	// denseFrom is the fewest wanted bytes that make a range dense. Fewer may be one publisher's batch.
 	denseFrom = 256 << 10
+	// shortRun is how many adjacent bytes a reader must want before it is expected to want more.
+	shortRun = 16 << 10
 	// demandMemory is how long the demand for a file is remembered after its last read.
 	demandMemory = 2 * time.Second
 
@@ -30,9 +33,9 @@ const (
 type demand struct {
 	mu       sync.Mutex // taken before that of the previous file
 	last     time.Time
-	from, to int64 // the range in which pages were wanted
-	bytes    int64 // in those pages
-	inherits bool  // the previous file was dense when this one was begun
+	from, to int64        // the range in which pages were wanted
+	bytes    atomic.Int64 // in those pages
+	inherits bool         // the previous file was dense when this one was begun
 }
 
 // add counts a wanted range, and reports whether the file should be read in bulk. previous may return nil.
@@ -40,11 +43,12 @@ func (d *demand) add(from, to int64, now time.Time, previous func() *demand) (bu
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now.Sub(d.last) > demandMemory {
-		d.from, d.to, d.bytes, d.inherits = from, to, 0, previous().dense(now)
+		d.from, d.to, d.inherits = from, to, previous().dense(now)
+		d.bytes.Store(0)
 	}
 	d.last, d.from, d.to = now, min(d.from, from), max(d.to, to)
 	bulk = d.inherits || d.denseLocked() // without this range, or any large record would be dense
-	d.bytes += to - from
+	d.bytes.Add(to - from)
 	return bulk
 }
 
@@ -57,7 +61,12 @@ func (d *demand) dense(now time.Time) bool {
 	return now.Sub(d.last) <= demandMemory && d.denseLocked()
 }
 
-func (d *demand) denseLocked() bool { return d.bytes >= max((d.to-d.from)/denseShare, denseFrom) }
+func (d *demand) denseLocked() bool {
+	return d.bytes.Load() >= max((d.to-d.from)/denseShare, denseFrom)
+}
+
+// whole reports whether the demand makes all of a file dense.
+func (d *demand) whole(size int64) bool { return d.bytes.Load() >= max(size/denseShare, denseFrom) }
 
 // pageRange is a range of whole pages of a file. Its user must hold a lease. A failure to read it shows when the bytes are used.
 type pageRange struct {
@@ -95,7 +104,7 @@ func (r pageRange) await() {
 
 // prefetcher is a view's state for reading page by page.
 type prefetcher struct {
-	loaded     pageRange     // the pages of the previous record; reset by Release
+	loaded     pageRange     // the adjacent pages that were wanted last; reset by Release
 	sparse     bool          // the previous record had to be read page by page
 	prefetched []segment.LSN // the records of the last Prefetch
 	taken      int           // how many of them have been read
@@ -111,21 +120,27 @@ func (v *View) load(r pageRange) {
 
 // missing returns those pages of a record that the caller must read. If the file is dense, it reads them itself, in bulk.
 func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
-	s, before := r.file, v.loaded
-	if v.loaded = r; before.file == s && before.from <= r.from && r.from < before.to {
-		r.from = before.to
-	}
-	if r.from >= r.to {
+	s, run := r.file, &v.loaded
+	switch {
+	case run.file != s || r.from < run.from || r.from > run.to:
+		*run = r
+	case r.to <= run.to:
 		return r, false
+	default:
+		if length := run.to - run.from; length >= shortRun && !v.sparse { // a long run is checked in ever longer steps
+			r = s.pages(r.from, max(r.to, min(run.to+min(length, denseFrom), s.end.Load())))
+		}
+		r.from, run.to = run.to, r.to
 	}
 	v.sparse = false
 	switch {
 	case s.coldFor.Load() == 0 && s.cached(r.from, r.to):
-	case v.want(r):
+	case s.demand.whole(s.size) && s.warmed.has(r.from>>s.partShift()), v.want(r): // counting more would change nothing
 		s.warm(r.from, r.to-1)
 	case !r.cached():
 		s.coldFor.Store(coldRounds)
 		s.readCold.Add(r.to - r.from)
+		s.piecemeal.Add(r.to - r.from)
 		v.sparse = true
 	}
 	return r, v.sparse
