@@ -165,10 +165,13 @@ func TestSteadyExpiryDoesNotHideAPurge(t *testing.T) {
 	c := withHistory(t)
 	stale := amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "1"}
 	c.sendStale(c.durable("q"), stale, "before")
+	expired := func() bool { return c.ready("q") == 0 }
+	c.f.eventually("the first expiry", expired)
 	c.send("q", "purged")
 	c.f.broker.FlushJournal()
 	c.purge("q")
 	c.sendStale("q", stale, "after")
+	c.f.eventually("the second expiry", expired)
 	want(t, "kind", c.planUndo("q").Kind, past.Purge)
 }
 
