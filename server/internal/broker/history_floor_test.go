@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // shortHistory keeps six files. A start begins a new one, so that allows for a few restarts.
@@ -156,7 +157,12 @@ func TestEarlierRemovalDoesNotCutAnUndoShort(t *testing.T) {
 			c.purge("large")
 			f.pass()
 			first := f.broker.LastInLog()
-			f.traffic(250)
+			// The floor moves only to files that begin with a topology snapshot, which a busy log may leave out.
+			between := func(s wal.SegmentInfo) bool { return s.Base > first && !s.Continues }
+			for !slices.ContainsFunc(f.broker.Log().Segments(), between) {
+				f.traffic(30)
+			}
+			f.traffic(150)
 			if second == "large" { // the same messages leave twice
 				c.undoLast("large", past.Purge)
 			}
