@@ -162,7 +162,10 @@ func TestReaderNeverShowsAWrongRecordWhileFilesAreUsedAgain(t *testing.T) {
 					}
 				}
 				// Each twelfth survives all compactions; what was retired meanwhile may be missed.
-				for lsn := l.First(); lsn <= last; lsn++ {
+				l.retiring.Lock() // Retire deletes a file before First moves
+				first := l.First()
+				l.retiring.Unlock()
+				for lsn := first; lsn <= last; lsn++ {
 					if lsn%12 == 0 && !seen[lsn] {
 						t.Errorf("record %d was not seen; the log begins with %d", lsn, l.First())
 					}
