@@ -20,6 +20,12 @@ type warmParts [4]atomic.Uint64
 func (w *warmParts) has(part int64) bool { return part >= 0 && w[part>>6].Load()&(1<<(part&63)) != 0 }
 func (w *warmParts) add(part int64)      { w[part>>6].Or(1 << (part & 63)) }
 
+func (w *warmParts) clear() {
+	for i := range w {
+		w[i].Store(0)
+	}
+}
+
 // coldRounds make a second of reading. The kernel reads ahead, so most parts of a cold file are found in memory.
 const coldRounds = int32(time.Second / releaseEvery)
 
@@ -79,10 +85,14 @@ func (s *segmentFile) warmPart(part int64, shift int) {
 			s.readFarAhead(true)
 		}
 	}
+	again := s.demand.brought.has(part) // asked first, because another reader may be bringing it in too
 	// The gap before the footer was never written, so it means nothing that it is not cached.
 	if end := (part + 1) << shift; s.mapping.BringIn(part<<shift, end) && end <= s.end.Load() {
-		s.coldFor.Store(coldRounds)
+		if s.coldFor.Store(coldRounds); again {
+			s.demand.rereads.Add(1)
+		}
 	}
+	s.demand.brought.add(part)
 	s.warmed.add(part)
 	s.seen.add(part)
 }
@@ -104,12 +114,8 @@ func (s *segmentFile) readFarAhead(on bool) {
 
 // forgetWarm is called by the page releaser, when the file was read since its last round. The caller holds a lease.
 func (s *segmentFile) forgetWarm() {
-	for i := range s.warmed {
-		s.warmed[i].Store(0)
-		s.tableWarmed[i].Store(0)
-	}
+	s.warmed.clear()
+	s.tableWarmed.clear()
 	s.readFarAhead(false)
-	if s.coldFor.Load() > 0 {
-		s.coldFor.Add(-1)
-	}
+	s.demand.bulk.Store(false)
 }

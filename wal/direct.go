@@ -33,13 +33,14 @@ const (
 	flushSize = 1 << 20
 )
 
-// direct is a log's state for direct writes.
+// direct is a log's state for direct writes and reads.
 type direct struct {
 	buffer  atomic.Pointer[writeBuffer] // nil = appends use the page cache; changes under the log's mu
 	written atomic.Int64                // bytes flushed since Start
 	timed   atomic.Bool                 // timer is running
 	timer   *time.Timer                 // wakes the flusher after flushDelay
 	wake    chan struct{}               // wakes the flusher; nil = this log never writes directly
+	sector  atomic.Int64                // the alignment of direct reads; 0 = there are none
 	rule    bypassRule                  // guarded by the log's mu
 }
 
@@ -48,7 +49,11 @@ func (l *Log) startDirect() {
 	if l.cfg.Direct == DirectNever {
 		return
 	}
-	if l.cfg.Sync == SyncOS || !overwritesInPlace(l.dir) { // at SyncOS a confirm promises that the kernel has the record
+	inPlace := overwritesInPlace(l.dir)
+	if inPlace {
+		l.direct.sector.Store(minSector)
+	}
+	if l.cfg.Sync == SyncOS || !inPlace { // at SyncOS a confirm promises that the kernel has the record
 		if l.cfg.Direct == DirectAlways {
 			l.logger.Info("direct writes need sync level disk, and ext4 or XFS; the log uses the page cache")
 		}
@@ -125,7 +130,8 @@ func (l *Log) reviewWriteBuffer(b *writeBuffer) error {
 	defer l.mu.Unlock()
 	if b.refused.Load() {
 		l.refuseDirectLocked(unix.EINVAL)
-	} else if l.direct.rule.review(l.cfg.Now(), l.Written(), throughput) {
+	} else if l.direct.rule.review(l.cfg.Now(), l.Written(), throughput, b.lagging) {
+		b.lagging = false
 		return nil
 	}
 	return l.removeWriteBufferLocked()

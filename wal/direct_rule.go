@@ -11,6 +11,8 @@ const (
 	bypassAfter = 8 << 20
 	// frequentAppends is the same as bypassRate in appends per second. That many must be made first.
 	frequentAppends = 8000
+	// smallAppend is the largest average size of frequent appends. For larger ones the system call costs less than reading them back.
+	smallAppend = 2 << 10
 	// slowDisk is the throughput below which the disk limits the log, and not the CPU, in bytes per second.
 	slowDisk = 150 << 20
 	// reviewEvery is how often the decision is reviewed while appends bypass the page cache.
@@ -51,10 +53,14 @@ func (r *bypassRule) begin(now, written int64) {
 	r.since, r.written, r.appends, r.fast = now, written, 0, false
 }
 
-// review reports whether appends should go on bypassing the page cache. throughput is the disk's, in bytes per second.
-func (r *bypassRule) review(now, written int64, throughput float64) bool {
+// review reports whether appends should go on bypassing the page cache. throughput is the disk's, in bytes per second. lagging says
+// that readers have fallen out of the write buffer.
+func (r *bypassRule) review(now, written int64, throughput float64, lagging bool) bool {
 	if bulky, frequent := r.measure(now, written, 2); !bulky {
-		return frequent // small writes say nothing about the disk's throughput
+		if frequent && lagging { // reading back costs more than the system calls
+			r.pause(now)
+		}
+		return frequent && !lagging // small writes say nothing about the disk's throughput
 	}
 	if throughput < slowDisk {
 		r.pause(now)
@@ -68,6 +74,7 @@ func (r *bypassRule) pause(now int64) { r.pausedUntil, r.fast = now+bypassPause,
 func (r *bypassRule) measure(now, written int64, divisor float64) (bulky, frequent bool) {
 	seconds := float64(now-r.since) / 1000 / divisor
 	bulky, frequent = float64(written-r.written) > seconds*bypassRate, float64(r.appends) > seconds*frequentAppends
+	frequent = frequent && written-r.written <= r.appends*smallAppend
 	r.since, r.written, r.appends = now, written, 0
 	return bulky, frequent
 }

@@ -29,7 +29,7 @@ func TestBypassRule(t *testing.T) {
 				r.begin(now, written)
 				bypassing = true
 			} else if bypassing && now-r.since >= reviewEvery.Milliseconds() {
-				bypassing = r.review(now, written, step.disk)
+				bypassing = r.review(now, written, step.disk, true)
 			}
 		}
 		if bypassing != step.want {
@@ -44,23 +44,31 @@ func TestFrequentSmallAppendsBypassThePageCache(t *testing.T) {
 	var now, written int64
 	bypassing := false
 	for _, step := range []struct {
-		perMs int
-		want  bool
-	}{{5, false}, {10, true}, {5, true}, {3, false}} {
+		perMs, size   int64
+		lagging, want bool
+	}{
+		{5, 500, false, false},
+		{10, 500, false, true},
+		{5, 500, false, true},
+		{3, 500, false, false},
+		{10, 3000, false, false},
+		{10, 500, false, true},
+		{10, 500, true, false},
+	} {
 		for end := now + 3000; now < end; now++ {
 			for range step.perMs {
-				if written += 500; bypassing {
+				if written += step.size; bypassing {
 					r.buffered()
 				} else if bypassing = r.appended(now, written); bypassing {
 					r.begin(now, written)
 				}
 			}
 			if bypassing && now-r.since >= reviewEvery.Milliseconds() {
-				bypassing = r.review(now, written, slowDisk/10)
+				bypassing = r.review(now, written, slowDisk/10, step.lagging)
 			}
 		}
 		if bypassing != step.want {
-			t.Fatalf("%d appends in a ms: bypassing is %v", step.perMs, bypassing)
+			t.Fatalf("%+v: bypassing is %v", step, bypassing)
 		}
 	}
 }

@@ -59,8 +59,8 @@
 //
 // # Reading
 //
-// Reads go through read-only mappings, except for small records far apart (scattered.go). sparse.go decides how much is
-// read from the disk.
+// Reads go through read-only mappings, except for small records far apart (scattered.go, fetch.go). sparse.go decides
+// how much is read from the disk.
 //
 // A failed read is not cached: when a file was skipped for a second after an error,
 // a brief fault cost thousands of messages. Checksums are skipped only for records in the write buffer and for recent,

@@ -31,8 +31,9 @@ type segmentFile struct {
 
 	old *oldFile // immutable; nil = a segment, which has the fields below
 
-	tables      sync.Mutex  // a leaf lock; held while a footer's tables are checked or rebuilt
-	wasRead     atomic.Bool // it was read since the page releaser ran last
+	tables      sync.Mutex   // a leaf lock; held while a footer's tables are checked or rebuilt
+	wasRead     atomic.Bool  // it was read since the page releaser ran last
+	sharedFor   atomic.Int32 // rounds of the page releaser for which it counts as read by interleaved queues
 	warmed      warmParts
 	tableWarmed warmParts                  // see warmTable
 	seen        warmParts                  // the parts that have ever been warm
@@ -97,12 +98,19 @@ func (s *segmentFile) record(lsn segment.LSN, v *View) (segment.Record, error) {
 // recordAt returns the record at the place that p gives, if number and checksum fit. An unreadable page, of the table or the
 // record, causes a fault (see fault.go).
 func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Record, error) {
+	prefetched := false
+	if v.taken < len(v.prefetched) {
+		var record segment.Record
+		if record, prefetched = v.takePrefetched(lsn); record != nil {
+			return record, nil
+		}
+	}
 	at := s.place(p, lsn)
 	if at == 0 {
 		return nil, s.damaged(lsn, at, "record was lost to corruption")
 	}
 	end := s.end.Load()
-	if prefetched := v.takePrefetched(lsn); s.onDisk(p, at) {
+	if v.jumps = false; s.onDisk(p, at) {
 		if record := v.fromDisk(s, lsn, at, prefetched); record != nil {
 			return record, nil
 		}

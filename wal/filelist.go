@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -18,6 +20,7 @@ type fileList struct {
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner
 	retiring         longLock                       // one Retire, release of pages or end of Compact at a time
+	usage            unix.Rusage                    // see faultedSince
 	wakePageReleaser chan struct{}                  // nil = there is none
 	wakeUncacher     chan struct{}                  // asks the page releaser for uncacheDrained
 }

@@ -1,13 +1,24 @@
 package wal
 
-import "time"
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
 
 // A page that was read through a mapping counts as the process's memory until it is unmapped. A broker that had read a large
 // backlog would seem to hold all of it, to its operator and to the limits of a container. So the page releaser gives such pages
 // back to the kernel soon after. They stay in the kernel's cache. Reading them again costs a page fault for each 64 KiB.
 
-// releaseEvery bounds the memory: at most what is read in that time stays.
+// releaseEvery bounds the memory: at most what is read in that time stays, and maxKept.
 const releaseEvery = 100 * time.Millisecond
+
+// The consumers of interleaved backlogs come back to the same pages for seconds, and would map all of them again in each round. So their
+// files stay mapped.
+const (
+	maxKept      = 768 << 20 // bytes of files
+	sharedRounds = 3         // after the last such read
+)
 
 // markRead notes that a segment was read.
 func (f *fileList) markRead(s *segmentFile) {
@@ -63,8 +74,22 @@ func (f *fileList) tryReleaseRead() {
 }
 
 func (f *fileList) releaseReadLocked() {
+	kept, faulted := int64(0), f.faultedSince()
 	for _, s := range f.list() {
-		if !s.wasRead.Load() || !s.mapping.Acquire() {
+		if !s.wasRead.Load() {
+			continue
+		}
+		if s.coldFor.Load() > 0 {
+			s.coldFor.Add(-1)
+		}
+		if s.sharedFor.Load() > 0 && s.sharedFor.Add(-1) >= 0 && kept+s.size <= maxKept && f.wakePageReleaser != nil && !s.demand.thrashes() {
+			if kept += s.size; faulted { // the kernel may be evicting pages that count as warm
+				s.warmed.clear()
+			}
+			wake(f.wakePageReleaser)
+			continue
+		}
+		if !s.mapping.Acquire() {
 			continue
 		}
 		s.wasRead.Store(false) // first: pages that are read from here on are for the next call
@@ -74,4 +99,10 @@ func (f *fileList) releaseReadLocked() {
 		}
 		s.mapping.Release()
 	}
+}
+
+// faultedSince reports whether a page fault has read from a disk since the last call. The caller must hold retiring.
+func (f *fileList) faultedSince() bool {
+	before := f.usage.Majflt
+	return unix.Getrusage(unix.RUSAGE_SELF, &f.usage) != nil || f.usage.Majflt != before
 }

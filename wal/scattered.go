@@ -4,6 +4,7 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,8 @@ import (
 const (
 	maxCopied    = 8 << 10  // the largest record that is copied
 	scatteredGap = 32 << 10 // the least distance from the previous record
+	// scatteredRun is how many such records in a row show that more will follow.
+	scatteredRun = 8
 	// copySpace is the most that a view copies between two calls of Release.
 	copySpace = 160 << 10
 	// maxDescriptors bounds the descriptors for these reads.
@@ -27,6 +30,8 @@ var copySpaces = sync.Pool{New: func() any { return new([copySpace]byte) }}
 // copier is a view's state for copying scattered records.
 type copier struct {
 	position int64 // the end of the previous record from the disk, in whichever file
+	jumps    bool  // that record is in a mapping, and does not follow the one before it
+	run      int   // scattered records in a row
 	space    *[copySpace]byte
 	used     int64
 
@@ -57,7 +62,8 @@ func (v *View) fromDisk(s *segmentFile, lsn segment.LSN, at int64, prefetched bo
 		v.space = copySpaces.Get().(*[copySpace]byte)
 	}
 	v.into, v.offset, v.filled = v.space[v.used:v.used+end-at], at, false
-	if prefetched || s.seen.has(at>>s.partShift()) { // a miss would start a small read in a part that may be due for a large one
+	// Only a likely hit is tried. A miss would start a small read in a part that may be due for a large one.
+	if prefetched || s.seen.has(at>>s.partShift()) && !s.demand.thrashes() || v.run >= scatteredRun && s.coldFor.Load() == 0 {
 		if v.try == nil {
 			v.try = v.readCached
 		}
@@ -66,7 +72,7 @@ func (v *View) fromDisk(s *segmentFile, lsn segment.LSN, at int64, prefetched bo
 	switch {
 	case prefetched:
 	case v.filled:
-		v.want(pages)
+		v.want(pages, time.Now())
 	default:
 		v.load(pages)
 	}
@@ -75,20 +81,50 @@ func (v *View) fromDisk(s *segmentFile, lsn segment.LSN, at int64, prefetched bo
 			return nil
 		}
 	}
-	record, err := segment.RecordAt(v.into, 0)
+	v.used += end - at
+	return checkedCopy(v.into, lsn)
+}
+
+// checkedCopy returns the record that p begins with, or nil if that is not the intact record lsn.
+func checkedCopy(p []byte, lsn segment.LSN) segment.Record {
+	record, err := segment.RecordAt(p, 0)
 	if err != nil || record.LSN() != lsn || !record.Valid() {
 		return nil
 	}
-	v.used += end - at
 	return record
+}
+
+// Jumps reports whether the view is reading records from memory in an order that the processor cannot predict.
+func (v *View) Jumps() bool { return v.jumps }
+
+// Hint says that a record will be read in a microsecond or so. It may fault, like Record.
+func (v *View) Hint(lsn segment.LSN) {
+	const most = 2 << 10 // the processor follows a longer record by itself
+	if s := v.current; s != nil && s.old == nil && lsn >= s.base && lsn <= s.lastLSN() {
+		if at := s.place(s.places.Load(), lsn); at > 0 && at < s.end.Load() {
+			requestLines(s.mapping.Bytes()[at:min(s.recordEnd(lsn, at), at+most)])
+		}
+	}
 }
 
 // fileToCopy returns the file to copy a record from, or nil if the record should not be copied.
 func (v *View) fileToCopy(s *segmentFile, at, end int64) *descriptor {
 	before := v.position
 	v.position = end
-	if max(at-before, before-at) < scatteredGap || before == 0 || end-at > maxCopied || v.used+end-at > copySpace ||
-		s.inHugePages() || v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
+	if v.jumps = at != before; max(at-before, before-at) < scatteredGap || before == 0 {
+		v.run = 0
+		return nil
+	}
+	if v.run++; end-at > maxCopied {
+		return nil
+	}
+	if (s.inHugePages() || s.demand.bulk.Load()) && !s.demand.thrashes() { // others will read the neighbours
+		if v.run >= scatteredRun && s.sharedFor.Load() < sharedRounds {
+			s.sharedFor.Store(sharedRounds)
+		}
+		return nil
+	}
+	if v.jumps = false; v.used+end-at > copySpace || v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
 		return nil
 	}
 	if file := s.reading.Load(); file != nil {

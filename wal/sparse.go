@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal/internal/aio"
 )
 
 // Queues share the log, so the backlog of one queue in a hundred is a hundredth of each file. Reading ahead would then read a hundred
@@ -21,11 +23,13 @@ const (
 	denseFrom = 256 << 10
 	// shortRun is how many adjacent bytes a reader must want before it is expected to want more.
 	shortRun = 16 << 10
+	// maxRereads is how many bulk reads may be repeated before readers of scattered records make no more.
+	maxRereads = 4
 	// demandMemory is how long the demand for a file is remembered after its last read.
 	demandMemory = 2 * time.Second
 
 	// Prefetch requests at most this much at once.
-	prefetchRecords = 128
+	prefetchRecords = aio.MaxParts
 	prefetchBytes   = 2 << 20
 )
 
@@ -36,6 +40,9 @@ type demand struct {
 	from, to int64        // the range in which pages were wanted
 	bytes    atomic.Int64 // in those pages
 	inherits bool         // the previous file was dense when this one was begun
+	bulk     atomic.Bool  // the last answer of add, since the file's pages were released
+	brought  warmParts    // the parts that were read in bulk
+	rereads  atomic.Int32 // how often one of them had to be read again
 }
 
 // add counts a wanted range, and reports whether the file should be read in bulk. previous may return nil.
@@ -45,10 +52,13 @@ func (d *demand) add(from, to int64, now time.Time, previous func() *demand) (bu
 	if now.Sub(d.last) > demandMemory {
 		d.from, d.to, d.inherits = from, to, previous().dense(now)
 		d.bytes.Store(0)
+		d.rereads.Store(0)
+		d.brought.clear()
 	}
 	d.last, d.from, d.to = now, min(d.from, from), max(d.to, to)
 	bulk = d.inherits || d.denseLocked() // without this range, or any large record would be dense
 	d.bytes.Add(to - from)
+	d.bulk.Store(bulk)
 	return bulk
 }
 
@@ -64,6 +74,9 @@ func (d *demand) dense(now time.Time) bool {
 func (d *demand) denseLocked() bool {
 	return d.bytes.Load() >= max((d.to-d.from)/denseShare, denseFrom)
 }
+
+// thrashes reports whether the file's pages are evicted before all its readers have come by. Bulk reads then serve one reader each.
+func (d *demand) thrashes() bool { return d.rereads.Load() >= maxRereads }
 
 // whole reports whether the demand makes all of a file dense.
 func (d *demand) whole(size int64) bool { return d.bytes.Load() >= max(size/denseShare, denseFrom) }
@@ -88,6 +101,13 @@ func (s *segmentFile) recordEnd(lsn segment.LSN, at int64) int64 {
 }
 
 func (r pageRange) cached() bool { return r.file.mapping.Cached(r.from, r.to) }
+
+// countMiss records that the pages are read from the disk by themselves.
+func (r pageRange) countMiss() {
+	r.file.coldFor.Store(coldRounds)
+	r.file.readCold.Add(r.to - r.from)
+	r.file.piecemeal.Add(r.to - r.from)
+}
 
 // request starts to read the pages, and no others.
 func (r pageRange) request() {
@@ -135,25 +155,24 @@ func (v *View) missing(r pageRange) (_ pageRange, ok bool) {
 	v.sparse = false
 	switch {
 	case s.coldFor.Load() == 0 && s.cached(r.from, r.to):
-	case s.demand.whole(s.size) && s.warmed.has(r.from>>s.partShift()), v.want(r): // counting more would change nothing
+	case s.demand.whole(s.size) && !s.demand.thrashes() && s.warmed.has(r.from>>s.partShift()), v.want(r, time.Now()): // counting more would change nothing
 		s.warm(r.from, r.to-1)
 	case !r.cached():
-		s.coldFor.Store(coldRounds)
-		s.readCold.Add(r.to - r.from)
-		s.piecemeal.Add(r.to - r.from)
+		r.countMiss()
 		v.sparse = true
 	}
 	return r, v.sparse
 }
 
 // want adds pages to their file's demand, and reports whether the file should be read in bulk.
-func (v *View) want(r pageRange) (bulk bool) {
-	return r.file.demand.add(r.from, r.to, time.Now(), func() *demand {
+func (v *View) want(r pageRange, now time.Time) (bulk bool) {
+	bulk = r.file.demand.add(r.from, r.to, now, func() *demand {
 		if previous := v.files.find(r.file.base - 1); previous != nil && previous.base < r.file.base {
 			return &previous.demand
 		}
 		return nil
 	})
+	return bulk && (v.run < scatteredRun || !r.file.demand.thrashes())
 }
 
 // WantsPrefetch reports whether the view is reading scattered records from the disk, and has used up those of the last Prefetch.
@@ -162,36 +181,17 @@ func (v *View) WantsPrefetch() bool { return v.sparse && v.taken == len(v.prefet
 // Prefetch has the disk read the first of these records together, and waits for them. The caller should then read them in this order.
 // Errors are left to those reads.
 func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
+	v.forgetFetched()
 	v.prefetched, v.taken = v.prefetched[:0], 0
 	for lsn := range records {
 		if v.prefetched = append(v.prefetched, lsn); len(v.prefetched) == prefetchRecords {
 			break
 		}
 	}
-	ranges, bytes := make([]pageRange, 0, len(v.prefetched)), int64(0)
-	_ = v.use(nil, func(segment.Record) error {
-		for i, lsn := range v.prefetched {
-			if bytes >= prefetchBytes {
-				v.prefetched = v.prefetched[:i]
-				break
-			}
-			r, ok := v.missingOf(lsn)
-			if !ok {
-				continue
-			}
-			if n := len(ranges) - 1; n >= 0 && ranges[n].file == r.file && ranges[n].to == r.from {
-				ranges[n].to = r.to
-			} else {
-				ranges = append(ranges, r)
-			}
-			bytes += r.to - r.from
-		}
-		return nil
-	})
-	v.sparse = len(ranges) > 0
-	for _, r := range ranges {
-		r.request()
+	if v.fetch() {
+		return
 	}
+	ranges := v.request()
 	for i, r := range ranges {
 		if i == len(ranges)-1 || r.to-r.from > maxCopied { // small records are copied, and will hardly arrive after the last one
 			r.await()
@@ -199,29 +199,84 @@ func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
 	}
 }
 
-// missingOf is missing for a record that has not been looked up. It may fault.
-func (v *View) missingOf(lsn segment.LSN) (_ pageRange, ok bool) {
-	s, err := v.at(lsn)
-	if err != nil || s.old != nil {
-		return pageRange{}, false
+// ReadAhead starts to bring the first of these records into the page cache, for whichever view will read them. It waits only for the
+// first. They count as demand when they are read.
+func (v *View) ReadAhead(records []segment.LSN) {
+	var first pageRange
+	_ = v.use(nil, func(segment.Record) error {
+		for i, bytes := 0, int64(0); i < len(records) && bytes < prefetchBytes; i++ {
+			s, at, end := v.locate(records[i])
+			if s == nil {
+				break
+			}
+			if r := s.pages(at, min(end, at+prefetchBytes)); !r.cached() {
+				r.countMiss()
+				r.request()
+				first = cmp.Or(first, r)
+			}
+			bytes += end - at
+		}
+		return nil
+	})
+	if v.sparse = false; first.file != nil {
+		first.await()
 	}
-	p := s.places.Load()
-	at := s.place(p, lsn)
-	if at == 0 || !s.onDisk(p, at) {
-		return pageRange{}, false
-	}
-	return v.missing(s.pages(at, s.recordEnd(lsn, at)))
 }
 
-// takePrefetched reports whether lsn is the next prefetched record. If it is not, the rest are forgotten.
-func (p *prefetcher) takePrefetched(lsn segment.LSN) bool {
-	if p.taken == len(p.prefetched) {
-		return false
+// request starts to read the pages of the prefetched records that are not cached, and returns them.
+func (v *View) request() []pageRange {
+	ranges, bytes := make([]pageRange, 0, len(v.prefetched)), int64(0)
+	_ = v.use(nil, func(segment.Record) error {
+		for i, lsn := range v.prefetched {
+			if bytes >= prefetchBytes {
+				v.prefetched = v.prefetched[:i]
+				break
+			}
+			s, at, end := v.locate(lsn)
+			if s == nil {
+				continue
+			}
+			r, ok := v.missing(s.pages(at, end))
+			if bytes += end - at; !ok {
+				continue
+			}
+			if n := len(ranges) - 1; n >= 0 && ranges[n].file == r.file && ranges[n].to == r.from {
+				ranges[n].to = r.to
+			} else {
+				ranges = append(ranges, r)
+			}
+		}
+		return nil
+	})
+	v.sparse = len(ranges) > 0
+	for _, r := range ranges {
+		r.request()
 	}
-	if p.prefetched[p.taken] != lsn {
-		p.taken = len(p.prefetched)
-		return false
+	return ranges
+}
+
+// locate returns the place of a record that may have to be read from a segment on disk. For others the file is nil. It may fault.
+func (v *View) locate(lsn segment.LSN) (_ *segmentFile, at, end int64) {
+	s, err := v.at(lsn)
+	if err != nil || s.old != nil {
+		return nil, 0, 0
 	}
-	p.taken++
-	return true
+	p := s.places.Load()
+	if at = s.place(p, lsn); at == 0 || !s.onDisk(p, at) {
+		return nil, 0, 0
+	}
+	return s, at, s.recordEnd(lsn, at)
+}
+
+// takePrefetched returns the next prefetched record if it was fetched, or reports that its pages were requested. If lsn is not the next,
+// the rest are forgotten.
+func (v *View) takePrefetched(lsn segment.LSN) (fetched segment.Record, requested bool) {
+	if v.prefetched[v.taken] != lsn {
+		v.taken = len(v.prefetched)
+		return nil, false
+	}
+	if v.taken++; len(v.fetched) == 0 {
+		return nil, true
+	}
+	return checkedCopy(v.fetched[v.taken-1], lsn), false
 }

@@ -17,6 +17,7 @@ type View struct {
 	held    []*segmentFile
 
 	prefetcher
+	fetcher
 	copier
 
 	block  []byte // of an old-generation file, that the record given last is in
@@ -78,7 +79,9 @@ func (v *View) Release() {
 	}
 	v.held, v.current = v.held[:0], nil
 	v.block, v.blocks, v.loaded = nil, 0, pageRange{}
-	v.releaseCopies()
+	if v.releaseCopies(); len(v.spaces) > 0 {
+		v.releaseFetched()
+	}
 }
 
 // enter makes the segment of lsn the current one.

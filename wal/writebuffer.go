@@ -36,6 +36,7 @@ type writeBuffer struct {
 	idle      []int64  // where the chunks begin that have memory and no window
 	allocated int64    // bytes of chunks that have memory
 	wanted    int64    // bytes to allocate before a chunk is used again
+	lagging   bool     // readers have missed the buffer since its last review
 
 	// flushing is held across a write. It comes after the log's mu.
 	flushing struct {
@@ -217,7 +218,7 @@ func (b *writeBuffer) addIdleChunk() error {
 	}
 	w := b.windows[0]
 	if w.run.segment.buffered.missed.Load() > b.chunk/2 { // more than a look at single messages
-		b.wanted = int64(len(b.chunks))
+		b.wanted, b.lagging = int64(len(b.chunks)), true
 	}
 	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
 	if b.allocated < int64(len(b.chunks)) && (unflushed || b.allocated < b.wanted) {

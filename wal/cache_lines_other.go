@@ -1,0 +1,5 @@
+//go:build !amd64
+
+package wal
+
+func requestLines([]byte) {}
