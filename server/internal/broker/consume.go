@@ -3,9 +3,11 @@ package broker
 import (
 	"cmp"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -233,4 +235,22 @@ func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
 		return func() error { return b.term.AwaitSafe(c.appended) }
 	}
 	return nil
+}
+
+// FillWithNext fills the capacity of dst with the records that a consumer's queue will probably deliver next.
+func (c *Connection) FillWithNext(dst []segment.LSN, consumer *queue.Consumer) []segment.LSN {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	return consumer.FillWithNext(dst)
+}
+
+// AckSlack returns how many of the connection's acks may stay unread without holding up a delivery.
+func (c *Connection) AckSlack() int {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	slack := math.MaxInt
+	for _, s := range c.sessions {
+		slack = min(slack, s.AckSlack())
+	}
+	return slack
 }

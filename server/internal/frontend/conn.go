@@ -86,6 +86,12 @@ type reading struct {
 	turn       int         // the most to read next, if the last read was throttled; otherwise 0
 	waited     bool        // the reader has waited since the last stall check
 
+	// See gather.go.
+	await     func(fd uintptr) bool // created once, like receive
+	gather    int                   // the bytes that the next read waits for, or 0
+	gathering bool                  // the socket's low-water mark is raised
+	blocked   bool                  // the last read found no input at first
+
 	// The current read of the socket.
 	receive func(fd uintptr) bool // created once, because each method value is an allocation
 	into    ReadBuffer

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"net"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -24,6 +26,8 @@ const (
 	keepBuffer = 256 << 10
 	// copyStep is the most of a body that is copied at once for WebSocket.
 	copyStep = 128 << 10
+	// readAhead is the number of records that are read ahead of a consumer.
+	readAhead = 64
 )
 
 // Output gathers bytes for one write, and accounts for the deliveries among them. One goroutine at a time may use it.
@@ -90,6 +94,17 @@ func (o *Output) ShouldSplice(size int) bool {
 func (o *Output) Splice(piece []byte, d *queue.Delivery) {
 	o.splices = append(o.splices, splice{len(o.Buf), piece, d})
 	o.spliced += len(piece)
+}
+
+// Prefetch reads the records of the upcoming deliveries together. d is the first of them, and taken is how many the writer got at once. If
+// those are few, the consumer has a small prefetch limit, so the next records of its queue are read ahead too.
+func (o *Output) Prefetch(d *queue.Delivery, taken int, upcoming iter.Seq[segment.LSN]) {
+	if taken > InlineItems || d.Consumer == nil {
+		o.View.Prefetch(upcoming)
+		return
+	}
+	records := slices.AppendSeq(make([]segment.LSN, 0, readAhead), upcoming)
+	o.View.ReadAhead(o.conn.Client.FillWithNext(records, d.Consumer))
 }
 
 // Count accounts for a delivery that is gathered or dropped. Each delivery must be counted once.

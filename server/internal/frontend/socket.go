@@ -91,12 +91,18 @@ func (c *Conn) Read(into ReadBuffer) (n int, err error) {
 
 func (c *Conn) readSocket(into ReadBuffer) (n int, err error) {
 	if s, secure := &c.socket, c.secure(); secure != nil || s.direct && !s.buffered && c.turn == 0 {
-		c.into, c.decrypt = into, secure
+		if c.gather > 0 {
+			c.awaitGathered()
+		}
+		c.into, c.decrypt, c.blocked = into, secure, false
 		err = s.raw.Read(c.receive)
 		if err = cmp.Or(err, c.err); err == nil {
 			n = c.n
 		}
 	} else {
+		if c.gathering {
+			s.control(c.stopGathering)
+		}
 		room := c.room(into)
 		n, err = c.net.Read(room)
 		s.buffered = s.buffered && (err != nil || n == len(room))
@@ -124,6 +130,9 @@ func (r *reading) receiveOnce(fd uintptr) (done bool) {
 		r.n, r.err = transport.Receive(fd, r.room(r.into))
 	}
 	if r.err == transport.ErrWouldBlock {
+		if r.blocked = true; r.gathering {
+			r.stopGathering(fd)
+		}
 		r.into.Idle()
 		return false
 	}

@@ -24,6 +24,8 @@ const (
 	writeSize = 128 << 10
 	// InlineItems is the most deliveries that SendNow writes. It bounds how long a publisher works for other clients.
 	InlineItems = 8
+	// hintAhead is how many deliveries are encoded in the time that the processor needs to load a record.
+	hintAhead = 3
 )
 
 // Writer sends what its [Outbox] holds. Its goroutine starts with the first output that [Writer.SendNow] cannot write, so a short
@@ -232,8 +234,10 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 	if w.out.failed {
 		return nil
 	}
-	if w.out.View.WantsPrefetch() {
-		w.out.View.Prefetch(w.upcoming)
+	if view, soon := w.out.View, w.next+hintAhead; view.WantsPrefetch() {
+		w.out.Prefetch(d, len(w.taken.items), w.upcoming)
+	} else if view.Jumps() && soon < len(w.taken.items) && w.fault == 0 { // only this delivery's own fault may count twice
+		view.Hint(w.taken.items[soon].delivery.LSN)
 	}
 	record, err := w.out.View.Record(d.LSN)
 	if err != nil {

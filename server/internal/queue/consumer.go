@@ -3,6 +3,9 @@ package queue
 import (
 	"cmp"
 	"slices"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Consumer is one subscription of a channel to a queue. The exported fields are immutable, the rest
@@ -104,6 +107,21 @@ func (c *Consumer) Unsettled() int { return c.unsettled }
 // Active reports whether the consumer gets messages: where the queue wants a single active one, only that does.
 func (c *Consumer) Active() bool {
 	return c.queue != nil && (!c.queue.rules.SingleActive || c.queue.active == c)
+}
+
+// FillWithNext fills the capacity of dst with the first ready messages of the queue, if the consumer takes them in that order.
+func (c *Consumer) FillWithNext(dst []segment.LSN) []segment.LSN {
+	if c.queue == nil || c.Reading != nil || c.Selector != nil || c.Browses || c.queue.rules.Groups {
+		return dst
+	}
+	for l, from := c.queue.lanes.first(), segment.LSN(0); l != nil && len(dst) < cap(dst); {
+		e, state := l.Seek(from, index.StateReady)
+		if state == 0 {
+			break
+		}
+		dst, from = append(dst, e.LSN), e.LSN+1
+	}
+	return dst
 }
 
 // level is the consumers of one priority, who take turns.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -165,6 +166,22 @@ func (s *Session) Consumers() []*Consumer { return s.consumers }
 
 // Limit is what SetLimit has set.
 func (s *Session) Limit() int { return s.limit }
+
+// AckSlack returns how many acks may be late without holding up a delivery: a third of the lowest prefetch limit.
+func (s *Session) AckSlack() int {
+	const maxConsumers = 1000 // bounds the time under the lock
+	if len(s.consumers) > maxConsumers {
+		return 0
+	}
+	lowest := cmp.Or(s.limit, math.MaxInt)
+	for _, c := range s.consumers {
+		if c.queue != nil && c.queue.rules.Groups { // a group's next message waits for the ack
+			return 0
+		}
+		lowest = min(lowest, cmp.Or(c.Limit, lowest))
+	}
+	return lowest / 3
+}
 
 // Unsettled is the number of deliveries whose outcome is not known.
 func (s *Session) Unsettled() int { return s.held.len() }

@@ -319,6 +319,9 @@ func (ch *channel) ack(payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
+	if !m.Multiple {
+		ch.conn.acks++
+	}
 	ch.Settle(uint32(amqp.BasicAckID), queue.Tag(m.DeliveryTag), m.Multiple, queue.Acked)
 	return nil
 }

@@ -29,6 +29,8 @@ type conn struct {
 
 	in       frontend.Input
 	nagle    frontend.NagleWatch
+	ackRun   frontend.AckRun
+	acks     int // single acks in the current buffer
 	state    state
 	channels map[uint16]*channel
 	recent   *channel // the channel used last, nil or in channels
@@ -153,9 +155,11 @@ func (c *conn) read() error {
 			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
 				c.restartClock()
 			}
+			bytes := len(c.in.Unread())
 			if err = c.afterFrame(c.requests.Handle()); err == nil {
 				err = c.handleInput()
 			}
+			c.gatherAcks(bytes - len(c.in.Unread()))
 		case errors.Is(err, frontend.ErrWoken):
 			if err = c.afterFrame(c.handleRequests()); err == nil && c.PostponedBytes() > 0 {
 				c.now = c.Config.Now()
@@ -182,6 +186,16 @@ func (c *conn) read() error {
 			c.extendDeadline()
 		}
 	}
+}
+
+// gatherAcks lets the next read wait for several acks, if the bytes just handled were nothing else.
+func (c *conn) gatherAcks(handled int) {
+	const ackFrameSize = 21
+	if handled != c.acks*ackFrameSize || c.state != running {
+		c.acks = 0
+	}
+	c.GatherAcks(&c.ackRun, c.acks, ackFrameSize)
+	c.acks = 0
 }
 
 // holdNotices holds notices in the outbox because a reply will follow. A connection that only publishes and acks gets

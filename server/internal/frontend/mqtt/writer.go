@@ -97,7 +97,7 @@ func (w *writer) encode(atOnce int) {
 }
 
 func (w *writer) prefetch(ds []queue.Delivery) {
-	w.View.Prefetch(func(yield func(segment.LSN) bool) {
+	w.Prefetch(&ds[0], len(w.deliveries), func(yield func(segment.LSN) bool) {
 		for i := range ds {
 			if !yield(ds[i].LSN) {
 				return
