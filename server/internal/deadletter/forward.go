@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
@@ -15,6 +16,14 @@ type Forwarder struct {
 	state.Inquiry
 	scratch router.Scratch[*queue.Queue]
 	cycle   bool // the last route left out a queue to break a dead-letter cycle
+	byKeys  bool // the last route holds for every message with the same keys
+}
+
+// lastRoute remembers where the last dead letter went, because messages die in runs. It keeps queues alive, so it must not outlast a batch.
+type lastRoute struct {
+	route      *state.Route // nil if there is none
+	generation uint64       // of the router
+	keys       []byte
 }
 
 // route finds the queues of a message that goes on from [message.Message.RoutedFrom], and notes how long it is held on the
@@ -33,6 +42,7 @@ func (f *Forwarder) route(h *state.Host, p *message.Message, due bool) (r *state
 		queues, outcome, err := h.Topology.Router.Route(nil, &f.Message, &f.scratch)
 		if err == nil {
 			r = h.RouteLocked(queues, outcome.Kept).ForMessage(h, &p.Header)
+			f.byKeys = outcome.Depends != router.OnMessage && outcome.Kept == nil && len(f.Message.ExtraKeys) == 0
 		}
 		return err
 	})
@@ -50,10 +60,16 @@ func (f *Forwarder) Route(h *state.Host, p *message.Message) (*state.Route, erro
 }
 
 // letter routes a dead letter. It is unroutable if its exchange is missing, or cannot decode its headers.
-func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter) *state.Route {
-	to, err := f.route(h, &l.Message, false)
-	if err != nil {
-		return &state.Route{}
+func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter, last *lastRoute) *state.Route {
+	to, generation, m := last.route, h.Topology.Router.Generation(), &l.Message
+	if to == nil || last.generation != generation || !bytes.Equal(last.keys, m.Keys) || len(m.FurtherKeys()) > 0 {
+		var err error
+		if to, err = f.route(h, m, false); err != nil {
+			return &state.Route{}
+		}
+		if f.byKeys {
+			*last = lastRoute{to, generation, append(last.keys[:0], m.Keys...)}
+		}
 	}
 	open := to.Without(h, func(q *queue.Queue) bool { return l.InCircle(q.Name) })
 	f.cycle = open != to

@@ -21,7 +21,7 @@ func (f *Forwarder) Rejected(batch *state.Batch, h *state.Host, p *message.Messa
 	if err != nil {
 		return
 	}
-	if to, _ := batch.Admitted(h, f.letter(h, letter), &letter.Message); len(to.Queues) > 0 {
+	if to, _ := batch.Admitted(h, f.letter(h, letter, &lastRoute{}), &letter.Message); len(to.Queues) > 0 {
 		batch.Publish(h, &letter.Message, to)
 	}
 }

@@ -49,7 +49,10 @@ type Worker struct {
 	batch       state.Batch
 	carried     []queue.Death // of the batch, as the messages that it begins with
 	view        *wal.View
-	memory      []byte // of the message being carried
+	memory      []byte          // of the message being carried
+	dead        message.Message // the message being carried
+	next        message.DeadLetter
+	last        lastRoute
 	forward     Forwarder
 	unread      int // so many could not be read from the disk this time
 }
@@ -183,6 +186,9 @@ func markDeaths(h *state.Host, deaths []queue.Death) {
 // carry brings the dead messages of one host on their way, in the order in which they died (DLX-12).
 func (w *Worker) carry(h *state.Host, now time.Time) error {
 	for i := range w.deaths {
+		if w.view.WantsPrefetch() {
+			w.prefetch(w.deaths[i:])
+		}
 		w.stage(h, &w.deaths[i], now)
 		if w.batch.Len() < batchBytes && !w.batch.Wide() {
 			continue
@@ -198,6 +204,16 @@ func (w *Worker) carry(h *state.Host, now time.Time) error {
 	return w.flush(h, now)
 }
 
+func (w *Worker) prefetch(deaths []queue.Death) {
+	w.view.Prefetch(func(yield func(segment.LSN) bool) {
+		for i := range deaths {
+			if !yield(deaths[i].LSN) {
+				return
+			}
+		}
+	})
+}
+
 // stage prepares one message for its new queues. One that nobody wants there just leaves, unless its queue
 // insists.
 func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
@@ -211,13 +227,13 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 		drop(h, d)
 		return
 	}
-	dead, err := storedMessage(w.view, d.LSN, &w.memory)
 	var to *state.Route
-	if err == nil {
+	var err error
+	if w.dead, err = storedMessage(w.view, d.LSN, &w.memory); err == nil {
 		if d.Cause == queue.CauseDue {
-			to, err = w.release(h, d, &dead, now)
+			to, err = w.release(h, d, &w.dead, now)
 		} else {
-			to, err = w.letter(h, d, &dead, &rules, now)
+			to, err = w.letter(h, d, &w.dead, &rules, now)
 		}
 	}
 	if err != nil && w.cfg.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable) { // it may be readable later
@@ -236,15 +252,15 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	open, complete := to, true
 	if d.Cause == queue.CauseDue {
 		// It reaches its queues for the first time. A full queue takes it too, because it is too late for a nack (CONF-09).
-		w.batch.IdentifyDue(h, &dead, to)
+		w.batch.IdentifyDue(h, &w.dead, to)
 	} else {
-		open, complete = w.batch.Admitted(h, to, &dead)
+		open, complete = w.batch.Admitted(h, to, &w.dead)
 	}
 	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
-	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && w.cfg.KeepsUnroutable(h, &dead):
-		w.batch.Publish(h, &dead, open)
+	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && w.cfg.KeepsUnroutable(h, &w.dead):
+		w.batch.Publish(h, &w.dead, open)
 		w.carried = append(w.carried, *d)
 	case !complete:
 		dropFor(h, d, segment.RemovedTargetFull)
@@ -264,12 +280,11 @@ func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, ru
 	if err := dead.Annotate(d.Annotations.Bytes(), failures); err != nil {
 		return nil, err
 	}
-	letter, err := message.NewDeadLetter(dead, d.Queue.Name, d.Cause.String(), destination(rules), now)
-	if err != nil {
+	if err := w.next.Set(dead, d.Queue.Name, d.Cause.String(), destination(rules), now); err != nil {
 		return nil, err
 	}
-	*dead = letter.Message
-	return w.forward.letter(h, letter), nil
+	*dead = w.next.Message
+	return w.forward.letter(h, &w.next, &w.last), nil
 }
 
 // release turns a message that an exchange held into one that goes on from there, and finds its way.
@@ -325,8 +340,8 @@ func (w *Worker) flush(h *state.Host, now time.Time) error {
 	defer w.view.Release()
 	defer func() {
 		w.batch.Reset()
-		if cap(w.memory) > batchBytes {
-			w.memory = nil
+		if w.last.route = nil; cap(w.memory) > batchBytes {
+			w.memory, w.dead, w.next = nil, message.Message{}, message.DeadLetter{}
 		}
 		clear(w.carried)
 		w.carried = w.carried[:0]

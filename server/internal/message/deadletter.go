@@ -27,23 +27,31 @@ type Destination struct {
 type DeadLetter struct {
 	Message Message
 	deaths  amqp.Value // its x-death header
+
+	fields, header, shorter, keys []byte // memory that Set reuses
 }
 
-// The headers that summarize the first and the last death (DLX-07), in the order of the values in NewDeadLetter.
+// The headers that summarize the first and the last death (DLX-07), in the order of the values in Set.
 var (
 	firstDeath = [...]string{"x-first-death-exchange", "x-first-death-queue", "x-first-death-reason"}
 	lastDeath  = [...]string{"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
 )
 
 // NewDeadLetter returns the dead letter of a message that dies in the named queue (DLX-02 to DLX-07). It borrows the body.
+func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.Time) (*DeadLetter, error) {
+	l := new(DeadLetter)
+	return l, l.Set(dead, name, cause, to, now)
+}
+
+// Set is [NewDeadLetter] in the memory of an earlier letter, from which dead must not borrow.
 //
 // The other headers are copied as bytes. A publish does not check nested values, so they may not be decodable.
-func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.Time) (*DeadLetter, error) {
+func (l *DeadLetter) Set(dead *Message, name, cause string, to Destination, now time.Time) error {
+	const usualDeath = 512 // bytes of the added headers
 	_, from010 := hasNative010(&dead.Header, dead.Flags)
 	table, _ := dead.Header.Headers()
 	var (
-		memory   [2 << 10]byte
-		fields   = memory[:0]
+		fields   = slices.Grow(l.fields[:0], len(table)+usualDeath)
 		earlier  amqp.Value
 		copies   amqp.Value
 		hasFirst [len(firstDeath)]bool
@@ -71,10 +79,10 @@ func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.T
 		}
 	}
 	if err := s.Err(); err != nil {
-		return nil, err
+		return err
 	}
-	deaths := withDeath(earlier, dead, copies, name, cause)
-	fields = sections.AppendBytes(fields, headerDeaths, deaths.Type, deaths.Data)
+	l.deaths = withDeath(l.deaths.Data[:0], earlier, dead, copies, name, cause)
+	fields = sections.AppendBytes(fields, headerDeaths, l.deaths.Type, l.deaths.Data)
 	values := [...]string{string(dead.Keys.Exchange()), name, cause}
 	for i, value := range values {
 		if !hasFirst[i] {
@@ -85,26 +93,29 @@ func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.T
 		fields = amqp.AppendTextField(fields, lastDeath[i], value)
 	}
 
-	raw := make([]byte, 0, len(dead.Header.Raw)-len(table)+4+len(fields))
-	header, err := amqp.ParseHeader(dead.Header.AppendWithHeaders(raw, fields))
+	l.fields, l.header = fields, dead.Header.AppendWithHeaders(slices.Grow(l.header[:0], len(dead.Header.Raw)+4+len(fields)), fields)
+	header, err := amqp.ParseHeader(l.header)
 	if err == nil && header.Has(amqp.PropertyExpiration) {
-		header, err = amqp.ParseHeader(header.AppendWithout(make([]byte, 0, len(header.Raw)), amqp.PropertyExpiration))
+		l.shorter = header.AppendWithout(l.shorter[:0], amqp.PropertyExpiration)
+		header, err = amqp.ParseHeader(l.shorter)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	key := to.Key
 	if !to.KeySet {
 		key = string(dead.Keys.RoutingKey())
 	}
-	return &DeadLetter{deaths: deaths, Message: Message{
-		Keys: amqp.MakeKeys(to.Exchange, key), Header: header, Body: dead.Body, Link: segment.Link{Original: dead.Link.Original},
+	l.keys = amqp.AppendShortstr(amqp.AppendShortstr(l.keys[:0], to.Exchange), key)
+	l.Message = Message{
+		Keys: l.keys, Header: header, Body: dead.Body, Link: segment.Link{Original: dead.Link.Original},
 		Time: now.UnixMilli(), Expiration: -1, Flags: segment.FlagDeadLettered | dead.Flags&hidden,
-	}}, nil
+	}
+	return nil
 }
 
-// withDeath returns the earlier deaths with one more. Each queue and cause has one entry, and the latest comes first (DLX-05).
-func withDeath(earlier amqp.Value, dead *Message, copies amqp.Value, name, cause string) amqp.Value {
+// withDeath returns the earlier deaths with one more, in dst. Each queue and cause has one entry, and the latest comes first (DLX-05).
+func withDeath(dst []byte, earlier amqp.Value, dead *Message, copies amqp.Value, name, cause string) amqp.Value {
 	var memory [2][256]byte
 	entry, others := memory[0][:0], memory[1][:0]
 	for deaths, _ := earlier.Array(); deaths.Next(); {
@@ -121,7 +132,7 @@ func withDeath(earlier amqp.Value, dead *Message, copies amqp.Value, name, cause
 	if len(entry) == 0 {
 		entry = appendDeath(entry, dead, copies, name, cause)
 	}
-	all := append(make([]byte, 0, 5+len(entry)+len(others)), 'F')
+	all := append(slices.Grow(dst, 5+len(entry)+len(others)), 'F')
 	return amqp.Value{Type: 'A', Data: append(amqp.RawTable(entry).Append(all), others...)}
 }
 

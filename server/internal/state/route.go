@@ -163,15 +163,16 @@ func (r *Route) With(h *Host, more []*queue.Queue) *Route {
 
 // Without is the route without some of its queues. Exchanges' own are not asked about.
 func (r *Route) Without(h *Host, left func(*queue.Queue) bool) *Route {
-	visible := len(r.Clients())
-	var open []*queue.Queue
-	for _, q := range r.Clients() {
+	clients := r.Clients()
+	first := slices.IndexFunc(clients, left)
+	if first < 0 {
+		return r
+	}
+	open := slices.Clone(clients[:first])
+	for _, q := range clients[first+1:] {
 		if !left(q) {
 			open = append(open, q)
 		}
 	}
-	if len(open) == visible {
-		return r
-	}
-	return r.derive(h, append(open, r.Queues[visible:]...), r.remembering)
+	return r.derive(h, append(open, r.Queues[len(clients):]...), r.remembering)
 }
