@@ -17,16 +17,28 @@ type confirmer struct {
 		sync.Mutex
 		waiters []*Connection
 	}
-	took    atomic.Int64 // time spent in synced
-	workers atomic.Int32 // goroutines that are writing confirms
+	took atomic.Int64 // time spent in synced
+
+	unsent struct {
+		sync.Mutex          // a leaf lock
+		to         []Sender // oldest first
+		workers    int
+	}
 
 	// Owned by the caller of synced.
-	walked []*Connection
-	told   []Sender
+	walked  []*Connection
+	told    []Sender
+	crowded int // syncs for which short lists go to the workers too
 }
 
-// inlineConfirms is the most connections that the syncer writes to itself, and the fewest that are worth a goroutine.
-const inlineConfirms = 16
+const (
+	// inlineConfirms is the most connections that the syncer writes to itself, and the fewest that are worth a further goroutine.
+	inlineConfirms = 16
+	// After a longer list, the syncer writes only lone confirms for crowdedSyncs syncs: many publishers are waiting for it.
+	crowdedSyncs = 16
+	// maxUnsent is the number of waiting connections from which the syncer helps the workers.
+	maxUnsent = 1024
+)
 
 // synced confirms what has become safe. On a single node the log's syncer calls it, so the next sync waits for it.
 func (f *confirmer) synced(lsn segment.LSN) {
@@ -56,19 +68,35 @@ func (f *confirmer) synced(lsn segment.LSN) {
 // send has queued confirms written, by up to one goroutine for every two CPUs. The outboxes have fixed their order, and a connection that
 // closes writes its own, so nothing waits for these goroutines.
 func (f *confirmer) send(to []Sender) {
-	if len(to) > inlineConfirms {
-		free := max(runtime.GOMAXPROCS(0)/2, 1) - int(f.workers.Load())
-		for n := min(free, len(to)/inlineConfirms); n > 0; n-- {
-			share := slices.Clone(to[:len(to)/n])
-			to = to[len(share):]
-			f.workers.Add(1)
-			go func() {
-				defer f.workers.Add(-1)
-				sendConfirms(share)
-			}()
-		}
+	if f.crowded = max(f.crowded-1, 0); len(to) > inlineConfirms {
+		f.crowded = crowdedSyncs
 	}
-	sendConfirms(to)
+	u := &f.unsent
+	u.Lock()
+	if f.crowded == 0 || len(to) <= 1 || len(u.to) > maxUnsent {
+		u.Unlock()
+		sendConfirms(to)
+		return
+	}
+	defer u.Unlock()
+	u.to = append(u.to, to...)
+	for ; u.workers < max(min(len(u.to)/inlineConfirms, runtime.GOMAXPROCS(0)/2), 1); u.workers++ {
+		go f.work()
+	}
+}
+
+// work writes confirms until none are left.
+func (f *confirmer) work() {
+	var share [inlineConfirms]Sender
+	for u, n := &f.unsent, 1; n > 0; sendConfirms(share[:n]) {
+		u.Lock()
+		n = copy(share[:], u.to)
+		if u.to = u.to[n:]; n == 0 {
+			u.to = nil
+			u.workers--
+		}
+		u.Unlock()
+	}
 }
 
 func sendConfirms(to []Sender) {

@@ -23,7 +23,7 @@ func (s *slowSender) SendNow(bool) {
 func TestTheSyncerWritesOnlyAFewConfirmsItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f confirmer
-		for _, n := range []int{1, inlineConfirms, inlineConfirms + 1, 1001} {
+		for _, n := range []int{1, inlineConfirms, inlineConfirms + 1, 1001, 1} {
 			var all []Sender
 			for range n {
 				all = append(all, &slowSender{write: func() { time.Sleep(time.Second) }})
