@@ -78,6 +78,11 @@ func (r *report) details(result *load.Result) {
 		r.spread("queues", &e.Queues)
 		r.spread("consumers", &e.Consumers)
 	}
+	if b := result.Broker; b != nil && b.Serial != nil && b.CPU > 0 {
+		percent := func(d time.Duration) float64 { return 100 * d.Seconds() / b.CPU.Seconds() }
+		fmt.Fprintf(r.out, "  serial             append lock %.1f %%, state lock %.1f %%, confirming %.1f %% of the CPU time; %.2f µs/msg waited for locks\n",
+			percent(b.Serial.Append), percent(b.Serial.State), percent(b.Serial.Confirm), result.PerMessage(b.Serial.Waited))
+	}
 	if m := result.Machine; m != nil && m.Kernel > 0 {
 		fmt.Fprintf(r.out, "  kernel             %.2f µs/msg in kernel threads, which write and sync for a local broker\n", result.PerMessage(m.Kernel))
 	}

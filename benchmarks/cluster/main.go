@@ -1,5 +1,5 @@
 // Command cluster measures a cluster of three nodes on this machine: throughput beside a single node and RabbitMQ's quorum queues,
-// fail-over time, catching up, elections under load, and idle CPU time. It also measures how several groups spread the work over 3, 5
+// serial time, fail-over time, catching up, elections under load, and idle CPU time. It also measures how groups spread the work over 3, 5
 // and 7 nodes. It prints Markdown tables, and each target as met or missed.
 //
 //	make bench-cluster ARGS="-only failover -failovers 20"
@@ -58,6 +58,7 @@ type part struct {
 
 var parts = []part{
 	{"throughput", (*bench).throughput},
+	{"serial", (*bench).serial},
 	{"failover", (*bench).failover},
 	{"catchup", (*bench).catchUp},
 	{"elections", (*bench).elections},
@@ -114,7 +115,7 @@ func (b *bench) parse(args []string) (ok bool) {
 	flags.StringVar(&b.millrace, "millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
 	flags.IntVar(&b.rounds, "rounds", 3, "throughput: number of rounds, in which the brokers take turns")
-	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput: duration of each run")
+	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run")
 	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "throughput: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.IntVar(&b.failovers, "failovers", 100, "failover: how often the leader is killed")
 	flags.IntVar(&b.queued, "queued", 10_000_000, "failover: messages in the queue")

@@ -119,20 +119,28 @@ func (b *bench) reportThroughput(setups []*setup) {
 }
 
 func (b *bench) sampleSingle(ctx context.Context) (s sample, err error) {
+	err = b.withSingle(ctx, func(r *contender.Running) (err error) {
+		s, err = b.sample(ctx, r.Address, &meters{each: []*contender.Meter{r.Meter}, cpu: make([]time.Duration, 1)})
+		return err
+	})
+	return s, err
+}
+
+// withSingle starts a single node, calls use, and stops it.
+func (b *bench) withSingle(ctx context.Context, use func(*contender.Running) error) error {
 	path, err := exec.LookPath(b.millrace)
 	if err != nil {
-		return s, err
+		return err
 	}
 	broker, err := contender.Parse(path, client.TLS{})
 	if err != nil {
-		return s, err
+		return err
 	}
 	running, err := broker.Start(ctx, contender.Settings{Data: b.data})
 	if err != nil {
-		return s, err
+		return err
 	}
-	s, err = b.sample(ctx, running.Address, &meters{each: []*contender.Meter{running.Meter}, cpu: make([]time.Duration, 1)})
-	return s, errors.Join(err, running.Stop())
+	return errors.Join(use(running), running.Stop())
 }
 
 // sampleCluster measures a new cluster. The clients connect to the leader if entry is 0, and to a follower if it is 1.

@@ -52,7 +52,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	if level == "" {
 		level = "disk"
 	}
-	data := filepath.Join(c.folder.Path, "data")
+	data := c.data()
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return err
 	}
@@ -144,6 +144,8 @@ func readStart(stdout io.Reader, s Settings, ready chan<- []string) {
 	}
 	_, _ = io.Copy(io.Discard, stdout)
 }
+
+func (c *child) data() string { return filepath.Join(c.folder.Path, "data") }
 
 func (c *child) pid() int { return c.cmd.Process.Pid }
 

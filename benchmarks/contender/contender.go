@@ -202,7 +202,9 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Running{Address: child.address, Meter: NewMeter(child.pid()), Version: child.version, child: child}, nil
+	meter := NewMeter(child.pid())
+	meter.Data = child.data()
+	return &Running{Address: child.address, Meter: meter, Version: child.version, child: child}, nil
 }
 
 // CPU is the time that the process of a broker that was started here has used until now, user and system. Unlike

@@ -18,15 +18,20 @@ type Usage struct {
 	Mallocs  uint64        // heap allocations, of a broker in this process
 	Beside   time.Duration // CPU time of other loads that belong to the measurement
 	DiskRead *int64        // bytes read from storage; nil if unknown
+	Serial   *Serial       // nil if unknown
 }
 
 // Meter measures processes and their children by what /proc tells of them. RabbitMQ is such a tree.
 type Meter struct {
+	// Data is the folder of a Millrace broker, which is then asked for its serial time.
+	Data string
+
 	roots []int
 	proc  string // where /proc is
 
 	cpu      time.Duration // at Begin
 	read     int64         // at Begin; negative if unknown
+	counters counters      // at Begin
 	stop     chan struct{}
 	sampling sync.WaitGroup
 	peakAnon int64 // owned by the sampler until it has ended
@@ -45,6 +50,7 @@ const (
 
 // Begin starts counting.
 func (m *Meter) Begin() error {
+	m.counters = readCounters(m.Data) // outside the measured time
 	pids, err := m.tree()
 	if err != nil {
 		return err
@@ -108,6 +114,7 @@ func (m *Meter) End() (Usage, error) {
 	if read := m.diskRead(pids); m.read >= 0 && read >= m.read {
 		used.DiskRead = new(read - m.read)
 	}
+	used.Serial = readCounters(m.Data).serialSince(m.counters)
 	return used, err
 }
 

@@ -37,6 +37,7 @@ var steps = []step{
 	{"compare", (*figures).compare},
 	{"machine", (*figures).machine},
 	{"latency", (*figures).latency},
+	{"interleaved", figuresOf("^TestScaleOfInterleavedBacklogs$", "messages/s", "CPU µs", "KiB read")},
 	{"ordinary", (*figures).ordinary},
 	{"amqp1", (*figures).amqp1},
 	{"scaling", (*figures).scaling},

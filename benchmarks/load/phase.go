@@ -149,7 +149,7 @@ func (m *Measurement) shared(r *running) *processors.Shared {
 const manyConnections = 100
 
 func costOf(used contender.Usage) *Cost {
-	return &Cost{CPU: used.CPU, PeakRSS: used.PeakRSS, PeakAnon: used.PeakAnon, Mallocs: used.Mallocs}
+	return &Cost{CPU: used.CPU, Serial: used.Serial, PeakRSS: used.PeakRSS, PeakAnon: used.PeakAnon, Mallocs: used.Mallocs}
 }
 
 func (c *counters) published(w *Workload) uint64 {

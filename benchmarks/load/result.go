@@ -7,6 +7,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/processors"
 )
 
@@ -59,6 +60,8 @@ type Cost struct {
 	PeakAnon int64         `json:"peak_anon"` // without
 	Mallocs  uint64        `json:"mallocs,omitempty"`
 	DiskRead *int64        `json:"disk_read,omitempty"` // bytes, of a drain; nil if unknown
+
+	Serial *contender.Serial `json:"serial,omitempty"`
 }
 
 // Neighbour is another load on the same broker.

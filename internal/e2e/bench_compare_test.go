@@ -88,8 +88,12 @@ func startLavinMQ(t testing.TB, flags ...string) *brokertest.OtherBroker {
 	t.Helper()
 	port := brokertest.FreePort(t)
 	r := &brokertest.OtherBroker{Dir: t.TempDir(), URL: fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)}
-	r.Write(t, "empty.ini", "") // overrides the system configuration
-	r.Ended = r.Start(t, "lavinmq", append(flags, "--config=empty.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
+	config := ""
+	if *benchSuite == "apps" { // without it, their rates would only show a delayed TCP ack
+		config = "[main]\ntcp_nodelay = true\n"
+	}
+	r.Write(t, "lavinmq.ini", config) // overrides the system configuration
+	r.Ended = r.Start(t, "lavinmq", append(flags, "--config=lavinmq.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
 		fmt.Sprint("--amqp-port=", port), fmt.Sprint("--http-port=", brokertest.FreePort(t)), fmt.Sprint("--mqtt-port=", brokertest.FreePort(t)),
 		fmt.Sprint("--metrics-http-port=", brokertest.FreePort(t)))...)
 	if err := r.AwaitReady(port); err != nil {

@@ -230,7 +230,9 @@ func (s *scale) forget() {
 			return err
 		}
 		file, err := os.Open(path)
-		if err != nil {
+		if errors.Is(err, fs.ErrNotExist) { // a running broker has removed it
+			return nil
+		} else if err != nil {
 			return err
 		}
 		defer file.Close()

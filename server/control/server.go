@@ -30,7 +30,7 @@ type Backup struct {
 }
 
 // Operator does what is asked for. Its methods may be called by several goroutines at a time. One that is an
-// [http.Handler] too answers everything below /api/.
+// [http.Handler] too answers /metrics and everything below /api/.
 type Operator interface {
 	// Backup makes an empty or missing folder a copy of the data folder. Errors that match ErrRefused say that
 	// nothing was begun.
@@ -88,6 +88,7 @@ func Listen(data string, operator Operator, logger *slog.Logger) (*Server, error
 	}
 	if api, ok := operator.(http.Handler); ok {
 		mux.Handle("/api/", s.once(api.ServeHTTP))
+		mux.Handle("/metrics", s.once(api.ServeHTTP))
 	}
 	s.http = http.Server{
 		Handler: mux, ReadHeaderTimeout: 10 * time.Second,

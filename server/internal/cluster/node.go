@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -18,6 +19,8 @@ import (
 
 // Node is this process's part of a cluster. It is safe for concurrent use.
 type Node struct {
+	steps, entryWrites atomic.Uint64 // see Status
+
 	// Immutable after Start.
 	cfg    Config
 	logger *slog.Logger

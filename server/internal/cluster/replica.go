@@ -215,6 +215,7 @@ func (r *replica) driveLocked(in input, fn func()) {
 			r.cancel(fmt.Errorf("internal error in replication: %v", p))
 		}
 	}()
+	r.node.steps.Add(1)
 	for fn(); r.raft.HasReady(); {
 		ready := r.raft.Ready()
 		if ready.HardState != nil {

@@ -139,6 +139,7 @@ func (s *sender) send(span span) error {
 		if cap(frame) <= 4*frameTarget {
 			s.frame = frame
 		}
+		s.opening.replica.node.entryWrites.Add(1)
 		if err := s.link.write(s.ctx, frame); err != nil {
 			return err
 		}

@@ -42,6 +42,8 @@ type Status struct {
 	Waiting string `json:"waiting,omitempty"`
 	// LeaderChanges counts the leaders that this process has seen after the first.
 	LeaderChanges uint64 `json:"leader_changes"`
+	// Steps counts the calls into raft, and EntryWrites the writes of entries to followers. Only the metrics show them.
+	Steps, EntryWrites uint64 `json:"-"`
 	// FeatureLevel is the highest level that all members understand.
 	FeatureLevel int `json:"feature_level"`
 	// Members has the members, and the configured peers that have not joined, ordered by name. A name appears twice while an emptied
@@ -98,6 +100,7 @@ type MemberStatus struct {
 func (n *Node) Status() Status {
 	n.mu.Lock()
 	s := Status{Cluster: n.mu.cluster, Node: n.cfg.Name, Role: RoleJoining, MayFail: -1, Waiting: n.mu.waiting, LeaderChanges: max(n.mu.leaders, 1) - 1}
+	s.Steps, s.EntryWrites = n.steps.Load(), n.entryWrites.Load()
 	r := n.mu.replica
 	n.mu.Unlock()
 	if r == nil {

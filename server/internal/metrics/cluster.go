@@ -43,6 +43,8 @@ var clusterMetrics = []metric{
 	{heading{"", "millrace_cluster_has_leader", "1 while this node knows a leader.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Leader != "") })},
 	{heading{"", "millrace_cluster_ready", "1 while this node is a member, has caught up, and had a leader in the last five seconds. With several raft groups, one leader is enough.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Ready) })},
 	{heading{"", "millrace_cluster_leader_changes_total", "Leader changes seen by this process.", counter}, number(func(s *scrape) float64 { return float64(s.status.LeaderChanges) })},
+	{heading{"", "millrace_cluster_raft_steps_total", "Calls into raft.", counter}, number(func(s *scrape) float64 { return float64(s.status.Steps) })},
+	{heading{"", "millrace_cluster_entry_writes_total", "Writes of entries to followers.", counter}, number(func(s *scrape) float64 { return float64(s.status.EntryWrites) })},
 	{heading{"", "millrace_cluster_may_fail", "Further node failures that the cluster can survive; -1 without a leader.", gauge}, number(func(s *scrape) float64 { return float64(s.status.MayFail) })},
 	{heading{"", "millrace_cluster_committed_record", "Last record on this node that is known to be committed.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Committed) })},
 	{heading{"", "millrace_cluster_disk_full", "1 while this node's disk is full.", gauge}, number(func(s *scrape) float64 { return truth(monitor.Self(s.status).DiskFull) })},
