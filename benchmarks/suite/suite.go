@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -132,7 +133,7 @@ func placeName(axis string, place int) string {
 func (s *Suite) scale(factor float64, only []string) error {
 	for _, name := range only {
 		if !slices.ContainsFunc(s.Cases, func(c Case) bool { return c.named(name) }) {
-			return fmt.Errorf("the suite %s has no workload %q", s.Name, name)
+			return fmt.Errorf("the suite %s has no workload %q; it has %s", s.Name, name, strings.Join(s.names(), ", "))
 		}
 	}
 	if len(only) > 0 {
@@ -148,6 +149,14 @@ func (s *Suite) scale(factor float64, only []string) error {
 		}
 	}
 	return nil
+}
+
+// names lists the suite's workloads, or their axes.
+func (s *Suite) names() (all []string) {
+	for _, c := range s.Cases {
+		all = append(all, cmp.Or(c.Axis, c.Workload.Name))
+	}
+	return slices.Compact(all)
 }
 
 // named says whether a name, id or axis means the case.

@@ -24,11 +24,11 @@ const (
 
 // AckRun decides how many acks the next read waits for. The zero value is ready to use.
 type AckRun struct {
-	acks  int // in a row, since the last review
-	reads int // that they took
-	pause int // further acks before the next review
-	want  int // 0 if acks are not gathered
-	score int
+	acks    int // in a row, since the last review
+	largest int // read among the last gatherAfter of them
+	pause   int // further acks before the next review
+	want    int // 0 if acks are not gathered
+	score   int
 }
 
 // Next is called when a read has been handled. acks is the number of single acks in it, or 0 if it had anything else. late says that it
@@ -49,9 +49,12 @@ func (r *AckRun) Next(acks int, late bool, slack func() int) (want int) {
 		r.pause = 0
 	}
 	if r.want > 0 && r.score < 0 {
-		*r = AckRun{pause: min(2*r.pause+gatherAfter, maxGatherPause)}
+		*r = AckRun{pause: min(4*r.pause+gatherAfter, maxGatherPause)}
 	}
-	if r.acks, r.reads = r.acks+acks, r.reads+1; r.acks >= gatherAfter+r.pause {
+	if r.acks += acks; r.acks > r.pause {
+		r.largest = max(r.largest, acks)
+	}
+	if r.acks >= gatherAfter+r.pause {
 		r.review(min(slack(), maxGather))
 	}
 	return r.want
@@ -59,12 +62,12 @@ func (r *AckRun) Next(acks int, late bool, slack func() int) (want int) {
 
 func (r *AckRun) review(want int) {
 	switch {
-	case want < minGather, r.want == 0 && 2*r.acks > want*r.reads: // the acks come in batches anyway
+	case want < minGather, r.want == 0 && r.largest > want: // the acks come in batches anyway
 		want = 0
 	case r.want == 0:
 		r.score = maxGatherScore / 2
 	}
-	r.acks, r.reads, r.want = 0, 0, want
+	r.acks, r.largest, r.want = 0, 0, want
 }
 
 // GatherAcks is called when a read has been handled, with the number of single acks in it, or 0 if it had anything else. Each ack has size
