@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -100,6 +101,11 @@ func (l *Log) runSyncer() {
 			continue
 		case <-l.stopSyncer:
 			final = true
+		}
+		// Go runs a woken goroutine next, and leaves it the processor during a short system call. With only one processor, each publisher
+		// would get a sync of its own.
+		if runtime.GOMAXPROCS(0) == 1 {
+			runtime.Gosched()
 		}
 		if l.stopSyncTimer(); broken {
 			continue

@@ -109,7 +109,8 @@ func (s *Session) rewriteReplyTo(p *message.Message) error {
 		return refusal.Errorf(refusal.Precondition, "fast reply consumer does not exist")
 	}
 	var err error
-	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(nil, amqp.PropertyReplyTo, s.replies[0].name))
+	raw := make([]byte, 0, len(p.Header.Raw)+len(s.replies[0].name))
+	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(raw, amqp.PropertyReplyTo, s.replies[0].name))
 	return err
 }
 
