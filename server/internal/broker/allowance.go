@@ -12,8 +12,8 @@ import (
 // measures what a light message waits for: a CPU, and the time until its batch is safe. The allowance rises while both are short.
 const (
 	// A batch is late if it takes longer than confirmGoal to become safe, and twice as long as batches do without heavy publishers.
-	// Their 99th percentile is then about twice as long.
-	confirmGoal = 4 * time.Millisecond
+	// Their 99th percentile is then two to three times as long.
+	confirmGoal = 3 * time.Millisecond
 	cpuGoal     = 2 * time.Millisecond
 
 	// allowanceWindow is the time between two changes of the allowance.
