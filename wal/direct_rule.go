@@ -1,6 +1,9 @@
 package wal
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Bypassing the page cache saves CPU time in proportion to the rate, but a backlog must then be read back from the disk. So the log
 // does it only while the rate is high and the disk is fast, or while appends are frequent: each is otherwise a system call under the lock.
@@ -13,6 +16,8 @@ const (
 	frequentAppends = 8000
 	// smallAppend is the largest average size of frequent appends. For larger ones the system call costs less than reading them back.
 	smallAppend = 2 << 10
+	// appendsPerSync is how many frequent appends must share a sync, because a sync after direct writes costs more.
+	appendsPerSync = 8
 	// slowDisk is the throughput below which the disk limits the log, and not the CPU, in bytes per second.
 	slowDisk = 150 << 20
 	// reviewEvery is how often the decision is reviewed while appends bypass the page cache.
@@ -23,9 +28,10 @@ const (
 
 // bypassRule decides when appends bypass the page cache. Times are in ms, and written is the number of bytes appended since Start.
 type bypassRule struct {
-	since, written int64 // at the start of the current measurement
-	appends        int64 // since then
-	fast           bool  // the last measurement reached bypassRate or frequentAppends
+	since, written int64        // at the start of the current measurement
+	appends        int64        // since then
+	syncs          atomic.Int64 // likewise; the syncer adds to it without the lock
+	fast           bool         // the last measurement reached bypassRate or frequentAppends
 	pausedUntil    int64
 	refused        bool // the system does not support direct writes
 }
@@ -74,7 +80,8 @@ func (r *bypassRule) pause(now int64) { r.pausedUntil, r.fast = now+bypassPause,
 func (r *bypassRule) measure(now, written int64, divisor float64) (bulky, frequent bool) {
 	seconds := float64(now-r.since) / 1000 / divisor
 	bulky, frequent = float64(written-r.written) > seconds*bypassRate, float64(r.appends) > seconds*frequentAppends
-	frequent = frequent && written-r.written <= r.appends*smallAppend
+	sharesSyncs := r.appends >= r.syncs.Swap(0)*appendsPerSync
+	frequent = frequent && sharesSyncs && written-r.written <= r.appends*smallAppend
 	r.since, r.written, r.appends = now, written, 0
 	return bulky, frequent
 }

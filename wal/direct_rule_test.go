@@ -44,18 +44,20 @@ func TestFrequentSmallAppendsBypassThePageCache(t *testing.T) {
 	var now, written int64
 	bypassing := false
 	for _, step := range []struct {
-		perMs, size   int64
-		lagging, want bool
+		perMs, syncs, size int64
+		lagging, want      bool
 	}{
-		{5, 500, false, false},
-		{10, 500, false, true},
-		{5, 500, false, true},
-		{3, 500, false, false},
-		{10, 3000, false, false},
-		{10, 500, false, true},
-		{10, 500, true, false},
+		{5, 0, 500, false, false},
+		{10, 0, 500, false, true},
+		{5, 0, 500, false, true},
+		{3, 0, 500, false, false},
+		{10, 2, 500, false, false},
+		{10, 0, 3000, false, false},
+		{10, 0, 500, false, true},
+		{10, 0, 500, true, false},
 	} {
 		for end := now + 3000; now < end; now++ {
+			r.syncs.Add(step.syncs)
 			for range step.perMs {
 				if written += step.size; bypassing {
 					r.buffered()

@@ -146,6 +146,7 @@ func (l *Log) syncOnce(force bool) error {
 				return err
 			}
 			l.durable.Store(uint64(target))
+			l.direct.rule.syncs.Add(1)
 			l.lastSync.Store(bytes - l.covered.Swap(bytes))
 			if at := l.sealAfter.Load(); at != 0 && at <= uint64(target) {
 				wake(l.wakePreallocator)
