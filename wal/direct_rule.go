@@ -80,7 +80,7 @@ func (r *bypassRule) pause(now int64) { r.pausedUntil, r.fast = now+bypassPause,
 func (r *bypassRule) measure(now, written int64, divisor float64) (bulky, frequent bool) {
 	seconds := float64(now-r.since) / 1000 / divisor
 	bulky, frequent = float64(written-r.written) > seconds*bypassRate, float64(r.appends) > seconds*frequentAppends
-	sharesSyncs := r.appends >= r.syncs.Swap(0)*appendsPerSync
+	sharesSyncs := float64(r.appends)*divisor >= float64(r.syncs.Swap(0)*appendsPerSync)
 	frequent = frequent && sharesSyncs && written-r.written <= r.appends*smallAppend
 	r.since, r.written, r.appends = now, written, 0
 	return bulky, frequent
