@@ -18,7 +18,7 @@ const (
 	// Each good wait earns a point, up to maxGatherScore. An empty one costs a point. A poor one costs poorGather, because it has also
 	// delayed acks: a client with Nagle's algorithm sends one, and then waits for the broker.
 	maxGatherScore, poorGather = 32, 4
-	// Without points, gathering pauses for a number of acks that doubles up to maxGatherPause.
+	// Without points, gathering pauses for a number of acks that grows up to maxGatherPause.
 	maxGatherPause = 16 << 10
 )
 
