@@ -76,6 +76,7 @@ func readyBodies(c *amqp1test.Conn, address string) (bodies []string) {
 	defer s.End()
 	for _, d := range s.Receiver(address).Drain(1 << 20) {
 		bodies = append(bodies, d.Body())
+		d.Settle(amqp1.State{Code: amqp1.CodeReleased}) // an unsettled delivery would count towards a quorum queue's delivery limit
 	}
 	return bodies
 }
