@@ -53,7 +53,8 @@ func malformedHeader() *Error {
 
 // scan walks over the property list and reports whether it fills the payload.
 func (h *Header) scan() bool {
-	s := propertyScanner{raw: h.Raw, off: listStart, flags: h.Flags}
+	var s propertyScanner // a literal would be built on the stack and copied
+	s.raw, s.off, s.flags = h.Raw, listStart, h.Flags
 	s.shortstr(PropertyContentType)
 	s.shortstr(PropertyContentEncoding)
 	h.headers = s.table()

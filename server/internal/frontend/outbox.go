@@ -131,7 +131,8 @@ func (o *Outbox) Deliver(ds []queue.Delivery) {
 		return
 	}
 	for i := range ds {
-		o.mu.items = append(o.mu.items, item{delivery: ds[i]})
+		o.mu.items = append(o.mu.items, item{})
+		o.mu.items[len(o.mu.items)-1].delivery = ds[i] // one copy instead of two
 	}
 	o.recountLocked()
 }

@@ -55,7 +55,10 @@ type publish struct {
 func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) {
 	transient = r.loses(p)
 	size := b.write(h, p, r, transient)
-	b.publishes = append(b.publishes, publish{r.Queues, QueueMessage(p, size, transient)})
+	b.publishes = append(b.publishes, publish{})
+	added := &b.publishes[len(b.publishes)-1]
+	added.queues = r.Queues
+	setQueueMessage(&added.message, p, size, transient)
 	b.indexBytes += indexBytes(p, r)
 	if b.identified(p) {
 		b.stageClaims(p, r)
@@ -68,12 +71,16 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 
 // QueueMessage returns the queue's view of a message whose body has size bytes, without the LSN. Publishes, replays and restores all
 // use it. transient says that the route loses the message in a restart, whatever its delivery mode.
-func QueueMessage(m *message.Message, size int, transient bool) queue.Message {
-	return queue.Message{
-		Size: uint32(size), Transient: transient || m.Header.DeliveryMode != amqp.Persistent,
-		Priority: m.Header.Priority, Prioritized: m.Header.Has(amqp.PropertyPriority),
-		Time: m.Time, Expiration: m.Expiration, Delay: m.Delay, Due: m.Due,
-	}
+func QueueMessage(m *message.Message, size int, transient bool) (q queue.Message) {
+	setQueueMessage(&q, m, size, transient)
+	return q
+}
+
+// setQueueMessage fills q in place, because copying a struct right after its fields were written stalls the processor.
+func setQueueMessage(q *queue.Message, m *message.Message, size int, transient bool) {
+	q.Size, q.Transient = uint32(size), transient || m.Header.DeliveryMode != amqp.Persistent
+	q.Priority, q.Prioritized = m.Header.Priority, m.Header.Has(amqp.PropertyPriority)
+	q.Time, q.Expiration, q.Delay, q.Due = m.Time, m.Expiration, m.Delay, m.Due
 }
 
 // Entered reads from a message's record what its deadline depends on.

@@ -140,9 +140,9 @@ func (c *content) memory() int {
 
 // publication fills in p from the complete content. p borrows the content's memory.
 func (c *content) publication(p *message.Message, now int64) {
-	*p = message.Message{
-		Keys: c.method.Keys, Header: c.header, Body: c.pieces, Time: now,
-	}
+	*p = message.Message{} // a literal with fields would be built on the stack and copied
+	p.Header = c.header
+	p.Keys, p.Body, p.Time = c.method.Keys, c.pieces, now
 	if c.kept != nil && len(c.kept.B) > 0 {
 		c.pieces = append(c.pieces[:0], c.kept.B)
 		p.Body = c.pieces
