@@ -43,7 +43,7 @@ build: ## build ./bin/millrace
 # The file is not named default.pgo: then 'go test' would compile everything twice.
 .PHONY: profile
 profile: ## find out anew where the broker spends its time, which the compiler goes by: cmd/millrace/broker.pgo
-	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 500000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
+	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 1000000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
 
 .PHONY: run
 run: build ## build and start the broker on ./millrace-data; ARGS are more flags of millrace serve

@@ -52,15 +52,18 @@ func BenchmarkWholePath(b *testing.B) {
 			continue // this server has no TLS port
 		}
 		b.Run(w.Name, func(b *testing.B) {
-			w.Messages = b.N
+			w.Messages = max(b.N/max(w.Size.Mean()>>10, 1), 1) // large bodies would fill the compiler's profile with copying
 			for _, r := range runBenchmark(b, w) {
-				reportMetrics(b, r, float64(b.N))
+				reportMetrics(b, r, float64(w.Messages))
+				if w.Messages < b.N {
+					b.ReportMetric(1e3*r.PerMessage(r.Elapsed), "ns/op")
+				}
 			}
 		})
 	}
 	for _, w := range Apps() {
 		b.Run("apps/"+w.Name, func(b *testing.B) {
-			r := runBenchmark(b, scaleApp(w, min(float64(b.N)/1e6, 1)))[0]
+			r := runBenchmark(b, scaleApp(w, min(float64(b.N)/4e6, 1)))[0]
 			reportMetrics(b, r, float64(r.messages()))
 			b.ReportMetric(1e3*r.PerMessage(r.Elapsed), "ns/op")
 		})
