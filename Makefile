@@ -92,7 +92,7 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 
 # The packages whose goroutines share state. The tests of the server and the cluster start nodes, which -short would skip.
 CORE  = ./wal ./internal/forward $(addprefix ./server/internal/,broker store frontend/... bridge/...)
-NODES = ./server $(addprefix ./server/internal/,cluster replicas directory group peer relay)
+NODES = ./server $(addprefix ./server/internal/,cluster/... group role/...)
 
 .PHONY: race-core
 race-core: ## the part of 'make race' that CI has time for: the log, the broker, front ends, bridges, the server and the cluster

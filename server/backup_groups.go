@@ -20,7 +20,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/federation"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // bridgeHosts returns the hosts that bridges may dial.

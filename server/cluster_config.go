@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/internal/peer"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/wal"
 )
 

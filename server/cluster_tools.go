@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
-	"github.com/millrace-mq/millrace/server/internal/peer"
-	"github.com/millrace-mq/millrace/server/internal/replicas"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
+	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
 )
 
 // NewClusterSecret returns a random secret for [ClusterConfig.SecretFile].

@@ -17,13 +17,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
-	"github.com/millrace-mq/millrace/server/internal/directory"
-	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
+	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/peer"
-	"github.com/millrace-mq/millrace/server/internal/reception"
-	"github.com/millrace-mq/millrace/server/internal/relay"
-	"github.com/millrace-mq/millrace/server/internal/replicas"
+	"github.com/millrace-mq/millrace/server/internal/role/reception"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // member is the role of a server in a cluster. For each raft group that it leads, it serves its own clients and those of the other

@@ -13,12 +13,12 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/directory"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // ownGroup connects the broker of one group to the others. It implements topology.Groups.

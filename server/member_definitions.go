@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/directory"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // definitionsPath is where a node posts a definitionsChange to the leader.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/directory"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // directoryPath is where nodes exchange revisions of the directory.

@@ -9,9 +9,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/relay"
-	"github.com/millrace-mq/millrace/server/internal/replicas"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // tryGroup is how long a request that any group can answer waits for one whose leader is not serving yet.

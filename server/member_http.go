@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // holdRequest is how long a request waits for a leader. It outlasts an election.

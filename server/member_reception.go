@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
-	"github.com/millrace-mq/millrace/server/internal/reception"
+	"github.com/millrace-mq/millrace/server/internal/role/reception"
 )
 
 func (m *member) newDesk(cfg *Config) *reception.Desk {

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 

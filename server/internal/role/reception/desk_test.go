@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
-	"github.com/millrace-mq/millrace/server/internal/reception"
+	"github.com/millrace-mq/millrace/server/internal/role/reception"
 	wireMQTT "github.com/millrace-mq/millrace/server/mqtt"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/cluster/placement"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/placement"
 )
 
 // steward changes the layout while this node leads group 0. It retries a failed change after the next refresh.
