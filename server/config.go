@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/wal"
 )
 

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
@@ -23,7 +24,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // term is a broker with everything that belongs to it. A single node has one for its whole life. A member of a cluster has a new one

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"

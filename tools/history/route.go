@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/internal/msgfield"
-	"github.com/millrace-mq/millrace/internal/routingkey"
+	"github.com/millrace-mq/millrace/internal/message/msgfield"
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"

@@ -2,7 +2,7 @@ package render
 
 import (
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/xnative"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )

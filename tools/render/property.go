@@ -1,8 +1,8 @@
 package render
 
 import (
-	"github.com/millrace-mq/millrace/internal/sections"
-	"github.com/millrace-mq/millrace/internal/xnative"
+	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )

@@ -3,8 +3,8 @@ package republish
 import (
 	"strconv"
 
-	"github.com/millrace-mq/millrace/internal/routingkey"
-	"github.com/millrace-mq/millrace/internal/xnative"
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // others is a back end with users of its own: their passwords are their names.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func TestChangesCountFromTheNextQuestionOn(t *testing.T) { // AUTH-04

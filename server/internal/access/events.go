@@ -3,7 +3,7 @@ package access
 import (
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // CheckEvents refuses to read from an exchange that tells of all virtual hosts, after Check has allowed it. A pattern such as .* grants

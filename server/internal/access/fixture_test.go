@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // zeros is a random source for tests that do not care.

@@ -3,8 +3,8 @@ package access_test
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func TestConnectionsAreCheckedInOrder(t *testing.T) { // CONN-13, LIM-01, LIM-02

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // Reasons for refusing a login, besides ErrNoUser. They are logged, and never sent to the client.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func TestPermissions(t *testing.T) { // AUTH-01, chapter 24

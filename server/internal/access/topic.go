@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // TopicPermission restricts the routing keys that a user may write or read in one topic exchange (AUTH-03). Write and Read are regular

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // TopicQueues names the queues that hold the subscriptions of clients with an identifier (MQTT). Those clients are checked for each topic

@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 type virtualHost struct {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // How many bytes of each payload the list of retained messages shows: by default, and at most.

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // The components of parameters, besides those of bridges. These two also have endpoints of their own.

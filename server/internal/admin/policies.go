@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/internal/policy"
 )
 
 func policyObject(p policy.Policy) object {

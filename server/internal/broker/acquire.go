@@ -3,9 +3,9 @@ package broker
 import (
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // Acquire takes messages that a browser of the session was shown, even if its subscription has ended since. It returns one tag for each

@@ -2,7 +2,7 @@ package broker
 
 import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 

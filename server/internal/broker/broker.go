@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
@@ -17,7 +18,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"

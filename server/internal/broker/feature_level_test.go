@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
-	"github.com/millrace-mq/millrace/server/internal/policy"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func TestUpgradeGivesNoSubscriptionADeliveryLimit(t *testing.T) {

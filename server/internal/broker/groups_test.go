@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // linkedGroup connects one of several brokers to the others, as a cluster would.

@@ -1,8 +1,8 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // look finds the deliveries that were not settled in time, and returns when to look again (CONS-12).

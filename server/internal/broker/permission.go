@@ -1,11 +1,11 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // What a client may do is asked for before what exists (AUTH-02), by the table of chapter 24. All errors are

@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // turn counts the steps that the reader has spent on one consumer's selector since it last served the others.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // Session is one channel of a connection: what it publishes and waits to be confirmed, and, embedded,

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func (f *fixture) ignoreHeaders(headers access.IgnoredHeaders) error {

@@ -3,8 +3,8 @@ package broker_test
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 func TestUnroutableRetainedMessageCanBeRescued(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/xa"
 	"github.com/millrace-mq/millrace/wal"
 )

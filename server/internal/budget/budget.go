@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 // Pool is memory that tenants share. It is safe for concurrent use.

@@ -3,7 +3,7 @@ package deadletter
 import (
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/textfile"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // Definitions is the content of a definitions file. Only the fields marked for the caller may be modified.

@@ -1,6 +1,6 @@
 package definitions
 
-import "github.com/millrace-mq/millrace/server/internal/policy"
+import "github.com/millrace-mq/millrace/internal/policy"
 
 // Source holds the arguments with which [ParseInto] has read a file.
 type Source struct {

@@ -6,9 +6,9 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // In returns the policy as it is to be set, and whether that would change present, the policy of its name or else the zero value. A policy

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/millrace-mq/millrace/server/internal/policy"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
 func (d *Definitions) readTopology(r *record) {

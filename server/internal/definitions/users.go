@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 func (d *Definitions) readVHosts(r *record) {

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // Head describes the messages at the head of a queue.

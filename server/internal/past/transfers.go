@@ -5,8 +5,8 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // transfer is a message that left a queue as a copy: it was moved or dead-lettered. A replayed message is no transfer.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/message/sections"
 )
 
 const (

@@ -1,7 +1,7 @@
 package state
 
 import (
-	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

@@ -5,10 +5,10 @@ import (
 	"math"
 	"runtime"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // The topology counts towards [Memory.Objects]. A leader calls CheckGrowth before it appends a change, and applying the record charges

@@ -7,9 +7,9 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/locktime"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // Inquiry is a message as the router asks about it. Owned by one goroutine; made once and used for one message after the

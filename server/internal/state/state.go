@@ -10,9 +10,9 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/locktime"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // State is what a log's records describe: users, virtual hosts, exchanges, queues and their messages. A leader changes it after each append

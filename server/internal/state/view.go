@@ -3,10 +3,10 @@ package state
 import (
 	"maps"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

@@ -3,8 +3,8 @@ package topology
 import (
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // exchangeError words a router's error about an exchange as RabbitMQ does (chapter 27).

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // Groups connects a broker to the other raft groups of its cluster. Group 0 is the directory: it decides all changes of access, and the

@@ -3,8 +3,8 @@ package topology
 import (
 	"sync"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/past"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 

@@ -1,11 +1,11 @@
 package topology
 
 import (
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // fitUndo leaves out the messages that the queue would drop at once for a length limit or a newer last value. They stay a loss, which can

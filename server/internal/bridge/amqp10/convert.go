@@ -6,9 +6,9 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // converter converts the messages of a shovel whose other end speaks AMQP 0-9-1. One goroutine uses it.

@@ -4,9 +4,9 @@ import (
 	"bytes"
 
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // ForOtherBroker wraps a destination of AMQP 0-9-1 that is not Millrace. It gets messages of AMQP 1.0 as a consumer of AMQP 0-9-1 would,

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/millrace-mq/millrace/internal/trail"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/trail"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"

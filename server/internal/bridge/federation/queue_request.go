@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message/trail"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/selector"
-	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/sections"
-	"github.com/millrace-mq/millrace/internal/trail"
+	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

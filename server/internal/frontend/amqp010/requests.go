@@ -2,8 +2,8 @@ package amqp010
 
 import (
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // The protocol cannot tell a client that one subscription has ended, or that a message was taken away. So the session ends.

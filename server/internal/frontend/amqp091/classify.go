@@ -1,9 +1,9 @@
 package amqp091
 
 import (
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // Classify implements [frontend.Classifier].

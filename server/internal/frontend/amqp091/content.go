@@ -5,8 +5,8 @@ import (
 
 	"github.com/valyala/bytebufferpool"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // content is a message being received: basic.publish, then the header frame, then the body frames. A message that fits

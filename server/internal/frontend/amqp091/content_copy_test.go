@@ -3,8 +3,8 @@ package amqp091
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 func TestBodyInOneFrameIsNotCopiedWhenItsHeaderCameInAnEarlierRead(t *testing.T) {

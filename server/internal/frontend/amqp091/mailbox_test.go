@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 func TestConnectionIsClosedOnRequest(t *testing.T) { // 4.5

@@ -1,7 +1,7 @@
 package amqp091
 
 import (
-	"github.com/millrace-mq/millrace/internal/trail"
+	"github.com/millrace-mq/millrace/internal/message/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )

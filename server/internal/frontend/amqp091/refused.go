@@ -3,8 +3,8 @@ package amqp091
 import (
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // replyCodes maps the causes of refusals to AMQP reply codes.

@@ -1,10 +1,10 @@
 package amqp1
 
 import (
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // Estimates of what a connection takes from its virtual host's max-client-memory.

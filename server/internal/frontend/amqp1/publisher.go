@@ -6,9 +6,9 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // publisher is the part of a link on which the client sends.

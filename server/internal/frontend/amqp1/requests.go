@@ -4,10 +4,10 @@ import (
 	"strconv"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // request has the reader call do. There is at most one request for each link, session, transaction or delivery.

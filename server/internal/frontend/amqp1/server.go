@@ -4,10 +4,10 @@ import (
 	"sync"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // Server holds what the connections of one broker share. It is safe for concurrent use.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // Config configures the server. Zero values select the defaults in [Config.WithDefaults].

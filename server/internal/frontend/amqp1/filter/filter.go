@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // Kind is the kind of a source.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // pathName returns the name of the queue or exchange in the request's path (A1-MGMT-05).

@@ -1,0 +1,118 @@
+package message
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// The headers that name further routing keys.
+const (
+	HeaderCopies      = "CC"
+	HeaderBlindCopies = "BCC"
+)
+
+// hidden are the flags of messages with headers that clients of AMQP 0-9-1 must not see.
+const hidden = segment.FlagBlindCopies | segment.FlagNative | segment.FlagAMQP1
+
+// HasHidden reports whether a message has headers that clients of AMQP 0-9-1 must not see.
+func HasHidden(flags segment.Flags) bool { return flags&hidden != 0 }
+
+// VisibleHeader is the header as clients of AMQP 0-9-1 may see it.
+func (m *Message) VisibleHeader() []byte { return Visible(m.Header.Raw, m.Flags) }
+
+// Visible returns the payload of a content header without the blind copies (CC-02) and without what is for another protocol. Headers
+// that have nothing else stay, empty, if a client of AMQP 0-9-1 sent them. What cannot be decoded is returned as it is.
+func Visible(raw []byte, flags segment.Flags) []byte {
+	if !HasHidden(flags) {
+		return raw
+	}
+	header, err := amqp.ParseHeader(raw)
+	if err != nil {
+		return raw
+	}
+	table, _ := header.Headers()
+	names := make([]string, 0, 10)
+	if flags&segment.FlagAMQP1 != 0 {
+		names = append(names, storedHeaders...)
+	}
+	if flags&segment.FlagBlindCopies != 0 {
+		names = append(names, HeaderBlindCopies)
+	}
+	if flags&segment.FlagNative != 0 {
+		names = append(names, headerNative)
+	}
+	rest, err := table.AppendWithout(make([]byte, 0, 512), names...)
+	if err != nil {
+		return raw
+	}
+	if flags&segment.FlagAMQP1 != 0 {
+		rest = appendShown(rest, &header)
+	}
+	visible := make([]byte, 0, len(raw)-len(table)+len(rest)+4)
+	if len(rest) == 0 && flags&(segment.FlagNative|segment.FlagAMQP1) != 0 {
+		return header.AppendWithout(visible, amqp.PropertyHeaders)
+	}
+	return header.AppendWithHeaders(visible, rest)
+}
+
+// Copies returns the further routing keys of a message that was checked before, first those of its CC
+// header, which are so many. A header of another type names no queue.
+func Copies(h *amqp.Header) (keys [][]byte, visible int, err error) {
+	table, ok := h.Headers()
+	if !ok {
+		return nil, 0, nil
+	}
+	keys, _, err = AppendCopies(nil, table, HeaderCopies)
+	visible = len(keys)
+	if err == nil {
+		keys, _, err = AppendCopies(keys, table, HeaderBlindCopies)
+	}
+	return keys, visible, err
+}
+
+// RoutedCopies returns the keys of the CC and BCC headers by which a stored message is routed. A moved message has none, and in other protocols
+// headers of these names mean nothing.
+func (m *Message) RoutedCopies() ([][]byte, error) {
+	if m.Flags&(segment.FlagMoved|segment.FlagNative) != 0 {
+		return nil, nil
+	}
+	keys, _, err := Copies(&m.Header)
+	return keys, err
+}
+
+// AppendCopies appends the keys that a header names, borrowed from the table. found says that it is there.
+func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, found bool, err error) {
+	value, found, err := table.Lookup(name)
+	if err != nil {
+		return keys, false, Undecodable(err)
+	}
+	if !found {
+		return keys, false, nil
+	}
+	array, ok := value.Array()
+	if !ok {
+		return keys, true, refusal.Errorf(refusal.Precondition,
+			"invalid message: {unacceptable_type_in_header,%q,%s}", name, value.TypeName())
+	}
+	for array.Next() {
+		if key, ok := array.Value().Longstr(); ok { // all else is ignored
+			keys = append(keys, key)
+		}
+	}
+	if err := array.Err(); err != nil {
+		return keys, true, Undecodable(err)
+	}
+	return keys, true, nil
+}
+
+// Undecodable is the error of headers that the broker must read and cannot (WIRE-14).
+func Undecodable(err error) *refusal.Error {
+	text := err.Error()
+	if protocol, ok := errors.AsType[*refusal.Error](err); ok {
+		text = protocol.Text
+	}
+	return refusal.Errorf(refusal.Malformed, "headers of the message cannot be decoded: %s", text)
+}

@@ -1,0 +1,105 @@
+package message
+
+import (
+	"strconv"
+
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// The headers that schedule a message. They have the names of AMQP 1.0's annotations.
+const (
+	headerDeliveryTime  = "x-opt-delivery-time"
+	headerDeliveryDelay = "x-opt-delivery-delay"
+)
+
+// CheckSchedule sets Due from the headers of a new message. Errors are *refusal.Error.
+func (m *Message) CheckSchedule() error {
+	m.Due = 0
+	table, ok := m.Header.Headers()
+	if !ok {
+		return nil
+	}
+	var at, delay amqp.Value
+	for s := table.Scan(); s.Next(); {
+		switch string(s.Key()) {
+		case headerDeliveryTime:
+			at = s.Value()
+		case headerDeliveryDelay:
+			delay = s.Value()
+		}
+	}
+	if at.Type == 0 && delay.Type == 0 {
+		return nil
+	}
+	return m.schedule(at, delay)
+}
+
+// ScheduleTransferred sets Due for a message from another broker or an archive. Unless its ticket says otherwise, its delay has already
+// begun there, so only a delivery time counts. An invalid header is ignored, because it must not block the messages behind this one.
+func (m *Message) ScheduleTransferred(ticket amqp.Ticket) {
+	if m.Due = 0; ticket&amqp.TicketDue != 0 {
+		return
+	}
+	if ticket&amqp.TicketScheduled != 0 {
+		_ = m.CheckSchedule()
+		return
+	}
+	table, _ := m.Header.Headers()
+	if at, found, _ := table.Lookup(headerDeliveryTime); found {
+		_ = m.schedule(at, amqp.Value{})
+	}
+}
+
+// schedule sets Due from the values of the two headers. A missing one is the zero Value.
+func (m *Message) schedule(at, delay amqp.Value) error {
+	ms, err := m.delayOf(at, delay)
+	if err == nil && ms > 0 {
+		m.Due = m.Time + ms
+	}
+	return err
+}
+
+func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
+	name, expected, value := headerDeliveryTime, "an integer with milliseconds since 1970", at
+	if at.Type == 0 {
+		name, expected, value = headerDeliveryDelay, "an integer with milliseconds", delay
+	}
+	ms, ok := value.Int()
+	if text, isText := value.Longstr(); isText && m.FromMQTT() { // MQTT's user properties can only be strings
+		ms, err = strconv.ParseInt(string(text), 10, 64)
+		ok = err == nil
+	}
+	switch {
+	case at.Type == 0:
+	case ok:
+		ms = max(ms, 0) - m.Time
+	default:
+		decoded, _ := at.Decode()
+		var seconds amqp.Timestamp
+		seconds, ok = decoded.(amqp.Timestamp)
+		ms = int64(min(seconds, 1<<50))*1000 - m.Time
+	}
+	switch {
+	case !ok:
+		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, got %s", name, expected, value.TypeName())
+	case ms > maxExpiration:
+		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, at most ten years ahead", name, expected)
+	case at.Type == 0 && ms > 0:
+		ms++ // the message's time was cut to milliseconds, and it must not come early
+	}
+	return ms, nil
+}
+
+// WithDeliveryTime adds a delivery time in ms to a content header that has none, so that a copy does not start its delay again.
+func WithDeliveryTime(stored []byte, due int64) []byte {
+	header, err := amqp.ParseHeader(stored)
+	if err != nil {
+		return stored
+	}
+	table, _ := header.Headers()
+	if _, found, err := table.Lookup(headerDeliveryTime); found || err != nil {
+		return stored
+	}
+	return header.AppendWithHeaders(nil, amqp.AppendField(table[:len(table):len(table)], headerDeliveryTime, due))
+}
