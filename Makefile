@@ -270,15 +270,15 @@ scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle 
 
 .PHONY: crash
 crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
-	go run ./tools/crash -rounds $(CRASH) $(ARGS)
+	go run ./internal/dev/crash -rounds $(CRASH) $(ARGS)
 
 .PHONY: chaos
 chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
-	go run ./tools/chaos -duration $(CHAOS) $(ARGS)
+	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
 
 .PHONY: chaos-control
 chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
-	go run ./tools/chaos -control -duration $(CHAOS) $(ARGS)
+	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
@@ -296,4 +296,4 @@ bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connec
 
 .PHONY: clients
 clients: ## stock clients of other languages against a broker
-	tools/clients/run
+	internal/dev/clients/run

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/smalldisk"
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/segment"
 )
 

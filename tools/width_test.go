@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"

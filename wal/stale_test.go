@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/smalldisk"
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 )
 
 func TestStartIgnoresRecordsThatOnlyThePageCacheHas(t *testing.T) {

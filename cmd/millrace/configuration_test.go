@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 const sampleConfiguration = "../../docs/millrace.conf"

@@ -6,7 +6,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // When the test binary is called by the name millrace, it runs the program. Transcripts therefore need no build.

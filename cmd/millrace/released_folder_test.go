@@ -15,7 +15,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // releasedFolders has a directory for each release. In it, NAME.tar.gz is a data folder that the release wrote, and

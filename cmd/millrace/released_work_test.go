@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // workSections have unfinished work. Unlike the other sections, they can be created in any virtual host.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func TestVersionIsThatOfTheBuild(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // ownBroker starts a broker, and connects with confirms.

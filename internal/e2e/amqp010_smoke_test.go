@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // A completed transfer survives kill -9 with the types of its headers, and an accepted one is gone after a restart.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // runAMQP010 runs a torture of AMQP 0-10, which other brokers do not speak.

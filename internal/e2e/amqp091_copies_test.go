@@ -5,7 +5,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // CC-01, CC-02, ROUTE-01: CC and BCC keys route to more queues, with one copy per queue. BCC is not delivered.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 var corpusAll = flag.Bool("corpus.all", false, "send all of the Go source tree through the broker, not a part of it")

@@ -10,7 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // ORD-01, ORD-03, QQ-06, ACK-04, ACK-07: order is kept per publishing channel, exchange and queue while consumers ack,

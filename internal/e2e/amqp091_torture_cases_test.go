@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/conformance.md.

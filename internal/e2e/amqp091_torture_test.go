@@ -21,9 +21,9 @@ import (
 
 	stock "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

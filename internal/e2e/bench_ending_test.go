@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // benchUnderWay is a running 'millrace bench …' that would last an hour, with

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // recordedExport is what RabbitMQ 4.2.5 exported in testFreshExport. Its links go between the virtual hosts hq and shop.

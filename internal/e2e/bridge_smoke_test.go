@@ -3,7 +3,7 @@ package e2e_test
 import (
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func TestSmokeShovel(t *testing.T) {

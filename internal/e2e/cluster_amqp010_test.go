@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 )
 
 // A follower relays AMQP 0-10. A completed transfer outlasts the leader, and so does a message that was acquired but not accepted. An open

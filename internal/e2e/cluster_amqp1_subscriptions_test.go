@@ -4,7 +4,7 @@ import (
 	"net"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 // A durable subscription keeps its messages and its selector. The client id and the other subscriptions end with the leader.

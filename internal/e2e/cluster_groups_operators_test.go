@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 func connectAMQP1(t *testing.T, b *brokertest.Broker) *amqp1test.Conn {

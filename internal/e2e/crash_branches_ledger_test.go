@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 )
 
 // progress is how far a client has come with a request.

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // A queue with an alternate exchange is deleted, and the broker is killed when the alternate has got some of its messages.

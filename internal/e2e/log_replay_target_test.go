@@ -11,7 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // startWithJobs starts a broker whose virtual hosts staging and / have each consumed one message from their queue jobs.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // bodiesAt returns a queue's contents after record at (0 for the end of the

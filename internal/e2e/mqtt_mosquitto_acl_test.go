@@ -13,8 +13,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/mqtt"
 	converter "github.com/millrace-mq/millrace/tools/operate/mosquitto"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"

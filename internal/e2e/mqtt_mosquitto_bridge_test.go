@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // findMosquitto returns the path of Mosquitto, or skips the test.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	converter "github.com/millrace-mq/millrace/tools/operate/mosquitto"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )

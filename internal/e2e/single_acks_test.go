@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // The broker gathers the acks of such a consumer. Its last few acks, and a request after them, must not wait for more.

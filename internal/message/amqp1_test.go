@@ -12,7 +12,7 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/sections"
 	"github.com/millrace-mq/millrace/segment"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"

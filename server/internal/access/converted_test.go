@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
-	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto"

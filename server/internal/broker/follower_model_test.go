@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"

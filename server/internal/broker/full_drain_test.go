@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/smalldisk"
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/wal"

@@ -13,7 +13,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // faults are played on one machine, a second one and the leader, any of which may be the same. heal undoes all of them.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 

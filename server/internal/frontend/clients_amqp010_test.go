@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 )
 
 // amqp010Protocol is AMQP 0-10 on the ports of 0-9-1. A client publishes on one session and subscribes on another, so the ids of its

@@ -9,7 +9,7 @@ import (
 	"net"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/pires/go-proxyproto"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"

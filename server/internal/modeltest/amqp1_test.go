@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/conservation"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
-	"github.com/millrace-mq/millrace/internal/conservation"
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/conservation"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 const defaultSteps = 150

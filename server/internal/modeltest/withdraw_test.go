@@ -3,7 +3,7 @@ package modeltest
 import (
 	"net"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )

@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // amqp010Client is an AMQP 0-10 connection with one session. As with a socket, its methods do nothing after a refusal.

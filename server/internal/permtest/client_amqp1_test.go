@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // containerID is that of all AMQP 1.0 clients, so the user who plays the rows can name the owner's subscriptions.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 )
 
 // amqp010WithoutRows are the commands that need no permission, with the reason.

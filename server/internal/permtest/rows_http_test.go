@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 // routeRows are the routes of the management API. See [route] for the notation.

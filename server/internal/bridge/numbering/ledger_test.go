@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/forward"
-	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 

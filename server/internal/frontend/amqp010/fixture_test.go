@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	peer "github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/servertest"
 )

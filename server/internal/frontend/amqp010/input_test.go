@@ -8,8 +8,8 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	peer "github.com/millrace-mq/millrace/internal/amqp010test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	peer "github.com/millrace-mq/millrace/internal/amqp010test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/server"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	peer "github.com/millrace-mq/millrace/internal/amqp010test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/server"
 )
 

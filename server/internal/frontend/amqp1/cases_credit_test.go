@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 // onEachType runs a test on a classic queue and on a quorum queue.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 )
 

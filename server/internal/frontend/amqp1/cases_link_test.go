@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/server"
 )
 

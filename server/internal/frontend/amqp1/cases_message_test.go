@@ -7,7 +7,7 @@ import (
 	stock "github.com/rabbitmq/amqp091-go"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 func TestT60From091(t *testing.T) { // A1-CONV-20 to A1-CONV-29

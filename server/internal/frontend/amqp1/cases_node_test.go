@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 func (f *fixture) wantStatus(c *peer.Conn, method, path string, body any, want int) any {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
-	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 const selectorFilter = "apache.org:selector-filter:string"

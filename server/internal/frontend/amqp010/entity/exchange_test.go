@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 )
 
 func TestMistakesGetQpidsCodes(t *testing.T) {

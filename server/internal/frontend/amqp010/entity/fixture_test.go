@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/servertest"
 )

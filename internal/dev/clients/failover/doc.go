@@ -1,4 +1,4 @@
-// Package failover has a test that takes stock clients through changes of leader. tools/clients/run starts it with the clients that are
+// Package failover has a test that takes stock clients through changes of leader. internal/dev/clients/run starts it with the clients that are
 // installed.
 //
 // Each client program gets the addresses of the three nodes as its last arguments, and runs until it is killed. It publishes the numbers

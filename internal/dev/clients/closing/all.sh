@@ -1,4 +1,4 @@
-# How connections end, for each client; sourced by tools/clients/run. A program
+# How connections end, for each client; sourced by internal/dev/clients/run. A program
 # closes a hundred times in the midst of traffic; a close has to return in time,
 # without an error, an exception or an error event. Then come programs that depend
 # on the order of answers, and those that are there while the broker is restarted.
@@ -71,7 +71,7 @@ if [ $busy = true ]; then
 	done
 fi
 
-(cd "$root" && go build -o "$work/golang" ./tools/clients/closing/golang) || exit 1
+(cd "$root" && go build -o "$work/golang" ./internal/dev/clients/closing/golang) || exit 1
 begin "closing: amqp091-go of go.mod" "$work/golang" "$url/" closings
 begin "closing: amqp091-go 1.10" go_closings amqp091-go github.com/rabbitmq/amqp091-go@v1.10.0 main.go closings.go order.go
 begin "closing: streadway/amqp 1.0" go_closings streadway github.com/streadway/amqp@v1.0.0 main.go closings.go order.go

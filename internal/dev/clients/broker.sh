@@ -1,4 +1,4 @@
-# The broker that tools/clients/run starts for itself; sourced by it. Each start_… sets
+# The broker that internal/dev/clients/run starts for itself; sourced by it. Each start_… sets
 # broker, its process, and address; another start takes the same address and data. Millrace sets mqtt and websocket too.
 
 # answers PORT: does anybody listen there?

@@ -1,8 +1,8 @@
 // Command golang closes connections, channels and queues in the ways that Go programs do.
 //
-//	go run ./tools/clients/closing/golang URL closings|cancels|confirms
+//	go run ./internal/dev/clients/closing/golang URL closings|cancels|confirms
 //
-// tools/clients/run builds it with several versions of amqp091-go and with its ancestor streadway/amqp, so it uses only
+// internal/dev/clients/run builds it with several versions of amqp091-go and with its ancestor streadway/amqp, so it uses only
 // the API that they all share.
 package main
 

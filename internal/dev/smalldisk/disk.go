@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // Disk is a mounted file system of its own for one test. Its methods are those of [Volume], and end the test if they fail.

@@ -1,6 +1,6 @@
 //go:build ignore
 
-// This program sends a request with Eclipse's MQTT 5.0 client and answers it over AMQP. tools/clients/run builds it in a
+// This program sends a request with Eclipse's MQTT 5.0 client and answers it over AMQP. internal/dev/clients/run builds it in a
 // separate module.
 //
 //	paho_client MQTT-ADDRESS AMQP-URL

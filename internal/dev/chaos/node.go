@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/internal/smalldisk"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/wal"
 )

@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program tests how Watermill, a framework on amqp091-go, closes: its publisher and subscriber share a connection
-// and close during traffic. Watermill is not our dependency, so tools/clients/run builds this file in a separate module.
+// and close during traffic. Watermill is not our dependency, so internal/dev/clients/run builds this file in a separate module.
 package main
 
 import (

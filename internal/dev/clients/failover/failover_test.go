@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 var (
@@ -137,7 +137,7 @@ func awaitProgress(t *testing.T, when string) {
 
 func TestClientsGoThroughChangesOfLeader(t *testing.T) {
 	if len(clients) == 0 {
-		t.Skip("tools/clients/run names the client programs")
+		t.Skip("internal/dev/clients/run names the client programs")
 	}
 	cluster := brokertest.StartCluster(t)
 	for _, c := range clients {

@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/conservation"
+	"github.com/millrace-mq/millrace/internal/dev/conservation"
 )
 
 // checkConservation drains the cluster after the clients have ended. No client asks for a removal, so each confirmed message must be

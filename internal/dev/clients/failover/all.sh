@@ -1,4 +1,4 @@
-# Clients that go through changes of leader together, on a cluster of their own; sourced by tools/clients/run. See doc.go.
+# Clients that go through changes of leader together, on a cluster of their own; sourced by internal/dev/clients/run. See doc.go.
 
 failover=$here/failover
 failover_clients=()
@@ -13,8 +13,8 @@ failover_client() {
 }
 
 failover_all() (
-	cd "$root" && go build -o "$work/failover_golang" ./tools/clients/failover/golang || return 1
-	go test -c -o "$work/failover.test" ./tools/clients/failover || return 1
+	cd "$root" && go build -o "$work/failover_golang" ./internal/dev/clients/failover/golang || return 1
+	go test -c -o "$work/failover.test" ./internal/dev/clients/failover || return 1
 	if have_java_client; then javac -cp "$jars" -d "$work" "$failover/Failover.java" || return 1; fi
 	"$work/failover.test" -test.run ChangesOfLeader -test.timeout 15m "${failover_clients[@]}" | grep -vx PASS
 )

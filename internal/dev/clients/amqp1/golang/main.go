@@ -1,6 +1,6 @@
 //go:build ignore
 
-// This program uses the Go clients of AMQP 1.0. They are not our dependencies, so tools/clients/run builds it in a separate module.
+// This program uses the Go clients of AMQP 1.0. They are not our dependencies, so internal/dev/clients/run builds it in a separate module.
 //
 //	program go-amqp|rabbitmq-amqp-go-client URL MQTT-ADDRESS
 package main

@@ -118,7 +118,7 @@ func changedSources(root string, control bool) (map[string]string, error) {
 		text = string(source)
 	}
 	if strings.Count(text, controlPlace) != 1 {
-		return nil, fmt.Errorf("the control needs %q exactly once in %s; update tools/chaos/build.go", controlPlace, controlFile)
+		return nil, fmt.Errorf("the control needs %q exactly once in %s; update internal/dev/chaos/build.go", controlPlace, controlFile)
 	}
 	files[name] = strings.Replace(text, controlPlace, controlPlace+controlStatement, 1)
 	return files, nil

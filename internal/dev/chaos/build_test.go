@@ -8,7 +8,7 @@ import (
 
 // The overlay finds its places by their text. If they are renamed, clock jumps would silently reach nothing.
 func TestTheOverlayStillFitsTheSource(t *testing.T) {
-	const root = "../.."
+	const root = "../../.."
 	files, err := changedSources(root, true)
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
-	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 )
 
 // An AMQP 1.0 client asks for heartbeats, and gives its connection up after as much silence as one of AMQP 0-9-1.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/smalldisk"
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 )
 
 const (

@@ -1,4 +1,4 @@
-# The clients of AMQP 1.0; sourced by tools/clients/run. Each program takes the broker's URL and its MQTT address. It runs a work queue,
+# The clients of AMQP 1.0; sourced by internal/dev/clients/run. Each program takes the broker's URL and its MQTT address. It runs a work queue,
 # pub/sub, RPC, filters and closes during traffic: first alone, and then with peers that speak AMQP 0-9-1 and MQTT.
 
 amqp1=$here/amqp1
