@@ -75,8 +75,8 @@ func (j *job) store(key string, value []byte) {
 
 // stateKeys returns the keys of a virtual host's client state that have a prefix.
 func stateKeys(vh *broker.VHost, prefix schema.KeyPrefix) (keys []string) {
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	for key := range vh.EachState {
 		if schema.PrefixOf(key) == prefix {
 			keys = append(keys, key)

@@ -60,9 +60,9 @@ func (p *pages) of(vh *broker.VHost, id string) *linkPages {
 // load gives a ledger the link's pages. It removes a page that cannot be decoded, which can only cause duplicates.
 func (p *pages) load(plan *Plan, ledger *numbering.Ledger) error {
 	l := p.of(plan.host, plan.ID())
-	l.host.Queues.Lock()
+	l.host.LockQueues()
 	keys := slices.SortedFunc(maps.Keys(l.keys), func(a, b string) int { return cmp.Compare(l.host.StateRecord(a), l.host.StateRecord(b)) })
-	l.host.Queues.Unlock()
+	l.host.UnlockQuiet()
 	var malformed []broker.StateChange
 	for _, key := range keys {
 		value, err := l.host.LoadState(key)

@@ -34,8 +34,8 @@ func TestSequenceNumbersLastAsLongAsTheirLink(t *testing.T) {
 	}
 	wantPages := func(want int) {
 		t.Helper()
-		vh.Queues.Lock()
-		defer vh.Queues.Unlock()
+		vh.LockQueues()
+		defer vh.UnlockQuiet()
 		n := 0
 		for range vh.EachState {
 			n++

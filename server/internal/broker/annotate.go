@@ -34,9 +34,9 @@ func (s *Session) Annotate(tag queue.Tag, a *Annotations) {
 		edit = func(former []byte) []byte { return message.AddAnnotations(former, a.section) }
 	}
 	vh := s.connection.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	kept := s.Session.Annotate(tag, edit, a.due)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if kept {
 		return
 	}

@@ -89,8 +89,8 @@ func (vh *VHost) readHidden(recoverers ...recoverer) error {
 // restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime
 // does not count as disuse (TTL-06). The replay has already given each queue its current rules.
 func (vh *VHost) restartTimers(now int64) {
-	vh.Queues.Lock()
-	defer vh.unlockStateAt(now)
+	vh.LockQueues()
+	defer vh.unlockAndDispatchAt(now)
 	vh.Queues.Agenda.NoteStart()
 	for _, q := range vh.Queues.ByID {
 		q.ResumeDeaths()

@@ -104,8 +104,8 @@ func (c *client) branchTable() string {
 // branchRecords counts the records that the hidden queue keeps.
 func (c *client) branchRecords() int {
 	vh := c.VHost()
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	return vh.Topology.Holding[state.HoldingKey{Purpose: queue.ForBranches}].Ready()
 }
 

@@ -162,9 +162,9 @@ func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
 	f.broker.StopWorkers() // the log does not learn that the outcome is forgotten
 	c.commitEach("m")
 	vh := c.VHost()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	vh.SweepBranches(f.broker.Now() + 25*time.Hour.Milliseconds())
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	c.holdEach("q", "m")
 	f.crash()
 	c = f.client()
@@ -258,8 +258,8 @@ func TestNoRuleTouchesAcceptedEntries(t *testing.T) {
 func (c *client) entryState(queueName string, record segment.LSN) string {
 	vh := c.VHost()
 	q := vh.QueueNamed(queueName)
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	taken, err := q.Taken()
 	switch {
 	case err != nil:

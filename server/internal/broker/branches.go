@@ -191,7 +191,7 @@ func (vh *VHost) commitDecisions(batch *state.Batch) (state.Committed, error) {
 
 // finishBatch releases the state lock after a batch that ends with record last, and waits until the batch is safe.
 func (vh *VHost) finishBatch(last segment.LSN, now int64) error {
-	vh.unlockStateAt(now) // at which all of it can still be delivered (TTL-04)
+	vh.unlockAndDispatchAt(now) // at which all of it can still be delivered (TTL-04)
 	vh.CheckIndex()
 	// The caller's answer is a promise. It stands on the sync of the batch.
 	return vh.broker.term.AwaitSafe(last)

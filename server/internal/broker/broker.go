@@ -390,12 +390,12 @@ func (b *Broker) Close() error {
 	b.events.Publish() // includes the events of the last disconnects
 	b.alarms.WorkOff()
 	for vh := range b.hosts {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		for _, q := range vh.Queues.ByID {
 			q.Rest()
 			q.SuspendDeaths()
 		}
-		vh.unlockState()
+		vh.UnlockAndDispatch()
 	}
 	b.journal.writeAll()
 	var err error

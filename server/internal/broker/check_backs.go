@@ -189,7 +189,7 @@ func (r *checkRound) flush() error {
 	r.batch.Durable = true // some queues deliver only what is safe
 	stored, err := r.batch.Commit(vh.broker.term, vh.Host.Host)
 	if err == nil {
-		vh.unlockStateAt(stored.Time)
+		vh.unlockAndDispatchAt(stored.Time)
 		vh.CheckIndex()
 	}
 	return err

@@ -59,9 +59,9 @@ type StateChange struct {
 // caller must be the only one that changes these keys. A deleted virtual host stores nothing. On a full disk it fails with
 // [wal.ErrFull] once client state has used its share of the log's reserve.
 func (vh *VHost) StoreState(changes ...StateChange) error {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.StateRecord(c.Key) == 0 })
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if len(changes) == 0 {
 		return nil
 	}
@@ -93,15 +93,15 @@ func (vh *VHost) StoreState(changes ...StateChange) error {
 	if err != nil {
 		return err
 	}
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return nil
 }
 
 // LoadState returns the value under a key, or nil. The caller must be the only one that changes the key.
 func (vh *VHost) LoadState(key string) (value []byte, err error) {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	record := vh.StateRecord(key)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if record == 0 {
 		return nil, nil
 	}
@@ -134,14 +134,14 @@ func (c *Connection) logSafeSettles() {
 	if len(c.safely) == 0 {
 		return
 	}
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	for _, one := range c.safely {
 		if one.session.Session.Reserve(one.tag, false, one.outcome) == nil && !one.session.reserves {
 			one.session.reserves = true
 			c.reserving = append(c.reserving, one.session)
 		}
 	}
-	c.vhost.Queues.Unlock()
+	c.vhost.UnlockQuiet()
 	clear(c.safely)
 	c.safely = c.safely[:0]
 	for _, s := range c.reserving {
@@ -164,16 +164,16 @@ func (c *Connection) concludeLocked() {
 
 // DropState calls [state.Host.DropState] with the state lock held.
 func (vh *VHost) DropState(key string, record segment.LSN) {
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	vh.Host.DropState(key, record)
 }
 
 // SettleNow settles deliveries immediately. Unlike Settle, any goroutine may call it: the writer is the first to know that a delivery needs
 // no acknowledgement.
 func (c *Connection) SettleNow(s *Session, tags []queue.Tag, o queue.Outcome) {
-	c.vhost.Queues.Lock()
-	defer c.vhost.unlockState()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
 	for _, tag := range tags {
 		_ = s.Session.Settle(tag, false, o) // it may have been requeued
 	}
@@ -193,7 +193,7 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	if err != nil {
 		return 0, err
 	}
-	defer c.vhost.unlockState()
+	defer c.vhost.UnlockAndDispatch()
 	return stored.Last, d.Session.Settle(d.Tag, false, queue.Acked)
 }
 

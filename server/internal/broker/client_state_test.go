@@ -19,9 +19,9 @@ func (f *fixture) clientState() string {
 	f.Helper()
 	vh := f.broker.VHost("/")
 	records := make(map[string]segment.LSN)
-	vh.Queues.Lock()
+	vh.LockQueues()
 	maps.Insert(records, vh.EachState)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	view := f.broker.NewView()
 	defer view.Release()
 	var words []string

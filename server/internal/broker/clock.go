@@ -77,12 +77,12 @@ func (c *clock) tick(now int64) {
 	c.mu.until = 0
 	c.mu.Unlock()
 	for vh := range c.broker.hosts {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		vh.Queues.Agenda.Tick(now)
 		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextLook()
 		sweep := vh.SweepWindows(now)
 		forget := vh.SweepBranches(now)
-		vh.unlockStateAt(now) // says the next time
+		vh.unlockAndDispatchAt(now) // says the next time
 		if sweep != 0 {
 			c.before(sweep)
 		}

@@ -236,9 +236,9 @@ func (c *Connection) VHost() *VHost { return c.vhost }
 func (c *Connection) Own(q *queue.Queue) {
 	const few = 16
 	if len(c.exclusive) >= max(c.sweep, few) {
-		c.vhost.Queues.Lock()
+		c.vhost.LockQueues()
 		c.exclusive = slices.DeleteFunc(c.exclusive, (*queue.Queue).Deleted)
-		c.vhost.Queues.Unlock()
+		c.vhost.UnlockQuiet()
 		c.sweep = 2 * len(c.exclusive)
 	}
 	c.exclusive = append(c.exclusive, q)
@@ -278,9 +278,9 @@ func (c *Connection) Handled() {
 	if len(c.rationed) == 0 {
 		return
 	}
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	c.endRationsLocked()
-	c.vhost.unlockState()
+	c.vhost.UnlockAndDispatch()
 }
 
 // endRationsLocked is like Handled, for a reader that holds the state lock and will dispatch when it unlocks.
@@ -390,11 +390,11 @@ func (c *Connection) SentSome(messages int, bytes int64) (resume bool) {
 
 // Resume resumes the consumers that were skipped because the outlet was full.
 func (c *Connection) Resume() {
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	for _, s := range c.sessions {
 		s.Session.Resume()
 	}
-	c.vhost.unlockState()
+	c.vhost.UnlockAndDispatch()
 }
 
 // Unreadable handles a delivery that could not be read from the log. A damaged message is removed from its queue,
@@ -406,7 +406,7 @@ func (c *Connection) Unreadable(d *queue.Delivery, damaged bool) (kept bool) {
 	if damaged {
 		outcome = queue.Lost
 	}
-	c.vhost.Queues.Lock()
-	defer c.vhost.unlockState()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
 	return d.Session.Settle(d.Tag, false, outcome) == nil && !damaged
 }

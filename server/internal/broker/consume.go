@@ -62,8 +62,8 @@ var errAccessChanged = errors.New("permissions have changed")
 // reading.
 func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, generation uint64, started func()) error {
 	vh, name := c.vhost, q.Name
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	if !c.accessIsAt(generation) { // the review of that change may have missed this consumer
 		return errAccessChanged
 	}
@@ -129,17 +129,17 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 
 // CancelConsumer ends a subscription, and with it an auto-delete queue that has no other.
 func (c *Connection) CancelConsumer(consumer *queue.Consumer) {
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	c.vhost.tellCancelled(nil, []*queue.Consumer{consumer})
 	consumer.CancelByClient()
-	c.vhost.unlockState()
+	c.vhost.UnlockAndDispatch()
 	c.vhost.DeleteOrphans()
 }
 
 // Ended reports whether a subscription has ended, be it that its queue was deleted.
 func (c *Connection) Ended(consumer *queue.Consumer) bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return consumer.Queue() == nil
 }
 
@@ -174,14 +174,14 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 			return refusal.Errorf(refusal.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, vh.Name)
 		}
 		written := vh.broker.journal.nextWrite()
-		vh.Queues.Lock()
+		vh.LockQueues()
 		if !c.accessIsAt(generation) {
-			vh.Queues.Unlock()
+			vh.UnlockQuiet()
 			vh.Topology.RUnlock()
 			continue
 		}
 		if wait := c.waitBeforeGetLocked(q); wait != nil {
-			vh.Queues.Unlock()
+			vh.UnlockQuiet()
 			vh.Topology.RUnlock()
 			if err := wait(); err != nil {
 				return err
@@ -190,7 +190,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 		}
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 		err = take(q)
-		vh.unlockState()
+		vh.UnlockAndDispatch()
 		vh.Topology.RUnlock()
 		if errors.Is(err, queue.ErrSingleActive) { // SAC-04
 			return refusal.Errorf(refusal.Locked, "cannot obtain access to locked queue '%s' in vhost '%s'. "+
@@ -217,7 +217,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 		if err := vh.broker.journal.Err(); err != nil {
 			return err // the horizon will not rise any more
 		}
-		select { // the journal writer was woken by unlockState
+		select { // the journal writer was woken by UnlockAndDispatch
 		case <-written:
 		case <-vh.broker.stop:
 			return store.ErrStopped
@@ -239,15 +239,15 @@ func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
 
 // FillWithNext fills the capacity of dst with the records that a consumer's queue will probably deliver next.
 func (c *Connection) FillWithNext(dst []segment.LSN, consumer *queue.Consumer) []segment.LSN {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return consumer.FillWithNext(dst)
 }
 
 // AckSlack returns how many of the connection's acks may stay unread without holding up a delivery.
 func (c *Connection) AckSlack() int {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	slack := math.MaxInt
 	for _, s := range c.sessions {
 		slack = min(slack, s.AckSlack())

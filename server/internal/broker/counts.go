@@ -94,9 +94,9 @@ func (vh *VHost) counts() (n Counts, clients Clients) {
 	for _, p := range counts.published {
 		n.Published.Add(p)
 	}
-	vh.Queues.Lock()
+	vh.LockQueues()
 	n.Queues, clients.Consumers = vh.Queues.Agenda.Totals(), vh.Queues.Agenda.Consumers()
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	return n, clients
 }
 

@@ -17,15 +17,15 @@ type Creditor interface {
 // true, the sink is told the credit that is left after them. A drain is always reported when it ends. Staged work should be flushed first.
 func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change func(*queue.Credit)) {
 	vh := c.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	credit := consumer.Credit()
 	if change(&credit); credit.Drain { // a drain must find every message that has been confirmed
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 	}
 	consumer.SetCredit(credit)
 	if report {
-		vh.unlockState()
-		vh.Queues.Lock()
+		vh.UnlockAndDispatch()
+		vh.LockQueues()
 		consumer.ReportCredit()
 	}
 	vh.unlockAndSend(vh.broker.Now(), true)
@@ -33,30 +33,30 @@ func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change 
 
 // Pending is [queue.Session.AppendPending] for a caller without the state lock. It includes deliveries whose settlement is only staged.
 func (s *Session) Pending(dst []queue.Pending, from, to queue.Tag, most int) []queue.Pending {
-	s.connection.vhost.Queues.Lock()
-	defer s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	return s.AppendPending(dst, from, to, most)
 }
 
 // Deleted reports whether a queue has been deleted.
 func (c *Connection) Deleted(q *queue.Queue) bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return q.Deleted()
 }
 
 // CountUnsettled returns how many deliveries the session holds. Any goroutine may call it.
 func (s *Session) CountUnsettled() int {
-	s.connection.vhost.Queues.Lock()
-	defer s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	return s.Unsettled()
 }
 
 // measure finds the sizes of the next messages for a consumer that counts bytes as sent. It returns false when there is nothing to do.
 func (r *streamReader) measure(vh *VHost) bool {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	ok := vh.Queues.Agenda.TakeSizeRequest(&r.sizes)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !ok {
 		return false
 	}
@@ -68,8 +68,8 @@ func (r *streamReader) measure(vh *VHost) bool {
 		})
 	}
 	r.view.Release()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	r.sizes.Answer()
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return true
 }

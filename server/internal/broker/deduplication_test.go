@@ -76,15 +76,15 @@ func (f *fixture) keyRecords() (n int) {
 
 func (f *fixture) duplicatesOf(name string) uint64 {
 	q := f.host().QueueNamed(name)
-	f.host().Queues.Lock()
-	defer f.host().Queues.Unlock()
+	f.host().LockQueues()
+	defer f.host().UnlockQuiet()
 	return q.Deduplicated()
 }
 
 func (f *fixture) oldestOf(name string) segment.LSN {
 	q := f.host().QueueNamed(name)
-	f.host().Queues.Lock()
-	defer f.host().Queues.Unlock()
+	f.host().LockQueues()
+	defer f.host().UnlockQuiet()
 	return q.Oldest()
 }
 

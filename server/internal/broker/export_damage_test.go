@@ -8,8 +8,8 @@ func (vh *VHost) RecoverClientStateAgain() error { return vh.readHidden(vh.Recov
 // OldestSegment returns the segment that a stream would drop next.
 func (vh *VHost) OldestSegment(name string) queue.Shed {
 	q := vh.QueueNamed(name)
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	shed, _ := q.OldestSegment()
 	return shed
 }

@@ -81,7 +81,7 @@ func described(hosts []*state.Host) map[string]string {
 		for binding := range h.Topology.Router.Bindings() {
 			all[fmt.Sprintf("%s binding %s %s %s", h.Name, binding.Source, binding.Key, binding.Destination)] = "there"
 		}
-		h.Queues.Lock()
+		h.LockQueues()
 		for _, q := range h.Queues.ByID {
 			var records []segment.LSN
 			for level := range q.Levels() {
@@ -90,7 +90,7 @@ func described(hosts []*state.Host) map[string]string {
 			slices.Sort(records)
 			all[h.Name+" queue "+q.Name] = fmt.Sprintf("%v %+v", records, q.Rules())
 		}
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 	return all
 }
@@ -118,8 +118,8 @@ func (b *Broker) Held(vhost string) (n int) {
 		}
 		vh.Topology.RLock()
 		defer vh.Topology.RUnlock()
-		vh.Queues.Lock()
-		defer vh.Queues.Unlock()
+		vh.LockQueues()
+		defer vh.UnlockQuiet()
 		for _, q := range vh.Topology.Holding {
 			n += q.Ready()
 		}

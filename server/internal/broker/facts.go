@@ -107,8 +107,8 @@ func (b *Broker) CountConnected() (connections, channels int) {
 
 // CountSessions returns how many channels the connection has open.
 func (c *Connection) CountSessions() int {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return len(c.sessions)
 }
 
@@ -154,7 +154,7 @@ type ConsumerView struct {
 
 // Sessions returns a snapshot of each of the connection's channels.
 func (c *Connection) Sessions() []SessionView {
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	views := make([]SessionView, 0, len(c.sessions))
 	for _, s := range c.sessions {
 		v := SessionView{
@@ -171,7 +171,7 @@ func (c *Connection) Sessions() []SessionView {
 		views = append(views, v)
 	}
 	sessions := append([]*Session(nil), c.sessions...)
-	c.vhost.Queues.Unlock()
+	c.vhost.UnlockQuiet()
 	now := c.vhost.broker.Now()
 	c.confirms.Lock()
 	for i, s := range sessions {

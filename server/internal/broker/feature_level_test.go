@@ -21,8 +21,8 @@ func TestUpgradeGivesNoSubscriptionADeliveryLimit(t *testing.T) {
 	f := openWith(t, broker.Config{Cluster: cluster})
 	limited := func() bool {
 		q := f.host().QueueNamed("jms.durable::s")
-		f.host().Queues.Lock()
-		defer f.host().Queues.Unlock()
+		f.host().LockQueues()
+		defer f.host().UnlockQuiet()
 		return q.Rules().DeliveryLimit == 3
 	}
 	f.define(file, nil)

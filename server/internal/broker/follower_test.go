@@ -29,8 +29,8 @@ import (
 func TestDigestsCatchAChangeWithoutARecord(t *testing.T) {
 	t.Parallel()
 	empty := func(vh *broker.VHost, q *queue.Queue) {
-		vh.Queues.Lock()
-		defer vh.Queues.Unlock()
+		vh.LockQueues()
+		defer vh.UnlockQuiet()
 		q.Settled(1, 1<<40)
 	}
 	for reported, breakRule := range map[string]func(*fixture, *broker.VHost){

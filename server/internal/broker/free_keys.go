@@ -8,8 +8,8 @@ import "github.com/millrace-mq/millrace/server/internal/state"
 // freeReservedKeys tells a batch about the session's reserved settlements.
 func (s *Session) freeReservedKeys(batch *state.Batch) {
 	if batch.WantsFreedKeys() {
-		s.connection.vhost.Queues.Lock()
-		defer s.connection.vhost.Queues.Unlock()
+		s.connection.vhost.LockQueues()
+		defer s.connection.vhost.UnlockQuiet()
 		s.KeysFreedByCommit(batch.FreeKey)
 	}
 }
@@ -19,8 +19,8 @@ func (c *Connection) freeStagedKeys() {
 	if !c.batch.WantsFreedKeys() {
 		return
 	}
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	for i := len(c.settles) - 1; i >= 0 && !c.settles[i].keysFreed; i-- {
 		s := &c.settles[i]
 		if s.keysFreed = true; s.session.tx == nil {

@@ -81,14 +81,14 @@ func (b *Broker) awaitAcks(ctx context.Context) {
 func (b *Broker) countOpenDeliveries() (n int) {
 	for vh := range b.hosts {
 		clients := vh.openConnections()
-		vh.Queues.Lock()
+		vh.LockQueues()
 		for _, c := range clients {
 			n += int(c.outlet.messages.Load())
 			for _, s := range c.sessions {
 				n += s.Unsettled()
 			}
 		}
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 	}
 	return n
 }
@@ -98,11 +98,11 @@ func (b *Broker) commitJournal() {
 	<-b.journal.done
 	<-b.handover.lettersDone
 	for vh := range b.hosts {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		for _, q := range vh.Queues.ByID {
 			q.HandOver()
 		}
-		vh.unlockState()
+		vh.UnlockAndDispatch()
 	}
 	b.journal.writeAll()
 	_ = b.term.AwaitSafe(b.log.Barrier()) // it fails only if the term has ended

@@ -212,7 +212,7 @@ func final(err error) bool {
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	w.starts = vh.Queues.Agenda.TakeStarts(w.starts[:0], state.StartsAtOnce)
 	for _, t := range w.starts {
 		w.names.Name(&w.batch, vh.ID, t, now)
@@ -239,7 +239,7 @@ func (w *journalWriter) gather(vh *VHost) {
 			w.places = append(w.places, places{q, change})
 		}
 	}
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	clear(some)
 	clear(w.starts)
 }
@@ -273,14 +273,14 @@ func (w *journalWriter) write() error {
 		return nil
 	}
 	vh := w.host
-	vh.Queues.Lock()
+	vh.LockQueues()
 	w.names.Appended(first)
 	for _, r := range w.raises {
 		r.queue.RaiseHorizon(r.to)
 	}
 	clear(w.raises)
 	w.raises = w.raises[:0]
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return nil
 }
 

@@ -10,9 +10,9 @@ import (
 // damaged for good gets NoKey, so that it replaces nothing and its delivery reports the fault.
 func (r *streamReader) readKeys(vh *VHost) bool {
 	var request queue.KeyRequest
-	vh.Queues.Lock()
+	vh.LockQueues()
 	ok := vh.Queues.Agenda.TakeKeyRequest(&request)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !ok {
 		return false
 	}
@@ -28,8 +28,8 @@ func (r *streamReader) readKeys(vh *VHost) bool {
 		}
 	}
 	r.view.Release()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	request.Answer(keys)
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return true
 }

@@ -110,8 +110,8 @@ func (c *Connection) endMemoryHold() {
 	if vh.broker.stopping.Load() {
 		return
 	}
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	if c.heldForMemory() {
 		c.scheduleResume()
 		return

@@ -113,11 +113,11 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 	var found, rest []segment.LSN
 	for r := &m.result; r.Moved+r.Unrouted+r.Refused < most; {
 		if len(rest) == 0 {
-			vh.Queues.Lock()
+			vh.LockQueues()
 			if err = vh.NoQueue(source.Name); !source.Deleted() {
 				found, err = source.Browse(found[:0], &browsing)
 			}
-			vh.Queues.Unlock()
+			vh.UnlockQuiet()
 			if rest = found; err != nil {
 				return m.result, err
 			}
@@ -255,12 +255,12 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found bool, err error) {
 	if vh := m.session.connection.vhost; m.source != nil {
 		now := vh.broker.Now()
-		vh.Queues.Lock()
+		vh.LockQueues()
 		movable, err := m.source.Movable(lsn, now), m.source.Err()
 		if m.source.Frozen() {
 			err = refusal.Errorf(refusal.Precondition, "a seek is changing queue '%s' in vhost '%s'; move again when it is done", m.source.Name, vh.Name)
 		}
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 		if !movable {
 			return p, false, err
 		}
@@ -306,8 +306,8 @@ func (m *mover) claim(lsn segment.LSN, now int64) bool {
 		return true
 	}
 	vh := m.session.connection.vhost
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	claim, ok := m.source.Claim(m.session.Session, lsn, now)
 	if ok {
 		m.claims = append(m.claims, claim)
@@ -337,7 +337,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 			r.Overflowed = append(r.Overflowed, q.Name)
 		}
 	}
-	c.vhost.unlockStateAt(now) // at which all of them can still be delivered (TTL-04)
+	c.vhost.unlockAndDispatchAt(now) // at which all of them can still be delivered (TTL-04)
 	c.brought(m.batch.Len(), true, now)
 	return stored.Last, nil
 }
@@ -358,8 +358,8 @@ func (m *mover) logClaims(now int64) {
 		return
 	}
 	h := m.session.connection.host
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	head := segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck, Mark: segment.RemovedMoved.Mark()}
 	m.batch.Settled(h, head, m.claims[0].By(), left)
 }
@@ -380,8 +380,8 @@ func (m *mover) checkQueues() error {
 	if m.batch.Refused(c.host) {
 		return errDestinationChanged
 	}
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	if m.source != nil && m.source.Deleted() {
 		return c.vhost.NoQueue(m.source.Name)
 	}
@@ -400,8 +400,8 @@ func (m *mover) reset() {
 		return
 	}
 	vh := m.session.connection.vhost
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	for i := range m.claims {
 		m.claims[i].Release()
 	}

@@ -45,9 +45,9 @@ func (g *stayingGroups) has(record segment.Record) bool {
 // findHeldGroups begins a move. The message that holds a group need not be its oldest, so the move cannot wait until it meets that.
 func (m *mover) findHeldGroups() error {
 	vh := m.session.connection.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	rules := m.source.Rules()
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !rules.Groups {
 		return nil
 	}
@@ -55,9 +55,9 @@ func (m *mover) findHeldGroups() error {
 	view := vh.broker.NewView()
 	defer view.Release()
 	for from := segment.LSN(0); !m.staying.full(); {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		holders, err := m.source.GroupHolders(nil, from)
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 		if err != nil || len(holders) == 0 {
 			return err
 		}
@@ -78,9 +78,9 @@ func (m *mover) passOver(view *wal.View, lsn segment.LSN) error {
 	}
 	vh := m.session.connection.vhost
 	now := vh.broker.Now()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	stays := m.source.HoldsGroup(lsn) || m.source.Movable(lsn, now)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !stays {
 		return nil
 	}

@@ -15,8 +15,8 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 		if !c.noLocal(q) {
 			return false
 		}
-		c.vhost.Queues.Lock()
-		defer c.vhost.Queues.Unlock()
+		c.vhost.LockQueues()
+		defer c.vhost.UnlockQuiet()
 		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(c)
 	})
 }

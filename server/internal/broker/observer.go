@@ -209,8 +209,8 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 
 // refill takes the next messages to look at from the queue.
 func (b *browser) refill() (err error) {
-	b.host.Queues.Lock()
-	defer b.host.unlockState()
+	b.host.LockQueues()
+	defer b.host.UnlockAndDispatch()
 	if b.follows != nil {
 		var caughtUp bool
 		if b.lsns, caughtUp, err = b.follows.Follow(b.lsns[:0], foundAtOnce); caughtUp {
@@ -238,9 +238,9 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 	}
 	far := &queue.Browsing{}
 	return func(dst []segment.LSN) ([]segment.LSN, error) {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		found, err := q.Browse(dst, far)
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 		if added := found[len(dst):]; len(added) > 0 && slices.Max(added) > vh.broker.readableTo() {
 			if err := vh.broker.term.AwaitSafe(slices.Max(added)); err != nil {
 				return dst, err
@@ -277,9 +277,9 @@ func (r *streamReader) observe() (more bool) {
 	r.observers = nil
 	for _, o := range observers {
 		c := o.choice.Consumer
-		o.host.Queues.Lock()
+		o.host.LockQueues()
 		gone := c.Queue() == nil
-		o.host.Queues.Unlock()
+		o.host.UnlockQuiet()
 		if gone {
 			continue
 		}
@@ -296,9 +296,9 @@ func (r *streamReader) observe() (more bool) {
 			}
 			continue
 		}
-		o.host.Queues.Lock() // an error comes again with the next call of find
+		o.host.LockQueues() // an error comes again with the next call of find
 		o.choice.Show(found)
-		o.host.unlockState()
+		o.host.UnlockAndDispatch()
 	}
 	r.follows.Store(follows)
 	return more
@@ -306,8 +306,8 @@ func (r *streamReader) observe() (more bool) {
 
 // endObserver ends an observer that has seen all, or cannot go on.
 func (vh *VHost) endObserver(c *queue.Consumer, why error) {
-	vh.Queues.Lock()
-	defer vh.unlockState()
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
 	if c.Queue() == nil {
 		return
 	}

@@ -8,8 +8,8 @@ import (
 // look finds the deliveries that were not settled in time, and returns when to look again (CONS-12).
 func (vh *VHost) look(now int64) int64 {
 	clients := vh.openConnections() // later ones hold nothing yet
-	vh.Queues.Lock()
-	defer vh.unlockStateAt(now)
+	vh.LockQueues()
+	defer vh.unlockAndDispatchAt(now)
 	vh.Queues.Agenda.Look(now, func(yield func(*queue.Session) bool) {
 		for _, c := range clients {
 			for _, s := range c.sessions {

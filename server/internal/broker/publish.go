@@ -283,7 +283,7 @@ func (c *Connection) awaitLetters() {
 	var full *queue.Queue
 	var upTo uint64
 	for waited := time.Duration(0); waited < most; waited += look {
-		c.vhost.Queues.Lock()
+		c.vhost.LockQueues()
 		if full == nil {
 			if full = c.fullQueueLocked(); full != nil {
 				taken, _ := full.Letters()
@@ -295,7 +295,7 @@ func (c *Connection) awaitLetters() {
 			taken, behind := full.Letters()
 			goesOn = !behind || taken >= upTo
 		}
-		c.vhost.Queues.Unlock()
+		c.vhost.UnlockQuiet()
 		if goesOn {
 			return
 		}
@@ -323,7 +323,7 @@ func (c *Connection) FlushSettles() error {
 	if len(c.settles) == 0 && len(c.reserving) == 0 {
 		return nil
 	}
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	if c.batch.Count() == 0 { // else they wait for the log
 		c.concludeLocked()
 	}
@@ -382,8 +382,8 @@ func (s *Session) settleLocked(staged *stagedSettle, now int64) error {
 	upTo, err := s.Session.UpTo(staged.tag)
 	for err == nil && s.Session.SettleUpTo(upTo, staged.outcome, settlesAtOnce) {
 		vh := s.connection.vhost
-		vh.unlockStateAt(cmp.Or(now, vh.broker.Now()))
-		vh.Queues.Lock()
+		vh.unlockAndDispatchAt(cmp.Or(now, vh.broker.Now()))
+		vh.LockQueues()
 	}
 	return err
 }
@@ -403,10 +403,10 @@ func (c *Connection) Drop() {
 	clear(c.steps)
 	c.steps, c.deciding = c.steps[:0], 0
 	for _, s := range c.reserving { // the log has refused the batch
-		c.vhost.Queues.Lock()
+		c.vhost.LockQueues()
 		s.Session.Rollback()
 		s.reserves = false
-		c.vhost.Queues.Unlock()
+		c.vhost.UnlockQuiet()
 	}
 	c.reserving = nil
 	for _, s := range c.confirming {

@@ -50,8 +50,8 @@ func (c *Connection) checkRoom(p *message.Message, r *state.Route) error {
 	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
 		return nil
 	}
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	for _, q := range r.Queues {
 		if !q.Admits(1, int64(p.Size())) {
 			return QueueFull(q.Name)
@@ -82,14 +82,14 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 	for _, a := range tx.annotated {
 		s.Annotate(a.tag, a.annotations)
 	}
-	s.connection.vhost.Queues.Lock()
+	s.connection.vhost.LockQueues()
 	lost := false
 	for _, settlement := range tx.settlements {
 		s.Reclaim(settlement.tag)
 		lost = lost || s.TakenBack(settlement.tag)
 		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
 	}
-	s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.UnlockQuiet()
 	if tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0; lost { // another consumer may do the same work
 		s.Rollback()
 		return errTakenBack
@@ -110,7 +110,7 @@ func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
 
 // Unreserve makes the deliveries of a transaction outstanding again, after CommitTransaction has failed and is not called again.
 func (s *Session) Unreserve() {
-	s.connection.vhost.Queues.Lock()
-	defer s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	s.Session.Rollback()
 }

@@ -53,8 +53,8 @@ func (s *Session) AddReplyConsumer(consumer *queue.Consumer, started func(name s
 	// Two parts, as RabbitMQ's has them: some programs take it apart.
 	name := replyPrefix + topology.RandomName() + "." + topology.RandomName()
 	vh := s.connection.vhost
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	s.replies = append(s.replies, replyConsumer{name, consumer.Tag})
 	if vh.serving.replies == nil {
 		vh.serving.replies = make(map[string]*Session)
@@ -66,8 +66,8 @@ func (s *Session) AddReplyConsumer(consumer *queue.Consumer, started func(name s
 
 // CancelReplies ends the channel's consumer of the pseudo queue that has this tag, if there is one.
 func (s *Session) CancelReplies(tag string) {
-	s.connection.vhost.Queues.Lock()
-	defer s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	if i := s.replyConsumerLocked(tag); i >= 0 {
 		delete(s.connection.vhost.serving.replies, s.replies[i].name)
 		s.replies = slices.Delete(s.replies, i, i+1)
@@ -76,8 +76,8 @@ func (s *Session) CancelReplies(tag string) {
 
 // ConsumesReplies reports whether the channel has a consumer of the pseudo queue with this tag.
 func (s *Session) ConsumesReplies(tag string) bool {
-	s.connection.vhost.Queues.Lock()
-	defer s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	return s.replyConsumerLocked(tag) >= 0
 }
 
@@ -124,11 +124,11 @@ func isReply(keys amqp.Keys) bool {
 // gone, which counts as unroutable (REPLY-04), or does not read.
 func (c *Connection) reply(p *message.Message) (routed bool) {
 	vh := c.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
 	room := requester != nil && requester.connection.Room()
 	current := room && requester.connection.rights.currentLocked(vh.broker.Now())
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !room {
 		return requester != nil
 	}
@@ -137,8 +137,8 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	}
 	// A large message takes its time, which others should not wait for.
 	content := requester.connection.sink.(Replier).Content(requester.Number, p)
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	if vh.serving.replies[string(p.Keys.RoutingKey())] != requester {
 		return false
 	}
@@ -168,8 +168,8 @@ func (c *Connection) sendReplies() {
 
 // awaitsReply reports whether the requester that an answer is for is still there.
 func (c *Connection) awaitsReply(p *message.Message) bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return c.vhost.serving.replies[string(p.Keys.RoutingKey())] != nil
 }
 
@@ -188,7 +188,7 @@ func (vh *VHost) replyQueue(name string) (info topology.QueueInfo, known bool) {
 	if !strings.HasPrefix(name, replyPrefix) {
 		return topology.QueueInfo{}, false
 	}
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	return topology.QueueInfo{Name: name, Consumers: 1}, vh.serving.replies[name] != nil
 }

@@ -96,9 +96,9 @@ func (r *rights) Open(now int64) bool {
 		r.reviewing = true
 		c.vhost.broker.workers.Go(func() {
 			c.review()
-			c.vhost.Queues.Lock()
+			c.vhost.LockQueues()
 			r.reviewing = false
-			c.vhost.Queues.Unlock()
+			c.vhost.UnlockQuiet()
 			c.Resume()
 		})
 	}
@@ -155,9 +155,9 @@ func (c *Connection) review() {
 		}
 	}
 	if login.Authority != nil {
-		vh.Queues.Lock()
+		vh.LockQueues()
 		c.rights.reviewed = login.Authority.Generation() // read last, or a slow service would never open the gate
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 	}
 }
 
@@ -176,8 +176,8 @@ func (c *Connection) endInvalidLogin() bool {
 
 // receivers returns the connection's consumers, and its channels that consume direct replies.
 func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Session) {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	for _, s := range c.sessions {
 		if consumers = append(consumers, s.Consumers()...); len(s.replies) > 0 {
 			requesters = append(requesters, s)
@@ -189,9 +189,9 @@ func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Ses
 // revoke ends a consumer and has its unacked messages requeued. tell is false if the connection is closing anyway.
 func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool) {
 	vh := c.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	defer func() { vh.DeleteUnused(vh.TakeOrphans()) }()
-	defer vh.unlockState()
+	defer vh.UnlockAndDispatch()
 	if consumer.Queue() == nil {
 		return
 	}
@@ -205,16 +205,16 @@ func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell b
 		return
 	}
 	for last, more := consumer.TakeBack(0, settlesAtOnce); more; last, more = consumer.TakeBack(last, settlesAtOnce) {
-		vh.unlockState()
-		vh.Queues.Lock()
+		vh.UnlockAndDispatch()
+		vh.LockQueues()
 	}
 }
 
 // revokeReplies stops the direct replies to channels. Only the reader can remove such a consumer, so the channels are closed.
 func (c *Connection) revokeReplies(requesters []*Session, why *refusal.Error, tell bool) {
 	vh := c.vhost
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	for _, s := range requesters {
 		if s.stopRepliesLocked() && tell {
 			c.sink.CloseSession(s.Session, why)

@@ -125,8 +125,8 @@ func (c *Connection) MayMonitor() bool {
 
 // Decline returns a delivery that the user may not read to its queue, for the other consumers. Any goroutine may call it.
 func (c *Connection) Decline(d *queue.Delivery) {
-	c.vhost.Queues.Lock()
-	defer c.vhost.unlockState()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
 	_ = d.Session.Settle(d.Tag, false, queue.Unsent) // it may have been requeued
 	// The user's rights may have changed since MayReceive, and offerAgain may have run already.
 	a, q := c.rights.topics.Load(), d.Consumer.Queue()
@@ -137,8 +137,8 @@ func (c *Connection) Decline(d *queue.Delivery) {
 
 // offerAgain lets the connection's consumers have the messages that they declined with earlier rights.
 func (c *Connection) offerAgain() {
-	c.vhost.Queues.Lock()
-	defer c.vhost.unlockState()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
 	for _, s := range c.sessions {
 		if s.Protocol == queue.AMQP10 { // links decline for other reasons
 			continue

@@ -50,11 +50,11 @@ func (r *streamReader) testSelector(vh *VHost) {
 		r.wanted = append(r.wanted, matches)
 	}
 	r.view.Release()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	if retest {
 		r.choice.Retest()
 	}
 	r.choice.Keep(len(r.wanted))
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 }

@@ -85,9 +85,9 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 	}
 	s := &Session{connection: c, Session: queue.NewSession(number, c)}
 	s.Session.User, s.Session.Protocol = &c.user.User, c.protocol
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	c.sessions = append(c.sessions, s)
-	c.vhost.Queues.Unlock()
+	c.vhost.UnlockQuiet()
 	s.tellOpened()
 	return s, nil
 }
@@ -119,12 +119,12 @@ func (s *Session) Close() {
 		outcome = queue.Closed
 	}
 	outcome = c.vhost.broker.unlessInterrupted(outcome)
-	c.vhost.Queues.Lock()
+	c.vhost.LockQueues()
 	consumers := len(s.Consumers())
 	c.vhost.tellCancelled(nil, s.Consumers())
 	for s.Session.CloseSome(outcome, settlesAtOnce) {
-		c.vhost.unlockState()
-		c.vhost.Queues.Lock()
+		c.vhost.UnlockAndDispatch()
+		c.vhost.LockQueues()
 	}
 	s.endRepliesLocked()
 	i := slices.Index(c.sessions, s)
@@ -132,7 +132,7 @@ func (s *Session) Close() {
 		c.sessions = slices.Delete(c.sessions, i, i+1)
 		c.countUnackedLocked()
 	}
-	c.vhost.unlockState()
+	c.vhost.UnlockAndDispatch()
 	if s.lender != nil { // only now: a publish that does not find the channel relies on its deliveries having returned
 		c.vhost.broker.lenders.remove(s.lender.token)
 	}
@@ -153,20 +153,20 @@ func (b *Broker) unlessInterrupted(o queue.Outcome) queue.Outcome {
 
 // SetLimit sets the prefetch limit that all consumers of the channel share (QOS-03).
 func (s *Session) SetLimit(limit int) {
-	s.connection.vhost.Queues.Lock()
+	s.connection.vhost.LockQueues()
 	s.Session.SetLimit(limit)
-	s.connection.vhost.unlockState()
+	s.connection.vhost.UnlockAndDispatch()
 }
 
 // Recover returns all unsettled deliveries to their queues (ACK-06). done is called before they are
 // delivered again.
 func (s *Session) Recover(done func()) {
 	vh := s.connection.vhost
-	vh.Queues.Lock()
+	vh.LockQueues()
 	for upTo := s.Session.Last(); s.Session.RecoverUpTo(upTo, settlesAtOnce); {
-		vh.unlockState()
-		vh.Queues.Lock()
+		vh.UnlockAndDispatch()
+		vh.LockQueues()
 	}
 	done()
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 }

@@ -20,9 +20,9 @@ func (c *Connection) countSource(to *state.Route) {
 // reportSources passes the counts to the queues.
 func (c *Connection) reportSources() {
 	if len(c.runs) > 0 {
-		c.vhost.Queues.Lock()
+		c.vhost.LockQueues()
 		c.reportSourcesLocked()
-		c.vhost.Queues.Unlock()
+		c.vhost.UnlockQuiet()
 	}
 }
 

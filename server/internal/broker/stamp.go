@@ -86,9 +86,9 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 		s.refuse()
 		return
 	}
-	source.Queues.Lock()
+	source.LockQueues()
 	if from.borrower != nil && from.borrower != c { // its batch may still fail, and give the delivery back
-		source.Queues.Unlock()
+		source.UnlockQuiet()
 		s.refuse()
 		return
 	}
@@ -96,7 +96,7 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	if lent {
 		from.borrower = c
 	}
-	source.Queues.Unlock()
+	source.UnlockQuiet()
 	if !lent {
 		return
 	}
@@ -135,12 +135,12 @@ func (b *borrowed) AppendIf(batch *segment.Batch, may func() error, applied func
 		}
 		return may()
 	}, func(first segment.LSN) {
-		source.Queues.Lock()
+		source.LockQueues()
 		for i := range b.entries {
 			b.entries[i].Remove()
 		}
 		b.tags = b.tags[:0]
-		source.Queues.Unlock()
+		source.UnlockQuiet()
 		applied(first)
 	})
 }
@@ -162,8 +162,8 @@ func (b *borrowed) checkQueues() error {
 
 // allExist returns a *refusal.Error if one of the queues has been deleted.
 func (vh *VHost) allExist(queues func(yield func(*queue.Queue) bool)) error {
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	for q := range queues {
 		if q.Deleted() {
 			return vh.NoQueue(q.Name)
@@ -175,12 +175,12 @@ func (vh *VHost) allExist(queues func(yield func(*queue.Queue) bool)) error {
 // end gives the entries back unless the log has taken the batch, and lets their queues deliver. No lock is held.
 func (b *borrowed) end() {
 	source := b.source()
-	source.Queues.Lock()
+	source.LockQueues()
 	for i, tag := range b.tags {
 		b.from.session.Regain(tag, &b.entries[i])
 	}
 	b.from.borrower = nil
-	source.unlockState()
+	source.UnlockAndDispatch()
 	clear(b.entries)
 	*b = borrowed{to: b.to, entries: b.entries[:0], tags: b.tags[:0]}
 }

@@ -97,14 +97,14 @@ func (c *Connection) StorageRoom() int64 {
 
 // HasUnacked reports whether the client has deliveries to settle. The caller must hold no lock.
 func (c *Connection) HasUnacked() bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
 }
 
 // Consumes reports whether the client has consumers, or deliveries to settle. The caller must hold no lock.
 func (c *Connection) Consumes() bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 || len(s.Consumers()) > 0 })
 }

@@ -60,9 +60,9 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 	if err := vh.CheckStoredOffset(q, c.Tag); err != nil {
 		return err
 	}
-	vh.Queues.Lock()
+	vh.LockQueues()
 	unlogged := q.Enrol(c)
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	if unlogged {
 		if written, err := b.journal.awaitUnlessFull(); !written {
 			return err
@@ -123,9 +123,9 @@ func (r *streamReader) run(stop <-chan struct{}) {
 
 // choose finds out which of the next messages a consumer wants. It returns false when there is nothing to do.
 func (r *streamReader) choose(vh *VHost) bool {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	ok := vh.Queues.Agenda.TakeChoosing(&r.choice)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if !ok {
 		return false
 	}
@@ -146,10 +146,10 @@ func (r *streamReader) choose(vh *VHost) bool {
 		}
 	}
 	r.view.Release()
-	vh.Queues.Lock()
+	vh.LockQueues()
 	r.choice.Keep(len(r.wanted))
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return true
 }
 
@@ -181,10 +181,10 @@ const shedRetry = 5000
 
 // shed has a stream give up its oldest messages as far as they are too many or too old. It returns false when there is nothing to do.
 func (r *streamReader) shed(vh *VHost) bool {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	q := vh.Queues.Agenda.TakeShedding()
 	if q == nil {
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 		return false
 	}
 	again := int64(0)
@@ -193,7 +193,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 		if !ok {
 			break
 		}
-		vh.Queues.Unlock()
+		vh.UnlockQuiet()
 		if !shed.Over {
 			again = r.agesAt(&shed)
 		}
@@ -206,10 +206,10 @@ func (r *streamReader) shed(vh *VHost) bool {
 				again = now + shedRetry
 			}
 		}
-		vh.Queues.Lock()
+		vh.LockQueues()
 	}
 	q.Examined(again)
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	return true
 }
 

@@ -32,7 +32,7 @@ func (f *syncedDispatcher) run(stop <-chan struct{}) {
 		f.waits.Store(false)
 		for vh := range f.broker.hosts {
 			if vh.awaitsSync.Load() && vh.awaitsSync.Swap(false) {
-				vh.Queues.Lock()
+				vh.LockQueues()
 				// In a cluster every durable message passes here, so sending it inline saves a thread switch on each delivery.
 				vh.unlockAndSend(f.broker.Now(), f.broker.cfg.Cluster != nil)
 			}

@@ -217,8 +217,8 @@ func TestFirstRequestHasRatesAndAnIdleQueueNone(t *testing.T) {
 		rates := func() (ofQueue, ofHost int64) {
 			vh := c.VHost()
 			q, lately := vh.QueueNamed("q"), f.broker.Timeline().Lately(f.broker.Hosts())
-			vh.Queues.Lock()
-			defer vh.Queues.Unlock()
+			vh.LockQueues()
+			defer vh.UnlockQuiet()
 			a := q.Activity(f.broker.Now())
 			want(t, "growth", a.Grown, int(a.Lately.Published))
 			return int64(a.Lately.Published) * 1000 / a.Span, lately.Events[timeline.Published] * 1000 / (lately.To - lately.From)

@@ -119,9 +119,9 @@ func (s *Session) commit() error {
 		s.logReserved(&tx.batch)
 	}
 	if tx.batch.Count() == 0 {
-		c.vhost.Queues.Lock()
+		c.vhost.LockQueues()
 		s.Session.Commit()
-		c.vhost.unlockState()
+		c.vhost.UnlockAndDispatch()
 		return nil
 	}
 	now := c.vhost.broker.Now()
@@ -132,7 +132,7 @@ func (s *Session) commit() error {
 	}
 	c.endRationsLocked() // as Flush does
 	s.Session.Commit()
-	c.vhost.unlockStateAt(now) // at which all of it can still be delivered (TTL-04)
+	c.vhost.unlockAndDispatchAt(now) // at which all of it can still be delivered (TTL-04)
 	if tx.batch.Messages() > 0 {
 		c.brought(tx.batch.Len(), true, c.vhost.broker.Now())
 	}
@@ -152,8 +152,8 @@ func (s *Session) logReserved(batch *state.Batch) {
 	var order []left
 	vh := s.connection.vhost
 	now := vh.broker.Now()
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	s.Session.Reserved(func(q *queue.Queue, by *queue.ConsumerRef, what queue.Settlement, lsn segment.LSN) {
 		l := left{q, by, what}
 		if ranges[l] == nil {
@@ -171,7 +171,7 @@ func (s *Session) logReserved(batch *state.Batch) {
 // (TX-02).
 func (s *Session) Rollback() {
 	s.resetTx()
-	s.connection.vhost.Queues.Lock()
+	s.connection.vhost.LockQueues()
 	s.Session.Rollback()
-	s.connection.vhost.Queues.Unlock()
+	s.connection.vhost.UnlockQuiet()
 }

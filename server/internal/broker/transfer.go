@@ -95,8 +95,8 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	if err != nil {
 		return err
 	}
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	length, _ := q.Length()
 	switch rules := q.Rules(); {
 	case !rules.Rejects:
@@ -126,8 +126,8 @@ func (c *Connection) CheckTransferEnd(name string) error {
 	if q == nil {
 		return nil
 	}
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	if w := q.Waiting(); w.Total() > 0 && (q.Ready() == 0 || w.BlockedGroups > 0) {
 		return refusal.Errorf(refusal.Precondition, "queue '%s' still has %d scheduled, retrying or parked messages; "+
 			"move again later, or after 'millrace queue release'", name, w.Total())

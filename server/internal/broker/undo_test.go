@@ -86,9 +86,9 @@ func TestUndoOfAnExpiryStartsTheTTLAgain(t *testing.T) {
 			c = f.client()
 			host := c.VHost()
 			q := host.QueueNamed("q")
-			host.Queues.Lock()
+			host.LockQueues()
 			q.Retime() // as after a change of policy
-			host.Unlock()
+			host.UnlockAndDispatch()
 			f.eventually("new deadlines", func() bool { return !q.Untimed() })
 			want(t, "messages", c.inOrder("q"), "m")
 		})

@@ -86,16 +86,13 @@ func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	}
 }
 
-// Unlock implements [state.Leader].
-func (vh *VHost) Unlock() { vh.unlockState() }
+// UnlockAndDispatch makes any deliveries that have become possible, passes them to their connections, and releases the state lock.
+func (vh *VHost) UnlockAndDispatch() { vh.unlockAndDispatchAt(vh.broker.Now()) }
 
-// unlockState makes any deliveries that have become possible, passes them to their connections, and releases the state lock.
-func (vh *VHost) unlockState() { vh.unlockStateAt(vh.broker.Now()) }
+// unlockAndDispatchAt is UnlockAndDispatch at a given time in ms. Messages that have expired by then are not delivered.
+func (vh *VHost) unlockAndDispatchAt(now int64) { vh.unlockAndSend(now, false) }
 
-// unlockStateAt is unlockState at a given time in ms. Messages that have expired by then are not delivered.
-func (vh *VHost) unlockStateAt(now int64) { vh.unlockAndSend(now, false) }
-
-// unlockAndSend is unlockStateAt. If free is true, the caller holds no other lock, and sends the first connections' deliveries itself: see
+// unlockAndSend is unlockAndDispatchAt. If free is true, the caller holds no other lock, and sends the first connections' deliveries itself: see
 // [Sender].
 func (vh *VHost) unlockAndSend(now int64, free bool) {
 	var sending [2]*Connection
@@ -131,7 +128,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.before(s.Agenda.NextLook())
 	}
-	s.Unlock()
+	vh.UnlockQuiet()
 	for _, c := range first {
 		c.sender.SendNow(false)
 	}

@@ -75,8 +75,8 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
 		from = q
-		vh.Queues.Lock()
-		defer vh.unlockState()
+		vh.LockQueues()
+		defer vh.UnlockAndDispatch()
 		for _, w := range some {
 			if q.DropWaiter(w) {
 				n++
@@ -103,16 +103,16 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
 		from = q
-		vh.Queues.Lock()
+		vh.LockQueues()
 		for i := range some {
 			if q.BeginRelease(&some[i], now) {
 				n++
 			}
 		}
-		vh.unlockState()
+		vh.UnlockAndDispatch()
 		err := b.awaitSafeSettlements()
-		vh.Queues.Lock()
-		defer vh.unlockState()
+		vh.LockQueues()
+		defer vh.UnlockAndDispatch()
 		for _, w := range some {
 			q.EndRelease(w)
 		}
@@ -203,9 +203,9 @@ func newWaiterFilter(query WaitingQuery) *waiterFilter {
 
 // next returns selected messages after a record, in the empty slice buf, and the record up to which it has searched.
 func (f *waiterFilter) next(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	some, err := q.Waiters(buf, f.states, after, waitersAtOnce)
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	if err != nil || len(some) == 0 {
 		return nil, ^segment.LSN(0), err
 	}
@@ -215,15 +215,15 @@ func (f *waiterFilter) next(vh *VHost, q *queue.Queue, buf []queue.Waiter, after
 
 // nextByID is next for a query with message ids. It reads the ids of the queue's candidates from the log.
 func (f *waiterFilter) nextByID(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
-	vh.Queues.Lock()
+	vh.LockQueues()
 	some, reached, err := q.Candidates(buf, f.names, f.states, after, waitersAtOnce)
-	vh.unlockState()
+	vh.UnlockAndDispatch()
 	if err != nil || len(some) == 0 {
 		return some, reached, err
 	}
 	named, err := f.readIDs(vh.broker, some)
-	vh.Queues.Lock()
-	defer vh.Queues.Unlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	q.NoteIDs(some)
 	return append(some[:0], named...), reached, err
 }

@@ -79,10 +79,10 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 	if err := w.vhost.broker.branchLimits.Check(len(w.messages)+len(w.accepted)+1, w.bytes); err != nil {
 		return err
 	}
-	w.vhost.Queues.Lock()
+	w.vhost.LockQueues()
 	a, err := s.Accept(tag)
 	s.connection.releaseAckedLocked()
-	w.vhost.unlockState()
+	w.vhost.UnlockAndDispatch()
 	switch {
 	case errors.Is(err, queue.ErrTakenBack): // another consumer may do the same work
 		w.spoiled = errTakenBack
@@ -101,11 +101,11 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 // Rollback drops the messages, and returns the accepted entries to their queues.
 func (w *Work) Rollback() {
 	if len(w.accepted) > 0 {
-		w.vhost.Queues.Lock()
+		w.vhost.LockQueues()
 		for i := range w.accepted {
 			w.accepted[i].Return(w.vhost.broker.unlessInterrupted(queue.Failed))
 		}
-		w.vhost.unlockState()
+		w.vhost.UnlockAndDispatch()
 	}
 	w.empty()
 }
@@ -175,7 +175,7 @@ func (w *Work) store(stage func(batch *state.Batch, now int64) error, stored fun
 	if batch.Durable = true; err == nil && batch.Count() > 0 {
 		committed, err = batch.Commit(vh.broker.publishLog, vh.Host.Host)
 	} else if err == nil {
-		vh.Queues.Lock()
+		vh.LockQueues()
 	}
 	if err != nil {
 		return w.fail(err)

@@ -66,9 +66,9 @@ func (w *Worker) evacuate(v *evacuation) (over bool, err error) {
 	if w.held[h] != nil { // some of them may be this queue's
 		return false, nil
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	w.deaths, over, err = v.Take(w.deaths[:0])
-	h.Unlock()
+	h.UnlockAndDispatch()
 	defer clear(w.deaths)
 	now := time.UnixMilli(w.cfg.Now())
 	for i := range w.deaths {

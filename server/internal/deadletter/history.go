@@ -20,9 +20,9 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	if q == nil || b.DestinationKind == router.ToQueue && !ok {
 		return nil
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	remembered := q.Remembered()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 
 	view := w.cfg.NewView()
 	defer view.Release()
@@ -77,7 +77,7 @@ func (w *Worker) publish(batch *state.Batch, h *state.Host) error {
 	if _, err := batch.Commit(w.cfg.Log, h); err != nil {
 		return err
 	}
-	h.Unlock()
+	h.UnlockAndDispatch()
 	batch.Reset()
 	return nil
 }

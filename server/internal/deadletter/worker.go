@@ -102,9 +102,9 @@ func (w *Worker) Run(stop <-chan struct{}) {
 		case <-retry.C:
 			waits = false
 			for _, h := range w.cfg.State.Hosts() {
-				h.Queues.Lock()
+				h.LockQueues()
 				h.Queues.Agenda.RetryDeaths()
-				h.Queues.Unlock()
+				h.UnlockQuiet()
 			}
 			refused = w.carryAll(stop)
 		}
@@ -144,10 +144,10 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 				return false
 			}
 			clear(w.deaths)
-			h.Queues.Lock()
+			h.LockQueues()
 			more = more || h.Queues.Agenda.HasDeaths() || w.held[h] != nil
 			refused = refused || h.Queues.Agenda.HasRefused()
-			h.Queues.Unlock()
+			h.UnlockQuiet()
 		}
 		evacuates, waits := w.evacuateSome()
 		more, refused = more || evacuates, refused || waits
@@ -163,8 +163,8 @@ func begin(h *state.Host) bool { return !h.CheckIndex() && h.Transfers.TryRLock(
 
 // take fetches the host's next deaths.
 func (w *Worker) take(h *state.Host, now time.Time) {
-	h.Queues.Lock()
-	defer h.Unlock() // there may be room for more of them
+	h.LockQueues()
+	defer h.UnlockAndDispatch() // there may be room for more of them
 	if held := w.held[h]; held != nil {
 		// An undo may have removed some meanwhile.
 		w.deaths = slices.DeleteFunc(held, func(d queue.Death) bool { return d.Queue.Deleted() || !d.Queue.Has(d.LSN) && d.Queue.Err() == nil })
@@ -176,8 +176,8 @@ func (w *Worker) take(h *state.Host, now time.Time) {
 
 // markDeaths records deaths that were taken but not carried, so that the next start dead-letters them.
 func markDeaths(h *state.Host, deaths []queue.Death) {
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	for i := range deaths {
 		deaths[i].Mark()
 	}
@@ -217,9 +217,9 @@ func (w *Worker) prefetch(deaths []queue.Death) {
 // stage prepares one message for its new queues. One that nobody wants there just leaves, unless its queue
 // insists.
 func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
-	h.Queues.Lock()
+	h.LockQueues()
 	gone, rules := d.Queue.Deleted(), d.Queue.Rules()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if gone {
 		return
 	}
@@ -306,21 +306,21 @@ func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, n
 
 // refuse leaves a dead message in its queue until it is tried again.
 func refuse(h *state.Host, d *queue.Death) {
-	h.Queues.Lock()
+	h.LockQueues()
 	d.Refuse()
-	h.Unlock()
+	h.UnlockAndDispatch()
 }
 
 func drop(h *state.Host, d *queue.Death) {
-	h.Queues.Lock()
+	h.LockQueues()
 	d.Drop()
-	h.Unlock()
+	h.UnlockAndDispatch()
 }
 
 func dropFor(h *state.Host, d *queue.Death, cause segment.RemovalCause) {
-	h.Queues.Lock()
+	h.LockQueues()
 	d.DropFor(cause)
-	h.Unlock()
+	h.UnlockAndDispatch()
 }
 
 // storedMessage reads a message back from the log. It borrows from memory, which it makes large enough: what happens to a
@@ -356,14 +356,14 @@ func (w *Worker) flush(h *state.Host, now time.Time) error {
 	for i := range w.carried {
 		w.carried[i].Bury()
 	}
-	h.Unlock()
+	h.UnlockAndDispatch()
 	return nil
 }
 
 // logTransfers adds to the staged messages what they were before, and with whom.
 func (w *Worker) logTransfers(h *state.Host, now int64) {
-	h.Queues.Lock() // for the names
-	defer h.Queues.Unlock()
+	h.LockQueues() // for the names
+	defer h.UnlockQuiet()
 	for i := range w.carried {
 		d := &w.carried[i]
 		if !d.Queue.LogsLosses() || d.Copied {

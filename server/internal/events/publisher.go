@@ -205,7 +205,7 @@ func (p *Publisher) flush(h *state.Host) {
 		}
 		return
 	}
-	h.Unlock()
+	h.UnlockAndDispatch()
 }
 
 func (p *Publisher) drop(n int) {

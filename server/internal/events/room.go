@@ -21,9 +21,9 @@ func publish(batch *state.Batch, h *state.Host, routes *deadletter.Forwarder, m 
 		return false, err
 	}
 	open, _ := batch.Admitted(h, wanted, m)
-	h.Queues.Lock()
+	h.LockQueues()
 	open = open.Without(h, isFull)
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if len(open.Queues) > 0 {
 		batch.Publish(h, m, open)
 	}

@@ -62,7 +62,7 @@ func (t *Tracer) Flush() {
 	if _, err := t.batch.Commit(t.of.cfg.Log, t.host); err != nil {
 		t.of.drop(t.batch.Messages())
 	} else {
-		t.host.Unlock()
+		t.host.UnlockAndDispatch()
 	}
 	t.batch.Reset()
 	if cap(t.memory) > batchBytes {

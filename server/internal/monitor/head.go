@@ -16,14 +16,14 @@ type Head struct {
 
 // Head reads the queue's oldest message.
 func (m *Monitor) Head(q *Queue) (Head, error) {
-	q.host.Queues.Lock()
+	q.host.LockQueues()
 	if q.live.Deleted() {
-		q.host.Queues.Unlock()
+		q.host.UnlockQuiet()
 		return Head{}, nil
 	}
 	next := q.live.Head()
 	oldest, due := q.live.OldestDue()
-	q.host.Queues.Unlock()
+	q.host.UnlockQuiet()
 	h := Head{Returns: next.Returns.Acquisitions()}
 	if oldest == 0 {
 		return h, nil
@@ -42,9 +42,9 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 
 // Removed returns how many messages have left the queue since the broker started, for each cause that has occurred.
 func (q *Queue) Removed() map[string]uint64 {
-	q.host.Queues.Lock()
+	q.host.LockQueues()
 	removed := q.live.Removed()
-	q.host.Queues.Unlock()
+	q.host.UnlockQuiet()
 	byCause := make(map[string]uint64)
 	for cause, n := range removed.All {
 		if n > 0 {

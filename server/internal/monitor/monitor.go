@@ -87,8 +87,8 @@ func (m *Monitor) Queue(vhost, name string) (Queue, bool) {
 		return Queue{}, false
 	}
 	in := h.Inventory()
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	return Queue{VHost: h.Name, View: q.View(m.broker.Now()), host: h, live: q, in: &in}, !q.Deleted()
 }
 

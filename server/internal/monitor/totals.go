@@ -82,9 +82,9 @@ func (m *Monitor) totalsOf(h *state.Host) Totals {
 		addWaiting(&t.Waiting, q.Waiting())
 		t.Consumers += q.Consumers()
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	counts := h.Queues.Agenda.Totals()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	t.Counts = counts.Classic.Counts
 	t.Counts.Add(&counts.Quorum.Counts)
 	t.Counts.Add(&counts.Stream.Counts)

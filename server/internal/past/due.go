@@ -125,14 +125,14 @@ func (h History) choose(q *queue.Queue, among *roaring64.Bitmap, meets func(segm
 	const atOnce = 4096
 	chosen = roaring64.New()
 	for it := among.Iterator(); it.HasNext() && err == nil; {
-		h.Host.Queues.Lock()
+		h.Host.LockQueues()
 		for i := 0; i < atOnce && it.HasNext(); i++ {
 			if lsn := it.Next(); !q.Deleted() && meets(segment.LSN(lsn)) {
 				chosen.Add(lsn)
 			}
 		}
 		err = q.Err()
-		h.Host.Queues.Unlock()
+		h.Host.UnlockQuiet()
 	}
 	return chosen, err
 }

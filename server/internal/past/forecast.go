@@ -114,8 +114,8 @@ type room struct {
 func (h History) roomOf(t Target) *room {
 	r := &room{Target: t}
 	if t.Queue != nil {
-		h.Host.Queues.Lock()
-		defer h.Host.Queues.Unlock()
+		h.Host.LockQueues()
+		defer h.Host.UnlockQuiet()
 		r.messages, r.bytes = t.Queue.Length()
 	}
 	return r

@@ -147,8 +147,8 @@ func (h History) identify(q *Query) error {
 		if told.Kind = seriesKind(view, &s); s.Reason == segment.SettlePurge {
 			told.Kind = Purge
 		}
-		h.Host.Queues.Lock()
-		defer h.Host.Queues.Unlock()
+		h.Host.LockQueues()
+		defer h.Host.UnlockQuiet()
 		if told.Queue = q.Queue; h.Host.Queues.ByID[s.Queue] != nil {
 			told.Queue = h.Host.Queues.ByID[s.Queue].Name
 		}

@@ -71,9 +71,9 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if gone.IsEmpty() {
 		return found, nil
 	}
-	h.Host.Queues.Lock()
+	h.Host.LockQueues()
 	expired := q.Rules().ExpiredBy(now)
-	h.Host.Queues.Unlock()
+	h.Host.UnlockQuiet()
 	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		c.dues.apply(p, had.lineage)
 		switch {
@@ -109,9 +109,9 @@ func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *
 		}
 	}
 	// A backlog may be older than the history. If its consumers have not come as far as the cut, the seek only goes forwards.
-	h.Host.Queues.Lock()
+	h.Host.LockQueues()
 	delivered := q.DeliveredUpTo()
-	h.Host.Queues.Unlock()
+	h.Host.UnlockQuiet()
 	if ahead, err := h.live(q, delivered+1, cut-1); err != nil || !ahead.IsEmpty() {
 		return err
 	}
@@ -123,8 +123,8 @@ func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *
 // live returns the messages of q within a range of records, in any state. It holds the state lock for one chunk of the index at a time.
 func (h History) live(q *queue.Queue, from, to segment.LSN) (*roaring64.Bitmap, error) {
 	all := roaring64.New()
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
+	h.Host.LockQueues()
+	defer h.Host.UnlockQuiet()
 	var some []segment.LSN
 	for _, level := range slices.Collect(q.Levels()) {
 		for next := from; next <= to; next = some[len(some)-1] + 1 {
@@ -138,11 +138,11 @@ func (h History) live(q *queue.Queue, from, to segment.LSN) (*roaring64.Bitmap, 
 			if len(some) == 0 {
 				break
 			}
-			h.Host.Queues.Unlock()
+			h.Host.UnlockQuiet()
 			for _, lsn := range some {
 				all.Add(uint64(lsn))
 			}
-			h.Host.Queues.Lock()
+			h.Host.LockQueues()
 		}
 	}
 	return all, q.Err()
@@ -185,9 +185,9 @@ func (h History) Remaining(q *queue.Queue, of *Lost) (Leaving, error) {
 
 // leaving returns the messages of q within a range. narrow removes those that are to stay.
 func (h History) leaving(q *queue.Queue, within segment.Range, narrow func(*roaring64.Bitmap) error) (l Leaving, err error) {
-	h.Host.Queues.Lock()
+	h.Host.LockQueues()
 	taken, err := q.Taken() // first: one that is requeued later stays too
-	h.Host.Queues.Unlock()
+	h.Host.UnlockQuiet()
 	if err != nil {
 		return l, fmt.Errorf("queue %q: %w", q.Name, err)
 	}

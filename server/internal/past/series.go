@@ -149,8 +149,8 @@ func (h History) delivered(l *Loss, q *queue.Queue) segment.LSN {
 	if l.Kind == Rejection || q == nil || q.ID != l.Queue.ID {
 		return l.Records.To
 	}
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
+	h.Host.LockQueues()
+	defer h.Host.UnlockQuiet()
 	return q.DeliveredUpTo()
 }
 
@@ -194,8 +194,8 @@ func (h History) FindLetters(found *Lost) error {
 
 // findLetter notes which queues still have a dead letter. Streams keep theirs. passedOn counts its transfers.
 func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID, passedOn int) {
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
+	h.Host.LockQueues()
+	defer h.Host.UnlockQuiet()
 	taken := len(letter.queues) - passedOn
 	for _, id := range holders {
 		q := h.Host.Queues.ByID[id]

@@ -63,8 +63,8 @@ func (l *ledger) restoredFor(deleted segment.QueueID, lsn segment.LSN) bool {
 }
 
 func (h History) hasQueue(id segment.QueueID) bool {
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
+	h.Host.LockQueues()
+	defer h.Host.UnlockQuiet()
 	return h.Host.Queues.ByID[id] != nil
 }
 

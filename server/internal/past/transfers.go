@@ -80,8 +80,8 @@ func (r *repeats) findTakenBack(l *Loss) error {
 
 // predecessorsOf returns the predecessors of a queue, or nil if it has been deleted.
 func (h History) predecessorsOf(id segment.QueueID) []segment.QueueID {
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
+	h.Host.LockQueues()
+	defer h.Host.UnlockQuiet()
 	if q := h.Host.Queues.ByID[id]; q != nil {
 		return q.Predecessors()
 	}

@@ -16,13 +16,13 @@ func (b *Batch) Admitted(h *Host, r *Route, p *message.Message) (open *Route, co
 		return r, true
 	}
 	size := p.Size()
-	h.Queues.Lock()
+	h.LockQueues()
 	duplicate := b.spareDuplicatesLocked(h, p)
 	open = r.Without(h, func(q *queue.Queue) bool {
 		waiting := b.waiting(q)
 		return !duplicate[q] && !q.Admits(waiting.messages+1, waiting.bytes+int64(size))
 	})
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	b.refused = b.refused || open != r
 	return open, open == r
 }
@@ -57,8 +57,8 @@ func (b *Batch) waiting(q *queue.Queue) load {
 
 // Refused reports whether a queue has no room for one of the messages and refuses it.
 func (b *Batch) Refused(h *Host) bool {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	b.spareDuplicatesLocked(h, nil)
 	before := make(loads)
 	for i := range b.publishes {

@@ -81,8 +81,8 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 		h.prepare(c)
 	}
 	h.charge(router.Footprint{}, queueFootprint(&d))
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	// The time only starts the queue's expiry timer, which restarts with the broker.
 	q.SetRules(*c.prepared.rules, at)
 	q.Pause(c.paused)
@@ -103,8 +103,8 @@ func (h *Host) addQueueLocked(q *queue.Queue) {
 
 func (h *Host) applyPause(d *queue.Declaration, paused bool) {
 	if q, ok := h.Topology.Router.Queue(d.Name); ok && q.ID == d.ID {
-		h.Queues.Lock()
-		defer h.Unlock()
+		h.LockQueues()
+		defer h.UnlockAndDispatch()
 		q.Pause(paused)
 	}
 }
@@ -122,8 +122,8 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	h.releaseQueue(q)
 	delete(h.Topology.rebound, q)
 	h.successors.replace(q, nil)
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	delete(h.Queues.ByID, q.ID)
 	h.chargeWhileHeld(q)
 	h.leader.Cancelled(q, q.Delete())

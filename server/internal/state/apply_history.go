@@ -176,8 +176,8 @@ func (s *State) holdSettled(q *queue.Queue, settled *segment.Settle, lsn segment
 func (h *Host) HoldSettled(batch *segment.Batch) {
 	for place := range batch.Count() {
 		if record := batch.Record(place); record.Kind() == segment.KindSettle && loses(record.SettleReason()) {
-			h.Queues.Lock()
-			defer h.Queues.Unlock()
+			h.LockQueues()
+			defer h.UnlockQuiet()
 			h.holdSettledLocked(batch, place)
 			return
 		}

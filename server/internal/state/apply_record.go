@@ -128,9 +128,9 @@ func (r *Replayer) noteHorizon(entry []byte) error {
 // endSnapshot is called for each record that is not part of a topology snapshot.
 func (r *Replayer) endSnapshot() {
 	for _, h := range r.horizons {
-		h.host.Queues.Lock()
+		h.host.LockQueues()
 		h.queue.ReplayHorizon(h.at)
-		h.host.Queues.Unlock()
+		h.host.UnlockQuiet()
 	}
 	clear(r.horizons)
 	r.horizons, r.hasTopology = r.horizons[:0], true

@@ -101,7 +101,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 	for i, q := range queues {
 		rules[i] = h.rulesOf(&q.Declaration)
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	for i, q := range queues {
 		if !q.Deleted() && q.Rules() != rules[i] {
 			q.SetRules(rules[i], at)
@@ -112,5 +112,5 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 			}
 		}
 	}
-	h.Unlock() // drops, expires and delivers messages by the new rules
+	h.UnlockAndDispatch() // drops, expires and delivers messages by the new rules
 }

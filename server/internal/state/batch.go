@@ -191,7 +191,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		b.applied = func(first segment.LSN) {
 			b.first = first
-			h.Queues.Lock()
+			h.LockQueues()
 			b.useOffsets(first)
 			if b.stagedClaims() > 0 {
 				h.windows.changes++

@@ -227,8 +227,8 @@ func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error
 	if !h.HoldsBranches() {
 		return nil
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	r := branchReader{host: h, accepted: make(map[*xaBranch][]schema.AcceptedEntry)}
 	err := eachEntry(h.branchQueue(), func(lsn segment.LSN) error {
 		err := read(lsn, r.decode)

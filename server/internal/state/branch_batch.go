@@ -231,8 +231,8 @@ func (b *Batch) checkBranches(h *Host) error {
 	if s.changes == h.branches.changes && !h.Topology.Deleted {
 		return nil
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	clear(s.staged)
 	s.changes, s.opened = h.branches.changes, 0
 	var err error

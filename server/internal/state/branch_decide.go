@@ -74,7 +74,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	if d.Commit {
 		c.kind = schema.BranchCommitted
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	v := b.viewLocked(h, d.ID)
 	before, stored, incomplete := v.ended(), v.stored, v.stored != nil && v.stored.incomplete()
 	var accepted []queue.Accepted
@@ -87,7 +87,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 		}
 	}
 	c.record = v.record()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	s, from := b.branches, len(b.publishes)
 	defer func() { clear(s.messages); s.messages = s.messages[:0] }()
 	switch {
@@ -258,8 +258,8 @@ func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 	}
 	lsns := make(map[source][]segment.LSN)
 	var order []source
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	for i := range accepted {
 		if a := &accepted[i]; a.Logged() {
 			from := source{a.Queue, a.By}
@@ -285,10 +285,10 @@ func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 
 // ForgetBranch drops an operator's outcome of an XA branch. The batch becomes exact. Errors are *refusal.Error.
 func (b *Batch) ForgetBranch(h *Host, id BranchID, now int64) error {
-	h.Queues.Lock()
+	h.LockQueues()
 	v := b.viewLocked(h, id)
 	c, outcome := branchChange{kind: schema.BranchForgotten, id: id, at: now, record: v.record()}, v.ended()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	switch {
 	case !v.known() || !id.IsXA():
 		return h.UnknownBranch(id)

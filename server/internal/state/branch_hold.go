@@ -51,10 +51,10 @@ func (b *Batch) mayGrowLocked(h *Host, v *branchView) error {
 // Prepare opens an XA branch with the entries that it has accepted. The caller must then call Hold for each of its messages.
 // The batch becomes exact: see [ErrBranchChanged]. Once it is committed, the slice belongs to the branch. Errors are *refusal.Error.
 func (b *Batch) Prepare(h *Host, id BranchID, user access.Identity, accepted []queue.Accepted, messages int, now int64) error {
-	h.Queues.Lock()
+	h.LockQueues()
 	v := b.viewLocked(h, id)
 	err := b.mayGrowLocked(h, &v)
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if v.known() {
 		return refusal.Errorf(refusal.Precondition, "transaction %s has already been prepared", id)
 	} else if err != nil {
@@ -79,11 +79,11 @@ func (b *Batch) Hold(h *Host, id BranchID, checkQueue string, p *message.Message
 	c := branchChange{
 		kind: schema.BranchHeld, id: id, at: p.Time, held: heldMessage{route: r, size: uint32(p.Size())}, bytes: HeldBytes(p), checkQueue: checkQueue,
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	v := b.viewLocked(h, id)
 	err := b.mayHoldLocked(h, &c, &v)
 	before, _ := v.size()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if err != nil {
 		return err
 	}
@@ -145,14 +145,14 @@ func (b *Batch) expect(m *heldMessage, messages int) {
 
 // Checked counts a check-back of a branch, and reports whether the branch is open. If it is not, Checked adds nothing.
 func (b *Batch) Checked(h *Host, id BranchID, now int64) bool {
-	h.Queues.Lock()
+	h.LockQueues()
 	v := b.viewLocked(h, id)
 	c := branchChange{kind: schema.BranchChecked, id: id, at: now, record: v.record()}
 	open := v.stored != nil && v.ended() == Undecided
 	if open {
 		c.checks = v.stored.checks + 1
 	}
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if open {
 		b.branches.record.Checks = uint64(c.checks)
 		b.addStep(h, &c, &v, len(b.publishes), nil)

@@ -238,8 +238,8 @@ func (br *branch) queueNames(h *Host) (names []string) {
 
 // Branch describes a branch that is open, or whose outcome is remembered.
 func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	br := h.branches.find(id)
 	if br == nil {
 		return BranchInfo{}, false
@@ -251,8 +251,8 @@ func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
 
 // BranchAccepting returns an undecided branch that has acknowledged a message of a queue, which may have been deleted.
 func (h *Host) BranchAccepting(id segment.QueueID) (BranchID, bool) {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	for _, br := range h.branches.xa.byID {
 		if slices.ContainsFunc(br.xa.accepted, func(a queue.Accepted) bool { return a.Queue.ID == id }) {
 			return br.id, true
@@ -279,13 +279,13 @@ func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
 		var infos []BranchInfo
 		for some := range slices.Chunk(h.listBranches(sets), atOnce) {
 			infos = infos[:0]
-			h.Queues.Lock()
+			h.LockQueues()
 			for _, br := range some {
 				if !br.dropped() && br.set()&sets != 0 {
 					infos = append(infos, br.info())
 				}
 			}
-			h.Queues.Unlock()
+			h.UnlockQuiet()
 			for _, info := range infos {
 				if !yield(info) {
 					return
@@ -296,8 +296,8 @@ func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
 }
 
 func (h *Host) listBranches(sets BranchSet) (all []*branch) {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	t := &h.branches
 	if sets&DecidedMessages != 0 {
 		all = slices.Clone(t.decided.all)

@@ -286,8 +286,8 @@ func (b *Batch) checkRoom(h *Host) error {
 		return nil
 	}
 	now := h.of.cfg.Now()
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	for i := range b.claims.next {
 		c := &b.claims.next[i]
 		if w := h.windows.byID[c.windowID]; w == nil || w.Grows(c.key) && !w.Has(c.key, now, 0) {

@@ -149,8 +149,8 @@ func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error)
 // RecoverClientState rebuilds the map of keys, using read to fetch records. Call it once, before clients are served. If a record
 // cannot be read, unread returns the error with which the recovery fails, or nil to discard the record.
 func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	s := &h.Queues.clients
 	if s.queue == nil {
 		return nil

@@ -35,7 +35,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	err = log.AppendIf(&s.batch, may, func(first segment.LSN) {
 		last = h.ApplyCommitted(first, now, changes...)
 		if restores != nil {
-			h.Queues.Lock() // taken under the append lock, as in Batch.Commit
+			h.LockQueues() // taken under the append lock, as in Batch.Commit
 			h.holdSettledLocked(&s.batch, len(changes))
 		}
 	})
@@ -48,7 +48,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 			h.of.noteRestored(c.Restore.Messages)
 			h.index.estimate.Add(entryBytes * int64(c.Restore.Messages.Count))
 		}
-		h.Unlock()
+		h.UnlockAndDispatch()
 		s.batch.Reset()
 	}
 	return last, nil

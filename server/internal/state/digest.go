@@ -104,12 +104,12 @@ func (h *Host) sum(q *queue.Queue) (d QueueDigest, err error) {
 			if len(lsns) == 0 {
 				break
 			}
-			h.Queues.Unlock()
+			h.UnlockQuiet()
 			d.Messages += len(lsns)
 			for _, lsn := range lsns {
 				d.Sum += uint64(lsn)
 			}
-			h.Queues.Lock()
+			h.LockQueues()
 		}
 	}
 	return d, nil

@@ -63,8 +63,8 @@ func exchangeRules(x *router.Exchange) queue.Rules {
 // applyToFilter gives an exchange's window the settings that policies have changed. The caller holds the topology lock.
 func (h *Host) applyToFilter(x *router.Exchange) {
 	if q := h.Topology.Holding[HoldingKey{x.Name, queue.ForKeys}]; q != nil {
-		h.Queues.Lock()
-		defer h.Unlock()
+		h.LockQueues()
+		defer h.UnlockAndDispatch()
 		q.SetRules(exchangeRules(x), 0)
 		h.reviewWindowsLocked(q)
 	}

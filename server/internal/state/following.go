@@ -87,8 +87,8 @@ func (r *Replayer) applyBeside(record segment.Record, queues []segment.QueueID) 
 	if h == nil {
 		return r.applyToQueues(record, queues)
 	}
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	r.changed = nil
 	err := r.applyToQueues(record, queues)
 	if q := r.changed; err == nil && q != nil && q.Err() != nil { // the record has had no effect on what the index could not read
@@ -106,7 +106,7 @@ func (r *Replayer) takes(q *queue.Queue, transient bool) bool {
 // applyStart does to the entries before a start record what the leader's recovery did.
 func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 	for _, h := range r.state.Hosts() {
-		h.Queues.Lock()
+		h.LockQueues()
 		h.Queues.Agenda.NoteStart()
 		for _, q := range h.Queues.ByID {
 			if lsn < r.snapshotLSN { // the horizons are those of a later time
@@ -118,7 +118,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 				err = fmt.Errorf("queue %q: %w", q.Name, q.Err())
 			}
 		}
-		h.Unlock()
+		h.UnlockAndDispatch()
 	}
 	return err
 }

@@ -51,7 +51,7 @@ func (h *Host) HeldByTracing(q *queue.Queue, now int64) (messages int, next int6
 	}
 	isQueue := func(to *queue.Queue) bool { return h.successorLocked(to) == q }
 	for some := range slices.Chunk(h.listBranches(OpenMessages), atOnce) {
-		h.Queues.Lock()
+		h.LockQueues()
 		for _, br := range some {
 			if br.checkQueue != "" {
 				continue
@@ -64,7 +64,7 @@ func (h *Host) HeldByTracing(q *queue.Queue, now int64) (messages int, next int6
 				}
 			}
 		}
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 	return messages, next
 }
@@ -80,8 +80,8 @@ type CounterRestart struct {
 
 // CounterRestarts returns the latest restart of each queue that has recently dropped messages because of it.
 func (h *Host) CounterRestarts(now int64) (found []CounterRestart) {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	if h.windows.warnedAt == 0 || h.ignoresSequence.Load() {
 		return nil
 	}

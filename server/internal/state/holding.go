@@ -73,8 +73,8 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	if err != nil {
 		return err
 	}
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	q.SetRules(rules, 0)
 	h.addQueueLocked(q)
 	h.Topology.Holding[key] = q
@@ -136,11 +136,11 @@ func (h *Host) dropHolding(exchanges int) {
 		}
 		delete(h.Topology.Holding, key)
 		h.charge(holdingFootprint(key), router.Footprint{})
-		h.Queues.Lock()
+		h.LockQueues()
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()
 		h.reviewWindowsLocked(q)
-		h.Unlock()
+		h.UnlockAndDispatch()
 		h.of.drop(q.ID)
 	}
 }
@@ -154,9 +154,9 @@ func (h *Host) delayPurges(changes []*Change) (purges []*Change) {
 	for _, name := range h.exchangesDeletedBy(changes) {
 		if q := h.Topology.Holding[HoldingKey{name, queue.ForLater}]; q != nil {
 			applied := h.of.Applied()
-			h.Queues.Lock()
+			h.LockQueues()
 			purge := &Change{Op: schema.PurgeQueue, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, applied)}
-			h.Queues.Unlock()
+			h.UnlockQuiet()
 			purge.Queue.ID, purge.Exchange.Name = q.ID, name
 			purges = append(purges, purge)
 		}

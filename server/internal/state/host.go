@@ -61,9 +61,9 @@ type Host struct {
 
 	Retimed atomic.Uint64 // counts queues that finished updating their deadlines; snapshots mark the unfinished ones
 
-	// The state lock. It guards the contents of the queues, and every queue.Session and queue.Consumer of this host.
-	Queues struct {
-		locktime.Mutex
+	// The state lock guards Queues, the contents of the queues, and every queue.Session and queue.Consumer of this host.
+	stateLock locktime.Mutex
+	Queues    struct {
 		ByID    map[segment.QueueID]*queue.Queue
 		Agenda  *queue.Agenda
 		clients clientState
@@ -73,8 +73,8 @@ type Host struct {
 
 // Leader serves a host's clients. Package broker implements it.
 type Leader interface {
-	// Unlock makes any deliveries that have become possible, and releases the state lock.
-	Unlock()
+	// UnlockAndDispatch makes any deliveries that have become possible, and releases the state lock.
+	UnlockAndDispatch()
 	// Cancelled receives the consumers that a queue has ended, by its deletion or by new rules. The state lock is held.
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
@@ -92,9 +92,9 @@ func (h *Host) Leader() Leader { return h.leader }
 // noLeader is the Leader of a host that serves no clients.
 type noLeader struct{ host *Host }
 
-func (n noLeader) Unlock() {
+func (n noLeader) UnlockAndDispatch() {
 	n.host.Queues.Agenda.Dismiss()
-	n.host.Queues.Unlock()
+	n.host.UnlockQuiet()
 }
 
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
@@ -106,7 +106,7 @@ func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.R
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
-	h.leader, h.Queues.Account = noLeader{h}, &of.Locks
+	h.leader, h.stateLock.Account = noLeader{h}, &of.Locks
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
@@ -115,9 +115,6 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Queues.pager.Limit = h.IndexLimit
 	return h
 }
-
-// Unlock releases the state lock through the leader, which first makes any deliveries that have become possible.
-func (h *Host) Unlock() { h.leader.Unlock() }
 
 // predeclared reports whether every virtual host starts with the exchange (chapter 6.1).
 func predeclared(exchange string) bool { return exchange == "" || IsReserved(exchange) }
@@ -166,13 +163,13 @@ func (h *Host) QueuesInTurn(yield func(*queue.Queue) bool) {
 	if deleted {
 		return
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	i := 0
 	for q := range all.queues {
 		if i++; i%atOnce == 0 {
-			h.Queues.Unlock()
-			h.Queues.Lock()
+			h.UnlockQuiet()
+			h.LockQueues()
 		}
 		if h.Queues.ByID[q.ID] == q && !yield(q) {
 			return

@@ -57,8 +57,8 @@ func (h *Host) Empty() {
 	for _, name := range queues {
 		r.RemoveQueue(name)
 	}
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	for id, q := range h.Queues.ByID {
 		q.Delete() // its consumers' connections are closed
 		h.of.drop(id)

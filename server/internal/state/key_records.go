@@ -103,7 +103,7 @@ func (b *Batch) decideAll(h *Host) {
 	cs := b.claims
 	cs.at = h.of.cfg.Now()
 	cs.undecide()
-	h.Queues.Lock()
+	h.LockQueues()
 	b.decideLocked(h, cs.at)
 	cs.changes = h.windows.changes
 	cs.group()
@@ -114,7 +114,7 @@ func (b *Batch) decideAll(h *Host) {
 			}
 		}
 	}
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 }
 
 // group sorts the granted keys into records. Until addKeyRecords, a key's Distance holds the place of its message.
@@ -251,8 +251,8 @@ func (b *Batch) checkClaims(h *Host) error {
 	if cs.changes == h.windows.changes {
 		return nil
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	for i := range cs.staged {
 		c := &cs.staged[i]
 		if w := h.windows.byID[c.windowID]; w != nil && !c.void && w.Has(c.key, cs.at, 0) {

@@ -43,8 +43,8 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: cause.Reason(), Mark: cause.Mark()}, []segment.Range{gone})
 	h.AppendStream(&batch, q, shed.After, now)
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
-		h.Queues.Lock()
-		defer h.Queues.Unlock()
+		h.LockQueues()
+		defer h.UnlockQuiet()
 		h.ChangeStream(q, shed.After)
 		q.RemoveRange(gone.From, gone.To, cause)
 	})
@@ -52,8 +52,8 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 
 // applyStream applies a logged change, unless the stream has been deleted since.
 func (h *Host) applyStream(c *Change) {
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
 		h.chargeOffsets(q, c.Stream)
 		q.ApplyStream(c.Stream)

@@ -65,7 +65,7 @@ func (r *Route) currentLocked(h *Host) *Route {
 
 // Redirect replaces the deleted queues of a transaction's messages by their successors. Call it at the commit, before Refused.
 func (b *Batch) Redirect(h *Host) {
-	h.Queues.Lock()
+	h.LockQueues()
 	redirected := false
 	for i := range b.publishes {
 		if p := &b.publishes[i]; slices.ContainsFunc(p.queues, (*queue.Queue).Deleted) {
@@ -77,7 +77,7 @@ func (b *Batch) Redirect(h *Host) {
 		c := &b.claims.staged[i]
 		c.scope, c.guards = h.successorLocked(c.scope), h.successorsLocked(c.guards)
 	}
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if redirected {
 		b.rewrite(h, b.Count())
 	}

@@ -206,8 +206,8 @@ func (h *Host) SweepWindows(now int64) (next int64) {
 // RecoverWindows builds the windows from the hidden queue. Call it once, before clients are served. Its arguments are those of
 // [Host.RecoverClientState].
 func (h *Host) RecoverWindows(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	if route := h.windows.route.Load(); route != nil {
 		if err := h.readKeysLocked(route.Queues[0], read, unread); err != nil {
 			return fmt.Errorf("deduplication keys of virtual host %q: %w", h.Name, err)

@@ -132,9 +132,9 @@ func (s *Store) measureLive(files []logFile) ([]index.Share, error) {
 						return nil, fmt.Errorf("virtual host %q: queue %q: %w", h.Name, q.Name, err)
 					}
 					if from != 0 {
-						h.Queues.Unlock()
+						h.UnlockQuiet()
 						runtime.Gosched()
-						h.Queues.Lock()
+						h.LockQueues()
 					}
 				}
 			}

@@ -116,10 +116,10 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 				if len(lsns) == 0 {
 					break
 				}
-				h.Queues.Unlock()
+				h.UnlockQuiet()
 				live.add(lsns)
 				set.entries += len(lsns)
-				h.Queues.Lock()
+				h.LockQueues()
 			}
 			if live.last != 0 {
 				set.queues[id] = append(set.queues[id], live)
@@ -230,8 +230,8 @@ func (set *liveRecords) needsMark(vhost uint32, settle *segment.Settle) bool {
 		return false
 	}
 	h := set.hosts[i]
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	q := h.Queues.ByID[settle.Queue]
 	for span := range settle.Ranges() {
 		if q != nil && q.NeedsMark(span.From, span.To, queue.Settlement{Reason: settle.Reason, Mark: settle.Mark, Wait: settle.Wait}) {

@@ -91,12 +91,12 @@ func (s *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 		if copied.Pending() < copyBatch {
 			continue
 		}
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 		err := copied.Copy()
 		if s.stopping() {
 			err = ErrStopped
 		}
-		h.Queues.Lock()
+		h.LockQueues()
 		if err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func (s *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, erro
 // withLevel calls fn with the level of the queue that has lost entries, under the lock of its host. Deleted queues are skipped.
 func withLevel(st *state.State, l index.LostEntries, fn func(*index.Queue)) {
 	for _, h := range st.Hosts() {
-		h.Queues.Lock()
+		h.LockQueues()
 		if q := h.Queues.ByID[l.Queue]; q != nil {
 			for level := range q.Levels() {
 				if level.Level() == l.Level {
@@ -169,7 +169,7 @@ func withLevel(st *state.State, l index.LostEntries, fn func(*index.Queue)) {
 				}
 			}
 		}
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 }
 
@@ -180,7 +180,7 @@ func (s *Store) Reread() {
 		return
 	}
 	for _, h := range s.Hosts() {
-		h.Queues.Lock()
+		h.LockQueues()
 		for _, q := range h.Queues.ByID {
 			err := q.Err()
 			if err == nil {
@@ -192,6 +192,6 @@ func (s *Store) Reread() {
 				s.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)
 			}
 		}
-		h.Unlock()
+		h.UnlockAndDispatch()
 	}
 }

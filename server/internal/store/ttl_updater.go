@@ -55,19 +55,19 @@ func (r *TTLUpdater) Run(stop <-chan struct{}) {
 // step gives some messages of one queue of the host their deadlines. It returns false when there is nothing
 // more to do.
 func (r *TTLUpdater) step(h *state.Host) bool {
-	h.Queues.Lock()
+	h.LockQueues()
 	q := h.Queues.Agenda.TakeUntimed()
 	if q == nil {
-		h.Unlock()
+		h.UnlockAndDispatch()
 		return false
 	}
 	r.lsns = q.NextUntimed(r.lsns[:0])
 	if len(r.lsns) == 0 {
 		h.Retimed.Add(1)
-		h.Unlock() // on a leader, what is over expires
+		h.UnlockAndDispatch() // on a leader, what is over expires
 		return true
 	}
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	r.entered = r.entered[:0]
 	for _, lsn := range r.lsns {
 		if e, ok := r.read(lsn); ok {
@@ -75,9 +75,9 @@ func (r *TTLUpdater) step(h *state.Host) bool {
 		}
 	}
 	r.view.Release()
-	h.Queues.Lock()
+	h.LockQueues()
 	q.Enter(r.entered)
-	h.Unlock()
+	h.UnlockAndDispatch()
 	return true
 }
 

@@ -52,9 +52,9 @@ func (r *Recorder) Hosts(hosts []*state.Host, age int64) (*History, error) {
 func (r *Recorder) Queue(h *state.Host, q *queue.Queue, age int64) (*History, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h.Queues.Lock()
+	h.LockQueues()
 	change := q.Unsampled()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	now := r.cfg.Now()
 	past := &History{Now: now, Begin: now}
 	return past, r.addSeriesLocked(past, h, queueOwner(q.ID), age, spanOf(&change, now, now))

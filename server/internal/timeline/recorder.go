@@ -130,13 +130,13 @@ func (r *Recorder) sampleHostLocked(h *state.Host, from, to int64, replayed bool
 }
 
 func closeChanges(h *state.Host, now int64, replayed bool) []*queue.Change {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	changes := h.Queues.Agenda.TakeChanges()
 	for i, c := range changes {
 		if i%closedAtOnce == closedAtOnce-1 {
-			h.Queues.Unlock()
-			h.Queues.Lock()
+			h.UnlockQuiet()
+			h.LockQueues()
 		}
 		if replayed {
 			c.CloseReplayed()

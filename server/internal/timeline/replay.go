@@ -53,11 +53,11 @@ func (r *Recorder) EndReplay() {
 	defer r.mu.Unlock()
 	r.endStepLocked()
 	for _, h := range r.cfg.State.Hosts() {
-		h.Queues.Lock()
+		h.LockQueues()
 		for _, q := range h.Queues.ByID {
 			q.EndReplay()
 		}
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 }
 

@@ -31,8 +31,8 @@ func (h *Host) TakeOrphans() []*queue.Queue {
 	if h.of.stopping() {
 		return nil
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	return h.Queues.Agenda.TakeOrphaned()
 }
 
@@ -59,9 +59,9 @@ func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
 func (h *Host) deleteIf(q *queue.Queue, condition func() bool) <-chan struct{} {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	h.Queues.Lock()
+	h.LockQueues()
 	due, evacuates := !q.Deleted() && condition(), q.NeedsEvacuation()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if !due {
 		return nil
 	}
@@ -95,9 +95,9 @@ func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, condition fun
 	h.of.cfg.Letters.Evacuate(h.Host, q, func(err error) {
 		var lsn segment.LSN
 		h.Topology.Lock()
-		h.Queues.Lock()
+		h.LockQueues()
 		due := condition()
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 		if now, _ := h.Topology.Router.Queue(q.Name); now != q || h.Topology.Deleted { // somebody else was faster
 			lsn, err = h.of.cfg.Log().Last(), nil
 		} else if !due {
@@ -138,7 +138,7 @@ func (h *Host) queueInUse(name string) error {
 }
 
 func (h *Host) needsEvacuation(q *queue.Queue) bool {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	return q.NeedsEvacuation()
 }

@@ -7,8 +7,8 @@ func (h *Host) hold(q *queue.Queue, holder *queue.Holder) error {
 	if holder == nil {
 		return nil
 	}
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	if !q.Hold(holder) {
 		return h.locked(q.Name)
 	}
@@ -20,7 +20,7 @@ func (h *Host) EndHold(q *queue.Queue) {
 	if q.AutoDelete && !(q.Durable && h.of.stopping()) {
 		h.DeleteIf(q, func() bool { return true })
 	}
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	q.EndHold(h.of.cfg.Now())
 }

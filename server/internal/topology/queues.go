@@ -90,18 +90,18 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 // InfoOf counts a queue's ready messages and its consumers.
 func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 	h.lockSettled(q)
-	defer h.Queues.Unlock()
+	defer h.UnlockQuiet()
 	return QueueInfo{Name: q.Name, Ready: q.Ready(), Consumers: q.Consumers()}
 }
 
 // lockSettled takes the state lock when the queue has given up all messages that it should: many may have expired at
 // once, and whoever asks how many there are is not told of those. Others get the lock in between.
 func (h *Host) lockSettled(q *queue.Queue) {
-	h.Queues.Lock()
+	h.LockQueues()
 	for q.Busy() && !h.of.stopping() {
 		q.GoOn()
-		h.Unlock()
-		h.Queues.Lock()
+		h.UnlockAndDispatch()
+		h.LockQueues()
 	}
 }
 
@@ -194,8 +194,8 @@ func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
 
 // use says that somebody asked for the queue (TTL-06).
 func (h *Host) use(q *queue.Queue) {
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	q.Use(h.of.cfg.Now())
 }
 
@@ -255,13 +255,13 @@ func (c *Caller) Purge(name string) (int, error) {
 	removal := q.Removal(false, 0)
 	defer h.BeginPurge(removal)()
 	n := q.Purge()
-	h.Queues.Unlock() // without waking the journal yet, so that in a quiet broker the purge's record precedes its settle records
+	h.UnlockQuiet() // without waking the journal yet, so that in a quiet broker the purge's record precedes its settle records
 	h.Topology.RUnlock()
 	if n > 0 {
 		c.logPurge(q, n, removal)
 	}
-	h.Queues.Lock()
-	h.Unlock()
+	h.LockQueues()
+	h.UnlockAndDispatch()
 	if !q.Durable {
 		return n, nil
 	}
@@ -339,10 +339,10 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	if err == nil {
 		// Asked under the append lock: whatever was published before the deletion has been counted.
 		h.lockSettled(q)
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 		lsn, err = h.commitIf(func() error {
-			h.Queues.Lock()
-			defer h.Queues.Unlock()
+			h.LockQueues()
+			defer h.UnlockQuiet()
 			n = q.Ready() + q.Waiting().Total()
 			switch {
 			case ifUnused && q.Consumers() > 0:

@@ -40,8 +40,8 @@ func (r *Registry) reportDamage(err error) error {
 // announce tells queues of a restore: see [queue.Queue.BeginRestore]. end must be called, after an error too.
 func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
 	tell := func(do func(*queue.Queue)) {
-		h.Queues.Lock()
-		defer h.Queues.Unlock()
+		h.LockQueues()
+		defer h.UnlockQuiet()
 		for _, q := range queues {
 			do(q)
 		}
@@ -78,8 +78,8 @@ func (h *Host) pauseTransfers() (resume func(), err error) {
 func (h *Host) targetOf(q *queue.Queue, d *queue.Declaration) past.Target {
 	t := past.Target{Queue: q, Rules: queue.NoRules, Now: h.of.cfg.Now()}
 	if q != nil {
-		h.Queues.Lock()
-		defer h.Queues.Unlock()
+		h.LockQueues()
+		defer h.UnlockQuiet()
 		t.Rules = q.Rules()
 	} else if !d.Stream { // whose limits are its retention
 		h.Topology.Lock()
@@ -91,9 +91,9 @@ func (h *Host) targetOf(q *queue.Queue, d *queue.Declaration) past.Target {
 
 // fits reports whether a queue stays within its length limits if it gets some messages and loses others.
 func (h *Host) fits(q *queue.Queue, m *state.Messages, leaving []segment.Range) bool {
-	h.Queues.Lock()
+	h.LockQueues()
 	rules := q.Rules()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	if rules.MaxLength < 0 && rules.MaxBytes < 0 {
 		return true
 	}
@@ -103,15 +103,15 @@ func (h *Host) fits(q *queue.Queue, m *state.Messages, leaving []segment.Range) 
 			messages, bytes = messages+1, bytes+int64(one.Size)
 		}
 	}
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	return messages == 0 || q.Deleted() || q.Fits(messages, bytes, leaving)
 }
 
 // admits refuses messages that a queue cannot take.
 func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	switch {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
@@ -139,9 +139,9 @@ func (c *Caller) restoreLocked(q *queue.Queue, r *state.Restore) (*state.Change,
 // prepareRestore reads the parts of the index that a restore changes.
 func (h *Host) prepareRestore(q *queue.Queue, m *state.Messages) (err error) {
 	for i := 0; err == nil && i < len(m.Lists); i++ {
-		h.Queues.Lock()
+		h.LockQueues()
 		err = q.PrepareRestore(&m.Lists[i])
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 	return err
 }
@@ -154,9 +154,9 @@ func (h *Host) deletion(q *queue.Queue, by access.Author) *state.Change {
 	c := &state.Change{Op: schema.DeleteQueue, Queue: q.Declaration, By: by}
 	if !q.Exclusive {
 		applied := h.of.cfg.Log().Barrier()
-		h.Queues.Lock()
+		h.LockQueues()
 		c.Removal = q.Removal(true, applied)
-		h.Queues.Unlock()
+		h.UnlockQuiet()
 	}
 	return c
 }

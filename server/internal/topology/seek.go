@@ -120,9 +120,9 @@ func (c *Caller) commitSeek(q *queue.Queue, r *state.Restore, leaving *past.Leav
 	if err := h.prepareRestore(q, r.Messages); err != nil {
 		return 0, err
 	}
-	h.Queues.Lock()
+	h.LockQueues()
 	r.Seek.Removed, r.Seek.Ranges, r.Seek.Delivered = leaving.Count, leaving.Ranges, q.DeliveredUpTo()
-	h.Queues.Unlock()
+	h.UnlockQuiet()
 	return h.commit(&state.Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()})
 }
 
@@ -130,8 +130,8 @@ func (c *Caller) commitSeek(q *queue.Queue, r *state.Restore, leaving *past.Leav
 func (h *Host) checkRoom(q *queue.Queue, r *state.Restore, leaving *past.Leaving) error {
 	m, advice := r.Messages, "choose a later time"
 	fits := h.fits(q, m, leaving.Ranges)
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	switch {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
@@ -145,7 +145,7 @@ func (h *Host) checkRoom(q *queue.Queue, r *state.Restore, leaving *past.Leaving
 }
 
 func (h *Host) setSeeking(q *queue.Queue, phase queue.SeekPhase) {
-	h.Queues.Lock()
-	defer h.Unlock()
+	h.LockQueues()
+	defer h.UnlockAndDispatch()
 	q.SetSeeking(phase)
 }

@@ -146,8 +146,8 @@ func IsPrepared(q *queue.Queue) bool {
 
 // subscribedLocked reports whether a subscription has consumers, of any protocol. The topology lock is held.
 func (h *Host) subscribedLocked(q *queue.Queue, subscribers Subscribers) bool {
-	h.Queues.Lock()
-	defer h.Queues.Unlock()
+	h.LockQueues()
+	defer h.UnlockQuiet()
 	return q.Consumers() > 0 || subscribers.Joined(q)
 }
 

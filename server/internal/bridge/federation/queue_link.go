@@ -28,8 +28,8 @@ type queueLink struct {
 // queuePrefetch returns the prefetch count for the link of a queue. It is small enough that the messages on their way fit under a length
 // limit that would drop them.
 func (l link) queuePrefetch() int {
-	l.host.Queues.Lock()
-	defer l.host.Queues.Unlock()
+	l.host.LockQueues()
+	defer l.host.UnlockQuiet()
 	if r := l.queue.Rules(); r.MaxLength >= 0 && !r.Rejects {
 		return int(min(int64(cmp.Or(l.upstream.Prefetch, forward.DefaultPrefetch)), max(r.MaxLength/4, 1)))
 	}

@@ -261,7 +261,7 @@ type passive struct {
 
 func (p passive) Unlock() {
 	untimed := p.host.Queues.Agenda.HasUntimed()
-	p.Leader.Unlock()
+	p.Leader.UnlockAndDispatch()
 	if untimed {
 		p.updater.Wake()
 	}

@@ -56,11 +56,11 @@ func (c *conn) resendClaimed() error {
 		return nil
 	}
 	records := make(map[uint16]segment.LSN)
-	vh.Queues.Lock()
+	vh.LockQueues()
 	for _, id := range s.claimed {
 		records[id] = vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id))
 	}
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	ids := s.claimed
 	slices.SortFunc(ids, func(a, b uint16) int { return cmp.Compare(records[a], records[b]) })
 	if err := c.server.broker.AwaitSafe(records[ids[len(ids)-1]]); err != nil {

@@ -80,17 +80,17 @@ type storedKey struct {
 // storedKeys returns MQTT's keys in a virtual host, in log order. It releases the state lock now and then, because every publish needs it.
 func storedKeys(vh *broker.VHost) (all []storedKey) {
 	const atOnce = 1024
-	vh.Queues.Lock()
+	vh.LockQueues()
 	for key, record := range vh.EachState {
 		if schema.PrefixOf(key).Owner() != schema.MQTT {
 			continue
 		}
 		if all = append(all, storedKey{key, record}); len(all)%atOnce == 0 {
-			vh.Queues.Unlock()
-			vh.Queues.Lock()
+			vh.UnlockQuiet()
+			vh.LockQueues()
 		}
 	}
-	vh.Queues.Unlock()
+	vh.UnlockQuiet()
 	slices.SortFunc(all, func(a, b storedKey) int { return cmp.Compare(a.record, b.record) })
 	return all
 }

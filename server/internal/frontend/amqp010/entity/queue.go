@@ -101,9 +101,9 @@ func (s *Session) queryQueue(m *amqp010.QueueQuery) *amqp010.QueueQueryResult {
 		return &amqp010.QueueQueryResult{}
 	}
 	info := s.vhost.InfoOf(q)
-	s.vhost.Queues.Lock()
+	s.vhost.LockQueues()
 	alternate := q.Rules().DeadLetterExchange
-	s.vhost.Queues.Unlock()
+	s.vhost.UnlockQuiet()
 	return &amqp010.QueueQueryResult{
 		Queue: q.Name, AlternateExchange: alternate, Durable: q.Durable, Exclusive: q.ExclusiveTo() != nil,
 		AutoDelete: q.AutoDelete || deletesLater(q.Arguments), Arguments: message.ArgumentsIn010(q.Arguments),

@@ -83,9 +83,9 @@ func (s *Session) remember(q *queue.Queue) {
 	if s.held[q] = struct{}{}; len(s.held) < max(s.pruneAt, few) {
 		return
 	}
-	s.vhost.Queues.Lock()
+	s.vhost.LockQueues()
 	maps.DeleteFunc(s.held, func(q *queue.Queue, _ struct{}) bool { return q.Deleted() })
-	s.vhost.Queues.Unlock()
+	s.vhost.UnlockQuiet()
 	s.pruneAt = 2 * len(s.held)
 }
 

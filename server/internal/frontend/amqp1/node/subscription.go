@@ -89,8 +89,8 @@ func (s *Source) subscribe(a *wire.Attach, from *address, gone func(*wire.Error)
 
 // hasSingleActiveConsumer reports whether a queue serves one consumer at a time. Such a queue refuses exclusive consumers.
 func (c *Client) hasSingleActiveConsumer(q *queue.Queue) bool {
-	c.vhost.Queues.Lock()
-	defer c.vhost.Queues.Unlock()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	return q.Rules().SingleActive
 }
 
