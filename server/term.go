@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
@@ -216,7 +216,7 @@ func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend
 func (m *member) nodeNames() (names []string) {
 	status := m.groups.Status()
 	for _, p := range monitor.Peers(&status) {
-		if p.Role != cluster.RoleJoining {
+		if p.Role != api.RoleJoining {
 			names = append(names, monitor.NodePrefix+p.Name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -34,9 +35,9 @@ var errSingleNode = &failure{http.StatusConflict, "single_node", "this broker is
 
 // clusterView is a cluster's status with the lists that are derived from it.
 type clusterView struct {
-	cluster.Status
-	joined          []cluster.MemberStatus // one for each name, without the peers that have not joined
-	members, online []string               // their names in RabbitMQ's form
+	api.ClusterStatus
+	joined          []api.MemberStatus // one for each name, without the peers that have not joined
+	members, online []string           // their names in RabbitMQ's form
 }
 
 // cluster returns the status of the cluster, or of a single node as a cluster of one. It is read once for each request, since a list
@@ -53,9 +54,9 @@ func (r *request) cluster() *clusterView {
 	return r.view
 }
 
-func newClusterView(s cluster.Status) *clusterView {
-	v := &clusterView{Status: s, members: []string{}, online: []string{}}
-	v.joined = slices.DeleteFunc(monitor.Peers(&v.Status), func(m cluster.MemberStatus) bool { return m.Role == cluster.RoleJoining })
+func newClusterView(s api.ClusterStatus) *clusterView {
+	v := &clusterView{ClusterStatus: s, members: []string{}, online: []string{}}
+	v.joined = slices.DeleteFunc(monitor.Peers(&s), func(m api.MemberStatus) bool { return m.Role == api.RoleJoining })
 	for _, m := range v.joined {
 		v.members = append(v.members, monitor.NodePrefix+m.Name)
 		if m.Up {
@@ -66,12 +67,12 @@ func newClusterView(s cluster.Status) *clusterView {
 }
 
 // singleNodeStatus has no cluster id and no term. The node may stop, because no other node depends on it.
-func (a *API) singleNodeStatus() cluster.Status {
+func (a *API) singleNodeStatus() api.ClusterStatus {
 	name, alarms := strings.TrimPrefix(broker.NodeName, monitor.NodePrefix), a.Broker.Alarms()
-	return cluster.Status{
-		Node: name, Role: cluster.RoleLeader, Leader: name, Committed: uint64(a.Broker.Synced()), Ready: true, MayStop: true,
-		Members: []cluster.MemberStatus{{
-			Name: name, Role: cluster.RoleLeader, Up: true, CaughtUp: true, Version: a.Version,
+	return api.ClusterStatus{
+		Node: name, Role: api.RoleLeader, Leader: name, Committed: uint64(a.Broker.Synced()), Ready: true, MayStop: true,
+		Members: []api.MemberStatus{{
+			Name: name, Role: api.RoleLeader, Up: true, CaughtUp: true, Version: a.Version,
 			DiskFree: alarms.Figures().DiskFree, DiskFull: alarms.Active()&alarm.Disk != 0,
 		}},
 	}
@@ -85,33 +86,23 @@ func (r *request) nodeName() string {
 	return monitor.NodePrefix + r.cluster().Node
 }
 
-// showCluster adds the process id to the status. The os_pid of /api/nodes is the leader's, and useless on another machine.
+// showCluster adds the groups' virtual hosts and the process id to the status. The os_pid of /api/nodes is the leader's, and useless
+// on another machine.
 func showCluster(r *request) (any, error) {
-	return struct {
-		cluster.Status
-		Groups []placement `json:"groups,omitempty"`
-		PID    int         `json:"pid"`
-	}{r.cluster().Status, r.placements(), os.Getpid()}, nil
-}
-
-// placement is a group with its virtual hosts, which the node knows even if the group has no leader.
-type placement struct {
-	cluster.GroupStatus
-	VHosts []string `json:"vhosts"`
-}
-
-func (r *request) placements() (all []placement) {
-	for _, g := range r.cluster().Groups {
-		all = append(all, placement{g, []string{}})
+	status := r.cluster().ClusterStatus
+	groups := slices.Clone(status.Groups)
+	for i := range groups {
+		groups[i].VHosts = []string{}
 	}
-	if s := r.api.directory(); s != nil && all != nil {
+	if s := r.api.directory(); s != nil && groups != nil {
 		for v := range s.VHosts() {
-			if v.Group < len(all) {
-				all[v.Group].VHosts = append(all[v.Group].VHosts, v.Name)
+			if v.Group < len(groups) {
+				groups[v.Group].VHosts = append(groups[v.Group].VHosts, v.Name)
 			}
 		}
 	}
-	return all
+	status.Groups, status.PID = groups, os.Getpid()
+	return status, nil
 }
 
 func removeMember(r *request) (any, error) {

@@ -10,18 +10,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
 // fakeCluster has a status that the test sets, and records the changes that are asked of it.
 type fakeCluster struct {
-	status cluster.Status
+	status api.ClusterStatus
 	asked  []string
 	err    error
 }
 
-func (c *fakeCluster) Status() cluster.Status { return c.status }
+func (c *fakeCluster) Status() api.ClusterStatus { return c.status }
 
 func (c *fakeCluster) Transfer(ctx context.Context, to string) error {
 	c.asked = append(c.asked, "transfer "+to)
@@ -39,13 +40,13 @@ func (c *fakeCluster) Remove(_ context.Context, name string) error {
 
 // healthyCluster has the nodes a, b and c, as their leader b sees them.
 func healthyCluster() *fakeCluster {
-	c := &fakeCluster{status: cluster.Status{Cluster: "0123", Node: "b", Role: cluster.RoleLeader, Leader: "b", Term: 4, MayFail: 1, Ready: true, MayStop: true}}
+	c := &fakeCluster{status: api.ClusterStatus{Cluster: "0123", Node: "b", Role: api.RoleLeader, Leader: "b", Term: 4, MayFail: 1, Ready: true, MayStop: true}}
 	for _, name := range []string{"a", "b", "c"} {
-		c.status.Members = append(c.status.Members, cluster.MemberStatus{
-			Name: name, ID: "id-" + name, Role: cluster.RoleFollower, Up: true, CaughtUp: true, Version: "1.2.3", DiskFree: 5e9,
+		c.status.Members = append(c.status.Members, api.MemberStatus{
+			Name: name, ID: "id-" + name, Role: api.RoleFollower, Up: true, CaughtUp: true, Version: "1.2.3", DiskFree: 5e9,
 		})
 	}
-	c.status.Members[1].Role = cluster.RoleLeader
+	c.status.Members[1].Role = api.RoleLeader
 	return c
 }
 
@@ -82,7 +83,7 @@ func (f *fixture) wantText(status int, path string, parts ...string) {
 
 func TestASingleNodeIsAClusterOfOne(t *testing.T) {
 	f := newFixture(t)
-	s := get[cluster.Status](f, "/api/cluster")
+	s := get[api.ClusterStatus](f, "/api/cluster")
 	if s.Cluster != "" || s.Leader != s.Node || !s.Ready || s.MayFail != 0 || len(s.Members) != 1 || !s.Members[0].Up || s.Members[0].Version != "1.2.3" {
 		t.Errorf("status %+v", s)
 	}
@@ -151,8 +152,8 @@ func TestTheAPIShowsAllMembers(t *testing.T) {
 
 	// The former self of a and the node c are down, and d has not joined.
 	c.status.MayFail, c.status.MayStop, c.status.Members[2].Up = 0, false, false
-	c.status.Members = slices.Insert(c.status.Members, 0, cluster.MemberStatus{Name: "a", ID: "old", Role: cluster.RoleFollower})
-	c.status.Members = append(c.status.Members, cluster.MemberStatus{Name: "d", Role: cluster.RoleJoining})
+	c.status.Members = slices.Insert(c.status.Members, 0, api.MemberStatus{Name: "a", ID: "old", Role: api.RoleFollower})
+	c.status.Members = append(c.status.Members, api.MemberStatus{Name: "d", Role: api.RoleJoining})
 	type node struct {
 		Name    string
 		Running bool
@@ -182,16 +183,16 @@ func TestTheAPIShowsAllMembers(t *testing.T) {
 func TestAttentionNamesWhatIsWrongWithTheCluster(t *testing.T) {
 	f := newFixture(t)
 	f.addUser("tenant", []string{"management"}, "/")
-	for want, change := range map[string]func(*cluster.Status, *cluster.MemberStatus){
-		"": func(*cluster.Status, *cluster.MemberStatus) {},
-		"no-redundancy!;node-down c;": func(s *cluster.Status, m *cluster.MemberStatus) {
+	for want, change := range map[string]func(*api.ClusterStatus, *api.MemberStatus){
+		"": func(*api.ClusterStatus, *api.MemberStatus) {},
+		"no-redundancy!;node-down c;": func(s *api.ClusterStatus, m *api.MemberStatus) {
 			s.MayFail, m.Up, m.CaughtUp, m.Version = 0, false, false, "1.2.2"
 		},
-		"node-down c;":       func(_ *cluster.Status, m *cluster.MemberStatus) { m.Role = cluster.RoleJoining },
-		"node-lagging c;":    func(_ *cluster.Status, m *cluster.MemberStatus) { m.CaughtUp, m.Lag = false, 9000 },
-		"node-disk-full c;":  func(_ *cluster.Status, m *cluster.MemberStatus) { m.CaughtUp, m.DiskFull = false, true },
-		"settings-differ c;": func(_ *cluster.Status, m *cluster.MemberStatus) { m.Differs = []string{"consumer-timeout"} },
-		"versions-differ c;": func(_ *cluster.Status, m *cluster.MemberStatus) { m.Version = "1.3.0" },
+		"node-down c;":       func(_ *api.ClusterStatus, m *api.MemberStatus) { m.Role = api.RoleJoining },
+		"node-lagging c;":    func(_ *api.ClusterStatus, m *api.MemberStatus) { m.CaughtUp, m.Lag = false, 9000 },
+		"node-disk-full c;":  func(_ *api.ClusterStatus, m *api.MemberStatus) { m.CaughtUp, m.DiskFull = false, true },
+		"settings-differ c;": func(_ *api.ClusterStatus, m *api.MemberStatus) { m.Differs = []string{"consumer-timeout"} },
+		"versions-differ c;": func(_ *api.ClusterStatus, m *api.MemberStatus) { m.Version = "1.3.0" },
 	} {
 		c := healthyCluster()
 		change(&c.status, &c.status.Members[2])

@@ -126,7 +126,7 @@ func (r *request) groupOfLog() (rest url.Values, err error) {
 func (r *request) replicas() *clusterView {
 	if r.ownView == nil {
 		r.ownView = r.cluster()
-		if s := r.ownView.Status; r.api.Group < len(s.Groups) {
+		if s := r.ownView.ClusterStatus; r.api.Group < len(s.Groups) {
 			r.ownView = newClusterView(monitor.OfGroup(&s, r.api.Group))
 		}
 	}

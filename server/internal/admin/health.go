@@ -25,7 +25,7 @@ func (r *request) localAlarms() (all []object) {
 	var active alarm.Set
 	if r.api.Broker != nil {
 		active = r.api.Broker.Alarms().Active()
-	} else if monitor.Self(&r.cluster().Status).DiskFull {
+	} else if monitor.Self(&r.cluster().ClusterStatus).DiskFull {
 		active = alarm.Disk
 	}
 	if active&alarm.Memory != 0 {
@@ -136,7 +136,7 @@ func checkProtocol(r *request) (any, error) {
 
 // checkClusterSize fails until all nodes in --cluster-peers have joined.
 func checkClusterSize(r *request) (any, error) {
-	if s := r.cluster(); len(s.joined) == 0 || len(s.joined) < len(monitor.Peers(&s.Status)) {
+	if s := r.cluster(); len(s.joined) == 0 || len(s.joined) < len(monitor.Peers(&s.ClusterStatus)) {
 		return unhealthy("not all nodes have joined the cluster", object{})
 	}
 	return checkFine(r)

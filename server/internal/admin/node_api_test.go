@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 )
 
 // follow has the API of node a, which has no broker, answer the fixture's requests.
 func (f *fixture) follow(c *fakeCluster, users func() *access.Control, secrets ...string) *admin.NodeAPI {
-	c.status.Node, c.status.Role = "a", cluster.RoleFollower
+	c.status.Node, c.status.Role = "a", api.RoleFollower
 	n := admin.NewNodeAPI(admin.NodeConfig{
 		Cluster: c, Access: users, LoginWait: time.Millisecond, SessionKeys: keys(secrets),
 		Metrics:   metrics.NewNode(metrics.NodeConfig{Cluster: c, Access: users}),

@@ -6,9 +6,9 @@ import (
 	"runtime"
 	"strconv"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -46,7 +46,7 @@ func node(r *request) (any, error) {
 }
 
 // otherNode has the figures that a member reports to its leader. As in RabbitMQ, a node that is down has none.
-func (r *request) otherNode(m *cluster.MemberStatus) object {
+func (r *request) otherNode(m *api.MemberStatus) object {
 	o := object{
 		"name": monitor.NodePrefix + m.Name, "type": "disc", "running": m.Up, "being_drained": false,
 		"millrace_role": m.Role, "millrace_lag": m.Lag,
@@ -72,7 +72,7 @@ func applications(version string) []object {
 func (r *request) nodeStates(v *access.VHost) object {
 	states, replicas, up := object{}, r.replicas(), "running"
 	if v.Remote {
-		replicas, up = newClusterView(monitor.OfGroup(&r.cluster().Status, v.Group)), "stopped"
+		replicas, up = newClusterView(monitor.OfGroup(&r.cluster().ClusterStatus, v.Group)), "stopped"
 	}
 	for _, name := range replicas.members {
 		states[name] = "nodedown"

@@ -165,9 +165,9 @@ func attention(r *request) (any, error) {
 		found = append(found, monitor.BridgeFindings(r.api.Monitor.MeasuredBridges(r.Context(), r.maySee), time.Now())...)
 	}
 	if isPart(r.Request) && r.user.MayMonitor() {
-		found = monitor.GroupFindings(&r.cluster().Status, r.api.Group, found)
+		found = monitor.GroupFindings(&r.cluster().ClusterStatus, r.api.Group, found)
 	} else if r.api.Cluster != nil && r.user.MayMonitor() {
-		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().Status), found...))
+		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().ClusterStatus), found...))
 	}
 	all := []object{}
 	for _, f := range found {

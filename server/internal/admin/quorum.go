@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -22,9 +22,9 @@ func quorumStatus(r *request) (any, error) {
 		switch {
 		case !m.Up:
 			state = "noproc"
-		case m.Role == cluster.RoleLeader:
+		case m.Role == api.RoleLeader:
 			state = "leader"
-		case m.Role == cluster.RoleLearner:
+		case m.Role == api.RoleLearner:
 			membership = "promotable"
 		}
 		o := object{"Node Name": monitor.NodePrefix + m.Name, "Raft State": state, "Membership": membership, "Term": s.Term}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -117,7 +118,7 @@ func TestNodeThatCannotBeReachedIsNoReserve(t *testing.T) {
 		for _, from := range []*machine{leader, other} {
 			s.block(from, deaf)
 			s.await("no reserve", func() bool { return other.status().MayFail == 0 && !other.status().MayStop })
-			names := func(m cluster.MemberStatus) bool {
+			names := func(m api.MemberStatus) bool {
 				return m.Name == deaf.name && strings.HasPrefix(m.Unreachable, from.name+" cannot connect")
 			}
 			if st := leader.status(); !slices.ContainsFunc(st.Members, names) {
@@ -175,7 +176,7 @@ func TestEmptiedNodeIsANewMember(t *testing.T) {
 		emptied.start()
 		behind.start()
 		pass(10 * time.Second)
-		if st := behind.status(); st.Leader != "" || st.Ready || emptied.status().Role != cluster.RoleJoining {
+		if st := behind.status(); st.Leader != "" || st.Ready || emptied.status().Role != api.RoleJoining {
 			t.Fatalf("without the only node that has the message: %+v", st)
 		}
 		leader.start()

@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // report is what each member tells the others regularly.
@@ -23,13 +25,13 @@ type report struct {
 	// Unreachable says why the sender cannot connect to some members.
 	Unreachable map[memberID]string `json:"unreachable,omitempty"`
 	// Members is the leader's view. The others send none.
-	Members []MemberStatus `json:"members,omitempty"`
+	Members []api.MemberStatus `json:"members,omitempty"`
 }
 
 // leaderView is the last report of a leader.
 type leaderView struct {
 	from    memberID
-	members []MemberStatus
+	members []api.MemberStatus
 }
 
 const (
@@ -149,7 +151,7 @@ func (r *replica) receiveReportLocked(p *peer, got *report) {
 	p.heardAt, p.report = time.Now(), *got
 	if got.Members != nil && p.id == r.lead {
 		r.view = leaderView{p.id, got.Members}
-		r.caughtUp = slices.ContainsFunc(got.Members, func(m MemberStatus) bool { return m.ID == r.id.String() && m.votes() && m.CaughtUp })
+		r.caughtUp = slices.ContainsFunc(got.Members, func(m api.MemberStatus) bool { return m.ID == r.id.String() && m.Votes() && m.CaughtUp })
 		if r.damage != nil && spareVoters(r.viewLocked(), r.id.String()) >= 0 {
 			r.cancel(&damageError{error: r.damage, usable: true})
 		}
@@ -195,7 +197,7 @@ func (o *opening) conditionsLocked() func(memberID) condition {
 }
 
 // membersLocked returns the leader's view of the members.
-func (o *opening) membersLocked() []MemberStatus {
+func (o *opening) membersLocked() []api.MemberStatus {
 	r, of := o.replica, o.conditionsLocked()
 	all := r.heardLocked()
 	for i, m := range r.state.Membership.Members {
@@ -216,9 +218,9 @@ func (o *opening) membersLocked() []MemberStatus {
 }
 
 // heardLocked returns the members, in the order of the membership, as far as their own reports tell.
-func (r *replica) heardLocked() (all []MemberStatus) {
+func (r *replica) heardLocked() (all []api.MemberStatus) {
 	for _, m := range r.state.Membership.Members {
-		s, told := MemberStatus{Name: m.Name, ID: m.ID.String(), Role: r.roleLocked(m.ID), Up: m.ID == r.id}, r.ownLocked()
+		s, told := api.MemberStatus{Name: m.Name, ID: m.ID.String(), Role: r.roleLocked(m.ID), Up: m.ID == r.id}, r.ownLocked()
 		if m.ID != r.id {
 			p := r.peers[m.ID]
 			s.Up, told = r.upLocked(p), cmp.Or(p, new(peer)).report
@@ -229,14 +231,14 @@ func (r *replica) heardLocked() (all []MemberStatus) {
 	return all
 }
 
-func (r *replica) roleLocked(id memberID) Role {
+func (r *replica) roleLocked(id memberID) api.Role {
 	switch m, ok := r.state.Membership.find(id); {
 	case !ok:
-		return RoleJoining
+		return api.RoleJoining
 	case id == r.lead:
-		return RoleLeader
+		return api.RoleLeader
 	case m.Voter:
-		return RoleFollower
+		return api.RoleFollower
 	}
-	return RoleLearner
+	return api.RoleLearner
 }

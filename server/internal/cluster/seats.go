@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // A replica moves in steps: the new one is added as a learner, gets a copy and is promoted. Only then is the old one removed. In group 0
@@ -91,7 +93,7 @@ func (r *replica) campaignLocked() {
 func (r *replica) learnsOnlyLocked() bool {
 	seats := r.node.seats()
 	return seats != nil && !slices.Contains(seats, r.cfg.Name) &&
-		slices.ContainsFunc(r.view.members, func(m MemberStatus) bool { return m.ID == r.id.String() && m.CaughtUp })
+		slices.ContainsFunc(r.view.members, func(m api.MemberStatus) bool { return m.ID == r.id.String() && m.CaughtUp })
 }
 
 // Standing is what a node knows of its group's leadership.

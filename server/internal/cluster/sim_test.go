@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
@@ -320,11 +321,11 @@ func (m *machine) empty() {
 	m.sim.must(os.RemoveAll(m.data))
 }
 
-func (m *machine) status() cluster.Status {
+func (m *machine) status() api.ClusterStatus {
 	if node := m.node.Load(); node != nil {
 		return node.Status()
 	}
-	return cluster.Status{}
+	return api.ClusterStatus{}
 }
 
 // id returns the machine's raft id.

@@ -3,14 +3,14 @@ package metrics
 import (
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // ofPeers is a metric with a series for each node. Only the leader reports it: the others would repeat what it has told them.
-func ofPeers(read func(*cluster.MemberStatus) float64) func(*scrape) []*dto.Metric {
+func ofPeers(read func(*api.MemberStatus) float64) func(*scrape) []*dto.Metric {
 	return func(s *scrape) (all []*dto.Metric) {
-		if s.status.Role != cluster.RoleLeader {
+		if s.status.Role != api.RoleLeader {
 			return nil
 		}
 		for _, m := range monitor.Peers(s.status) {
@@ -26,7 +26,7 @@ func unreachablePeers(s *scrape) (n float64) {
 		return 0
 	}
 	for _, m := range monitor.Peers(s.status) {
-		n += truth(!m.Up && m.Name != s.status.Node && m.Role != cluster.RoleJoining)
+		n += truth(!m.Up && m.Name != s.status.Node && m.Role != api.RoleJoining)
 	}
 	return n
 }
@@ -34,7 +34,7 @@ func unreachablePeers(s *scrape) (n float64) {
 // clusterMetrics are reported by the nodes of a cluster, and not by a single node.
 var clusterMetrics = []metric{
 	{heading{"", "millrace_cluster_role", "1 for this node's role, 0 for the others.", gauge}, func(s *scrape) (all []*dto.Metric) {
-		for _, role := range []cluster.Role{cluster.RoleLeader, cluster.RoleFollower, cluster.RoleLearner, cluster.RoleJoining} {
+		for _, role := range []api.Role{api.RoleLeader, api.RoleFollower, api.RoleLearner, api.RoleJoining} {
 			all = append(all, series(truth(s.status.Role == role), "role", string(role)))
 		}
 		return all
@@ -49,8 +49,8 @@ var clusterMetrics = []metric{
 	{heading{"", "millrace_cluster_committed_record", "Last record on this node that is known to be committed.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Committed) })},
 	{heading{"", "millrace_cluster_disk_full", "1 while this node's disk is full.", gauge}, number(func(s *scrape) float64 { return truth(monitor.Self(s.status).DiskFull) })},
 
-	{heading{"", "millrace_cluster_member_up", "1 while the node responds to the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.Up) })},
-	{heading{"", "millrace_cluster_member_caught_up", "1 while the node is caught up with the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.CaughtUp) })},
-	{heading{"", "millrace_cluster_member_lag_records", "Records by which the node is behind the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(m.Lag) })},
-	{heading{"", "millrace_cluster_member_differing_settings", "Settings that differ between the node and the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(len(m.Differs)) })},
+	{heading{"", "millrace_cluster_member_up", "1 while the node responds to the leader.", gauge}, ofPeers(func(m *api.MemberStatus) float64 { return truth(m.Up) })},
+	{heading{"", "millrace_cluster_member_caught_up", "1 while the node is caught up with the leader.", gauge}, ofPeers(func(m *api.MemberStatus) float64 { return truth(m.CaughtUp) })},
+	{heading{"", "millrace_cluster_member_lag_records", "Records by which the node is behind the leader.", gauge}, ofPeers(func(m *api.MemberStatus) float64 { return float64(m.Lag) })},
+	{heading{"", "millrace_cluster_member_differing_settings", "Settings that differ between the node and the leader.", gauge}, ofPeers(func(m *api.MemberStatus) float64 { return float64(len(m.Differs)) })},
 }

@@ -6,22 +6,22 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 )
 
-type fixedStatus cluster.Status
+type fixedStatus api.ClusterStatus
 
-func (s fixedStatus) Status() cluster.Status { return cluster.Status(s) }
+func (s fixedStatus) Status() api.ClusterStatus { return api.ClusterStatus(s) }
 
 // seenBy is a cluster that a leads. Node b lags, and c is down, as is the former self of b.
-func seenBy(node string, role cluster.Role) fixedStatus {
-	return fixedStatus{Cluster: "0123", Node: node, Role: role, Leader: "a", Term: 7, LeaderChanges: 2, Members: []cluster.MemberStatus{
-		{Name: "a", Role: cluster.RoleLeader, Up: true, CaughtUp: true, DiskFree: 1000},
-		{Name: "b", Role: cluster.RoleLearner, Up: true, Lag: 40, DiskFree: 2000, Differs: []string{"consumer-timeout"}},
-		{Name: "b", Role: cluster.RoleFollower, Lag: 900},
-		{Name: "c", Role: cluster.RoleFollower, Lag: 500},
+func seenBy(node string, role api.Role) fixedStatus {
+	return fixedStatus{Cluster: "0123", Node: node, Role: role, Leader: "a", Term: 7, LeaderChanges: 2, Members: []api.MemberStatus{
+		{Name: "a", Role: api.RoleLeader, Up: true, CaughtUp: true, DiskFree: 1000},
+		{Name: "b", Role: api.RoleLearner, Up: true, Lag: 40, DiskFree: 2000, Differs: []string{"consumer-timeout"}},
+		{Name: "b", Role: api.RoleFollower, Lag: 900},
+		{Name: "c", Role: api.RoleFollower, Lag: 500},
 	}}
 }
 
@@ -50,7 +50,7 @@ func TestTheLeaderReportsEachMemberOnce(t *testing.T) {
 	if strings.Contains(f.text("/metrics"), "millrace_cluster") {
 		t.Error("a single node has metrics of a cluster")
 	}
-	f.metrics.Cluster = seenBy("a", cluster.RoleLeader)
+	f.metrics.Cluster = seenBy("a", api.RoleLeader)
 	for _, path := range []string{"/metrics", "/metrics/per-object"} {
 		f.wantLines(path, `millrace_cluster_role{role="leader"} 1`, `millrace_cluster_role{role="follower"} 0`, "millrace_cluster_term 7",
 			"millrace_cluster_has_leader 1", "millrace_cluster_leader_changes_total 2", "millrace_cluster_may_fail 0", "rabbitmq_queues 0",
@@ -66,7 +66,7 @@ func TestANodeWithoutABrokerAddsNothingToSums(t *testing.T) {
 	f := newFixture(t)
 	f.do("PUT", "/api/cluster-name", `{"name":"shop"}`)
 	users := f.broker.Control()
-	f.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: seenBy("b", cluster.RoleLearner), Access: func() *access.Control { return users }})
+	f.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: seenBy("b", api.RoleLearner), Access: func() *access.Control { return users }})
 	for _, path := range []string{"/metrics", "/metrics/per-object"} {
 		f.wantLines(path, `millrace_cluster_role{role="learner"} 1`, "millrace_cluster_has_leader 1", "rabbitmq_disk_space_available_bytes 2000")
 		all := f.read(path)

@@ -9,7 +9,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -88,10 +88,10 @@ func addSeries(all []*dto.Metric, f *dto.MetricFamily, group int) []*dto.Metric 
 }
 
 // ofGroups is a metric with a series for each group. If replicas is set, it leaves out the groups of which this node has no replica.
-func ofGroups(replicas bool, read func(*cluster.Status) float64) func(*scrape) []*dto.Metric {
+func ofGroups(replicas bool, read func(*api.ClusterStatus) float64) func(*scrape) []*dto.Metric {
 	return func(s *scrape) (all []*dto.Metric) {
 		for group := range s.status.Groups {
-			if of := monitor.OfGroup(s.status, group); !replicas || of.Role != cluster.RoleJoining {
+			if of := monitor.OfGroup(s.status, group); !replicas || of.Role != api.RoleJoining {
 				all = append(all, series(read(&of), groupLabel, strconv.Itoa(group)))
 			}
 		}
@@ -100,7 +100,7 @@ func ofGroups(replicas bool, read func(*cluster.Status) float64) func(*scrape) [
 }
 
 // ofReplicas is a metric with a series for each replica of the groups that this node leads.
-func ofReplicas(read func(*cluster.MemberStatus) float64) func(*scrape) []*dto.Metric {
+func ofReplicas(read func(*api.MemberStatus) float64) func(*scrape) []*dto.Metric {
 	return func(s *scrape) (all []*dto.Metric) {
 		for group := range s.status.Groups {
 			if of := monitor.OfGroup(s.status, group); of.Leader == of.Node {
@@ -117,34 +117,34 @@ func ofReplicas(read func(*cluster.MemberStatus) float64) func(*scrape) []*dto.M
 var groupMetrics = []metric{
 	{
 		heading{"", "millrace_group_has_leader", "1 while this node knows a leader of the raft group.", gauge},
-		ofGroups(false, func(g *cluster.Status) float64 { return truth(g.Leader != "") }),
+		ofGroups(false, func(g *api.ClusterStatus) float64 { return truth(g.Leader != "") }),
 	},
 	{
 		heading{"", "millrace_group_may_fail", "Further failures of its voters that the raft group can survive; -1 without a leader.", gauge},
-		ofGroups(false, func(g *cluster.Status) float64 { return float64(g.MayFail) }),
+		ofGroups(false, func(g *api.ClusterStatus) float64 { return float64(g.MayFail) }),
 	},
 	{
 		heading{"", "millrace_group_is_leader", "1 if this node leads the raft group, 0 if it has another replica.", gauge},
-		ofGroups(true, func(g *cluster.Status) float64 { return truth(g.Leader == g.Node) }),
+		ofGroups(true, func(g *api.ClusterStatus) float64 { return truth(g.Leader == g.Node) }),
 	},
 	{
 		heading{"", "millrace_group_term", "Raft term of this node's replica.", gauge},
-		ofGroups(true, func(g *cluster.Status) float64 { return float64(g.Term) }),
+		ofGroups(true, func(g *api.ClusterStatus) float64 { return float64(g.Term) }),
 	},
 	{
 		heading{"", "millrace_group_committed_record", "Last record of this node's replica that is known to be committed.", gauge},
-		ofGroups(true, func(g *cluster.Status) float64 { return float64(g.Committed) }),
+		ofGroups(true, func(g *api.ClusterStatus) float64 { return float64(g.Committed) }),
 	},
 	{
 		heading{"", "millrace_group_member_up", "1 while the replica responds to the leader of its raft group.", gauge},
-		ofReplicas(func(m *cluster.MemberStatus) float64 { return truth(m.Up) }),
+		ofReplicas(func(m *api.MemberStatus) float64 { return truth(m.Up) }),
 	},
 	{
 		heading{"", "millrace_group_member_caught_up", "1 while the replica is caught up with the leader of its raft group.", gauge},
-		ofReplicas(func(m *cluster.MemberStatus) float64 { return truth(m.CaughtUp) }),
+		ofReplicas(func(m *api.MemberStatus) float64 { return truth(m.CaughtUp) }),
 	},
 	{
 		heading{"", "millrace_group_member_lag_records", "Records by which the replica is behind the leader of its raft group.", gauge},
-		ofReplicas(func(m *cluster.MemberStatus) float64 { return float64(m.Lag) }),
+		ofReplicas(func(m *api.MemberStatus) float64 { return float64(m.Lag) }),
 	},
 }

@@ -8,8 +8,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -20,7 +20,7 @@ type scrape struct {
 	cluster   string // its name
 	clusterID string
 	nodeName  string
-	status    *cluster.Status // nil on a single node
+	status    *api.ClusterStatus // nil on a single node
 	uptime    time.Duration
 	queues    monitor.Survey
 	counts    broker.Counts

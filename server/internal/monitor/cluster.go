@@ -5,12 +5,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // Cluster is the part of a [cluster.Node] that views read.
 type Cluster interface {
-	Status() cluster.Status
+	Status() api.ClusterStatus
 }
 
 // NodePrefix turns the name of a cluster's node into the name that RabbitMQ's tools expect.
@@ -33,8 +33,8 @@ var processStart = time.Now()
 func ProcessUptime() time.Duration { return time.Since(processStart) }
 
 // Peers returns one entry for each name in a status. While an emptied node replaces its former self, it keeps the one that answers.
-func Peers(s *cluster.Status) []cluster.MemberStatus {
-	var all []cluster.MemberStatus
+func Peers(s *api.ClusterStatus) []api.MemberStatus {
+	var all []api.MemberStatus
 	for _, m := range s.Members {
 		switch last := len(all) - 1; {
 		case last < 0 || all[last].Name != m.Name:
@@ -47,17 +47,17 @@ func Peers(s *cluster.Status) []cluster.MemberStatus {
 }
 
 // Self returns the entry of the node that reported a status, or the zero value.
-func Self(s *cluster.Status) cluster.MemberStatus {
+func Self(s *api.ClusterStatus) api.MemberStatus {
 	for _, m := range Peers(s) {
 		if m.Name == s.Node {
 			return m
 		}
 	}
-	return cluster.MemberStatus{}
+	return api.MemberStatus{}
 }
 
 // ClusterFindings returns what needs attention in a leader's status.
-func ClusterFindings(s *cluster.Status) []Finding {
+func ClusterFindings(s *api.ClusterStatus) []Finding {
 	var found []Finding
 	if s.MayFail == 0 {
 		found = append(found, Finding{
@@ -90,16 +90,16 @@ func ClusterFindings(s *cluster.Status) []Finding {
 }
 
 // memberFinding says why a node does not keep up with the leader.
-func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
+func memberFinding(m *api.MemberStatus) (Finding, bool) {
 	const catchUp = "wait for it to catch up; if it does not, check its disk and network"
 	f := Finding{Node: m.Name}
 	switch {
 	case m.Unreachable != "":
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s is running, but %s", m.Name, m.Unreachable)
 		f.Advice = "check --cluster-peers, --cluster-listen and the firewall"
-	case m.Role == cluster.RoleLeader: // its disk has a finding of its own
+	case m.Role == api.RoleLeader: // its disk has a finding of its own
 		return f, false
-	case m.Role == cluster.RoleJoining:
+	case m.Role == api.RoleJoining:
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s has not joined the cluster", m.Name)
 		f.Advice = "start it with an empty data folder; if it is already running, its log says why it cannot join. " +
 			"If you have removed it, take it out of --cluster-peers"

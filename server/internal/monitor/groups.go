@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // OfGroup returns the status of one of several groups in the form of a cluster's. The node's role is joining if it has no replica.
-func OfGroup(s *cluster.Status, group int) cluster.Status {
-	of := cluster.Status{Cluster: s.Cluster, Node: s.Node, Role: cluster.RoleJoining, MayFail: -1}
+func OfGroup(s *api.ClusterStatus, group int) api.ClusterStatus {
+	of := api.ClusterStatus{Cluster: s.Cluster, Node: s.Node, Role: api.RoleJoining, MayFail: -1}
 	if group < len(s.Groups) {
 		g := &s.Groups[group]
 		of.Leader, of.Term, of.Committed, of.MayFail, of.Members = g.Leader, g.Term, g.Committed, g.MayFail, g.Members
@@ -31,7 +31,7 @@ func MissingGroupFinding(group int) Finding {
 
 // GroupFindings completes the findings of a group's leader, for a list of all groups. It adds those about the group's replicas, and says
 // which node or group the others are about. A node that is down has the same finding in all its groups.
-func GroupFindings(s *cluster.Status, group int, found []Finding) []Finding {
+func GroupFindings(s *api.ClusterStatus, group int, found []Finding) []Finding {
 	for i := range found {
 		switch f := &found[i]; {
 		case f.Kind == LowMemory || f.Kind == DiskFills || f.Kind == CertificateEnds:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
@@ -22,7 +23,7 @@ type bulletin struct {
 
 // announcement is a leader's view of a group above 0.
 type announcement struct {
-	cluster.GroupStatus
+	api.GroupStatus
 	Cluster string `json:"cluster"`
 	Formed  bool   `json:"formed"`
 }
@@ -90,7 +91,7 @@ func (s *Set) refresh() {
 		}
 		status := g.node.Status()
 		s.rebalanceLocked(group, &status)
-		if group > 0 && status.Role == cluster.RoleLeader {
+		if group > 0 && status.Role == api.RoleLeader {
 			a := announcement{GroupStatus: summary(group, &status), Cluster: status.Cluster, Formed: status.Ready}
 			for i := range a.Members {
 				a.Members[i].DiskFree = 0 // it changes all the time, and group 0 reports it
@@ -115,10 +116,10 @@ func (s *Set) refresh() {
 }
 
 // rebalanceLocked returns the leadership of a group that this node leads to the preferred node, when that is due.
-func (s *Set) rebalanceLocked(group int, status *cluster.Status) {
+func (s *Set) rebalanceLocked(group int, status *api.ClusterStatus) {
 	g, seats := &s.mu.groups[group], s.mu.layout.Place(group).Seats
-	if seats == nil || !slices.ContainsFunc(status.Members, func(m cluster.MemberStatus) bool {
-		return m.Name == seats[0] && m.Role == cluster.RoleFollower && m.CaughtUp && !m.DiskFull && m.Unreachable == ""
+	if seats == nil || !slices.ContainsFunc(status.Members, func(m api.MemberStatus) bool {
+		return m.Name == seats[0] && m.Role == api.RoleFollower && m.CaughtUp && !m.DiskFull && m.Unreachable == ""
 	}) {
 		g.healthySince = time.Time{}
 		return

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // firstNews is how long a node that has started waits to hear of the groups that it does not keep, before it is ready without them.
 const firstNews = 5 * time.Second
 
-func summary(group int, s *cluster.Status) cluster.GroupStatus {
-	return cluster.GroupStatus{
+func summary(group int, s *api.ClusterStatus) api.GroupStatus {
+	return api.GroupStatus{
 		Group: group, Leader: s.Leader, Term: s.Term, Committed: s.Committed, MayFail: s.MayFail, Waiting: s.Waiting, Members: slices.Clone(s.Members),
 	}
 }
@@ -23,10 +23,10 @@ func summary(group int, s *cluster.Status) cluster.GroupStatus {
 //
 // Ready covers the groups that have a leader and count on this node, and needs at least one leader. A replica that is moving in or out must
 // not take the node out of a load balancer, and neither must a failed group: the other groups still need it.
-func (s *Set) Status() cluster.Status {
+func (s *Set) Status() api.ClusterStatus {
 	status, layout := s.first.Status(), s.first.Layout()
 	if layout != nil {
-		status.Groups = []cluster.GroupStatus{summary(0, &status)}
+		status.Groups = []api.GroupStatus{summary(0, &status)}
 	}
 	waiting, anyLeader := s.whyGrowing(), false
 	for group := 1; group < layout.Count(); group++ {
@@ -51,12 +51,12 @@ func (s *Set) Status() cluster.Status {
 }
 
 // groupStatus describes a group above 0. notReady says why the node must wait for the group, or is empty.
-func (s *Set) groupStatus(group int, seats []string) (view cluster.GroupStatus, mayStop bool, notReady string) {
+func (s *Set) groupStatus(group int, seats []string) (view api.GroupStatus, mayStop bool, notReady string) {
 	s.mu.Lock()
 	g := s.mu.groups[group]
 	a, announced := s.announcedLocked(group)
 	s.mu.Unlock()
-	own, name := cluster.Status{MayStop: true, MayFail: -1}, s.cfg.Node.Name
+	own, name := api.ClusterStatus{MayStop: true, MayFail: -1}, s.cfg.Node.Name
 	if g.node != nil {
 		own = g.node.Status()
 	}
@@ -77,7 +77,7 @@ func (s *Set) groupStatus(group int, seats []string) (view cluster.GroupStatus, 
 
 // listCopies completes the view of a group without a leader from the bulletins. An operator who recovers the group must know where its
 // data is, and the seats may have moved to nodes that have none.
-func (s *Set) listCopies(view *cluster.GroupStatus, seats []string) {
+func (s *Set) listCopies(view *api.GroupStatus, seats []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keepers []string
@@ -87,29 +87,29 @@ func (s *Set) listCopies(view *cluster.GroupStatus, seats []string) {
 			b = s.mu.own
 		}
 		keeps := b != nil && slices.Contains(b.Keeps, view.Group)
-		i := slices.IndexFunc(view.Members, func(m cluster.MemberStatus) bool { return m.Name == name })
+		i := slices.IndexFunc(view.Members, func(m api.MemberStatus) bool { return m.Name == name })
 		if i < 0 && !keeps && !slices.Contains(seats, name) {
 			continue
 		}
 		if i < 0 {
-			i, view.Members = len(view.Members), append(view.Members, cluster.MemberStatus{Name: name, Role: cluster.RoleJoining})
+			i, view.Members = len(view.Members), append(view.Members, api.MemberStatus{Name: name, Role: api.RoleJoining})
 		}
 		switch m := &view.Members[i]; {
 		case keeps:
-			if keepers = append(keepers, name); m.Role == cluster.RoleJoining {
-				m.Role, m.Up = cluster.RoleFollower, true
+			if keepers = append(keepers, name); m.Role == api.RoleJoining {
+				m.Role, m.Up = api.RoleFollower, true
 			}
 		case b != nil:
-			m.Role, m.Up = cluster.RoleJoining, true
+			m.Role, m.Up = api.RoleJoining, true
 		}
 	}
-	slices.SortStableFunc(view.Members, func(a, b cluster.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(view.Members, func(a, b api.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
 	view.Waiting = cmp.Or(view.Waiting, "there is no leader") + "; running nodes with a copy: " + cmp.Or(strings.Join(keepers, ", "), "none")
 }
 
-func voterNames(members []cluster.MemberStatus) (names []string) {
+func voterNames(members []api.MemberStatus) (names []string) {
 	for _, m := range members {
-		if votes(m) {
+		if m.Votes() {
 			names = append(names, m.Name)
 		}
 	}

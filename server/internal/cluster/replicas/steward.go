@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/placement"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -47,7 +48,7 @@ func (s *Set) target() (groups int, all bool) {
 }
 
 // nextLayout returns what the layout should be, or nil if the cluster should have none.
-func (s *Set) nextLayout(layout *cluster.Layout, status *cluster.Status) *cluster.Layout {
+func (s *Set) nextLayout(layout *cluster.Layout, status *api.ClusterStatus) *cluster.Layout {
 	next := clone(layout)
 	if !isMember(status.Members, next.Leaving) {
 		next.Leaving = ""
@@ -106,24 +107,20 @@ func (s *Set) plan(layout *cluster.Layout, count int) {
 	}
 }
 
-func votes(m cluster.MemberStatus) bool {
-	return m.Role == cluster.RoleLeader || m.Role == cluster.RoleFollower
+func isMember(members []api.MemberStatus, name string) bool {
+	return slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == name && m.Role != api.RoleJoining })
 }
 
-func isMember(members []cluster.MemberStatus, name string) bool {
-	return slices.ContainsFunc(members, func(m cluster.MemberStatus) bool { return m.Name == name && m.Role != cluster.RoleJoining })
-}
-
-func isUp(members []cluster.MemberStatus, name string) bool {
-	return slices.ContainsFunc(members, func(m cluster.MemberStatus) bool { return m.Name == name && m.Up })
+func isUp(members []api.MemberStatus, name string) bool {
+	return slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == name && m.Up })
 }
 
 // needs reports whether the other voters that have caught up are no majority. With gone, the node's own vote no longer counts.
-func needs(members []cluster.MemberStatus, name string, gone bool) bool {
+func needs(members []api.MemberStatus, name string, gone bool) bool {
 	voters, good, voter := 0, 0, false
 	for _, m := range members {
 		switch {
-		case !votes(m):
+		case !m.Votes():
 		case m.Name == name:
 			if voter = true; !gone {
 				voters++
@@ -138,7 +135,7 @@ func needs(members []cluster.MemberStatus, name string, gone bool) bool {
 }
 
 // neededBy returns a group above 0 that may lose its majority without a node, or 0. No group depends on a node that is down.
-func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name string) int {
+func (s *Set) neededBy(layout *cluster.Layout, status *api.ClusterStatus, name string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for g := 1; g < layout.Count() && isUp(status.Members, name); g++ {
@@ -154,9 +151,9 @@ func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name stri
 //
 // A node that is up stays until other nodes have replaced its replicas, so that no group loses redundancy. It does not wait for a group
 // with a seat on a node that is down. A node is down only if no leader reaches it: one broken connection must not end its replicas.
-func mayLeave(layout *cluster.Layout, views [][]cluster.MemberStatus) bool {
+func mayLeave(layout *cluster.Layout, views [][]api.MemberStatus) bool {
 	down := func(name string) bool {
-		return !slices.ContainsFunc(views, func(members []cluster.MemberStatus) bool { return isUp(members, name) })
+		return !slices.ContainsFunc(views, func(members []api.MemberStatus) bool { return isUp(members, name) })
 	}
 	if down(layout.Leaving) {
 		return true
@@ -171,10 +168,10 @@ func mayLeave(layout *cluster.Layout, views [][]cluster.MemberStatus) bool {
 }
 
 // views returns the argument of mayLeave. status is that of group 0.
-func (s *Set) views(layout *cluster.Layout, status *cluster.Status) [][]cluster.MemberStatus {
+func (s *Set) views(layout *cluster.Layout, status *api.ClusterStatus) [][]api.MemberStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	views := [][]cluster.MemberStatus{status.Members}
+	views := [][]api.MemberStatus{status.Members}
 	for g := 1; g < layout.Count(); g++ {
 		a, _ := s.announcedLocked(g)
 		views = append(views, a.Members)
@@ -187,7 +184,7 @@ func (s *Set) views(layout *cluster.Layout, status *cluster.Status) [][]cluster.
 func (s *Set) Remove(ctx context.Context, name string) error {
 	layout, status := s.first.Layout(), s.first.Status()
 	known := layout != nil && (isMember(status.Members, name) || slices.Contains(layout.Nodes, name))
-	if !known || status.Role != cluster.RoleLeader || name == s.cfg.Node.Name {
+	if !known || status.Role != api.RoleLeader || name == s.cfg.Node.Name {
 		return s.first.Remove(ctx, name)
 	}
 	for layout.Leaving != name {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
@@ -23,14 +24,14 @@ func TestMayLeave(t *testing.T) {
 		{"its successor is cut off only from group 0's leader", "a b c- x?", "a b c? x", false},
 		{"needed for a majority", "a b- c x?", "a b- c? x", false},
 	} {
-		views := make([][]cluster.MemberStatus, 2)
+		views := make([][]api.MemberStatus, 2)
 		for g, text := range []string{test.first, test.second} {
 			for word := range strings.FieldsSeq(text) {
-				up, role := !strings.Contains(word, "-"), cluster.RoleFollower
+				up, role := !strings.Contains(word, "-"), api.RoleFollower
 				if strings.Contains(word, "?") {
-					role = cluster.RoleLearner
+					role = api.RoleLearner
 				}
-				views[g] = append(views[g], cluster.MemberStatus{Name: word[:1], Role: role, Up: up, CaughtUp: up})
+				views[g] = append(views[g], api.MemberStatus{Name: word[:1], Role: role, Up: up, CaughtUp: up})
 			}
 		}
 		if got := mayLeave(layout, views); got != test.want {

@@ -1,0 +1,2 @@
+// Package api declares the JSON of Millrace's own HTTP endpoints, for the server and its clients.
+package api
