@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -211,24 +212,18 @@ func (c Config) validateAddresses() error {
 	return errors.Join(faults...)
 }
 
-// amqp returns the settings of the AMQP 0-9-1 front end.
-func (c Config) amqp() amqp091.Config {
+// amqp returns the settings of AMQP connections. Those of 0-10 log in like those of 1.0, and have the limits of 0-9-1.
+func (c Config) amqp() *amqpmux.Config {
 	cfg := amqp091.Config{
 		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.saslWithout(access.Anonymous),
 	}.WithDefaults()
 	if c.NoHeartbeat {
 		cfg.Heartbeat = 0
 	}
-	return cfg
-}
-
-// amqp010 returns the settings of AMQP 0-10 connections. They log in as those of AMQP 1.0 do, and have the limits of AMQP 0-9-1.
-func (c Config) amqp010() amqp010.Config {
-	shared := c.amqp()
-	return amqp010.Config{
-		SessionMax: shared.ChannelMax, Heartbeat: shared.Heartbeat, MaxMessageSize: int(shared.MaxMessageSize), MaxHeld: shared.MaxHeld,
+	return &amqpmux.Config{AMQP091: cfg, AMQP1: c.amqp1(), AMQP010: amqp010.Config{
+		SessionMax: cfg.ChannelMax, Heartbeat: cfg.Heartbeat, MaxMessageSize: int(cfg.MaxMessageSize), MaxHeld: cfg.MaxHeld,
 		SASL: c.amqp1SASL(), VHost: c.First.access().VHost.Name, Version: c.Version,
-	}
+	}}
 }
 
 const (

@@ -23,7 +23,7 @@ func (c *Config) reception(of service, kind access.Listener) *reception.Settings
 	if of == serviceMQTT {
 		return &reception.Settings{MQTT: new(c.mqtt().WithDefaults())}
 	}
-	return &reception.Settings{Listener: kind, AMQP091: c.amqp(), AMQP1: c.amqp1(), AMQP010: c.amqp010()}
+	return &reception.Settings{Listener: kind, AMQP: c.amqp()}
 }
 
 // serveInGroup serves or relays a client of a cluster with several groups.

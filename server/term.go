@@ -18,9 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -33,7 +31,7 @@ type term struct {
 	server  *Server
 	group   int // the raft group; 0 on a single node
 	broker  *broker.Broker
-	amqp1   *amqp1.Server
+	amqp    amqpmux.Mux
 	mqtt    *mqtt.Server
 	conns   *frontend.Group
 	bridges *bridge.Supervisor
@@ -51,11 +49,9 @@ type term struct {
 
 	mu struct {
 		sync.Mutex
-		front   *frontend.Config // for new connections
-		amqp    amqp091.Config   // for new AMQP connections
-		amqp1   amqp1.Config     // likewise
-		amqp010 amqp010.Config   // likewise
-		closed  bool             // nothing enters any more
+		front  *frontend.Config // for new connections
+		amqp   *amqpmux.Config  // for new AMQP connections
+		closed bool             // nothing enters any more
 	}
 }
 
@@ -101,7 +97,7 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 	if err != nil {
 		return nil, errors.Join(err, t.broker.Close())
 	}
-	t.amqp1 = amqp1.New(t.broker)
+	t.amqp = amqpmux.New(t.broker)
 	t.cutOff, t.cut = context.WithCancel(context.Background())
 	t.configureClients(cfg)
 	t.openAPI(cfg)
@@ -138,9 +134,13 @@ func (t *term) logAccessWarnings() {
 func (t *term) configureClients(cfg *Config) {
 	front := frontend.NewConfig(t.broker, t.conns, t.server.logger)
 	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.server.proxiesListed()
+	amqp := cfg.amqp()
+	if m, ok := t.server.role.(*member); ok {
+		amqp.AMQP1.Nodes.Members = m.nodeNames
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.front, t.mu.amqp, t.mu.amqp1, t.mu.amqp010 = &front, cfg.amqp(), cfg.amqp1(), cfg.amqp010()
+	t.mu.front, t.mu.amqp = &front, amqp
 }
 
 // reconfigure applies the settings that can change, unless the term is closing.
@@ -173,43 +173,13 @@ func (t *term) closing() bool {
 // serve hands a connection to its front end. The caller must have entered t.clients.
 func (t *term) serve(of service, kind access.Listener, conn net.Conn) {
 	t.mu.Lock()
-	front := t.mu.front
+	front, amqp := t.mu.front, t.mu.amqp
 	t.mu.Unlock()
 	if of == serviceMQTT {
 		t.mqtt.Serve(front, conn)
 	} else {
-		t.serveAMQP(front, kind, conn)
+		t.amqp.Serve(front, amqp, kind, conn)
 	}
-}
-
-// serveAMQP is a separate function so that its copy of the settings does not enlarge the stacks of MQTT connections.
-func (t *term) serveAMQP(front *frontend.Config, kind access.Listener, conn net.Conn) {
-	t.mu.Lock()
-	cfg := t.mu.amqp
-	t.mu.Unlock()
-	cfg.Listener = kind
-	cfg.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { t.serveAMQP1(kind, conn, in) }
-	cfg.AMQP010 = func(conn *frontend.Conn, in frontend.Input) { t.serveAMQP010(kind, conn, in) }
-	amqp091.Serve(front, cfg, conn)
-}
-
-func (t *term) serveAMQP010(kind access.Listener, conn *frontend.Conn, in frontend.Input) {
-	t.mu.Lock()
-	cfg := t.mu.amqp010
-	t.mu.Unlock()
-	cfg.Listener = kind
-	amqp010.Serve(cfg, conn, in)
-}
-
-func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend.Input) {
-	t.mu.Lock()
-	cfg := t.mu.amqp1
-	t.mu.Unlock()
-	cfg.Listener = kind
-	if m, ok := t.server.role.(*member); ok {
-		cfg.Nodes.Members = m.nodeNames
-	}
-	t.amqp1.Serve(cfg, conn, in)
 }
 
 // nodeNames returns the names of the nodes that have joined the cluster, as clients see them.

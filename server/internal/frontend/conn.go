@@ -36,13 +36,17 @@ func NewConfig(b *broker.Broker, g *Group, logger *slog.Logger) Config {
 	return Config{Broker: b, Group: g, Alarms: b.Alarms(), Logger: logger, StallTimeout: 30 * time.Minute, AuthFailureDelay: time.Second}
 }
 
-// Handler is the protocol's side of a [Conn]. The reader calls its methods, except for Woken.
+// Handler is the protocol's side of a [Conn]. The reader calls its methods.
 type Handler interface {
 	// Paused is called before the reader waits, and Resumed after it. An error from either ends the wait.
 	Paused() error
 	Resumed() error
 	// Blocked reports the alarms that block the connection, or 0 when it is unblocked.
 	Blocked(alarm.Set)
+}
+
+// Parker is a [Handler] whose idle connections have no reader.
+type Parker interface {
 	// Woken is called by the goroutine that wakes the connection. It must not block.
 	Woken()
 }
@@ -64,6 +68,8 @@ type Conn struct {
 	stopSeen   bool // Read ignores stopping
 	leaving    bool // see Leave
 
+	parks bool // the handler is a Parker; immutable
+
 	woken    atomic.Bool // the read deadline must stay in the past
 	stopping atomic.Bool
 	broken   atomic.Bool
@@ -75,7 +81,6 @@ type Conn struct {
 // reading holds the reader's state that an idle connection does not need.
 type reading struct {
 	arrival    *Arrival    // nil unless another Conn or another node has a part in the handshake
-	successor  Handler     // see HandOver
 	deadline   time.Time   // the read deadline that applies unless the reader is woken
 	stalledAt  uint64      // input offset of the incomplete frame at the last stall check, or 0
 	source     string      // [Origin.Source]
@@ -109,9 +114,10 @@ var (
 	ErrWoken = errors.New("the reader was woken")
 )
 
-// Open starts to serve nc. The caller must finish with Close, Linger or Reset.
+// Open starts to serve nc. The caller must finish with Close, Linger or Reset. h is nil if [AMQPConn.Attach] follows.
 func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	c.Config, c.net, c.handler = cfg, nc, h
+	_, c.parks = h.(Parker)
 	drained := false
 	switch nc := nc.(type) {
 	case *Relayed:
@@ -128,18 +134,6 @@ func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	c.socket.init(c.net)
 	c.socket.buffered = c.socket.buffered && !drained
 	cfg.Group.add(c)
-}
-
-// HandOver gives the connection to another protocol of the same port, once its first bytes have told which. The first handler still gets
-// the calls of Woken. The caller must have called Handshake, and must not call Shrink.
-func (c *Conn) HandOver(h Handler) { c.successor = h }
-
-// protocol returns the handler for the reader's calls.
-func (c *Conn) protocol() Handler {
-	if c.reading != nil && c.successor != nil {
-		return c.successor
-	}
-	return c.handler
 }
 
 // Facts implements [broker.Sink]. The protocol completes them before it calls [Conn.Connect].

@@ -162,5 +162,5 @@ func (c *Conn) SetBlocked(by alarm.Set) {
 	} else {
 		c.Logger().Info("connection is unblocked")
 	}
-	c.protocol().Blocked(by)
+	c.handler.Blocked(by)
 }

@@ -15,7 +15,9 @@ func (c *Conn) Wake() {
 	c.woken.Store(true) // before the deadline: see SetReadDeadline
 	c.net.SetReadDeadline(longAgo)
 	signal(c.wakeupChannel())
-	c.handler.Woken()
+	if c.parks {
+		c.handler.(Parker).Woken()
+	}
 }
 
 // Interrupt asks the reader to end the connection: reads and waits return reason from now on. Only the first reason
@@ -94,14 +96,14 @@ func (c *Conn) readError(err error) error {
 // Wait waits without reading until event is ready, the timeout passes or the reader is woken. It returns an error if
 // the connection must end. event may be nil.
 func (c *Conn) Wait(event <-chan struct{}, timeout time.Duration) error {
-	if err := c.protocol().Paused(); err != nil {
+	if err := c.handler.Paused(); err != nil {
 		return err
 	}
 	c.sleep(event, timeout)
 	if err := c.Interrupted(); err != nil {
 		return err
 	}
-	return c.protocol().Resumed()
+	return c.handler.Resumed()
 }
 
 // Pause waits without reading for all of d, unless the connection must end.

@@ -57,7 +57,7 @@ func (s *session) decodeAndExecute(a *wire.Assembly) (sync bool, err error) {
 	result, err := s.execute(m)
 	if c.answered = c.answered || sync; err == nil && result != nil {
 		s.sendCommand(&wire.ExecutionResult{CommandID: s.completion.next, Value: result})
-		err = c.out.AwaitDrain(c.Conn) // a result can be far larger than its command
+		err = c.Out.AwaitDrain(&c.Conn) // a result can be far larger than its command
 	}
 	return sync, err
 }

@@ -93,7 +93,7 @@ func (c *conn) passOnExecuted() {
 	}
 	clear(c.executed)
 	if c.executed = c.executed[:0]; sent {
-		c.out.SendNow(false)
+		c.Out.SendNow(false)
 	}
 }
 
@@ -134,7 +134,7 @@ func (s *session) completeLocked() (sent bool) {
 		return false
 	}
 	p.mu.reported = p.mu.complete
-	s.conn.out.AddConfirm(func(dst []byte) []byte { return s.framer.Append(dst, &wire.SessionCompleted{Commands: p.setLocked()}) })
+	s.conn.Out.AddConfirm(func(dst []byte) []byte { return s.framer.Append(dst, &wire.SessionCompleted{Commands: p.setLocked()}) })
 	return true
 }
 

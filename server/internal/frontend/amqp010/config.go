@@ -16,9 +16,8 @@ type Config struct {
 	MaxMessageSize int
 	// MaxHeld limits the bytes that a connection holds in incomplete commands, and those that it holds in open transactions.
 	MaxHeld int
-	// SASL configures the login mechanisms, and Listener is the kind of port that clients connect to.
-	SASL     access.SASL
-	Listener access.Listener
+	// SASL configures the login mechanisms.
+	SASL access.SASL
 	// VHost is the virtual host of clients that name none.
 	VHost string
 	// Version is shown to clients.

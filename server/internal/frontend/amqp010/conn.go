@@ -15,10 +15,9 @@ import (
 
 // conn is one connection.
 type conn struct {
-	*frontend.Conn
+	*frontend.AMQPConn
 	cfg      Config        // immutable
 	drained  chan struct{} // signals the end of a message.flush; immutable
-	out      frontend.Writer
 	requests frontend.Requests
 	draining atomic.Bool // a message.flush has not ended yet
 	silent   atomic.Bool // close was sent, and not even heartbeats may follow
@@ -29,7 +28,6 @@ type conn struct {
 		sessions map[uint16]*session
 	}
 
-	in         frontend.Input
 	nagle      frontend.NagleWatch
 	assembler  wire.Assembler
 	state      state
@@ -77,19 +75,15 @@ const (
 	ended   // nothing more is read
 )
 
-// Serve speaks AMQP 0-10 on a connection whose transport has finished its handshake. in holds the bytes that have been read, which begin
-// with the protocol header of 0-10. Serve closes the connection, and returns when both of its goroutines have ended.
-func Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
-	c := &conn{Conn: front, cfg: cfg, in: in, drained: make(chan struct{}, 1), names: make(map[string]struct{})}
+// Serve speaks AMQP 0-10, from the protocol header on. It closes the connection, and returns when both of its goroutines have ended.
+func Serve(cfg *Config, front *frontend.AMQPConn) {
+	c := &conn{AMQPConn: front, cfg: *cfg, drained: make(chan struct{}, 1), names: make(map[string]struct{})}
 	c.mu.sessions = make(map[uint16]*session)
-	c.Facts().Protocol = "AMQP 0-10"
-	c.HandOver(c)
-	c.out.Init(c.Conn, c)
-
+	c.Attach("AMQP 0-10", c)
 	c.start()
 	c.end(c.read())
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	<-c.out.Close()
+	<-c.Out.Close()
 	if c.CloseWrite(); c.state == running {
 		c.Close()
 	} else {
@@ -113,7 +107,7 @@ func (c *conn) read() error {
 }
 
 func (c *conn) readOnce() error {
-	err := c.in.Fill(c.Conn)
+	err := c.In.Fill(&c.Conn)
 	if errors.Is(err, frontend.ErrWoken) {
 		if err := c.checkStalls(); err != nil || c.PostponedBytes() == 0 {
 			return err
@@ -130,11 +124,11 @@ func (c *conn) readOnce() error {
 		c.readFailed = true
 		return err
 	}
-	if c.now = c.Config.Now(); c.nagle.NeedsAck(c.Conn, c.now) || c.answered {
+	if c.now = c.Config.Now(); c.nagle.NeedsAck(&c.Conn, c.now) || c.answered {
 		c.answered = false
 		c.QuickAck()
 	}
-	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+	if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
 		c.now = c.Config.Now()
 	}
 	if c.extendDeadline(); c.state == running {
@@ -148,7 +142,7 @@ func (c *conn) readOnce() error {
 // handleInput handles the frames that have been read.
 func (c *conn) handleInput() error {
 	for {
-		in, err := &c.in, error(nil)
+		in, err := &c.In, error(nil)
 		if c.state == running && c.Postponing() {
 			if in, err = c.NextInput(in, c, c.flush); err != nil {
 				return err
@@ -159,7 +153,7 @@ func (c *conn) handleInput() error {
 			return &closeError{code: wire.CloseFramingError, text: err.Error(), final: true}
 		}
 		if n == 0 {
-			c.in.Expect(uint64(wire.FrameSize(c.in.Unread())))
+			c.In.Expect(uint64(wire.FrameSize(c.In.Unread())))
 			return nil
 		}
 		if in.Advance(n); a != nil {
@@ -252,11 +246,11 @@ func (c *conn) finishInput() error {
 		return err
 	}
 	pending := c.assembler.Pending()
-	if pending+len(c.in.Unread()) > 0 {
+	if pending+len(c.In.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	c.Recount(&c.in, c.held+c.PostponedBytes()+max(pending-c.reserved, 0))
-	return c.out.AwaitDrain(c.Conn)
+	c.Recount(&c.In, c.held+c.PostponedBytes()+max(pending-c.reserved, 0))
+	return c.Out.AwaitDrain(&c.Conn)
 }
 
 // flush passes the staged work to the broker. If the log has no room, it waits.
@@ -284,5 +278,5 @@ func (c *conn) framer(channel uint16) wire.Framer {
 // send adds a control to the outbox.
 func (c *conn) send(channel uint16, m wire.Method) {
 	c.answered = true
-	c.out.Add(func(dst []byte) []byte { return c.framer(channel).Append(dst, m) })
+	c.Out.Add(func(dst []byte) []byte { return c.framer(channel).Append(dst, m) })
 }

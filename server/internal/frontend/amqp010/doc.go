@@ -3,7 +3,7 @@
 //
 // A session is one broker.Session. A subscription is one queue.Consumer that uses credit, and whose tag is the destination.
 //
-//	amqp010.Serve(cfg, conn, input) // once the protocol header has asked for 0-10
+//	amqp010.Serve(cfg, conn) // once the protocol header has asked for 0-10
 //
 // # Goroutines
 //

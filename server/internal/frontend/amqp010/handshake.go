@@ -22,7 +22,7 @@ const (
 
 // start answers the protocol header.
 func (c *conn) start() {
-	c.in.Advance(len(wire.ProtocolHeader))
+	c.In.Advance(len(wire.ProtocolHeader))
 	c.assembler = wire.Assembler{MaxFrameSize: handshakeSegmentMax, MaxSegmentSize: handshakeSegmentMax, MaxPending: handshakeSegmentMax}
 	c.Facts().FrameMax = wire.MinMaxFrameSize
 	if !c.MustAnswer() {
@@ -33,10 +33,10 @@ func (c *conn) start() {
 		"product": "Millrace", "version": c.cfg.Version, "platform": "Go", "cluster_name": b.Access().ClusterName(), "sync": b.SyncLevel(),
 		"qpid.features": []any{"qpid.jms-selector"},
 	})}
-	for _, m := range c.cfg.SASL.Offered(c.cfg.Listener) {
+	for _, m := range c.cfg.SASL.Offered(c.Listener) {
 		start.Mechanisms = append(start.Mechanisms, string(m))
 	}
-	c.out.Add(func(dst []byte) []byte { return c.framer(0).Append(append(dst, wire.ProtocolHeader...), start) })
+	c.Out.Add(func(dst []byte) []byte { return c.framer(0).Append(append(dst, wire.ProtocolHeader...), start) })
 }
 
 // answer sends a reply that lets the handshake go on, unless the client has had it.
@@ -109,7 +109,7 @@ func plain(v wire.Value) any {
 func (c *conn) authenticate(response []byte) error {
 	facts := c.Facts()
 	response = frontend.WithoutOwnIdentity(facts.Mechanism, response)
-	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
+	credentials, err := c.cfg.SASL.Credentials(c.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
 	credentials.Protocol = "amqp010"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
 		c.send(0, &wire.ConnectionClose{ReplyCode: wire.CloseForced, ReplyText: "Authentication failed"}) // Qpid's words
@@ -154,7 +154,7 @@ func (c *conn) open(m *wire.ConnectionOpen) error {
 	c.Logger().Debug("connection open")
 	c.send(0, &wire.ConnectionOpenOK{KnownHosts: []string{}})
 	if c.heartbeat > 0 {
-		c.out.StartHeartbeats(c.heartbeat / 2)
+		c.Out.StartHeartbeats(c.heartbeat / 2)
 	}
 	a := &c.assembler
 	a.MaxFrameSize, a.MaxSegmentSize, a.MaxBodySize, a.MaxPending = int(facts.FrameMax), segmentMax, c.cfg.MaxMessageSize, c.cfg.MaxHeld

@@ -91,7 +91,7 @@ func (s *session) hold(runs []run) {
 
 // sendCommand sends a command that is not a transfer. Any goroutine may call it.
 func (s *session) sendCommand(m wire.Method) {
-	s.conn.out.AddEncodedThenCall(s.framer.Append(nil, m), func(*frontend.Output) {
+	s.conn.Out.AddEncodedThenCall(s.framer.Append(nil, m), func(*frontend.Output) {
 		s.sending.Lock()
 		s.sending.count++
 		s.sending.Unlock()
@@ -106,13 +106,13 @@ var _ interface {
 } = (*conn)(nil)
 
 // Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.out.Deliver(ds) }
+func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
 
 // SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.out.SendLater() }
+func (c *conn) SendLater() { c.Out.SendLater() }
 
 // SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
+func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte {
@@ -125,7 +125,7 @@ func (c *conn) AppendHeartbeat(dst []byte) []byte {
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing, and gets its credit back.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 	u, unsent := subscriptionOf(d.Consumer), run{ref: uint64(d.Tag), n: 1, size: d.Size}
-	c.requests.Add(c.Conn, func() error {
+	c.requests.Add(&c.Conn, func() error {
 		u.giveBack(unsent)
 		return c.flush()
 	})

@@ -19,9 +19,6 @@ func (c *conn) Resumed() error {
 // Blocked implements [frontend.Handler]. The protocol has no way to tell the client.
 func (c *conn) Blocked(alarm.Set) {}
 
-// Woken implements [frontend.Handler]. The reader is always running, so there is nothing to do.
-func (c *conn) Woken() {}
-
 // extendDeadline gives the client two heartbeat intervals to send its next byte, or unlimited time without heartbeats.
 func (c *conn) extendDeadline() {
 	if c.state == running && c.heartbeat > 0 {
@@ -45,7 +42,7 @@ func (c *conn) retryIfFull(write func() error) error {
 
 // checkStalls closes the connection if a frame or a command has made no progress since the last check.
 func (c *conn) checkStalls() error {
-	check := c.CheckInput(len(c.in.Unread()))
+	check := c.CheckInput(len(c.In.Unread()))
 	if !check.Due || c.state != running {
 		return nil
 	}

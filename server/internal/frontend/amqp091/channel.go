@@ -90,7 +90,7 @@ func (c *conn) closeChannel(e *channelError) error {
 	c.open--
 	err := c.flush()
 	ch.release()
-	c.out.SendNotices()
+	c.Out.SendNotices()
 	c.send(e.channel, e.err.ChannelClose())
 	return err
 }
@@ -176,7 +176,7 @@ func (ch *channel) handle(f amqp.Frame) error {
 		return ch.conn.frameWhileChannelCloses(ch, f)
 	}
 	err = ch.method(m)
-	ch.conn.out.SendCancels()
+	ch.conn.Out.SendCancels()
 	return err
 }
 
@@ -294,7 +294,7 @@ func (ch *channel) returnUnroutable(p *message.Message) {
 		ch.conn.returned += len(frames)
 		ch.Return(frames)
 	default:
-		ch.conn.out.AddEncoded(ch.appendReturn(nil, p))
+		ch.conn.Out.AddEncoded(ch.appendReturn(nil, p))
 	}
 }
 
@@ -305,7 +305,7 @@ func (c *conn) sendReturns() {
 	}
 	c.returned = 0
 	for _, frames := range c.Client.TakeReturns() {
-		c.out.AddEncoded(frames)
+		c.Out.AddEncoded(frames)
 	}
 }
 

@@ -21,13 +21,11 @@ import (
 // conn is one connection. It has up to two goroutines: the writer, and the reader, which runs Serve and owns all fields
 // unless noted otherwise.
 type conn struct {
-	frontend.Conn
+	*frontend.AMQPConn
 	cfg      Config // immutable
-	out      frontend.Writer
 	scratch  []byte // for a header with a stream offset; owned by the goroutine that writes
 	requests frontend.Requests
 
-	in       frontend.Input
 	nagle    frontend.NagleWatch
 	ackRun   frontend.AckRun
 	acks     int // single acks in the current buffer
@@ -87,27 +85,12 @@ type features struct {
 	rejectsFirst bool // see rejects.go
 }
 
-// Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's
-// goroutines have ended.
-func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
-	growStack(0)
-	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
-	c.Facts().Protocol = "AMQP 0-9-1"
-	c.Open(front, nc, c)
-	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
-	if err == nil {
-		var serve func(*frontend.Conn, frontend.Input)
-		if serve, err = c.speaksOther(); serve != nil {
-			serve(&c.Conn, c.in)
-			return
-		}
-	}
-	c.out.Init(&c.Conn, c)
-
-	if err == nil {
-		err = c.handleInput()
-		c.releaseNotices()
-	}
+// Serve speaks AMQP 0-9-1, from the protocol header on. It closes the connection, and returns when both of its goroutines have ended.
+func Serve(cfg *Config, front *frontend.AMQPConn) {
+	c := &conn{AMQPConn: front, cfg: *cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
+	c.Attach("AMQP 0-9-1", c)
+	err := c.handleInput()
+	c.releaseNotices()
 	if err == nil {
 		err = c.read()
 	}
@@ -116,7 +99,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	}
 	c.end(err)
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last close or close-ok
-	written := c.out.Close()
+	written := c.Out.Close()
 	if c.state == ended {
 		c.Linger(hangUpTimeout, written)
 		return
@@ -126,15 +109,6 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	} else {
 		c.Close()
 	}
-}
-
-// growStack makes the goroutine's stack 16 KiB while it is shallow. A connection needs that much, and would otherwise have a deep stack
-// copied two or three times.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [8 << 10]byte
-	return frame[i]
 }
 
 const (
@@ -147,19 +121,19 @@ const (
 // read reads and handles frames, in any state, until the connection ends.
 func (c *conn) read() error {
 	for {
-		err, polled, delaysAcks := c.in.Fill(&c.Conn), false, false
+		err, polled, delaysAcks := c.In.Fill(&c.Conn), false, false
 		switch {
 		case err == nil:
 			c.now = c.Config.Now()
 			delaysAcks, c.expectsReply = c.nagle.NeedsAck(&c.Conn, c.now) || c.expectsReply, c.state != running
-			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+			if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
 				c.restartClock()
 			}
-			bytes := len(c.in.Unread())
+			bytes := len(c.In.Unread())
 			if err = c.afterFrame(c.requests.Handle()); err == nil {
 				err = c.handleInput()
 			}
-			c.gatherAcks(bytes - len(c.in.Unread()))
+			c.gatherAcks(bytes - len(c.In.Unread()))
 		case errors.Is(err, frontend.ErrWoken):
 			if err = c.afterFrame(c.handleRequests()); err == nil && c.PostponedBytes() > 0 {
 				c.now = c.Config.Now()
@@ -177,7 +151,7 @@ func (c *conn) read() error {
 			c.QuickAck()
 		}
 		if err == nil && c.state == running {
-			err = c.afterFrame(c.out.AwaitDrain(&c.Conn))
+			err = c.afterFrame(c.Out.AwaitDrain(&c.Conn))
 		}
 		if err != nil {
 			return err
@@ -202,7 +176,7 @@ func (c *conn) gatherAcks(handled int) {
 // no replies and does not pay for this.
 func (c *conn) holdNotices() {
 	c.holding = true
-	c.out.Hold(len(c.in.Unread()) == 0 && !c.Postponing())
+	c.Out.Hold(len(c.In.Unread()) == 0 && !c.Postponing())
 }
 
 // releaseNotices releases the held notices. It is called when all input is answered or the reader is about to wait. It
@@ -212,7 +186,7 @@ func (c *conn) releaseNotices() (sends bool) {
 		return false
 	}
 	c.holding = false
-	sends = c.out.Release()
+	sends = c.Out.Release()
 	if c.Client != nil {
 		c.Client.Handled()
 	}
@@ -232,7 +206,7 @@ func (c *conn) handleInput() error {
 		if c.framingLost {
 			return c.discardUntilCloseOk()
 		}
-		in, err := &c.in, error(nil)
+		in, err := &c.In, error(nil)
 		if c.state == running && c.Postponing() {
 			if in, err = c.NextInput(in, c, c.flushStaged); err != nil {
 				return c.fail(err)
@@ -264,7 +238,7 @@ func (c *conn) handleInput() error {
 	if err := c.afterFrame(c.keepToRate()); err != nil {
 		return err
 	}
-	if c.state == running && len(c.partial)+len(c.in.Unread()) > 0 {
+	if c.state == running && len(c.partial)+len(c.In.Unread()) > 0 {
 		c.ExpectMore()
 	}
 	var overLimit error
@@ -280,9 +254,9 @@ func (c *conn) handleInput() error {
 			return err
 		}
 	}
-	c.in.Expect(amqp.FrameSize(c.in.Unread()))
+	c.In.Expect(amqp.FrameSize(c.In.Unread()))
 	if c.state == running {
-		c.Recount(&c.in, c.heldMemory+c.PostponedBytes())
+		c.Recount(&c.In, c.heldMemory+c.PostponedBytes())
 	}
 	return nil
 }
@@ -362,7 +336,7 @@ func (c *conn) frame(f amqp.Frame) error {
 		}
 		c.holdNotices()
 		err := asReplyError(c.method(f.Payload), amqp.PeekMethod(f.Payload))
-		c.out.SendCancels()
+		c.Out.SendCancels()
 		return err
 	}
 	if c.state != running {
@@ -427,7 +401,7 @@ func (c *conn) closeConnection(e *amqp.Error) error {
 	}
 	blind := e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
 	c.closeChannels() // other clients should not wait for a close-ok that may never come
-	c.out.SendNotices()
+	c.Out.SendNotices()
 	c.send(0, c.forVersion(e.ConnectionClose()))
 	c.state = closing
 	if blind { // RabbitMQ does this to all clients when it stops
@@ -457,12 +431,12 @@ var (
 // discardUntilCloseOk discards input after framing is lost, until the input ends with close-ok. Closing the socket
 // earlier could make the peer miss our connection.close.
 func (c *conn) discardUntilCloseOk() error {
-	unread := c.in.Unread()
+	unread := c.In.Unread()
 	c.gotCloseOk = bytes.HasSuffix(unread, closeOkFrame) || c.old && bytes.HasSuffix(unread, closeOkFrameV08)
 	if c.gotCloseOk || len(unread) > 2*len(closeOkFrame) && c.ignoresClose() {
 		return frontend.ErrEnd
 	}
-	c.in.Advance(max(0, len(unread)-len(closeOkFrame)+1))
+	c.In.Advance(max(0, len(unread)-len(closeOkFrame)+1))
 	return nil
 }
 

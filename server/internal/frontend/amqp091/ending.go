@@ -36,7 +36,7 @@ func (c *conn) closeForShutdown(why error) error {
 	c.BeginClose()
 	if c.state == running {
 		c.SetReadDeadline(time.Now().Add(time.Millisecond))
-		if c.in.Fill(&c.Conn) == nil {
+		if c.In.Fill(&c.Conn) == nil {
 			_ = c.handleInput() // an error that is reported to the client changes the state
 			c.releaseNotices()
 		}

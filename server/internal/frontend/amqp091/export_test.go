@@ -21,7 +21,7 @@ func ChannelOf(s broker.Sink, number uint16) *queue.Session {
 }
 
 // ReadBuffer is the size of the read buffer of a connection that is idle.
-func ReadBuffer(s broker.Sink) int { return s.(*conn).in.Size() }
+func ReadBuffer(s broker.Sink) int { return s.(*conn).In.Size() }
 
 // ConnectionForced is what an operator's close is worded as.
 func ConnectionForced(why string) *refusal.Error {

@@ -13,7 +13,7 @@ type greeting struct {
 }
 
 func (c *conn) greeting() greeting {
-	return greeting{c.Config.Access().ClusterName(), c.cfg.Version, c.Config.SyncLevel(), c.cfg.SASL.OfferedText(c.cfg.Listener), c.old}
+	return greeting{c.Config.Access().ClusterName(), c.cfg.Version, c.Config.SyncLevel(), c.cfg.SASL.OfferedText(c.Listener), c.old}
 }
 
 type encodedGreeting struct {

@@ -1,65 +1,34 @@
 package amqp091
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// speaksOther reads the protocol header without consuming it, and returns the other front end that must answer it, or nil. AMQP 1.0 answers
-// every header except that of AMQP 0-10 and the versions of AMQP 0-9 or 0-8 (A1-HDR-02).
-func (c *conn) speaksOther() (serve func(*frontend.Conn, frontend.Input), err error) {
-	protocol, n := amqp.ParseProtocolHeader(nil)
-	for ; n == 0; protocol, n = amqp.ParseProtocolHeader(c.in.Unread()) {
-		if err := c.in.Fill(&c.Conn); err != nil && !errors.Is(err, frontend.ErrWoken) {
-			return nil, err
-		}
-	}
-	if bytes.HasPrefix(c.in.Unread(), []byte(amqp010.ProtocolHeader)) {
-		return c.cfg.AMQP010, nil
-	}
-	switch protocol {
-	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
-		return nil, nil
-	case amqp.ProtocolAMQP10SASL:
-	case amqp.ProtocolTLS:
-		c.Logger().Warn("a TLS client connected to a port without TLS")
-	case amqp.ProtocolAMQP10:
-		c.Logger().Warn("an AMQP 1.0 client connected without SASL; enable SASL in the client")
-	default:
-		c.Logger().Warn("client does not speak AMQP 0-9-1", "speaks", protocol.String())
-	}
-	if bytes.HasPrefix(c.in.Unread(), []byte(amqp.ProtocolHeader[:7])) {
-		return nil, nil
-	}
-	return c.cfg.AMQP1, nil
-}
-
 // protocolHeader handles the first eight bytes; done is false until all of them have arrived.
 func (c *conn) protocolHeader() (done bool, err error) {
-	protocol, n := amqp.ParseProtocolHeader(c.in.Unread())
+	protocol, n := amqp.ParseProtocolHeader(c.In.Unread())
 	if n == 0 {
 		return false, nil
 	}
 	switch protocol {
 	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
-		c.in.Advance(n)
+		c.In.Advance(n)
 		c.old = protocol == amqp.ProtocolAMQP08
 		if c.holdNotices(); c.MustAnswer() {
 			start := c.greeting().frame()
-			c.out.Add(func(dst []byte) []byte { return append(dst, start...) })
+			c.Out.Add(func(dst []byte) []byte { return append(dst, start...) })
 		}
 		c.state = awaitStartOk
 		return true, nil
 	}
-	c.out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02
+	c.Out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02
 	return false, frontend.ErrEnd
 }
 
@@ -96,7 +65,7 @@ func (c *conn) method(payload []byte) error {
 			}
 		}
 		c.closeChannels() // before the reply, so exclusive queue names are free when the client sees it (ERR-08)
-		c.out.SendNotices()
+		c.Out.SendNotices()
 		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
 		c.state = ended
 		return frontend.ErrEnd
@@ -125,7 +94,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	c.features.rejectsFirst = m.ClientProperties["product"] == pikaProduct
 	c.features.tickets, _ = m.ClientProperties[amqp.TransferProperty].(bool)
 	c.Facts().Mechanism, c.Facts().Properties = m.Mechanism, m.ClientProperties
-	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, m.Mechanism, m.Response, c.Facts().VerifiedCertificate())
+	credentials, err := c.cfg.SASL.Credentials(c.Listener, m.Mechanism, m.Response, c.Facts().VerifiedCertificate())
 	credentials.Protocol = "amqp091"
 	switch c.login, err = c.Login(credentials, err); {
 	case errors.Is(err, frontend.ErrLoginRefused) && c.features.authClose: // CONN-06, CONN-07
@@ -184,7 +153,7 @@ func (c *conn) tuneOk(m *amqp.ConnectionTuneOk) error {
 	c.frameMax = m.FrameMax
 	c.heartbeat = time.Duration(m.Heartbeat) * time.Second
 	if c.heartbeat > 0 {
-		c.out.StartHeartbeats(c.heartbeat / 2) // CONN-16
+		c.Out.StartHeartbeats(c.heartbeat / 2) // CONN-16
 	}
 	c.state = awaitOpen
 	return nil

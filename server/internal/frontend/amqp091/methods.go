@@ -75,7 +75,7 @@ func (ch *channel) close() error {
 	ch.release()
 	ch.conn.dropChannel(ch.Number)
 	ch.conn.open--
-	ch.conn.out.SendNotices()
+	ch.conn.Out.SendNotices()
 	ch.reply(&amqp.ChannelCloseOk{})
 	return nil
 }

@@ -39,7 +39,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		}
 	}
 	if ch.consumers[tag] != nil {
-		ch.conn.out.SendCancels() // send the old consumer's cancel before its tag is reused
+		ch.conn.Out.SendCancels() // send the old consumer's cancel before its tag is reused
 	}
 	consumer := &queue.Consumer{
 		Tag: tag, Session: ch.Session.Session, NoAck: m.NoAck, Exclusive: m.Exclusive,

@@ -42,7 +42,7 @@ func (ch *channel) txCommit(m *amqp.TxCommit) error {
 		return err
 	}
 	if len(ch.returns) > 0 {
-		ch.conn.out.AddEncoded(ch.returns)
+		ch.conn.Out.AddEncoded(ch.returns)
 	}
 	ch.returns = nil
 	ch.conn.releaseHeld(ch)

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 )
 
@@ -99,6 +100,10 @@ func (s *server) dialFrom(t testing.TB, from net.Addr) *peer {
 	return s.speak(t, mine, theirs)
 }
 
+func serve(front *frontend.Config, cfg amqp091.Config, nc net.Conn) {
+	amqpmux.Mux{}.Serve(front, &amqpmux.Config{AMQP091: cfg}, 0, nc)
+}
+
 // speak serves a connection of which the test has the other end.
 func (s *server) speak(t testing.TB, mine, theirs net.Conn) *peer {
 	p := &peer{t: t, nc: mine, ended: make(chan struct{}), eventTimeout: s.eventTimeout}
@@ -107,7 +112,7 @@ func (s *server) speak(t testing.TB, mine, theirs net.Conn) *peer {
 	front, cfg := s.front, s.cfg
 	s.running.Go(func() {
 		defer close(p.ended)
-		amqp091.Serve(&front, cfg, theirs)
+		serve(&front, cfg, theirs)
 	})
 	t.Cleanup(func() {
 		mine.Close()

@@ -46,7 +46,7 @@ type progress struct {
 
 // checkStalls returns a connection error if a frame or message has made no progress since the last check.
 func (c *conn) checkStalls() error {
-	check, timeout := c.CheckInput(len(c.in.Unread())), c.Config.StallTimeout
+	check, timeout := c.CheckInput(len(c.In.Unread())), c.Config.StallTimeout
 	if !check.Due || c.state != running {
 		return nil
 	}

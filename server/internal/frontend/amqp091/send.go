@@ -19,14 +19,14 @@ var _ interface {
 
 // send adds a method frame to the outbox.
 func (c *conn) send(channel uint16, m amqp.Method) {
-	c.out.Add(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, m) })
+	c.Out.Add(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, m) })
 }
 
 // SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.out.SendLater() }
+func (c *conn) SendLater() { c.Out.SendLater() }
 
 // SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
+func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte { return amqp.AppendHeartbeat(dst) }
@@ -132,11 +132,11 @@ func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 }
 
 // Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.out.Deliver(ds) }
+func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
 
 // Confirm implements [broker.Sink].
 func (c *conn) Confirm(channel uint16, seq uint64, multiple bool) {
-	c.out.AddConfirm(func(dst []byte) []byte {
+	c.Out.AddConfirm(func(dst []byte) []byte {
 		ack := amqp.BasicAck{DeliveryTag: seq, Multiple: multiple}
 		start := len(dst)
 		return amqp.EndFrame(ack.Append(amqp.BeginFrame(dst, amqp.FrameMethod, channel)), start)
@@ -144,19 +144,19 @@ func (c *conn) Confirm(channel uint16, seq uint64, multiple bool) {
 }
 
 // Return implements [broker.Replier].
-func (c *conn) Return(frames []byte) { c.out.AddReturn(frames) }
+func (c *conn) Return(frames []byte) { c.Out.AddReturn(frames) }
 
 // Refuse implements [broker.Sink].
 func (c *conn) Refuse(channel uint16, seq uint64) {
-	c.out.AddConfirm(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, &amqp.BasicNack{DeliveryTag: seq}) })
+	c.Out.AddConfirm(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, &amqp.BasicNack{DeliveryTag: seq}) })
 }
 
 // Reply implements [broker.Replier]. The reply is dropped if the requester is not reading and its outbox is full.
 func (c *conn) Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte) {
-	if c.out.Full() {
+	if c.Out.Full() {
 		return
 	}
-	c.out.AddMessage(func(dst []byte) []byte {
+	c.Out.AddMessage(func(dst []byte) []byte {
 		start := len(dst)
 		dst = amqp.AppendDeliver(amqp.BeginFrame(dst, amqp.FrameMethod, channel), consumer, uint64(tag), false, keys)
 		return amqp.EndFrame(dst, start)
@@ -180,7 +180,7 @@ func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []b
 // Cancel implements [broker.Sink].
 func (c *conn) Cancel(channel uint16, consumer string) {
 	if c.features.cancelNotify {
-		c.out.AddCancel(func(dst []byte) []byte {
+		c.Out.AddCancel(func(dst []byte) []byte {
 			return amqp.AppendMethod(dst, channel, &amqp.BasicCancel{ConsumerTag: consumer, NoWait: true})
 		})
 	}

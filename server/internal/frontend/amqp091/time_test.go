@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // inFakeTime runs a test whose clock advances when all goroutines are blocked.
@@ -70,7 +69,7 @@ func TestTLSHandshakeMustEndInTime(t *testing.T) { // HDR-05
 		mine, theirs := net.Pipe()
 		start, ended := time.Now(), make(chan struct{})
 		go func() {
-			amqp091.Serve(&s.front, s.cfg, tls.Server(theirs, &tls.Config{}))
+			serve(&s.front, s.cfg, tls.Server(theirs, &tls.Config{}))
 			close(ended)
 		}()
 		<-ended
@@ -224,7 +223,7 @@ func TestStopSpeaksToEveryoneAndWaitsForNobodyLong(t *testing.T) { // 4.5
 		stuck := make(chan struct{})
 		s.running.Go(func() { // does not read the server's close
 			defer close(stuck)
-			amqp091.Serve(&s.front, s.cfg, theirs)
+			serve(&s.front, s.cfg, theirs)
 		})
 		mine.Write([]byte(amqp.ProtocolHeader))
 		synctest.Wait()

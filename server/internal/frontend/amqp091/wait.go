@@ -46,9 +46,6 @@ func (c *conn) Blocked(by alarm.Set) {
 	}
 }
 
-// Woken implements [frontend.Handler]. The reader is always running, so there is nothing to do.
-func (c *conn) Woken() {}
-
 // awaitAlarms flushes the staged messages and then handles nothing more, even from the read buffer, until no alarm is
 // active (CONN-20, CONN-22).
 func (c *conn) awaitAlarms() error {

@@ -37,7 +37,7 @@ func (s *session) hold(w waiting) {
 		return
 	}
 	if s.SetStalled(true); g.room() > 0 {
-		s.conn.out.AddCall(s.sendBacklog)
+		s.conn.Out.AddCall(s.sendBacklog)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 )
 
 // inFakeTime runs a test whose clock advances when all its goroutines wait. The broker runs outside the bubble, so the test must not
@@ -26,8 +26,7 @@ func inFakeTime(t *testing.T, test func(t *testing.T, dial func() *peer.Conn)) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	s, cfg := amqp1.New(b), amqp1.Config{SASL: access.SASL{Mechanisms: []access.Mechanism{access.Plain}}}.WithDefaults()
-	port := amqp091.Config{AMQP1: func(c *frontend.Conn, in frontend.Input) { s.Serve(cfg, c, in) }}.WithDefaults()
+	mux, cfg := amqpmux.New(b), amqp1.Config{SASL: access.SASL{Mechanisms: []access.Mechanism{access.Plain}}}.WithDefaults()
 	synctest.Test(t, func(t *testing.T) {
 		front := frontend.NewConfig(b, new(frontend.Group), slog.New(slog.DiscardHandler))
 		test(t, func() *peer.Conn {
@@ -35,7 +34,7 @@ func inFakeTime(t *testing.T, test func(t *testing.T, dial func() *peer.Conn)) {
 			served := make(chan struct{})
 			go func() {
 				defer close(served)
-				amqp091.Serve(&front, port, theirs)
+				mux.Serve(&front, &amqpmux.Config{AMQP1: cfg}, 0, theirs)
 			}()
 			t.Cleanup(func() { <-served })
 			c := peer.New(t, ours)

@@ -18,17 +18,14 @@ type Config struct {
 	FrameMax uint32
 	// Heartbeat is how long a client may send nothing (A1-CONN-08). A negative value is no limit.
 	Heartbeat time.Duration
-	// HandshakeTimeout limits the time from the TCP connection to the open frame (A1-HDR-04).
-	HandshakeTimeout time.Duration
 	// TransactionTimeout is how long a transaction may be open; 0 is no limit.
 	TransactionTimeout time.Duration
 	// MaxMessageSize is the largest message accepted, in bytes.
 	MaxMessageSize uint64
 	// MaxHeld limits the bytes that a connection holds in incomplete messages and open transactions.
 	MaxHeld int
-	// SASL configures the login mechanisms, and Listener is the kind of port that clients connect to.
-	SASL     access.SASL
-	Listener access.Listener
+	// SASL configures the login mechanisms.
+	SASL access.SASL
 	// VHost is the virtual host of clients that name none.
 	VHost string
 	// Version is shown to clients.
@@ -49,7 +46,6 @@ func (c Config) WithDefaults() Config {
 	c.IncomingWindow = cmp.Or(c.IncomingWindow, 2048)
 	c.FrameMax = cmp.Or(c.FrameMax, 131072)
 	c.Heartbeat = cmp.Or(c.Heartbeat, 60*time.Second)
-	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
 	c.MaxMessageSize = cmp.Or(c.MaxMessageSize, 16<<20)
 	c.MaxHeld = cmp.Or(c.MaxHeld, max(64<<20, 2*int(c.MaxMessageSize)))
 	c.VHost = cmp.Or(c.VHost, "/")

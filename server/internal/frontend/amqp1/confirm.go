@@ -85,7 +85,7 @@ func (c *conn) Confirm(channel uint16, seq uint64, _ bool) {
 	f := &s.confirms
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	c.out.AddConfirm(func(dst []byte) []byte {
+	c.Out.AddConfirm(func(dst []byte) []byte {
 		rest := f.mu.waiting
 		for len(rest) > 0 && rest[0].seq <= seq {
 			var done run

@@ -15,10 +15,9 @@ import (
 
 // conn is one connection.
 type conn struct {
-	*frontend.Conn
+	*frontend.AMQPConn
 	server   *Server // immutable
 	cfg      Config  // immutable
-	out      frontend.Writer
 	requests frontend.Requests
 	silent   atomic.Bool  // close was sent, and not even heartbeats may follow
 	unqueued atomic.Int64 // bytes of direct replies and management responses in the outbox
@@ -33,7 +32,6 @@ type conn struct {
 	frameMax, peerFrameMax uint32
 	channelMax             uint16
 
-	in         frontend.Input
 	nagle      frontend.NagleWatch
 	state      state
 	mechanism  wire.Symbol // while a challenge waits for its response
@@ -106,7 +104,7 @@ func (c *conn) read() error {
 }
 
 func (c *conn) readOnce() error {
-	err := c.in.Fill(c.Conn)
+	err := c.In.Fill(&c.Conn)
 	if errors.Is(err, frontend.ErrWoken) {
 		return c.checkStalls()
 	}
@@ -114,11 +112,11 @@ func (c *conn) readOnce() error {
 		c.readFailed = true
 		return err
 	}
-	if c.now = c.Config.Now(); c.nagle.NeedsAck(c.Conn, c.now) || c.answered {
+	if c.now = c.Config.Now(); c.nagle.NeedsAck(&c.Conn, c.now) || c.answered {
 		c.answered = false
 		c.QuickAck()
 	}
-	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+	if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
 		c.now = c.Config.Now()
 	}
 	if c.extendDeadline(); c.state == running {
@@ -137,13 +135,13 @@ func (c *conn) handleInput() error {
 				return err
 			}
 		}
-		f, n, err := wire.ParseFrame(c.in.Unread(), c.frameMax)
+		f, n, err := wire.ParseFrame(c.In.Unread(), c.frameMax)
 		if err == nil && n == 0 {
-			c.in.Expect(uint64(wire.FrameSize(c.in.Unread())))
+			c.In.Expect(uint64(wire.FrameSize(c.In.Unread())))
 			return nil
 		}
 		if err == nil {
-			c.in.Advance(n)
+			c.In.Advance(n)
 			err = c.frame(f)
 		}
 		if err == nil && c.state == running {
@@ -191,13 +189,13 @@ func (c *conn) finishInput() error {
 	if err := c.checkStorage(); err != nil {
 		return err
 	}
-	if err := c.out.AwaitDrain(c.Conn); err != nil {
+	if err := c.Out.AwaitDrain(&c.Conn); err != nil {
 		return err
 	}
-	if c.partial+len(c.in.Unread()) > 0 {
+	if c.partial+len(c.In.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	c.Recount(&c.in, 0)
+	c.Recount(&c.In, 0)
 	return c.requests.Handle()
 }
 
@@ -261,5 +259,5 @@ func (c *conn) connectionFrame(f wire.Frame, body *wire.Body) error {
 
 // send adds a frame to the outbox.
 func (c *conn) send(channel uint16, p wire.Performative) {
-	c.out.Add(func(dst []byte) []byte { return wire.AppendFrame(dst, channel, p) })
+	c.Out.Add(func(dst []byte) []byte { return wire.AppendFrame(dst, channel, p) })
 }

@@ -160,7 +160,7 @@ func (l *link) stopConsumer() {
 	} else if s.replies[l.tag()] == l {
 		l.stopReplies()
 	}
-	c.out.AddCall(func(out *output) { s.dropBacklog(out, l) })
+	c.Out.AddCall(func(out *output) { s.dropBacklog(out, l) })
 }
 
 // cancel ends the consumer of a link that has been stopped. Its deliveries must have been returned first, or the next single active
@@ -233,7 +233,7 @@ func (l *link) report(r *queue.CreditReport) {
 		}
 		s.appendFlow(out, &f)
 	}
-	s.conn.out.AddCall(func(out *output) {
+	s.conn.Out.AddCall(func(out *output) {
 		switch {
 		case l.stopped.Load():
 		case r.Drained:

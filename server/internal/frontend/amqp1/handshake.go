@@ -31,12 +31,12 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	if c.state == awaitHeader {
 		want = wire.HeaderAMQP
 	}
-	got := c.in.Unread()
+	got := c.In.Unread()
 	if len(got) < len(want) {
 		return false, nil
 	}
 	if c.MustAnswer() {
-		c.out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
+		c.Out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
 	}
 	if string(got[:len(want)]) != want {
 		if c.state == awaitHeader { // the caller of Serve has logged the first one
@@ -44,13 +44,13 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		}
 		return false, frontend.ErrEnd
 	}
-	c.in.Advance(len(want))
+	c.In.Advance(len(want))
 	if c.state == awaitHeader {
 		c.state = awaitOpen
 		return true, nil
 	}
 	var offer wire.SASLMechanisms
-	for _, m := range c.cfg.SASL.Offered(c.cfg.Listener) {
+	for _, m := range c.cfg.SASL.Offered(c.Listener) {
 		offer.Mechanisms = append(offer.Mechanisms, wire.Symbol(m))
 	}
 	c.answer(&offer)
@@ -78,7 +78,7 @@ func (c *conn) authenticate(response []byte) error {
 	facts := c.Facts()
 	facts.Mechanism = string(c.mechanism)
 	response = frontend.WithoutOwnIdentity(facts.Mechanism, response)
-	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
+	credentials, err := c.cfg.SASL.Credentials(c.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
 	credentials.Protocol = "amqp10"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
 		if !c.MustAnswer() { // a reception has accepted the login, so the client waits for open
@@ -131,7 +131,7 @@ func (c *conn) open(open *wire.Open, size int) error {
 	c.Logger().Debug("connection open")
 	c.send(0, c.answerOpen(sole))
 	if open.IdleTimeOut > 0 {
-		c.out.StartHeartbeats(time.Duration(open.IdleTimeOut) * time.Millisecond / 2)
+		c.Out.StartHeartbeats(time.Duration(open.IdleTimeOut) * time.Millisecond / 2)
 	}
 	c.state, c.frameMax = running, c.cfg.FrameMax
 	c.SetReadDeadline(time.Time{})

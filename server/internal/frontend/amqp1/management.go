@@ -90,7 +90,7 @@ func (l *link) manage(request *wire.Sections) error {
 	l.answer(nil, accepted)
 	to.consumer.responses = max(to.consumer.responses, to.count.Load()) + 1
 	c.unqueued.Add(int64(len(response)))
-	c.out.AddCall(func(out *output) {
+	c.Out.AddCall(func(out *output) {
 		c.unqueued.Add(-int64(len(response)))
 		s.sendUnqueued(out, to, response)
 	})

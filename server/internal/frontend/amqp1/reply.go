@@ -64,7 +64,7 @@ func (s *session) sendReplies(seq uint64) {
 	defer s.confirms.mu.Unlock()
 	held, n := &s.confirms.mu.replies, 0
 	for ; n < len(*held) && (*held)[n].after <= seq; n++ {
-		s.conn.out.AddCall((*held)[n].send)
+		s.conn.Out.AddCall((*held)[n].send)
 	}
 	*held = slices.Delete(*held, 0, n)
 }
@@ -106,13 +106,13 @@ func (c *conn) Reply(channel uint16, tag string, _ queue.Tag, _ amqp.Keys, conte
 	case len(held) > 0: // replies keep their order
 		f.mu.replies = append(held, heldReply{held[len(held)-1].after, send})
 	default:
-		c.out.AddCall(send)
+		c.Out.AddCall(send)
 	}
 }
 
 // admitUnqueued counts a message for the outbox that is in no queue. It returns false if the client has left too many unread.
 func (c *conn) admitUnqueued(size int) bool {
-	if c.unqueued.Load() > maxUnqueued || c.out.Full() {
+	if c.unqueued.Load() > maxUnqueued || c.Out.Full() {
 		return false
 	}
 	c.unqueued.Add(int64(size))

@@ -11,7 +11,7 @@ import (
 )
 
 // request has the reader call do. There is at most one request for each link, session, transaction or delivery.
-func (c *conn) request(do func() error) { c.requests.Add(c.Conn, do) }
+func (c *conn) request(do func() error) { c.requests.Add(&c.Conn, do) }
 
 // gone detaches the link because its node has gone. Any goroutine may call it.
 func (l *link) gone(why *wire.Error) { l.session.conn.request(func() error { return l.fail(why) }) }
@@ -66,7 +66,7 @@ func (c *conn) CloseSession(closed *queue.Session, why *refusal.Error) {
 func (c *conn) TakenBack(of *queue.Consumer, tag queue.Tag) {
 	l := linkOf(of)
 	l.consumer.timedOut.Store(uint64(tag))
-	c.out.AddCall(func(out *output) {
+	c.Out.AddCall(func(out *output) {
 		s := l.session
 		switch id, sent := s.sending.ids.idOf(tag); {
 		case l.stopped.Load(), sent && l.settleMode == wire.Settled:

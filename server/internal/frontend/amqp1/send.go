@@ -47,7 +47,7 @@ func (s *session) setRemoteWindow(next, window uint32) bool {
 	end := sent + uint64(window)
 	end -= min(uint64(behind), end)
 	if s.extendWindow(int64(end - g.limit.Swap(end))); g.stalled.Load() { // hold checks the limit after it has set the flag
-		s.conn.out.AddCall(s.sendBacklog)
+		s.conn.Out.AddCall(s.sendBacklog)
 	}
 	return true
 }
@@ -55,7 +55,7 @@ func (s *session) setRemoteWindow(next, window uint32) bool {
 // extendWindow corrects the broker's idea of the client's window: see [queue.Window]. The reader or the writer calls it.
 func (s *session) extendWindow(frames int64) {
 	if frames != 0 && s.Window.Extend(frames) {
-		s.conn.out.AddCall(func(*output) { s.conn.Client.Resume() })
+		s.conn.Out.AddCall(func(*output) { s.conn.Client.Resume() })
 	}
 }
 
@@ -76,13 +76,13 @@ var _ interface {
 } = (*conn)(nil)
 
 // Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.out.Deliver(ds) }
+func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
 
 // SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.out.SendLater() }
+func (c *conn) SendLater() { c.Out.SendLater() }
 
 // SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
+func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte {

@@ -29,23 +29,17 @@ func New(b *broker.Broker) *Server {
 	return s
 }
 
-// Receive is [Server.Serve] for a connection at a [frontend.Reception], which ends before it needs anything of a server.
-func Receive(cfg Config, front *frontend.Conn, in frontend.Input) { new(Server).Serve(cfg, front, in) }
-
-// Serve speaks AMQP 1.0 on a connection whose transport has finished its handshake. in holds the bytes that have been read, from the protocol
-// header on. Serve closes the connection, and returns when both of its goroutines have ended.
-func (s *Server) Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
-	c := &conn{Conn: front, server: s, cfg: cfg, in: in, frameMax: initialFrameMax, peerFrameMax: wire.MinMaxFrameSize}
+// Serve speaks AMQP 1.0, from the protocol header on. It closes the connection, and returns when both of its goroutines have ended.
+// s may be nil at a [frontend.Reception].
+func (s *Server) Serve(cfg *Config, front *frontend.AMQPConn) {
+	c := &conn{AMQPConn: front, server: s, cfg: *cfg, frameMax: initialFrameMax, peerFrameMax: wire.MinMaxFrameSize}
 	c.mu.sessions = make(map[uint16]*session)
 	c.inbound = message.AMQP1{DurableDefault: cfg.DurableDefault, OmitSections: cfg.OmitSections}
 	c.outbound = c.inbound
-	c.Facts().Protocol = "AMQP 1-0"
-	c.HandOver(c)
-	c.out.Init(c.Conn, c)
-
+	c.Attach("AMQP 1-0", c)
 	c.end(c.read())
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	<-c.out.Close()
+	<-c.Out.Close()
 	c.CloseWrite()
 	c.Linger(c.lingerTime(), nil)
 }

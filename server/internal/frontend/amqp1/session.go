@@ -226,7 +226,7 @@ func (s *session) release(how ending) (err error) {
 		err = errors.Join(err, l.close(false))
 		s.dropLink(l)
 	}
-	c.out.AddCall(s.sending.close)
+	c.Out.AddCall(s.sending.close)
 	return err
 }
 
@@ -281,7 +281,7 @@ func (s *session) grantWindow() {
 // sendFlow sends f with the session's state, after renewing the incoming window.
 func (s *session) sendFlow(f wire.Flow) {
 	s.grantWindow()
-	s.conn.out.AddCall(func(out *output) { s.appendFlow(out, &f) })
+	s.conn.Out.AddCall(func(out *output) { s.appendFlow(out, &f) })
 }
 
 // countTransfer takes a transfer frame out of the incoming window, and reports whether it fitted.

@@ -12,9 +12,6 @@ func (c *conn) Resumed() error {
 	return c.CheckBlockedClient()
 }
 
-// Woken implements [frontend.Handler]. The reader is always running, so there is nothing to do.
-func (c *conn) Woken() {}
-
 // extendDeadline gives the client the idle time-out to send its next byte.
 func (c *conn) extendDeadline() {
 	if c.state == running && c.cfg.Heartbeat >= 0 {
@@ -24,7 +21,7 @@ func (c *conn) extendDeadline() {
 
 // checkStalls ends what has made no progress since the last check: the connection for a frame, and the link for a message.
 func (c *conn) checkStalls() error {
-	check, timeout := c.CheckInput(len(c.in.Unread())), c.Config.StallTimeout
+	check, timeout := c.CheckInput(len(c.In.Unread())), c.Config.StallTimeout
 	if !check.Due || c.state != running {
 		return nil
 	}

@@ -101,7 +101,7 @@ func (c *conn) Resumed() error { return nil }
 // Blocked implements [frontend.Handler]. MQTT has no packet for it.
 func (c *conn) Blocked(alarm.Set) {}
 
-// Woken implements [frontend.Handler].
+// Woken implements [frontend.Parker].
 func (c *conn) Woken() { c.server.parking.wake(c) }
 
 // drop counts a message that could not be delivered or retained, and logs at most once a minute.

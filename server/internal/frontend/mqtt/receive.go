@@ -40,9 +40,6 @@ func (c *arriving) Resumed() error { return nil }
 // Blocked implements [frontend.Handler].
 func (c *arriving) Blocked(alarm.Set) {}
 
-// Woken implements [frontend.Handler].
-func (c *arriving) Woken() {}
-
 // first refers the client, or returns nil if its first packet is incomplete.
 func (c *arriving) first(cfg *Config) error {
 	data := c.in.Unread()

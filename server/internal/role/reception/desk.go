@@ -8,9 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 )
 
@@ -31,9 +29,7 @@ type Settings struct {
 	// MQTT is nil for a port that serves AMQP. Otherwise the other fields are ignored.
 	MQTT     *mqtt.Config
 	Listener access.Listener
-	AMQP091  amqp091.Config
-	AMQP1    amqp1.Config
-	AMQP010  amqp010.Config
+	AMQP     *amqpmux.Config
 }
 
 // Desk receives the clients of one node. It is safe for concurrent use.
@@ -59,19 +55,12 @@ func (d *Desk) Receive(directory *access.Control, s *Settings, conn net.Conn) *f
 	if s.MQTT != nil {
 		mqtt.Receive(front, s.MQTT, arrival)
 	} else {
-		receiveAMQP(front, *s, arrival)
+		amqpmux.Mux{}.Serve(front, s.AMQP, s.Listener, arrival)
 	}
 	if !arrival.Referred {
 		return nil
 	}
 	return arrival
-}
-
-func receiveAMQP(front *frontend.Config, s Settings, arrival *frontend.Arrival) {
-	s.AMQP091.Listener, s.AMQP1.Listener, s.AMQP010.Listener = s.Listener, s.Listener, s.Listener
-	s.AMQP091.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { amqp1.Receive(s.AMQP1, conn, in) }
-	s.AMQP091.AMQP010 = func(conn *frontend.Conn, in frontend.Input) { amqp010.Serve(s.AMQP010, conn, in) }
-	amqp091.Serve(front, s.AMQP091, arrival)
 }
 
 // Stop ends the handshakes in progress, and later ones, as a broker's shutdown does. It does not wait.

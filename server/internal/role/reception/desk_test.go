@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
 	wireMQTT "github.com/millrace-mq/millrace/server/mqtt"
@@ -81,16 +82,14 @@ func TestClientGetsTheSameAnswersAsWithoutADesk(t *testing.T) {
 	}()
 	front := frontend.NewConfig(b, &conns, slog.New(slog.DiscardHandler))
 	front.AuthFailureDelay = -1
-	settings := reception.Settings{
+	settings := reception.Settings{AMQP: &amqpmux.Config{
 		AMQP091: amqp091.Config{}.WithDefaults(), AMQP1: amqp1.Config{}.WithDefaults(), AMQP010: amqp010.Config{SessionMax: 1},
-	}
-	modern, cfg := amqp1.New(b), settings.AMQP091
-	cfg.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { modern.Serve(settings.AMQP1, conn, in) }
-	cfg.AMQP010 = func(conn *frontend.Conn, in frontend.Input) { amqp010.Serve(settings.AMQP010, conn, in) }
+	}}
+	mux := amqpmux.New(b)
 	desk := reception.New(reception.Config{NodeName: b.NodeName(), SyncLevel: b.SyncLevel(), Logger: front.Logger})
 
 	for protocol, script := range scripts {
-		settings, serve := settings, func(conn net.Conn) { amqp091.Serve(&front, cfg, conn) }
+		settings, serve := settings, func(conn net.Conn) { mux.Serve(&front, settings.AMQP, settings.Listener, conn) }
 		if protocol == "MQTT" {
 			settings.MQTT, serve = new(mqtt.Config{}.WithDefaults()), func(conn net.Conn) { devices.Serve(&front, conn) }
 		}
