@@ -132,10 +132,7 @@ func (r *request) lacksQueue(vhost, name string) bool {
 		v, _ := r.api.Broker.Access().VHost(vhost)
 		return !v.Remote
 	}
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
-	_, ok := h.Topology.Router.Queue(name)
-	return !ok
+	return h.QueueNamed(name) == nil
 }
 
 // checkImportedBridges refuses an import with a bridge that is malformed or may not reach its host.

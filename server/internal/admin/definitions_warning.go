@@ -70,9 +70,7 @@ func (r *request) policyRevert(d *definitions.Definitions, name string, operator
 	if at < 0 || err != nil {
 		return ""
 	}
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
-	present, exists := h.Topology.Policies.Policy(name, operator)
+	present, exists := h.PolicyNamed(name, operator)
 	if !exists {
 		return fmt.Sprintf("recreate policy %q", name)
 	}
@@ -87,8 +85,6 @@ func (r *request) bindingRevert(d *definitions.Definitions) string {
 	if err != nil {
 		return ""
 	}
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
 	for _, b := range d.Bindings {
 		if b.VHost != h.Name || b.Source != r.names["exchange"] || b.Destination != r.names["destination"] {
 			continue
@@ -97,7 +93,7 @@ func (r *request) bindingRevert(d *definitions.Definitions) string {
 		if b.ToExchange {
 			defined.DestinationKind = router.ToExchange
 		}
-		if !h.Topology.Router.HasBinding(defined) {
+		if !h.HasBinding(defined) {
 			return fmt.Sprintf("recreate the binding from %q to %q", b.Source, b.Destination)
 		}
 	}

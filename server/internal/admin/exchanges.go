@@ -83,9 +83,7 @@ func (r *request) exchange() (router.Exchange, error) {
 	if err != nil {
 		return router.Exchange{}, err
 	}
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
-	x, ok := h.Topology.Router.Exchange(r.exchangeName("exchange"))
+	x, ok := h.ExchangeNamed(r.exchangeName("exchange"))
 	if !ok {
 		return x, notFound
 	}
@@ -233,16 +231,14 @@ func (r *request) ends() (router.Binding, error) {
 	if err != nil {
 		return b, err
 	}
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
-	if _, ok := h.Topology.Router.Exchange(b.Source); !ok {
+	if _, ok := h.ExchangeNamed(b.Source); !ok {
 		return b, r.api.Broker.In(h).NoExchange(b.Source)
 	}
 	if b.DestinationKind == router.ToExchange {
-		if _, ok := h.Topology.Router.Exchange(b.Destination); !ok {
+		if _, ok := h.ExchangeNamed(b.Destination); !ok {
 			return b, r.api.Broker.In(h).NoExchange(b.Destination)
 		}
-	} else if _, ok := h.Topology.Router.Queue(b.Destination); !ok {
+	} else if h.QueueNamed(b.Destination) == nil {
 		return b, r.api.Broker.In(h).NoQueue(b.Destination)
 	}
 	return b, nil

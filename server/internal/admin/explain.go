@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -43,11 +42,7 @@ func explainRoute(r *request) (any, error) {
 	if topic := inquiry.Subject.HeaderTopic(); topic != nil && r.isMQTTExchange(x.Name) {
 		inquiry.Message.ExtraKeys = [][]byte{[]byte(message.BindingKey(string(topic)))}
 	}
-	var found router.Explanation[*queue.Queue]
-	err = inquiry.Ask(host, func() (err error) {
-		found, err = host.Topology.Router.Explain(&inquiry.Message)
-		return err
-	})
+	found, err := host.Explain(&inquiry)
 	if err != nil {
 		return nil, err
 	}

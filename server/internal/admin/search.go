@@ -160,14 +160,11 @@ func (s *restrictedSearch) findQueues(ctx context.Context) error {
 		if len(s.vhosts) > 0 && !slices.Contains(s.vhosts, h.Name) || !s.r.mayEnter(h.Name) {
 			continue
 		}
-		var candidates []*queue.Queue // a permission check may wait for a login service, so it comes after the lock
-		for q := range h.QueuesInTurn {
-			if q.Rules().Holds == queue.ForConsumers && !q.Exclusive && (len(s.names) == 0 || slices.Contains(s.names, q.Name)) {
-				candidates = append(candidates, q)
-			}
-		}
 		permits := s.r.permits(h.Name)
-		for _, q := range candidates {
+		for q, length := range h.QueueLengths() {
+			if length.Holds != queue.ForConsumers || q.Exclusive || len(s.names) > 0 && !slices.Contains(s.names, q.Name) {
+				continue
+			}
 			if err := ctx.Err(); err != nil {
 				return err
 			}

@@ -75,12 +75,8 @@ func (j *job) store(key string, value []byte) {
 
 // stateKeys returns the keys of a virtual host's client state that have a prefix.
 func stateKeys(vh *broker.VHost, prefix schema.KeyPrefix) (keys []string) {
-	vh.LockQueues()
-	defer vh.UnlockQuiet()
-	for key := range vh.EachState {
-		if schema.PrefixOf(key) == prefix {
-			keys = append(keys, key)
-		}
+	for _, k := range vh.StoredKeys(func(p schema.KeyPrefix) bool { return p == prefix }) {
+		keys = append(keys, k.Key)
 	}
 	return keys
 }

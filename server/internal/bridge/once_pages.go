@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/bridge/numbering"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
@@ -60,9 +61,11 @@ func (p *pages) of(vh *broker.VHost, id string) *linkPages {
 // load gives a ledger the link's pages. It removes a page that cannot be decoded, which can only cause duplicates.
 func (p *pages) load(plan *Plan, ledger *numbering.Ledger) error {
 	l := p.of(plan.host, plan.ID())
-	l.host.LockQueues()
-	keys := slices.SortedFunc(maps.Keys(l.keys), func(a, b string) int { return cmp.Compare(l.host.StateRecord(a), l.host.StateRecord(b)) })
-	l.host.UnlockQuiet()
+	records := make(map[string]segment.LSN)
+	for key := range l.keys { // only this link changes them
+		records[key] = l.host.StateRecord(key)
+	}
+	keys := slices.SortedFunc(maps.Keys(l.keys), func(a, b string) int { return cmp.Compare(records[a], records[b]) })
 	var malformed []broker.StateChange
 	for _, key := range keys {
 		value, err := l.host.LoadState(key)

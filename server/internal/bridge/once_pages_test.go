@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/bridge/numbering"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -34,13 +35,7 @@ func TestSequenceNumbersLastAsLongAsTheirLink(t *testing.T) {
 	}
 	wantPages := func(want int) {
 		t.Helper()
-		vh.LockQueues()
-		defer vh.UnlockQuiet()
-		n := 0
-		for range vh.EachState {
-			n++
-		}
-		if n != want {
+		if n := len(vh.StoredKeys(func(schema.KeyPrefix) bool { return true })); n != want {
 			t.Errorf("%d pages are stored, want %d", n, want)
 		}
 	}

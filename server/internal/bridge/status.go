@@ -118,7 +118,5 @@ func (s *Supervisor) readyAt(source End, owner *access.Login) (messages int64, o
 	if q == nil || q.Stream { // a stream keeps what the link has read
 		return 0, false
 	}
-	vh.LockQueues()
-	defer vh.UnlockQuiet()
-	return int64(q.Ready()), true
+	return int64(vh.QueueLength(q).Ready), true
 }

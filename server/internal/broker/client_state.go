@@ -59,9 +59,7 @@ type StateChange struct {
 // caller must be the only one that changes these keys. A deleted virtual host stores nothing. On a full disk it fails with
 // [wal.ErrFull] once client state has used its share of the log's reserve.
 func (vh *VHost) StoreState(changes ...StateChange) error {
-	vh.LockQueues()
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.StateRecord(c.Key) == 0 })
-	vh.UnlockQuiet()
 	if len(changes) == 0 {
 		return nil
 	}
@@ -99,9 +97,7 @@ func (vh *VHost) StoreState(changes ...StateChange) error {
 
 // LoadState returns the value under a key, or nil. The caller must be the only one that changes the key.
 func (vh *VHost) LoadState(key string) (value []byte, err error) {
-	vh.LockQueues()
 	record := vh.StateRecord(key)
-	vh.UnlockQuiet()
 	if record == 0 {
 		return nil, nil
 	}
@@ -141,7 +137,7 @@ func (c *Connection) logSafeSettles() {
 			c.reserving = append(c.reserving, one.session)
 		}
 	}
-	c.vhost.UnlockQuiet()
+	c.vhost.UnlockAndDispatch()
 	clear(c.safely)
 	c.safely = c.safely[:0]
 	for _, s := range c.reserving {

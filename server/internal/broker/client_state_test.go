@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -19,9 +20,9 @@ func (f *fixture) clientState() string {
 	f.Helper()
 	vh := f.broker.VHost("/")
 	records := make(map[string]segment.LSN)
-	vh.LockQueues()
-	maps.Insert(records, vh.EachState)
-	vh.UnlockQuiet()
+	for _, k := range vh.StoredKeys(func(schema.KeyPrefix) bool { return true }) {
+		records[k.Key] = k.Record
+	}
 	view := f.broker.NewView()
 	defer view.Release()
 	var words []string

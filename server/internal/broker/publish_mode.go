@@ -89,7 +89,7 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 		lost = lost || s.TakenBack(settlement.tag)
 		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
 	}
-	s.connection.vhost.UnlockQuiet()
+	s.connection.vhost.UnlockAndDispatch()
 	if tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0; lost { // another consumer may do the same work
 		s.Rollback()
 		return errTakenBack

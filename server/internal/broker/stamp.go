@@ -140,7 +140,7 @@ func (b *borrowed) AppendIf(batch *segment.Batch, may func() error, applied func
 			b.entries[i].Remove()
 		}
 		b.tags = b.tags[:0]
-		source.UnlockQuiet()
+		source.UnlockUnchecked() // the connection dispatches after the append, when it ends the loan
 		applied(first)
 	})
 }

@@ -128,7 +128,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.before(s.Agenda.NextLook())
 	}
-	vh.UnlockQuiet()
+	vh.UnlockUnchecked() // this is the dispatch
 	for _, c := range first {
 		c.sender.SendNow(false)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Channel is a channel of a connection.
@@ -96,23 +97,7 @@ func (q *Queue) EmptyIn() (time.Duration, bool) {
 
 // Capacity estimates how well the queue's consumers keep up, from 0 to 1.
 func (q *Queue) Capacity() float64 {
-	return capacity(q.Consumers, q.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity })
-}
-
-// capacity is 0 without consumers and 1 without a backlog. Otherwise it is the rate out divided by the rate in. A stream has no known
-// backlog, because consumed messages stay in it.
-func capacity(consumers int, backlog bool, activity func() queue.Activity) float64 {
-	switch {
-	case consumers == 0:
-		return 0
-	case !backlog:
-		return 1
-	}
-	n := activity().Lately
-	if n.Published == 0 {
-		return 0
-	}
-	return min(1, float64(n.Acked+n.DeliveredSettled+n.GotSettled)/float64(n.Published))
+	return state.Capacity(q.Consumers, q.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity })
 }
 
 // OwnedBy returns the connection whose exclusive queue it is.

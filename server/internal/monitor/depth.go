@@ -6,51 +6,23 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Depth is a small snapshot of a queue, for callers that poll all queues. It costs about a tenth of a [Queue], and keeps rate samples
-// only for queues that have both consumers and a backlog.
-type Depth struct {
-	VHost, Name, Type           string
-	Capacity                    float64 // see [Queue.Capacity]
-	Ready, Unsettled, Consumers int
-	Waiting                     queue.Waiting
-	Bytes, ReadyBytes           int64 // of bodies
-	Oldest                      segment.LSN
-	OldestDue                   segment.LSN // see [queue.Queue.OldestDue]
-	DueAt                       int64
-	Counts                      queue.Counts
-	Deduplicated                uint64
-}
+// Depth is a small snapshot of a queue.
+type Depth = state.QueueDepth
 
-// Messages returns the number of ready, unacked and waiting messages.
-func (d *Depth) Messages() int { return d.Ready + d.Unsettled + d.Waiting.Total() }
-
-// Depths yields the queues of the virtual hosts that pass. What it yields is overwritten by the next. The caller must be quick: the state
-// lock is held.
+// Depths yields the queues of the virtual hosts that pass. The caller must copy a Depth to keep it.
 func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 	return func(yield func(*Depth) bool) {
-		var d Depth
 		now := m.broker.Now()
 		for _, h := range m.broker.Hosts() {
 			if !pass(h.Name) {
 				continue
 			}
-			for q := range h.QueuesInTurn {
-				if q.Rules().Holds != queue.ForConsumers {
-					continue
-				}
-				d = Depth{
-					VHost: h.Name, Name: q.Name, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.Consumers(), Oldest: q.Oldest(), Counts: q.Counts(),
-					Waiting: q.Waiting(),
-				}
-				d.Bytes, d.ReadyBytes = q.Bytes()
-				d.Type, d.Capacity = q.Type(), capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
-				d.OldestDue, d.DueAt = q.OldestDue()
-				d.Deduplicated = q.Deduplicated()
-				if !yield(&d) {
+			for _, d := range h.QueueDepths(now) {
+				if !yield(d) {
 					return
 				}
 			}

@@ -1,8 +1,6 @@
 package monitor
 
-import (
-	"github.com/millrace-mq/millrace/server/internal/broker"
-)
+import "github.com/millrace-mq/millrace/server/internal/broker"
 
 // Flow counts the messages that clients have published to one queue through one exchange.
 type Flow struct {
@@ -16,8 +14,8 @@ func (m *Monitor) Flows(pass func(vhost string) bool) (all []Flow) {
 		if !pass(h.Name) {
 			continue
 		}
-		for q := range h.QueuesInTurn {
-			for _, s := range q.Sources() {
+		for q, sources := range h.QueueSources() {
+			for _, s := range *sources {
 				all = append(all, Flow{h.Name, s.Exchange.Value(), q.Name, s.Messages})
 			}
 		}

@@ -16,14 +16,7 @@ type Head struct {
 
 // Head reads the queue's oldest message.
 func (m *Monitor) Head(q *Queue) (Head, error) {
-	q.host.LockQueues()
-	if q.live.Deleted() {
-		q.host.UnlockQuiet()
-		return Head{}, nil
-	}
-	next := q.live.Head()
-	oldest, due := q.live.OldestDue()
-	q.host.UnlockQuiet()
+	next, oldest, due := q.host.QueueHead(q.live)
 	h := Head{Returns: next.Returns.Acquisitions()}
 	if oldest == 0 {
 		return h, nil
@@ -42,9 +35,7 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 
 // Removed returns how many messages have left the queue since the broker started, for each cause that has occurred.
 func (q *Queue) Removed() map[string]uint64 {
-	q.host.LockQueues()
-	removed := q.live.Removed()
-	q.host.UnlockQuiet()
+	removed := q.host.QueueRemovals(q.live)
 	byCause := make(map[string]uint64)
 	for cause, n := range removed.All {
 		if n > 0 {

@@ -67,10 +67,8 @@ func (m *Monitor) Queues(pass func(vhost string) bool) []Queue {
 		}
 		in := h.Inventory()
 		all = slices.Grow(all, int(h.QueueCount.Load()))
-		for q := range h.QueuesInTurn {
-			if q.Rules().Holds == queue.ForConsumers {
-				all = append(all, Queue{VHost: h.Name, View: q.View(now), host: h, live: q, in: &in})
-			}
+		for q, view := range h.QueueViews(now) {
+			all = append(all, Queue{VHost: h.Name, View: *view, host: h, live: q, in: &in})
 		}
 	}
 	return all
@@ -87,9 +85,8 @@ func (m *Monitor) Queue(vhost, name string) (Queue, bool) {
 		return Queue{}, false
 	}
 	in := h.Inventory()
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	return Queue{VHost: h.Name, View: q.View(m.broker.Now()), host: h, live: q, in: &in}, !q.Deleted()
+	view, ok := h.QueueView(q, m.broker.Now())
+	return Queue{VHost: h.Name, View: view, host: h, live: q, in: &in}, ok
 }
 
 // Host finds a virtual host, nil if there is none of the name.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
 
@@ -35,8 +36,8 @@ type PastDepth struct {
 func (m *Monitor) DeepestAt(ctx context.Context, pass func(vhost string) bool, t int64, n int) ([]PastDepth, error) {
 	var all []PastDepth
 	for _, h := range m.hosts(pass) {
-		for _, q := range slices.Collect(h.QueuesInTurn) {
-			if h.QueueNamed(q.Name) != q { // a holding queue
+		for q, length := range h.QueueLengths() {
+			if length.Holds != queue.ForConsumers {
 				continue
 			}
 			past, err := m.broker.Timeline().Queue(h, q, m.broker.Now()-t)

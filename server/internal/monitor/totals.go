@@ -73,18 +73,16 @@ func (m *Monitor) totalsOf(h *state.Host) Totals {
 	if vh, ok := h.Leader().(*broker.VHost); ok {
 		t.Published = vh.Published()
 	}
-	for q := range h.QueuesInTurn {
-		if q.Rules().Holds != queue.ForConsumers {
+	for _, length := range h.QueueLengths() {
+		if length.Holds != queue.ForConsumers {
 			continue
 		}
-		t.Ready += q.Ready()
-		t.Unsettled += q.Unsettled()
-		addWaiting(&t.Waiting, q.Waiting())
-		t.Consumers += q.Consumers()
+		t.Ready += length.Ready
+		t.Unsettled += length.Unsettled
+		addWaiting(&t.Waiting, length.Waiting)
+		t.Consumers += length.Consumers
 	}
-	h.LockQueues()
-	counts := h.Queues.Agenda.Totals()
-	h.UnlockQuiet()
+	counts := h.QueueTotals()
 	t.Counts = counts.Classic.Counts
 	t.Counts.Add(&counts.Quorum.Counts)
 	t.Counts.Add(&counts.Stream.Counts)

@@ -36,9 +36,7 @@ func (r *reader) rights(exchange string) exchangeRights {
 	if known {
 		return rights
 	}
-	r.host.Topology.RLock()
-	x, _ := r.host.Topology.Router.Exchange(exchange)
-	r.host.Topology.RUnlock()
+	x, _ := r.host.ExchangeNamed(exchange)
 	rights = exchangeRights{
 		readable:   r.permits.Check(access.Read, access.Exchange(exchange)) == nil,
 		someTopics: x.Type == router.Topic && r.permits.RestrictsTopics(exchange),

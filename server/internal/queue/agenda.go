@@ -32,6 +32,7 @@ type Agenda struct {
 	stamped int // how many of them have their time
 
 	urgent   bool // deliveries wait for the journal
+	requests uint64
 	dispatch []*Queue
 	journal  []*Queue
 	orphaned []*Queue
@@ -159,7 +160,11 @@ func (a *Agenda) now() int64 {
 	return a.Now()
 }
 
+// Requests counts the requests to dispatch a queue or to write its journal.
+func (a *Agenda) Requests() uint64 { return a.requests }
+
 func (a *Agenda) schedule(q *Queue) {
+	a.requests++
 	if !q.scheduled {
 		q.scheduled = true
 		a.dispatch = append(a.dispatch, q)
@@ -167,6 +172,7 @@ func (a *Agenda) schedule(q *Queue) {
 }
 
 func (a *Agenda) note(q *Queue) {
+	a.requests++
 	if !q.journaled {
 		q.journaled = true
 		a.journal = append(a.journal, q)

@@ -228,7 +228,7 @@ func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error
 		return nil
 	}
 	h.LockQueues()
-	defer h.UnlockQuiet()
+	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
 	r := branchReader{host: h, accepted: make(map[*xaBranch][]schema.AcceptedEntry)}
 	err := eachEntry(h.branchQueue(), func(lsn segment.LSN) error {
 		err := read(lsn, r.decode)

@@ -117,13 +117,10 @@ func (h *Host) setState(key string, lsn segment.LSN) {
 // DropState removes a key. The removal reaches the log later, so a crash can undo it. If record is not 0, the key is removed only if
 // that record holds its value. The state lock is held.
 func (h *Host) DropState(key string, record segment.LSN) {
-	if found := h.StateRecord(key); found != 0 && (record == 0 || record == found) {
+	if found := h.Queues.clients.byKey[key]; found != 0 && (record == 0 || record == found) {
 		h.setState(key, 0)
 	}
 }
-
-// StateRecord returns the record that holds a key's value, or 0. The state lock is held.
-func (h *Host) StateRecord(key string) segment.LSN { return h.Queues.clients.byKey[key] }
 
 // StateValue decodes a record of client state. value is nil for a message, and forgotten is set for a tombstone. The results borrow from
 // the record.
@@ -150,7 +147,7 @@ func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error)
 // cannot be read, unread returns the error with which the recovery fails, or nil to discard the record.
 func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
 	h.LockQueues()
-	defer h.UnlockQuiet()
+	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
 	s := &h.Queues.clients
 	if s.queue == nil {
 		return nil
@@ -186,13 +183,4 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 		h.applyState(&c, lsn)
 	}
 	return nil
-}
-
-// EachState yields the keys and records of all client state. The state lock is held.
-func (h *Host) EachState(yield func(key string, lsn segment.LSN) bool) {
-	for key, lsn := range h.Queues.clients.byKey {
-		if !yield(key, lsn) {
-			return
-		}
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/internal/locktime"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -61,8 +60,7 @@ type Host struct {
 
 	Retimed atomic.Uint64 // counts queues that finished updating their deadlines; snapshots mark the unfinished ones
 
-	// The state lock guards Queues, the contents of the queues, and every queue.Session and queue.Consumer of this host.
-	stateLock locktime.Mutex
+	stateLock stateLock
 	Queues    struct {
 		ByID    map[segment.QueueID]*queue.Queue
 		Agenda  *queue.Agenda
@@ -94,7 +92,7 @@ type noLeader struct{ host *Host }
 
 func (n noLeader) UnlockAndDispatch() {
 	n.host.Queues.Agenda.Dismiss()
-	n.host.UnlockQuiet()
+	n.host.UnlockUnchecked() // this is the dispatch
 }
 
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
@@ -175,12 +173,4 @@ func (h *Host) QueuesInTurn(yield func(*queue.Queue) bool) {
 			return
 		}
 	}
-}
-
-// QueueNamed returns nil if there is no such queue. The caller does not hold the topology lock.
-func (h *Host) QueueNamed(name string) *queue.Queue {
-	h.Topology.RLock()
-	defer h.Topology.RUnlock()
-	q, _ := h.Topology.Router.Queue(name)
-	return q
 }

@@ -207,7 +207,7 @@ func (h *Host) SweepWindows(now int64) (next int64) {
 // [Host.RecoverClientState].
 func (h *Host) RecoverWindows(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
 	h.LockQueues()
-	defer h.UnlockQuiet()
+	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
 	if route := h.windows.route.Load(); route != nil {
 		if err := h.readKeysLocked(route.Queues[0], read, unread); err != nil {
 			return fmt.Errorf("deduplication keys of virtual host %q: %w", h.Name, err)

@@ -134,8 +134,6 @@ func (c *Caller) RestrictsTopics(exchange string) bool {
 	if !c.Permits.RestrictsTopics(exchange) {
 		return false
 	}
-	c.Host.Topology.RLock()
-	defer c.Host.Topology.RUnlock()
-	x, ok := c.Host.Topology.Router.Exchange(exchange)
+	x, ok := c.Host.ExchangeNamed(exchange)
 	return ok && x.Type == router.Topic
 }

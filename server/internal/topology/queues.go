@@ -255,7 +255,7 @@ func (c *Caller) Purge(name string) (int, error) {
 	removal := q.Removal(false, 0)
 	defer h.BeginPurge(removal)()
 	n := q.Purge()
-	h.UnlockQuiet() // without waking the journal yet, so that in a quiet broker the purge's record precedes its settle records
+	h.UnlockUnchecked() // the dispatch comes below, so that in a quiet broker the purge's record precedes its settle records
 	h.Topology.RUnlock()
 	if n > 0 {
 		c.logPurge(q, n, removal)

@@ -179,9 +179,7 @@ func (c *Caller) withholdBindings(u *Undone) {
 	all := len(u.Bindings)
 	u.Bindings = slices.DeleteFunc(u.Bindings, func(b router.Binding) bool {
 		declarer, replaced := u.Replaced[b.Source]
-		c.Host.Topology.RLock()
-		_, exists := c.Host.Topology.Router.Exchange(b.Source)
-		c.Host.Topology.RUnlock()
+		_, exists := c.Host.ExchangeNamed(b.Source)
 		if !replaced || !exists {
 			return false
 		}

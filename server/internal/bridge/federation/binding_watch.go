@@ -28,9 +28,7 @@ type bindingWatch struct {
 // watchBindings starts to watch an exchange. It returns the present bindings as changes. The caller must call stop.
 func watchBindings(h *state.Host, exchange string) (w *bindingWatch, present []bindingChange, stop func(), err error) {
 	w = &bindingWatch{wake: make(chan struct{}, 1)}
-	h.Topology.Lock()
-	bindings, unwatch, err := h.Topology.Router.Watch(exchange, w)
-	h.Topology.Unlock()
+	bindings, stop, err := h.WatchBindings(exchange, w)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -38,11 +36,7 @@ func watchBindings(h *state.Host, exchange string) (w *bindingWatch, present []b
 	for i, b := range bindings {
 		present[i] = bindingChange{b, 1}
 	}
-	return w, present, func() {
-		h.Topology.Lock()
-		defer h.Topology.Unlock()
-		unwatch()
-	}, nil
+	return w, present, stop, nil
 }
 
 // Changed implements [router.Watcher].

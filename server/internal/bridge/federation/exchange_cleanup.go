@@ -112,10 +112,7 @@ func (l exchangeLink) mayReturn() bool {
 	}) {
 		return false
 	}
-	topology := &l.host.Host.Host.Topology
-	topology.RLock()
-	defer topology.RUnlock()
-	_, ok := topology.Router.Exchange(l.Local)
+	_, ok := l.host.ExchangeNamed(l.Local)
 	return ok
 }
 

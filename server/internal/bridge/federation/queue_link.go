@@ -28,9 +28,7 @@ type queueLink struct {
 // queuePrefetch returns the prefetch count for the link of a queue. It is small enough that the messages on their way fit under a length
 // limit that would drop them.
 func (l link) queuePrefetch() int {
-	l.host.LockQueues()
-	defer l.host.UnlockQuiet()
-	if r := l.queue.Rules(); r.MaxLength >= 0 && !r.Rejects {
+	if r := l.host.QueueRules(l.queue); r.MaxLength >= 0 && !r.Rejects {
 		return int(min(int64(cmp.Or(l.upstream.Prefetch, forward.DefaultPrefetch)), max(r.MaxLength/4, 1)))
 	}
 	return l.upstream.Prefetch

@@ -259,7 +259,7 @@ type passive struct {
 	updater *store.TTLUpdater
 }
 
-func (p passive) Unlock() {
+func (p passive) UnlockAndDispatch() {
 	untimed := p.host.Queues.Agenda.HasUntimed()
 	p.Leader.UnlockAndDispatch()
 	if untimed {

@@ -56,11 +56,9 @@ func (c *conn) resendClaimed() error {
 		return nil
 	}
 	records := make(map[uint16]segment.LSN)
-	vh.LockQueues()
-	for _, id := range s.claimed {
+	for _, id := range s.claimed { // only this connection changes the session's keys
 		records[id] = vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id))
 	}
-	vh.UnlockQuiet()
 	ids := s.claimed
 	slices.SortFunc(ids, func(a, b uint16) int { return cmp.Compare(records[a], records[b]) })
 	if err := c.server.broker.AwaitSafe(records[ids[len(ids)-1]]); err != nil {

@@ -69,9 +69,9 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 			v.add(sub)
 		}
 	}
-	for q := range h.QueuesInTurn {
+	for q, length := range h.QueueLengths() {
 		v := owner(q.Name)
-		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+q.Ready()+q.Unsettled()+q.Waiting().Total() // of two queues, qos1 is named
+		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+length.Messages() // of two queues, qos1 is named
 	}
 	return all
 }

@@ -1,10 +1,8 @@
 package mqtt
 
 import (
-	"cmp"
 	"container/heap"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -71,44 +69,20 @@ func (s *Server) load() error {
 	return nil
 }
 
-// storedKey is a key of client state, and the record that holds its value.
-type storedKey struct {
-	key    string
-	record segment.LSN
-}
-
-// storedKeys returns MQTT's keys in a virtual host, in log order. It releases the state lock now and then, because every publish needs it.
-func storedKeys(vh *broker.VHost) (all []storedKey) {
-	const atOnce = 1024
-	vh.LockQueues()
-	for key, record := range vh.EachState {
-		if schema.PrefixOf(key).Owner() != schema.MQTT {
-			continue
-		}
-		if all = append(all, storedKey{key, record}); len(all)%atOnce == 0 {
-			vh.UnlockQuiet()
-			vh.LockQueues()
-		}
-	}
-	vh.UnlockQuiet()
-	slices.SortFunc(all, func(a, b storedKey) int { return cmp.Compare(a.record, b.record) })
-	return all
-}
-
 // readState loads the retained messages of a virtual host, and returns its sessions.
 func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 	view := s.broker.NewView()
 	defer view.Release()
 	byID := make(map[string]*session)
-	for _, k := range storedKeys(vh) {
+	for _, k := range vh.StoredKeys(func(p schema.KeyPrefix) bool { return p.Owner() == schema.MQTT }) {
 		if s.halted() {
 			return nil, broker.ErrNotLeader
 		}
-		if schema.PrefixOf(k.key) == schema.MQTTRetained {
-			s.topicsOf(vh).set(k.key, k.record)
+		if schema.PrefixOf(k.Key) == schema.MQTTRetained {
+			s.topicsOf(vh).set(k.Key, k.Record)
 			continue
 		}
-		kind, id, packet := parseStateKey(k.key)
+		kind, id, packet := parseStateKey(k.Key)
 		one := byID[id]
 		if one == nil { // packet identifiers may precede their session
 			one = &session{key: sessionKey{vh, id}}
@@ -122,8 +96,8 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 		case schema.MQTTReleased:
 			one.released = append(one.released, packet)
 		default:
-			if err := view.Read(k.record, func(r segment.Record) error { return one.readRecord(kind, r) }); err != nil {
-				if !s.deleted(vh) && s.broker.AwaitsRepair(k.record) {
+			if err := view.Read(k.Record, func(r segment.Record) error { return one.readRecord(kind, r) }); err != nil {
+				if !s.deleted(vh) && s.broker.AwaitsRepair(k.Record) {
 					err = fmt.Errorf("%w: %w", err, broker.ErrNotLeader)
 				}
 				return nil, fmt.Errorf("session %q: %w", id, err)
@@ -188,15 +162,12 @@ func storeTogether(vh *broker.VHost, sessions []*session) {
 
 // findAdoptable makes an empty session for each adoptable queue that has none. Its review adopts the queue.
 func (s *Server) findAdoptable(vh *broker.VHost) {
-	var ids []string
-	vh.Topology.RLock()
-	for name, q := range vh.Topology.Router.Queues() {
-		if id := clientOf(name); id != "" && adoptable(&q.Declaration) {
-			ids = append(ids, id)
+	inventory := vh.Inventory()
+	for name, q := range inventory.Queues() {
+		id := clientOf(name)
+		if id == "" || !adoptable(&q.Declaration) {
+			continue
 		}
-	}
-	vh.Topology.RUnlock()
-	for _, id := range ids {
 		s.mu.Lock()
 		if key := (sessionKey{vh, id}); s.mu.sessions[key] == nil {
 			heap.Push(&s.mu.due, s.sessionLocked(key))

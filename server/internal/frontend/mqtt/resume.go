@@ -61,8 +61,6 @@ func (c *conn) revertUnlogged() {
 	if s.expiry == 0 || len(unanswered) == 0 {
 		return
 	}
-	vh.LockQueues()
-	defer vh.UnlockQuiet()
 	revert := func(ids *[]uint16, kind schema.KeyPrefix, id uint16) {
 		logged := vh.StateRecord(packetKey(kind, s.key.name, id)) != 0
 		if at := slices.Index(*ids, id); logged && at < 0 {

@@ -226,8 +226,6 @@ func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 
 // hasTopicExchange reports whether the virtual host has the configured topic exchange.
 func (s *Server) hasTopicExchange(vh *broker.VHost) bool {
-	vh.Topology.RLock()
-	defer vh.Topology.RUnlock()
-	x, ok := vh.Topology.Router.Exchange(s.cfg.Exchange)
+	x, ok := vh.ExchangeNamed(s.cfg.Exchange)
 	return ok && x.Type == router.Topic
 }

@@ -93,13 +93,7 @@ func (c *conn) maySubscribe(subscriptions []*subscription) error {
 
 // bindingsOf returns the bindings of queues to the topic exchange.
 func (c *conn) bindingsOf(queues []string) (bindings []router.Binding) {
-	t := &c.Client.VHost().Topology
-	t.RLock()
-	defer t.RUnlock()
-	for _, name := range queues {
-		bindings = slices.AppendSeq(bindings, t.Router.BindingsTo(router.ToQueue, name))
-	}
-	return slices.DeleteFunc(bindings, func(b router.Binding) bool { return b.Source != c.server.cfg.Exchange })
+	return c.Client.VHost().BindingsBetween(c.server.cfg.Exchange, router.ToQueue, queues...)
 }
 
 // lastUser returns the user and the shared subscriptions of a session. exists is false if a client could not resume it.

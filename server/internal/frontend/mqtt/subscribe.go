@@ -168,16 +168,9 @@ func (c *conn) filterError(err error) error {
 // subscribed reports whether a subscription of the session is in effect. An operator may have removed its binding.
 func (c *conn) subscribed(sub *subscription) bool {
 	if sub.group != "" {
-		return c.memberIndex(sub) >= 0 && c.bound(c.groupBinding(sub))
+		return c.memberIndex(sub) >= 0 && c.Client.VHost().HasBinding(c.groupBinding(sub))
 	}
-	return c.consumer != nil && c.bound(sub.binding(c.server.cfg.Exchange, c.session.queue))
-}
-
-func (c *conn) bound(b router.Binding) bool {
-	t := &c.Client.VHost().Topology
-	t.RLock()
-	defer t.RUnlock()
-	return t.Router.HasBinding(b)
+	return c.consumer != nil && c.Client.VHost().HasBinding(sub.binding(c.server.cfg.Exchange, c.session.queue))
 }
 
 // loadSubscriptions reads the session's own subscriptions from the bindings of its queues. The session must not have any yet.
@@ -318,7 +311,7 @@ func (c *conn) bindGroup(sub *subscription) error {
 func (c *conn) repairGroups() error {
 	c.Client.PutOffSyncs()
 	for sub := range c.session.subscriptions.groups {
-		if !c.bound(c.groupBinding(sub)) {
+		if !c.Client.VHost().HasBinding(c.groupBinding(sub)) {
 			if err := c.skipRefused(sub, c.bindGroup(sub)); err != nil {
 				return err
 			}

@@ -166,9 +166,9 @@ func (s *Server) sysCounts() map[string]uint64 {
 		for range s.ownSubscriptions(h) {
 			counts["subscriptions/count"]++
 		}
-		for q := range h.QueuesInTurn {
-			if q.Rules().Holds.HasMessages() {
-				counts["messages/stored"] += uint64(q.Ready() + q.Unsettled() + q.Waiting().Total())
+		for _, length := range h.QueueLengths() {
+			if length.Holds.HasMessages() {
+				counts["messages/stored"] += uint64(length.Messages())
 			}
 		}
 	}

@@ -228,8 +228,6 @@ func TestLeaderThatHandsOverPublishesNoWillButHeedsDisconnect(t *testing.T) {
 	polite.disconnect()
 	g.wantReady("q", 0)
 	vh := g.broker.VHost("/")
-	vh.LockQueues()
-	defer vh.UnlockQuiet()
 	for id, want := range map[string]bool{"lost": true, "polite": false} {
 		if stored := vh.StateRecord(schema.MQTTSession.Key(id)) != 0; stored != want {
 			t.Errorf("%s: a stored will is %v, want %v", id, stored, want)

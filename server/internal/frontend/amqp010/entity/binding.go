@@ -66,7 +66,7 @@ func (s *Session) checkEnds(b *router.Binding) (x router.Exchange, err error) {
 	if _, err := s.useQueue(b.Destination, access.Write); err != nil {
 		return x, err
 	}
-	x, exists := s.lookUpExchange(b.Source)
+	x, exists := s.vhost.ExchangeNamed(b.Source)
 	if !exists {
 		return x, s.vhost.NoExchange(b.Source)
 	}
@@ -83,10 +83,7 @@ func (s *Session) bindingsTo(queue, exchange string) []router.Binding {
 	if exchange == "" {
 		return []router.Binding{{Destination: queue, Key: queue}}
 	}
-	s.vhost.Topology.RLock()
-	defer s.vhost.Topology.RUnlock()
-	r := s.vhost.Topology.Router
-	return slices.DeleteFunc(r.SomeBindings(router.ToQueue, queue, r.Len()), func(b router.Binding) bool { return b.Source != exchange })
+	return slices.DeleteFunc(s.vhost.BindingsOf(router.ToQueue, queue), func(b router.Binding) bool { return b.Source != exchange })
 }
 
 // bound answers whether an exchange has a binding with all of the given queue, key and arguments. If not, it says which of them no binding
@@ -132,12 +129,8 @@ func (s *Session) anyBinding(exchange string, own []router.Binding, matches func
 	if slices.ContainsFunc(own, matches) {
 		return true
 	}
-	s.vhost.Topology.RLock()
-	r := s.vhost.Topology.Router
-	all := r.SomeBindings(router.ToExchange, exchange, r.Len())
-	s.vhost.Topology.RUnlock()
 	hidden := map[string]bool{}
-	for _, b := range all {
+	for _, b := range s.vhost.BindingsOf(router.ToExchange, exchange) {
 		if b.DestinationKind != router.ToQueue || hidden[b.Destination] || !matches(b) {
 			continue
 		}

@@ -32,7 +32,7 @@ func (s *Session) declareExchange(m *amqp010.ExchangeDeclare) error {
 			return err
 		}
 	}
-	x, exists := s.lookUpExchange(name)
+	x, exists := s.vhost.ExchangeNamed(name)
 	if !exists && m.Passive {
 		return s.vhost.NoExchange(name)
 	}
@@ -41,7 +41,7 @@ func (s *Session) declareExchange(m *amqp010.ExchangeDeclare) error {
 		if err == nil {
 			return nil
 		}
-		if x, exists = s.lookUpExchange(name); !exists { // otherwise another client has just declared it
+		if x, exists = s.vhost.ExchangeNamed(name); !exists { // otherwise another client has just declared it
 			return err
 		}
 	}
@@ -85,7 +85,7 @@ func (s *Session) checkAlternate(name string) error {
 	if err := s.conn.MayUse(access.Write, access.Exchange(name)); err != nil {
 		return err
 	}
-	if _, exists := s.lookUpExchange(name); !exists {
+	if _, exists := s.vhost.ExchangeNamed(name); !exists {
 		return s.vhost.NoExchange(name)
 	}
 	return nil
@@ -107,7 +107,7 @@ func (s *Session) deleteExchange(m *amqp010.ExchangeDelete) error {
 	if err := cmp.Or(checkText(name), s.conn.MayUse(access.Configure, access.Exchange(name))); err != nil {
 		return err
 	}
-	switch _, exists := s.lookUpExchange(name); {
+	switch _, exists := s.vhost.ExchangeNamed(name); {
 	case !exists:
 		return s.vhost.NoExchange(name)
 	case state.IsReserved(name):
@@ -150,7 +150,7 @@ func (s *Session) visibleExchange(name string) (router.Exchange, bool) {
 	if name == router.TransactionExchange { // no router has it, but clients query an address before they send to it
 		return router.Exchange{Name: name, Type: router.Direct, Durable: true}, true
 	}
-	return s.lookUpExchange(name)
+	return s.vhost.ExchangeNamed(name)
 }
 
 func errDefaultExchange() error {

@@ -51,7 +51,7 @@ func (s *Session) describeQueue(d *topology.QueueDeclaration, m *amqp010.QueueDe
 	if err := translate(args); err != nil {
 		return err
 	}
-	if alternate != "" && s.lookUpQueue(d.Name) == nil {
+	if alternate != "" && s.vhost.QueueNamed(d.Name) == nil {
 		if err := s.checkAlternate(alternate); err != nil {
 			return err
 		}
@@ -101,9 +101,7 @@ func (s *Session) queryQueue(m *amqp010.QueueQuery) *amqp010.QueueQueryResult {
 		return &amqp010.QueueQueryResult{}
 	}
 	info := s.vhost.InfoOf(q)
-	s.vhost.LockQueues()
-	alternate := q.Rules().DeadLetterExchange
-	s.vhost.UnlockQuiet()
+	alternate := s.vhost.QueueRules(q).DeadLetterExchange
 	return &amqp010.QueueQueryResult{
 		Queue: q.Name, AlternateExchange: alternate, Durable: q.Durable, Exclusive: q.ExclusiveTo() != nil,
 		AutoDelete: q.AutoDelete || deletesLater(q.Arguments), Arguments: message.ArgumentsIn010(q.Arguments),
@@ -116,5 +114,5 @@ func (s *Session) visibleQueue(name string) *queue.Queue {
 	if name == "" || !s.maySee(access.Queue(name)) {
 		return nil
 	}
-	return s.lookUpQueue(name)
+	return s.vhost.QueueNamed(name)
 }

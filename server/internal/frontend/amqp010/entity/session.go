@@ -83,9 +83,7 @@ func (s *Session) remember(q *queue.Queue) {
 	if s.held[q] = struct{}{}; len(s.held) < max(s.pruneAt, few) {
 		return
 	}
-	s.vhost.LockQueues()
-	maps.DeleteFunc(s.held, func(q *queue.Queue, _ struct{}) bool { return q.Deleted() })
-	s.vhost.UnlockQuiet()
+	maps.DeleteFunc(s.held, func(q *queue.Queue, _ struct{}) bool { return s.vhost.QueueNamed(q.Name) != q })
 	s.pruneAt = 2 * len(s.held)
 }
 
@@ -102,7 +100,7 @@ func (s *Session) useQueue(name string, o access.Operation) (*queue.Queue, error
 	if err := cmp.Or(checkQueueName(name), s.conn.MayUse(o, access.Queue(name))); err != nil {
 		return nil, err
 	}
-	q := s.lookUpQueue(name)
+	q := s.vhost.QueueNamed(name)
 	if q == nil {
 		return nil, s.vhost.NoQueue(name)
 	}
@@ -110,20 +108,6 @@ func (s *Session) useQueue(name string, o access.Operation) (*queue.Queue, error
 		return nil, amqp010.Errorf(amqp010.ResourceLocked, "queue '%s' in vhost '%s' is exclusive to another session", name, s.vhost.Name)
 	}
 	return q, nil
-}
-
-// lookUpQueue returns the queue of a name, or nil.
-func (s *Session) lookUpQueue(name string) *queue.Queue {
-	s.vhost.Topology.RLock()
-	defer s.vhost.Topology.RUnlock()
-	q, _ := s.vhost.Topology.Router.Queue(name)
-	return q
-}
-
-func (s *Session) lookUpExchange(name string) (router.Exchange, bool) {
-	s.vhost.Topology.RLock()
-	defer s.vhost.Topology.RUnlock()
-	return s.vhost.Topology.Router.Exchange(name)
 }
 
 // maySee reports whether the user has any permission for something, as a passive declaration requires.

@@ -111,10 +111,9 @@ func (f *fixture) refused(err error, condition wire.Symbol, text string) {
 func (f *fixture) hasQueues(want ...string) {
 	f.Helper()
 	vh := f.broker.VHost("/")
-	vh.Topology.RLock()
-	defer vh.Topology.RUnlock()
 	var got []string
-	for name := range vh.Topology.Router.Queues() {
+	inventory := vh.Inventory()
+	for name := range inventory.Queues() {
 		got = append(got, name)
 	}
 	if !slices.EqualFunc(got, want, func(got, want string) bool {

@@ -110,10 +110,8 @@ func (c *Client) getBindings(r *request) (int, any, error) {
 
 // argumentsOf returns the arguments of each binding that has the given ends and key.
 func (c *Client) argumentsOf(like *router.Binding) (all []amqp.Table) {
-	c.vhost.Topology.RLock()
-	defer c.vhost.Topology.RUnlock()
-	for b := range c.vhost.Topology.Router.BindingsTo(like.DestinationKind, like.Destination) {
-		if b.Source == like.Source && b.Key == like.Key {
+	for _, b := range c.vhost.BindingsBetween(like.Source, like.DestinationKind, like.Destination) {
+		if b.Key == like.Key {
 			all = append(all, b.Arguments)
 		}
 	}

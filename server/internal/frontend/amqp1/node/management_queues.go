@@ -27,7 +27,7 @@ func (c *Client) getQueue(r *request) (int, any, error) {
 	if err := c.conn.Permits.CheckAny(access.Queue(name)); err != nil {
 		return 0, nil, err
 	}
-	q := c.lookUp(name)
+	q := c.vhost.QueueNamed(name)
 	if q == nil {
 		return 0, nil, c.vhost.NoQueue(name)
 	}

@@ -8,17 +8,9 @@ import (
 
 const argQueueType = "x-queue-type"
 
-// lookUp returns the queue of a name, or nil.
-func (c *Client) lookUp(name string) *queue.Queue {
-	c.vhost.Topology.RLock()
-	defer c.vhost.Topology.RUnlock()
-	q, _ := c.vhost.Topology.Router.Queue(name)
-	return q
-}
-
 // findOrCreate returns the queue of an address, whatever its arguments. It declares a missing one if the address allows that (A1-V1-11).
 func (c *Client) findOrCreate(a *address) (*queue.Queue, error) {
-	if q := c.lookUp(a.queue); q != nil {
+	if q := c.vhost.QueueNamed(a.queue); q != nil {
 		return q, nil
 	}
 	if !a.creates || c.cfg.NoAutoCreate || state.IsReserved(a.queue) {
@@ -26,7 +18,7 @@ func (c *Client) findOrCreate(a *address) (*queue.Queue, error) {
 	}
 	q, _, err := c.conn.EnsureQueue(topology.QueueDeclaration{Name: a.queue, Durable: true, Arguments: topology.JMSQueueArguments()})
 	if Condition(err) != nil {
-		if q := c.lookUp(a.queue); q != nil { // another client has just declared it differently
+		if q := c.vhost.QueueNamed(a.queue); q != nil { // another client has just declared it differently
 			return q, nil
 		}
 	}

@@ -138,15 +138,11 @@ func decrement[K comparable](counts map[K]int, key K) {
 
 // withQueue calls f with the registry locked if the queue exists, and reports whether it does. Its deletion is reported after f.
 func (r *Registry) withQueue(q name, f func()) bool {
-	q.vhost.Topology.RLock()
-	defer q.vhost.Topology.RUnlock()
-	if _, ok := q.vhost.Topology.Router.Queue(q.text); !ok {
-		return false
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f()
-	return true
+	return q.vhost.IfQueueExists(q.text, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		f()
+	})
 }
 
 // watchQueue has a publisher detached when its queue is deleted (A1-LINK-14). It returns false if the queue is missing.

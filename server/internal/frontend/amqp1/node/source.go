@@ -105,7 +105,7 @@ func (s *Source) openQueue(asked *wire.Source, from *address) error {
 	if err := c.conn.MayUse(access.Read, access.Queue(from.queue)); err != nil {
 		return err
 	}
-	q, kind := c.lookUp(from.queue), filter.Queue
+	q, kind := c.vhost.QueueNamed(from.queue), filter.Queue
 	if q != nil && q.Stream {
 		kind = filter.Stream
 	}

@@ -89,9 +89,7 @@ func (s *Source) subscribe(a *wire.Attach, from *address, gone func(*wire.Error)
 
 // hasSingleActiveConsumer reports whether a queue serves one consumer at a time. Such a queue refuses exclusive consumers.
 func (c *Client) hasSingleActiveConsumer(q *queue.Queue) bool {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
-	return q.Rules().SingleActive
+	return c.vhost.QueueRules(q).SingleActive
 }
 
 // lookUpSubscription answers a link without a source, by which a client finds a durable subscription to delete it (A1-SUB-07).

@@ -52,10 +52,10 @@ func TestOnlyDurableSubscriptionsOutlastTheBroker(t *testing.T) {
 			p.publish(topicExchange, "t", amqp.Table{"color": "red"})
 			p.publish(topicExchange, "t", amqp.Table{"color": "blue"})
 			f.equal("messages", []int{p.ready(news), p.ready("jms.durable::all")}, []int{2, 3})
-			q := p.lookUp(news)
+			q := p.vhost.QueueNamed(news)
 			f.equal("type", q.Type(), "classic")
 			p.source("news", durable("/topic/t"), red)
-			f.equal("the queue was kept", p.lookUp(news) == q, true)
+			f.equal("the queue was kept", p.vhost.QueueNamed(news) == q, true)
 			f.refused(errorOf(p.trySource("all", durable("t", capGlobal))), wire.PreconditionFailed, "is shared")
 		})
 	}

@@ -99,9 +99,7 @@ func (c *Client) checkTarget(a *address) error {
 		_, err := c.findOrCreate(a)
 		return err
 	}
-	c.vhost.Topology.RLock()
-	defer c.vhost.Topology.RUnlock()
-	switch x, ok := c.vhost.Topology.Router.Exchange(a.exchange); {
+	switch x, ok := c.vhost.ExchangeNamed(a.exchange); {
 	case a.exchange == router.TransactionExchange:
 	case !ok:
 		return c.vhost.NoExchange(a.exchange)
@@ -177,7 +175,7 @@ func (t *Target) follow(to, annotations wire.Value) error {
 	if !t.address.creates || isReplyAddress(t.address.queue) {
 		return nil // the broker finds out what is missing
 	}
-	if generation := 1 + c.vhost.Topology.Router.Generation(); generation != t.foundAt {
+	if generation := 1 + c.vhost.TopologyGeneration(); generation != t.foundAt {
 		if err := c.checkTarget(&t.address); err != nil {
 			return err
 		}

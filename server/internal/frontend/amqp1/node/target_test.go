@@ -111,7 +111,7 @@ func TestBareNamesDeclareDurableClassicQueues(t *testing.T) {
 	f.refused(errorOf(p.trySource("in", terminus("d"))), wire.NotFound, "no queue 'd'")
 	f.refused(errorOf(p.target(terminus("")).Route(addressed("d", nil, nil))), wire.NotFound, "no queue 'd'")
 	f.hasQueues("a", "b", "c", "stream")
-	f.equal("type", p.lookUp("a").Type(), "classic")
+	f.equal("type", p.vhost.QueueNamed("a").Type(), "classic")
 }
 
 func TestPublishersOfADeletedQueueAreDetached(t *testing.T) {

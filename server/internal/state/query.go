@@ -1,0 +1,128 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// The queries in this file and in query_queues.go take a host's locks and return values. The caller must hold neither lock.
+
+// QueueNamed returns the queue with the given name, or nil.
+func (h *Host) QueueNamed(name string) *queue.Queue {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	q, _ := h.Topology.Router.Queue(name)
+	return q
+}
+
+// IfQueueExists calls f if the named queue exists, and reports whether it does. The queue cannot be deleted until f returns, so f must not
+// wait or call the host.
+func (h *Host) IfQueueExists(name string, f func()) bool {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	_, ok := h.Topology.Router.Queue(name)
+	if ok {
+		f()
+	}
+	return ok
+}
+
+// ExchangeNamed returns the exchange with the given name.
+func (h *Host) ExchangeNamed(name string) (router.Exchange, bool) {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.Topology.Router.Exchange(name)
+}
+
+// PolicyNamed returns the policy or operator policy with the given name.
+func (h *Host) PolicyNamed(name string, operator bool) (policy.Policy, bool) {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.Topology.Policies.Policy(name, operator)
+}
+
+// HasBinding reports whether the binding exists.
+func (h *Host) HasBinding(b router.Binding) bool {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.Topology.Router.HasBinding(b)
+}
+
+// BindingsBetween returns the bindings from an exchange to each of the destinations, in order.
+func (h *Host) BindingsBetween(source string, kind router.Kind, destinations ...string) (all []router.Binding) {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	for _, name := range destinations {
+		all = slices.AppendSeq(all, h.Topology.Router.BindingsTo(kind, name))
+	}
+	return slices.DeleteFunc(all, func(b router.Binding) bool { return b.Source != source })
+}
+
+// BindingsOf returns the bindings to and from a queue or an exchange, unsorted.
+func (h *Host) BindingsOf(kind router.Kind, name string) []router.Binding {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	return h.Topology.Router.SomeBindings(kind, name, h.Topology.Router.Len())
+}
+
+// WatchBindings is [router.Router.Watch]. The watcher is called with the topology lock held.
+func (h *Host) WatchBindings(exchange string, w router.Watcher) (present []router.Binding, stop func(), err error) {
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	present, unwatch, err := h.Topology.Router.Watch(exchange, w)
+	return present, func() {
+		h.Topology.Lock()
+		defer h.Topology.Unlock()
+		unwatch()
+	}, err
+}
+
+// TopologyGeneration changes whenever the topology does. It takes no lock.
+func (h *Host) TopologyGeneration() uint64 { return h.Topology.Router.Generation() }
+
+// Explain returns the route that the message of an inquiry would take.
+func (h *Host) Explain(i *Inquiry) (found router.Explanation[*queue.Queue], err error) {
+	err = i.Ask(h, func() (err error) {
+		found, err = h.Topology.Router.Explain(&i.Message)
+		return err
+	})
+	return found, err
+}
+
+// StateRecord returns the record that holds the value of a key of client state, or 0.
+func (h *Host) StateRecord(key string) segment.LSN {
+	h.LockQueues()
+	defer h.UnlockQuiet()
+	return h.Queues.clients.byKey[key]
+}
+
+// StoredKey is a key of client state, and the record that holds its value.
+type StoredKey struct {
+	Key    string
+	Record segment.LSN
+}
+
+// StoredKeys returns the keys of client state whose prefix is wanted, in log order. It releases the state lock now and then, because every
+// publish needs it, so it may miss a key that is added meanwhile.
+func (h *Host) StoredKeys(wanted func(schema.KeyPrefix) bool) (all []StoredKey) {
+	const atOnce = 1024
+	h.LockQueues()
+	for key, record := range h.Queues.clients.byKey {
+		if !wanted(schema.PrefixOf(key)) {
+			continue
+		}
+		if all = append(all, StoredKey{key, record}); len(all)%atOnce == 0 {
+			h.UnlockQuiet()
+			h.LockQueues()
+		}
+	}
+	h.UnlockQuiet()
+	slices.SortFunc(all, func(a, b StoredKey) int { return cmp.Compare(a.Record, b.Record) })
+	return all
+}
