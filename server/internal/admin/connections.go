@@ -37,7 +37,9 @@ func peerOf(c *monitor.Connection) (string, any)  { return address(c.Identity.Pe
 func localOf(c *monitor.Connection) (string, any) { return address(c.Local) }
 
 // heldBackBy names the limit that slows a connection down, if one does.
-func (r *request) heldBackBy(c *monitor.Connection) string { return c.HeldBackBy(r.api.Broker.Now()) }
+func (r *request) heldBackBy(c *monitor.Connection) string {
+	return c.Quota.PausedBy(r.api.Broker.Now())
+}
 
 func (r *request) connectionDetails(c *monitor.Connection) object {
 	host, port := peerOf(c)

@@ -136,7 +136,7 @@ type addresser struct {
 
 // addresser returns an addresser, which the caller must close. The connection gives its memory back.
 func (r *request) addresser(c *connection, to *destination) (*addresser, error) {
-	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Reserve}
+	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Memory.Reserve}
 	if r.local { // the operator must be able to move messages when clients have used up the memory
 		a.reserve = func(int) error { return nil }
 	}

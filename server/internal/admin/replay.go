@@ -278,7 +278,7 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 				}
 				out.tell(n) // keeps the response alive
 			}
-			if err := cmp.Or(p.mayRead(c.Permits), c.MayStay()); err != nil {
+			if err := cmp.Or(p.mayRead(c.Permits), c.Rights.MayStay()); err != nil {
 				return err
 			}
 			lsns := make([]segment.LSN, taken)

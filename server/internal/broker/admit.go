@@ -22,10 +22,10 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 	if complete {
 		return r
 	}
-	if s.confirming {
-		s.refuse()
+	if s.Confirms.enabled {
+		s.Confirms.refuse()
 		if i := slices.IndexFunc(r.Queues, func(q *queue.Queue) bool { return !open.Holds(q) }); i >= 0 {
-			s.singly[len(s.singly)-1].full = r.Queues[i].Name
+			s.Confirms.singles[len(s.Confirms.singles)-1].full = r.Queues[i].Name
 		}
 	}
 	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
@@ -43,22 +43,22 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 }
 
 // refuse has the last publish nacked.
-func (s *Session) refuse() {
-	s.declined = s.published
-	s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: s.connection.batch.Messages()})
+func (sc *SessionConfirms) refuse() {
+	sc.declined = sc.numbered
+	sc.singles = append(sc.singles, singleConfirm{seq: sc.numbered, awaits: sc.awaits, refused: true, staged: sc.session.connection.batch.Messages()})
 }
 
-// RefusedBy returns the name of a queue that refused the last message, which must have been [Session.Refused].
-func (s *Session) RefusedBy() string { return s.singly[len(s.singly)-1].full }
+// RefusedBy returns the name of a queue that refused the last message, which must have been [SessionConfirms.Refused].
+func (sc *SessionConfirms) RefusedBy() string { return sc.singles[len(sc.singles)-1].full }
 
-// AcceptPartial has the last message, which was [Session.Refused], confirmed after all if anything of it is stored: for other queues,
+// AcceptPartial has the last message, which was [SessionConfirms.Refused], confirmed after all if anything of it is stored: for other queues,
 // as a dead letter or as client state. It reports whether that is so.
-func (s *Session) AcceptPartial() bool {
-	batch, last := &s.connection.batch, len(s.singly)-1
-	if batch.Messages() == s.singly[last].staged {
+func (sc *SessionConfirms) AcceptPartial() bool {
+	batch, last := &sc.session.connection.batch, len(sc.singles)-1
+	if batch.Messages() == sc.singles[last].staged {
 		return false
 	}
-	s.singly = s.singly[:last]
-	s.awaits, batch.Durable = batch.Messages(), true
+	sc.singles = sc.singles[:last]
+	sc.awaits, batch.Durable = batch.Messages(), true
 	return true
 }

@@ -64,8 +64,8 @@ func (u heldUnder) hold(s *Session, p *message.Message, r *state.Route, _ [][]by
 	if !ok {
 		return err
 	}
-	if s.number(); s.confirming {
-		s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, full: string(full), staged: c.batch.Messages()})
+	if s.Confirms.number(); s.Confirms.enabled {
+		s.Confirms.singles = append(s.Confirms.singles, singleConfirm{seq: s.Confirms.numbered, awaits: s.Confirms.awaits, refused: true, full: string(full), staged: c.batch.Messages()})
 	}
 	return nil
 }
@@ -97,10 +97,10 @@ type numberedStep struct {
 
 // numberStep has the batch's last step confirmed when its records are safe.
 func (s *Session) numberStep() {
-	if s.number(); s.confirming {
+	if s.Confirms.number(); s.Confirms.enabled {
 		c := s.connection
-		c.batch.Durable, s.awaits = true, c.batch.Messages()
-		c.steps = append(c.steps, numberedStep{s, s.published, c.batch.BranchSteps() - 1})
+		c.batch.Durable, s.Confirms.awaits = true, c.batch.Messages()
+		c.steps = append(c.steps, numberedStep{s, s.Confirms.numbered, c.batch.BranchSteps() - 1})
 	}
 }
 
@@ -119,17 +119,17 @@ func (c *Connection) commitBatch() (stored state.Committed, err error) {
 	c.awaitDecisions()
 	for _, n := range c.steps {
 		if c.batch.Lost(n.step) {
-			n.session.refuseLate(n.seq)
+			n.session.Confirms.refuseLate(n.seq)
 		}
 	}
 	return stored, nil
 }
 
 // refuseLate refuses a staged publish that has seemed fine. The refusal waits for the session's other publishes.
-func (s *Session) refuseLate(seq uint64) {
-	i, found := slices.BinarySearchFunc(s.singly, seq, func(one singleConfirm, seq uint64) int { return cmp.Compare(one.seq, seq) })
+func (sc *SessionConfirms) refuseLate(seq uint64) {
+	i, found := slices.BinarySearchFunc(sc.singles, seq, func(one singleConfirm, seq uint64) int { return cmp.Compare(one.seq, seq) })
 	if !found {
-		s.singly = slices.Insert(s.singly, i, singleConfirm{seq: seq, awaits: s.awaits})
+		sc.singles = slices.Insert(sc.singles, i, singleConfirm{seq: seq, awaits: sc.awaits})
 	}
-	s.singly[i].refused = true
+	sc.singles[i].refused = true
 }

@@ -527,7 +527,7 @@ func BenchmarkHeldMessage(b *testing.B) {
 				}
 				f.succeeds(err, c.Flush())
 				c.sink.await(b, "deliveries", func() bool { return len(c.sink.mu.deliveries) == len(ids) })
-				c.Sent(len(c.sink.take()), 256*int64(len(ids)))
+				c.Outlet.Sent(len(c.sink.take()), 256*int64(len(ids)))
 				c.ack(0, true)
 			}
 		})

@@ -73,7 +73,7 @@ func (c *client) checkBacks(queue string) (described []string) {
 		p, _ := m.Header.Properties()
 		want(c.f, "properties", fmt.Sprint(p.Type, p.CorrelationID, p.DeliveryMode), fmt.Sprint("transaction-check", p.Headers["x-transaction-id"], 2))
 		described = append(described, fmt.Sprint(p.CorrelationID, ":", p.Headers["x-transaction-check-count"]))
-		c.Sent(1, 0)
+		c.Outlet.Sent(1, 0)
 	}
 	return described
 }
@@ -146,7 +146,7 @@ func TestDecisionsCountForTheirChannelAndForNoExchange(t *testing.T) {
 		want(t, "rollback", c.answer("unknown", "rollback"), nil)
 		c.order("a", "")
 		want(t, "commit", c.answer("a", "commit"), nil)
-		want(t, "confirms", c.AwaitConfirms(), nil)
+		want(t, "confirms", c.Confirms.Await(), nil)
 		all, exchanges := c.Published(), c.VHost().Exchanges()
 		want(t, "published", []uint64{c.ch.CountPublished(), all.Messages, all.Awaited, all.Confirmed}, []uint64{3, 3, 3, 3})
 		want(t, "exchanges", len(exchanges), 1)

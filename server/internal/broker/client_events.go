@@ -124,7 +124,7 @@ func (s *Session) headers() amqp.Table {
 
 // tellConsuming tells of a subscription that has begun. The state lock is held.
 func (vh *VHost) tellConsuming(consumer *queue.Consumer) {
-	c := consumer.Session.Outlet().(*Connection)
+	c := connectionOf(consumer.Session)
 	if !c.heard() {
 		return
 	}
@@ -144,7 +144,7 @@ func (vh *VHost) tellCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 		return
 	}
 	for _, consumer := range consumers {
-		c, from := consumer.Session.Outlet().(*Connection), of
+		c, from := connectionOf(consumer.Session), of
 		if from == nil {
 			from = consumer.Queue()
 		}

@@ -43,10 +43,10 @@ func (s *Session) Forget(key string) {
 
 func (s *Session) stageState(add func(*state.Batch, int64)) {
 	c := s.connection
-	s.number()
+	s.Confirms.number()
 	add(&c.batch, c.vhost.broker.Now())
 	c.batch.Durable = true
-	s.awaits = c.batch.Messages()
+	s.Confirms.awaits = c.batch.Messages()
 }
 
 // StateChange stores a value under a key, or removes the key if Value is nil.
@@ -121,7 +121,7 @@ type safeSettle struct {
 // SettleSafely is Settle for an outcome that the client is told is final. Unlike other settlements, it is in the log by the time it is
 // confirmed. It ignores a delivery that the session does not hold.
 func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
-	s.number()
+	s.Confirms.number()
 	s.connection.safely = append(s.connection.safely, safeSettle{s, tag, o})
 }
 
@@ -144,7 +144,7 @@ func (c *Connection) logSafeSettles() {
 		s.freeReservedKeys(&c.batch)
 		s.logReserved(&c.batch)
 		if c.batch.Count() > 0 {
-			s.awaits, c.batch.Durable = c.batch.Count(), true
+			s.Confirms.awaits, c.batch.Durable = c.batch.Count(), true
 		}
 	}
 }
@@ -194,10 +194,10 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 }
 
 // Numbered returns the sequence number that [Sink.Confirm] will use for the last publish, state change or safe settlement.
-func (s *Session) Numbered() uint64 { return s.published }
+func (sc *SessionConfirms) Numbered() uint64 { return sc.numbered }
 
 // Refused reports whether a full queue refused the last message published.
-func (s *Session) Refused() bool {
-	last := len(s.singly) - 1
-	return last >= 0 && s.singly[last].seq == s.published && s.singly[last].refused
+func (sc *SessionConfirms) Refused() bool {
+	last := len(sc.singles) - 1
+	return last >= 0 && sc.singles[last].seq == sc.numbered && sc.singles[last].refused
 }

@@ -91,7 +91,7 @@ func (m *relocationModel) take() {
 		m.c.sink.await(m, "delivery", func() bool { return len(m.c.sink.mu.deliveries) > 0 })
 		d := m.c.sink.take()[0]
 		body := m.c.body(d.LSN)
-		m.c.Sent(1, int64(d.Size))
+		m.c.Outlet.Sent(1, int64(d.Size))
 		m.c.view.Release()
 		if !slices.Contains(m.holds[name], body) {
 			m.Fatalf("%s gives %.20s, which it does not hold\n%s", name, body, strings.Join(m.history, " "))

@@ -58,7 +58,7 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 		for got := 0; got < 99; {
 			c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
 			for _, d := range c.sink.take() {
-				c.Sent(1, int64(d.Size))
+				c.Outlet.Sent(1, int64(d.Size))
 				got++
 			}
 		}

@@ -93,7 +93,7 @@ func TestManyClientsAtOnce(t *testing.T) {
 				}
 				for _, d := range c.sink.take() {
 					body := c.body(d.LSN)
-					c.Sent(1, int64(d.Size))
+					c.Outlet.Sent(1, int64(d.Size))
 					publisher, number, _ := strings.Cut(body, ".")
 					from, _ := strconv.Atoi(publisher)
 					at, _ := strconv.Atoi(number)

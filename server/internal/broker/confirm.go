@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // confirmer tells clients that the log has been synced. A client is listed while it has publishes that
@@ -45,12 +46,12 @@ func (f *confirmer) synced(lsn segment.LSN) {
 	f.mu.Lock()
 	f.walked, f.mu.waiters = f.mu.waiters, f.walked[:0]
 	for _, c := range f.walked {
-		c.listed = false
+		c.Confirms.listed = false
 	}
 	f.mu.Unlock()
 	start := time.Now()
 	for _, c := range f.walked {
-		told, waits := c.queueConfirms(lsn, true)
+		told, waits := c.Confirms.enqueue(lsn, true)
 		if told && c.sender != nil {
 			f.told = append(f.told, c.sender)
 		}
@@ -108,22 +109,54 @@ func sendConfirms(to []Sender) {
 func (f *confirmer) list(c *Connection) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !c.listed {
-		c.listed = true
+	if !c.Confirms.listed {
+		c.Confirms.listed = true
 		f.mu.waiters = append(f.mu.waiters, c)
 	}
 }
 
-// registerConfirms notes what each channel's publishes of this batch wait for; first is the batch's
+// Confirms sends the confirms of a connection's sessions once their publishes are safe.
+type Confirms struct {
+	conn   *Connection
+	listed bool // in the confirmer's list; guarded by the confirmer
+
+	mu       sync.Mutex    // a leaf
+	waiting  []*Session    // sessions with publishes that wait for a sync
+	answered time.Duration // time of the latest confirm, since the broker started
+}
+
+// SessionConfirms numbers a session's publishes, and records what the confirm of each waits for.
+type SessionConfirms struct {
+	session *Session
+
+	// Owned by the connection's reader.
+	numbered uint64          // sequence number of the last publish (CONF-02)
+	declined uint64          // sequence number of the last publish that the client must send again: see [amqp.Stamp]
+	awaits   int             // how many records of the staged batch must be safe before the confirm
+	singles  []singleConfirm // staged publishes that get an answer of their own
+	enabled  bool
+	staged   bool // the session is in the reader's stagedConfirms
+	dropped  bool // a numbered publish was dropped, so no later one may be confirmed
+
+	// Guarded by Confirms.mu.
+	waiting bool // the session is in Confirms.waiting
+	closed  bool
+	open    []pendingConfirm              // oldest first
+	last    uint64                        // highest sequence number answered
+	refused uint64                        // how many of the answers were refusals
+	samples *queue.Samples[SessionCounts] // nil until an operator asks
+}
+
+// register notes what each channel's publishes of this batch wait for; first is the batch's
 // first LSN. Those that wait for nothing, or for what is synced already, are confirmed at once.
-func (c *Connection) registerConfirms(first segment.LSN) {
-	if len(c.confirming) == 0 {
+func (cf *Confirms) register(first segment.LSN) {
+	if len(cf.conn.confirming) == 0 {
 		return
 	}
-	c.confirms.Lock()
-	for _, s := range c.confirming {
-		if s.dropped {
-			s.touched, s.awaits, s.singly = false, 0, nil
+	cf.mu.Lock()
+	for _, s := range cf.conn.confirming {
+		if s.Confirms.dropped {
+			s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles = false, 0, nil
 			continue
 		}
 		wait := func(awaits int) segment.LSN {
@@ -132,83 +165,83 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 			}
 			return first + segment.LSN(awaits-1)
 		}
-		for i := range s.singly {
-			one := &s.singly[i]
-			s.confirms.open = append(s.confirms.open,
+		for i := range s.Confirms.singles {
+			one := &s.Confirms.singles[i]
+			s.Confirms.open = append(s.Confirms.open,
 				pendingConfirm{seq: one.seq - 1, lsn: wait(one.awaits)}, pendingConfirm{seq: one.seq, single: one})
 		}
-		s.confirms.open = append(s.confirms.open, pendingConfirm{seq: s.published, lsn: wait(s.awaits)})
-		s.touched, s.awaits, s.singly = false, 0, nil
-		if !s.confirms.waiting {
-			s.confirms.waiting = true
-			c.confirms.waiting = append(c.confirms.waiting, s)
+		s.Confirms.open = append(s.Confirms.open, pendingConfirm{seq: s.Confirms.numbered, lsn: wait(s.Confirms.awaits)})
+		s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles = false, 0, nil
+		if !s.Confirms.waiting {
+			s.Confirms.waiting = true
+			cf.waiting = append(cf.waiting, s)
 		}
 	}
-	c.confirming = c.confirming[:0]
-	c.confirms.Unlock()
+	cf.conn.confirming = cf.conn.confirming[:0]
+	cf.mu.Unlock()
 
-	b := c.vhost.broker
-	if c.confirmTo(b.term.Safe()) {
-		b.confirms.list(c)
-		c.confirmTo(b.term.Safe()) // a sync may have ended before the client was listed
+	b := cf.conn.vhost.broker
+	if cf.confirmTo(b.term.Safe()) {
+		b.confirms.list(cf.conn)
+		cf.confirmTo(b.term.Safe()) // a sync may have ended before the client was listed
 	}
 }
 
-// AwaitConfirms returns when the sink has been told the outcome of every publish that was flushed.
-func (c *Connection) AwaitConfirms() error {
-	b := c.vhost.broker
+// Await returns when the sink has been told the outcome of every publish that was flushed.
+func (cf *Confirms) Await() error {
+	b := cf.conn.vhost.broker
 	last := b.log.Last()
 	if err := b.term.AwaitSafe(last); err != nil {
 		return err
 	}
-	c.confirmTo(last)
+	cf.confirmTo(last)
 	return nil
 }
 
 // awaitWholeBatch has all confirms of the batch wait for its sync, whatever their messages seemed to need when they were staged.
-func (c *Connection) awaitWholeBatch() {
-	for _, s := range c.confirming {
-		s.awaits = c.batch.Count()
-		for i := range s.singly {
-			s.singly[i].awaits = s.awaits
+func (cf *Confirms) awaitWholeBatch() {
+	for _, s := range cf.conn.confirming {
+		s.Confirms.awaits = cf.conn.batch.Count()
+		for i := range s.Confirms.singles {
+			s.Confirms.singles[i].awaits = s.Confirms.awaits
 		}
 	}
 }
 
 // confirmTo sends the confirms that a log synced up to lsn allows, and reports whether publishes still
 // wait. It is safe to call at any time with any watermark that the log has reached.
-func (c *Connection) confirmTo(lsn segment.LSN) (waits bool) {
-	told, waits := c.queueConfirms(lsn, false)
-	if told && c.sender != nil {
-		c.sender.SendNow(false)
+func (cf *Confirms) confirmTo(lsn segment.LSN) (waits bool) {
+	told, waits := cf.enqueue(lsn, false)
+	if told && cf.conn.sender != nil {
+		cf.conn.sender.SendNow(false)
 	}
 	return waits
 }
 
-// queueConfirms is confirmTo, but leaves the confirms in the sink.
-func (c *Connection) queueConfirms(lsn segment.LSN, syncer bool) (told, waits bool) {
-	c.confirms.Lock()
-	defer c.confirms.Unlock()
-	told = c.confirmToLocked(lsn)
-	if waits = len(c.confirms.waiting) > 0; told && !waits && syncer {
-		c.confirms.answered = c.vhost.broker.clock.time.elapsed()
+// enqueue is confirmTo, but leaves the confirms in the sink.
+func (cf *Confirms) enqueue(lsn segment.LSN, syncer bool) (told, waits bool) {
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	told = cf.confirmToLocked(lsn)
+	if waits = len(cf.waiting) > 0; told && !waits && syncer {
+		cf.answered = cf.conn.vhost.broker.clock.time.elapsed()
 	}
 	return told, waits
 }
 
 // confirmToLocked reports whether it had something to tell.
-func (c *Connection) confirmToLocked(lsn segment.LSN) (told bool) {
-	c.confirms.waiting = slices.DeleteFunc(c.confirms.waiting, func(s *Session) bool {
-		f := &s.confirms
+func (cf *Confirms) confirmToLocked(lsn segment.LSN) (told bool) {
+	cf.waiting = slices.DeleteFunc(cf.waiting, func(s *Session) bool {
+		f := &s.Confirms
 		n, upTo := 0, 0
 		for ; n < len(f.open) && f.open[n].lsn <= lsn; n++ {
 			if one := f.open[n].single; one != nil {
-				c.confirm(s, f.open[upTo:n])
-				c.confirmAlone(s, one)
+				cf.confirm(s, f.open[upTo:n])
+				cf.confirmAlone(s, one)
 				upTo = n + 1
 			}
 		}
-		c.confirm(s, f.open[upTo:n])
+		cf.confirm(s, f.open[upTo:n])
 		told = told || n > 0
 		f.open = slices.Delete(f.open, 0, n)
 		f.waiting = len(f.open) > 0
@@ -218,63 +251,63 @@ func (c *Connection) confirmToLocked(lsn segment.LSN) (told bool) {
 }
 
 // confirm tells a publisher that what it published up to the last of these is safe.
-func (c *Connection) confirm(s *Session, safe []pendingConfirm) {
-	f := &s.confirms
+func (cf *Confirms) confirm(s *Session, safe []pendingConfirm) {
+	f := &s.Confirms
 	if len(safe) == 0 || f.closed || safe[len(safe)-1].seq == f.last {
 		return
 	}
 	seq := safe[len(safe)-1].seq
 	// This is the promise. It stands on the term's Safe: every record of a persistent message among these has been covered by an
 	// fdatasync that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
-	c.publishing.Load().confirmed.Add(seq - f.last) // first: a client that has the confirm may ask for the count
-	c.sink.Confirm(s.Number, seq, seq > f.last+1)
+	cf.conn.publishing.Load().confirmed.Add(seq - f.last) // first: a client that has the confirm may ask for the count
+	cf.conn.sink.Confirm(s.Number, seq, seq > f.last+1)
 	f.last = seq
 }
 
 // confirmAlone tells a publisher of one message: that a queue did not take it, or that it is unroutable.
-func (c *Connection) confirmAlone(s *Session, one *singleConfirm) {
-	if s.confirms.closed {
+func (cf *Confirms) confirmAlone(s *Session, one *singleConfirm) {
+	if s.Confirms.closed {
 		return
 	}
 	if one.returned != nil {
-		c.sink.(Replier).Return(one.returned)
+		cf.conn.sink.(Replier).Return(one.returned)
 	}
 	if one.refused {
-		c.sink.Refuse(s.Number, one.seq)
-		s.confirms.refused++
+		cf.conn.sink.Refuse(s.Number, one.seq)
+		s.Confirms.refused++
 	} else {
-		c.publishing.Load().confirmed.Add(1)
-		c.sink.Confirm(s.Number, one.seq, false)
+		cf.conn.publishing.Load().confirmed.Add(1)
+		cf.conn.sink.Confirm(s.Number, one.seq, false)
 	}
-	s.confirms.last = one.seq
+	s.Confirms.last = one.seq
 }
 
 // Return has the last publish, which is unroutable, returned: frames are sent right before its confirm (PUB-05), and behind
 // those of all that was published before. So a client that counts confirms, or takes the next one for that of the returned
 // message, is right.
-func (s *Session) Return(frames []byte) {
-	s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, returned: frames})
+func (sc *SessionConfirms) Return(frames []byte) {
+	sc.singles = append(sc.singles, singleConfirm{seq: sc.numbered, awaits: sc.awaits, returned: frames})
 }
 
 // TakeReturns gives what Return was given and is not sent yet, the oldest first, to be sent at once: something else is to
 // follow that does not wait for the confirms.
-func (c *Connection) TakeReturns() (frames [][]byte) {
+func (cf *Confirms) TakeReturns() (frames [][]byte) {
 	take := func(one *singleConfirm) {
 		if one != nil && one.returned != nil {
 			frames = append(frames, one.returned)
 			one.returned = nil
 		}
 	}
-	c.confirms.Lock()
-	defer c.confirms.Unlock()
-	for _, s := range c.confirms.waiting {
-		for i := range s.confirms.open {
-			take(s.confirms.open[i].single)
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	for _, s := range cf.waiting {
+		for i := range s.Confirms.open {
+			take(s.Confirms.open[i].single)
 		}
 	}
-	for _, s := range c.confirming {
-		for i := range s.singly {
-			take(&s.singly[i])
+	for _, s := range cf.conn.confirming {
+		for i := range s.Confirms.singles {
+			take(&s.Confirms.singles[i])
 		}
 	}
 	return frames

@@ -116,13 +116,13 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	}
 	c := newConnection(vh, user, sink)
 	if operator {
-		c.Permits, c.pace.exempt, c.rights.operator = access.NewUnlimited(b.state.Control, who), true, true
+		c.Permits, c.operator = access.NewUnlimited(b.state.Control, who), true
 	}
 	p.churn.ConnectionsOpened++
 	p.connections[c] = struct{}{}
 	countOf(p.inVHost, vh).connections++
 	countOf(p.users, user.Name).connections++
-	c.expireAt(user.login.Expires)
+	c.Rights.expireAt(user.login.Expires)
 	c.tellOpened()
 	return c, nil
 }

@@ -2,9 +2,7 @@ package broker
 
 import (
 	"slices"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -21,7 +19,7 @@ import (
 // into the broker.
 type Sink interface {
 	// Deliver queues deliveries to be sent in order. The slice belongs to the broker. The connection calls
-	// [Connection.Sent] once it has sent or dropped them.
+	// [Outlet.Sent] once it has sent or dropped them.
 	Deliver([]queue.Delivery)
 	// Confirm reports to a publisher that its messages up to seq are safe. multiple is true if the confirm covers more
 	// than one message (CONF-03).
@@ -38,10 +36,10 @@ type Sink interface {
 	CloseConnection(*refusal.Error)
 }
 
-// Replier is a [Sink] whose protocol has returned messages and direct replies. Only a Replier may call [Session.Return]
-// and [Session.ConsumeReplies].
+// Replier is a [Sink] whose protocol has returned messages and direct replies. Only a Replier may call [SessionConfirms.Return]
+// and [Replies.Consume].
 type Replier interface {
-	// Return sends the frames given to [Session.Return], before the message's confirm.
+	// Return sends the frames given to [SessionConfirms.Return], before the message's confirm.
 	Return(frames []byte)
 	// Reply sends a reply that is in no queue and no log (REPLY-03). It takes ownership of both slices.
 	Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte)
@@ -58,13 +56,6 @@ type Sender interface {
 	SendNow(syncer bool)
 }
 
-// Limits on the unsent deliveries of a connection. Past either limit, its consumers are skipped until its writer has
-// caught up (FLOW-03).
-const (
-	maxOutletBytes    = 4 << 20
-	maxOutletMessages = 8192
-)
-
 // Connection is a client's connection to a virtual host. It stages publishes and settlements and applies them to the
 // log and the queues in batches: the connection's reader calls Flush once for each buffer it reads.
 type Connection struct {
@@ -74,51 +65,27 @@ type Connection struct {
 	sink            Sink
 	sender          Sender // sink as a Sender, or nil
 	user            *User
-	expiry          *time.Timer // closes the connection when the login expires, or nil; only the reader replaces it
-	topology.Caller             // for topology changes
+	topology.Caller      // for topology changes
+	operator        bool // no permissions or limits apply
 
-	login  atomic.Pointer[access.Login] // as last renewed; only the reader replaces it
-	rights rights
+	protocol queue.Protocol // guarded by the virtual host's connections; fixed before the first session
+	sessions []*Session     // the open channels; guarded by the state lock
 
-	*reader // owned by the connection's reader; nil while idle, see [Connection.Rest]
+	// The parts: see the package comment.
+	Rights     Rights
+	Confirms   Confirms
+	Outlet     Outlet
+	Throttle   Throttle
+	Quota      Quota
+	Memory     Memory
+	Traces     Traces
+	publishing atomic.Pointer[publishCounts] // &nothingPublished while idle, if it has never published
 
-	// Also owned by the connection's reader.
+	// Owned by the connection's reader.
+	*reader                           // nil while idle, see [Connection.Rest]
 	exclusive []*queue.Queue          // to be deleted with the connection (QUEUE-10)
 	sweep     int                     // length of exclusive at which deleted queues are pruned
 	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
-
-	// Guarded by the state lock of the virtual host.
-	pending      []queue.Delivery
-	pendingBytes int64 // total body size of pending
-	// sessions are the open channels, which are resumed when the outlet has room again.
-	sessions []*Session
-
-	// Unsent deliveries. The counts grow under the state lock, and the connection's writer reduces them.
-	outlet struct {
-		bytes, messages atomic.Int64
-		starved         atomic.Bool
-
-		// handed records which part of the log must be kept for deliveries that the connection has not sent yet. No-ack
-		// deliveries have already left their queues.
-		sync.Mutex
-		handed []handed // oldest first
-	}
-
-	confirms struct {
-		sync.Mutex
-		waiting  []*Session    // sessions with publishes that wait for a sync
-		answered time.Duration // time of the latest confirm, since the broker started
-	}
-	listed   bool           // in the confirmer's wait list; guarded by the confirmer
-	protocol queue.Protocol // guarded by the virtual host's connections; fixed before the first session
-
-	traces     traces
-	charged    charged
-	memoryHold memoryHold
-	publishing atomic.Pointer[publishCounts] // &nothingPublished while idle, if it has never published
-	pace       pace
-
-	drain drain // owned by the writer
 }
 
 // reader holds the state that a connection's reader needs only while it is active.
@@ -158,9 +125,9 @@ func (c *Connection) Rest() bool {
 	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed)+len(c.runs)+len(c.answered) > 0 {
 		return false
 	}
-	c.confirms.Lock()
-	waits := len(c.confirms.waiting) > 0
-	c.confirms.Unlock()
+	c.Confirms.mu.Lock()
+	waits := len(c.Confirms.waiting) > 0
+	c.Confirms.mu.Unlock()
 	if waits {
 		return false
 	}
@@ -168,7 +135,7 @@ func (c *Connection) Rest() bool {
 		c.publishing.Store(&nothingPublished)
 	}
 	c.reader, c.Permits = nil, nil
-	c.rights.topics.Store(nil)
+	c.Rights.topics.Store(nil)
 	return true
 }
 
@@ -177,7 +144,7 @@ func (c *Connection) Wake() {
 	if c.reader != nil {
 		return
 	}
-	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.login.Load().In(c.vhost.Name))
+	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.Rights.login.Load().In(c.vhost.Name))
 	c.routes.init(c.vhost.Topology.Router)
 	c.batch.Begin(c.host)
 	if c.publishing.Load() == &nothingPublished {
@@ -185,39 +152,12 @@ func (c *Connection) Wake() {
 	}
 }
 
-// AppendSending implements [state.Leader].
-func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	vh.connections.Lock()
-	defer vh.connections.Unlock()
-	for c := range vh.connections.open {
-		dst = c.appendHanded(dst, from, to)
-	}
-	return dst
-}
-
-// SendingFloor implements [state.Leader].
-func (vh *VHost) SendingFloor() segment.LSN {
-	floor := ^segment.LSN(0)
-	vh.connections.Lock()
-	defer vh.connections.Unlock()
-	for c := range vh.connections.open {
-		floor = min(floor, c.floor())
-	}
-	return floor
-}
-
-// handed describes one batch of deliveries passed to a connection.
-type handed struct {
-	messages       int
-	floor, ceiling segment.LSN // lowest and highest LSN in the batch
-}
-
 func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 	c := &Connection{
 		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host}, protocol: protocolOf(sink.Facts()),
 	}
-	c.login.Store(&user.login)
-	c.rights.connection = c
+	c.Rights.login.Store(&user.login)
+	c.Rights.conn, c.Confirms.conn, c.Outlet.conn, c.Throttle.conn, c.Quota.conn, c.Memory.conn, c.Traces.conn = c, c, c, c, c, c, c
 	c.publishing.Store(&nothingPublished)
 	c.Wake()
 	c.Owner, c.Peer = c, user.Peer
@@ -259,10 +199,10 @@ func (c *Connection) Close() {
 
 // Gone records that the connection will send nothing more.
 func (c *Connection) Gone() {
-	c.memoryHold.stop()
-	c.releaseAll()
-	if c.expiry != nil {
-		c.expiry.Stop()
+	c.Outlet.pause.stop()
+	c.Memory.releaseAll()
+	if c.Rights.expiry != nil {
+		c.Rights.expiry.Stop()
 	}
 	c.vhost.connections.Lock()
 	if _, open := c.vhost.connections.open[c]; open {
@@ -290,111 +230,6 @@ func (c *Connection) endRationsLocked() {
 	}
 	clear(c.rationed)
 	c.rationed = c.rationed[:0]
-}
-
-// Room implements [queue.Outlet].
-func (c *Connection) Room() bool {
-	if c.heldForMemory() {
-		return false
-	}
-	if c.hasRoom() {
-		return true
-	}
-	// Set the flag first, then check again: the writer may have emptied the outlet in between, without seeing that a
-	// consumer is waiting.
-	c.outlet.starved.Store(true)
-	return c.hasRoom()
-}
-
-// floor returns the lowest LSN that the connection has yet to send.
-func (c *Connection) floor() segment.LSN {
-	c.outlet.Lock()
-	defer c.outlet.Unlock()
-	lowest := ^segment.LSN(0)
-	for _, h := range c.outlet.handed {
-		lowest = min(lowest, h.floor)
-	}
-	return lowest
-}
-
-// appendHanded appends the parts of an LSN range that the connection may still have to send.
-func (c *Connection) appendHanded(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	c.outlet.Lock()
-	defer c.outlet.Unlock()
-	for _, h := range c.outlet.handed {
-		if h.floor <= to && h.ceiling >= from {
-			dst = append(dst, segment.Range{From: max(h.floor, from), To: min(h.ceiling, to)})
-		}
-	}
-	return dst
-}
-
-func (c *Connection) hasRoom() bool {
-	return c.outlet.bytes.Load()+c.pendingBytes < maxOutletBytes &&
-		c.outlet.messages.Load()+int64(len(c.pending)) < c.memoryHold.outletMessages()
-}
-
-// Deliver implements [queue.Outlet].
-func (c *Connection) Deliver(d queue.Delivery) {
-	if len(c.pending) == 0 {
-		c.vhost.serving.touched = append(c.vhost.serving.touched, c)
-	}
-	c.pending = append(c.pending, d)
-	c.pendingBytes += int64(d.Size)
-	c.memoryHold.untilCount--
-}
-
-// passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's
-// deliveries in tag order.
-func (c *Connection) passOn() {
-	floor, ceiling := c.pending[0].LSN, c.pending[0].LSN
-	for i := range c.pending {
-		floor, ceiling = min(floor, c.pending[i].LSN), max(ceiling, c.pending[i].LSN)
-	}
-	c.outlet.Lock()
-	c.outlet.handed = append(c.outlet.handed, handed{len(c.pending), floor, ceiling})
-	c.outlet.Unlock()
-	c.outlet.bytes.Add(c.pendingBytes) // before the sink can report them as sent
-	c.outlet.messages.Add(int64(len(c.pending)))
-	c.sink.Deliver(c.pending)
-	clear(c.pending)
-	c.pending, c.pendingBytes = c.pending[:0], 0
-}
-
-// Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped
-// because the outlet was full are resumed once it is half empty.
-func (c *Connection) Sent(messages int, bytes int64) {
-	if c.SentSome(messages, bytes) {
-		c.Resume()
-	}
-}
-
-// SentSome is Sent for a caller that cannot wait for the queues. If it returns true, another goroutine must call
-// [Connection.Resume].
-func (c *Connection) SentSome(messages int, bytes int64) (resume bool) {
-	c.traces.flush()
-	c.outlet.Lock()
-	n, rest := 0, messages
-	for ; n < len(c.outlet.handed) && c.outlet.handed[n].messages <= rest; n++ {
-		rest -= c.outlet.handed[n].messages
-	}
-	c.outlet.handed = slices.Delete(c.outlet.handed, 0, n)
-	if rest > 0 && len(c.outlet.handed) > 0 {
-		c.outlet.handed[0].messages -= rest
-	}
-	c.outlet.Unlock()
-	left := c.outlet.messages.Add(-int64(messages))
-	leftBytes := c.outlet.bytes.Add(-bytes)
-	return left <= maxOutletMessages/2 && leftBytes <= maxOutletBytes/2 && c.outlet.starved.Swap(false)
-}
-
-// Resume resumes the consumers that were skipped because the outlet was full.
-func (c *Connection) Resume() {
-	c.vhost.LockQueues()
-	for _, s := range c.sessions {
-		s.Session.Resume()
-	}
-	c.vhost.UnlockAndDispatch()
 }
 
 // Unreadable handles a delivery that could not be read from the log. A damaged message is removed from its queue,

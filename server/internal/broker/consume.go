@@ -23,11 +23,11 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 	vh := c.vhost
 	name = router.CleanName(name)
 	var enrolled *queue.Queue // the stream whose log has the consumer's place
-	consumer.Gate = c.gate()
+	consumer.Gate = c.Rights.gate()
 	for {
-		generation, err := c.mayRead(name)
+		generation, err := c.Rights.mayRead(name)
 		if err == nil {
-			err = c.maySubscribe(c.Permits, consumer)
+			err = c.Rights.maySubscribe(c.Permits, consumer)
 		}
 		if err != nil {
 			return err
@@ -64,7 +64,7 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 	vh, name := c.vhost, q.Name
 	vh.LockQueues()
 	defer vh.UnlockAndDispatch()
-	if !c.accessIsAt(generation) { // the review of that change may have missed this consumer
+	if !c.Rights.accessIsAt(generation) { // the review of that change may have missed this consumer
 		return errAccessChanged
 	}
 	if consumer.Federates && q.Rules().Groups && consumer.Arguments[amqp.StrictDemandArgument] == false {
@@ -146,8 +146,8 @@ func (c *Connection) Ended(consumer *queue.Consumer) bool {
 // Take delivers one message of a queue to a basic.get (CONS-11). found is false when the queue is empty.
 func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err error) {
 	err = c.get(router.CleanName(name), func(q *queue.Queue) (err error) {
-		if found, err = q.Take(s.Session, noAck, c.vhost.broker.Now()); found && c.Traced() {
-			c.traces.noteGot(s.Session, q.Name)
+		if found, err = q.Take(s.Session, noAck, c.vhost.broker.Now()); found && c.Traces.Enabled() {
+			c.Traces.noteGot(s.Session, q.Name)
 		}
 		return err
 	})
@@ -159,7 +159,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 	vh := c.vhost
 	for {
-		generation, err := c.mayRead(name)
+		generation, err := c.Rights.mayRead(name)
 		if err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 		}
 		written := vh.broker.journal.nextWrite()
 		vh.LockQueues()
-		if !c.accessIsAt(generation) {
+		if !c.Rights.accessIsAt(generation) {
 			vh.UnlockQuiet()
 			vh.Topology.RUnlock()
 			continue

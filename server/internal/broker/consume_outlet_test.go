@@ -39,13 +39,13 @@ func TestOutletThatDoesNotDrainGetsNoMoreThanItsLimit(t *testing.T) { // FLOW-03
 
 			size := int64(len(test.body))
 			half := test.limit / 2
-			c.Sent(half-1, size*int64(half-1))
+			c.Outlet.Sent(half-1, size*int64(half-1))
 			want(t, "delivered when less than half is free", len(c.sink.take()), 0)
-			c.Sent(1, size)
+			c.Outlet.Sent(1, size)
 			want(t, "delivered when half is free", len(c.sink.take()), min(half, test.messages-test.limit))
 			if left := test.messages - test.limit - half; left > 0 {
 				want(t, "left in the queue", c.ready(q), left)
-				c.Sent(half, size*int64(half))
+				c.Outlet.Sent(half, size*int64(half))
 				want(t, "the rest", len(c.sink.take()), left)
 			}
 			want(t, "left at the end", c.ready(q), 0)
@@ -83,6 +83,6 @@ func TestOutletThatDrainsInTimeIsNeverPassedOver(t *testing.T) {
 		c.flush()
 		got := c.sink.take()
 		want(t, "delivered", len(got), 1000)
-		c.Sent(len(got), int64(len(got)))
+		c.Outlet.Sent(len(got), int64(len(got)))
 	}
 }

@@ -34,7 +34,7 @@
 //   - A change of access reviews the consumers of the users it affects before it returns, so their deliveries need no check.
 //   - A token or a login service withdraws rights without such a change. Its consumers have a [queue.Gate], which closes when the last
 //     review is out of date. Their queue then waits while a short-lived goroutine asks again, without a lock.
-//   - A queue does not know the topics of its messages. A front end with subscriptions asks [Connection.MayReceive] before it sends one.
+//   - A queue does not know the topics of its messages. A front end with subscriptions asks [Rights.MayReceive] before it sends one.
 //     Other clients can use its queues only if they may read all topics: see [access.TopicQueues].
 //
 // # Goroutines

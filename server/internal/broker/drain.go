@@ -21,10 +21,10 @@ const (
 	mostFree = 16 << 20
 )
 
-// MakeWay yields the CPU. A connection's writer calls it after each full buffer, because a goroutine that never blocks
+// Yield yields the CPU. A connection's writer calls it after each full buffer, because a goroutine that never blocks
 // can keep Go from polling the network for 10 ms, and its thread holds the CPU for milliseconds.
-func (c *Connection) MakeWay() {
-	if b := c.vhost.broker; b.turns.lightAtWork(b.Now()) {
+func (t *Throttle) Yield() {
+	if b := t.conn.vhost.broker; b.turns.lightAtWork(b.Now()) {
 		yield()
 	}
 }
@@ -35,14 +35,14 @@ func yield() {
 }
 
 // SentCold is called by a connection's writer after it has sent bytes that were read from disk. It may sleep.
-func (c *Connection) SentCold(bytes int) {
-	b := c.vhost.broker
+func (t *Throttle) SentCold(bytes int) {
+	b := t.conn.vhost.broker
 	if b.cfg.HeavyRate <= 0 || !b.turns.lightAtWork(b.Now()) {
 		return
 	}
 	now := b.clock.time.elapsed()
 	rate := b.drains.rate(now, coldShare*b.sharedRate(), b.log.SyncTimes)
-	rest := c.drain.rest(int64(bytes), b.log.Written(), now, rate)
+	rest := t.drain.rest(int64(bytes), b.log.Written(), now, rate)
 	if rest > 0 {
 		time.Sleep(rest)
 	} else {

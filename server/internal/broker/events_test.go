@@ -44,7 +44,7 @@ func (c *client) keys(n int) string {
 			c.f.Fatal(err)
 		}
 		keys = append(keys, string(amqp.Keys(p.Keys).RoutingKey()))
-		c.Sent(1, int64(d.Size))
+		c.Outlet.Sent(1, int64(d.Size))
 	}
 	return strings.Join(keys, " ")
 }

@@ -198,7 +198,7 @@ func TestDelayedRequestSaysWhoAsks(t *testing.T) {
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
-	if err := c.ch.ConsumeReplies(&queue.Consumer{Tag: "r", NoAck: true}, func() {}); err != nil {
+	if err := c.ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true}, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	p := delay(10, amqp.Table{"BCC": []any{"nobody"}})

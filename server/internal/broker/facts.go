@@ -173,19 +173,19 @@ func (c *Connection) Sessions() []SessionView {
 	sessions := append([]*Session(nil), c.sessions...)
 	c.vhost.UnlockQuiet()
 	now := c.vhost.broker.Now()
-	c.confirms.Lock()
+	c.Confirms.mu.Lock()
 	for i, s := range sessions {
-		if n := len(s.confirms.open); n > 0 {
-			views[i].Unconfirmed = int(s.confirms.open[n-1].seq - s.confirms.last)
+		if n := len(s.Confirms.open); n > 0 {
+			views[i].Unconfirmed = int(s.Confirms.open[n-1].seq - s.Confirms.last)
 		}
 		a := &views[i].Activity
-		a.Now.Confirmed = s.confirms.last - s.confirms.refused
-		if s.confirms.samples == nil {
-			s.confirms.samples = &queue.Samples[SessionCounts]{}
+		a.Now.Confirmed = s.Confirms.last - s.Confirms.refused
+		if s.Confirms.samples == nil {
+			s.Confirms.samples = &queue.Samples[SessionCounts]{}
 		}
-		a.Before, a.Span = s.confirms.samples.Look(now, a.Now)
+		a.Before, a.Span = s.Confirms.samples.Look(now, a.Now)
 	}
-	c.confirms.Unlock()
+	c.Confirms.mu.Unlock()
 	return views
 }
 

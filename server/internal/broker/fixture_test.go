@@ -399,7 +399,7 @@ func (c *client) described(ds []queue.Delivery) string {
 			word += "+"
 		}
 		words = append(words, word)
-		c.Sent(1, int64(d.Size))
+		c.Outlet.Sent(1, int64(d.Size))
 	}
 	return strings.Join(words, " ")
 }

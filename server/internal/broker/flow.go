@@ -45,6 +45,13 @@ const (
 	turnBytes = 64 << 10
 )
 
+// Throttle keeps a busy connection from slowing down light publishers, and lets a steady publisher's messages share syncs. Its
+// measurements of publishes, flow and stride, are in the connection's reader so that an idle connection frees them.
+type Throttle struct {
+	conn  *Connection
+	drain drain
+}
+
 // flow measures a connection's publish rate. It is owned by the connection's reader.
 type flow struct {
 	since      int64 // start of the window, in ms; 0 before the first publish
@@ -104,49 +111,49 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 	return wait
 }
 
-// brought accounts for a batch that the connection has published.
-func (c *Connection) brought(bytes int, durable bool, now int64) {
-	f, t := &c.flow, &c.vhost.broker.turns
-	f.count(bytes, c.patient(), now)
+// countBatch accounts for a batch that the connection has published.
+func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
+	f, turns := &t.conn.flow, &t.conn.vhost.broker.turns
+	f.count(bytes, t.patient(), now)
 	if !f.light() || f.lightSince == now {
 		return
 	}
 	f.lightSince = now
-	t.light.Store(now)
+	turns.light.Store(now)
 	if durable {
-		t.durable.Store(now)
+		turns.durable.Store(now)
 	}
 }
 
 // patient reports whether the batch is a single message to be confirmed, with no earlier confirms outstanding.
-func (c *Connection) patient() bool {
-	if c.batch.Messages() != 1 || len(c.confirming) != 1 {
+func (t *Throttle) patient() bool {
+	if t.conn.batch.Messages() != 1 || len(t.conn.confirming) != 1 {
 		return false
 	}
-	c.confirms.Lock()
-	defer c.confirms.Unlock()
-	return len(c.confirms.waiting) == 0
+	t.conn.Confirms.mu.Lock()
+	defer t.conn.Confirms.mu.Unlock()
+	return len(t.conn.Confirms.waiting) == 0
 }
 
-// ShouldThrottle reports whether the connection must pause before it handles more input, because it is a heavy
+// ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy
 // publisher and a light one is active. A connection that was itself light a moment ago does not wait for itself.
-func (c *Connection) ShouldThrottle(now int64) bool {
-	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightAtWork(now) && now-c.flow.lightSince >= lightMemory
+func (t *Throttle) ShouldPause(now int64) bool {
+	return t.conn.vhost.broker.cfg.HeavyRate > 0 && t.conn.flow.heavy() && t.conn.vhost.broker.turns.lightAtWork(now) && now-t.conn.flow.lightSince >= lightMemory
 }
 
 // Turn returns how long the connection must pause before it handles the given number of bytes, and how many it may read next.
-func (c *Connection) Turn(bytes int) (pause time.Duration, next int) {
-	b := c.vhost.broker
+func (t *Throttle) Turn(bytes int) (pause time.Duration, next int) {
+	b := t.conn.vhost.broker
 	b.allowance.review(b.clock.time.elapsed())
 	return b.turns.take(bytes, time.Now(), b.allowance.scale(b.sharedRate())), int(b.allowance.bytes())
 }
 
 // WaitedForCPU records how long a throttled connection took to continue after it had let the others run.
-func (c *Connection) WaitedForCPU(d time.Duration) { c.vhost.broker.allowance.waitedForCPU(d) }
+func (t *Throttle) WaitedForCPU(d time.Duration) { t.conn.vhost.broker.allowance.waitedForCPU(d) }
 
 // timeConfirm measures how long a durable batch takes to become safe, if that is what a light publisher would wait for.
-func (c *Connection) timeConfirm(last segment.LSN, patience time.Duration, now int64) {
-	if b := c.vhost.broker; b.allowance.probe.Load() == 0 && now-b.turns.durable.Load() < lightMemory {
+func (t *Throttle) timeConfirm(last segment.LSN, patience time.Duration, now int64) {
+	if b := t.conn.vhost.broker; b.allowance.probe.Load() == 0 && now-b.turns.durable.Load() < lightMemory {
 		b.allowance.startProbe(last, b.clock.time.elapsed()+patience)
 		if b.term.Safe() >= last { // another sync has covered it, and the next may be far off
 			b.allowance.probe.CompareAndSwap(uint64(last), 0)
@@ -159,19 +166,19 @@ func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOM
 
 // LogBackpressure returns nil if the log can take more from a heavy publisher. Otherwise it returns a channel that is
 // closed when that may have changed.
-func (c *Connection) LogBackpressure(now int64) <-chan struct{} {
-	t, log := &c.vhost.broker.turns, c.vhost.broker.log
-	if tight := log.Tight(); tight != nil {
+func (t *Throttle) LogBackpressure(now int64) <-chan struct{} {
+	b := t.conn.vhost.broker
+	if tight := b.log.Tight(); tight != nil {
 		return tight
 	}
-	if now-t.durable.Load() >= lightMemory {
+	if now-b.turns.durable.Load() >= lightMemory {
 		return nil
 	}
-	return log.Behind(c.vhost.broker.allowance.bytes())
+	return b.log.Behind(b.allowance.bytes())
 }
 
-// Held records that the connection was throttled for d.
-func (c *Connection) Held(d time.Duration) {
-	c.flow.held += d.Milliseconds()
-	c.vhost.broker.allowance.held.Store(true)
+// NotePause records that the connection was throttled for d.
+func (t *Throttle) NotePause(d time.Duration) {
+	t.conn.flow.held += d.Milliseconds()
+	t.conn.vhost.broker.allowance.held.Store(true)
 }

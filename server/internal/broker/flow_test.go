@@ -53,32 +53,37 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	t.Parallel()
 	b := &Broker{cfg: Config{HeavyRate: turnRate}}
 	vh := &VHost{broker: b}
-	light, heavy, equal := &Connection{vhost: vh, reader: &reader{}}, &Connection{vhost: vh, reader: &reader{}}, &Connection{vhost: vh, reader: &reader{}}
+	connect := func() *Connection {
+		c := &Connection{vhost: vh, reader: &reader{}}
+		c.Throttle.conn = c
+		return c
+	}
+	light, heavy, equal := connect(), connect(), connect()
 	now := int64(1_000_000)
 	floods := func() { // for a second and more
 		for range 101 {
-			heavy.brought(heavyRate/100+1, true, now)
-			equal.brought(heavyRate/100+1, true, now)
+			heavy.Throttle.countBatch(heavyRate/100+1, true, now)
+			equal.Throttle.countBatch(heavyRate/100+1, true, now)
 			now += 10
 		}
 	}
 	yields := func(when string, heavily bool) {
 		t.Helper()
 		for name, c := range map[string]*Connection{"heavy": heavy, "another": equal} {
-			if c.ShouldThrottle(now) != heavily {
+			if c.Throttle.ShouldPause(now) != heavily {
 				t.Errorf("%s: %s yields: %v", when, name, !heavily)
 			}
 		}
-		if light.ShouldThrottle(now) {
+		if light.Throttle.ShouldPause(now) {
 			t.Errorf("%s: light yields", when)
 		}
 	}
 	floods()
 	yields("among themselves", false)
-	light.brought(100, true, now)
+	light.Throttle.countBatch(100, true, now)
 	yields("beside one that is new", false)
 	floods()
-	light.brought(100, true, now)
+	light.Throttle.countBatch(100, true, now)
 	yields("beside a light one", true)
 	b.cfg.HeavyRate = -1
 	yields("where nobody is held back", false)
@@ -86,9 +91,9 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	now += lightMemory
 	yields("when it has stopped", false)
 	floods()
-	light.brought(100, false, now)
-	light.brought(heavyRate, false, now)
-	if light.ShouldThrottle(now) {
+	light.Throttle.countBatch(100, false, now)
+	light.Throttle.countBatch(heavyRate, false, now)
+	if light.Throttle.ShouldPause(now) {
 		t.Error("it yields to what it was itself a moment ago")
 	}
 }

@@ -93,7 +93,7 @@ func (m *mixedLoad) consume() {
 		_, _ = m.c.Take(name, m.c.ch, false)
 	}
 	for _, d := range m.c.sink.take() {
-		if m.c.Sent(1, int64(d.Size)); m.IntN(6) > 0 {
+		if m.c.Outlet.Sent(1, int64(d.Size)); m.IntN(6) > 0 {
 			m.c.ch.Settle(0, d.Tag, false, oneOf(m, queue.Acked, queue.Acked, queue.Rejected, queue.Returned, queue.Failed))
 		}
 	}
@@ -105,7 +105,7 @@ func (m *mixedLoad) readStream() {
 	defer c.close()
 	c.consume("stream", queue.Consumer{Tag: m.key(), Limit: 3})
 	for _, d := range c.sink.take() {
-		c.Sent(1, int64(d.Size))
+		c.Outlet.Sent(1, int64(d.Size))
 		c.ack(d.Tag, false)
 	}
 }

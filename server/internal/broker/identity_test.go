@@ -49,7 +49,7 @@ func TestALoginWithTheBrokersPermissionsEndsWithItsUser(t *testing.T) {
 	f := openWith(t, broker.Config{Logins: []access.Step{{Name: "internal"}, {Name: "elsewhere:internal", Backend: &elsewhere{lasts: time.Hour}, OwnPermissions: true}}})
 	f.change(access.PutUser{User: access.User{Name: "foreign"}}, access.SetPermission{Permission: access.Permission{User: "foreign", VHost: "/"}})
 	c := f.clientOf(f.user("foreign", "x"), "/")
-	if err := c.Renew("foreign"); err != nil {
+	if err := c.Rights.Renew("foreign"); err != nil {
 		t.Fatal(err)
 	}
 	if c.MayUse(access.Read, access.Queue("q")) == nil {

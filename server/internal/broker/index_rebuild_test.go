@@ -120,7 +120,7 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 			if got++; d.Returns.Acquisitions() != 1 {
 				t.Fatalf("message %d has returned %d times", got, d.Returns.Acquisitions())
 			}
-			c.Sent(1, int64(d.Size))
+			c.Outlet.Sent(1, int64(d.Size))
 		}
 	}
 	f.eventually("a whole index", f.indexIsWhole)

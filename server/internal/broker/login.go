@@ -68,15 +68,15 @@ func mayNotEnter(user, vhost string) error {
 }
 
 // expireAt closes the connection when its login expires.
-func (c *Connection) expireAt(end time.Time) {
+func (r *Rights) expireAt(end time.Time) {
 	if end.IsZero() {
-		c.rights.expiresAt.Store(0)
-		c.expiry = nil
+		r.expiresAt.Store(0)
+		r.expiry = nil
 		return
 	}
 	left := time.Until(end)
-	c.rights.expiresAt.Store(max(1, c.vhost.broker.Now()+left.Milliseconds())) // deliveries stop even if the timer is late
-	c.expiry = time.AfterFunc(left, func() { c.sink.CloseConnection(LoginExpired) })
+	r.expiresAt.Store(max(1, r.conn.vhost.broker.Now()+left.Milliseconds())) // deliveries stop even if the timer is late
+	r.expiry = time.AfterFunc(left, func() { r.conn.sink.CloseConnection(LoginExpired) })
 }
 
 // LoginExpired is the reason for closing a connection whose login has expired. It must not be modified.
@@ -84,23 +84,23 @@ var LoginExpired = &refusal.Error{Cause: refusal.Gone, Text: "credential expired
 
 // Renew replaces the login's secret (CONN-10). If the login can expire, the new secret must be valid and belong to the
 // same user; it then determines the permissions and the expiry. Errors are *refusal.Error.
-func (c *Connection) Renew(secret string) error {
-	renew := c.login.Load().Renew
+func (r *Rights) Renew(secret string) error {
+	renew := r.login.Load().Renew
 	if renew == nil {
 		return nil
 	}
 	next, err := renew(secret)
 	if err != nil {
-		c.vhost.broker.logger.Warn("new secret refused", "user", c.user.Name, "peer", c.user.Peer, "error", err)
+		r.conn.vhost.broker.logger.Warn("new secret refused", "user", r.conn.user.Name, "peer", r.conn.user.Peer, "error", err)
 		return refusal.Errorf(refusal.NotAllowed, "New secret was refused by one of the backends")
 	}
-	if c.expiry != nil && !c.expiry.Stop() {
+	if r.expiry != nil && !r.expiry.Stop() {
 		return LoginExpired // the timer has already fired
 	}
-	c.login.Store(&next)
-	c.Permits = access.NewCache(c.vhost.broker.state.Control, next.In(c.vhost.Name))
-	c.routes.permitted = 0
-	c.expireAt(next.Expires)
-	c.review()
+	r.login.Store(&next)
+	r.conn.Permits = access.NewCache(r.conn.vhost.broker.state.Control, next.In(r.conn.vhost.Name))
+	r.conn.routes.permitted = 0
+	r.expireAt(next.Expires)
+	r.review()
 	return nil
 }

@@ -92,10 +92,10 @@ func TestAConnectionEndsWithItsLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		left, renewed := f.clientOf(f.user("foreign", "x"), "/"), f.clientOf(f.user("foreign", "x"), "/")
 		time.Sleep(59 * time.Minute)
-		if err := renewed.Renew("stranger"); fmt.Sprint(err) != "New secret was refused by one of the backends" {
+		if err := renewed.Rights.Renew("stranger"); fmt.Sprint(err) != "New secret was refused by one of the backends" {
 			t.Errorf("a wrong secret: %v", err)
 		}
-		if err := renewed.Renew("foreign"); err != nil {
+		if err := renewed.Rights.Renew("foreign"); err != nil {
 			t.Errorf("a good secret: %v", err)
 		}
 		time.Sleep(59 * time.Minute)
@@ -108,7 +108,7 @@ func TestAConnectionEndsWithItsLogin(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
-		if got := fmt.Sprint(renewed.Renew("foreign")); got != "credential expired" {
+		if got := fmt.Sprint(renewed.Rights.Renew("foreign")); got != "credential expired" {
 			t.Errorf("renewed too late: %s", got)
 		}
 		left.close()

@@ -8,46 +8,48 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// charged is the part of its virtual host's client memory that a connection uses. Its lock is a leaf, but for the account's.
-type charged struct {
-	sync.Mutex
+// Memory accounts for a connection's share of its virtual host's max-client-memory. Any goroutine may use it.
+type Memory struct {
+	conn *Connection
+
+	mu    sync.Mutex // only the account's lock is taken under it
 	bytes int
-	gone  bool // everything has been given back
+	gone  bool // everything has been released
 }
 
 // Reserve takes memory from the virtual host's max-client-memory for something that the client asks for, such as a channel.
 // [Connection.Gone] gives back whatever the connection has not released. Any goroutine may call Reserve. Errors are *refusal.Error.
-func (c *Connection) Reserve(bytes int) error {
-	c.charged.Lock()
-	defer c.charged.Unlock()
-	if c.charged.gone {
+func (m *Memory) Reserve(bytes int) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.gone {
 		return nil
 	}
-	if err := c.host.Memory.Clients.Reserve(int64(bytes)); err != nil {
+	if err := m.conn.host.Memory.Clients.Reserve(int64(bytes)); err != nil {
 		return notAllowed(err)
 	}
-	c.charged.bytes += bytes
+	m.bytes += bytes
 	return nil
 }
 
 // Release gives back memory that Reserve took.
-func (c *Connection) Release(bytes int) { c.charge(-bytes) }
+func (m *Memory) Release(bytes int) { m.charge(-bytes) }
 
 // Recount updates the count of a buffer that has changed its size. The caller owns counted, which starts at 0. If the buffer has grown
 // and the virtual host is far above its limit, Recount asks the sink to close the connection and returns false. The margin lets open
 // connections go on working when the limit refuses new ones.
-func (c *Connection) Recount(counted *int, bytes int) (ok bool) {
+func (m *Memory) Recount(counted *int, bytes int) (ok bool) {
 	grown := bytes - *counted
 	if grown == 0 {
 		return true
 	}
 	*counted = bytes
-	if c.charge(grown); grown < 0 {
+	if m.charge(grown); grown < 0 {
 		return true
 	}
-	err := c.host.Memory.Clients.CheckMargin()
+	err := m.conn.host.Memory.Clients.CheckMargin()
 	if err != nil {
-		c.sink.CloseConnection(notAllowed(err))
+		m.conn.sink.CloseConnection(notAllowed(err))
 	}
 	return err == nil
 }
@@ -55,34 +57,34 @@ func (c *Connection) Recount(counted *int, bytes int) (ok bool) {
 // notAllowed gives a refusal of the account the same cause as the other limits on connections and channels.
 func notAllowed(err error) *refusal.Error { return refusal.AtLimit(refusal.NotAllowed, "%s", err) }
 
-// HasSpareMemory reports whether the virtual host uses less than half of its client memory. If not, a connection should do without
+// HasSpare reports whether the virtual host uses less than half of its client memory. If not, a connection should do without
 // buffers that only make it faster.
-func (c *Connection) HasSpareMemory() bool {
-	used, limit := c.host.Memory.Clients.Usage()
+func (m *Memory) HasSpare() bool {
+	used, limit := m.conn.host.Memory.Clients.Usage()
 	return used < limit/2
 }
 
-// MemoryLimit returns the virtual host's current max-client-memory.
-func (c *Connection) MemoryLimit() int64 {
-	_, limit := c.host.Memory.Clients.Usage()
+// Limit returns the virtual host's current max-client-memory.
+func (m *Memory) Limit() int64 {
+	_, limit := m.conn.host.Memory.Clients.Usage()
 	return limit
 }
 
 // charge counts memory regardless of the limit.
-func (c *Connection) charge(bytes int) {
-	c.charged.Lock()
-	defer c.charged.Unlock()
-	if !c.charged.gone {
-		c.charged.bytes += bytes
-		c.host.Memory.Clients.Add(int64(bytes))
+func (m *Memory) charge(bytes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.gone {
+		m.bytes += bytes
+		m.conn.host.Memory.Clients.Add(int64(bytes))
 	}
 }
 
-func (c *Connection) releaseAll() {
-	c.charged.Lock()
-	defer c.charged.Unlock()
-	c.host.Memory.Clients.Add(-int64(c.charged.bytes))
-	c.charged.bytes, c.charged.gone = 0, true
+func (m *Memory) releaseAll() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.conn.host.Memory.Clients.Add(-int64(m.bytes))
+	m.bytes, m.gone = 0, true
 }
 
 // BatchMemory returns the bytes that the reader keeps for staging publishes and settlements.

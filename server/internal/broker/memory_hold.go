@@ -13,21 +13,21 @@ import (
 // its connection gets no more until it acks: a refusal would not help, because the client has asked for nothing.
 const (
 	// Deliveries stop at this many unacked ones per connection…
-	heldInAlarm = 100_000 // …during the memory alarm,
-	heldIfTight = 1024    // …if the virtual host has used three quarters of its client memory,
-	heldIfFull  = 64      // …and if it has used all of it.
+	unackedInAlarm = 100_000 // …during the memory alarm,
+	unackedIfTight = 1024    // …if the virtual host has used three quarters of its client memory,
+	unackedIfFull  = 64      // …and if it has used all of it.
 
 	// The unacked deliveries are counted after this many deliveries, or after heldIfFull if memory is not to spare.
 	countEvery = 1024
-	// holdInterval is the time between checks of whether a held connection may go on.
-	holdInterval = time.Second
+	// pauseInterval is the time between checks of whether a held connection may go on.
+	pauseInterval = time.Second
 )
 
-// memoryHold counts the memory of a connection's deliveries, and passes its consumers over while memory is short. Its timer resumes them,
+// memoryPause counts the memory of a connection's deliveries, and passes its consumers over while memory is short. Its timer resumes them,
 // because their queues do not learn when memory is free again.
-type memoryHold struct {
+type memoryPause struct {
 	// Guarded by the state lock.
-	held       bool
+	active     bool
 	spare      bool  // the virtual host had memory to spare at the last count
 	untilCount int32 // deliveries before the next count
 	counted    int   // bytes
@@ -38,92 +38,92 @@ type memoryHold struct {
 }
 
 // outletMessages is how many deliveries may wait to be sent. The state lock is held.
-func (h *memoryHold) outletMessages() int64 {
+func (h *memoryPause) outletMessages() int64 {
 	if h.spare {
 		return maxOutletMessages
 	}
-	return heldIfFull
+	return unackedIfFull
 }
 
-// heldForMemory reports whether the client's consumers must ack before they get more. The state lock is held.
-func (c *Connection) heldForMemory() bool {
-	h := &c.memoryHold
+// pausedForMemory reports whether the client's consumers must ack before they get more. The state lock is held.
+func (o *Outlet) pausedForMemory() bool {
+	h := &o.pause
 	if h.untilCount > 0 {
 		return false
 	}
-	unacked := c.countUnackedLocked()
-	used, limit := c.host.Memory.Clients.Usage()
+	unacked := o.countUnackedLocked()
+	used, limit := o.conn.host.Memory.Clients.Usage()
 	h.spare = used < limit/2
 	var reason string
 	switch {
-	case unacked >= heldInAlarm && c.vhost.broker.alarms.Active()&alarm.Memory != 0:
+	case unacked >= unackedInAlarm && o.conn.vhost.broker.alarms.Active()&alarm.Memory != 0:
 		reason = "memory is low"
-	case unacked >= heldIfTight && used > limit/4*3, unacked >= heldIfFull && used > limit:
+	case unacked >= unackedIfTight && used > limit/4*3, unacked >= unackedIfFull && used > limit:
 		reason = "max-client-memory of the virtual host is nearly used up"
 	default:
-		if h.untilCount = heldIfFull; h.spare {
+		if h.untilCount = unackedIfFull; h.spare {
 			h.untilCount = countEvery
 		}
-		if unacked < heldInAlarm {
-			h.untilCount = min(h.untilCount, int32(heldInAlarm-unacked))
+		if unacked < unackedInAlarm {
+			h.untilCount = min(h.untilCount, int32(unackedInAlarm-unacked))
 		}
 		return false
 	}
-	if !h.held {
-		h.held = true
-		c.vhost.broker.logger.Warn("deliveries to a connection are paused until it acks: "+reason,
-			"vhost", c.vhost.Name, "user", c.user.Name, "unacked", unacked)
-		c.scheduleResume()
+	if !h.active {
+		h.active = true
+		o.conn.vhost.broker.logger.Warn("deliveries to a connection are paused until it acks: "+reason,
+			"vhost", o.conn.vhost.Name, "user", o.conn.user.Name, "unacked", unacked)
+		o.scheduleResume()
 	}
 	return true
 }
 
 // countUnackedLocked returns the number of unacked deliveries, and updates the count of their memory.
-func (c *Connection) countUnackedLocked() (unacked int) {
-	bytes := cap(c.pending) * int(unsafe.Sizeof(queue.Delivery{}))
-	for _, s := range c.sessions {
+func (o *Outlet) countUnackedLocked() (unacked int) {
+	bytes := cap(o.pending) * int(unsafe.Sizeof(queue.Delivery{}))
+	for _, s := range o.conn.sessions {
 		unacked += s.Unsettled()
 		bytes += s.UnsettledBytes()
 	}
-	c.Recount(&c.memoryHold.counted, bytes)
+	o.conn.Memory.Recount(&o.pause.counted, bytes)
 	return unacked
 }
 
 // releaseAckedLocked gives back the memory of acked deliveries. Channels keep the memory of a few thousand, so it skips small counts.
-func (c *Connection) releaseAckedLocked() {
-	if c.memoryHold.counted > 512<<10 {
-		c.countUnackedLocked()
+func (o *Outlet) releaseAckedLocked() {
+	if o.pause.counted > 512<<10 {
+		o.countUnackedLocked()
 	}
 }
 
-func (c *Connection) scheduleResume() {
-	c.memoryHold.mu.Lock()
-	defer c.memoryHold.mu.Unlock()
-	if !c.memoryHold.gone {
-		c.memoryHold.timer = time.AfterFunc(holdInterval, c.endMemoryHold)
+func (o *Outlet) scheduleResume() {
+	o.pause.mu.Lock()
+	defer o.pause.mu.Unlock()
+	if !o.pause.gone {
+		o.pause.timer = time.AfterFunc(pauseInterval, o.endPause)
 	}
 }
 
-// endMemoryHold resumes the consumers, unless they must still be held.
-func (c *Connection) endMemoryHold() {
-	vh := c.vhost
+// endPause resumes the consumers, unless they must still be held.
+func (o *Outlet) endPause() {
+	vh := o.conn.vhost
 	if vh.broker.stopping.Load() {
 		return
 	}
 	vh.LockQueues()
 	defer vh.UnlockAndDispatch()
-	if c.heldForMemory() {
-		c.scheduleResume()
+	if o.pausedForMemory() {
+		o.scheduleResume()
 		return
 	}
-	c.memoryHold.held = false
-	for _, s := range c.sessions {
+	o.pause.active = false
+	for _, s := range o.conn.sessions {
 		s.Session.Resume()
 	}
 }
 
 // stop ends the timer: the connection has gone.
-func (h *memoryHold) stop() {
+func (h *memoryPause) stop() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.gone = true

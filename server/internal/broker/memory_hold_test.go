@@ -32,7 +32,7 @@ func TestWhoSettlesNothingIsHeldBackWhileMemoryIsLow(t *testing.T) {
 	read := func() bool {
 		ds := c.sink.take()
 		got += len(ds)
-		c.Sent(len(ds), int64(len(ds)))
+		c.Outlet.Sent(len(ds), int64(len(ds)))
 		return len(ds) > 0
 	}
 	f.eventually("as many as anybody may hold", func() bool {

@@ -43,7 +43,7 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	} else {
 		p.Keys = amqp.MakeKeys(to.Exchange, to.Key)
 	}
-	if err := c.mayWrite(p); err != nil {
+	if err := c.Rights.mayWrite(p); err != nil {
 		return nil, err
 	}
 	route, err := c.route(p, p.FurtherKeys())
@@ -59,7 +59,7 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	if to.Queue != "" && route.Reached() {
 		p.Keys = amqp.MakeKeys("", to.Key)
 	}
-	return route, c.mayWriteTopics(p, copies)
+	return route, c.Rights.mayWriteTopics(p, copies)
 }
 
 // MoveResult counts the messages of a move or a replay.
@@ -128,7 +128,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		if err := proceed(); err != nil {
 			return m.result, err
 		}
-		if _, err := s.connection.mayRead(source.Name); err != nil {
+		if _, err := s.connection.Rights.mayRead(source.Name); err != nil {
 			return m.result, err
 		}
 		done, err := m.step(rest[:min(len(rest), most-r.Moved-r.Unrouted-r.Refused)])
@@ -142,7 +142,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 
 // moveSource finds a queue from which the client may move messages. Errors are *refusal.Error.
 func (c *Connection) moveSource(name string) (*queue.Queue, error) {
-	if _, err := c.mayRead(name); err != nil {
+	if _, err := c.Rights.mayRead(name); err != nil {
 		return nil, err
 	}
 	c.vhost.Topology.RLock()
@@ -338,7 +338,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 		}
 	}
 	c.vhost.unlockAndDispatchAt(now) // at which all of them can still be delivered (TTL-04)
-	c.brought(m.batch.Len(), true, now)
+	c.Throttle.countBatch(m.batch.Len(), true, now)
 	return stored.Last, nil
 }
 
@@ -413,7 +413,7 @@ func (s *Session) account(p *message.Message, route *state.Route) {
 	c := s.connection
 	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
 	if c.host.Traced() {
-		c.tracePublish(s, p, route)
+		c.Traces.addPublish(s, p, route)
 	}
 	if p.Time < c.vhost.destinations.until.Load() {
 		c.countDestinations(route)

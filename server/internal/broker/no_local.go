@@ -17,6 +17,6 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 		}
 		c.vhost.LockQueues()
 		defer c.vhost.UnlockQuiet()
-		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(c)
+		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(&c.Outlet)
 	})
 }

@@ -227,7 +227,7 @@ func (b *browser) refill() (err error) {
 func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if _, err := c.mayRead(name); err != nil {
+	if _, err := c.Rights.mayRead(name); err != nil {
 		return nil, err
 	}
 	vh.Topology.RLock()
@@ -246,7 +246,7 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 				return dst, err
 			}
 		}
-		if _, refused := c.mayRead(name); refused != nil { // last, so that it covers all that was found
+		if _, refused := c.Rights.mayRead(name); refused != nil { // last, so that it covers all that was found
 			return dst, refused
 		}
 		return found, err
@@ -311,7 +311,7 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 	if c.Queue() == nil {
 		return
 	}
-	client := c.Session.Outlet().(*Connection)
+	client := connectionOf(c.Session)
 	if errors.Is(why, ErrNotLeader) {
 		client.End("this node's copy of a message is damaged; reconnect to read it from another node")
 		return

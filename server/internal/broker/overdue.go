@@ -26,7 +26,7 @@ func (vh *VHost) look(now int64) int64 {
 // (chapter 26). A consumer that uses credit loses only the delivery.
 func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
-	sink := s.Outlet().(*Connection).sink
+	sink := connectionOf(s).sink
 	if o.Consumer.UsesCredit() {
 		if !o.Consumer.Late() {
 			vh.broker.logger.Warn("delivery acknowledgement timed out; the consumer gets no more messages until it catches up",

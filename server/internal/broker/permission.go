@@ -13,54 +13,54 @@ import (
 
 // MayConsume refuses another consumer on a channel that has enough (CONS-09), or one of a queue that the
 // client may not read. count is asked if there is a limit.
-func (c *Connection) MayConsume(queue string, count func() int) error {
-	if limits := c.vhost.broker.limits.Load(); limits.ConsumersPerChannel > 0 {
+func (r *Rights) MayConsume(queue string, count func() int) error {
+	if limits := r.conn.vhost.broker.limits.Load(); limits.ConsumersPerChannel > 0 {
 		if err := limits.CheckConsumer(count()); err != nil {
 			return err
 		}
 	}
-	return c.MayUse(access.Read, access.Queue(router.CleanName(queue)))
+	return r.conn.MayUse(access.Read, access.Queue(router.CleanName(queue)))
 }
 
 // MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
-func (c *Connection) MayStay() error {
-	if c.login.Load().MayEnter(c.vhost.broker.state.Control.State(), c.vhost.Name) {
+func (r *Rights) MayStay() error {
+	if r.login.Load().MayEnter(r.conn.vhost.broker.state.Control.State(), r.conn.vhost.Name) {
 		return nil
 	}
-	return mayNotEnter(c.user.Name, c.vhost.Name)
+	return mayNotEnter(r.conn.user.Name, r.conn.vhost.Name)
 }
 
 // mayWrite refuses to publish to an exchange. Most messages go where one has just gone. A name with a line break is
 // never remembered, so it is only looked for where something is looked up anyway; the message goes on without it.
-func (c *Connection) mayWrite(p *message.Message) error {
+func (r *Rights) mayWrite(p *message.Message) error {
 	exchange, key := p.Keys.Split()
-	if c.Permits.Remembers(access.Write, access.KindExchange, exchange) {
+	if r.conn.Permits.Remembers(access.Write, access.KindExchange, exchange) {
 		return nil
 	}
 	name := router.CleanName(string(exchange))
 	if len(name) < len(exchange) {
-		if p.Keys = amqp.MakeKeys(name, string(key)); c.mayNameTopic(p) {
+		if p.Keys = amqp.MakeKeys(name, string(key)); r.conn.mayNameTopic(p) {
 			useTopicHeader(p)
 		}
 	}
-	return c.MayUse(access.Write, access.Exchange(name))
+	return r.conn.MayUse(access.Write, access.Exchange(name))
 }
 
 // mayWriteTopics refuses routing keys that the client may not write (AUTH-03), those of copies among them
 // (CC-03).
-func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
-	if !c.Permits.RestrictsAnyTopics() {
+func (r *Rights) mayWriteTopics(p *message.Message, copies [][]byte) error {
+	if !r.conn.Permits.RestrictsAnyTopics() {
 		return nil
 	}
 	exchange := string(p.Keys.Exchange())
-	if !c.RestrictsTopics(exchange) {
+	if !r.conn.RestrictsTopics(exchange) {
 		return nil
 	}
 	check := func(key []byte) error {
-		return c.Permits.CheckTopic(access.Write, exchange, string(key))
+		return r.conn.Permits.CheckTopic(access.Write, exchange, string(key))
 	}
 	if len(p.ExtraKeys) > 0 { // the exact topic
-		if err := c.vhost.mayWriteAsTopic(c.Permits, exchange, string(p.ExtraKeys[0])); err != nil {
+		if err := r.conn.vhost.mayWriteAsTopic(r.conn.Permits, exchange, string(p.ExtraKeys[0])); err != nil {
 			return err
 		}
 	} else if err := check(p.Keys.RoutingKey()); err != nil {
@@ -75,22 +75,22 @@ func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 }
 
 // checkUser refuses another user's id (PUB-06). Errors are *refusal.Error.
-func (c *Connection) checkUser(p *message.Message) error {
+func (r *Rights) checkUser(p *message.Message) error {
 	h := &p.Header
-	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == c.user.Name {
+	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == r.conn.user.Name {
 		return nil
 	}
-	if c.mayImpersonate() {
+	if r.mayImpersonate() {
 		return nil
 	}
 	return refusal.Errorf(refusal.Precondition,
-		"user_id property set to '%s' but authenticated user was '%s'", h.UserID(), c.user.Name)
+		"user_id property set to '%s' but authenticated user was '%s'", h.UserID(), r.conn.user.Name)
 }
 
-func (c *Connection) mayImpersonate() bool {
-	if login := c.login.Load(); login.Authority != nil {
+func (r *Rights) mayImpersonate() bool {
+	if login := r.login.Load(); login.Authority != nil {
 		return login.MayImpersonate()
 	}
-	user, _ := c.vhost.broker.state.Control.State().UserOf(c.user.Identity()) // with the current tags
+	user, _ := r.conn.vhost.broker.state.Control.State().UserOf(r.conn.user.Identity()) // with the current tags
 	return user.MayImpersonate()
 }

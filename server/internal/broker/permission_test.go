@@ -47,7 +47,7 @@ func TestWhatEachOperationNeeds(t *testing.T) { // AUTH-01, AUTH-02
 		{"bind queue", func(c *client) error { return c.BindQueue("from", "q", "", nil) }, []string{"write queue q", "read exchange from"}},
 		{"unbind queue", func(c *client) error { return c.UnbindQueue("from", "q", "", nil) }, []string{"write queue q", "read exchange from"}},
 		{"get", func(c *client) error { return second(c.Take("q", c.ch, true)) }, []string{"read queue q"}},
-		{"consume", func(c *client) error { return c.MayConsume("q", nil) }, []string{"read queue q"}},
+		{"consume", func(c *client) error { return c.Rights.MayConsume("q", nil) }, []string{"read queue q"}},
 		{"publish", func(c *client) error {
 			return second(c.ch.Publish(publication("x", "", persistent)))
 		}, []string{"write exchange x"}},
@@ -250,7 +250,7 @@ func TestLimits(t *testing.T) { // LIM-01, LIM-02, LIM-03, CHAN-06, CONS-09, QUE
 	// Each of three hosts has seven of its own, so none can have more.
 	err = bob.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Type: "direct"})
 	wantError(t, err, refusal.Precondition, "cannot declare exchange 'x' in vhost 'v': exchange limit of 18 is reached")
-	err = bob.MayConsume("q1", func() int { return 2 })
+	err = bob.Rights.MayConsume("q1", func() int { return 2 })
 	wantError(t, err, refusal.NotAllowed, "reached maximum (2) of consumers per channel")
 }
 

@@ -242,7 +242,7 @@ func (r *powerRun) consume(c *client, name string, but int, outcome queue.Outcom
 		for _, d := range news {
 			seen++
 			body := c.body(d.LSN)
-			c.Sent(1, int64(d.Size))
+			c.Outlet.Sent(1, int64(d.Size))
 			if but > 1 && seen%but == 0 {
 				continue
 			}
@@ -276,7 +276,7 @@ func (r *powerRun) commit(c *client) {
 		}
 		for _, d := range c.sink.take() {
 			s.Settle(0, d.Tag, false, queue.Acked)
-			c.Sent(1, int64(d.Size))
+			c.Outlet.Sent(1, int64(d.Size))
 		}
 		c.flush()
 		if err := s.Commit(); err != nil {
@@ -378,7 +378,7 @@ func (r *powerRun) take(c *client, name string, known *told) map[string]int {
 		c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) > 0 })
 		for _, d := range c.sink.take() {
 			counts[c.body(d.LSN)]++
-			c.Sent(1, int64(d.Size))
+			c.Outlet.Sent(1, int64(d.Size))
 			c.view.Release()
 			if known.delivered[name][d.LSN] {
 				r.sum.delivered++

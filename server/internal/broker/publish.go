@@ -45,7 +45,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	generation := c.Permits.Generation()
 	permitted := len(copies)+len(p.ExtraKeys) == 0 && c.routes.permits(p.Keys, generation)
 	if !permitted {
-		if err := c.mayWrite(p); err != nil {
+		if err := c.Rights.mayWrite(p); err != nil {
 			return false, err
 		}
 	}
@@ -55,15 +55,15 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	}
 	route, err := c.route(p, by)
 	if err == nil {
-		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), headersErr)
+		err = cmp.Or(s.Replies.rewriteReplyTo(p), p.CheckExpiration(), headersErr)
 	}
 	if err == nil && !permitted {
-		if err = c.mayWriteTopics(p, copies); err == nil {
+		if err = c.Rights.mayWriteTopics(p, copies); err == nil {
 			c.routes.permit(generation, c.Permits.RestrictsAnyTopics())
 		}
 	}
 	if err == nil {
-		err = c.checkUser(p)
+		err = c.Rights.checkUser(p)
 	}
 	if err == nil && toMQTT {
 		route, err = c.addTopicRoute(p, route)
@@ -83,7 +83,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if s.tx != nil {
 		s.tx.written.add(c.Permits, generation, p, copies)
 	}
-	s.number()
+	s.Confirms.number()
 	s.countPublish(p, route)
 	if isReply(p.Keys) {
 		if s.tx != nil {
@@ -120,7 +120,7 @@ func (s *Session) countPublish(p *message.Message, route *state.Route) {
 	c := s.connection
 	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
 	if c.host.Traced() {
-		c.tracePublish(s, p, route)
+		c.Traces.addPublish(s, p, route)
 	}
 	if p.Time < c.vhost.destinations.until.Load() {
 		c.countDestinations(route)
@@ -144,8 +144,8 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 		s.shown.uncommitted.Add(1)
 		return
 	}
-	if !c.batch.Publish(c.host, p, r) && s.confirming {
-		c.batch.Durable, s.awaits = true, c.batch.Messages()
+	if !c.batch.Publish(c.host, p, r) && s.Confirms.enabled {
+		c.batch.Durable, s.Confirms.awaits = true, c.batch.Messages()
 	}
 }
 
@@ -182,14 +182,14 @@ func (c *Connection) carbonCopies(p *message.Message) ([][]byte, error) {
 }
 
 // number counts a publish that will be confirmed (CONF-02).
-func (s *Session) number() {
-	if !s.confirming {
+func (sc *SessionConfirms) number() {
+	if !sc.enabled {
 		return
 	}
-	s.published++
-	if !s.touched {
-		s.touched = true
-		s.connection.confirming = append(s.connection.confirming, s)
+	sc.numbered++
+	if !sc.staged {
+		sc.staged = true
+		sc.session.connection.confirming = append(sc.session.connection.confirming, sc.session)
 	}
 }
 
@@ -229,7 +229,7 @@ func (c *Connection) Flush() error {
 			return ErrNotLeader
 		}
 		err := c.FlushSettles()
-		c.registerConfirms(0)
+		c.Confirms.register(0)
 		return err
 	}
 	durable := c.batch.Durable
@@ -246,11 +246,11 @@ func (c *Connection) Flush() error {
 	c.reportSourcesLocked()
 	if c.batch.HasDuplicates() && len(c.confirming) > 0 { // even a transient one is confirmed only once its original is safe
 		durable = true
-		c.awaitWholeBatch()
+		c.Confirms.awaitWholeBatch()
 	}
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
-		patience := c.syncPatience()
-		c.timeConfirm(stored.Last, patience, stored.Time)
+		patience := c.Throttle.syncDelay()
+		c.Throttle.timeConfirm(stored.Last, patience, stored.Time)
 		b.log.SyncWithin(patience)
 	}
 	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
@@ -262,11 +262,11 @@ func (c *Connection) Flush() error {
 	err = c.settleLocked(now)
 	many := c.vhost.Queues.Agenda.ManyDeaths()
 	c.vhost.unlockAndSend(now, true)
-	c.brought(c.batch.Len(), durable, now)
+	c.Throttle.countBatch(c.batch.Len(), durable, now)
 	if c.batch.Rerouted {
-		c.awaitWholeBatch()
+		c.Confirms.awaitWholeBatch()
 	}
-	c.registerConfirms(stored.First)
+	c.Confirms.register(stored.First)
 	c.host.CheckIndex()
 	if many {
 		c.awaitLetters()
@@ -365,7 +365,7 @@ func (c *Connection) settleLocked(now int64) error {
 	}
 	clear(c.settles)
 	c.settles = c.settles[:0]
-	c.releaseAckedLocked()
+	c.Outlet.releaseAckedLocked()
 	if failed != nil {
 		return failed
 	}
@@ -410,7 +410,7 @@ func (c *Connection) Drop() {
 	}
 	c.reserving = nil
 	for _, s := range c.confirming {
-		s.touched, s.awaits, s.singly, s.dropped = false, 0, nil, true
+		s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles, s.Confirms.dropped = false, 0, nil, true
 	}
 	clear(c.confirming)
 	c.confirming = c.confirming[:0]

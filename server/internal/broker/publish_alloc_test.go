@@ -70,7 +70,7 @@ func messageCostsNoAllocation(t *testing.T, name string) {
 		}
 		if last := sink.last.Load(); last > settled {
 			s.Settle(0, queue.Tag(last), true, queue.Acked)
-			c.Sent(int(last-settled), int64(last-settled)*10)
+			c.Outlet.Sent(int(last-settled), int64(last-settled)*10)
 			settled = last
 			if err := c.FlushSettles(); err != nil {
 				t.Fatal(err)

@@ -18,9 +18,9 @@ func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed b
 }
 
 func (s *Session) setConfirming(confirmed bool) {
-	if s.confirming != confirmed {
+	if s.Confirms.enabled != confirmed {
 		s.connection.publishing.Load().book() // under the mode that those messages had
-		s.confirming = confirmed
+		s.Confirms.enabled = confirmed
 		s.shown.confirming.Store(confirmed)
 	}
 }

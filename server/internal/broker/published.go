@@ -149,7 +149,7 @@ func (p *publishCounts) book() {
 	b.of.Out += p.routed
 	b.of.Returned += p.returned
 	b.of.Dropped += p.dropped
-	if p.alike.session.confirming {
+	if p.alike.session.Confirms.enabled {
 		b.all.Awaited += all
 		b.of.Awaited += p.messages
 	}

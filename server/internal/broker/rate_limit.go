@@ -24,11 +24,11 @@ const (
 	forever = time.Duration(math.MaxInt64 / 2)
 	// ratePortion is how much of its limit a connection may use between payments, which have a cost of their own.
 	ratePortion = 10 * time.Millisecond
-	// shortestHold is the shortest pause. A smaller debt is carried over to the next payment.
-	shortestHold = 5 * time.Millisecond
-	// heldMemory is how long a connection is still reported as throttled after a pause, in ms, as in RabbitMQ. A throttled
+	// shortestPause is the shortest pause. A smaller debt is carried over to the next payment.
+	shortestPause = 5 * time.Millisecond
+	// pauseShownFor is how long a connection is still reported as throttled after a pause, in ms, as in RabbitMQ. A throttled
 	// connection alternates between reading and pausing, so its reported state would otherwise flicker.
-	heldMemory = 5000
+	pauseShownFor = 5000
 )
 
 // rateLimit limits the publish rate of a user or virtual host, or the bytes that a virtual host stores. It is safe for concurrent use.
@@ -122,10 +122,11 @@ func (p *connected) rateLimitsOf(s *access.State, generation uint64, who access.
 	return find(access.MaxPublishRate), find(access.MaxPublishBytes), p.rateLimitOf(s, rateKey{access.MaxStoredBytes, false, who.VHost})
 }
 
-// pace holds the rate limits that apply to a connection.
-type pace struct {
+// Quota holds the rate limits that apply to a connection.
+type Quota struct {
+	conn *Connection
+
 	// Owned by the connection's reader.
-	exempt          bool   // no limit applies
 	generation      uint64 // generation of the access state that the limits came from
 	messages, bytes []*rateLimit
 	stored          *rateLimit // nil if there is no limit
@@ -134,33 +135,32 @@ type pace struct {
 	portion         struct{ messages, bytes int64 }
 
 	// For operators.
-	heldBy atomic.Pointer[rateLimit] // the limit that last throttled the connection
-	heldAt atomic.Int64              // end of that pause, in ms
+	pausedBy    atomic.Pointer[rateLimit] // the limit that last throttled the connection
+	pausedUntil atomic.Int64              // end of that pause, in ms
 }
 
-// RateLimited reports whether the connection has a publish rate limit, or its virtual host's index is full. If so, the front end
-// must report each publish with [Connection.Spend]. A changed limit takes effect at the next call.
-func (c *Connection) RateLimited() bool {
-	p := &c.pace
-	if generation := c.Permits.Generation(); generation != p.generation {
-		p.look(c, generation)
+// Limited reports whether the connection has a publish rate limit, or its virtual host's index is full. If so, the front end
+// must report each publish with [Quota.Spend]. A changed limit takes effect at the next call.
+func (q *Quota) Limited() bool {
+	if generation := q.conn.Permits.Generation(); generation != q.generation {
+		q.refresh(generation)
 	}
-	return len(p.messages)+len(p.bytes) > 0 || p.stored != nil || c.IndexFull()
+	return len(q.messages)+len(q.bytes) > 0 || q.stored != nil || q.IndexFull()
 }
 
 // IndexFull reports whether the connection must pause after its next publish, until the virtual host's index has room. Unlike the other
 // limits, that can change between two reads.
-func (c *Connection) IndexFull() bool { return c.host.IndexFull() && !c.pace.exempt }
+func (q *Quota) IndexFull() bool { return q.conn.host.IndexFull() && !q.conn.operator }
 
-func (p *pace) look(c *Connection, generation uint64) {
-	p.generation, p.messages, p.bytes, p.stored = generation, nil, nil, nil
-	b, who := c.vhost.broker, c.Permits.Subject()
-	if s := b.state.Control.State(); !p.exempt && s.LimitsRate(who) {
-		p.messages, p.bytes, p.stored = b.connected.rateLimitsOf(s, generation, who)
+func (q *Quota) refresh(generation uint64) {
+	q.generation, q.messages, q.bytes, q.stored = generation, nil, nil, nil
+	b, who := q.conn.vhost.broker, q.conn.Permits.Subject()
+	if s := b.state.Control.State(); !q.conn.operator && s.LimitsRate(who) {
+		q.messages, q.bytes, q.stored = b.connected.rateLimitsOf(s, generation, who)
 	}
-	p.portion.messages, p.portion.bytes = portionOf(p.messages), portionOf(p.bytes)
-	if p.stored != nil {
-		p.portion.bytes = min(p.portion.bytes, storedPortion, p.stored.rate)
+	q.portion.messages, q.portion.bytes = portionOf(q.messages), portionOf(q.bytes)
+	if q.stored != nil {
+		q.portion.bytes = min(q.portion.bytes, storedPortion, q.stored.rate)
 	}
 }
 
@@ -172,57 +172,56 @@ func portionOf(limits []*rateLimit) int64 {
 	return least
 }
 
-// Spend records a published message and reports whether it is time to call [Connection.Pay].
-func (c *Connection) Spend(bytes int) bool {
-	p := &c.pace
-	p.unpaid.messages++
-	p.unpaid.bytes += int64(bytes)
-	return p.unpaid.messages >= p.portion.messages || p.unpaid.bytes >= p.portion.bytes || c.IndexFull()
+// Spend records a published message and reports whether it is time to call [Quota.Pay].
+func (q *Quota) Spend(bytes int) bool {
+	q.unpaid.messages++
+	q.unpaid.bytes += int64(bytes)
+	return q.unpaid.messages >= q.portion.messages || q.unpaid.bytes >= q.portion.bytes || q.IndexFull()
 }
 
 // Pay charges recent publishes to the limits and returns how long the connection must pause before it publishes more.
-func (c *Connection) Pay() time.Duration {
-	p, now, wait := &c.pace, time.Since(c.vhost.broker.connected.since), time.Duration(0)
+func (q *Quota) Pay() time.Duration {
+	now, wait := time.Since(q.conn.vhost.broker.connected.since), time.Duration(0)
 	pay := func(limits []*rateLimit, n int64) {
 		for _, l := range limits {
-			if w := l.take(n, now); w > wait && w >= shortestHold {
+			if w := l.take(n, now); w > wait && w >= shortestPause {
 				wait = w
-				p.heldBy.Store(l)
+				q.pausedBy.Store(l)
 			}
 		}
 	}
-	if p.unpaid.messages > 0 { // a connection that published nothing does not wait for the debt of others
-		pay(p.messages, p.unpaid.messages)
-		pay(p.bytes, p.unpaid.bytes)
-		if p.stored != nil {
-			c.payStored(p.unpaid.bytes)
+	if q.unpaid.messages > 0 { // a connection that published nothing does not wait for the debt of others
+		pay(q.messages, q.unpaid.messages)
+		pay(q.bytes, q.unpaid.bytes)
+		if q.stored != nil {
+			q.payStored(q.unpaid.bytes)
 		}
-		if wait < forever && c.IndexFull() {
+		if wait < forever && q.IndexFull() {
 			wait = forever
-			_, limit := c.host.Memory.Objects.Usage()
-			p.heldBy.Store(&rateLimit{name: access.MaxObjectMemory, of: "vhost " + c.host.Name, rate: limit})
+			_, limit := q.conn.host.Memory.Objects.Usage()
+			q.pausedBy.Store(&rateLimit{name: access.MaxObjectMemory, of: "vhost " + q.conn.host.Name, rate: limit})
 		}
 	}
-	p.unpaid.messages, p.unpaid.bytes = 0, 0
+	q.unpaid.messages, q.unpaid.bytes = 0, 0
 	return wait
 }
 
-// StillHeld reports whether the limit that made the last call to Pay return a delay still applies unchanged.
-func (c *Connection) StillHeld() bool {
-	l := c.pace.heldBy.Load()
+// StillPaused reports whether the limit that made the last call to Pay return a delay still applies unchanged.
+func (q *Quota) StillPaused() bool {
+	l := q.pausedBy.Load()
 	if l != nil && l.name == access.MaxObjectMemory {
-		return c.host.CheckIndex()
+		return q.conn.host.CheckIndex()
 	}
-	return c.RateLimited() && (slices.Contains(c.pace.messages, l) || slices.Contains(c.pace.bytes, l))
+	return q.Limited() && (slices.Contains(q.messages, l) || slices.Contains(q.bytes, l))
 }
 
-// HeldBack records that the connection is paused until the given time, in ms.
-func (c *Connection) HeldBack(until int64) { c.pace.heldAt.Store(until) }
+// NotePause records that the connection is paused until the given time, in ms.
+func (q *Quota) NotePause(until int64) { q.pausedUntil.Store(until) }
 
-// HeldBackBy names the limit that is throttling the connection or did so recently, or returns "" if there is none. now
+// PausedBy names the limit that is throttling the connection or did so recently, or returns "" if there is none. now
 // is the broker's clock.
-func (c *Connection) HeldBackBy(now int64) string {
-	if l := c.pace.heldBy.Load(); l != nil && now-c.pace.heldAt.Load() < heldMemory {
+func (q *Quota) PausedBy(now int64) string {
+	if l := q.pausedBy.Load(); l != nil && now-q.pausedUntil.Load() < pauseShownFor {
 		return l.String()
 	}
 	return ""

@@ -258,7 +258,7 @@ func (m *foldModel) consume() {
 
 func (m *foldModel) noteDeliveries() {
 	for _, d := range m.c.sink.take() {
-		m.c.Sent(1, int64(d.Size))
+		m.c.Outlet.Sent(1, int64(d.Size))
 		for _, s := range []*broker.Session{m.c.ch, m.c.others[0]} {
 			if s.Session == d.Session && (d.Consumer == nil || !d.Consumer.NoAck) {
 				m.tags[s] = append(m.tags[s], d.Tag)

@@ -19,6 +19,12 @@ const ReplyTo = "amq.rabbitmq.reply-to"
 // replyPrefix begins the name that stands for one requester.
 const replyPrefix = ReplyTo + "."
 
+// Replies holds a session's consumers of the pseudo queue.
+type Replies struct {
+	session   *Session
+	consumers []replyConsumer // guarded by the state lock; only the connection's reader changes it, and may read it without
+}
+
 // replyConsumer is a channel's consumer of the pseudo queue. Guarded by the state lock.
 type replyConsumer struct {
 	name string // the rewritten reply-to
@@ -33,18 +39,18 @@ func (c *Connection) DeclareQueue(d topology.QueueDeclaration) (topology.QueueIn
 	return c.Caller.DeclareQueue(d)
 }
 
-// ConsumeReplies is [Session.AddReplyConsumer] for AMQP 0-9-1, which allows one such consumer on a channel.
-func (s *Session) ConsumeReplies(consumer *queue.Consumer, started func()) error {
-	if consumer.NoAck && len(s.replies) > 0 { // only this goroutine writes it
+// Consume is [Replies.AddConsumer] for AMQP 0-9-1, which allows one such consumer on a channel.
+func (rs *Replies) Consume(consumer *queue.Consumer, started func()) error {
+	if consumer.NoAck && len(rs.consumers) > 0 { // only this goroutine writes it
 		return refusal.Errorf(refusal.Precondition, "reply consumer already set")
 	}
-	return s.AddReplyConsumer(consumer, func(string) { started() })
+	return rs.AddConsumer(consumer, func(string) { started() })
 }
 
-// AddReplyConsumer starts a consumer of the pseudo queue. Before any reply, it calls started with the name by which replies reach the
+// AddConsumer starts a consumer of the pseudo queue. Before any reply, it calls started with the name by which replies reach the
 // consumer. Errors are *refusal.Error.
-func (s *Session) AddReplyConsumer(consumer *queue.Consumer, started func(name string)) error {
-	if err := s.connection.MayStay(); err != nil { // as in RabbitMQ, no read permission is needed
+func (rs *Replies) AddConsumer(consumer *queue.Consumer, started func(name string)) error {
+	if err := rs.session.connection.Rights.MayStay(); err != nil { // as in RabbitMQ, no read permission is needed
 		return err
 	}
 	if !consumer.NoAck {
@@ -52,65 +58,65 @@ func (s *Session) AddReplyConsumer(consumer *queue.Consumer, started func(name s
 	}
 	// Two parts, as RabbitMQ's has them: some programs take it apart.
 	name := replyPrefix + topology.RandomName() + "." + topology.RandomName()
-	vh := s.connection.vhost
+	vh := rs.session.connection.vhost
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
-	s.replies = append(s.replies, replyConsumer{name, consumer.Tag})
+	rs.consumers = append(rs.consumers, replyConsumer{name, consumer.Tag})
 	if vh.serving.replies == nil {
 		vh.serving.replies = make(map[string]*Session)
 	}
-	vh.serving.replies[name] = s
+	vh.serving.replies[name] = rs.session
 	started(name)
 	return nil
 }
 
-// CancelReplies ends the channel's consumer of the pseudo queue that has this tag, if there is one.
-func (s *Session) CancelReplies(tag string) {
-	s.connection.vhost.LockQueues()
-	defer s.connection.vhost.UnlockQuiet()
-	if i := s.replyConsumerLocked(tag); i >= 0 {
-		delete(s.connection.vhost.serving.replies, s.replies[i].name)
-		s.replies = slices.Delete(s.replies, i, i+1)
+// Cancel ends the channel's consumer of the pseudo queue that has this tag, if there is one.
+func (rs *Replies) Cancel(tag string) {
+	rs.session.connection.vhost.LockQueues()
+	defer rs.session.connection.vhost.UnlockQuiet()
+	if i := rs.indexLocked(tag); i >= 0 {
+		delete(rs.session.connection.vhost.serving.replies, rs.consumers[i].name)
+		rs.consumers = slices.Delete(rs.consumers, i, i+1)
 	}
 }
 
-// ConsumesReplies reports whether the channel has a consumer of the pseudo queue with this tag.
-func (s *Session) ConsumesReplies(tag string) bool {
-	s.connection.vhost.LockQueues()
-	defer s.connection.vhost.UnlockQuiet()
-	return s.replyConsumerLocked(tag) >= 0
+// HasConsumer reports whether the channel has a consumer of the pseudo queue with this tag.
+func (rs *Replies) HasConsumer(tag string) bool {
+	rs.session.connection.vhost.LockQueues()
+	defer rs.session.connection.vhost.UnlockQuiet()
+	return rs.indexLocked(tag) >= 0
 }
 
-func (s *Session) replyConsumerLocked(tag string) int {
-	return slices.IndexFunc(s.replies, func(r replyConsumer) bool { return r.tag == tag })
+func (rs *Replies) indexLocked(tag string) int {
+	return slices.IndexFunc(rs.consumers, func(r replyConsumer) bool { return r.tag == tag })
 }
 
-func (s *Session) endRepliesLocked() {
-	s.stopRepliesLocked()
-	s.replies = nil
+func (rs *Replies) closeLocked() {
+	rs.stopLocked()
+	rs.consumers = nil
 }
 
-// stopRepliesLocked makes the channel's reply names unknown, and reports whether any was known.
-func (s *Session) stopRepliesLocked() (stopped bool) {
-	known := s.connection.vhost.serving.replies
-	for _, r := range s.replies {
-		stopped = stopped || known[r.name] == s
+// stopLocked makes the channel's reply names unknown, and reports whether any was known.
+func (rs *Replies) stopLocked() (stopped bool) {
+	known := rs.session.connection.vhost.serving.replies
+	for _, r := range rs.consumers {
+		stopped = stopped || known[r.name] == rs.session
 		delete(known, r.name)
 	}
 	return stopped
 }
 
 // rewriteReplyTo puts the requester's own name into a request (REPLY-02).
-func (s *Session) rewriteReplyTo(p *message.Message) error {
+func (rs *Replies) rewriteReplyTo(p *message.Message) error {
 	if string(p.Header.ReplyTo()) != ReplyTo {
 		return nil
 	}
-	if len(s.replies) == 0 { // only this goroutine writes it
+	if len(rs.consumers) == 0 { // only this goroutine writes it
 		return refusal.Errorf(refusal.Precondition, "fast reply consumer does not exist")
 	}
 	var err error
-	raw := make([]byte, 0, len(p.Header.Raw)+len(s.replies[0].name))
-	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(raw, amqp.PropertyReplyTo, s.replies[0].name))
+	raw := make([]byte, 0, len(p.Header.Raw)+len(rs.consumers[0].name))
+	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(raw, amqp.PropertyReplyTo, rs.consumers[0].name))
 	return err
 }
 
@@ -126,14 +132,14 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	vh := c.vhost
 	vh.LockQueues()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
-	room := requester != nil && requester.connection.Room()
-	current := room && requester.connection.rights.currentLocked(vh.broker.Now())
+	room := requester != nil && requester.connection.Outlet.Room()
+	current := room && requester.connection.Rights.currentLocked(vh.broker.Now())
 	vh.UnlockQuiet()
 	if !room {
 		return requester != nil
 	}
 	if !current { // a reply has no queue to wait in, so its publisher waits
-		requester.connection.review()
+		requester.connection.Rights.review()
 	}
 	// A large message takes its time, which others should not wait for.
 	content := requester.connection.sink.(Replier).Content(requester.Number, p)
@@ -142,8 +148,8 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	if vh.serving.replies[string(p.Keys.RoutingKey())] != requester {
 		return false
 	}
-	i := slices.IndexFunc(requester.replies, func(r replyConsumer) bool { return r.name == string(p.Keys.RoutingKey()) })
-	requester.connection.sink.(Replier).Reply(requester.Number, requester.replies[i].tag, requester.Session.NextTag(), p.Keys, content)
+	i := slices.IndexFunc(requester.Replies.consumers, func(r replyConsumer) bool { return r.name == string(p.Keys.RoutingKey()) })
+	requester.connection.sink.(Replier).Reply(requester.Number, requester.Replies.consumers[i].tag, requester.Session.NextTag(), p.Keys, content)
 	switch to := requester.connection.sender; {
 	case to == nil:
 	case slices.Contains(c.answered, to), len(c.answered) == inlineReplies: // a run of replies must not pile up in the outbox

@@ -26,7 +26,7 @@ func (c *client) takeOne(name string) queue.Delivery {
 	}
 	c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) > 0 })
 	d := c.sink.take()[0]
-	c.Sent(1, int64(d.Size))
+	c.Outlet.Sent(1, int64(d.Size))
 	return d
 }
 

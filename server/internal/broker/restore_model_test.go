@@ -174,7 +174,7 @@ func (m *restoreModel) rescue(bound *modelQueue) {
 func (m *restoreModel) deliveries() []queue.Delivery {
 	all := m.c.sink.take()
 	for _, d := range all {
-		m.c.Sent(1, int64(d.Size))
+		m.c.Outlet.Sent(1, int64(d.Size))
 	}
 	return all
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -18,35 +19,37 @@ type Revoker interface {
 	Revoke(channel uint16, consumer string) bool
 }
 
-// rights is what a connection knows about its user's right to receive. It implements [queue.Gate].
-type rights struct {
-	connection *Connection  // immutable
-	expiresAt  atomic.Int64 // when the login ends, in ms; 0 is never
+// Rights holds a connection's login, and decides what its user may publish and receive. It implements [queue.Gate].
+type Rights struct {
+	conn *Connection
 
+	// Only the connection's reader replaces these two.
+	login  atomic.Pointer[access.Login] // as last renewed
+	expiry *time.Timer                  // closes the connection when the login expires, or nil
+
+	expiresAt atomic.Int64                 // when the login ends, in ms; 0 is never
 	allTopics atomic.Uint64                // 1 + the generation of access at which the user could read all topics
 	topics    atomic.Pointer[topicAnswers] // nil while it is in use, and after Rest
 
 	// Guarded by the state lock.
 	reviewed  uint64 // the authority's generation at the last review
 	reviewing bool
-
-	operator bool // immutable; no permissions apply
 }
 
 // mayRead refuses a queue that the user may not read. Every consumer, get, browse and move starts here. No lock may be held.
 //
-// A change of access may follow at once. A caller that takes messages therefore calls it again unless [Connection.accessIsAt] holds under
+// A change of access may follow at once. A caller that takes messages therefore calls it again unless [Rights.accessIsAt] holds under
 // the state lock. Errors are *refusal.Error.
-func (c *Connection) mayRead(queue string) (generation uint64, err error) {
-	generation = c.vhost.broker.state.Control.Generation()
-	if c.expired() {
+func (r *Rights) mayRead(queue string) (generation uint64, err error) {
+	generation = r.conn.vhost.broker.state.Control.Generation()
+	if r.expired() {
 		return 0, LoginExpired
 	}
-	if err := c.MayUse(access.Read, access.Queue(queue)); err != nil {
+	if err := r.conn.MayUse(access.Read, access.Queue(queue)); err != nil {
 		return 0, err
 	}
-	if c.login.Load().Authority != nil { // for the broker's own users the permission implies it
-		err = c.MayStay()
+	if r.login.Load().Authority != nil { // for the broker's own users the permission implies it
+		err = r.MayStay()
 	}
 	return generation, err
 }
@@ -58,68 +61,68 @@ const (
 )
 
 // maySubscribe refuses a consumer with [SubscribedExchange] whose user may not read its topic. No lock may be held.
-func (c *Connection) maySubscribe(permits *access.Cache, consumer *queue.Consumer) error {
+func (r *Rights) maySubscribe(permits *access.Cache, consumer *queue.Consumer) error {
 	exchange, ok := consumer.Arguments[SubscribedExchange].(string)
 	if !ok {
 		return nil
 	}
 	key, _ := consumer.Arguments[SubscribedKey].(string)
-	caller := topology.Caller{Host: c.vhost.Host, Permits: permits}
+	caller := topology.Caller{Host: r.conn.vhost.Host, Permits: permits}
 	return caller.MayReadFrom(exchange, key)
 }
 
 // accessIsAt reports whether access has not changed since mayRead.
-func (c *Connection) accessIsAt(generation uint64) bool {
-	return c.vhost.broker.state.Control.Generation() == generation
+func (r *Rights) accessIsAt(generation uint64) bool {
+	return r.conn.vhost.broker.state.Control.Generation() == generation
 }
 
 // expired reports whether the login has ended. The connection is then about to close.
-func (c *Connection) expired() bool {
-	end := c.rights.expiresAt.Load()
-	return end != 0 && c.vhost.broker.Now() >= end
+func (r *Rights) expired() bool {
+	end := r.expiresAt.Load()
+	return end != 0 && r.conn.vhost.broker.Now() >= end
 }
 
 // gate returns the gate for the connection's consumers, or nil if only a change of access can withdraw the user's rights.
-func (c *Connection) gate() queue.Gate {
-	if login := c.login.Load(); login.Authority == nil && login.Renew == nil && login.Expires.IsZero() {
+func (r *Rights) gate() queue.Gate {
+	if login := r.login.Load(); login.Authority == nil && login.Renew == nil && login.Expires.IsZero() {
 		return nil
 	}
-	return &c.rights
+	return r
 }
 
 // Open implements [queue.Gate]. It starts a review if one is due, so a connection that gets no messages costs nothing.
-func (r *rights) Open(now int64) bool {
+func (r *Rights) Open(now int64) bool {
 	if r.currentLocked(now) {
 		return true
 	}
-	if c := r.connection; !r.reviewing {
+	if c := r.conn; !r.reviewing {
 		r.reviewing = true
 		c.vhost.broker.workers.Go(func() {
-			c.review()
+			r.review()
 			c.vhost.LockQueues()
 			r.reviewing = false
 			c.vhost.UnlockQuiet()
-			c.Resume()
+			c.Outlet.Resume()
 		})
 	}
 	return false
 }
 
 // currentLocked reports whether the last review still holds at now, in ms.
-func (r *rights) currentLocked(now int64) bool {
+func (r *Rights) currentLocked(now int64) bool {
 	if end := r.expiresAt.Load(); end != 0 && now >= end {
 		return false
 	}
-	authority := r.connection.login.Load().Authority
+	authority := r.login.Load().Authority
 	return authority == nil || authority.Generation() == r.reviewed
 }
 
 // accessChanged reviews the connections of the users whose accounts have changed. The change is not reported as done until it returns.
 func (b *Broker) accessChanged(before, after *access.State) {
 	for _, c := range b.Connections() {
-		if !c.rights.operator && c.login.Load().Authority == nil && !after.SameAccount(before, c.user.Name) {
-			c.review()
-			c.offerAgain()
+		if !c.operator && c.Rights.login.Load().Authority == nil && !after.SameAccount(before, c.user.Name) {
+			c.Rights.review()
+			c.Rights.offerAgain()
 		}
 	}
 	for _, w := range b.watchers() {
@@ -131,14 +134,14 @@ func (b *Broker) accessChanged(before, after *access.State) {
 
 // review ends the consumers that the user may no longer have. Any goroutine may call it. It may wait for a login service, so no lock may
 // be held.
-func (c *Connection) review() {
-	vh, login := c.vhost, c.login.Load()
-	ended := c.endInvalidLogin()
-	if consumers, requesters := c.receivers(); len(consumers)+len(requesters) > 0 {
+func (r *Rights) review() {
+	vh, login := r.conn.vhost, r.login.Load()
+	ended := r.endInvalidLogin()
+	if consumers, requesters := r.receivers(); len(consumers)+len(requesters) > 0 {
 		var barred *refusal.Error
-		if ended || c.MayStay() != nil {
-			barred = refusal.Errorf(refusal.Forbidden, "access to vhost '%s' refused for user '%s'", vh.Name, c.user.Name)
-			c.revokeReplies(requesters, barred, !ended)
+		if ended || r.MayStay() != nil {
+			barred = refusal.Errorf(refusal.Forbidden, "access to vhost '%s' refused for user '%s'", vh.Name, r.conn.user.Name)
+			r.revokeReplies(requesters, barred, !ended)
 		}
 		permits := access.NewCache(vh.broker.state.Control, login.In(vh.Name))
 		for _, consumer := range consumers {
@@ -147,39 +150,39 @@ func (c *Connection) review() {
 				why, _ = errors.AsType[*refusal.Error](permits.Check(access.Read, access.Queue(consumer.QueueName())))
 			}
 			if why == nil {
-				why, _ = errors.AsType[*refusal.Error](c.maySubscribe(permits, consumer))
+				why, _ = errors.AsType[*refusal.Error](r.maySubscribe(permits, consumer))
 			}
 			if why != nil {
-				c.revoke(consumer, why, !ended)
+				r.revoke(consumer, why, !ended)
 			}
 		}
 	}
 	if login.Authority != nil {
 		vh.LockQueues()
-		c.rights.reviewed = login.Authority.Generation() // read last, or a slow service would never open the gate
+		r.reviewed = login.Authority.Generation() // read last, or a slow service would never open the gate
 		vh.UnlockQuiet()
 	}
 }
 
 // endInvalidLogin reports whether the login has expired or its user was deleted. If so, the connection is closing and may read nothing more.
-func (c *Connection) endInvalidLogin() bool {
+func (r *Rights) endInvalidLogin() bool {
 	switch {
-	case c.user.deletedIn(c.vhost.broker.Access()): // closeGone closes the connection
-	case c.expired():
-		c.sink.CloseConnection(LoginExpired) // a renewal could still stop the timer
+	case r.conn.user.deletedIn(r.conn.vhost.broker.Access()): // closeGone closes the connection
+	case r.expired():
+		r.conn.sink.CloseConnection(LoginExpired) // a renewal could still stop the timer
 	default:
 		return false
 	}
-	c.rights.expiresAt.Store(1)
+	r.expiresAt.Store(1)
 	return true
 }
 
 // receivers returns the connection's consumers, and its channels that consume direct replies.
-func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Session) {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
-	for _, s := range c.sessions {
-		if consumers = append(consumers, s.Consumers()...); len(s.replies) > 0 {
+func (r *Rights) receivers() (consumers []*queue.Consumer, requesters []*Session) {
+	r.conn.vhost.LockQueues()
+	defer r.conn.vhost.UnlockQuiet()
+	for _, s := range r.conn.sessions {
+		if consumers = append(consumers, s.Consumers()...); len(s.Replies.consumers) > 0 {
 			requesters = append(requesters, s)
 		}
 	}
@@ -187,8 +190,8 @@ func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Ses
 }
 
 // revoke ends a consumer and has its unacked messages requeued. tell is false if the connection is closing anyway.
-func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool) {
-	vh := c.vhost
+func (r *Rights) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool) {
+	vh := r.conn.vhost
 	vh.LockQueues()
 	defer func() { vh.DeleteUnused(vh.TakeOrphans()) }()
 	defer vh.UnlockAndDispatch()
@@ -200,8 +203,8 @@ func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell b
 		return
 	}
 	vh.broker.logger.Warn("consumer cancelled", "vhost", vh.Name, "queue", consumer.QueueName(), "consumer", consumer.Tag, "error", why.Text)
-	if r, ok := c.sink.(Revoker); !ok || !r.Revoke(consumer.Session.Number, consumer.Tag) {
-		c.sink.CloseSession(consumer.Session, why)
+	if revoker, ok := r.conn.sink.(Revoker); !ok || !revoker.Revoke(consumer.Session.Number, consumer.Tag) {
+		r.conn.sink.CloseSession(consumer.Session, why)
 		return
 	}
 	for last, more := consumer.TakeBack(0, settlesAtOnce); more; last, more = consumer.TakeBack(last, settlesAtOnce) {
@@ -211,13 +214,13 @@ func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell b
 }
 
 // revokeReplies stops the direct replies to channels. Only the reader can remove such a consumer, so the channels are closed.
-func (c *Connection) revokeReplies(requesters []*Session, why *refusal.Error, tell bool) {
-	vh := c.vhost
+func (r *Rights) revokeReplies(requesters []*Session, why *refusal.Error, tell bool) {
+	vh := r.conn.vhost
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
 	for _, s := range requesters {
-		if s.stopRepliesLocked() && tell {
-			c.sink.CloseSession(s.Session, why)
+		if s.Replies.stopLocked() && tell {
+			r.conn.sink.CloseSession(s.Session, why)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestBrowsingEndsWithThePermission(t *testing.T) {
 // askForReply starts a consumer of direct replies and returns its address.
 func (c *client) askForReply(responder *client) string {
 	c.f.Helper()
-	want(c.f, "error", c.ch.ConsumeReplies(&queue.Consumer{Tag: "r", NoAck: true}, func() {}), nil)
+	want(c.f, "error", c.ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true}, func() {}), nil)
 	responder.durable("requests")
 	c.stage(c.ch, "", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "request")
 	c.flush()
@@ -224,7 +224,7 @@ func TestALoginServiceEndsStreamsAndReplies(t *testing.T) {
 func TestConsumersEndWithTheirToken(t *testing.T) {
 	for name, end := range map[string]func(*client){
 		"expired": func(*client) { time.Sleep(time.Minute) }, // pause: fake time
-		"renewed": func(c *client) { want(c.f, "error", c.Renew("none"), nil) },
+		"renewed": func(c *client) { want(c.f, "error", c.Rights.Renew("none"), nil) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			owner, foreign := withService(t, &service{lasts: time.Minute})
@@ -242,7 +242,7 @@ func TestAnswersAboutTopicsAreCachedWithinALimit(t *testing.T) {
 	t.Parallel()
 	s := &service{}
 	_, foreign := withService(t, s)
-	ask := func(topic string) string { return fmt.Sprint(foreign.MayReceive("q", []byte(topic))) }
+	ask := func(topic string) string { return fmt.Sprint(foreign.Rights.MayReceive("q", []byte(topic))) }
 	for range 3 {
 		want(t, "answers", ask("public")+" "+ask("secret"), "true <nil> false <nil>")
 	}
@@ -262,7 +262,7 @@ func TestCheckingATopicDoesNotAllocate(t *testing.T) {
 	for _, read := range []string{".*", "^a"} {
 		f.change(permitAnnTopics("", read))
 		want(t, "allocations with "+read, testing.AllocsPerRun(1000, func() {
-			if allowed, err := ann.MayReceive("q", topic); !allowed {
+			if allowed, err := ann.Rights.MayReceive("q", topic); !allowed {
 				t.Fatal("refused:", err)
 			}
 		}), 0)
@@ -280,8 +280,8 @@ func TestADeclinedMessageWaitsForAnotherConsumer(t *testing.T) {
 		ann.sink.await(t, "a delivery", func() bool { return len(ann.sink.mu.deliveries) > 0 })
 		ds := ann.sink.take()
 		want(t, "offered", ann.described(ds), body)
-		want(t, "error", second(ann.MayReceive("q", []byte("secret"))), nil)
-		ann.Decline(&ds[0])
+		want(t, "error", second(ann.Rights.MayReceive("q", []byte("secret"))), nil)
+		ann.Rights.Decline(&ds[0])
 	}
 	ann.consume("q", queue.Consumer{Limit: 1})
 	other.send("q", "1", "2")

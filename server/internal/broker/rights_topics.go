@@ -28,11 +28,11 @@ const (
 // An error means that the user has lost more than the topic, or that the login service gave no answer. The front end must then keep the
 // message and close the connection. Errors are *refusal.Error.
 //
-// Any goroutine may call MayReceive. It may wait if [Connection.AsksService], so no lock may be held.
-func (c *Connection) MayReceive(queue string, topic []byte) (bool, error) {
-	r, login := &c.rights, c.login.Load()
-	generation := c.vhost.broker.state.Control.Generation()
-	if c.expired() {
+// Any goroutine may call MayReceive. It may wait if [Rights.AsksService], so no lock may be held.
+func (r *Rights) MayReceive(queue string, topic []byte) (bool, error) {
+	login := r.login.Load()
+	generation := r.conn.vhost.broker.state.Control.Generation()
+	if r.expired() {
 		return false, LoginExpired
 	}
 	if login.Authority != nil {
@@ -47,7 +47,7 @@ func (c *Connection) MayReceive(queue string, topic []byte) (bool, error) {
 	allowed, cached := a.allowed[string(topic)]
 	var err error
 	if !cached {
-		allowed, err = c.askForTopic(a, queue, string(topic))
+		allowed, err = r.askForTopic(a, queue, string(topic))
 	}
 	if a.allowed != nil {
 		r.topics.Store(a)
@@ -56,20 +56,20 @@ func (c *Connection) MayReceive(queue string, topic []byte) (bool, error) {
 }
 
 // askForTopic decides about a topic that is not cached, and caches the answer.
-func (c *Connection) askForTopic(a *topicAnswers, queue, topic string) (bool, error) {
-	control, permits := c.vhost.broker.state.Control, a.permits
+func (r *Rights) askForTopic(a *topicAnswers, queue, topic string) (bool, error) {
+	control, permits := r.conn.vhost.broker.state.Control, a.permits
 	if permits == nil {
-		permits = access.NewCache(control, a.login.In(c.vhost.Name))
+		permits = access.NewCache(control, a.login.In(r.conn.vhost.Name))
 	}
 	failures, exchange := unanswered(a.login), control.TopicExchange()
 	if a.allowed == nil { // the first question of this generation
-		if err := c.MayStay(); err != nil {
+		if err := r.MayStay(); err != nil {
 			return false, err
 		}
 	}
 	allowed := permits.Check(access.Read, access.Exchange(exchange)) == nil
 	if allowed && permits.ReadsAllTopics(exchange) {
-		c.rights.allTopics.Store(a.generation + 1)
+		r.allTopics.Store(a.generation + 1)
 		return true, nil
 	}
 	allowed = allowed && permits.CheckTopic(access.Read, exchange, message.BindingKey(topic)) == nil
@@ -79,7 +79,7 @@ func (c *Connection) askForTopic(a *topicAnswers, queue, topic string) (bool, er
 		}
 	}
 	if !allowed && unanswered(a.login) != failures {
-		return false, refusal.Errorf(refusal.Forbidden, "the authentication backend did not respond for user '%s'", c.user.Name)
+		return false, refusal.Errorf(refusal.Forbidden, "the authentication backend did not respond for user '%s'", r.conn.user.Name)
 	}
 	if a.add(topic, allowed); len(a.allowed) >= fewTopics {
 		a.permits = permits
@@ -108,38 +108,38 @@ func unanswered(login *access.Login) uint64 {
 }
 
 // AsksService reports whether a check of the user's permissions may wait for a login service.
-func (c *Connection) AsksService() bool {
-	_, remote := c.login.Load().Authority.(access.Remote)
+func (r *Rights) AsksService() bool {
+	_, remote := r.login.Load().Authority.(access.Remote)
 	return remote
 }
 
 // MayMonitor reports whether the user now has a tag that allows monitoring. Any goroutine may call it.
-func (c *Connection) MayMonitor() bool {
-	login := c.login.Load()
+func (r *Rights) MayMonitor() bool {
+	login := r.login.Load()
 	if login.Authority != nil {
 		return login.MayMonitor()
 	}
-	user, _ := c.vhost.broker.Access().UserOf(login.Identity())
+	user, _ := r.conn.vhost.broker.Access().UserOf(login.Identity())
 	return user.MayMonitor()
 }
 
 // Decline returns a delivery that the user may not read to its queue, for the other consumers. Any goroutine may call it.
-func (c *Connection) Decline(d *queue.Delivery) {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockAndDispatch()
+func (r *Rights) Decline(d *queue.Delivery) {
+	r.conn.vhost.LockQueues()
+	defer r.conn.vhost.UnlockAndDispatch()
 	_ = d.Session.Settle(d.Tag, false, queue.Unsent) // it may have been requeued
 	// The user's rights may have changed since MayReceive, and offerAgain may have run already.
-	a, q := c.rights.topics.Load(), d.Consumer.Queue()
-	if q != nil && c.login.Load().Authority == nil && (a == nil || !c.accessIsAt(a.generation)) {
+	a, q := r.topics.Load(), d.Consumer.Queue()
+	if q != nil && r.login.Load().Authority == nil && (a == nil || !r.accessIsAt(a.generation)) {
 		q.OfferAgain(d.Consumer)
 	}
 }
 
 // offerAgain lets the connection's consumers have the messages that they declined with earlier rights.
-func (c *Connection) offerAgain() {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockAndDispatch()
-	for _, s := range c.sessions {
+func (r *Rights) offerAgain() {
+	r.conn.vhost.LockQueues()
+	defer r.conn.vhost.UnlockAndDispatch()
+	for _, s := range r.conn.sessions {
 		if s.Protocol == queue.AMQP10 { // links decline for other reasons
 			continue
 		}

@@ -28,36 +28,17 @@ type Session struct {
 		published, returned, dropped atomic.Uint64 // see publishCounts
 	}
 
+	// The parts: see the package comment.
+	Confirms SessionConfirms
+	Replies  Replies
+	XA       XA
+
 	// Owned by the connection's reader.
-	confirming bool
-	published  uint64 // sequence number of the last publish (CONF-02)
-	declined   uint64 // that of the last one that its publisher has to send again: see [amqp.Stamp]
-	// awaits is the place in the staged batch of the last publish that must be synced, plus one; 0 is none.
-	awaits   int
-	touched  bool            // in client.published
-	dropped  bool            // Drop has given up a numbered publish, so no later one may be confirmed
-	singly   []singleConfirm // staged publishes that are not confirmed with others
-	settles  int             // staged settlements of this channel
-	reserves bool            // in client.reserving
-	tx       *transaction
-	xa       *xaSession // nil before SelectXA
-	lender   *lender    // nil unless a consumer has asked for origins
-	// droppedAnnotations: Annotate has logged that it dropped some.
-	droppedAnnotations bool
-
-	// Guarded by the state lock; written by the connection's reader only.
-	replies []replyConsumer
-
-	// Guarded by client.confirms.
-	confirms struct {
-		open    []pendingConfirm // oldest first
-		last    uint64           // highest number confirmed
-		refused uint64           // how many up to it were
-		waiting bool             // in client.confirms.waiting
-		closed  bool
-
-		samples *queue.Samples[SessionCounts] // nil while nobody has looked
-	}
+	tx                 *transaction // nil outside a transaction
+	lender             *lender      // nil unless a consumer has asked for origins
+	settles            int          // staged settlements of this channel
+	reserves           bool         // in the reader's reserving
+	droppedAnnotations bool         // Annotate has logged a warning
 }
 
 // pendingConfirm: the publishes up to seq are safe when the log is synced up to lsn.
@@ -83,7 +64,8 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 	if err := c.vhost.broker.enterSession(c); err != nil {
 		return nil, err
 	}
-	s := &Session{connection: c, Session: queue.NewSession(number, c)}
+	s := &Session{connection: c, Session: queue.NewSession(number, &c.Outlet)}
+	s.Confirms.session, s.Replies.session, s.XA.session = s, s, s
 	s.Session.User, s.Session.Protocol = &c.user.User, c.protocol
 	c.vhost.LockQueues()
 	c.sessions = append(c.sessions, s)
@@ -98,7 +80,7 @@ func (s *Session) SelectConfirms() error {
 		return refusal.Errorf(refusal.Precondition, "cannot switch from tx to confirm mode")
 	}
 	s.connection.publishing.Load().book() // nobody awaits the confirms of these
-	s.confirming = true
+	s.Confirms.enabled = true
 	s.shown.confirming.Store(true)
 	return nil
 }
@@ -107,12 +89,12 @@ func (s *Session) SelectConfirms() error {
 // confirmed. What is staged must have been flushed.
 func (s *Session) Close() {
 	c := s.connection
-	s.leaveBranches()
+	s.XA.leave()
 	c.publishing.Load().leave(s)
-	c.confirms.Lock()
-	s.confirms.closed = true
-	s.confirms.open = nil
-	c.confirms.Unlock()
+	c.Confirms.mu.Lock()
+	s.Confirms.closed = true
+	s.Confirms.open = nil
+	c.Confirms.mu.Unlock()
 
 	outcome := queue.Abandoned
 	if s.ClosedByClient {
@@ -126,11 +108,11 @@ func (s *Session) Close() {
 		c.vhost.UnlockAndDispatch()
 		c.vhost.LockQueues()
 	}
-	s.endRepliesLocked()
+	s.Replies.closeLocked()
 	i := slices.Index(c.sessions, s)
 	if i >= 0 {
 		c.sessions = slices.Delete(c.sessions, i, i+1)
-		c.countUnackedLocked()
+		c.Outlet.countUnackedLocked()
 	}
 	c.vhost.UnlockAndDispatch()
 	if s.lender != nil { // only now: a publish that does not find the channel relies on its deliveries having returned

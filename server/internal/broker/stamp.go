@@ -15,12 +15,12 @@ import (
 // again if it reaches no queue.
 func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
 	c := s.connection
-	if !s.confirming || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
+	if !s.Confirms.enabled || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
 		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
 	}
-	if stamp.Follows && s.published > 0 && s.declined == s.published {
-		s.number()
-		s.refuse()
+	if stamp.Follows && s.Confirms.numbered > 0 && s.Confirms.declined == s.Confirms.numbered {
+		s.Confirms.number()
+		s.Confirms.refuse()
 		return true, nil
 	}
 	if stamp.Kind == amqp.StampScope {
@@ -38,7 +38,7 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	}
 	if routed = s.countTransferred(p, route); !routed {
 		if mandatory {
-			s.declined = s.published
+			s.Confirms.declined = s.Confirms.numbered
 		}
 	} else if stamp.Kind == amqp.StampSettles {
 		s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
@@ -83,13 +83,13 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	}
 	b, source := c.borrowed, from.session.connection.vhost
 	if _, complete := c.batch.Admitted(c.host, route, p); !complete || b.from != nil && b.from != from {
-		s.refuse()
+		s.Confirms.refuse()
 		return
 	}
 	source.LockQueues()
 	if from.borrower != nil && from.borrower != c { // its batch may still fail, and give the delivery back
 		source.UnlockQuiet()
-		s.refuse()
+		s.Confirms.refuse()
 		return
 	}
 	entry, lent := from.session.Lend(tag)

@@ -33,7 +33,7 @@ func (c *client) holdAll(name string, n int) (all []held) {
 		}); err != nil {
 			c.f.Fatal(err)
 		}
-		c.Sent(1, int64(d.Size))
+		c.Outlet.Sent(1, int64(d.Size))
 	}
 	return all
 }
@@ -60,7 +60,7 @@ func (c *client) stageSettling(to broker.Address, all ...held) {
 func (c *client) refusedSoFar() string {
 	c.f.Helper()
 	c.flush()
-	if err := c.AwaitConfirms(); err != nil {
+	if err := c.Confirms.Await(); err != nil {
 		c.f.Fatal(err)
 	}
 	c.sink.mu.Lock()

@@ -54,45 +54,44 @@ func (vh *VHost) storedBytes() int64 {
 }
 
 // payStored counts published bytes against max-stored-bytes.
-func (c *Connection) payStored(bytes int64) {
-	p := &c.pace
-	c.vhost.storedBytes()
-	total := c.vhost.stored.bytes.Add(bytes)
-	if total < p.stored.rate || p.headroom.used {
+func (q *Quota) payStored(bytes int64) {
+	q.conn.vhost.storedBytes()
+	total := q.conn.vhost.stored.bytes.Add(bytes)
+	if total < q.stored.rate || q.headroom.used {
 		return
 	}
-	if overshoot := c.vhost.stored.overshoot.Add(bytes); !p.headroom.atLimit {
-		p.headroom = headroom{atLimit: true, ceiling: total - overshoot + workerHeadroom}
+	if overshoot := q.conn.vhost.stored.overshoot.Add(bytes); !q.headroom.atLimit {
+		q.headroom = headroom{atLimit: true, ceiling: total - overshoot + workerHeadroom}
 	}
 }
 
 // StorageFull reports whether the connection's next publish must wait for max-stored-bytes. The decision of a transaction never waits.
 // Only the connection's reader may call it, with no lock held.
-func (c *Connection) StorageFull() bool { return c.pace.headroom.atLimit && c.checkStored() }
+func (q *Quota) StorageFull() bool { return q.headroom.atLimit && q.checkStored() }
 
-func (c *Connection) checkStored() (full bool) {
-	p, bytes := &c.pace, c.vhost.storedBytes()
-	if c.RateLimited(); p.stored == nil || bytes < p.stored.rate {
-		p.headroom = headroom{}
+func (q *Quota) checkStored() (full bool) {
+	bytes := q.conn.vhost.storedBytes()
+	if q.Limited(); q.stored == nil || bytes < q.stored.rate {
+		q.headroom = headroom{}
 		return false
 	}
-	if bytes-c.vhost.stored.overshoot.Load() < p.headroom.ceiling && c.HasUnacked() {
-		p.headroom.used = true
+	if bytes-q.conn.vhost.stored.overshoot.Load() < q.headroom.ceiling && q.conn.HasUnacked() {
+		q.headroom.used = true
 		return false
 	}
-	if c.reader != nil && c.transactional != nil && bytes-min(c.vhost.stored.held.Load(), heldHeadroom) < p.stored.rate {
+	if q.conn.reader != nil && q.conn.transactional != nil && bytes-min(q.conn.vhost.stored.held.Load(), heldHeadroom) < q.stored.rate {
 		return false
 	}
-	p.heldBy.Store(p.stored)
+	q.pausedBy.Store(q.stored)
 	return true
 }
 
 // StorageRoom estimates how many bytes the virtual host can take before it reaches max-stored-bytes. The caller is as for StorageFull.
-func (c *Connection) StorageRoom() int64 {
-	if c.pace.stored == nil {
+func (q *Quota) StorageRoom() int64 {
+	if q.stored == nil {
 		return math.MaxInt64
 	}
-	return c.pace.stored.rate - c.vhost.storedBytes()
+	return q.stored.rate - q.conn.vhost.storedBytes()
 }
 
 // HasUnacked reports whether the client has deliveries to settle. The caller must hold no lock.

@@ -41,7 +41,7 @@ func (c *client) offsets(n int) string {
 		offset, _ := d.Offset()
 		word, _, _ := strings.Cut(c.body(d.LSN), " ")
 		words = append(words, fmt.Sprintf("%d=%s", offset, word))
-		c.Sent(1, int64(d.Size))
+		c.Outlet.Sent(1, int64(d.Size))
 	}
 	c.view.Release()
 	return strings.Join(words, " ")

@@ -55,17 +55,17 @@ func (s *stride) step(now, answered, limit time.Duration) time.Duration {
 	return min(sharedBy*s.interval, limit)
 }
 
-// syncPatience is how long the sync of the staged batch may be put off.
-func (c *Connection) syncPatience() time.Duration {
-	b := c.vhost.broker
-	if b.cfg.SyncGather < 0 || c.batch.Len() > sharedBytes {
+// syncDelay is how long the sync of the staged batch may be put off.
+func (t *Throttle) syncDelay() time.Duration {
+	b := t.conn.vhost.broker
+	if b.cfg.SyncGather < 0 || t.conn.batch.Len() > sharedBytes {
 		return 0
 	}
-	c.confirms.Lock()
-	answered := max(c.confirms.answered, 1)
-	if len(c.confirms.waiting) > 0 {
+	t.conn.Confirms.mu.Lock()
+	answered := max(t.conn.Confirms.answered, 1)
+	if len(t.conn.Confirms.waiting) > 0 {
 		answered = 0
 	}
-	c.confirms.Unlock()
-	return c.stride.step(b.clock.time.elapsed(), answered, b.cfg.SyncGather)
+	t.conn.Confirms.mu.Unlock()
+	return t.conn.stride.step(b.clock.time.elapsed(), answered, b.cfg.SyncGather)
 }

@@ -224,7 +224,7 @@ func (c *client) sinkTag() queue.Tag {
 	c.f.Helper()
 	c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) == 1 })
 	d := c.sink.take()[0]
-	c.Sent(1, int64(d.Size))
+	c.Outlet.Sent(1, int64(d.Size))
 	return d.Tag
 }
 

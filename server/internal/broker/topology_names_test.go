@@ -40,7 +40,7 @@ func TestAnswerInATransactionLeavesWithTheCommit(t *testing.T) {
 	t.Parallel()
 	f := open(t)
 	asking, answering := f.client(), f.client()
-	if err := asking.ch.ConsumeReplies(&queue.Consumer{Tag: "r", NoAck: true, Session: asking.ch.Session}, func() {}); err != nil {
+	if err := asking.ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true, Session: asking.ch.Session}, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	asking.durable("requests")

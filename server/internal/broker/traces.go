@@ -10,8 +10,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// traces copies a connection's publishes and deliveries to amq.rabbitmq.trace. Both tracers are nil until tracing is enabled.
-type traces struct {
+// Traces copies a connection's publishes and deliveries to amq.rabbitmq.trace. Both tracers are nil until tracing is enabled.
+type Traces struct {
+	conn      *Connection
 	published *events.Tracer // owned by the connection's reader
 	delivered *events.Tracer // owned by its writer
 
@@ -30,7 +31,7 @@ type gotten struct {
 }
 
 // noteGot records the queue of a session's latest delivery. The caller holds the state lock, so the delivery has not been sent yet.
-func (t *traces) noteGot(s *queue.Session, from string) {
+func (t *Traces) noteGot(s *queue.Session, from string) {
 	t.got.Lock()
 	defer t.got.Unlock()
 	if t.got.queues == nil {
@@ -40,7 +41,7 @@ func (t *traces) noteGot(s *queue.Session, from string) {
 }
 
 // queueOf returns the name of a delivery's queue. ok is false if tracing was enabled after the delivery was made.
-func (t *traces) queueOf(d *queue.Delivery) (name string, ok bool) {
+func (t *Traces) queueOf(d *queue.Delivery) (name string, ok bool) {
 	if d.Consumer != nil {
 		return d.Consumer.QueueName(), true
 	}
@@ -51,32 +52,32 @@ func (t *traces) queueOf(d *queue.Delivery) (name string, ok bool) {
 	return name, ok
 }
 
-// Traced reports whether the connection's virtual host is traced.
-func (c *Connection) Traced() bool { return c.host.Traced() }
+// Enabled reports whether the connection's virtual host is traced.
+func (t *Traces) Enabled() bool { return t.conn.host.Traced() }
 
-func (c *Connection) newTracer() *events.Tracer {
-	return c.vhost.broker.events.NewTracer(c.host, c.Name(), c.user.Name)
+func (t *Traces) newTracer() *events.Tracer {
+	return t.conn.vhost.broker.events.NewTracer(t.conn.host, t.conn.Name(), t.conn.user.Name)
 }
 
-// tracePublish stages the trace of a message that is about to be staged. It does so even in a transaction: a trace shows the request.
-func (c *Connection) tracePublish(s *Session, p *message.Message, to *state.Route) {
-	if c.traces.published == nil {
-		c.traces.published = c.newTracer()
+// addPublish stages the trace of a message that is about to be staged. It does so even in a transaction: a trace shows the request.
+func (t *Traces) addPublish(s *Session, p *message.Message, to *state.Route) {
+	if t.published == nil {
+		t.published = t.newTracer()
 	}
-	c.traces.published.Published(&c.batch, s.Number, p, to)
+	t.published.Published(&t.conn.batch, s.Number, p, to)
 }
 
-// TraceDelivery buffers the trace of a delivery until [Connection.Sent] is called. record is borrowed.
-func (c *Connection) TraceDelivery(d *queue.Delivery, record segment.Record) {
-	if c.traces.delivered == nil {
-		c.traces.delivered = c.newTracer()
+// AddDelivery buffers the trace of a delivery until [Outlet.Sent] is called. record is borrowed.
+func (t *Traces) AddDelivery(d *queue.Delivery, record segment.Record) {
+	if t.delivered == nil {
+		t.delivered = t.newTracer()
 	}
-	if from, ok := c.traces.queueOf(d); ok {
-		c.traces.delivered.Delivered(d, from, record)
+	if from, ok := t.queueOf(d); ok {
+		t.delivered.Delivered(d, from, record)
 	}
 }
 
-func (t *traces) flush() {
+func (t *Traces) flush() {
 	if t.delivered != nil {
 		t.delivered.Flush()
 	}

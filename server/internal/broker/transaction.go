@@ -63,7 +63,7 @@ func (s *Session) resetTx() {
 
 // SelectTx switches the channel to transactions (TX-01). Errors are *refusal.Error.
 func (s *Session) SelectTx() error {
-	if s.confirming {
+	if s.Confirms.enabled {
 		return refusal.Errorf(refusal.Precondition, "cannot switch from confirm to tx mode")
 	}
 	if s.tx == nil {
@@ -134,7 +134,7 @@ func (s *Session) commit() error {
 	s.Session.Commit()
 	c.vhost.unlockAndDispatchAt(now) // at which all of it can still be delivered (TTL-04)
 	if tx.batch.Messages() > 0 {
-		c.brought(tx.batch.Len(), true, c.vhost.broker.Now())
+		c.Throttle.countBatch(tx.batch.Len(), true, c.vhost.broker.Now())
 	}
 	// commit-ok is a promise like a confirm, for settlements too: it stands on the sync of the batch.
 	return c.vhost.broker.term.AwaitSafe(stored.Last)

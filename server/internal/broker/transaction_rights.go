@@ -56,7 +56,7 @@ func (w *written) reset() {
 
 // mayCommit refuses a transaction with a message that the user may no longer publish. Errors are *refusal.Error.
 func (c *Connection) mayCommit(w *written) error {
-	if c.expired() {
+	if c.Rights.expired() {
 		return LoginExpired
 	}
 	if w.permits == c.Permits && w.generation == c.Permits.Generation() {

@@ -41,7 +41,7 @@ func (s *Session) PublishMoved(p *message.Message, to Transfer) (routed bool, er
 func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Route, error) {
 	c := s.connection
 	if to.Queue != "" && to.Key != to.Queue {
-		if err := c.mayChooseKeys(router.CleanName(to.Queue)); err != nil {
+		if err := c.Rights.mayChooseKeys(router.CleanName(to.Queue)); err != nil {
 			return nil, err
 		}
 	}
@@ -50,7 +50,7 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	route, err := c.routeMoved(p, to.Address)
 	if err == nil {
-		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
+		err = cmp.Or(p.CheckExpiration(), copiesErr, c.Rights.checkUser(p))
 	}
 	if err == nil && to.Bridged && to.Ticket&amqp.TicketUnchecked == 0 {
 		err = s.batch().IdentifyBridged(c.host, p, route, to.Scope)
@@ -64,7 +64,7 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 
 // countTransferred numbers and counts a message that has passed all checks, and reports whether it reaches a queue.
 func (s *Session) countTransferred(p *message.Message, route *state.Route) (routed bool) {
-	s.number()
+	s.Confirms.number()
 	s.account(p, route)
 	if routed = route.Reached(); !routed {
 		s.connection.wentNowhere(p)
@@ -74,8 +74,8 @@ func (s *Session) countTransferred(p *message.Message, route *state.Route) (rout
 
 // mayChooseKeys refuses to give a queue messages with any routing key. A client could do that with a binding, so it needs the same
 // permission. Otherwise it could forge topics that it may not publish.
-func (c *Connection) mayChooseKeys(queue string) error {
-	return c.MayUse(access.Write, access.Queue(queue))
+func (r *Rights) mayChooseKeys(queue string) error {
+	return r.conn.MayUse(access.Write, access.Queue(queue))
 }
 
 // CheckTransfer refuses unless the client may move messages to a queue. If messages is positive, the queue must also be certain to take
@@ -83,7 +83,7 @@ func (c *Connection) mayChooseKeys(queue string) error {
 func (c *Connection) CheckTransfer(name string, messages int) error {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if err := cmp.Or(c.mayWrite(&message.Message{Keys: amqp.MakeKeys("", name)}), c.mayChooseKeys(name)); err != nil || messages <= 0 {
+	if err := cmp.Or(c.Rights.mayWrite(&message.Message{Keys: amqp.MakeKeys("", name)}), c.Rights.mayChooseKeys(name)); err != nil || messages <= 0 {
 		return err
 	}
 	if active := vh.broker.Alarms().Active(); active != 0 {

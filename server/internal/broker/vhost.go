@@ -82,7 +82,7 @@ func (vh *VHost) openConnections() []*Connection {
 func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	vh.tellCancelled(of, consumers)
 	for _, consumer := range consumers {
-		consumer.Session.Outlet().(*Connection).sink.Cancel(consumer.Session.Number, consumer.Tag) // QUEUE-13
+		connectionOf(consumer.Session).sink.Cancel(consumer.Session.Number, consumer.Tag) // QUEUE-13
 	}
 }
 
@@ -108,7 +108,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 		}
 	}
 	for _, c := range vh.serving.touched {
-		c.passOn()
+		c.Outlet.passOn()
 		switch {
 		case c.sender == nil:
 		case free && len(first) < cap(first):
@@ -120,7 +120,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	clear(vh.serving.touched)
 	vh.serving.touched = vh.serving.touched[:0]
 	for _, report := range s.Agenda.TakeCreditReports() {
-		report.Consumer.Session.Outlet().(*Connection).sink.(Creditor).ReportCredit(report)
+		connectionOf(report.Consumer.Session).sink.(Creditor).ReportCredit(report)
 	}
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
 	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()

@@ -141,7 +141,7 @@ func (b *Broker) awaitSafeSettlements() error {
 func (c *Connection) eachWaiting(ctx context.Context, name string, query WaitingQuery, do func(*queue.Queue, []queue.Waiter) (bool, error)) error {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if _, err := c.mayRead(name); err != nil {
+	if _, err := c.Rights.mayRead(name); err != nil {
 		return err
 	}
 	vh.Topology.RLock()
@@ -166,7 +166,7 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 			return err
 		}
 		some = slices.DeleteFunc(some, func(w queue.Waiter) bool { return w.LSN > last })
-		if _, err := c.mayRead(name); err != nil || ctx.Err() != nil {
+		if _, err := c.Rights.mayRead(name); err != nil || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
 		if len(some) > 0 {

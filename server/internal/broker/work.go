@@ -56,7 +56,7 @@ func (w *Work) hold(s *Session, p *message.Message, r *state.Route, copies [][]b
 	if err := w.vhost.broker.branchLimits.Check(len(w.messages)+len(w.accepted)+1, w.bytes+bytes); err != nil {
 		return err
 	}
-	login := c.login.Load()
+	login := c.Rights.login.Load()
 	if w.written == nil {
 		w.written = make(map[*access.Login]*written)
 	}
@@ -81,7 +81,7 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 	}
 	w.vhost.LockQueues()
 	a, err := s.Accept(tag)
-	s.connection.releaseAckedLocked()
+	s.connection.Outlet.releaseAckedLocked()
 	w.vhost.UnlockAndDispatch()
 	switch {
 	case errors.Is(err, queue.ErrTakenBack): // another consumer may do the same work
@@ -93,7 +93,7 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 		if w.read == nil {
 			w.read = make(map[readQueue]struct{})
 		}
-		w.accepted, w.read[readQueue{s.connection.login.Load(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
+		w.accepted, w.read[readQueue{s.connection.Rights.login.Load(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
 	}
 	return nil
 }

@@ -17,54 +17,55 @@ import (
 // connection's reader calls them, after it has flushed what it has staged. Errors are *xa.Error, *refusal.Error and those of the log. After
 // wal.ErrFull nothing has changed, and the command may be repeated.
 
-// xaSession is the part that a session has in branches. Owned by the connection's reader.
-type xaSession struct {
-	active *xaBranch
-	links  map[*xaBranch]xa.Link // the active branch and the suspended ones
+// XA is the part that a session has in branches. Owned by the connection's reader.
+type XA struct {
+	session *Session
+	active  *xaBranch
+	links   map[*xaBranch]xa.Link // the active branch and the suspended ones; nil before Select
 }
 
-// SelectXA lets the session start branches.
-func (s *Session) SelectXA() {
-	if s.xa == nil {
-		s.xa = &xaSession{links: make(map[*xaBranch]xa.Link)}
+// Select lets the session start branches.
+func (x *XA) Select() {
+	if x.links == nil {
+		x.links = make(map[*xaBranch]xa.Link)
 	}
 }
 
-// StartBranch begins, joins or resumes a branch. If the status is OK, the session is then [Session.InBranch].
-func (s *Session) StartBranch(id BranchID, join, resume bool) (xa.Status, error) {
+// Start begins, joins or resumes a branch. If the status is OK, the session is then [XA.InBranch].
+func (x *XA) Start(id BranchID, join, resume bool) (xa.Status, error) {
 	switch {
-	case s.xa == nil:
+	case x.links == nil:
 		return 0, xa.ErrNotSelected
-	case s.xa.active != nil:
+	case x.active != nil:
 		return 0, xa.ErrInAnotherBranch
 	}
-	return s.onBranch(id, func(br *xaBranch) (xa.Step, error) {
-		step, err := br.state.Start(s.xa.links[br], join, resume, br.vhost.broker.Now())
+	return x.onBranch(id, func(br *xaBranch) (xa.Step, error) {
+		step, err := br.state.Start(x.links[br], join, resume, br.vhost.broker.Now())
 		if err == nil && br.state.State == xa.Unknown {
-			br.owner, err = s.connection.user.Identity(), br.admit()
+			br.owner, err = x.session.connection.user.Identity(), br.admit()
 		}
 		if err == nil {
-			s.xa.link(br, step.Link)
+			x.link(br, step.Link)
 		}
 		return step, err
 	})
 }
 
-// EndBranch ends or suspends the session's work in a branch.
-func (s *Session) EndBranch(id BranchID, fail, suspend bool) (xa.Status, error) {
-	return s.onBranch(id, func(br *xaBranch) (xa.Step, error) {
-		if s.xa == nil {
+// End ends or suspends the session's work in a branch.
+func (x *XA) End(id BranchID, fail, suspend bool) (xa.Status, error) {
+	return x.onBranch(id, func(br *xaBranch) (xa.Step, error) {
+		if x.links == nil {
 			return br.state.End(xa.None, fail, suspend)
 		}
-		step, err := br.state.End(s.xa.links[br], fail, suspend)
+		step, err := br.state.End(x.links[br], fail, suspend)
 		if err == nil {
-			s.xa.link(br, step.Link)
+			x.link(br, step.Link)
 		}
 		return step, err
 	})
 }
 
-func (x *xaSession) link(br *xaBranch, link xa.Link) {
+func (x *XA) link(br *xaBranch, link xa.Link) {
 	if x.links[br] = link; link == xa.None {
 		delete(x.links, br)
 	}
@@ -75,40 +76,37 @@ func (x *xaSession) link(br *xaBranch, link xa.Link) {
 	}
 }
 
-// leaveBranches makes the branches of a session that ends rollback-only.
-func (s *Session) leaveBranches() {
-	if s.xa == nil {
-		return
-	}
-	for br := range s.xa.links { // a branch with a session is never written or removed
+// leave makes the branches of a session that ends rollback-only.
+func (x *XA) leave() {
+	for br := range x.links { // a branch with a session is never written or removed
 		br.Lock()
 		br.apply(br.state.Lose())
 		br.unlock()
 	}
-	s.xa = nil
+	x.active, x.links = nil, nil
 }
 
 // InBranch reports whether the session's publishes and acknowledgements belong to a branch.
-func (s *Session) InBranch() bool { return s.xa != nil && s.xa.active != nil }
+func (x *XA) InBranch() bool { return x.active != nil }
 
-// PublishInBranch is [Session.PublishTo] for the session's branch. It drops the message if the branch can only be rolled back.
-func (s *Session) PublishInBranch(p *message.Message) error {
-	return s.addToBranch(func(br *xaBranch) (err error) {
+// Publish is [Session.PublishTo] for the session's branch. It drops the message if the branch can only be rolled back.
+func (x *XA) Publish(p *message.Message) error {
+	return x.addToBranch(func(br *xaBranch) (err error) {
 		if br.state.State == xa.Open {
-			_, err = s.PublishTo(br.work, p)
+			_, err = x.session.PublishTo(br.work, p)
 		}
 		return err
 	})
 }
 
-// AcceptInBranch is [Session.AcceptInto] for the session's branch. After a timeout the message returns when the session leaves the branch:
+// Accept is [Session.AcceptInto] for the session's branch. After a timeout the message returns when the session leaves the branch:
 // if it returned at once, the consumer would get it over and over.
-func (s *Session) AcceptInBranch(tag queue.Tag) error {
-	return s.addToBranch(func(br *xaBranch) error { return s.AcceptInto(br.work, tag) })
+func (x *XA) Accept(tag queue.Tag) error {
+	return x.addToBranch(func(br *xaBranch) error { return x.session.AcceptInto(br.work, tag) })
 }
 
-func (s *Session) addToBranch(add func(*xaBranch) error) error {
-	br := s.xa.active
+func (x *XA) addToBranch(add func(*xaBranch) error) error {
+	br := x.active
 	br.Lock()
 	defer br.unlock()
 	if err := add(br); err != nil {
@@ -121,63 +119,63 @@ func (s *Session) addToBranch(add func(*xaBranch) error) error {
 	return err
 }
 
-// PrepareBranch prepares a branch that all sessions have ended. The status OK is a promise that stands on the sync in [Work.Prepare].
-func (s *Session) PrepareBranch(id BranchID) (xa.Status, error) {
-	return s.complete(id, xa.Branch.Prepare)
+// Prepare prepares a branch that all sessions have ended. The status OK is a promise that stands on the sync in [Work.Prepare].
+func (x *XA) Prepare(id BranchID) (xa.Status, error) {
+	return x.complete(id, xa.Branch.Prepare)
 }
 
-// CommitBranch commits a branch. The status OK stands on the sync in [VHost.Decide] or [Work.Commit].
-func (s *Session) CommitBranch(id BranchID, onePhase bool) (xa.Status, error) {
-	return s.complete(id, func(b xa.Branch) (xa.Step, error) { return b.Commit(onePhase) })
+// Commit commits a branch. The status OK stands on the sync in [VHost.Decide] or [Work.Commit].
+func (x *XA) Commit(id BranchID, onePhase bool) (xa.Status, error) {
+	return x.complete(id, func(b xa.Branch) (xa.Step, error) { return b.Commit(onePhase) })
 }
 
-// RollBackBranch rolls a branch back. If it was prepared, the status OK stands on the sync in [VHost.Decide].
-func (s *Session) RollBackBranch(id BranchID) (xa.Status, error) {
-	return s.complete(id, xa.Branch.Rollback)
+// Rollback rolls a branch back. If it was prepared, the status OK stands on the sync in [VHost.Decide].
+func (x *XA) Rollback(id BranchID) (xa.Status, error) {
+	return x.complete(id, xa.Branch.Rollback)
 }
 
-// ForgetBranch drops an operator's outcome of a branch.
-func (s *Session) ForgetBranch(id BranchID) error {
-	_, err := s.complete(id, xa.Branch.Forget)
+// Forget drops an operator's outcome of a branch.
+func (x *XA) Forget(id BranchID) error {
+	_, err := x.complete(id, xa.Branch.Forget)
 	return err
 }
 
 // complete runs a command of the coordinator. The coordinator relies on a heuristic outcome, and takes an unknown xid for a branch that has
 // ended. These answers may rest on a record that another caller has appended, so they wait until that is safe.
-func (s *Session) complete(id BranchID, rule func(xa.Branch) (xa.Step, error)) (xa.Status, error) {
-	status, err := s.onBranch(id, func(br *xaBranch) (xa.Step, error) { return rule(br.state) })
+func (x *XA) complete(id BranchID, rule func(xa.Branch) (xa.Step, error)) (xa.Status, error) {
+	status, err := x.onBranch(id, func(br *xaBranch) (xa.Step, error) { return rule(br.state) })
 	mistake, _ := errors.AsType[*xa.Error](err)
 	if status == xa.HeuristicCommit || status == xa.HeuristicRollback || mistake != nil && mistake.Mistake == xa.NotFound {
-		err = cmp.Or(s.connection.vhost.broker.AwaitAllSafe(), err)
+		err = cmp.Or(x.session.connection.vhost.broker.AwaitAllSafe(), err)
 	}
 	return status, err
 }
 
-// BranchTimeout returns a branch's timeout in seconds.
-func (s *Session) BranchTimeout(id BranchID) (seconds uint32, err error) {
-	_, err = s.onBranch(id, func(br *xaBranch) (_ xa.Step, err error) {
+// Timeout returns a branch's timeout in seconds.
+func (x *XA) Timeout(id BranchID) (seconds uint32, err error) {
+	_, err = x.onBranch(id, func(br *xaBranch) (_ xa.Step, err error) {
 		seconds, err = br.state.Timeout()
 		return xa.Step{Next: br.state}, err
 	})
 	return seconds, err
 }
 
-// SetBranchTimeout makes an unprepared branch time out that many seconds from now.
-func (s *Session) SetBranchTimeout(id BranchID, seconds uint32) error {
-	_, err := s.onBranch(id, func(br *xaBranch) (xa.Step, error) { return br.state.SetTimeout(seconds, br.vhost.broker.Now()) })
+// SetTimeout makes an unprepared branch time out that many seconds from now.
+func (x *XA) SetTimeout(id BranchID, seconds uint32) error {
+	_, err := x.onBranch(id, func(br *xaBranch) (xa.Step, error) { return br.state.SetTimeout(seconds, br.vhost.broker.Now()) })
 	return err
 }
 
-// BranchesInDoubt returns the prepared branches that the user may decide, and those with an operator's outcome, oldest first.
-func (s *Session) BranchesInDoubt() ([]BranchID, error) {
+// InDoubt returns the prepared branches that the user may decide, and those with an operator's outcome, oldest first.
+func (x *XA) InDoubt() ([]BranchID, error) {
 	type found struct {
 		id     BranchID
 		record segment.LSN
 	}
-	c := s.connection
+	c := x.session.connection
 	var all []found
 	for info := range c.vhost.Branches(XABranches) {
-		if c.mayUseBranchOf(info.User) {
+		if c.Rights.mayUseBranchOf(info.User) {
 			all = append(all, found{info.ID, info.Record})
 		}
 	}
@@ -192,14 +190,14 @@ func (s *Session) BranchesInDoubt() ([]BranchID, error) {
 
 // mayUseBranchOf reports whether the user may join, list and decide the branches of a user. A branch can publish to any exchange and accept
 // from any queue that its owner may use, so anybody else needs permission for all of them.
-func (c *Connection) mayUseBranchOf(owner access.Identity) bool {
-	return owner == c.user.Identity() || c.Permits.UsesEverything()
+func (r *Rights) mayUseBranchOf(owner access.Identity) bool {
+	return owner == r.conn.user.Identity() || r.conn.Permits.UsesEverything()
 }
 
 // onBranch takes the step that rule returns for the locked branch.
-func (s *Session) onBranch(id BranchID, rule func(*xaBranch) (xa.Step, error)) (xa.Status, error) {
-	c := s.connection
-	if c.expired() {
+func (x *XA) onBranch(id BranchID, rule func(*xaBranch) (xa.Step, error)) (xa.Status, error) {
+	c := x.session.connection
+	if c.Rights.expired() {
 		return 0, LoginExpired
 	}
 	br, err := c.vhost.lockXA(id)
@@ -207,7 +205,7 @@ func (s *Session) onBranch(id BranchID, rule func(*xaBranch) (xa.Step, error)) (
 		return 0, err
 	}
 	defer br.unlock()
-	if br.state.State != xa.Unknown && !c.mayUseBranchOf(br.owner) {
+	if br.state.State != xa.Unknown && !c.Rights.mayUseBranchOf(br.owner) {
 		return 0, refusal.Errorf(refusal.Forbidden, "access to transaction %s in vhost '%s' refused for user '%s': another user has started it",
 			id, c.vhost.Name, c.user.Name)
 	}

@@ -52,7 +52,7 @@ func (in *Input) Shrink() {
 // one frame.
 func (in *Input) Fill(c *Conn) error {
 	size, unread := in.size, in.Unread()
-	if in.end == size && size < maxInput && c.Client != nil && c.Client.HasSpareMemory() {
+	if in.end == size && size < maxInput && c.Client != nil && c.Client.Memory.HasSpare() {
 		size = 1 << bits.Len(uint(size))
 	}
 	if size = max(size, in.need, firstInput); size > in.size {

@@ -111,12 +111,12 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 	if err != nil {
 		return err
 	}
-	if err := client.Reserve(c.baseMemory() + c.permissionMemory(login.In(vhost))); err != nil {
+	if err := client.Memory.Reserve(c.baseMemory() + c.permissionMemory(login.In(vhost))); err != nil {
 		client.Close()
 		client.Gone()
 		return err
 	}
 	c.Config.Group.Lobby.leave(c.socket.tcp)
-	c.Client, c.limited = client, client.RateLimited() // publishes may follow in the same read
+	c.Client, c.limited = client, client.Quota.Limited() // publishes may follow in the same read
 	return nil
 }

@@ -33,7 +33,7 @@ func (c *Conn) permissionMemory(who access.Subject) int {
 // recountOutput updates the count of a buffer that waits to be sent. If the virtual host has no memory for it, the connection is closed,
 // and its client has only a moment to take the rest.
 func (c *Conn) recountOutput(counted *int, bytes int) {
-	if c.Client != nil && !c.Client.Recount(counted, bytes) {
+	if c.Client != nil && !c.Client.Memory.Recount(counted, bytes) {
 		c.LimitWrites(LingerTimeout)
 	}
 }
@@ -52,16 +52,16 @@ const (
 // Reserving all of it at once lets many publishers of large messages take turns. If each took memory as it read, they would all run out
 // halfway.
 func (c *Conn) ReserveMessage(size int, beforeWait func() error) (bytes int, err error) {
-	limit := c.Client.MemoryLimit()
+	limit := c.Client.Memory.Limit()
 	bytes = max(size, int(min(int64(2*size), limit/2)))
-	if err = c.Client.Reserve(bytes); err == nil || int64(bytes) > limit {
+	if err = c.Client.Memory.Reserve(bytes); err == nil || int64(bytes) > limit {
 		return bytes, err
 	}
 	c.Logger().Info("large message is waiting for memory", "size", size, "reason", err)
 	if err := beforeWait(); err != nil {
 		return 0, err
 	}
-	for deadline := time.Now().Add(messageWait); err != nil && time.Now().Before(deadline); err = c.Client.Reserve(bytes) {
+	for deadline := time.Now().Add(messageWait); err != nil && time.Now().Before(deadline); err = c.Client.Memory.Reserve(bytes) {
 		if err := c.Pause(messageRetry); err != nil {
 			return 0, err
 		}
@@ -96,11 +96,11 @@ func (c *Conn) Recount(in *Input, own int) {
 	if memory() == in.counted {
 		return
 	}
-	if !c.Client.HasSpareMemory() {
+	if !c.Client.Memory.HasSpare() {
 		in.Shrink()
 		c.Client.FreeBatch()
 	}
-	c.Client.Recount(&in.counted, memory())
+	c.Client.Memory.Recount(&in.counted, memory())
 }
 
 // TableMemory estimates the memory of a decoded field table.

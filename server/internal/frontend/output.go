@@ -116,10 +116,10 @@ func (o *Output) Count(d *queue.Delivery) {
 // Trace copies a delivery to the trace exchange if the virtual host is traced.
 func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
 	if !o.traceKnown {
-		o.traceKnown, o.traced = true, o.conn.Client.Traced()
+		o.traceKnown, o.traced = true, o.conn.Client.Traces.Enabled()
 	}
 	if o.traced {
-		o.conn.Client.TraceDelivery(d, record)
+		o.conn.Client.Traces.AddDelivery(d, record)
 	}
 }
 
@@ -159,7 +159,7 @@ func (o *Output) Idle() {
 func (o *Output) count() {
 	if len(o.Buf) >= countStep && cap(o.Buf) != o.counted {
 		o.conn.recountOutput(&o.counted, cap(o.Buf))
-		o.tight = o.counted > 0 && !o.conn.Client.HasSpareMemory()
+		o.tight = o.counted > 0 && !o.conn.Client.Memory.HasSpare()
 	}
 }
 
@@ -173,7 +173,7 @@ func (o *Output) uncount() {
 func (o *Output) Flush() (n int) {
 	c := o.conn
 	if o.View.Cold() && !o.failed {
-		defer c.Client.SentCold(len(o.Buf) + o.spliced)
+		defer c.Client.Throttle.SentCold(len(o.Buf) + o.spliced)
 	}
 	if !o.failed && len(o.Buf)+o.spliced+o.sealed > 0 {
 		var err error
@@ -194,7 +194,7 @@ func (o *Output) Finish() {
 	clear(o.splices)
 	o.Buf, o.splices, o.spliced = o.Buf[:0], o.splices[:0], 0
 	if o.View.Release(); o.messages > 0 {
-		o.conn.Client.Sent(o.messages, o.bytes)
+		o.conn.Client.Outlet.Sent(o.messages, o.bytes)
 	}
 	o.messages, o.bytes, o.traceKnown = 0, 0, false
 }
@@ -207,7 +207,7 @@ func (o *Output) FlushFull() int {
 	}
 	n := o.Flush()
 	if client != nil {
-		client.MakeWay()
+		client.Throttle.Yield()
 	}
 	return n
 }
@@ -248,7 +248,7 @@ func (o *Output) write() (n int, err error) {
 // writeRecords sends the TLS records of a write together, if there are several and the virtual host has memory for the buffer.
 func (o *Output) writeRecords(secure *transport.TLS) (n int, err error) {
 	c, held, counted := o.conn, o.sealed, 0
-	if len(o.Buf)+o.spliced > transport.RecordSize && c.Client != nil && c.Client.HasSpareMemory() {
+	if len(o.Buf)+o.spliced > transport.RecordSize && c.Client != nil && c.Client.Memory.HasSpare() {
 		secure.Gather()
 		held += transport.BufferSize
 	}

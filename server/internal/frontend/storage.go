@@ -84,7 +84,9 @@ func (p *postponed) pop() *Input {
 }
 
 // Postponing reports whether the reader must take its next frame from NextInput. The client must have logged in.
-func (c *Conn) Postponing() bool { return c.postponed != nil || c.limited && c.Client.StorageFull() }
+func (c *Conn) Postponing() bool {
+	return c.postponed != nil || c.limited && c.Client.Quota.StorageFull()
+}
 
 // PostponedBytes returns the memory of the postponed frames.
 func (c *Conn) PostponedBytes() int {
@@ -108,7 +110,7 @@ func (c *Conn) NextInput(in *Input, protocol Classifier, flush func() error) (*I
 	if c.postponed == nil {
 		c.postponed = &postponed{waiting: map[uint16]int{}, commands: map[uint16]int{}, numbered: map[uint16]int{}}
 	}
-	p, full := c.postponed, c.Client.StorageFull()
+	p, full := c.postponed, c.Client.Quota.StorageFull()
 	p.overtook = false
 	for {
 		switch {
@@ -159,7 +161,7 @@ func (c *Conn) KeepPlace(channel uint16, substitute []byte) int {
 
 // MayPostpone reports whether a connection that has postponed that many bytes may read more.
 func (c *Conn) MayPostpone(bytes int) bool {
-	return bytes < firstInput || c.Client.HasSpareMemory() && (bytes < maxPostponedIdle || bytes < maxPostponed && c.Client.Consumes())
+	return bytes < firstInput || c.Client.Memory.HasSpare() && (bytes < maxPostponedIdle || bytes < maxPostponed && c.Client.Consumes())
 }
 
 // PollStorage shows the connection as throttled, and wakes the reader when it should check the limit again.
@@ -177,7 +179,7 @@ func (c *Conn) PollStorage() {
 // socket ends the wait without an error, so that the messages which have been read are stored.
 func (c *Conn) AwaitStorage(flush func() error, done func() bool) error {
 	err := flush()
-	for err == nil && !c.leaving && c.Client.StorageFull() && !done() {
+	for err == nil && !c.leaving && c.Client.Quota.StorageFull() && !done() {
 		c.noteHeldBack(RetryInterval)
 		err = c.Wait(nil, RetryInterval)
 	}

@@ -26,37 +26,37 @@ func (c *Conn) Throttle(bytes int, now int64) bool {
 	if c.Client == nil {
 		return false
 	}
-	if c.turn = 0; c.Client.ShouldThrottle(now) {
+	if c.turn = 0; c.Client.Throttle.ShouldPause(now) {
 		c.awaitTurn(bytes)
 	}
-	c.limited = c.Client.RateLimited()
+	c.limited = c.Client.Quota.Limited()
 	return c.turn > 0
 }
 
 func (c *Conn) awaitTurn(bytes int) {
 	began := time.Now()
-	pause, next := c.Client.Turn(bytes)
+	pause, next := c.Client.Throttle.Turn(bytes)
 	held := pause > 0
 	if c.turn = next; held {
 		c.sleep(nil, pause)
 	}
-	for now := c.Config.Broker.Now(); c.Client.ShouldThrottle(now); now = c.Config.Broker.Now() {
-		eased := c.Client.LogBackpressure(now)
+	for now := c.Config.Broker.Now(); c.Client.Throttle.ShouldPause(now); now = c.Config.Broker.Now() {
+		eased := c.Client.Throttle.LogBackpressure(now)
 		if held = held || eased != nil; eased == nil || !c.sleep(eased, maxThrottle-time.Since(began)) {
 			break
 		}
 	}
 	yielded := time.Now()
 	transport.Yield()
-	if c.Client.WaitedForCPU(time.Since(yielded)); held {
-		c.Client.Held(time.Since(began))
+	if c.Client.Throttle.WaitedForCPU(time.Since(yielded)); held {
+		c.Client.Throttle.NotePause(time.Since(began))
 	}
 }
 
 // Spend counts a published message against the rate limits, and reports whether the caller must call KeepRate.
 func (c *Conn) Spend(bytes int) bool {
-	c.limited = c.limited || c.Client.IndexFull()
-	return c.limited && c.Client.Spend(bytes)
+	c.limited = c.limited || c.Client.Quota.IndexFull()
+	return c.limited && c.Client.Quota.Spend(bytes)
 }
 
 // KeepRate waits while the user or virtual host has published more than a limit allows. It calls flush first, so that
@@ -65,12 +65,12 @@ func (c *Conn) KeepRate(flush func() error) error {
 	if !c.limited {
 		return nil
 	}
-	wait := c.Client.Pay()
+	wait := c.Client.Quota.Pay()
 	if wait == 0 {
 		return nil
 	}
 	err := flush()
-	for until := time.Now().Add(wait); err == nil && wait > 0 && c.Client.StillHeld(); wait = time.Until(until) {
+	for until := time.Now().Add(wait); err == nil && wait > 0 && c.Client.Quota.StillPaused(); wait = time.Until(until) {
 		step := min(wait, RetryInterval)
 		c.noteHeldBack(step)
 		err = c.Wait(nil, step)
@@ -81,8 +81,8 @@ func (c *Conn) KeepRate(flush func() error) error {
 // noteHeldBack shows operators that a limit delays the connection for d.
 func (c *Conn) noteHeldBack(d time.Duration) {
 	now := c.Config.Broker.Now()
-	c.Client.HeldBack(now + d.Milliseconds())
-	if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
+	c.Client.Quota.NotePause(now + d.Milliseconds())
+	if limit := c.Client.Quota.PausedBy(now); limit != c.loggedRate { // once, not for each message
 		c.loggedRate = limit
 		c.Logger().Info("connection throttled: it exceeds a publishing limit", "limit", limit)
 	}
@@ -96,7 +96,7 @@ func (c *Conn) KeepRateToEnd(flush func() error) error {
 		return nil
 	}
 	err := c.KeepRate(flush)
-	if (errors.Is(err, ErrShutdown) || errors.Is(err, net.ErrClosed)) && !c.Client.IndexFull() {
+	if (errors.Is(err, ErrShutdown) || errors.Is(err, net.ErrClosed)) && !c.Client.Quota.IndexFull() {
 		return nil
 	}
 	return err

@@ -133,7 +133,7 @@ func (w *Writer) drain() (open bool) {
 	}
 	if w.resume {
 		w.resume = false
-		w.out.conn.Client.Resume()
+		w.out.conn.Client.Outlet.Resume()
 	}
 	for open = w.take(&w.taken); len(w.taken.items) > 0; open = w.take(&w.taken) {
 		w.encodeAll()
@@ -178,7 +178,7 @@ func (w *Writer) sendInline(deliveries bool) bool {
 	debug.SetPanicOnFault(before)
 	w.out.View.Release()
 	if w.out.TryWrite(); !w.out.Pending() && w.out.messages > 0 {
-		w.resume = w.out.conn.Client.SentSome(w.out.messages, w.out.bytes) || w.resume
+		w.resume = w.out.conn.Client.Outlet.SentSome(w.out.messages, w.out.bytes) || w.resume
 		w.out.messages, w.out.bytes, w.out.traceKnown = 0, 0, false
 	}
 	return !w.hasLeftovers()

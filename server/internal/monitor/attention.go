@@ -290,7 +290,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 		if c.Blocked.Load() {
 			held++
 		}
-		if by := c.HeldBackBy(now); by != "" {
+		if by := c.Quota.PausedBy(now); by != "" {
 			byLimit[by]++
 		}
 		for _, s := range c.Sessions() {

@@ -62,7 +62,7 @@ func (p *completion) waits() bool {
 // executed counts a command. wanted says that its completion must be reported without delay.
 func (s *session) executed(wanted bool) {
 	p := &s.completion
-	p.next, p.seq, p.begun = p.next+1, s.Numbered(), true
+	p.next, p.seq, p.begun = p.next+1, s.Confirms.Numbered(), true
 	s.listExecuted(wanted)
 }
 

@@ -35,30 +35,30 @@ func (s *session) dtx(m wire.Method) (result wire.Struct, err error) {
 func (s *session) tryDtx(m wire.Method) (wire.Struct, error) {
 	switch m := m.(type) {
 	case *wire.DtxSelect:
-		s.SelectXA()
+		s.XA.Select()
 		return nil, nil
 	case *wire.DtxStart:
 		if s.tx != nil {
 			return nil, xa.ErrLocal
 		}
-		return xaResult(s.StartBranch(branchID(m.Xid), m.Join, m.Resume))
+		return xaResult(s.XA.Start(branchID(m.Xid), m.Join, m.Resume))
 	case *wire.DtxEnd:
-		return xaResult(s.EndBranch(branchID(m.Xid), m.Fail, m.Suspend))
+		return xaResult(s.XA.End(branchID(m.Xid), m.Fail, m.Suspend))
 	case *wire.DtxPrepare:
-		return xaResult(s.PrepareBranch(branchID(m.Xid)))
+		return xaResult(s.XA.Prepare(branchID(m.Xid)))
 	case *wire.DtxCommit:
-		return xaResult(s.CommitBranch(branchID(m.Xid), m.OnePhase))
+		return xaResult(s.XA.Commit(branchID(m.Xid), m.OnePhase))
 	case *wire.DtxRollback:
-		return xaResult(s.RollBackBranch(branchID(m.Xid)))
+		return xaResult(s.XA.Rollback(branchID(m.Xid)))
 	case *wire.DtxForget:
-		return nil, s.ForgetBranch(branchID(m.Xid))
+		return nil, s.XA.Forget(branchID(m.Xid))
 	case *wire.DtxSetTimeout:
-		return nil, s.SetBranchTimeout(branchID(m.Xid), m.Timeout)
+		return nil, s.XA.SetTimeout(branchID(m.Xid), m.Timeout)
 	case *wire.DtxGetTimeout:
-		seconds, err := s.BranchTimeout(branchID(m.Xid))
+		seconds, err := s.XA.Timeout(branchID(m.Xid))
 		return &wire.GetTimeoutResult{Timeout: seconds}, err
 	case *wire.DtxRecover:
-		ids, err := s.BranchesInDoubt()
+		ids, err := s.XA.InDoubt()
 		xids := make([]wire.Xid, len(ids))
 		for i, id := range ids {
 			xids[i].Format, xids[i].GlobalID, xids[i].BranchID = id.XID()

@@ -143,7 +143,7 @@ func (c *conn) open(m *wire.ConnectionOpen) error {
 	name, _ := facts.Properties["connection_name"].(string)
 	err := c.Connect(c.login, name, cmp.Or(m.VirtualHost, c.cfg.VHost), c)
 	if err == nil {
-		err = c.Client.Reserve(connBytes + frontend.TableMemory(facts.Properties))
+		err = c.Client.Memory.Reserve(connBytes + frontend.TableMemory(facts.Properties))
 	}
 	if refused, ok := errors.AsType[*refusal.Error](err); ok && !refused.Limit {
 		return &closeError{code: wire.CloseInvalidPath, text: refused.Text}

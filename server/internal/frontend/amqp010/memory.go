@@ -23,7 +23,7 @@ func subscriptionMemory(c *queue.Consumer) int {
 
 // reserve takes memory for something that lasts until the session ends, or until unreserve.
 func (s *session) reserve(bytes int) error {
-	err := s.conn.Client.Reserve(bytes)
+	err := s.conn.Client.Memory.Reserve(bytes)
 	if err == nil {
 		s.reserved += bytes
 	}
@@ -31,7 +31,7 @@ func (s *session) reserve(bytes int) error {
 }
 
 func (s *session) unreserve(bytes int) {
-	s.conn.Client.Release(bytes)
+	s.conn.Client.Memory.Release(bytes)
 	s.reserved -= bytes
 }
 
@@ -49,7 +49,7 @@ func (c *conn) reservePending() error {
 		if err := c.flush(); err != nil { // the reservation covers the copy in the batch too
 			return err
 		}
-		c.Client.Release(c.reserved)
+		c.Client.Memory.Release(c.reserved)
 		c.reserved = 0
 	}
 	return nil

@@ -37,8 +37,8 @@ func (s *session) publish(t *wire.MessageTransfer, a *wire.Assembly) error {
 // stage gives conn.ready to the broker. A message that reaches no queue is dropped without a word.
 func (s *session) stage() error {
 	m := &s.conn.ready
-	if s.InBranch() {
-		return s.PublishInBranch(m)
+	if s.XA.InBranch() {
+		return s.XA.Publish(m)
 	}
 	if s.tx != nil {
 		if _, err := s.PublishIn(&s.tx.Transaction, m); err != nil {
@@ -47,8 +47,8 @@ func (s *session) stage() error {
 		return s.recountTx()
 	}
 	_, err := s.PublishConfirmed(m, true)
-	if err == nil && s.Refused() {
-		return broker.QueueFull(s.RefusedBy())
+	if err == nil && s.Confirms.Refused() {
+		return broker.QueueFull(s.Confirms.RefusedBy())
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func (g *sending) spansLocked(dst []span, set wire.SequenceSet) []span {
 }
 
 func (g *sending) recountLocked(client *broker.Connection) {
-	client.Recount(&g.counted, runBytes*(cap(g.acquired)+cap(g.incomplete)+cap(g.browsed))&^(ledgerStep-1))
+	client.Memory.Recount(&g.counted, runBytes*(cap(g.acquired)+cap(g.incomplete)+cap(g.browsed))&^(ledgerStep-1))
 }
 
 func (g *sending) close(client *broker.Connection) {

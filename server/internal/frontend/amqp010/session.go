@@ -78,7 +78,7 @@ func (c *conn) attach(channel uint16, name string) error {
 	if len(c.mu.sessions) >= c.sessionMax {
 		return &closeError{code: wire.CloseForced, text: fmt.Sprintf("the connection has reached its limit of %d sessions", c.sessionMax)}
 	}
-	if err := c.Client.Reserve(sessionBytes + len(name)); err != nil {
+	if err := c.Client.Memory.Reserve(sessionBytes + len(name)); err != nil {
 		return err
 	}
 	opened, err := c.Client.OpenSession(channel)
@@ -175,7 +175,7 @@ func (s *session) finish() error {
 		return err
 	}
 	if s.completion.waits() {
-		if err := s.conn.Client.AwaitConfirms(); err != nil {
+		if err := s.conn.Client.Confirms.Await(); err != nil {
 			return err
 		}
 	}
@@ -206,5 +206,5 @@ func (c *conn) dropSession(s *session) {
 	c.mu.Unlock()
 	delete(c.names, s.name)
 	c.recent = nil
-	c.Client.Release(sessionBytes + len(s.name))
+	c.Client.Memory.Release(sessionBytes + len(s.name))
 }

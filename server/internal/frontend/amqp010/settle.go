@@ -26,9 +26,9 @@ func tags(runs []run) func(yield func(queue.Tag) bool) {
 
 func (s *session) accept(set wire.SequenceSet) error {
 	runs := s.take(&s.sending.acquired, set)
-	if s.InBranch() {
+	if s.XA.InBranch() {
 		for tag := range tags(runs) {
-			if err := s.AcceptInBranch(tag); err != nil {
+			if err := s.XA.Accept(tag); err != nil {
 				return err
 			}
 		}

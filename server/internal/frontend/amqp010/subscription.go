@@ -64,7 +64,7 @@ func (s *session) subscribe(m *wire.MessageSubscribe) error {
 	if err := s.entities.CheckQueue(m.Queue); err != nil {
 		return err
 	}
-	if err := client.MayConsume(m.Queue, func() int { return len(s.subscriptions) }); err != nil {
+	if err := client.Rights.MayConsume(m.Queue, func() int { return len(s.subscriptions) }); err != nil {
 		return err
 	}
 	transfer := &wire.MessageTransfer{Destination: m.Destination, AcceptMode: m.AcceptMode, AcquireMode: m.AcquireMode}

@@ -22,7 +22,7 @@ func (s *session) txSelect() error {
 	if s.tx != nil {
 		return nil
 	}
-	if s.InBranch() {
+	if s.XA.InBranch() {
 		return wire.Errorf(wire.IllegalState, "the session is in a branch of a distributed transaction")
 	}
 	if err := s.reserve(transactionBytes); err != nil {

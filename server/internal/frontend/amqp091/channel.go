@@ -47,12 +47,12 @@ func (c *conn) openChannel(f amqp.Frame) error {
 		return amqp.Errorf(amqp.NotAllowed, 0,
 			"number of channels opened (%d) has reached the negotiated channel_max (%d)", c.open, c.channelMax)
 	}
-	if err := c.Client.Reserve(channelBytes); err != nil {
+	if err := c.Client.Memory.Reserve(channelBytes); err != nil {
 		return asReplyError(err, 0)
 	}
 	opened, err := c.Client.OpenSession(f.Channel)
 	if err != nil {
-		c.Client.Release(channelBytes)
+		c.Client.Memory.Release(channelBytes)
 		return asReplyError(err, 0)
 	}
 	c.open++
@@ -73,7 +73,7 @@ func (c *conn) channel(number uint16) *channel {
 
 // dropChannel frees a channel number.
 func (c *conn) dropChannel(number uint16) {
-	c.Client.Release(channelBytes)
+	c.Client.Memory.Release(channelBytes)
 	delete(c.channels, number)
 	c.recent = nil
 }
@@ -292,7 +292,7 @@ func (ch *channel) returnUnroutable(p *message.Message) {
 	case ch.confirms:
 		frames := ch.appendReturn(nil, p)
 		ch.conn.returned += len(frames)
-		ch.Return(frames)
+		ch.Confirms.Return(frames)
 	default:
 		ch.conn.Out.AddEncoded(ch.appendReturn(nil, p))
 	}
@@ -304,7 +304,7 @@ func (c *conn) sendReturns() {
 		return
 	}
 	c.returned = 0
-	for _, frames := range c.Client.TakeReturns() {
+	for _, frames := range c.Client.Confirms.TakeReturns() {
 		c.Out.AddEncoded(frames)
 	}
 }

@@ -115,10 +115,10 @@ func (c *conn) updateSecret(secret string) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	if err := c.Client.Renew(secret); err != nil {
+	if err := c.Client.Rights.Renew(secret); err != nil {
 		return err
 	}
-	if err := c.Client.MayStay(); err != nil {
+	if err := c.Client.Rights.MayStay(); err != nil {
 		return err
 	}
 	c.send(0, &amqp.ConnectionUpdateSecretOk{})
@@ -170,7 +170,7 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 	if err := c.Connect(c.login, name, m.VirtualHost, c); err != nil {
 		return err
 	}
-	if err := c.Client.Reserve(connBytes + frontend.TableMemory(facts.Properties)); err != nil {
+	if err := c.Client.Memory.Reserve(connBytes + frontend.TableMemory(facts.Properties)); err != nil {
 		return err
 	}
 	if c.Config.Logger.Enabled(context.Background(), slog.LevelDebug) {

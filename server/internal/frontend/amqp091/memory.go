@@ -23,7 +23,7 @@ func consumerMemory(c *queue.Consumer) int {
 
 // reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
 func (ch *channel) reserveMemory(bytes int) error {
-	err := ch.conn.Client.Reserve(bytes)
+	err := ch.conn.Client.Memory.Reserve(bytes)
 	if err == nil {
 		ch.reserved += bytes
 	}
@@ -31,7 +31,7 @@ func (ch *channel) reserveMemory(bytes int) error {
 }
 
 func (ch *channel) releaseMemory(bytes int) {
-	ch.conn.Client.Release(bytes)
+	ch.conn.Client.Memory.Release(bytes)
 	ch.reserved -= bytes
 }
 

@@ -30,11 +30,11 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	if tag == "" {
 		tag = "amq.ctag-" + topology.RandomName() // CONS-01
 	}
-	if old := ch.consumers[tag]; old != nil && !ch.conn.Client.Ended(old) || ch.ConsumesReplies(tag) {
+	if old := ch.consumers[tag]; old != nil && !ch.conn.Client.Ended(old) || ch.Replies.HasConsumer(tag) {
 		return amqp.Errorf(amqp.NotAllowed, m.ID(), "attempt to reuse consumer tag '%s'", tag)
 	}
 	if name != broker.ReplyTo {
-		if err := ch.conn.Client.MayConsume(name, ch.countConsumers); err != nil {
+		if err := ch.conn.Client.Rights.MayConsume(name, ch.countConsumers); err != nil {
 			return err
 		}
 	}
@@ -49,7 +49,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		ch.replyUnless(m.NoWait, &amqp.BasicConsumeOk{ConsumerTag: tag}) // before the first delivery (CONS-02)
 	}
 	if name == broker.ReplyTo {
-		return ch.ConsumeReplies(consumer, started)
+		return ch.Replies.Consume(consumer, started)
 	}
 	ch.forgetConsumer(tag)
 	if err := ch.reserveMemory(consumerMemory(consumer)); err != nil {
@@ -105,7 +105,7 @@ func (ch *channel) cancelConsumer(tag string) {
 
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	ch.cancelConsumer(m.ConsumerTag)
-	ch.CancelReplies(m.ConsumerTag)
+	ch.Replies.Cancel(m.ConsumerTag)
 	ch.replyUnless(m.NoWait, &amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag}) // also for an unknown tag (CONS-06)
 	return nil
 }
@@ -132,5 +132,3 @@ func (ch *channel) basicRecover(id amqp.MethodID, requeue, answer bool) error {
 	ch.Recover(func() { ch.replyUnless(!answer, &amqp.BasicRecoverOk{}) })
 	return nil
 }
-
-var _ queue.Outlet = (*broker.Connection)(nil)

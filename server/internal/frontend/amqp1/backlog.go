@@ -43,7 +43,7 @@ func (s *session) hold(w waiting) {
 
 func (s *session) recountBacklog() {
 	if bytes := s.sending.bytes &^ (countStep - 1); bytes != s.sending.counted {
-		s.conn.Client.Recount(&s.sending.counted, bytes)
+		s.conn.Client.Memory.Recount(&s.sending.counted, bytes)
 	}
 }
 
@@ -74,7 +74,7 @@ func (s *session) sendBacklog(out *output) {
 	if s.recountBacklog(); len(g.backlog) == 0 && g.stalled.Swap(false) {
 		g.backlog = nil
 		s.SetStalled(false)
-		s.conn.Client.Resume()
+		s.conn.Client.Outlet.Resume()
 	}
 }
 

@@ -32,7 +32,7 @@ type run struct {
 // stageConfirm notes the outcome of the message that was just published. The client is told when the broker confirms it.
 func (s *session) stageConfirm(l *link, result outcome) {
 	f, d := &s.confirms, &l.publisher.delivery
-	if int32(d.id-f.newest) > 0 || s.Numbered() == 1 {
+	if int32(d.id-f.newest) > 0 || s.Confirms.Numbered() == 1 {
 		f.newest = d.id
 	}
 	if len(f.staged) == 0 {
@@ -41,7 +41,7 @@ func (s *session) stageConfirm(l *link, result outcome) {
 		r.n++
 		return
 	}
-	f.staged = append(f.staged, run{l.publisher, s.Numbered(), d.id, 1, result, d.second})
+	f.staged = append(f.staged, run{l.publisher, s.Confirms.Numbered(), d.id, 1, result, d.second})
 }
 
 // awaitStaged hands the staged runs over to Confirm. It must precede the flush of their messages.
@@ -76,7 +76,7 @@ func (s *session) awaitConfirms() error {
 	if !waits {
 		return nil
 	}
-	return s.conn.Client.AwaitConfirms()
+	return s.conn.Client.Confirms.Await()
 }
 
 // Confirm implements [broker.Sink]. An accepted outcome is a promise: the broker calls this only after the sync of the messages up to seq.

@@ -115,7 +115,7 @@ func (l *link) consume(properties wire.Map, answer *wire.Attach) error {
 	if err := l.reserve(consumerMemory(k.source, arguments)); err != nil {
 		return err
 	}
-	if err := c.Client.MayConsume(k.source.Queue, s.countConsumers); err != nil {
+	if err := c.Client.Rights.MayConsume(k.source.Queue, s.countConsumers); err != nil {
 		return err
 	}
 	started := &queue.Consumer{

@@ -43,7 +43,7 @@ func (c *conn) tryFlush() error {
 			c.Wake()
 		})
 	}
-	if !c.Client.HasSpareMemory() {
+	if !c.Client.Memory.HasSpare() {
 		return c.flush()
 	}
 	c.flushSettles()

@@ -119,7 +119,7 @@ func (c *conn) open(open *wire.Open, size int) error {
 	name, _ := facts.Properties["connection_name"].(string)
 	err := c.Connect(c.login, name, vhost, c)
 	if err == nil {
-		err = c.Client.Reserve(connBytes + decodedFactor*size)
+		err = c.Client.Memory.Reserve(connBytes + decodedFactor*size)
 	}
 	sole := slices.Contains(open.DesiredCapabilities, capabilitySole)
 	if err == nil {

@@ -104,7 +104,7 @@ func offer(a *wire.Attach, capabilities ...wire.Symbol) []wire.Symbol {
 }
 
 func (l *link) reserve(bytes int) error {
-	err := l.session.conn.Client.Reserve(bytes)
+	err := l.session.conn.Client.Memory.Reserve(bytes)
 	if err == nil {
 		l.reserved += bytes
 	}
@@ -112,7 +112,7 @@ func (l *link) reserve(bytes int) error {
 }
 
 func (s *session) dropLink(l *link) {
-	s.conn.Client.Release(l.reserved)
+	s.conn.Client.Memory.Release(l.reserved)
 	s.conn.mu.Lock()
 	delete(s.links, l.handle)
 	s.conn.mu.Unlock()

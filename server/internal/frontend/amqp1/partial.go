@@ -48,7 +48,7 @@ func (l *link) grow(size int) (err error) {
 	if size > frontend.LargeMessage {
 		more, err = c.ReserveMessage(more, c.flush)
 	} else {
-		err = c.Client.Reserve(more)
+		err = c.Client.Memory.Reserve(more)
 	}
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (l *link) dropPartial() {
 	}
 	c.partial--
 	c.held -= p.partial.Len()
-	c.Client.Release(p.reserved)
+	c.Client.Memory.Release(p.reserved)
 	partialPool(cap(p.partial.B)).Put(p.partial)
 	p.partial, p.reserved = nil, 0
 }

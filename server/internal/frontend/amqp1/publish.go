@@ -86,8 +86,8 @@ func (l *link) publish(tx *transaction, size int) error {
 	case d.settled:
 	case tx != nil:
 		l.answer(tx, result)
-	case s.Refused():
-		s.stageConfirm(l, outcome{wire.CodeRejected, c.shorten(queueFull(broker.QueueFull(s.RefusedBy())))})
+	case s.Confirms.Refused():
+		s.stageConfirm(l, outcome{wire.CodeRejected, c.shorten(queueFull(broker.QueueFull(s.Confirms.RefusedBy())))})
 	default:
 		s.stageConfirm(l, result)
 	}

@@ -20,7 +20,7 @@ var _ broker.Replier = (*conn)(nil)
 // consumeReplies makes the link receive direct replies, and gives source their address.
 func (l *link) consumeReplies(source *wire.Source) error {
 	s := l.session
-	return s.AddReplyConsumer(&queue.Consumer{Tag: l.tag(), NoAck: l.settleMode == wire.Settled}, func(name string) {
+	return s.Replies.AddConsumer(&queue.Consumer{Tag: l.tag(), NoAck: l.settleMode == wire.Settled}, func(name string) {
 		source.Address = node.QueueAddress(name)
 		l.address = source.Address
 		s.conn.mu.Lock()
@@ -34,7 +34,7 @@ func (l *link) consumeReplies(source *wire.Source) error {
 
 func (l *link) stopReplies() {
 	s := l.session
-	s.CancelReplies(l.tag())
+	s.Replies.Cancel(l.tag())
 	s.conn.mu.Lock()
 	delete(s.replies, l.tag())
 	s.conn.mu.Unlock()

@@ -55,7 +55,7 @@ func (s *session) setRemoteWindow(next, window uint32) bool {
 // extendWindow corrects the broker's idea of the client's window: see [queue.Window]. The reader or the writer calls it.
 func (s *session) extendWindow(frames int64) {
 	if frames != 0 && s.Window.Extend(frames) {
-		s.conn.Out.AddCall(func(*output) { s.conn.Client.Resume() })
+		s.conn.Out.AddCall(func(*output) { s.conn.Client.Outlet.Resume() })
 	}
 }
 

@@ -84,7 +84,7 @@ func (c *conn) begin(channel uint16, begin *wire.Begin) error {
 	case begin.RemoteChannel.Set:
 		return wire.Errorf(wire.IllegalState, "begin has a remote-channel, but the server has begun no session")
 	}
-	if err := c.Client.Reserve(sessionBytes); err != nil {
+	if err := c.Client.Memory.Reserve(sessionBytes); err != nil {
 		return err
 	}
 	opened, err := c.Client.OpenSession(channel)
@@ -118,7 +118,7 @@ func (c *conn) begin(channel uint16, begin *wire.Begin) error {
 
 // dropSession frees a channel.
 func (c *conn) dropSession(s *session) {
-	c.Client.Release(sessionBytes)
+	c.Client.Memory.Release(sessionBytes)
 	c.mu.Lock()
 	delete(c.mu.sessions, s.channel)
 	c.mu.Unlock()

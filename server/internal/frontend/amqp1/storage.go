@@ -12,7 +12,7 @@ const (
 // creditForRoom lowers a publisher's credit to the number of messages that the virtual host has room for. Messages that are on their way
 // when the credit is withdrawn must be taken.
 func (l *link) creditForRoom(credit uint32) uint32 {
-	fit := l.session.conn.Client.StorageRoom() / int64(max(l.publisher.size, 1))
+	fit := l.session.conn.Client.Quota.StorageRoom() / int64(max(l.publisher.size, 1))
 	return uint32(min(int64(credit), max(fit, leastCredit)))
 }
 
@@ -23,7 +23,7 @@ func (c *conn) checkStorage() error {
 			return err
 		}
 	}
-	if full := c.Client.StorageFull(); full != c.storageFull {
+	if full := c.Client.Quota.StorageFull(); full != c.storageFull {
 		c.storageFull, c.overLimit = full, 0
 		c.renewCredit()
 	}

@@ -121,7 +121,7 @@ func (l *link) declare() error {
 	if len(ts.byID) >= maxTransactions {
 		return l.reject(nil, wire.Errorf(wire.ResourceLimitExceeded, "the session has %d open transactions, which is the limit", maxTransactions))
 	}
-	if err := c.Client.Reserve(transactionBytes); err != nil {
+	if err := c.Client.Memory.Reserve(transactionBytes); err != nil {
 		return l.reject(nil, err)
 	}
 	if ts.byID == nil {
@@ -160,7 +160,7 @@ func (s *session) recountTransaction(t *transaction) {
 	c, held := s.conn, t.Memory()+enlistmentBytes*len(t.enlistments)
 	c.held, t.held = c.held+held-t.held, held
 	if bytes := held &^ (countStep - 1); bytes != t.counted {
-		c.Client.Recount(&t.counted, bytes)
+		c.Client.Memory.Recount(&t.counted, bytes)
 	}
 }
 
@@ -290,7 +290,7 @@ func (s *session) forget(t *transaction) {
 		t.timer.Stop()
 	}
 	delete(s.transactions.byID, t.id)
-	s.conn.Client.Release(transactionBytes)
+	s.conn.Client.Memory.Release(transactionBytes)
 }
 
 // rollBack rolls back the transactions that choose selects.

@@ -27,7 +27,7 @@ const (
 // recount updates the count of a buffer.
 func (c *conn) recount(counted *int32, bytes int) {
 	if was := int(*counted); bytes&^(countStep-1) != was && c.Client != nil {
-		c.Client.Recount(&was, bytes&^(countStep-1))
+		c.Client.Memory.Recount(&was, bytes&^(countStep-1))
 		*counted = int32(was)
 	}
 }
@@ -36,7 +36,7 @@ func (c *conn) recount(counted *int32, bytes int) {
 func (c *conn) countInput(handled bool) error {
 	in := &c.in
 	if handled && in.reserved > 0 {
-		c.Client.Release(int(in.reserved))
+		c.Client.Memory.Release(int(in.reserved))
 		in.reserved = 0
 	}
 	if size, _ := mqtt.PacketSize(in.kept); size > frontend.LargeMessage && in.reserved == 0 {
@@ -44,7 +44,7 @@ func (c *conn) countInput(handled bool) error {
 			return err
 		}
 	}
-	if c.inputBytes()&^(countStep-1) > int(in.counted) && !c.Client.HasSpareMemory() {
+	if c.inputBytes()&^(countStep-1) > int(in.counted) && !c.Client.Memory.HasSpare() {
 		c.Client.FreeBatch()
 	}
 	c.recount(&in.counted, c.inputBytes())

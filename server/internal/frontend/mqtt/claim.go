@@ -25,10 +25,10 @@ func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	var key string
 	var packet []byte
 	if c.stored && len(body) > writeSize {
-		if err := c.Client.Reserve(2 * len(body)); err != nil { // the packet, and its copy in the batch
+		if err := c.Client.Memory.Reserve(2 * len(body)); err != nil { // the packet, and its copy in the batch
 			return err
 		}
-		defer c.Client.Release(2 * len(body))
+		defer c.Client.Memory.Release(2 * len(body))
 	}
 	if c.stored {
 		key, packet = packetKey(schema.MQTTClaimed, c.Facts().ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)

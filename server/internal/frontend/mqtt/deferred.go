@@ -12,7 +12,7 @@ import (
 // maxDeferred is how many bytes of publishes may be deferred during an alarm before reading stops.
 const maxDeferred = 64 << 10
 
-func (c *conn) mustDefer() bool { return c.Config.Alarms.Active() != 0 || c.Client.StorageFull() }
+func (c *conn) mustDefer() bool { return c.Config.Alarms.Active() != 0 || c.Client.Quota.StorageFull() }
 
 // deferPublish keeps a publish for later; wire is the whole packet.
 func (c *conn) deferPublish(wire []byte) error {
@@ -30,13 +30,13 @@ func (c *conn) mayDeferMore() bool {
 	if c.Config.Alarms.Active() == 0 {
 		return c.MayPostpone(n)
 	}
-	return n <= maxDeferred && (n <= countStep || c.Client.HasSpareMemory())
+	return n <= maxDeferred && (n <= countStep || c.Client.Memory.HasSpare())
 }
 
 // pollDeferred shows why publishes are deferred, and makes the reader try them again soon.
 func (c *conn) pollDeferred() {
 	active := c.Config.Alarms.Active()
-	if c.SetBlocked(active); active == 0 && c.Client.StorageFull() {
+	if c.SetBlocked(active); active == 0 && c.Client.Quota.StorageFull() {
 		c.PollStorage()
 	}
 	c.SetReadDeadline(time.Now().Add(pollInterval))

@@ -76,7 +76,7 @@ func (c *conn) ackInTurnLocked(a mqtt.Ack) {
 
 // publishOnce passes a message that is not a duplicate to the broker.
 func (c *conn) publishOnce(m *mqtt.Publish) error {
-	if c.Client.IndexFull() && c.Interrupted() != nil { // keepToRate no longer waits, so the rest of the input is not taken
+	if c.Client.Quota.IndexFull() && c.Interrupted() != nil { // keepToRate no longer waits, so the rest of the input is not taken
 		return c.Interrupted()
 	}
 	if fault := c.checkTopic(m); fault != nil {
@@ -109,10 +109,10 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if !routed && c.version == mqtt.V5 {
 		ack.Code = mqtt.NoMatchingSubscribers
 	}
-	if c.channel.Refused() {
+	if c.channel.Confirms.Refused() {
 		// A refused message is sent again, and the queues that took it would get it twice. QoS 2 forbids that. Before 5.0 a refusal
 		// also ends the connection, so one full queue would have the others flooded with copies.
-		if m.QoS == 1 && c.version == mqtt.V5 || !c.channel.AcceptPartial() {
+		if m.QoS == 1 && c.version == mqtt.V5 || !c.channel.Confirms.AcceptPartial() {
 			return c.refuseForFullQueue(ack)
 		}
 		c.drop("a queue is full; the other queues still get the message", m.Topic)
@@ -126,7 +126,7 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	}
 	// The ack waits until the message and its identifier are safe; see Confirm. Nothing has flushed since the message was staged, so
 	// the two are one batch.
-	c.out.await(answer{seq: c.channel.Numbered(), ack: ack})
+	c.out.await(answer{seq: c.channel.Confirms.Numbered(), ack: ack})
 	return nil
 }
 
@@ -146,7 +146,7 @@ func (c *conn) refuseForFullQueue(a mqtt.Ack) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	if err := c.Client.AwaitConfirms(); err != nil {
+	if err := c.Client.Confirms.Await(); err != nil {
 		return err
 	}
 	return &ending{code: mqtt.QuotaExceeded, text: queueFull}
@@ -349,7 +349,7 @@ func (c *conn) release(id uint16) {
 	}
 	c.channel.Forget(packetKey(schema.MQTTReceived, c.session.key.name, id))
 	// After PUBCOMP the client may reuse the identifier. The new message must not be mistaken for this one after a crash.
-	c.out.await(answer{seq: c.channel.Numbered(), ack: done})
+	c.out.await(answer{seq: c.channel.Confirms.Numbered(), ack: done})
 }
 
 // handlePubrec handles a PUBREC: the client has the message.
@@ -388,7 +388,7 @@ func (c *conn) handlePubrec(a mqtt.Ack) {
 		}
 		c.channel.Remember(packetKey(schema.MQTTReleased, c.session.key.name, a.ID), nil)
 		// After PUBREL the client forgets the identifier, so the message must not be redelivered after a crash.
-		o.await(answer{seq: c.channel.Numbered(), ack: release})
+		o.await(answer{seq: c.channel.Confirms.Numbered(), ack: release})
 	}
 }
 
@@ -413,7 +413,7 @@ func (c *conn) handlePubcomp(id uint16) {
 		return
 	}
 	c.channel.Forget(packetKey(schema.MQTTReleased, c.session.key.name, id))
-	o.await(answer{seq: c.channel.Numbered(), frees: id})
+	o.await(answer{seq: c.channel.Confirms.Numbered(), frees: id})
 }
 
 // originOf hashes a client identifier, so that No Local subscriptions can recognize the client's own messages.

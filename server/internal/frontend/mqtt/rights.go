@@ -12,7 +12,7 @@ func (c *conn) mayReceive(d *queue.Delivery, topic []byte) (bool, error) {
 	if d != nil {
 		from = d.Consumer.QueueName()
 	}
-	allowed, err := c.Client.MayReceive(from, topic)
+	allowed, err := c.Client.Rights.MayReceive(from, topic)
 	if err != nil {
 		c.Interrupt(&ending{code: mqtt.NotAuthorized, text: err.Error()})
 	}
@@ -26,7 +26,7 @@ func (w *writer) withhold(d *queue.Delivery) {
 		return
 	}
 	if d.Consumer.Tag != "" {
-		w.conn.Client.Decline(d)
+		w.conn.Client.Rights.Decline(d)
 		return
 	}
 	w.filtered = appendUnsettled(w.filtered, d)

@@ -27,7 +27,7 @@ func (c *conn) SendNow(syncer bool) {
 		o.mu.Unlock()
 		return
 	}
-	if !c.NonBlocking() || !o.isSmallLocked(!syncer && !c.Client.AsksService()) {
+	if !c.NonBlocking() || !o.isSmallLocked(!syncer && !c.Client.Rights.AsksService()) {
 		o.writeLocked(c)
 		o.mu.Unlock()
 		return

@@ -115,7 +115,7 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "No Local is not allowed on a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
-	case isSys(sub.filter) && !c.Client.MayMonitor():
+	case isSys(sub.filter) && !c.Client.Rights.MayMonitor():
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "$SYS topics require the tag monitoring or administrator")
 	}
 	s := c.session

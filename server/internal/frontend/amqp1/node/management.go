@@ -132,5 +132,5 @@ func (c *Client) putToken(r *request) (int, any, error) {
 	if !ok {
 		return 0, nil, failf(400, "the body must be the new token, as a binary")
 	}
-	return 204, nil, c.conn.Renew(string(token))
+	return 204, nil, c.conn.Rights.Renew(string(token))
 }

@@ -1,0 +1,169 @@
+package broker
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Limits on the unsent deliveries of a connection. Past either limit, its consumers are skipped until its writer has
+// caught up (FLOW-03).
+const (
+	maxOutletBytes    = 4 << 20
+	maxOutletMessages = 8192
+)
+
+// Outlet passes the deliveries of a connection from the queues to its sink, and tracks them until they are sent. It implements [queue.Outlet].
+type Outlet struct {
+	conn *Connection
+
+	// Guarded by the state lock.
+	pending      []queue.Delivery // not passed to the sink yet
+	pendingBytes int64            // total body size of pending
+	pause        memoryPause
+
+	// Unsent deliveries. The counts grow under the state lock, and the connection's writer reduces them.
+	bytes, messages atomic.Int64
+	starved         atomic.Bool // a consumer was skipped for lack of room
+
+	mu     sync.Mutex
+	unsent []unsentBatch // oldest first; the log must keep these records, although no-ack deliveries have left their queues
+}
+
+// unsentBatch describes one batch of deliveries passed to a connection.
+type unsentBatch struct {
+	messages       int
+	floor, ceiling segment.LSN // lowest and highest LSN in the batch
+}
+
+// Room implements [queue.Outlet].
+func (o *Outlet) Room() bool {
+	if o.pausedForMemory() {
+		return false
+	}
+	if o.hasRoom() {
+		return true
+	}
+	// Set the flag first, then check again: the writer may have emptied the outlet in between, without seeing that a
+	// consumer is waiting.
+	o.starved.Store(true)
+	return o.hasRoom()
+}
+
+func (o *Outlet) hasRoom() bool {
+	return o.bytes.Load()+o.pendingBytes < maxOutletBytes &&
+		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages()
+}
+
+// Deliver implements [queue.Outlet].
+func (o *Outlet) Deliver(d queue.Delivery) {
+	if len(o.pending) == 0 {
+		o.conn.vhost.serving.touched = append(o.conn.vhost.serving.touched, o.conn)
+	}
+	o.pending = append(o.pending, d)
+	o.pendingBytes += int64(d.Size)
+	o.pause.untilCount--
+}
+
+// passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's
+// deliveries in tag order.
+func (o *Outlet) passOn() {
+	floor, ceiling := o.pending[0].LSN, o.pending[0].LSN
+	for i := range o.pending {
+		floor, ceiling = min(floor, o.pending[i].LSN), max(ceiling, o.pending[i].LSN)
+	}
+	o.mu.Lock()
+	o.unsent = append(o.unsent, unsentBatch{len(o.pending), floor, ceiling})
+	o.mu.Unlock()
+	o.bytes.Add(o.pendingBytes) // before the sink can report them as sent
+	o.messages.Add(int64(len(o.pending)))
+	o.conn.sink.Deliver(o.pending)
+	clear(o.pending)
+	o.pending, o.pendingBytes = o.pending[:0], 0
+}
+
+// Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped
+// because the outlet was full are resumed once it is half empty.
+func (o *Outlet) Sent(messages int, bytes int64) {
+	if o.SentSome(messages, bytes) {
+		o.Resume()
+	}
+}
+
+// SentSome is Sent for a caller that cannot wait for the queues. If it returns true, another goroutine must call
+// [Outlet.Resume].
+func (o *Outlet) SentSome(messages int, bytes int64) (resume bool) {
+	o.conn.Traces.flush()
+	o.mu.Lock()
+	n, rest := 0, messages
+	for ; n < len(o.unsent) && o.unsent[n].messages <= rest; n++ {
+		rest -= o.unsent[n].messages
+	}
+	o.unsent = slices.Delete(o.unsent, 0, n)
+	if rest > 0 && len(o.unsent) > 0 {
+		o.unsent[0].messages -= rest
+	}
+	o.mu.Unlock()
+	left := o.messages.Add(-int64(messages))
+	leftBytes := o.bytes.Add(-bytes)
+	return left <= maxOutletMessages/2 && leftBytes <= maxOutletBytes/2 && o.starved.Swap(false)
+}
+
+// Resume resumes the consumers that were skipped because the outlet was full.
+func (o *Outlet) Resume() {
+	o.conn.vhost.LockQueues()
+	for _, s := range o.conn.sessions {
+		s.Session.Resume()
+	}
+	o.conn.vhost.UnlockAndDispatch()
+}
+
+// floor returns the lowest LSN that the connection has yet to send.
+func (o *Outlet) floor() segment.LSN {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	lowest := ^segment.LSN(0)
+	for _, h := range o.unsent {
+		lowest = min(lowest, h.floor)
+	}
+	return lowest
+}
+
+// appendUnsent appends the parts of an LSN range that the connection may still have to send.
+func (o *Outlet) appendUnsent(dst []segment.Range, from, to segment.LSN) []segment.Range {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, h := range o.unsent {
+		if h.floor <= to && h.ceiling >= from {
+			dst = append(dst, segment.Range{From: max(h.floor, from), To: min(h.ceiling, to)})
+		}
+	}
+	return dst
+}
+
+// AppendSending implements [state.Leader].
+func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
+	vh.connections.Lock()
+	defer vh.connections.Unlock()
+	for c := range vh.connections.open {
+		dst = c.Outlet.appendUnsent(dst, from, to)
+	}
+	return dst
+}
+
+// SendingFloor implements [state.Leader].
+func (vh *VHost) SendingFloor() segment.LSN {
+	floor := ^segment.LSN(0)
+	vh.connections.Lock()
+	defer vh.connections.Unlock()
+	for c := range vh.connections.open {
+		floor = min(floor, c.Outlet.floor())
+	}
+	return floor
+}
+
+// connectionOf returns the connection that a session delivers to.
+func connectionOf(s *queue.Session) *Connection { return s.Outlet().(*Outlet).conn }
