@@ -79,7 +79,7 @@ func backupGroups(
 	b.Time = start
 	done, _ = told(b, version, nil)
 	done.Groups, done.Problems = slices.Max(groups)+1, strings.Join(problems, "; ")
-	return done, errors.Join(os.Remove(last), syncFolders(parent, to, filepath.Dir(to)))
+	return done, errors.Join(os.Remove(last), groupdir.Sync(parent, to, filepath.Dir(to)))
 }
 
 // makeBackupFolder creates a folder outside the data folder, or checks that it is empty. remove undoes that, and takes group 0 away.
@@ -110,19 +110,6 @@ func makeBackupFolder(data, to string) (remove func() error, err error) {
 	return func() error {
 		return errors.Join(os.RemoveAll(filepath.Join(to, "log")), os.RemoveAll(filepath.Join(to, "index")))
 	}, err
-}
-
-func syncFolders(paths ...string) error {
-	for _, path := range paths {
-		dir, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // memberOperator is the operator of a cluster's node, whose backups cover all groups.
@@ -279,7 +266,7 @@ func receiveFiles(from io.Reader, to string, progress func()) error {
 	for files := tar.NewReader(from); ; {
 		head, err := files.Next()
 		if err == io.EOF { // HTTP reports a stream that breaks off with another error
-			return syncFolders(folders...)
+			return groupdir.Sync(folders...)
 		}
 		if err != nil {
 			return err

@@ -3,7 +3,7 @@ package server
 import (
 	"fmt"
 
-	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
 )
@@ -12,7 +12,7 @@ import (
 func NewClusterSecret() string { return peer.NewSecret() }
 
 // IsClusterMember reports whether a data folder belongs to a node of a cluster.
-func IsClusterMember(data string) bool { return cluster.IsMember(data) }
+func IsClusterMember(data string) bool { return groupdir.IsMember(data) }
 
 // RecoverCluster takes a stopped node's data folder out of its cluster. The folder can then found a new cluster, or run alone. It may lack
 // messages that the old cluster had confirmed.
@@ -31,7 +31,7 @@ func RecoverClusterGroup(data string, group int, empty bool) error {
 // RefuseClusterMember returns an error for the data folder of a cluster's node. Tools call it before they append or remove records, which
 // would make that node's log differ from the others'.
 func RefuseClusterMember(data string) error {
-	if !cluster.IsMember(data) {
+	if !groupdir.IsMember(data) {
 		return nil
 	}
 	return fmt.Errorf("%s belongs to a cluster node, so its log must not be changed. To repair or compact it, stop the node, "+

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
 // loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
@@ -24,7 +23,7 @@ type single struct {
 }
 
 func (n *single) open(cfg *Config) (err error) {
-	if cluster.IsMember(cfg.Data) {
+	if groupdir.IsMember(cfg.Data) {
 		return fmt.Errorf("%s belongs to a cluster node: start it with --cluster-peers and --cluster-secret-file. "+
 			"If the other nodes are lost, use 'millrace cluster recover' to run it standalone", cfg.Data)
 	}

@@ -2,6 +2,7 @@ package groupdir
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +14,9 @@ import (
 const Max = 64
 
 const parent = "groups"
+
+// MemberFile names the file in a group's folder that holds the raft state and the membership. Package cluster defines its format.
+const MemberFile = "member"
 
 // Afresh names an empty file in a group's folder. It counts as data, so the node founds the group without queues or messages.
 const Afresh = "afresh"
@@ -39,4 +43,24 @@ func List(data string) ([]int, error) {
 	}
 	slices.Sort(groups)
 	return groups, nil
+}
+
+// IsMember reports whether a data folder belongs to a cluster. Such a folder must not be opened as a single node.
+func IsMember(data string) bool {
+	_, err := os.Lstat(filepath.Join(data, MemberFile))
+	return err == nil
+}
+
+// Sync makes the entries of folders durable.
+func Sync(paths ...string) error {
+	for _, path := range paths {
+		dir, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
+			return fmt.Errorf("sync %s: %w", path, err)
+		}
+	}
+	return nil
 }

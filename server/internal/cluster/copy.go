@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -234,7 +235,7 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) (damaged bool, err error
 	if len(report.Faults) > 0 {
 		return true, fmt.Errorf("the copy is damaged: %w", report.Faults[0])
 	}
-	return false, syncDirs(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path)
+	return false, groupdir.Sync(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path)
 }
 
 // makeRoom checks that a copy fits on the disk. Files that were set aside go if it does not.

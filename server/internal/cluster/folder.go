@@ -71,7 +71,7 @@ func (f folder) unmark() error { return os.RemoveAll(f.join(groupdir.Afresh)) }
 // IsEmpty reports whether a folder has neither a member nor data.
 func IsEmpty(data string) bool {
 	hasData, err := folder{path: data}.hasData()
-	return err == nil && !hasData && !IsMember(data)
+	return err == nil && !hasData && !groupdir.IsMember(data)
 }
 
 // StartAfresh lets an empty folder found its group again, as one with data would.
@@ -85,7 +85,7 @@ func StartAfresh(data string) error {
 	if !IsEmpty(data) {
 		return fmt.Errorf("%s is not empty; nothing was changed", data)
 	}
-	return errors.Join(os.WriteFile(f.join(groupdir.Afresh), nil, 0o640), syncDirs(data))
+	return errors.Join(os.WriteFile(f.join(groupdir.Afresh), nil, 0o640), groupdir.Sync(data))
 }
 
 // Discard deletes the folder of a replica for which [HasLeft] holds. The member file says that it was removed, and goes last, so a start
@@ -97,10 +97,10 @@ func Discard(data string) error {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(data, entry.Name())))
 		}
 	}
-	if err := errors.Join(err, syncDirs(data)); err != nil {
+	if err := errors.Join(err, groupdir.Sync(data)); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(filepath.Join(data, memberName)), syncDirs(data)); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(data, memberName)), groupdir.Sync(data)); err != nil {
 		return err
 	}
 	_ = unix.Rmdir(data) // a mount point or a link stays
@@ -122,7 +122,7 @@ func (f folder) install(s *memberState) error {
 		if err := errors.Join(os.RemoveAll(f.join(indexDir)), os.RemoveAll(index.RebuildMarker(f.join(indexDir)))); err != nil {
 			return err
 		}
-		if err := errors.Join(os.Rename(f.join(incomingIndex), f.join(indexDir)), syncDirs(f.path)); err != nil {
+		if err := errors.Join(os.Rename(f.join(incomingIndex), f.join(indexDir)), groupdir.Sync(f.path)); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (f folder) install(s *memberState) error {
 			return err
 		}
 	}
-	if err := errors.Join(f.discardIncoming(), syncDirs(f.join(logDir))); err != nil {
+	if err := errors.Join(f.discardIncoming(), groupdir.Sync(f.join(logDir))); err != nil {
 		return err
 	}
 	s.Installing = false
@@ -159,7 +159,7 @@ func (f folder) moveLog(to string) error {
 			return err
 		}
 	}
-	return syncDirs(f.join(logDir))
+	return groupdir.Sync(f.join(logDir))
 }
 
 // setAside empties a damaged member's folder, and keeps its files in place of those that were set aside before. The member file is
@@ -180,14 +180,14 @@ func (f folder) setAside() error {
 	if err := os.Rename(f.join(indexDir), f.join(damagedDir, indexDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.Remove(f.join(memberName)), syncDirs(f.path))
+	return errors.Join(os.Remove(f.join(memberName)), groupdir.Sync(f.path))
 }
 
 // Recover turns the folder of a stopped member into a plain one, which can run alone or found a new cluster. It keeps all records,
 // uncommitted ones too. Those that only other members had are lost.
 func Recover(data string) error {
 	f := folder{path: data}
-	if !IsMember(data) {
+	if !groupdir.IsMember(data) {
 		return fmt.Errorf("%s does not belong to a cluster", data)
 	}
 	lock, err := f.lock()
@@ -202,7 +202,7 @@ func Recover(data string) error {
 	if err != nil && !errors.Is(err, ErrMemberFile) {
 		return err
 	}
-	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), syncDirs(data))
+	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
 }
 
 // WhileStopped calls fn with a node's folder locked. It fails if the node runs.
@@ -217,7 +217,7 @@ func WhileStopped(data string, fn func() error) error {
 
 // CountGroups returns the number of groups that a stopped member knows of.
 func CountGroups(data string) (count int, err error) {
-	if !IsMember(data) {
+	if !groupdir.IsMember(data) {
 		return 0, fmt.Errorf("%s does not belong to a cluster", data)
 	}
 	err = WhileStopped(data, func() error {
@@ -228,19 +228,6 @@ func CountGroups(data string) (count int, err error) {
 		return err
 	})
 	return count, err
-}
-
-func syncDirs(paths ...string) error {
-	for _, path := range paths {
-		dir, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
-			return fmt.Errorf("sync %s: %w", path, err)
-		}
-	}
-	return nil
 }
 
 // incomingPath returns where a file of a copy is received. name is relative to the data folder.

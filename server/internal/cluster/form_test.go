@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )
@@ -16,7 +17,7 @@ func TestNoClusterIsFoundedWhileAPeerIsMissing(t *testing.T) {
 		a.start()
 		b.start()
 		pass(time.Minute)
-		if st := a.status(); st.Cluster != "" || cluster.IsMember(a.data) || !strings.Contains(st.Waiting, "c does not answer") {
+		if st := a.status(); st.Cluster != "" || groupdir.IsMember(a.data) || !strings.Contains(st.Waiting, "c does not answer") {
 			t.Fatalf("%+v", st)
 		}
 		c.peers = []string{"a", "c"}
@@ -51,7 +52,7 @@ func TestTwoFoldersWithDataAreRefused(t *testing.T) {
 			m.start()
 		}
 		for _, m := range s.machines[1:] {
-			if s.wantError(m.failure(), "b and c both have data"); cluster.IsMember(m.data) {
+			if s.wantError(m.failure(), "b and c both have data"); groupdir.IsMember(m.data) {
 				t.Errorf("%s is a member", m.name)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -21,7 +22,7 @@ import (
 // can vote on a full disk. The first is synced before the second is written, so a crash tears at most one. Damage to one slot never
 // brings an older vote back.
 const (
-	memberName = "member"
+	memberName = groupdir.MemberFile
 	slotSize   = 32 << 10
 	slotHeader = 8
 )
@@ -51,12 +52,6 @@ type memberState struct {
 
 // ErrMemberFile marks a member file of which neither slot is sound.
 var ErrMemberFile = errors.New("both copies of its contents are damaged")
-
-// IsMember reports whether a data folder belongs to a cluster. Such a folder must not be opened as a single node.
-func IsMember(data string) bool {
-	_, err := os.Lstat(filepath.Join(data, memberName))
-	return err == nil
-}
 
 func encodeSlot(s *memberState) ([]byte, error) {
 	text, err := json.Marshal(s)
@@ -158,7 +153,7 @@ func (f folder) create(slot []byte) error {
 	if err := os.Rename(file.Name(), f.join(memberName)); err != nil {
 		return err
 	}
-	return syncDirs(f.path)
+	return groupdir.Sync(f.path)
 }
 
 func (f folder) sync(file *os.File) error {

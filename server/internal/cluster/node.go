@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -73,7 +74,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	s, err := n.load()
 	if parent := filepath.Dir(n.folder.path); err == nil && cfg.Group > 0 { // lock may have made both
-		err = syncDirs(parent, filepath.Dir(parent))
+		err = groupdir.Sync(parent, filepath.Dir(parent))
 	}
 	if err != nil && !errors.Is(err, ErrMemberFile) {
 		return nil, errors.Join(err, lock.Close())

@@ -16,7 +16,7 @@ func RecoverAll(data string) error {
 	if err != nil {
 		return err
 	}
-	if !cluster.IsMember(data) {
+	if !groupdir.IsMember(data) {
 		return cluster.Recover(data) // which refuses
 	}
 	lacking, _, _ := Lacking(data) // the caller has accepted that their number is unknown
@@ -27,7 +27,7 @@ func RecoverAll(data string) error {
 			}
 		}
 		for _, group := range slices.Backward(groups[1:]) {
-			if path := groupdir.Path(data, group); cluster.IsMember(path) {
+			if path := groupdir.Path(data, group); groupdir.IsMember(path) {
 				if err := cluster.Recover(path); err != nil {
 					return fmt.Errorf("group %d: %w", group, err)
 				}
@@ -74,7 +74,7 @@ func Recover(data string, group int, empty bool) error {
 		if empty {
 			return cluster.StartAfresh(groupdir.Path(data, group))
 		}
-		if !cluster.IsMember(groupdir.Path(data, group)) {
+		if !groupdir.IsMember(groupdir.Path(data, group)) {
 			return fmt.Errorf("%s has no copy of group %d; while the nodes run, 'millrace cluster status' names those that have one", data, group)
 		}
 		return cluster.Recover(groupdir.Path(data, group))
