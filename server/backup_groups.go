@@ -234,11 +234,7 @@ func (m *member) fetchGroup(ctx context.Context, node string, group int, to stri
 	defer cancel()
 	stalled := time.AfterFunc(backupStall, cancel)
 	defer stalled.Stop()
-	r, err := http.NewRequestWithContext(stream, http.MethodPost, "http://node"+backupPath+strconv.Itoa(group), nil)
-	if err != nil {
-		return done, err
-	}
-	answer, err := m.relay.Fetch(r, node)
+	answer, err := m.relay.Fetch(stream, relay.Leader{Name: node}, backupPath+strconv.Itoa(group), nil)
 	if err != nil {
 		return done, err
 	}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -226,11 +225,7 @@ func (m *member) serveCall(w http.ResponseWriter, r *http.Request) {
 
 // post sends a request to a handler in another node's nodeRequests, and returns the body of a successful answer.
 func (m *member) post(ctx context.Context, to relay.Leader, path string, body []byte) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://node"+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	status, answer, err := m.relay.Ask(relay.Request{Request: r, Client: relay.Client{Protocol: relay.Operator}}, to)
+	status, answer, err := m.relay.Post(ctx, to, path, body)
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("node %s: %s", to.Name, strings.TrimSpace(string(answer)))
 	}

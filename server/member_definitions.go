@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -91,11 +90,7 @@ func (t *term) defineInCluster(next, previous *reading) error {
 // sendDefinitions has another node run defineInCluster.
 func (m *member) sendDefinitions(change definitionsChange, to relay.Leader) error {
 	body, _ := json.Marshal(change) // strings and bytes
-	r, err := http.NewRequestWithContext(m.running, http.MethodPost, "http://leader"+definitionsPath, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	status, answer, err := m.relay.Ask(relay.Request{Request: r, Client: relay.Client{Protocol: relay.Operator}}, to)
+	status, answer, err := m.relay.Post(m.running, to, definitionsPath, body)
 	switch refusal := errors.New(strings.TrimSpace(string(answer))); {
 	case err != nil:
 		return errNoLeader

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
@@ -68,7 +69,11 @@ type Request struct {
 // Forward sends a request to the leader once, and passes the answer on as it arrives. After an error it has written nothing. If the answer
 // breaks off, Forward panics with [http.ErrAbortHandler].
 func (r *Relay) Forward(w http.ResponseWriter, in Request, to Leader) (failure error) {
-	ctx, done := r.requestContext(in, to)
+	leads := r.whileLeading(to)
+	if in.OutlastsLeader {
+		leads = r.open
+	}
+	ctx, done := untilChange(in.Context(), leads)
 	defer done()
 	refused := false
 	proxy := httputil.ReverseProxy{
@@ -162,13 +167,11 @@ func (w pacedWriter) Write(p []byte) (int, error) {
 // Unwrap lets an http.ResponseController flush.
 func (w pacedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Ask sends a request of this node to the leader once, and returns the answer's status and body.
-func (r *Relay) Ask(in Request, to Leader) (status int, body []byte, err error) {
-	ctx, done := r.requestContext(in, to)
+// Post sends a request of this node to the leader once, and returns the answer's status and body.
+func (r *Relay) Post(ctx context.Context, to Leader, path string, request []byte) (status int, body []byte, err error) {
+	ctx, done := untilChange(ctx, r.whileLeading(to))
 	defer done()
-	out := in.Clone(ctx)
-	address(out, in.Client, to)
-	answer, err := r.transport.RoundTrip(out)
+	answer, err := r.Fetch(ctx, to, path, request)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -180,19 +183,19 @@ func (r *Relay) Ask(in Request, to Leader) (status int, body []byte, err error) 
 	return answer.StatusCode, body, err
 }
 
-// Fetch sends a request of this node to any other, and returns the answer with its body unread. Only the request's context ends it.
-func (r *Relay) Fetch(in *http.Request, node string) (*http.Response, error) {
-	out := in.Clone(in.Context())
-	address(out, Client{Protocol: Operator}, Leader{Name: node})
+// Fetch is like Post, but returns the answer with its body unread, and ignores a change of leader.
+func (r *Relay) Fetch(ctx context.Context, to Leader, path string, request []byte) (*http.Response, error) {
+	out, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://node"+path, bytes.NewReader(request))
+	if err != nil {
+		return nil, err
+	}
+	address(out, Client{Protocol: Operator}, to)
 	return r.transport.RoundTrip(out)
 }
 
-func (r *Relay) requestContext(in Request, to Leader) (_ context.Context, done func()) {
-	ctx, cancel := context.WithCancel(in.Context())
-	leads := r.whileLeading(to)
-	if in.OutlastsLeader {
-		leads = r.open
-	}
+// untilChange returns a context that also ends changeGrace after leads.
+func untilChange(ctx, leads context.Context) (_ context.Context, done func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	stop := afterChange(leads, cancel)
 	return ctx, func() {
 		stop()
