@@ -181,9 +181,7 @@ func (m *member) failed() <-chan struct{} { return m.broken }
 // recovery has nothing to report, because a member recovers in the background.
 func (m *member) recovery() broker.Recovery { return broker.Recovery{} }
 
-func (m *member) operator() control.Operator {
-	return memberOperator{operator{memberFolder{m}, m.version, http.HandlerFunc(m.serveOperator)}, m}
-}
+func (m *member) operator() control.Operator { return memberOperator{m} }
 
 func (m *member) reconfigure(cfg *Config) {
 	for _, t := range m.terms() {

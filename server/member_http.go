@@ -48,11 +48,6 @@ func (m *member) serveAPI(w http.ResponseWriter, r *http.Request) {
 	m.route(w, r, relay.ClientOf(r))
 }
 
-// serveOperator answers a request to the control socket.
-func (m *member) serveOperator(w http.ResponseWriter, r *http.Request) {
-	m.route(w, r, relay.Client{Protocol: relay.Operator})
-}
-
 // route has a leader answer a request that this node has received. The node answers those about itself, and all if there is no leader.
 func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client) {
 	switch {

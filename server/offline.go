@@ -4,7 +4,9 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
 // Compacted tells what Compact did.
@@ -44,4 +46,10 @@ func RestateIndex(data string, logger *slog.Logger) error {
 		return err
 	}
 	return broker.RestateIndex(broker.Config{Data: data, Logger: logger})
+}
+
+// BackupFolder copies a data folder to an empty or missing folder, given by its absolute path. No broker may run on the data folder, which
+// stays unchanged. Errors are those of control.Operator.
+func BackupFolder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
+	return backup.Folder(ctx, data, to, version, logger)
 }

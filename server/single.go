@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
 // loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
@@ -67,7 +68,7 @@ func (n *single) serveMetrics(w http.ResponseWriter, r *http.Request) {
 }
 
 func (n *single) operator() control.Operator {
-	return operator{n.term.broker, n.version, n.term.api.Operator()}
+	return singleOperator{n.term.broker, n.version, n.term.api.Operator()}
 }
 
 func (n *single) whyNotReady() string {
@@ -104,4 +105,22 @@ func (n *single) close() error {
 	err := n.term.close()
 	n.server.mu.clients.Wait()
 	return err
+}
+
+// singleOperator answers the control socket of a single node.
+type singleOperator struct {
+	broker       *broker.Broker
+	version      string
+	http.Handler // the management API, with the rights of the data folder's owner
+}
+
+// Backup implements control.Operator.
+func (o singleOperator) Backup(ctx context.Context, to string) (control.Backup, error) {
+	b, err := o.broker.Backup(ctx, to)
+	return backup.Result(b, o.version, err)
+}
+
+// CopyIndex implements control.IndexCopier.
+func (o singleOperator) CopyIndex(name string) error {
+	return backup.MarkRefused(o.broker.CopyIndex(name))
 }

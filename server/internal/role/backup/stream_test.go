@@ -1,4 +1,4 @@
-package server
+package backup
 
 import (
 	"archive/tar"
@@ -27,7 +27,7 @@ func FuzzReceiveFiles(f *testing.F) {
 		stream.Truncate(stream.Len() - min(max(cut, 0), stream.Len()))
 
 		root := t.TempDir()
-		failure := receiveFiles(&stream, filepath.Join(root, "copy"), func() {})
+		failure := ReceiveFiles(&stream, filepath.Join(root, "copy"), func() {})
 		err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err

@@ -1,0 +1,128 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
+
+// ErrNoReplica reports that a node has no data of a group.
+var ErrNoReplica = errors.New("the node has no replica of the group")
+
+// Folder backs up a data folder that no broker has open.
+func Folder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
+	if groups, err := groupdir.List(data); err != nil {
+		return control.Backup{}, control.Refused(err)
+	} else if len(groups) > 1 {
+		return Groups(ctx, data, to, version, groups, func(group int, to string) (store.Backup, error) {
+			return store.BackupFolder(ctx, groupdir.Path(data, group), to, logger)
+		})
+	}
+	done, err := store.BackupFolder(ctx, data, to, logger)
+	return Result(done, version, err)
+}
+
+// Result converts the result of one group's backup for the control socket.
+func Result(b store.Backup, version string, err error) (control.Backup, error) {
+	if err != nil {
+		return control.Backup{}, MarkRefused(err)
+	}
+	return control.Backup{Version: version, First: uint64(b.First), Last: uint64(b.Last), Mark: uint64(b.Mark), Time: b.Time}, nil
+}
+
+// MarkRefused makes the error of a copy that did not start match control.ErrRefused.
+func MarkRefused(err error) error {
+	if errors.Is(err, store.ErrNoBackup) {
+		return control.Refused(err)
+	}
+	return err
+}
+
+// Groups makes a backup of several groups, and leaves out those above 0 for which copyGroup fails. Group 0 comes last: a restored
+// group deletes the virtual hosts that the directory lacks, so the directory must not be the older copy.
+func Groups(
+	ctx context.Context, data, to, version string, groups []int, copyGroup func(group int, to string) (store.Backup, error),
+) (done control.Backup, err error) {
+	remove, err := makeFolder(data, to)
+	if err != nil {
+		return done, control.Refused(err)
+	}
+	parent, start := filepath.Dir(groupdir.Path(to, 1)), time.Now()
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, os.RemoveAll(parent), remove())
+		}
+	}()
+	if err := os.Mkdir(parent, 0o750); err != nil {
+		return done, err
+	}
+	var problems []string
+	for _, group := range groups[1:] {
+		b, err := copyGroup(group, groupdir.Path(to, group))
+		if err == nil && b.Last == 0 { // the node has not got its first copy
+			err = cmp.Or(os.RemoveAll(groupdir.Path(to, group)), ErrNoReplica)
+		}
+		if err != nil {
+			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
+		}
+		if err := ctx.Err(); err != nil {
+			return done, err
+		}
+	}
+	last := filepath.Join(parent, "0") // a copy needs an empty folder
+	b, err := copyGroup(0, last)
+	if err != nil {
+		return done, fmt.Errorf("group 0: %w", err)
+	}
+	for _, name := range []string{"index", "log"} {
+		if err := os.Rename(filepath.Join(last, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return done, err
+		}
+	}
+	b.Time = start
+	done, _ = Result(b, version, nil)
+	done.Groups, done.Problems = slices.Max(groups)+1, strings.Join(problems, "; ")
+	return done, errors.Join(os.Remove(last), groupdir.Sync(parent, to, filepath.Dir(to)))
+}
+
+// makeFolder creates a folder outside the data folder, or checks that it is empty. remove undoes that, and deletes the copy of group 0.
+func makeFolder(data, to string) (remove func() error, err error) {
+	if !filepath.IsAbs(to) {
+		return nil, fmt.Errorf("%s is not an absolute path", to)
+	}
+	own, err := os.Stat(data)
+	if err != nil {
+		return nil, err
+	}
+	parent, err := filepath.EvalSymlinks(filepath.Dir(to))
+	if err != nil {
+		return nil, err
+	}
+	for dir := parent; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if info, err := os.Stat(dir); err == nil && os.SameFile(info, own) {
+			return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
+		}
+	}
+	if err := os.Mkdir(to, 0o750); !errors.Is(err, fs.ErrExist) {
+		return func() error { return os.RemoveAll(to) }, err
+	}
+	entries, err := os.ReadDir(to)
+	if len(entries) > 0 {
+		err = fmt.Errorf("%s is not empty: it contains %s", to, entries[0].Name())
+	}
+	return func() error {
+		return errors.Join(os.RemoveAll(filepath.Join(to, "log")), os.RemoveAll(filepath.Join(to, "index")))
+	}, err
+}

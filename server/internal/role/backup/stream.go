@@ -1,0 +1,88 @@
+package backup
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+)
+
+// pieceSize is the number of bytes between two reports of progress.
+const pieceSize = 1 << 20
+
+// SendFiles writes the files below a folder as a tar stream. It calls progress at least once per MiB.
+func SendFiles(to io.Writer, dir string, progress func()) error {
+	files, folder := tar.NewWriter(to), os.DirFS(dir)
+	err := fs.WalkDir(folder, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		file, err := folder.Open(name)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		info, err := file.Stat()
+		if err != nil {
+			return err
+		}
+		if err := files.WriteHeader(&tar.Header{Name: name, Size: info.Size(), Mode: 0o640}); err != nil {
+			return err
+		}
+		return copyPieces(files, file, info.Size(), progress)
+	})
+	if err != nil {
+		return err
+	}
+	return files.Close()
+}
+
+// ReceiveFiles writes and syncs the files that SendFiles has sent. It reports progress in the same way.
+func ReceiveFiles(from io.Reader, to string, progress func()) error {
+	folders := []string{to}
+	for files := tar.NewReader(from); ; {
+		head, err := files.Next()
+		if err == io.EOF { // HTTP reports a stream that breaks off with another error
+			return groupdir.Sync(folders...)
+		}
+		if err != nil {
+			return err
+		}
+		part, name, _ := strings.Cut(head.Name, "/")
+		if part != "log" && part != "index" || !filepath.IsLocal(name) || name != filepath.Base(name) || head.Typeflag != tar.TypeReg {
+			return fmt.Errorf("%.100q is not a file of a data folder", head.Name)
+		}
+		dir := filepath.Join(to, part)
+		if !slices.Contains(folders, dir) {
+			folders = append(folders, dir)
+			if err := os.MkdirAll(dir, 0o750); err != nil {
+				return err
+			}
+		}
+		file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(copyPieces(file, files, head.Size, progress), file.Sync(), file.Close()); err != nil {
+			return err
+		}
+	}
+}
+
+// copyPieces is io.CopyN that calls progress before each piece.
+func copyPieces(to io.Writer, from io.Reader, size int64, progress func()) error {
+	for ; size > 0; size -= pieceSize {
+		progress()
+		if _, err := io.CopyN(to, from, min(size, pieceSize)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
