@@ -1,6 +1,6 @@
 // Package millrace_test holds what ARCHITECTURE.md and CONTRIBUTING.md say about the whole repository:
 // who may import whom, and the rules that a file can be checked for.
-package millrace_test
+package checks
 
 import (
 	"bytes"
