@@ -30,20 +30,17 @@ IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLAC
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
 
+### Every day
+
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' 'sub(/^### /, "") {print gap $$0; gap = "\n"} /^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # The first build takes a quarter less time without a debugger's tables, which profiles and the traces of panics do not need, and with
 # a compiler that collects its garbage later.
 .PHONY: build
 build: ## build ./bin/millrace
 	GOGC=300 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags=-w -o bin/millrace ./cmd/millrace
-
-# The file is not named default.pgo: then 'go test' would compile everything twice.
-.PHONY: profile
-profile: ## find out anew where the broker spends its time, which the compiler goes by: cmd/millrace/broker.pgo
-	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 1000000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
 
 .PHONY: run
 run: build ## build and start the broker on ./millrace-data; ARGS are more flags of millrace serve
@@ -52,18 +49,6 @@ run: build ## build and start the broker on ./millrace-data; ARGS are more flags
 .PHONY: cluster
 cluster: build ## build and start three nodes on 127.0.0.1 to 127.0.0.3, with data in ./millrace-cluster; ARGS are more flags of millrace serve
 	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
-
-.PHONY: man
-man: build ## write the manual pages to ./bin/man
-	./bin/millrace man --dir bin/man
-
-.PHONY: deb
-deb: ## build a Debian package into ./bin/release; VERSION=1.2.3 names its version
-	tools/packaging/build deb
-
-.PHONY: release
-release: ## build packages and tarballs for amd64 and arm64, with checksums, into ./bin/release
-	tools/packaging/build deb tar amd64 arm64
 
 .PHONY: quick
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
@@ -82,12 +67,30 @@ test: ## the tests of every package, and one end-to-end path for each protocol; 
 	wait $$!
 	exit $$status
 
-# The root package only checks source files, so the race detector has nothing to find in it.
+.PHONY: lint
+lint: ## the part of the gate that runs no broker
+	@unformatted=$$(go tool gofumpt -l .)
+	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
+	set -x
+	go vet ./...
+	go tool staticcheck ./...
+	go test -short ./internal/dev/checks
+
+.PHONY: fmt
+fmt: ## format the code
+	go tool gofumpt -w .
+
+### More tests
+
+.PHONY: check
+check: lint test lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+
+# Package checks only reads source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
 .PHONY: race
 race: ## the tests of every package with the race detector, except internal/e2e, the model test and tools/packaging
 	export MILLRACE_QUICK=1 RAPID_CHECKS=20
-	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
+	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /dev/checks)
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
 # The packages whose goroutines share state. The tests of the server and the cluster start nodes, which -short would skip.
@@ -125,44 +128,6 @@ matrix-cluster: ## the permission matrix through a follower, and on several raft
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test
 	go test -count=1 -timeout 10m -parallel 2 ./internal/e2e/floods $(ARGS)
 
-.PHONY: packaging
-packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test
-	go test -count=1 -timeout 20m ./tools/packaging $(ARGS)
-
-.PHONY: soak
-soak: ## the tests at their largest sizes: more seeds, rounds and cut points
-	export MILLRACE_SOAK=1
-	go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
-	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
-
-.PHONY: check
-check: lint test lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
-
-# 'make test' runs these tests, too; alone they take a minute less than all.
-.PHONY: released
-released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders
-	go test . ./cmd/millrace -run '^TestReleased'
-
-# The import table and the other rules of layout_test.go are tests; they stand here too because they are quick.
-.PHONY: lint
-lint: ## the part of the gate that runs no broker
-	@unformatted=$$(go tool gofumpt -l .)
-	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
-	set -x
-	go vet ./...
-	go tool staticcheck ./...
-	go test -short .
-
-.PHONY: console
-console: ## build the web console's files from server/internal/console/ui; needs Node.js 20 and npm 11
-	cd server/internal/console/ui && npm ci --ignore-scripts && npm run build
-
-.PHONY: console-test
-console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs also takes the screenshots, in 12 minutes
-	server/internal/console/ui/verify
-	node server/internal/console/ui/test/browser.mjs bin/millrace
-	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
-
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME
 	@grep -ro --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort |
@@ -183,9 +148,51 @@ fuzz-once: ## 2,000 inputs for every fuzz target, guided only by the coverage of
 		done
 	done
 
-.PHONY: fmt
-fmt: ## format the code
-	go tool gofumpt -w .
+.PHONY: crash
+crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
+	go run ./internal/dev/crash -rounds $(CRASH) $(ARGS)
+
+.PHONY: chaos
+chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
+	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
+
+.PHONY: chaos-control
+chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
+	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
+
+.PHONY: soak
+soak: ## the tests at their largest sizes: more seeds, rounds and cut points
+	export MILLRACE_SOAK=1
+	go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
+	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
+
+.PHONY: console-test
+console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs also takes the screenshots, in 12 minutes
+	server/internal/console/ui/verify
+	node server/internal/console/ui/test/browser.mjs bin/millrace
+	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
+
+### Other clients and brokers
+
+.PHONY: clients
+clients: ## stock clients of other languages against a broker
+	internal/dev/clients/run
+
+.PHONY: compat
+compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
+	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/frontend/amqp091
+	$(MAKE) compat-rabbitmq
+
+.PHONY: compat-rabbitmq
+compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
+	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
+	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
+
+.PHONY: bridges
+bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
+	go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
+
+### Benchmarks
 
 .PHONY: bench
 bench: ## Go benchmarks of PKG; with BASE=ref the same at that commit too, in turns, compared by benchstat
@@ -213,28 +220,6 @@ bench-once: ## every Go benchmark once and with small sizes, so that none rots
 	go test $(TESTFLAGS) -short -run '^$$' -bench . -benchtime 1x $$packages >"$$log" 2>&1 || { cat "$$log"; exit 1; }
 	echo "$$(grep -c 'ns/op' "$$log") benchmarks run"
 
-.PHONY: bench-compare
-bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
-	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
-		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
-
-.PHONY: bench-amqp1
-bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
-	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
-
-.PHONY: bench-shovel
-bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-shovels.quorum"
-	go test -count 1 -timeout 1h -v -run '^TestShovelsAreCompared$$' ./internal/e2e -args -shovels -bridges.messages 200000 $(ARGS)
-
-.PHONY: bench-amqp010
-bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
-	bin/millrace bench run amqp010 --against millrace --rounds 5 --scale 0.6 $(ARGS)
-
-# What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
-.PHONY: figures
-figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"
-	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
-
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.
 .PHONY: bench-workloads
 bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside commit BASE: what is slower by more than 2 %; ARGS="-only W3,W9 -time 5m", "-only apps" or "-in-turns"
@@ -246,6 +231,23 @@ bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside c
 	mv "$$work/tree/bin/millrace" "$$work/base"
 	go build -o "$$work/regression" ./benchmarks/regression
 	"$$work/regression" -base "$$work/base" -head bin/millrace $(ARGS)
+
+.PHONY: bench-compare
+bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
+	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
+		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
+
+.PHONY: bench-amqp1
+bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
+	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
+
+.PHONY: bench-amqp010
+bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
+	bin/millrace bench run amqp010 --against millrace --rounds 5 --scale 0.6 $(ARGS)
+
+.PHONY: bench-shovel
+bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-shovels.quorum"
+	go test -count 1 -timeout 1h -v -run '^TestShovelsAreCompared$$' ./internal/e2e -args -shovels -bridges.messages 200000 $(ARGS)
 
 # Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
 .PHONY: bench-cluster
@@ -268,32 +270,39 @@ operators: ## what an operator who looks at a busy broker costs it, beside 10,00
 scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle one: 6 minutes on a quiet machine
 	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./internal/e2e -args -scrapes $(ARGS)
 
-.PHONY: crash
-crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
-	go run ./internal/dev/crash -rounds $(CRASH) $(ARGS)
+# What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
+.PHONY: figures
+figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"
+	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
 
-.PHONY: chaos
-chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
-	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
+### Generated files and releases
 
-.PHONY: chaos-control
-chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
-	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
+# The file is not named default.pgo: then 'go test' would compile everything twice.
+.PHONY: profile
+profile: ## record the CPU profile that guides the compiler: cmd/millrace/broker.pgo
+	go test ./benchmarks/load -run '^$$' -bench WholePath -benchtime 1000000x -cpuprofile $(CURDIR)/cmd/millrace/broker.pgo -o "$$(mktemp -d)/load.test"
 
-.PHONY: compat
-compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
-	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/frontend/amqp091
-	$(MAKE) compat-rabbitmq
+.PHONY: console
+console: ## build the web console's files from server/internal/console/ui; needs Node.js 20 and npm 11
+	cd server/internal/console/ui && npm ci --ignore-scripts && npm run build
 
-.PHONY: compat-rabbitmq
-compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
-	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
-	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
+.PHONY: man
+man: build ## write the manual pages to ./bin/man
+	./bin/millrace man --dir bin/man
 
-.PHONY: bridges
-bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
-	go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
+.PHONY: deb
+deb: ## build a Debian package into ./bin/release; VERSION=1.2.3 names its version
+	tools/packaging/build deb
 
-.PHONY: clients
-clients: ## stock clients of other languages against a broker
-	internal/dev/clients/run
+.PHONY: release
+release: ## build packages and tarballs for amd64 and arm64, with checksums, into ./bin/release
+	tools/packaging/build deb tar amd64 arm64
+
+.PHONY: packaging
+packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test
+	go test -count=1 -timeout 20m ./tools/packaging $(ARGS)
+
+# 'make test' runs these tests, too; alone they take a minute less than all.
+.PHONY: released
+released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders
+	go test ./internal/dev/checks ./cmd/millrace -run '^TestReleased'

@@ -1,8 +1,8 @@
 package checks
 
 import (
+	"bytes"
 	"fmt"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -12,10 +12,7 @@ import (
 // A test must cite every supported clause of docs/conformance.md. Otherwise nobody would notice a regression.
 func TestEverySupportedClauseIsTested(t *testing.T) {
 	const page = "docs/conformance.md"
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := read(t, page)
 	cited := map[string]bool{}
 	clause := regexp.MustCompile(`\b[A-Z]+-[0-9]{2}\b`)
 	for _, f := range goFiles(t) {
@@ -25,7 +22,7 @@ func TestEverySupportedClauseIsTested(t *testing.T) {
 			}
 		}
 	}
-	rows := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}) \| ([^|]*) \|$`).FindAllStringSubmatch(string(text), -1)
+	rows := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}) \| ([^|]*) \|$`).FindAllStringSubmatch(text, -1)
 	if len(rows) == 0 {
 		t.Fatalf("%s has no clauses: this test looks for the wrong thing", page)
 	}
@@ -65,5 +62,33 @@ func TestRulesOfAMQP1AreExplainedAndTested(t *testing.T) {
 	}
 	for row := range untested {
 		t.Errorf("no test cites a rule in the row %q of %s", row, page)
+	}
+}
+
+// The code names the clause that a line obeys; docs/conformance.md is where a clause is explained.
+func TestEveryClauseCitedIsExplained(t *testing.T) {
+	const page = "docs/conformance.md"
+	text := read(t, page)
+	clause := regexp.MustCompile(`\b(WIRE|HDR|ERR|CONN|CHAN|EXCH|ROUTE|TOPIC|HEADERS|CC|AE|QUEUE|QARG|PUB|CONF|TX|QOS|CONS|ACK|REPLY|FLOW|TTL|DLX|LEN|PRIO|SAC|QQ|STR|POL|AUTH|ORD|DUR|API|DEF)-[0-9]{2}\b`)
+	number := regexp.MustCompile(`-[0-9]{2}`) // rules out most lines much faster than clause does
+	explained := map[string]bool{}
+	for _, line := range strings.Split(text, "\n") {
+		// A line of a table that begins with a clause explains it.
+		if id := clause.FindString(line); id != "" && strings.HasPrefix(line, "| "+id) {
+			explained[id] = true
+		}
+	}
+	for _, f := range goFiles(t) {
+		for line := range bytes.Lines(f.text) {
+			if !number.Match(line) {
+				continue
+			}
+			for _, id := range clause.FindAllString(amqp1Rule.ReplaceAllString(string(line), ""), -1) {
+				if !explained[id] {
+					t.Errorf("%s cites %s, which %s does not explain", f.path, id, page)
+					explained[id] = true // once is enough
+				}
+			}
+		}
 	}
 }

@@ -5,9 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"os"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,7 +28,7 @@ func TestLinksInDocsResolve(t *testing.T) {
 			if target != "" {
 				to = path.Join(path.Dir(name), target)
 			}
-			if _, err := os.Stat(to); err != nil {
+			if _, err := fs.Stat(repository, to); err != nil {
 				t.Errorf("%s links to %s, which is not there", name, found[1])
 			} else if heading != "" && !slices.Contains(headings(read(t, to)), heading) {
 				t.Errorf("%s links to %s, which has no such heading", name, found[1])
@@ -55,46 +53,28 @@ func headings(page string) (names []string) {
 	return names
 }
 
-// ARCHITECTURE.md has the import table for readers, layout_test.go for the compiler's sake: they say the same.
-func TestArchitectureHasTheImportTable(t *testing.T) {
-	const page = "ARCHITECTURE.md"
-	shown := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z0-9/]+)` \\| [^|]*\\? \\| ?([^|]*?) ?\\|$").FindAllStringSubmatch(read(t, page), -1) {
-		shown[row[1]] = row[2]
-	}
-	for name, row := range importTable {
-		var imports []string
-		for _, imported := range row.ours {
-			imports = append(imports, path.Base(imported))
+func TestPagesForContributorsAreShort(t *testing.T) {
+	for _, page := range []string{"ARCHITECTURE.md", "CONTRIBUTING.md"} {
+		if words := len(strings.Fields(read(t, page))); words > 1500 {
+			t.Errorf("%s has %d words, more than 1,500; move details to a doc.go", page, words)
 		}
-		slices.Sort(imports)
-		want := strings.Join(imports, ", ")
-		if got, ok := shown[name]; !ok {
-			t.Errorf("%s has no row | `%s` | its question? | %s |", page, name, want)
-		} else if got != want {
-			t.Errorf("%s says that %s imports %q; layout_test.go allows %q", page, name, got, want)
-		}
-		delete(shown, name)
-	}
-	for name := range shown {
-		t.Errorf("%s has a row for %s, and layout_test.go none", page, name)
 	}
 }
 
-// Pages name a file of Go as `folder/file.go`, and what it declares behind it: `folder/file.go`: `Name`, `other`.
-func TestPagesNameWhatIsThere(t *testing.T) {
+// Pages name a Go file and its declarations like this: `folder/file.go`: `Name`, `other`.
+func TestPagesNameCodeThatExists(t *testing.T) {
 	file := regexp.MustCompile("`([a-z0-9_]+/[a-z0-9_/]+\\.go)`(?:: ((?:`\\w+`(?:, )?)+))?")
-	for _, page := range []string{"ARCHITECTURE.md", "CONTRIBUTING.md"} {
+	for _, page := range []string{"ARCHITECTURE.md", "CONTRIBUTING.md", "internal/dev/code-index.md"} {
 		named := file.FindAllStringSubmatch(read(t, page), -1)
 		if len(named) == 0 {
 			t.Errorf("%s names no file: this test looks for the wrong thing", page)
 		}
 		for _, found := range named {
 			name := found[1]
-			if _, err := os.Stat(name); err != nil {
+			if _, err := fs.Stat(repository, name); err != nil {
 				name = path.Join("server/internal", name)
 			}
-			syntax, err := parser.ParseFile(token.NewFileSet(), filepath.FromSlash(name), nil, parser.SkipObjectResolution)
+			syntax, err := parser.ParseFile(token.NewFileSet(), path.Join(root, name), nil, parser.SkipObjectResolution)
 			if err != nil {
 				t.Errorf("%s names %s: %v", page, found[1], err)
 				continue
@@ -111,19 +91,8 @@ func TestPagesNameWhatIsThere(t *testing.T) {
 
 func TestGuaranteesNameTestsThatExist(t *testing.T) {
 	var sources strings.Builder
-	for _, root := range []string{"internal", "server", "tools"} {
-		err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.Name() == "node_modules" {
-				return fs.SkipDir
-			}
-			if strings.HasSuffix(name, "_test.go") {
-				sources.WriteString(read(t, name))
-			}
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, f := range goFiles(t) {
+		sources.Write(f.text)
 	}
 	named := regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(read(t, "docs/guarantees.md"), -1)
 	if len(named) == 0 {
@@ -156,13 +125,4 @@ func declaredIn(file *ast.File) (names []string) {
 		}
 	}
 	return names
-}
-
-func read(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }

@@ -8,12 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
 // releasedAPIs matches one file for each release, in which apidiff has recorded the exported names. No old commit is needed.
-const releasedAPIs = "cmd/millrace/testdata/released/*/api.gz"
+const releasedAPIs = root + "/cmd/millrace/testdata/released/*/api.gz"
 
 var recordAPI = flag.String("released.api", "", "record the current exported names as those of the release with this name")
 
@@ -54,9 +55,15 @@ var movedTypes = map[string]string{
 	"server/internal/oauth2.Config":   "server/internal/access/oauth2.Config",
 }
 
-// withoutMovedTypes removes the findings that report nothing but a move in movedTypes.
+// movedRig matches the removal of a test rig that is now in internal/dev. These were commands, or exported no name.
+var movedRig = regexp.MustCompile(`package \S+/tools/(chaos|crash|clients)\S*: removed`)
+
+// withoutMovedTypes removes the findings that report nothing but a move in movedTypes or movedRig.
 func withoutMovedTypes(found string) (rest string) {
 	for line := range strings.Lines(found) {
+		if movedRig.MatchString(line) {
+			continue
+		}
 		_, change, _ := strings.Cut(strings.TrimSpace(line), ": changed from "+module+"/")
 		if from, to, ok := strings.Cut(change, " to "+module+"/"); !ok || movedTypes[from] != to {
 			rest += line

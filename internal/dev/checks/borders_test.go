@@ -1,0 +1,71 @@
+package checks
+
+import (
+	"go/ast"
+	"go/types"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
+	below := []string{"broker", "topology", "past", "events", "deadletter", "store", "timeline", "state"}
+	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)
+	for _, f := range goFiles(t) {
+		if !within(f.dir, "server") || slices.Contains(below, strings.TrimPrefix(f.dir, "server/internal/")) {
+			continue
+		}
+		if use := locking.Find(f.text); use != nil {
+			t.Errorf("%s uses %s; call a query in server/internal/state/query.go, or add one", f.path, use)
+		}
+	}
+}
+
+// typeCheck resolves the names that a package declares itself. Its imports stay unresolved, so nothing is compiled.
+func typeCheck(t *testing.T, dir string) (*types.Package, *types.Info) {
+	var syntax []*ast.File
+	for _, f := range goFiles(t) {
+		if f.dir == dir && !f.test {
+			syntax = append(syntax, f.syntax)
+		}
+	}
+	info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
+	pkg, _ := (&types.Config{Error: func(error) {}}).Check(dir, goFiles(t)[0].fset, syntax, info)
+	return pkg, info
+}
+
+// centralTypes lists the types that would otherwise gain methods with every feature, and their parts.
+var centralTypes = []struct {
+	dir, name  string
+	maxMethods int
+	parts      map[string]string // by type, the prefixes of the files that own its fields
+}{
+	{"server/internal/queue", "Queue", 200, map[string]string{}},
+	{"server/internal/broker", "Connection", 120, map[string]string{}},
+}
+
+func TestCentralTypesAreMadeOfParts(t *testing.T) {
+	for _, central := range centralTypes {
+		pkg, info := typeCheck(t, central.dir)
+		methods := types.NewMethodSet(types.NewPointer(pkg.Scope().Lookup(central.name).Type())).Len()
+		t.Logf("%s has %d methods", central.name, methods)
+		if methods > central.maxMethods {
+			t.Errorf("%s has more than %d methods; give the new ones to a part", central.name, central.maxMethods)
+		}
+		partOf := map[types.Object]string{}
+		for part := range central.parts {
+			for field := range pkg.Scope().Lookup(part).Type().Underlying().(*types.Struct).Fields() {
+				partOf[field] = part
+			}
+		}
+		for name, field := range info.Uses {
+			part, at := partOf[field], goFiles(t)[0].fset.Position(name.Pos())
+			owns := func(prefix string) bool { return strings.HasPrefix(path.Base(at.Filename), prefix) }
+			if part != "" && !slices.ContainsFunc(strings.Fields(central.parts[part]), owns) {
+				t.Errorf("%s uses the field %s.%s; call a method of that part", at, part, name.Name)
+			}
+		}
+	}
+}

@@ -1,0 +1,11 @@
+// Package checks tests the rules that hold for the whole repository. `make lint` runs it.
+//
+//	imports_test.go   packages import only what ../packages.md allows
+//	borders_test.go   who may take a host's locks, touch a part's fields or write a test client; the size of the central types
+//	layout_test.go    package comments, and clocks
+//	docs_test.go      links and names in the docs resolve, and the contributors' pages stay short
+//	clauses_test.go   each clause of a protocol that code cites is explained and tested
+//	sleep_test.go     tests do not sleep
+//	words_test.go     users read plain English
+//	released_test.go  released Go names still compile; skipped with -short
+package checks

@@ -1,0 +1,23 @@
+package broker_test
+
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/invariants"
+)
+
+func TestRaceBuildsCatchAQuietUnlockAfterScheduledWork(t *testing.T) {
+	f := open(t)
+	f.holdState().durable("q")
+	vh := f.broker.VHost("/")
+	q := vh.QueueNamed("q")
+	defer func() {
+		if caught := recover() != nil; caught != invariants.Enabled {
+			t.Errorf("caught is %v, want %v", caught, invariants.Enabled)
+		}
+		vh.QueueRules(q) // a later caller is not blamed for that work
+	}()
+	vh.LockQueues()
+	q.GoOn()
+	vh.UnlockQuiet()
+}
