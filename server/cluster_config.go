@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
+	"github.com/millrace-mq/millrace/server/internal/role"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -62,19 +63,16 @@ func (c ClusterConfig) name(peers []string) (string, error) {
 	return similar[0], nil
 }
 
-// parse returns the peers and this node's name.
-func (c ClusterConfig) parse() (peers []peer.Address, name string, err error) {
-	if peers, err = peer.ParseList(c.Peers); err == nil {
-		name, err = c.name(namesOf(peers))
+// resolve parses the peers and finds this node among them. It returns nil for a single node.
+func (c ClusterConfig) resolve() (r *role.Cluster, err error) {
+	if c.Peers == "" {
+		return nil, nil
 	}
-	return peers, name, err
-}
-
-func namesOf(peers []peer.Address) (names []string) {
-	for _, p := range peers {
-		names = append(names, p.Name)
+	r = &role.Cluster{SecretFile: c.SecretFile, Listen: c.Listen, ElectionTimeout: c.ElectionTimeout, Groups: c.Groups, RebalanceAfter: c.RebalanceAfter}
+	if r.Peers, err = peer.ParseList(c.Peers); err == nil {
+		r.Name, err = c.name(peer.Names(r.Peers))
 	}
-	return names
+	return r, err
 }
 
 // validateCluster checks the cluster's settings, and those that a member cannot have.
@@ -88,7 +86,7 @@ func (c Config) validateCluster() error {
 		}
 		return nil
 	}
-	_, _, err := c.Cluster.parse()
+	_, err := c.Cluster.resolve()
 	faults := []error{err}
 	if c.Cluster.SecretFile == "" {
 		faults = append(faults, errors.New("a cluster needs --cluster-secret-file; 'millrace cluster secret' generates one"))

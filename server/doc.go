@@ -9,6 +9,6 @@
 // metrics run from Open to the end of Shutdown, to answer probes. Each accepted connection gets a
 // goroutine that becomes its reader. Shutdown waits for the connections and for HTTP requests in progress.
 //
-// A term is a broker with its front ends, API and metrics. A single node has one from Open to Shutdown. A member of a cluster has one
-// each time that it leads, and relays its clients to the leader in between. The listeners and the control socket outlive a term.
+// This package owns the configuration, the ports, TLS and the probes. It passes each client and request to package internal/role, which
+// runs the brokers of a single node or of a cluster's member.
 package server

@@ -10,14 +10,11 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/console"
-	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.
 const headerTimeout = 10 * time.Second
-
-// requestGrace is the time that HTTP requests in progress have to finish when the server stops.
-const requestGrace = 2 * time.Second
 
 // web is the state of the ports for the API and the metrics. They answer probes from before the recovery until the data folder is
 // closed, and all other requests from Serve until Shutdown.
@@ -26,24 +23,21 @@ type web struct {
 
 	serving   chan struct{} // closed by Serve
 	stopping  chan struct{} // closed by refuseRequests
+	stop      sync.Once     // closes stopping
 	accepting sync.WaitGroup
 }
-
-// connKey is the context key for the connection that carries an HTTP request.
-type connKey struct{}
 
 // openHTTP starts to accept on the ports for the API and the metrics.
 func (s *Server) openHTTP() {
 	s.web.serving, s.web.stopping = make(chan struct{}), make(chan struct{})
 	handlers := map[service]http.Handler{
-		serviceAPI: console.Handler(http.HandlerFunc(s.role.serveAPI)),
+		serviceAPI: console.Handler(http.HandlerFunc(s.node.ServeAPI)),
 		serviceMetrics: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer admitRequest(r)() // the handler refuses all but a few at once
-			s.role.serveMetrics(w, r)
+			s.node.ServeMetrics(w, r)
 		}),
 	}
-	cfg := s.config.Load()
-	if cfg.MetricsLogin {
+	if s.config.MetricsLogin {
 		handlers[serviceMetrics] = http.HandlerFunc(s.serveMetricsWithLogin)
 	}
 	for _, l := range s.listeners {
@@ -52,7 +46,7 @@ func (s *Server) openHTTP() {
 		}
 		handler := func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(handlers[l.service], w, r) }
 		if l.service == serviceAPI {
-			handler = cfg.pathPrefix().strip(handler)
+			handler = s.config.pathPrefix().strip(handler)
 		}
 		l.http = s.httpServer(handler)
 		s.web.accepting.Go(func() { s.accept(l) })
@@ -63,7 +57,7 @@ func (s *Server) openHTTP() {
 func (s *Server) serveMetricsWithLogin(w http.ResponseWriter, r *http.Request) {
 	switch strings.TrimRight(r.URL.EscapedPath(), "/") {
 	case "/metrics", "/metrics/per-object", "/metrics/detailed":
-		s.role.serveAPI(w, r)
+		s.node.ServeAPI(w, r)
 	default:
 		http.NotFound(w, r)
 	}
@@ -76,7 +70,7 @@ func (s *Server) httpServer(handler http.HandlerFunc) *http.Server {
 		Handler:           handler,
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		WriteTimeout: 10 * time.Minute, // for a client that stops reading
-		BaseContext:  func(net.Listener) context.Context { return s.underWay },
+		BaseContext:  func(net.Listener) context.Context { return s.node.Context() },
 		ConnContext:  withConn,
 		ErrorLog:     slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
@@ -94,36 +88,15 @@ func (s *Server) serveHTTP(handler http.Handler, w http.ResponseWriter, r *http.
 	case <-r.Context().Done():
 	}
 	if !isClosed(s.web.serving) || isClosed(s.web.stopping) {
-		notServing(w)
+		role.NotServing(w)
 		return
 	}
 	handler.ServeHTTP(w, r)
 }
 
-// notServing answers a request while the server starts or stops.
-func notServing(w http.ResponseWriter) {
-	w.Header().Set("Connection", "close")
-	http.Error(w, "the broker is starting or stopping", http.StatusServiceUnavailable)
-}
-
-// breakConnection ends the reads and writes of a request. Any goroutine may call it.
-func breakConnection(w http.ResponseWriter, r *http.Request) {
-	if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok {
-		frontend.NewStream(conn).Abort()
-		conn.Close()
-		return
-	}
-	control := http.NewResponseController(w) // of the control socket
-	_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
-}
-
 // refuseRequests makes the server unready, and refuses new requests other than probes.
 func (s *Server) refuseRequests() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !isClosed(s.web.stopping) {
-		close(s.web.stopping)
-	}
+	s.web.stop.Do(func() { close(s.web.stopping) })
 }
 
 // closeHTTP closes the ports for the API and the metrics.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
 const (
@@ -197,17 +199,22 @@ func (c *httpConn) Close() error {
 // NetConn returns the connection below.
 func (c *httpConn) NetConn() net.Conn { return c.TCPConn }
 
+// httpConnKey is the context key for a request's *httpConn.
+type httpConnKey struct{}
+
 // withConn returns the context for a connection's requests. It ends when the connection is closed, so that a request which waits for its
 // login does not outlive a displaced connection.
 func withConn(ctx context.Context, conn net.Conn) context.Context {
-	ctx, cancel := context.WithCancel(context.WithValue(ctx, connKey{}, conn))
-	context.AfterFunc(httpConnBelow(conn).open, cancel)
+	c := httpConnBelow(conn)
+	ctx, cancel := context.WithCancel(context.WithValue(role.WithConn(ctx, conn), httpConnKey{}, c))
+	context.AfterFunc(c.open, cancel)
 	return ctx
 }
 
-// httpConnOf returns the connection that carries a request to one of the server's ports.
+// httpConnOf returns the connection that carries a request, or nil if it has not come through one of the server's ports.
 func httpConnOf(r *http.Request) *httpConn {
-	return httpConnBelow(r.Context().Value(connKey{}).(net.Conn))
+	c, _ := r.Context().Value(httpConnKey{}).(*httpConn)
+	return c
 }
 
 func httpConnBelow(conn net.Conn) *httpConn {
@@ -222,11 +229,10 @@ func httpConnBelow(conn net.Conn) *httpConn {
 
 // admitRequest protects a request's connection until ended is called.
 func admitRequest(r *http.Request) (ended func()) {
-	switch r.Context().Value(connKey{}).(type) {
-	case nil, nodeConn: // the control socket has no limit, and a relaying node has its own
+	c := httpConnOf(r)
+	if c == nil { // the control socket has no limit, and a relaying node has its own
 		return func() {}
 	}
-	c := httpConnOf(r)
 	c.admit()
 	return c.awaitRequest
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
 // service is what a listener offers, whatever the transport.
@@ -115,7 +116,7 @@ func (s *Server) bind(l listener) (err error) {
 		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}
 	}
 	if !l.answersProbes() {
-		l.Listener = admitting{l.Listener, s}
+		l.Listener = admitting{l.Listener, s.node}
 	}
 	if l.proxy {
 		l.Listener = s.requireProxyHeader(&l)
@@ -154,14 +155,14 @@ func (p tlsPort) Accept() (net.Conn, error) {
 // admitting is a port for AMQP or MQTT. It bounds the number of connections that have not logged in.
 type admitting struct {
 	net.Listener
-	server *Server
+	node *role.Node
 }
 
 // Accept implements net.Listener.
 func (a admitting) Accept() (net.Conn, error) {
 	conn, err := a.Listener.Accept()
-	if s := a.server; err == nil {
-		s.lobby.Admit(conn, s.memoryLimit.Load(), s.logger)
+	if err == nil {
+		a.node.Admit(conn)
 	}
 	return conn, err
 }
@@ -177,14 +178,14 @@ func (s *Server) accept(l *listener) {
 		if err != nil { // the port is closed
 			return
 		}
-		s.start(l, conn)
+		s.node.Start(s.endpoint(l), conn)
 	}
 }
 
 // stop closes the port and gives HTTP requests in progress time to finish. AMQP and MQTT connections stay open.
 func (l *listener) stop() {
 	if l.http != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), requestGrace)
+		ctx, cancel := context.WithTimeout(context.Background(), role.RequestGrace)
 		defer cancel()
 		if l.webSocket || errors.Is(l.http.Shutdown(ctx), context.DeadlineExceeded) {
 			l.http.Close()
@@ -193,15 +194,16 @@ func (l *listener) stop() {
 	l.Close()
 }
 
-// accessKind tells the login code whether a port has TLS and asks for client certificates.
-func (s *Server) accessKind(l *listener) (kind access.Listener) {
-	switch {
-	case !l.secure:
-		return kind
-	case s.certificates.current.Load().ClientAuth == tls.NoClientCert:
-		return access.ListenerTLS
+// endpoint describes a port for AMQP or MQTT to the node.
+func (s *Server) endpoint(l *listener) role.Endpoint {
+	at := role.Endpoint{MQTT: l.service == serviceMQTT}
+	if l.secure {
+		at.Security = access.ListenerTLS
+		if s.certificates.current.Load().ClientAuth != tls.NoClientCert {
+			at.Security = access.ListenerTLSClients
+		}
 	}
-	return access.ListenerTLSClients
+	return at
 }
 
 // proxiesListed reports whether only trusted proxies reach the ports that take a PROXY header.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
-	"github.com/millrace-mq/millrace/server/internal/metrics"
 )
 
 // MQTTConfig holds the MQTT ports and settings.
@@ -87,9 +86,3 @@ func (s *Server) MQTTAddrs() (plain, secure, web []net.Addr) {
 
 // MQTTSecureWebAddrs returns the addresses for MQTT over WebSocket with TLS.
 func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.addrs("https/web-mqtt") }
-
-// countMQTT returns the MQTT counts for the metrics.
-func (t *term) countMQTT() metrics.MQTT {
-	away, connected := t.mqtt.Sessions()
-	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
-}

@@ -14,9 +14,9 @@ var probes = map[string]func(*Server) string{
 		if why := s.whyNotServing(); why != "" {
 			return why
 		}
-		return s.role.whyNotLeader()
+		return s.node.WhyNotLeader()
 	},
-	"/health/may-stop": func(s *Server) string { return s.role.whyNotStop() },
+	"/health/may-stop": func(s *Server) string { return s.node.WhyNotStop() },
 }
 
 // whyNotReady ignores alarms: consumers must still reach a broker that blocks publishers, since they make room.
@@ -24,7 +24,7 @@ func (s *Server) whyNotReady() string {
 	if why := s.whyNotServing(); why != "" {
 		return why
 	}
-	return s.role.whyNotReady()
+	return s.node.WhyNotReady()
 }
 
 func (s *Server) whyNotServing() string {

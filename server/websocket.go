@@ -12,6 +12,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
 // webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
@@ -22,17 +23,17 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
 	server := s.httpServer(func(w http.ResponseWriter, r *http.Request) {
-		if !s.enter() {
+		if !s.node.Enter() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		defer s.mu.clients.Done()
+		defer s.node.Leave()
 		s.upgrade(l, w, r, options)
 	})
 	server.ReadTimeout, server.WriteTimeout, server.IdleTimeout = 0, 0, headerTimeout
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
 		if state == http.StateClosed { // without an upgrade
-			s.lobby.Dismiss(conn)
+			s.node.Dismiss(conn)
 		}
 	}
 	return server
@@ -66,7 +67,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
 	c := webSocketConn{
-		Conn: websocket.NetConn(s.underWay, socket, websocket.MessageBinary), input: out, below: r.Context().Value(connKey{}).(net.Conn),
+		Conn: websocket.NetConn(s.node.Context(), socket, websocket.MessageBinary), input: out, below: role.ConnOf(r),
 		forwarded: forwarded,
 	}
 	var reading sync.WaitGroup
@@ -75,7 +76,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 		_, _ = io.CopyBuffer(in, c.Conn, make([]byte, 4<<10))
 		in.Close()
 	})
-	s.role.serve(l, c)
+	s.node.Serve(s.endpoint(l), c)
 }
 
 // webSocketConn is a WebSocket as a byte stream. Reads go through a pipe because a read timeout would close the WebSocket, and the front

@@ -57,7 +57,7 @@ func TestEveryPathInTheSourceHasARow(t *testing.T) {
 		}
 	}
 	isPath := regexp.MustCompile(`^/(api|health|metrics)(/[\w.-]+)*$`)
-	for _, dir := range []string{"../..", "../admin", "../console", "../metrics"} {
+	for _, dir := range []string{"../..", "../role", "../admin", "../console", "../metrics"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no source in %s: %v", dir, err)

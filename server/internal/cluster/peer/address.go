@@ -75,3 +75,11 @@ func parseAddress(entry string) (Address, error) {
 	}
 	return Address{Name: name, HostPort: net.JoinHostPort(host, strconv.FormatUint(number, 10))}, nil
 }
+
+// Names returns the names of the peers.
+func Names(peers []Address) (names []string) {
+	for _, p := range peers {
+		names = append(names, p.Name)
+	}
+	return names
+}

@@ -9,7 +9,7 @@
 //	}
 //
 // A desk answers a malformed AMQP handshake itself. It leaves the refusal of a login or a virtual host to a broker, which has the events
-// and the counters. It neither chooses that broker nor reaches it; package server does.
+// and the counters. It neither chooses that broker nor reaches it; package role does.
 //
 // Receive runs on the connection's goroutine. For AMQP it starts a writer, which has ended when it returns.
 package reception

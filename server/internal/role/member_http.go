@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -21,30 +21,37 @@ import (
 const holdRequest = 2 * time.Second
 
 // openAPI creates the handlers that need no broker, and the server for the requests that other nodes relay.
-func (m *member) openAPI(cfg *Config) {
-	s := m.server
+func (m *member) openAPI(cfg *Settings) {
+	n := m.node
 	m.leaders = &groupLeaders{member: m, router: admin.NewRouter()}
-	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Version: cfg.Version})
+	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Version: n.version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
-		Cluster: groupAPI{m.groups, 0}, Access: m.access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
-		Admitted: admitRequest, Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
-		PathPrefix: string(cfg.pathPrefix()),
+		Cluster: groupAPI{m.groups, 0}, Access: m.access, LoginWait: cfg.Broker.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
+		Admitted: n.ports.AdmitRequest, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, Version: n.version, Logger: n.logger,
+		PathPrefix: cfg.PathPrefix,
 	})
-	m.http = s.httpServer(m.serveRelayedRequest)
+	m.http = n.ports.NewHTTPServer(m.serveRelayedRequest)
 	m.http.MaxHeaderBytes *= 2 // the other node has applied the limit, and added to the header
 	m.http.IdleTimeout = 2 * relay.IdleTimeout
-	m.http.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
-		return context.WithValue(ctx, connKey{}, conn)
+	m.http.ConnContext = WithConn
+}
+
+// extendAPI implements clusterHooks.
+func (m *member) extendAPI(group int, api *admin.Config, pages *metrics.Config) {
+	api.Cluster, api.Groups, api.Group, api.SessionKeys = groupAPI{m.groups, group}, m.leaders, group, m.sessionKeys
+	pages.Cluster, pages.Groups, pages.Group = m.groups, m.groups.Count, group
+	pages.WithOthers = func(w http.ResponseWriter, r *http.Request, write func([]*metrics.Handler)) {
+		m.withOtherTerms(group, w, r, write)
 	}
 }
 
-func (m *member) serveMetrics(w http.ResponseWriter, r *http.Request) {
+func (m *member) ServeMetrics(w http.ResponseWriter, r *http.Request) {
 	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.answer(t.metrics, w, r) }) {
 		m.metrics.ServeHTTP(w, r)
 	}
 }
 
-func (m *member) serveAPI(w http.ResponseWriter, r *http.Request) {
+func (m *member) ServeAPI(w http.ResponseWriter, r *http.Request) {
 	m.route(w, r, relay.ClientOf(r))
 }
 
@@ -75,7 +82,7 @@ func (m *member) offerRequest(
 	ctx context.Context, w http.ResponseWriter, r *http.Request, client relay.Client, group int, refused func(),
 ) (taken bool, err error) {
 	request := relay.Request{Request: r, Client: client, OutlastsLeader: admin.IsTransfer(r)}
-	request.Succeeded = func() { admitRequest(r) } // until serveHTTP returns
+	request.Succeeded = func() { m.node.ports.AdmitRequest(r) } // the port undoes this when the request ends
 	taken = m.admit(ctx, group, func(t *term) bool { return m.answerInTerm(t, client, w, r) }, func(to relay.Leader) bool {
 		if err = m.relay.Forward(w, request, to); !errors.Is(err, relay.ErrRepeatable) {
 			return true
@@ -106,7 +113,7 @@ func (m *member) routeTo(w http.ResponseWriter, r *http.Request, client relay.Cl
 		}
 		m.ownAPI(client).ServeHTTP(w, r)
 	case err != nil:
-		m.server.logger.Debug("relayed request failed", "peer", client.Peer, "error", err)
+		m.node.logger.Debug("relayed request failed", "peer", client.Peer, "error", err)
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_ = json.NewEncoder(w).Encode(map[string]string{ // the client may have gone

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -10,56 +10,56 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
 )
 
-func (m *member) newDesk(cfg *Config) *reception.Desk {
-	s := m.server
+func (m *member) newDesk(cfg *Settings) *reception.Desk {
+	n := m.node
 	return reception.New(reception.Config{
-		Lobby: &s.lobby, NodeName: monitor.NodePrefix + m.name, SyncLevel: cfg.Sync.String(), ProxiesListed: s.proxiesListed(),
-		LoginWait: cfg.LoginWait, Logger: s.logger,
+		Lobby: &n.lobby, NodeName: monitor.NodePrefix + m.cfg.Name, SyncLevel: cfg.Broker.Sync.String(), ProxiesListed: n.ports.ProxiesListed,
+		LoginWait: cfg.Broker.LoginWait, Logger: n.logger,
 	})
 }
 
 // reception returns the settings for the handshake of a new client.
-func (c *Config) reception(of service, kind access.Listener) *reception.Settings {
-	if of == serviceMQTT {
-		return &reception.Settings{MQTT: new(c.mqtt().WithDefaults())}
+func (c *Settings) reception(at Endpoint) *reception.Settings {
+	if at.MQTT {
+		return &reception.Settings{MQTT: new(c.MQTT.WithDefaults())}
 	}
-	return &reception.Settings{Listener: kind, AMQP: c.amqp()}
+	return &reception.Settings{Listener: at.Security, AMQP: c.AMQP}
 }
 
 // serveInGroup serves or relays a client of a cluster with several groups.
-func (m *member) serveInGroup(of service, kind access.Listener, conn net.Conn) {
-	arrival := m.receive(of, kind, conn)
+func (m *member) serveInGroup(at Endpoint, conn net.Conn) {
+	arrival := m.receive(at, conn)
 	if arrival == nil {
 		return
 	}
-	client := newClient(of, kind)
+	client := newClient(at)
 	client.Origin, client.Progress = arrival.Origin, arrival.Progress
 	switch t, link := m.offer(m.groupFor(arrival), client, conn); {
 	case t != nil:
 		defer t.clients.Done()
-		t.serve(of, kind, arrival)
+		t.serve(at, arrival)
 	case link != nil:
-		m.server.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
+		m.node.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
 		link.Prepend(arrival.Input)
 		link.Copy(conn)
 	default:
-		m.server.turnAway(conn)
+		m.node.turnAway(conn)
 	}
 }
 
 // receive runs a client's handshake until a broker must take over. If it returns nil, it has closed the connection.
-func (m *member) receive(of service, kind access.Listener, conn net.Conn) (arrival *frontend.Arrival) {
-	s := m.server
+func (m *member) receive(at Endpoint, conn net.Conn) (arrival *frontend.Arrival) {
+	n := m.node
 	directory := m.awaitDirectory(conn)
 	if directory == nil {
-		s.turnAway(conn)
+		n.turnAway(conn)
 		return nil
 	}
 	// The handshake gets a goroutine of its own, so that the connection does not keep the large stack.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		arrival = m.desk.Receive(directory, s.config.Load().reception(of, kind), conn)
+		arrival = m.desk.Receive(directory, n.settings.Load().reception(at), conn)
 	}()
 	<-done
 	return arrival
@@ -75,7 +75,7 @@ func (m *member) awaitDirectory(conn net.Conn) *access.Control {
 	}
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
-	m.server.lobby.OnDisplace(conn, cancel)
+	m.node.lobby.OnDisplace(conn, cancel)
 	select {
 	case <-m.defined:
 		if m.directory.Await(ctx, access.Revision{}) {

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -25,17 +25,17 @@ type leader struct {
 // lead opens a group's folder as a broker.
 func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, error) {
 	<-m.opened
-	s, cfg := m.server, m.server.config.Load()
-	open := cfg.broker()
-	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.name, takeover.Now
-	open.NoFirstStart = !takeover.Founding || s.definitions.hasUsers
+	n, cfg := m.node, m.node.settings.Load()
+	open := cfg.Broker
+	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.cfg.Name, takeover.Now
+	open.NoFirstStart = !takeover.Founding || n.definitions.hasUsers
 	ctx, cancel := context.WithCancel(m.running)
 	open.Groups, open.ExportEvents = ownGroup{m, group, ctx}, m.exportEvents
 	if group != 0 { // its users and its name come from the directory
-		open.Data, open.Logger = groupdir.Path(cfg.Data, group), s.logger.With("group", group)
+		open.Data, open.Logger = groupdir.Path(n.data, group), n.logger.With("group", group)
 		open.NoFirstStart, open.NewClusterName = true, ""
 	}
-	t, err := s.openTerm(cfg, open, func(t *term) error {
+	t, err := n.openTerm(cfg, open, m, func(t *term) error {
 		if group == 0 && isClosed(m.defined) { // otherwise the warnings follow the definitions, which may remove their cause
 			t.logAccessWarnings()
 		}
@@ -93,10 +93,10 @@ func (l leader) Serve() {
 }
 
 func (l leader) admitClients() {
-	s := l.member.server
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l.term.reconfigure(s.config.Load()) // the settings may have changed since the term was opened
+	n := l.member.node
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l.term.reconfigure(n.settings.Load()) // the settings may have changed since the term was opened
 	l.member.setServing(l.term.group, l.term)
 	l.term.bridges.Start()
 }

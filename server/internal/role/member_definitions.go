@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -32,13 +32,13 @@ type invalidDefinitions struct{ error }
 // file end the server. With several groups, clients wait for one attempt only, so that a group without a leader does not stop the others.
 func (m *member) defineFirst() {
 	admit := sync.OnceFunc(func() { close(m.defined) })
-	err := m.server.definitions.applyFirst(m.define)
-	for ; errors.Is(err, errNoLeader); err = m.server.definitions.applyFirst(m.define) {
+	err := m.node.definitions.applyFirst(m.define)
+	for ; errors.Is(err, errNoLeader); err = m.node.definitions.applyFirst(m.define) {
 		if m.running.Err() != nil {
 			return
 		}
 		if !isClosed(m.defined) && m.directory.Control() != nil && m.groups.Count() > 1 {
-			m.server.logger.Warn("definitions not applied yet, because a group has no leader; the other groups serve meanwhile")
+			m.node.logger.Warn("definitions not applied yet, because a group has no leader; the other groups serve meanwhile")
 			admit()
 		}
 	}
@@ -47,7 +47,7 @@ func (m *member) defineFirst() {
 		return
 	}
 	if err != nil {
-		m.server.logger.Error("definitions not applied; SIGHUP tries again", "error", err)
+		m.node.logger.Error("definitions not applied; SIGHUP tries again", "error", err)
 	}
 	admit()
 }
@@ -97,9 +97,9 @@ func (m *member) sendDefinitions(change definitionsChange, to relay.Leader) erro
 	case status == http.StatusOK:
 		var users []definitions.UserChange
 		if json.Unmarshal(answer, &users) == nil {
-			definitions.LogUserChanges(m.server.logger, users)
+			definitions.LogUserChanges(m.node.logger, users)
 		}
-		m.server.logger.Info("definitions applied", "leader", to.Name)
+		m.node.logger.Info("definitions applied", "leader", to.Name)
 		return nil
 	case status == http.StatusUnprocessableEntity:
 		return invalidDefinitions{refusal}

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"cmp"
@@ -12,9 +12,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
-// definitionsFile is the configured definitions file (see package definitions).
-type definitionsFile struct {
+// DefinitionsFile is the configured definitions file (see package definitions).
+type DefinitionsFile struct {
 	logger   *slog.Logger
+	atStart  bool                    // the node was started with a file
 	hasUsers bool                    // the reading at the start names users
 	current  atomic.Pointer[reading] // the last valid reading; nil if there is no file
 
@@ -51,10 +52,10 @@ func (r *reading) parse() error {
 	return nil
 }
 
-// readDefinitions reads the definitions file of a configuration, if it names one.
-func readDefinitions(cfg *Config) (f *definitionsFile, err error) {
-	f = &definitionsFile{logger: cfg.Logger}
-	if f.name(cfg.Definitions, cfg.DefinitionsStrict); cfg.Definitions == "" {
+// ReadDefinitions reads a definitions file or folder. The path is empty if there is none.
+func ReadDefinitions(path string, strict bool, logger *slog.Logger) (f *DefinitionsFile, err error) {
+	f = &DefinitionsFile{logger: logger, atStart: path != ""}
+	if f.SetPath(path, strict); path == "" {
 		return f, nil
 	}
 	if f.mu.first, err = f.readLocked(); err != nil {
@@ -65,8 +66,8 @@ func readDefinitions(cfg *Config) (f *definitionsFile, err error) {
 	return f, nil
 }
 
-// name sets the file to read from now on.
-func (f *definitionsFile) name(path string, strict bool) {
+// SetPath sets the file to read from now on.
+func (f *DefinitionsFile) SetPath(path string, strict bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.path, f.mu.strict = path, strict; path == "" {
@@ -75,7 +76,7 @@ func (f *definitionsFile) name(path string, strict bool) {
 }
 
 // readLocked reads the file, and logs the parts that will be skipped.
-func (f *definitionsFile) readLocked() (r *reading, err error) {
+func (f *DefinitionsFile) readLocked() (r *reading, err error) {
 	r = &reading{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
 	if err = r.load(f.mu.path, f.logger); err == nil {
 		err = r.parse()
@@ -93,7 +94,7 @@ func (f *definitionsFile) readLocked() (r *reading, err error) {
 }
 
 // applyFirst applies the reading from the start, unless there is none or a reading has been applied already.
-func (f *definitionsFile) applyFirst(define func(next, previous *reading) error) error {
+func (f *DefinitionsFile) applyFirst(define func(next, previous *reading) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.first == nil {
@@ -102,7 +103,7 @@ func (f *definitionsFile) applyFirst(define func(next, previous *reading) error)
 	return f.applyLocked(define, f.mu.first)
 }
 
-func (f *definitionsFile) applyLocked(define func(next, previous *reading) error, next *reading) error {
+func (f *DefinitionsFile) applyLocked(define func(next, previous *reading) error, next *reading) error {
 	if err := define(next, f.mu.applied); err != nil {
 		return fmt.Errorf("definitions: %w", err)
 	}
@@ -124,15 +125,15 @@ func (t *term) define(next, previous *reading) error {
 
 // configuredDefinitions returns this node's definitions file, or else the last one that another node has sent, or nil.
 func (t *term) configuredDefinitions() *definitions.Definitions {
-	if r := cmp.Or(t.server.definitions.current.Load(), t.defined.Load()); r != nil {
+	if r := cmp.Or(t.node.definitions.current.Load(), t.defined.Load()); r != nil {
 		return r.parsed
 	}
 	return nil
 }
 
 // ReloadDefinitions reads the definitions file again and applies it; in a cluster, the leader does. An error in the file changes nothing.
-func (s *Server) ReloadDefinitions() error {
-	f := s.definitions
+func (n *Node) ReloadDefinitions() error {
+	f := n.definitions
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.path == "" {
@@ -142,5 +143,5 @@ func (s *Server) ReloadDefinitions() error {
 	if err != nil {
 		return err
 	}
-	return f.applyLocked(s.role.define, next)
+	return f.applyLocked(n.define, next)
 }

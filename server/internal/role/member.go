@@ -1,10 +1,9 @@
-package server
+package role
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"net/http"
 	"slices"
@@ -12,8 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -22,6 +23,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/cluster/replicas"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
@@ -30,21 +32,19 @@ import (
 // nodes. It relays its other clients to the leaders of their groups.
 type member struct {
 	// Immutable once opened is closed.
-	server     *Server
-	name       string
-	version    string
-	started    time.Time
-	secretFile string
-	network    *peer.Network
-	groups     *replicas.Set
-	directory  *directory.View
-	relay      *relay.Relay
-	desk       *reception.Desk  // used only with several groups
-	api        *admin.NodeAPI   // answers without a broker
-	metrics    *metrics.Handler // likewise
-	leaders    *groupLeaders
-	requests   *connQueue   // connections on which other nodes relay requests
-	http       *http.Server // serves those
+	node      *Node
+	cfg       Cluster
+	started   time.Time
+	network   *peer.Network
+	groups    *replicas.Set
+	directory *directory.View
+	relay     *relay.Relay
+	desk      *reception.Desk  // used only with several groups
+	api       *admin.NodeAPI   // answers without a broker
+	metrics   *metrics.Handler // likewise
+	leaders   *groupLeaders
+	requests  *connQueue   // connections on which other nodes relay requests
+	http      *http.Server // serves those
 	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
 	nodeRequests http.ServeMux
 
@@ -66,16 +66,16 @@ type member struct {
 }
 
 // followerWriteBuffer is small, because a follower reads each batch only once, right after it has written it.
-func (c *Config) followerWriteBuffer() int64 {
+func (m *member) followerWriteBuffer(memoryLimit int64) int64 {
 	const most = 8 << 20
-	if c.Cluster.Groups <= 1 {
+	if m.cfg.Groups <= 1 {
 		return most
 	}
-	return min(broker.WriteBuffer(int64(min(c.MemoryLimit.InBytes(), math.MaxInt64)), c.Cluster.Groups), most)
+	return min(broker.WriteBuffer(memoryLimit, m.cfg.Groups), most)
 }
 
-func newMember(s *Server) *member {
-	m := &member{server: s, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
+func newMember(n *Node, cfg Cluster) *member {
+	m := &member{node: n, cfg: cfg, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
 	m.running, m.stop = context.WithCancel(context.Background())
 	for i := range m.mu.serving {
 		m.mu.serving[i].changed = make(chan struct{})
@@ -83,45 +83,31 @@ func newMember(s *Server) *member {
 	return m
 }
 
-func (m *member) open(cfg *Config) error {
-	s := m.server
-	peers, name, err := cfg.Cluster.parse()
-	if err != nil {
-		return err
-	}
-	m.name, m.version, m.started, m.secretFile = name, cfg.Version, time.Now(), cfg.Cluster.SecretFile
-	secrets, err := peer.ReadSecrets(m.secretFile)
+func (m *member) open(cfg *Settings) error {
+	n, name, peers := m.node, m.cfg.Name, m.cfg.Peers
+	m.started = time.Now()
+	secrets, err := peer.ReadSecrets(m.cfg.SecretFile)
 	if err != nil {
 		return err
 	}
 	m.secrets.Store(&secrets)
-	logins, err := cfg.Logins.steps(s.underWay, s.logger)
+	logins, err := cfg.Logins(n.ctx, n.logger)
 	if err != nil {
 		return err
 	}
-	if m.network, err = peer.Listen(peer.Config{Name: name, Peers: peers, Secrets: secrets, Listen: cfg.Cluster.Listen, Logger: s.logger}); err != nil {
+	if m.network, err = peer.Listen(peer.Config{Name: name, Peers: peers, Secrets: secrets, Listen: m.cfg.Listen, Logger: n.logger}); err != nil {
 		return err
 	}
-	node := cluster.Config{
-		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout, Hub: new(cluster.Hub),
-		Follower: follower.Config{
-			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery,
-			Direct: directWrites[cfg.DirectWrites], WriteBuffer: cfg.followerWriteBuffer(),
-			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
-		},
-		DiskFree: func() uint64 { return uint64(s.config.Load().DiskFreeLimit) },
-		Version:  cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
-	}
-	m.groups, err = replicas.Start(replicas.Config{Node: node, Groups: cfg.Cluster.Groups, RebalanceAfter: cfg.Cluster.RebalanceAfter, Lead: m.lead})
+	m.groups, err = m.startGroups(cfg, logins)
 	if err != nil {
 		return errors.Join(err, m.network.Close())
 	}
 	if len(peers) < 3 {
-		s.logger.Warn("a cluster of fewer than three nodes stops if any node fails; add nodes to --cluster-peers",
+		n.logger.Warn("a cluster of fewer than three nodes stops if any node fails; add nodes to --cluster-peers",
 			"nodes", len(peers))
 	}
-	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})
-	m.openDirectory(cfg, namesOf(peers), logins)
+	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: n.logger})
+	m.openDirectory(cfg, logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
 	m.desk = m.newDesk(cfg)
@@ -131,12 +117,28 @@ func (m *member) open(cfg *Config) error {
 	m.workers.Go(func() { _ = m.http.Serve(m.requests) }) // fails only once it is closed
 	m.workers.Go(m.watchNode)
 	m.workers.Go(m.shareDirectory)
-	if cfg.Definitions == "" {
+	if !n.definitions.atStart {
 		close(m.defined)
 	} else {
 		m.workers.Go(m.defineFirst)
 	}
 	return nil
+}
+
+// startGroups starts this node's replicas of the raft groups.
+func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set, error) {
+	n, b := m.node, &cfg.Broker
+	replica := cluster.Config{
+		Name: m.cfg.Name, Peers: peer.Names(m.cfg.Peers), Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout, Hub: new(cluster.Hub),
+		Follower: follower.Config{
+			Data: b.Data, SegmentSize: b.SegmentSize, CheckpointEvery: b.CheckpointEvery,
+			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
+			LoopbackUsers: b.LoopbackUsers, Logins: logins, Logger: n.logger,
+		},
+		DiskFree: func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },
+		Version:  n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
+	}
+	return replicas.Start(replicas.Config{Node: replica, Groups: m.cfg.Groups, RebalanceAfter: m.cfg.RebalanceAfter, Lead: m.lead})
 }
 
 func (m *member) dialer(service peer.Service) func(context.Context, string) (net.Conn, error) {
@@ -176,20 +178,20 @@ func (m *member) fail(err error) {
 	}
 }
 
-func (m *member) failed() <-chan struct{} { return m.broken }
+func (m *member) Failed() <-chan struct{} { return m.broken }
 
-// recovery has nothing to report, because a member recovers in the background.
-func (m *member) recovery() broker.Recovery { return broker.Recovery{} }
+// Recovery has nothing to report, because a member recovers in the background.
+func (m *member) Recovery() broker.Recovery { return broker.Recovery{} }
 
-func (m *member) operator() control.Operator { return memberOperator{m} }
+func (m *member) Operator() control.Operator { return memberOperator{m} }
 
-func (m *member) reconfigure(cfg *Config) {
+func (m *member) reconfigure(cfg *Settings) {
 	for _, t := range m.terms() {
 		t.reconfigure(cfg)
 	}
 }
 
-func (m *member) whyNotReady() string {
+func (m *member) WhyNotReady() string {
 	switch {
 	case isClosed(m.broken):
 		return "the node has failed"
@@ -201,22 +203,22 @@ func (m *member) whyNotReady() string {
 	return ""
 }
 
-func (m *member) whyNotLeader() string {
+func (m *member) WhyNotLeader() string {
 	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.broker.Leads() }) {
 		return "not the leader"
 	}
 	return ""
 }
 
-func (m *member) whyNotStop() string {
+func (m *member) WhyNotStop() string {
 	if !isClosed(m.opened) || !m.groups.Status().MayStop {
 		return "the other nodes are not known to be a majority that has caught up"
 	}
 	return ""
 }
 
-// endRequests does nothing, because a member's requests end with the term that answers them.
-func (m *member) endRequests() {}
+// EndRequests does nothing, because a member's requests end with the term that answers them.
+func (m *member) EndRequests() {}
 
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
@@ -226,7 +228,7 @@ func (m *member) close() error {
 	m.relay.Close()
 	m.http.Close()
 	m.requests.Close()
-	m.server.mu.clients.Wait()
+	m.node.mu.clients.Wait()
 	err = errors.Join(err, m.network.Close())
 	m.workers.Wait()
 	m.mu.Lock()
@@ -237,27 +239,27 @@ func (m *member) close() error {
 // sessionKeys returns the secrets from which the key of the console's cookies is derived, so that all nodes accept them.
 func (m *member) sessionKeys() [][]byte { return *m.secrets.Load() }
 
-// ClusterNode returns the name of this node and the address of its cluster port, or "" and nil for a single node.
-func (s *Server) ClusterNode() (name string, address net.Addr) {
-	if m, ok := s.role.(*member); ok {
-		return m.name, m.network.Addr()
-	}
-	return "", nil
-}
+func (m *member) Identity() (string, net.Addr) { return m.cfg.Name, m.network.Addr() }
 
-// ReloadClusterSecret reads the cluster's secret file again, for new connections. An error leaves the old secrets in use.
-func (s *Server) ReloadClusterSecret() error {
-	m, ok := s.role.(*member)
-	if !ok {
-		return errors.New("the server is not a member of a cluster")
-	}
-	secrets, err := peer.ReadSecrets(m.secretFile)
+func (m *member) ReloadSecret() error {
+	secrets, err := peer.ReadSecrets(m.cfg.SecretFile)
 	if err != nil {
 		return err
 	}
 	if err := m.network.SetSecrets(secrets); err != nil {
-		return fmt.Errorf("%s: %w", m.secretFile, err)
+		return fmt.Errorf("%s: %w", m.cfg.SecretFile, err)
 	}
 	m.secrets.Store(&secrets)
 	return nil
+}
+
+// nodeNames returns the names of the nodes that have joined the cluster, as clients see them.
+func (m *member) nodeNames() (names []string) {
+	status := m.groups.Status()
+	for _, p := range monitor.Peers(&status) {
+		if p.Role != api.RoleJoining {
+			names = append(names, monitor.NodePrefix+p.Name)
+		}
+	}
+	return names
 }

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 const (
 	// holdClient is how long a new connection waits for a leader.
 	holdClient = 5 * time.Second
+	// identifyTimeout limits the PROXY header and the TLS handshake of a client that no front end serves yet.
+	identifyTimeout = 10 * time.Second
 	// retryLeader is the pause before a leader that has not taken a client is tried again. A change of leader ends it.
 	retryLeader = 50 * time.Millisecond
 )
@@ -30,7 +32,7 @@ func (m *member) reachLeader(ctx context.Context, group int, local func(*term) b
 		name, leaderChanged := m.groups.Leader(group)
 		var retry <-chan time.Time
 		switch {
-		case name == m.name:
+		case name == m.cfg.Name:
 		case remote == nil:
 			return false
 		case name == "":
@@ -62,27 +64,26 @@ func (m *member) admit(ctx context.Context, group int, local func(*term) bool, r
 	return false
 }
 
-func (m *member) serve(l *listener, conn net.Conn) {
-	kind := m.server.accessKind(l)
+func (m *member) Serve(at Endpoint, conn net.Conn) {
 	if m.groups.Count() > 1 {
-		m.serveInGroup(l.service, kind, conn)
+		m.serveInGroup(at, conn)
 		return
 	}
-	switch t, link := m.place(l.service, kind, conn); {
+	switch t, link := m.place(at, conn); {
 	case t != nil:
 		defer t.clients.Done()
-		t.serve(l.service, kind, conn)
+		t.serve(at, conn)
 	case link != nil:
-		m.server.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
+		m.node.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
 		link.Copy(conn)
 	default:
-		m.server.turnAway(conn)
+		m.node.turnAway(conn)
 	}
 }
 
 // place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
 // neither if the client must be turned away.
-func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *term, link *relay.Link) {
+func (m *member) place(at Endpoint, conn net.Conn) (own *term, link *relay.Link) {
 	if t, _ := m.serving(0); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
 		return t, nil
 	}
@@ -90,15 +91,15 @@ func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *te
 	if !ok {
 		return nil, nil
 	}
-	client := newClient(of, kind)
+	client := newClient(at)
 	client.Origin = origin
 	return m.offer(0, client, conn)
 }
 
 // newClient describes a client of a port, except for its origin.
-func newClient(of service, kind access.Listener) relay.Client {
-	client := relay.Client{Protocol: relay.AMQP, AskedForCertificate: kind == access.ListenerTLSClients}
-	if of == serviceMQTT {
+func newClient(at Endpoint) relay.Client {
+	client := relay.Client{Protocol: relay.AMQP, AskedForCertificate: at.Security == access.ListenerTLSClients}
+	if at.MQTT {
 		client.Protocol = relay.MQTT
 	}
 	return client
@@ -108,7 +109,7 @@ func newClient(of service, kind access.Listener) relay.Client {
 func (m *member) offer(group int, client relay.Client, conn net.Conn) (own *term, link *relay.Link) {
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
-	m.server.lobby.OnDisplace(conn, cancel)
+	m.node.lobby.OnDisplace(conn, cancel)
 	var err error
 	placed := m.admit(ctx, group, enterClients(&own), func(to relay.Leader) bool {
 		link, err = m.relay.Connect(ctx, to, client)
@@ -135,10 +136,10 @@ func enterClients(entered **term) func(*term) bool {
 func (m *member) identify(conn net.Conn) (origin frontend.Origin, ok bool) {
 	abort := frontend.NewStream(conn).Abort
 	defer context.AfterFunc(m.running, abort)()
-	defer time.AfterFunc(headerTimeout, abort).Stop()
-	origin, err := frontend.Identify(conn, m.server.proxiesListed())
+	defer time.AfterFunc(identifyTimeout, abort).Stop()
+	origin, err := frontend.Identify(conn, m.node.ports.ProxiesListed)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-		m.server.logger.Info("connection lost", "peer", origin.Peer, "error", err)
+		m.node.logger.Info("connection lost", "peer", origin.Peer, "error", err)
 	}
 	return origin, err == nil
 }
@@ -161,51 +162,48 @@ func (m *member) warnUnplaced(peer string, cause error) {
 	if cause != nil {
 		attrs = append(attrs, "error", cause)
 	}
-	m.server.logger.Warn("closing new connections: no leader is available; see 'millrace cluster status'", attrs...)
+	m.node.logger.Warn("closing new connections: no leader is available; see 'millrace cluster status'", attrs...)
 }
 
 // serveRelayed serves a client of another node, or closes the connection if this node does not lead.
 func (m *member) serveRelayed(from string, conn net.Conn) {
 	t, client := m.placeRelayed(from, conn)
 	if t == nil {
-		m.server.turnAway(conn)
+		m.node.turnAway(conn)
 		return
 	}
 	defer t.clients.Done()
-	of, kind := serviceAMQP, access.ListenerTCP
-	if client.Protocol == relay.MQTT {
-		of = serviceMQTT
-	}
+	at := Endpoint{MQTT: client.Protocol == relay.MQTT}
 	if client.AskedForCertificate {
-		kind = access.ListenerTLSClients
+		at.Security = access.ListenerTLSClients
 	} else if client.TLS != nil {
-		kind = access.ListenerTLS
+		at.Security = access.ListenerTLS
 	}
 	relayed := &frontend.Relayed{Conn: conn, Origin: client.Origin, Progress: client.Progress}
 	_ = relay.Welcome(conn) // the front end notices a broken connection
 	if client.Owner != nil {
 		login, err := t.broker.Control().OwnerLogin(*client.Owner, client.VHost, time.Now())
 		if err != nil {
-			m.server.logger.Warn("bridge refused", "node", from, "peer", client.Peer, "error", err)
-			m.server.turnAway(conn)
+			m.node.logger.Warn("bridge refused", "node", from, "peer", client.Peer, "error", err)
+			m.node.turnAway(conn)
 			return
 		}
 		relayed.Login = &login
 	}
-	t.serve(of, kind, relayed)
+	t.serve(at, relayed)
 }
 
 // placeRelayed reads the preamble and waits for this node's broker. Unless it returns nil, it has entered the term's clients.
 func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay.Client) {
-	s := m.server
+	n := m.node
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
-	s.lobby.Admit(conn, s.memoryLimit.Load(), s.logger)
-	s.lobby.OnDisplace(conn, cancel)
+	n.Admit(conn)
+	n.lobby.OnDisplace(conn, cancel)
 	conn.SetReadDeadline(time.Now().Add(holdClient))
 	client, err := relay.ReadPreamble(conn)
 	if err != nil {
-		s.logger.Debug("relayed connection refused", "node", from, "error", err)
+		n.logger.Debug("relayed connection refused", "node", from, "error", err)
 		return nil, client
 	}
 	m.admit(ctx, client.Group, enterClients(&t), nil)

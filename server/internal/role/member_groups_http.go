@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -91,7 +91,7 @@ func (m *member) access() *access.Control {
 }
 
 // withOtherTerms calls write with the metrics of the other groups that this node leads. Their terms stay open until it returns.
-func (t *term) withOtherTerms(w http.ResponseWriter, r *http.Request, write func(others []*metrics.Handler)) {
+func (m *member) withOtherTerms(own int, w http.ResponseWriter, r *http.Request, write func(others []*metrics.Handler)) {
 	var enter func(rest []*term, entered []*metrics.Handler)
 	enter = func(rest []*term, entered []*metrics.Handler) {
 		if len(rest) == 0 {
@@ -99,9 +99,9 @@ func (t *term) withOtherTerms(w http.ResponseWriter, r *http.Request, write func
 			return
 		}
 		inside := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { enter(rest[1:], append(entered, rest[0].metrics)) })
-		if rest[0].group == t.group || !rest[0].answer(inside, w, r) {
+		if rest[0].group == own || !rest[0].answer(inside, w, r) {
 			enter(rest[1:], entered)
 		}
 	}
-	enter(t.server.role.(*member).terms(), nil)
+	enter(m.terms(), nil)
 }

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"cmp"
@@ -43,7 +43,7 @@ func (o memberOperator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Backup implements control.Operator.
 func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, error) {
-	m, data := o.member, o.member.server.config.Load().Data
+	m, data := o.member, o.member.node.data
 	present, err := groupdir.List(data)
 	if err != nil {
 		return control.Backup{}, control.Refused(err)
@@ -51,13 +51,13 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 	groups := make([]int, max(m.groups.Count(), slices.Max(present)+1))
 	if len(groups) == 1 {
 		b, err := m.backupReplica(ctx, 0, to)
-		return backup.Result(b, m.version, err)
+		return backup.Result(b, m.node.version, err)
 	}
 	for i := range groups {
 		groups[i] = i
 	}
 	var leaderless []string
-	done, err := backup.Groups(ctx, data, to, m.version, groups, func(group int, to string) (store.Backup, error) {
+	done, err := backup.Groups(ctx, data, to, m.node.version, groups, func(group int, to string) (store.Backup, error) {
 		b, err := m.copyFromLeader(ctx, group, to)
 		if err != nil {
 			if b, err = m.copyFromAny(ctx, group, to); err == nil {
@@ -104,7 +104,7 @@ func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done
 	}
 	wait, cancel := context.WithTimeout(ctx, holdRequest)
 	defer cancel()
-	if m.reachLeader(wait, group, func(*term) bool { return from(m.name) }, func(l relay.Leader) bool { return from(l.Name) }) {
+	if m.reachLeader(wait, group, func(*term) bool { return from(m.cfg.Name) }, func(l relay.Leader) bool { return from(l.Name) }) {
 		return done, nil
 	}
 	if leader, _ := m.groups.Leader(group); leader != "" {
@@ -115,7 +115,7 @@ func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done
 
 // copyFromAny copies a group from the first node that has a replica.
 func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.Backup, error) {
-	nodes := []string{m.name}
+	nodes := []string{m.cfg.Name}
 	for _, other := range m.groups.Status().Members {
 		if !slices.Contains(nodes, other.Name) {
 			nodes = append(nodes, other.Name)
@@ -133,7 +133,7 @@ func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.B
 }
 
 func (m *member) copyFrom(ctx context.Context, node string, group int, to string) (done store.Backup, err error) {
-	if node == m.name {
+	if node == m.cfg.Name {
 		return m.backupReplica(ctx, group, to)
 	}
 	if done, err = m.fetchGroup(ctx, node, group, to); err != nil {
@@ -181,7 +181,7 @@ func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 	_ = conn.SetReadDeadline(time.Time{}) // the server's deadlines would end a long answer
 	extend := func() { _ = conn.SetWriteDeadline(time.Now().Add(backupStall)) }
 	var done store.Backup
-	dir, err := filepath.Abs(filepath.Join(groupdir.Path(m.server.config.Load().Data, group), store.Outgoing, rand.Text()))
+	dir, err := filepath.Abs(filepath.Join(groupdir.Path(m.node.data, group), store.Outgoing, rand.Text()))
 	if err == nil {
 		defer os.RemoveAll(dir)
 		if err = os.Mkdir(filepath.Dir(dir), 0o750); err == nil || errors.Is(err, fs.ErrExist) {
@@ -195,7 +195,7 @@ func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 	head, _ := json.Marshal(done) // numbers and a time
 	w.Header().Set(backupHeader, string(head))
 	if err := backup.SendFiles(w, dir, extend); err != nil {
-		m.server.logger.Warn("backup not sent", "group", group, "error", err)
+		m.node.logger.Warn("backup not sent", "group", group, "error", err)
 		panic(http.ErrAbortHandler) // so that the receiver sees no regular end
 	}
 }

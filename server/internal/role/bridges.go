@@ -1,30 +1,18 @@
-package server
+package role
 
 import (
-	"fmt"
 	"net"
 
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/federation"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
-// bridgeHosts returns the hosts that bridges may dial.
-func (c *Config) bridgeHosts() (bridge.Hosts, error) {
-	hosts, err := bridge.ParseHosts(c.BridgeHosts)
-	if err != nil {
-		return hosts, fmt.Errorf("bridge hosts: %w", err)
-	}
-	return hosts, nil
-}
-
 // newBridges returns the supervisor of the term's shovels and federation links.
-func (t *term) newBridges(cfg *Config) *bridge.Supervisor {
-	hosts, _ := cfg.bridgeHosts() // already validated
+func (t *term) newBridges(cfg *Settings) *bridge.Supervisor {
 	return bridge.New(bridge.Config{
-		Broker: t.broker, Serve: t.serveBridge, Hosts: hosts, Logger: t.server.logger,
+		Broker: t.broker, Serve: t.serveBridge, Hosts: cfg.BridgeHosts, Logger: t.node.logger,
 		Planners: []bridge.Planner{bridge.PlanShovels, federation.Plan},
 		Resumers: map[bridge.Kind]bridge.Resumer{bridge.Shovel: bridge.ResumeShovel, bridge.FederatedExchange: federation.Resume},
 	})
@@ -32,9 +20,8 @@ func (t *term) newBridges(cfg *Config) *bridge.Supervisor {
 
 // serveBridge serves a bridge's connection to this broker in a new goroutine, or closes it if the term is closing.
 func (t *term) serveBridge(conn net.Conn) {
-	m, clustered := t.server.role.(*member)
-	if inside, ok := conn.(*frontend.Inside); ok && inside.Remote != nil && clustered {
-		m.passBridge(inside)
+	if inside, ok := conn.(*frontend.Inside); ok && inside.Remote != nil && t.cluster != nil {
+		t.cluster.passBridge(inside)
 		return
 	}
 	if !t.enter(&t.clients) {
@@ -43,26 +30,25 @@ func (t *term) serveBridge(conn net.Conn) {
 	}
 	go func() {
 		defer t.clients.Done()
-		t.serve(serviceAMQP, access.ListenerTCP, conn)
+		t.serve(Endpoint{}, conn)
 	}()
 }
 
 // passBridge gives a bridge's connection to the leader of another group, in a new goroutine. The bridge's own term does not wait for that
 // goroutine, which ends when the bridge hangs up.
 func (m *member) passBridge(conn *frontend.Inside) {
-	s := m.server
-	if !s.enter() {
+	if !m.node.Enter() {
 		conn.Close()
 		return
 	}
 	go func() {
-		defer s.mu.clients.Done()
+		defer m.node.Leave()
 		client := relay.Client{Protocol: relay.AMQP, Owner: conn.Remote.Owner, VHost: conn.Remote.Name}
 		client.Origin, _ = frontend.Identify(conn, false) // it has no handshake that could fail
 		switch t, link := m.offer(conn.Remote.Group, client, conn); {
 		case t != nil:
 			defer t.clients.Done()
-			t.serve(serviceAMQP, access.ListenerTCP, conn)
+			t.serve(Endpoint{}, conn)
 		case link != nil:
 			link.Copy(conn)
 		default:

@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
@@ -27,11 +28,11 @@ const (
 )
 
 // openDirectory creates the node's view of the directory.
-func (m *member) openDirectory(cfg *Config, peers []string, logins []access.Step) {
+func (m *member) openDirectory(cfg *Settings, logins []access.Step) {
 	m.directory = directory.New(directory.Config{
-		Peers:   slices.DeleteFunc(slices.Clone(peers), func(name string) bool { return name == m.name }),
-		Cluster: m.clusterID, Ask: m.askForDirectory, Logger: m.server.logger,
-		Access: access.Config{LoopbackUsers: cfg.loopbackUsers(), Steps: logins},
+		Peers:   slices.DeleteFunc(peer.Names(m.cfg.Peers), func(name string) bool { return name == m.cfg.Name }),
+		Cluster: m.clusterID, Ask: m.askForDirectory, Logger: m.node.logger,
+		Access: access.Config{LoopbackUsers: cfg.Broker.LoopbackUsers, Steps: logins},
 	})
 	m.nodeRequests.HandleFunc("POST "+directoryPath, m.serveDirectory)
 }
@@ -46,7 +47,7 @@ func (m *member) shareDirectory() {
 }
 
 func (m *member) askForDirectory(ctx context.Context, node string, message []byte) ([]byte, error) {
-	return m.post(ctx, relay.Leader{Name: node}, directoryPath+"?from="+url.QueryEscape(m.name), message)
+	return m.post(ctx, relay.Leader{Name: node}, directoryPath+"?from="+url.QueryEscape(m.cfg.Name), message)
 }
 
 func (m *member) serveDirectory(w http.ResponseWriter, r *http.Request) {
@@ -123,7 +124,7 @@ func (m *member) reclaimHosts(ctx context.Context, t *term) error {
 			return nil
 		}
 		if ctx.Err() == nil && attempts%60 == 0 {
-			m.server.logger.Error("a group does not serve until group 0 has its virtual hosts again", "group", t.group, "error", err)
+			m.node.logger.Error("a group does not serve until group 0 has its virtual hosts again", "group", t.group, "error", err)
 		}
 		select {
 		case <-ctx.Done():

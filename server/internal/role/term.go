@@ -1,4 +1,4 @@
-package server
+package role
 
 import (
 	"cmp"
@@ -10,11 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -28,8 +24,9 @@ import (
 // each time that it leads a group, and none in between.
 type term struct {
 	// Immutable once the term is open.
-	server  *Server
-	group   int // the raft group; 0 on a single node
+	node    *Node
+	cluster clusterHooks // nil on a single node
+	group   int          // the raft group; 0 on a single node
 	broker  *broker.Broker
 	amqp    amqpmux.Mux
 	mqtt    *mqtt.Server
@@ -55,25 +52,17 @@ type term struct {
 	}
 }
 
-// broker returns the settings of the broker, except its login back ends.
-func (c *Config) broker() broker.Config {
-	queueType, _ := policy.ParseType(c.DefaultQueueType) // already validated
-	t := &c.Transactions
-	return broker.Config{
-		Data: c.Data, Sync: c.Sync, Direct: directWrites[c.DirectWrites], SegmentSize: c.SegmentSize, RetainBytes: c.RetainBytes,
-		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger, Logs: c.Cluster.Groups,
-		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
-		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
-		FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
-		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
-		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
-		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize,
-	}
+// clusterHooks is what a term needs from the member that runs it.
+type clusterHooks interface {
+	// extendAPI adds the cluster to the management API and the metrics of a group.
+	extendAPI(group int, api *admin.Config, pages *metrics.Config)
+	nodeNames() []string
+	passBridge(*frontend.Inside)
 }
 
 // openTerm opens the data folder as a broker. prepare runs before the MQTT sessions are loaded.
-func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) error) (_ *term, err error) {
-	t := &term{server: s, conns: &frontend.Group{Lobby: &s.lobby}}
+func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks, prepare func(*term) error) (_ *term, err error) {
+	t := &term{node: n, cluster: cluster, conns: &frontend.Group{Lobby: &n.lobby}}
 	if open.Groups != nil {
 		t.group = open.Groups.Own()
 	}
@@ -84,7 +73,7 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 			cancel()
 		}
 	}()
-	if open.Logins, err = cfg.Logins.steps(logins, s.logger); err != nil {
+	if open.Logins, err = cfg.Logins(logins, n.logger); err != nil {
 		return nil, err
 	}
 	if t.broker, err = broker.Open(open); err != nil {
@@ -92,7 +81,7 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 	}
 	t.bridges = t.newBridges(cfg)
 	if err = prepare(t); err == nil {
-		t.mqtt, err = mqtt.New(cfg.mqtt(), t.broker)
+		t.mqtt, err = mqtt.New(cfg.MQTT, t.broker)
 	}
 	if err != nil {
 		return nil, errors.Join(err, t.broker.Close())
@@ -105,20 +94,19 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 }
 
 // openAPI creates the management API and the metrics.
-func (t *term) openAPI(cfg *Config) {
-	s, m := t.server, monitor.New(t.broker)
+func (t *term) openAPI(cfg *Settings) {
+	n, m := t.node, monitor.New(t.broker)
 	m.WatchBridges(t.bridges.Links)
-	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
+	pages := metrics.Config{Broker: t.broker, Monitor: m, Version: n.version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
-		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
-		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest, Definitions: t.configuredDefinitions,
-		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
+		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool,
+		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest, Definitions: t.configuredDefinitions,
+		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
-	if in, ok := s.role.(*member); ok {
-		numbers.Cluster, numbers.Groups, numbers.Group, numbers.WithOthers = in.groups, in.groups.Count, t.group, t.withOtherTerms
-		api.Cluster, api.Groups, api.Group, api.SessionKeys = groupAPI{in.groups, t.group}, in.leaders, t.group, in.sessionKeys
+	if t.cluster != nil {
+		t.cluster.extendAPI(t.group, &api, &pages)
 	}
-	t.metrics = metrics.New(numbers)
+	t.metrics = metrics.New(pages)
 	api.Metrics = t.metrics
 	t.api = admin.New(api)
 }
@@ -126,31 +114,30 @@ func (t *term) openAPI(cfg *Config) {
 // logAccessWarnings logs what is unsafe about the users and their permissions.
 func (t *term) logAccessWarnings() {
 	for _, w := range t.broker.Access().Warnings() {
-		t.server.logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
+		t.node.logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
 	}
 }
 
 // configureClients sets the settings for new connections.
-func (t *term) configureClients(cfg *Config) {
-	front := frontend.NewConfig(t.broker, t.conns, t.server.logger)
-	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.server.proxiesListed()
-	amqp := cfg.amqp()
-	if m, ok := t.server.role.(*member); ok {
-		amqp.AMQP1.Nodes.Members = m.nodeNames
+func (t *term) configureClients(cfg *Settings) {
+	front := frontend.NewConfig(t.broker, t.conns, t.node.logger)
+	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.node.ports.ProxiesListed
+	amqp := *cfg.AMQP
+	if t.cluster != nil {
+		amqp.AMQP1.Nodes.Members = t.cluster.nodeNames
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.front, t.mu.amqp = &front, amqp
+	t.mu.front, t.mu.amqp = &front, &amqp
 }
 
 // reconfigure applies the settings that can change, unless the term is closing.
-func (t *term) reconfigure(cfg *Config) {
+func (t *term) reconfigure(cfg *Settings) {
 	if t.enter(&t.requests) {
 		defer t.requests.Done()
-		t.broker.SetLimits(access.NodeLimits(cfg.Limits), cfg.MemoryLimit, uint64(cfg.DiskFreeLimit))
+		t.broker.SetLimits(cfg.Broker.Limits, cfg.Broker.Alarms.Memory, cfg.Broker.Alarms.DiskFree)
 		t.configureClients(cfg)
-		hosts, _ := cfg.bridgeHosts() // already validated
-		t.bridges.SetHosts(hosts)
+		t.bridges.SetHosts(cfg.BridgeHosts)
 	}
 }
 
@@ -171,26 +158,15 @@ func (t *term) closing() bool {
 }
 
 // serve hands a connection to its front end. The caller must have entered t.clients.
-func (t *term) serve(of service, kind access.Listener, conn net.Conn) {
+func (t *term) serve(at Endpoint, conn net.Conn) {
 	t.mu.Lock()
 	front, amqp := t.mu.front, t.mu.amqp
 	t.mu.Unlock()
-	if of == serviceMQTT {
+	if at.MQTT {
 		t.mqtt.Serve(front, conn)
 	} else {
-		t.amqp.Serve(front, amqp, kind, conn)
+		t.amqp.Serve(front, amqp, at.Security, conn)
 	}
-}
-
-// nodeNames returns the names of the nodes that have joined the cluster, as clients see them.
-func (m *member) nodeNames() (names []string) {
-	status := m.groups.Status()
-	for _, p := range monitor.Peers(&status) {
-		if p.Role != api.RoleJoining {
-			names = append(names, monitor.NodePrefix+p.Name)
-		}
-	}
-	return names
 }
 
 // answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.
@@ -217,11 +193,11 @@ func (t *term) refuse() {
 	t.api.EndStreams()
 }
 
-// endRequests waits for the requests in progress, and closes the connections of those that take longer than requestGrace. Their
+// endRequests waits for the requests in progress, and closes the connections of those that take longer than RequestGrace. Their
 // handlers may still be running when it returns; they count among the clients.
 func (t *term) endRequests() {
 	t.refuse()
-	defer time.AfterFunc(requestGrace, t.cut).Stop()
+	defer time.AfterFunc(RequestGrace, t.cut).Stop()
 	t.clients.Go(func() {
 		t.requests.Wait()
 		t.cut()
@@ -241,4 +217,10 @@ func (t *term) close() error {
 	t.mqtt.Wait()
 	t.cut()
 	return t.broker.Close()
+}
+
+// countMQTT returns the MQTT counts for the metrics.
+func (t *term) countMQTT() metrics.MQTT {
+	away, connected := t.mqtt.Sessions()
+	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
 }

@@ -1,0 +1,65 @@
+package role
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+)
+
+// Settings are the server's validated configuration. They are immutable; a reload replaces them as a whole.
+type Settings struct {
+	// Broker is the template for each term's broker. It lacks the auth backends and the cluster.
+	Broker broker.Config
+	// Logins creates the auth backends. Their requests are cancelled when the context ends.
+	Logins      func(context.Context, *slog.Logger) ([]access.Step, error)
+	MemoryLimit int64 // in bytes; 0 means none
+
+	AMQP         *amqpmux.Config
+	MQTT         mqtt.Config
+	StallTimeout time.Duration
+	BridgeHosts  bridge.Hosts
+
+	PathPrefix       string
+	MetricsPerObject bool
+	LogTool          admin.LogTool
+	// Shared returns the settings that should be equal on all nodes of a cluster, by flag name.
+	Shared func() map[string]string
+}
+
+// Cluster is server.ClusterConfig with its peers parsed. A reload does not change it.
+type Cluster struct {
+	Name                            string // this node's, among Peers
+	Peers                           []peer.Address
+	SecretFile, Listen              string
+	Groups                          int
+	ElectionTimeout, RebalanceAfter time.Duration
+}
+
+// Ports is what a node needs from the server's open ports.
+type Ports struct {
+	// Listeners and Certificates are shown by the management API.
+	Listeners    func() []admin.Listener
+	Certificates func() []monitor.Certificate
+	// ProxiesListed is set if only trusted proxies can send a PROXY header.
+	ProxiesListed bool
+	// AdmitRequest keeps new connections from displacing that of a request, until ended is called.
+	AdmitRequest func(*http.Request) (ended func())
+	// NewHTTPServer returns a server with the limits of the API's port.
+	NewHTTPServer func(http.HandlerFunc) *http.Server
+}
+
+// Endpoint describes the port that a client has connected to. The zero value is AMQP without TLS.
+type Endpoint struct {
+	MQTT     bool
+	Security access.Listener
+}
