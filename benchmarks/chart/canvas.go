@@ -7,8 +7,10 @@ import (
 	"io"
 	"math"
 
+	"codeberg.org/go-fonts/liberation/liberationsansbold"
+	"codeberg.org/go-fonts/liberation/liberationsansregular"
+	"golang.org/x/image/font/opentype"
 	"gonum.org/v1/plot/font"
-	"gonum.org/v1/plot/font/liberation"
 	"gonum.org/v1/plot/text"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
@@ -64,7 +66,14 @@ func faint(i int) color.Color {
 
 // write draws a page and writes it.
 func write(w io.Writer, format Format, width, height vg.Length, paint func(*canvas)) error {
-	fonts := text.Plain{Fonts: font.NewCache(liberation.Collection())}
+	fonts := text.Plain{Fonts: font.NewCache(nil)}
+	for bold, file := range map[bool][]byte{false: liberationsansregular.TTF, true: liberationsansbold.TTF} {
+		face, err := opentype.Parse(file)
+		if err != nil {
+			return err
+		}
+		fonts.Fonts.Add(font.Collection{{Font: style{bold: bold}.font(), Face: face}})
+	}
 	page := func(c vg.CanvasSizer) {
 		p := &canvas{draw.New(c), height, fonts}
 		p.fill(ink(paper), 0, 0, width, height)
@@ -133,11 +142,15 @@ func (c *canvas) words(s style, x, y vg.Length, words string) {
 }
 
 func (c *canvas) textStyle(s style) draw.TextStyle {
+	return draw.TextStyle{Color: s.col, Font: s.font(), Handler: c.fonts}
+}
+
+func (s style) font() font.Font {
 	f := font.Font{Typeface: "Liberation", Variant: "Sans", Size: s.size}
 	if s.bold {
 		f.Weight = 3 // golang.org/x/image/font.WeightBold
 	}
-	return draw.TextStyle{Color: s.col, Font: f, Handler: c.fonts}
+	return f
 }
 
 // width is how wide words are.
