@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -291,30 +292,9 @@ func (e *explanation) died(p *past) {
 		}
 		cursor := p.reader.Cursor(event.Successor)
 		if cursor.Next() && cursor.LSN() == event.Successor {
-			e.deaths[event.Successor] = deathReason(cursor.Record())
+			letter, _ := message.Stored(cursor.Record()) // a malformed one has no headers
+			e.deaths[event.Successor] = message.DeathReason(&letter.Header)
 		}
 		cursor.Close()
 	}
-}
-
-// deathReason is why the message died that a record is the successor of, by its newest death; empty if it has none.
-func deathReason(r segment.Record) string {
-	p, err := r.Publish()
-	if err != nil {
-		return ""
-	}
-	header, err := amqp.ParseHeader(p.Header)
-	if err != nil {
-		return ""
-	}
-	table, _ := header.Headers()
-	value, _, err := table.Lookup("x-death")
-	deaths, ok := value.Array()
-	if err != nil || !ok || !deaths.Next() {
-		return ""
-	}
-	death, _ := deaths.Value().Table()
-	reason, _, _ := death.Lookup("reason")
-	text, _ := reason.Longstr()
-	return string(text)
 }

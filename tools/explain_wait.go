@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -40,23 +40,8 @@ func retriesText(run []history.Event, out terminal.Terminal) string {
 
 // groupOf returns the x-group-id header of a message, or "" if it has none.
 func groupOf(r segment.Record) string {
-	p, err := r.Publish()
-	if err != nil {
-		return ""
-	}
-	header, err := amqp.ParseHeader(p.Header)
-	if err != nil {
-		return ""
-	}
-	table, _ := header.Headers()
-	value, _, _ := table.Lookup("x-group-id")
-	if n, ok := value.Int(); ok {
-		return fmt.Sprint(n)
-	}
-	if text, ok := value.Longstr(); ok {
-		return string(text)
-	}
-	return ""
+	group, _ := message.KeyValue(nil, r, message.HeaderGroupID)
+	return string(group)
 }
 
 // groupRetries collects the retries that hold back a group, to find those that delayed the explained message. The log does not say which

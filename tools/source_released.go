@@ -5,6 +5,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -14,7 +15,7 @@ import (
 // if messages are wanted as they were published.
 func (s *logSource) isReleased(m *archive.Message, due int64, queue segment.QueueID, held *heldMessages) bool {
 	if due == 0 {
-		return m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) != 0 && bytes.Contains(m.Header, []byte("x-opt-delivery-time"))
+		return m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) != 0 && bytes.Contains(m.Header, []byte(message.HeaderDeliveryTime))
 	}
 	if held == nil || due <= s.now.UnixMilli() {
 		return false

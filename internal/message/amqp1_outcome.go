@@ -14,12 +14,12 @@ import (
 // change a message's properties or routing.
 func OutcomeAnnotations(added wire.Value) []byte {
 	section := append(wire.AppendDescriptor(nil, wire.CodeMessageAnnotations), added...)
-	_, validTime := added.Lookup(headerDeliveryTime).Int()
+	_, validTime := added.Lookup(HeaderDeliveryTime).Int()
 	return withoutKeys(section, func(name []byte) bool {
 		switch string(name) {
-		case annotationCopies, annotationHeaders, headerDeaths, headerNative, headerDeliveryDelay, routingkey.TopicHeader:
+		case annotationCopies, annotationHeaders, headerDeaths, headerNative, HeaderDeliveryDelay, routingkey.TopicHeader:
 			return true
-		case headerDeliveryTime:
+		case HeaderDeliveryTime:
 			return !validTime
 		}
 		return isBrokers(name) || hasPrefix(name, "x-basic-") || sections.IsHeader(name)
@@ -29,7 +29,7 @@ func OutcomeAnnotations(added wire.Value) []byte {
 // DueOf returns the time before which an outcome's annotations ask that the message not be delivered again, or 0 (A1-OUT-17). It is at most
 // ten years after now.
 func DueOf(added wire.Value, now int64) int64 {
-	if due, _ := added.Lookup(headerDeliveryTime).Int(); due > now {
+	if due, _ := added.Lookup(HeaderDeliveryTime).Int(); due > now {
 		return min(due, now+maxExpiration)
 	}
 	return 0

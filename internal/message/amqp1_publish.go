@@ -256,7 +256,7 @@ func (c *conversion) annotation(name []byte, v wire.Value) error {
 	switch string(name) {
 	case annotationCopies:
 		return c.copies(v)
-	case headerDeliveryTime, headerDeliveryDelay:
+	case HeaderDeliveryTime, HeaderDeliveryDelay:
 		return c.schedule(name, v)
 	case annotationType:
 		c.kind = c.short(v, sections.Annotations)
@@ -313,7 +313,7 @@ func (c *conversion) schedule(name []byte, v wire.Value) error {
 		return nil
 	}
 	ms, ok := v.Int()
-	switch isTime := string(name) == headerDeliveryTime; {
+	switch isTime := string(name) == HeaderDeliveryTime; {
 	case isTime && !ok:
 		return wire.Errorf(wire.InvalidField, "the annotation %s must be a timestamp or a long with milliseconds since 1970, not %s", name, v.Kind())
 	case !isTime && (!ok || v.Kind() == wire.KindTimestamp):

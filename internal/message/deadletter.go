@@ -198,14 +198,17 @@ func circle(header amqp.Value, queue string) bool {
 }
 
 // DeathReason returns the latest reason in the x-death header, or "".
-func DeathReason(h *amqp.Header) string {
+func DeathReason(h *amqp.Header) string { return string(LastDeath(h, "reason").Data) }
+
+// LastDeath returns a field of the latest entry in the x-death header, or the zero Value.
+func LastDeath(h *amqp.Header, field string) amqp.Value {
 	headers, _ := h.Headers()
-	value, _, _ := headers.Lookup("x-death")
+	value, _, _ := headers.Lookup(headerDeaths)
 	deaths, ok := value.Array()
 	if !ok || !deaths.Next() {
-		return ""
+		return amqp.Value{}
 	}
 	last, _ := deaths.Value().Table()
-	reason, _, _ := last.Lookup("reason")
-	return string(reason.Data)
+	value, _, _ = last.Lookup(field)
+	return value
 }

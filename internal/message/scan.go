@@ -19,7 +19,7 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 		switch string(s.Key()) {
 		case HeaderCopies, HeaderBlindCopies:
 			copies = true
-		case headerDeliveryTime, headerDeliveryDelay:
+		case HeaderDeliveryTime, HeaderDeliveryDelay:
 			scheduled = true
 		case HeaderSequence:
 			m.Sequenced = true

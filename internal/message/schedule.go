@@ -9,8 +9,8 @@ import (
 
 // The headers that schedule a message. They have the names of AMQP 1.0's annotations.
 const (
-	headerDeliveryTime  = "x-opt-delivery-time"
-	headerDeliveryDelay = "x-opt-delivery-delay"
+	HeaderDeliveryTime  = "x-opt-delivery-time"
+	HeaderDeliveryDelay = "x-opt-delivery-delay"
 )
 
 // CheckSchedule sets Due from the headers of a new message. Errors are *refusal.Error.
@@ -23,9 +23,9 @@ func (m *Message) CheckSchedule() error {
 	var at, delay amqp.Value
 	for s := table.Scan(); s.Next(); {
 		switch string(s.Key()) {
-		case headerDeliveryTime:
+		case HeaderDeliveryTime:
 			at = s.Value()
-		case headerDeliveryDelay:
+		case HeaderDeliveryDelay:
 			delay = s.Value()
 		}
 	}
@@ -46,7 +46,7 @@ func (m *Message) ScheduleTransferred(ticket amqp.Ticket) {
 		return
 	}
 	table, _ := m.Header.Headers()
-	if at, found, _ := table.Lookup(headerDeliveryTime); found {
+	if at, found, _ := table.Lookup(HeaderDeliveryTime); found {
 		_ = m.schedule(at, amqp.Value{})
 	}
 }
@@ -61,9 +61,9 @@ func (m *Message) schedule(at, delay amqp.Value) error {
 }
 
 func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
-	name, expected, value := headerDeliveryTime, "an integer with milliseconds since 1970", at
+	name, expected, value := HeaderDeliveryTime, "an integer with milliseconds since 1970", at
 	if at.Type == 0 {
-		name, expected, value = headerDeliveryDelay, "an integer with milliseconds", delay
+		name, expected, value = HeaderDeliveryDelay, "an integer with milliseconds", delay
 	}
 	ms, ok := value.Int()
 	if text, isText := value.Longstr(); isText && m.FromMQTT() { // MQTT's user properties can only be strings
@@ -98,8 +98,8 @@ func WithDeliveryTime(stored []byte, due int64) []byte {
 		return stored
 	}
 	table, _ := header.Headers()
-	if _, found, err := table.Lookup(headerDeliveryTime); found || err != nil {
+	if _, found, err := table.Lookup(HeaderDeliveryTime); found || err != nil {
 		return stored
 	}
-	return header.AppendWithHeaders(nil, amqp.AppendField(table[:len(table):len(table)], headerDeliveryTime, due))
+	return header.AppendWithHeaders(nil, amqp.AppendField(table[:len(table):len(table)], HeaderDeliveryTime, due))
 }

@@ -66,12 +66,8 @@ func (b *BranchRecord) Message() (p segment.Publish, flags segment.Flags, queues
 
 // ExplainHeld is [Topology.Explain] for the message that record r holds.
 func (t *Topology) ExplainHeld(r segment.Record, b *BranchRecord) (router.Explanation[*Queue], error) {
-	header, err := amqp.ParseHeader(b.Header)
-	if err != nil {
-		return router.Explanation[*Queue]{}, err
-	}
-	keys := amqp.Keys(b.Keys)
-	return t.route(r.VHost(), keys.Exchange(), keys, &header, segment.Flags(b.Flags), b.Body, r.Time())
+	p, flags, _ := b.Message()
+	return t.routeStored(r.VHost(), amqp.Keys(p.Keys).Exchange(), &p, flags, r.Time())
 }
 
 // branch follows the transactions that acknowledge the story's message. A commit needs no event, because its batch has the ack.

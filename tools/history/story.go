@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -190,15 +191,8 @@ func carriedFrom(r segment.Record, header *amqp.Header) (queue string, ok bool) 
 		n, isInt := delay.Int()
 		return "", err == nil && isInt && n < 0
 	}
-	deaths, _, err := table.Lookup("x-death")
-	array, isArray := deaths.Array()
-	if err != nil || !isArray || !array.Next() {
-		return "", false
-	}
-	death, _ := array.Value().Table()
-	name, _, err := death.Lookup("queue")
-	text, isText := name.Longstr()
-	return string(text), err == nil && isText
+	name, ok := message.LastDeath(header, "queue").Longstr()
+	return string(name), ok
 }
 
 func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *Topology) {

@@ -3,6 +3,7 @@ package republish
 import (
 	"strconv"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -17,7 +18,7 @@ func convertMQTT(header *amqp.Header) (amqp.Header, error) {
 	if topic := routingkey.ExactTopic(header); topic != "" {
 		added, removed = amqp.AppendField(added, routingkey.TopicHeader, topic), append(removed, routingkey.TopicHeader)
 	}
-	for _, name := range []string{headerDelay, headerDue} {
+	for _, name := range []string{message.HeaderDeliveryDelay, message.HeaderDeliveryTime} {
 		value, _, _ := table.Lookup(name)
 		text, _ := value.Longstr()
 		if ms, err := strconv.ParseInt(string(text), 10, 64); err == nil {

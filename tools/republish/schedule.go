@@ -4,34 +4,29 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
-)
-
-// The headers that schedule a message. If it has both, the time wins.
-const (
-	headerDelay = "x-opt-delivery-delay"
-	headerDue   = "x-opt-delivery-time"
 )
 
 // keepDueTime adds a delivery time to a message that has only a delivery delay, which would otherwise start again. It appends the new
 // content header to dst and parses it into header. Other messages leave both unchanged.
 func keepDueTime(dst []byte, m *archive.Message, header *amqp.Header) ([]byte, error) {
 	table, _ := header.Headers()
-	value, _, _ := table.Lookup(headerDelay)
+	value, _, _ := table.Lookup(message.HeaderDeliveryDelay)
 	delay, _ := value.Int()
 	if delay <= 0 {
 		return dst, nil
 	}
-	if _, hasTime, _ := table.Lookup(headerDue); hasTime {
+	if _, hasTime, _ := table.Lookup(message.HeaderDeliveryTime); hasTime {
 		return dst, nil
 	}
 	var due int64 // a message that has been delivered, moved or dead-lettered has had its delay
 	if !m.Time.IsZero() && m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0 {
 		due = m.Time.UnixMilli() + min(delay, segment.MaxWaitTime)
 	}
-	dst = header.AppendWithHeaders(dst, amqp.AppendField(table[:len(table):len(table)], headerDue, due))
+	dst = header.AppendWithHeaders(dst, amqp.AppendField(table[:len(table):len(table)], message.HeaderDeliveryTime, due))
 	parsed, err := amqp.ParseHeader(dst)
 	if err != nil {
 		return dst, fmt.Errorf("its headers: %w", err)
@@ -51,6 +46,6 @@ func (s *Sender) withDue(ticket amqp.Ticket, m *archive.Message, queue string) a
 // wouldWaitAgain reports whether an ordinary publish would schedule a message that has finished waiting.
 func (s *Sender) wouldWaitAgain(m *archive.Message, header *amqp.Header) bool {
 	table, _ := header.Headers()
-	_, hasTime, _ := table.Lookup(headerDue)
+	_, hasTime, _ := table.Lookup(message.HeaderDeliveryTime)
 	return hasTime && s.withDue(amqp.TicketToExchange, m, "")&amqp.TicketDue != 0
 }

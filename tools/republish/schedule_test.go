@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -16,10 +17,10 @@ func TestADelayDoesNotStartAgain(t *testing.T) {
 		headers amqp.Table
 		want    any
 	}{
-		"from the log":   {archive.Message{Time: published}, amqp.Table{headerDelay: int32(500)}, int64(1_000_500)},
-		"from a queue":   {archive.Message{}, amqp.Table{headerDelay: int32(500)}, int64(0)},
-		"dead letter":    {archive.Message{Time: published, Flags: segment.FlagDeadLettered}, amqp.Table{headerDelay: int32(500)}, int64(0)},
-		"with a time":    {archive.Message{Time: published}, amqp.Table{headerDelay: int32(500), headerDue: int64(7)}, int64(7)},
+		"from the log":   {archive.Message{Time: published}, amqp.Table{message.HeaderDeliveryDelay: int32(500)}, int64(1_000_500)},
+		"from a queue":   {archive.Message{}, amqp.Table{message.HeaderDeliveryDelay: int32(500)}, int64(0)},
+		"dead letter":    {archive.Message{Time: published, Flags: segment.FlagDeadLettered}, amqp.Table{message.HeaderDeliveryDelay: int32(500)}, int64(0)},
+		"with a time":    {archive.Message{Time: published}, amqp.Table{message.HeaderDeliveryDelay: int32(500), message.HeaderDeliveryTime: int64(7)}, int64(7)},
 		"without a wait": {archive.Message{Time: published}, amqp.Table{"other": true}, nil},
 	} {
 		header, err := amqp.ParseHeader(amqp.AppendHeader(nil, 0, &amqp.Properties{Headers: c.headers, MessageID: "m"}))
@@ -29,7 +30,7 @@ func TestADelayDoesNotStartAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p, err := header.Properties(); err != nil || p.Headers[headerDue] != c.want || p.MessageID != "m" {
+		if p, err := header.Properties(); err != nil || p.Headers[message.HeaderDeliveryTime] != c.want || p.MessageID != "m" {
 			t.Errorf("%s: got %+v, %v; want the time %v", name, p, err, c.want)
 		}
 	}

@@ -3,6 +3,7 @@ package republish
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
 )
@@ -48,6 +49,6 @@ func copies(header *amqp.Header) bool {
 // messages from MQTT and messages from other brokers can have it.
 func namesTransaction(header *amqp.Header) bool {
 	table, _ := header.Headers()
-	_, found, _ := table.Lookup("x-transaction-id")
+	_, found, _ := table.Lookup(message.HeaderTransactionID)
 	return found
 }

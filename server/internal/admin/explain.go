@@ -35,7 +35,8 @@ func explainRoute(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	inquiry := state.Inquiry{Subject: &message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header, Body: [][]byte{payload}}}
+	var inquiry state.Inquiry
+	inquiry.Subject = &message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header, Body: [][]byte{payload}}
 	inquiry.Init()
 	inquiry.Message.Exchange, inquiry.Message.Key, inquiry.Message.Delayed = []byte(x.Name), []byte(key), inquiry.Delayed
 	inquiry.Message.ExtraKeys = r.topicKeys(x.Name, key)
