@@ -22,7 +22,8 @@ type Deduplication struct {
 }
 
 const (
-	defaultKeyHeader = "x-deduplication-header"
+	// DefaultKeyHeader holds a message's key unless the settings name another header.
+	DefaultKeyHeader = "x-deduplication-header"
 	// defaultCacheSize is LavinMQ's. Here it applies only to exchanges that have no other limit.
 	defaultCacheSize = 128
 )
@@ -35,7 +36,7 @@ func (d *Deduplication) KeyHeader() string {
 	case d.Header.OK:
 		return d.Header.Value
 	}
-	return defaultKeyHeader
+	return DefaultKeyHeader
 }
 
 // deduplicationSetting is an argument and, without its "x-", a policy key.

@@ -3,6 +3,8 @@ package history
 import (
 	"reflect"
 
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -29,31 +31,25 @@ func (t *Topology) Deduplicates(vhost uint32) bool {
 	return false
 }
 
-// The policy keys that turn on deduplication. With "x-" they are arguments.
-const (
-	deduplicateIDs     = "deduplicate-ids"
-	deduplicateHeaders = "message-deduplication"
-)
-
 // MayDeduplicate reports whether an existing queue, or the exchange before it, may drop a message if it is published again.
 func (t *Topology) MayDeduplicate(q *Queue, exchange string, header *amqp.Header) bool {
 	v := t.hosts[q.VHost]
-	has := func(key string) bool { return q.Arguments["x-"+key] != nil || v.policies.setting(key, q) != "" }
-	if header.Has(amqp.PropertyMessageID) && has(deduplicateIDs) || HasDeduplicationHeaders(header) {
-		return true
-	}
-	x, found := v.router.Exchange(exchange)
-	return header.Has(amqp.PropertyHeaders) && (has(deduplicateHeaders) || found && x.Arguments["x-deduplication-header"] != nil)
+	settings, _ := v.queueSettings(q)
+	x, _ := v.router.Exchange(exchange)
+	_, applied := v.policies.EffectiveExchange(x.Name, nil)
+	return header.Has(amqp.PropertyMessageID) && settings.Deduplication.IDs.OK || HasDeduplicationHeaders(header) ||
+		hasHeader(header, settings.Deduplication.KeyHeader()) || hasHeader(header, policy.ExchangeDeduplication(&x, &applied).Header)
 }
 
 // HasDeduplicationHeaders reports whether a message has a producer and a sequence number, or the default header for deduplication.
 func HasDeduplicationHeaders(header *amqp.Header) bool {
+	return hasHeader(header, message.HeaderProducer) && hasHeader(header, message.HeaderSequence) || hasHeader(header, policy.DefaultKeyHeader)
+}
+
+func hasHeader(header *amqp.Header, name string) bool {
 	table, _ := header.Headers()
-	has := func(name string) bool {
-		_, found, _ := table.Lookup(name)
-		return found
-	}
-	return has("x-producer") && has("x-sequence") || has("x-deduplication-header")
+	_, found, _ := table.Lookup(name)
+	return found && name != ""
 }
 
 // HoldsKeys reports whether the queue is a hidden one for deduplication. Its records are keys and notes, not messages.

@@ -357,3 +357,18 @@ func TestADeletedQueueNamesThePolicyThatLetItExpire(t *testing.T) {
 		t.Errorf("the policy is %q", got)
 	}
 }
+
+func TestOverriddenPolicyDoesNotExpireAQueue(t *testing.T) {
+	l := newLog(t)
+	l.catalogue(host())
+	for priority, key := range []string{"expires", "max-length"} {
+		l.change(amqp.Table{"op": "policy.put", "vhost": int64(1), "policy": amqp.Table{
+			"name": key, "pattern": "^q$", "apply_to": "queues", "priority": int64(priority), "operator": false, "definition": amqp.Table{key: int64(1)},
+		}})
+	}
+	id := l.change(queueOf("q", 0, true))
+	l.change(amqp.Table{"op": "queue.delete", "vhost": int64(1), "name": "q", "id": int64(id), "removed": ""})
+	if got := l.topology.Queue(segment.QueueID(id)).ExpiryPolicy; got != "" {
+		t.Errorf("the policy is %q", got)
+	}
+}

@@ -39,7 +39,7 @@ type Queue struct {
 	Deleted Moment
 	// DeletedBy is the user who deleted it; empty if the broker did, or the log does not say.
 	DeletedBy string
-	// ExpiryPolicy names a policy with the key expires that matched the queue when the broker deleted it.
+	// ExpiryPolicy names a policy with the key expires that applied to the queue when the broker deleted it.
 	ExpiryPolicy string
 	// Bound are the bindings that led to the queue when it was deleted.
 	Bound []router.Binding

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -16,7 +17,7 @@ type vhost struct {
 	id       uint32
 	name     string
 	router   *router.Router[*Queue]
-	policies policies
+	policies policy.Set
 	keepers  map[*Queue]struct{} // exchanges' own queues
 	oldest   segment.QueueID     // of all its queues that were seen; 0 is none
 }
@@ -57,7 +58,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
 		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil {
 			if q.DeletedBy = schema.Optional[string](f, "by"); q.DeletedBy == "" && f.Has("removed") { // a restart lists no messages
-				q.ExpiryPolicy = v.policies.setting("expires", q)
+				q.ExpiryPolicy = v.expiryPolicy(q)
 			}
 		}
 	case schema.DeclareHolding:
@@ -79,11 +80,10 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		v.dropKeepers()
 	case schema.PutPolicy:
 		if table := schema.Field[amqp.Table](f, "policy"); f.Err == nil {
-			err = v.policies.put(table)
-			v.applyPolicies()
+			err = v.putPolicy(table)
 		}
 	case schema.DeletePolicy:
-		v.policies.remove(f.Text("name"), f.Flag("operator"))
+		v.policies.Delete(f.Text("name"), f.Flag("operator"))
 		v.applyPolicies()
 	}
 	if schema.Superseded(err) {
@@ -97,7 +97,7 @@ func (v *vhost) declareExchange(f *schema.Fields) error {
 	if f.Err != nil {
 		return nil
 	}
-	x.Alternate, x.Delays = v.policies.exchange(x.Name)
+	x.Alternate, x.Delays = v.exchangePolicy(x.Name)
 	_, err := v.router.Declare(x)
 	return err
 }
@@ -144,25 +144,6 @@ func (v *vhost) dropKeepers() {
 		if _, ok := v.router.Exchange(q.Name); !ok {
 			delete(v.keepers, q)
 			v.topology.retire(q)
-		}
-	}
-}
-
-// applyPolicies gives all exchanges what policies have for them now.
-func (v *vhost) applyPolicies() {
-	var all []router.Exchange
-	for x := range v.router.Exchanges() {
-		if x.Name != "" { // it has no settings (ROUTE-05)
-			all = append(all, x)
-		}
-	}
-	for _, x := range all {
-		alternate, delays := v.policies.exchange(x.Name)
-		if x.Alternate != alternate {
-			_ = v.router.SetAlternate(x.Name, alternate) // it exists
-		}
-		if x.Delays != delays {
-			_ = v.router.SetDelays(x.Name, delays)
 		}
 	}
 }
