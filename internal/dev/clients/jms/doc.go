@@ -9,10 +9,7 @@
 //
 // # Transcripts
 //
-// A line is a frame: the number of the connection, a dot, the channel, ">" from the client or "<" from the broker, and the frame's values.
-//
-//	1.1 > detach(handle=0 closed=true)
-//
+// Package transcript describes the format and the replay. A line is a frame, and the broker's frames must keep their order within a link.
 // The client's lines encode to exactly the bytes that it sent.
 //
 //	7  "text"  :symbol  b"binary"     uint, string, symbol, binary
@@ -25,9 +22,4 @@
 //	${1}                              the first transaction id or random name that the broker generated
 //
 // The broker's lines lack the fields that are false or depend on timing or the build, and have one disposition for each delivery.
-//
-// # Replay
-//
-// The test sends a client's line when all broker's lines above it have arrived. The broker's frames must keep their order within a link,
-// but not between links.
 package jms

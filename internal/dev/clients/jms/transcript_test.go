@@ -1,56 +1,37 @@
 package jms
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/dev/transcript"
 )
 
-// A line of a transcript is a frame or a protocol header.
-type line struct {
-	conn       int
-	channel    uint16
-	fromClient bool
-	text       string
-}
-
-func (l line) String() string {
-	direction := "<"
-	if l.fromClient {
-		direction = ">"
-	}
-	return fmt.Sprintf("%d.%d %s %s", l.conn, l.channel, direction, l.text)
-}
-
-func parseLine(text string) (l line, err error) {
-	var direction string
-	if _, err := fmt.Sscanf(text, "%d.%d %s", &l.conn, &l.channel, &direction); err != nil {
-		return l, err
-	}
-	l.fromClient = direction == ">"
-	_, l.text, _ = strings.Cut(text, direction+" ")
-	return l, nil
+// A translator is the [transcript.Protocol] of AMQP 1.0.
+type translator struct {
+	start     int64    // time of the client's first protocol header, in Unix milliseconds
+	generated []string // the values of ${1}, ${2} and so on
 }
 
 var linkOrDelivery = regexp.MustCompile(`[( ](handle|first)=\d+`)
 
-// lane names the frames that must keep their order: those of one link, the dispositions of one delivery, or the rest of a channel's.
-func (l line) lane() string {
-	return fmt.Sprint(l.conn, ".", l.channel, linkOrDelivery.FindString(l.text))
-}
+// Lane separates the frames of each link, the dispositions of each delivery, and the channel's other frames.
+func (*translator) Lane(text string) string { return linkOrDelivery.FindString(text) }
 
 const (
 	headerSize     = 8
 	protocolHeader = "AMQP %d %d %d %d"
 )
 
-// readFrame reads a frame or a protocol header.
-func readFrame(r io.Reader) ([]byte, error) {
+func (*translator) ReadFrame(r io.Reader) ([]byte, error) {
 	frame := make([]byte, headerSize)
 	if _, err := io.ReadFull(r, frame); err != nil || isProtocolHeader(frame) {
 		return frame, err
@@ -62,27 +43,22 @@ func readFrame(r io.Reader) ([]byte, error) {
 
 func isProtocolHeader(frame []byte) bool { return string(frame[:4]) == "AMQP" }
 
-// A translator converts between the frames of one run of a scenario and lines that are the same in every run.
-type translator struct {
-	start     int64    // Unix milliseconds
-	generated []string // what ${1}, ${2} and so on stand for
-}
-
 var generatedValue = regexp.MustCompile(`declared\(txn-id=(b"(?:[^"\\]|\\.)*")|address="[^"]*amq\.dyn-[^"]*([\w-]{22})"`)
 
-// lines returns no line for a heartbeat or for the broker's update of a session window, and several for its disposition of a range.
-func (t *translator) lines(conn int, fromClient bool, frame []byte) []line {
+// Decode returns no line for a heartbeat or for the broker's update of a session window, and several for its disposition of a range.
+func (t *translator) Decode(conn int, fromClient bool, frame []byte) ([]transcript.Line, error) {
+	t.start = cmp.Or(t.start, time.Now().UnixMilli())
 	if isProtocolHeader(frame) {
-		return []line{{conn, 0, fromClient, fmt.Sprintf(protocolHeader, frame[4], frame[5], frame[6], frame[7])}}
+		return []transcript.Line{{Conn: conn, FromClient: fromClient, Text: fmt.Sprintf(protocolHeader, frame[4], frame[5], frame[6], frame[7])}}, nil
 	}
 	bodies := [][]byte{frame[headerSize:]}
 	if len(bodies[0]) == 0 {
-		return nil
+		return nil, nil
 	}
 	if !fromClient {
 		bodies = normalize(bodies[0])
 	}
-	var lines []line
+	var lines []transcript.Line
 	for _, body := range bodies {
 		text := formatter{start: t.start, broker: !fromClient}.values(body)
 		if found := generatedValue.FindStringSubmatch(text); found != nil && !slices.Contains(t.generated, found[1]+found[2]) {
@@ -95,9 +71,14 @@ func (t *translator) lines(conn int, fromClient bool, frame []byte) []line {
 			}
 			text = strings.ReplaceAll(text, field+value, field+variable(i))
 		}
-		lines = append(lines, line{conn, binary.BigEndian.Uint16(frame[6:]), fromClient, text})
+		lines = append(lines, transcript.Line{Conn: conn, Channel: binary.BigEndian.Uint16(frame[6:]), FromClient: fromClient, Text: text})
 	}
-	return lines
+	if fromClient {
+		if again, err := t.Encode(lines[0]); err != nil || !bytes.Equal(again, frame) {
+			return lines, fmt.Errorf("the notation cannot express it: %v\n%s\nencoded %x", err, lines[0], again)
+		}
+	}
+	return lines, nil
 }
 
 func variable(i int) string { return fmt.Sprintf("${%d}", i+1) }
@@ -119,14 +100,14 @@ func normalize(body []byte) (bodies [][]byte) {
 	return [][]byte{body}
 }
 
-// frame encodes a client's line.
-func (t *translator) frame(l line) ([]byte, error) {
-	if strings.HasPrefix(l.text, "AMQP") {
+func (t *translator) Encode(l transcript.Line) ([]byte, error) {
+	t.start = cmp.Or(t.start, time.Now().UnixMilli())
+	if strings.HasPrefix(l.Text, "AMQP") {
 		header := []byte("AMQP....")
-		_, err := fmt.Sscanf(l.text, protocolHeader, &header[4], &header[5], &header[6], &header[7])
+		_, err := fmt.Sscanf(l.Text, protocolHeader, &header[4], &header[5], &header[6], &header[7])
 		return header, err
 	}
-	text := l.text
+	text := l.Text
 	for i, value := range t.generated {
 		text = strings.ReplaceAll(text, variable(i), value)
 	}
@@ -135,5 +116,5 @@ func (t *translator) frame(l line) ([]byte, error) {
 	if strings.HasPrefix(strings.TrimPrefix(text, "+"), "sasl-") {
 		frame[5] = 1
 	}
-	return append(binary.BigEndian.AppendUint16(frame, l.channel), body...), err
+	return append(binary.BigEndian.AppendUint16(frame, l.Channel), body...), err
 }

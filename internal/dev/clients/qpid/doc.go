@@ -14,16 +14,14 @@
 //
 // # Transcripts
 //
-// A line is a control or a command: the number of the connection, a dot, the channel, ">" from the client or "<" from the broker, and
-// the fields that are set. A client's line ends with the bytes that it sent, and only those are replayed.
+// Package transcript describes the format and the replay. A line is a control or a command, with the fields that are set.
+// A client's line ends with the bytes that it sent, and only those are replayed.
 //
 //	1.0 > TxCommit{} sync | 0f01001200010000000000000502010100
 //	1.0 < completed 7
 //
 // The broker's lines lack what depends on timing or the build. "completed" stands for the completion of one command with the sync bit.
 //
-// # Replay
-//
-// The test sends a client's line when all broker's lines above it have arrived. On each channel the broker's commands must keep their
-// order, since that gives them their ids. So a scenario must wait for a delivery before it asks for a result.
+// On each channel the broker's commands must keep their order, since that gives them their ids. So a scenario must wait for a delivery
+// before it asks for a result.
 package qpid

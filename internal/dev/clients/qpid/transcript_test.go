@@ -1,7 +1,9 @@
 package qpid
 
 import (
+	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"reflect"
@@ -9,121 +11,114 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/dev/transcript"
 )
 
-// A line of a transcript is a protocol header, a control or a command.
-type line struct {
-	conn       int
-	channel    uint16
-	fromClient bool
-	text       string
-	sent       string // the client's bytes
-}
-
+// beforeBytes separates the text of a client's line from the bytes that it sent.
 const beforeBytes = " | "
 
-func (l line) String() string {
-	if l.fromClient {
-		return fmt.Sprintf("%d.%d > %s%s%x", l.conn, l.channel, l.text, beforeBytes, l.sent)
-	}
-	return fmt.Sprintf("%d.%d < %s", l.conn, l.channel, l.text)
+// A translator is the [transcript.Protocol] of AMQP 0-10. It makes one line of all frames of an assembly.
+type translator struct {
+	streams  map[direction]*stream
+	sessions map[[2]int]*commands // by connection and channel
 }
 
-func parseLine(text string) (l line, err error) {
-	var direction string
-	if _, err := fmt.Sscanf(text, "%d.%d %s", &l.conn, &l.channel, &direction); err != nil {
-		return l, err
-	}
-	_, l.text, _ = strings.Cut(text, direction+" ")
-	if l.fromClient = direction == ">"; l.fromClient {
-		_, err = fmt.Sscanf(text[strings.LastIndex(text, beforeBytes)+len(beforeBytes):], "%x", &l.sent)
-	}
-	return l, err
-}
+func newTranslator() translator { return translator{map[direction]*stream{}, map[[2]int]*commands{}} }
 
-// lane names the broker's lines that must keep their order: a channel's completions, its controls, or its commands.
-func (l line) lane() string {
-	for _, kind := range []string{"completed", "Connection", "Session"} {
-		if strings.HasPrefix(l.text, kind) {
-			return fmt.Sprint(l.conn, ".", l.channel, kind)
-		}
-	}
-	return fmt.Sprint(l.conn, ".", l.channel)
+type direction struct {
+	conn       int
+	fromClient bool
 }
-
-const protocolHeader = "AMQP\x01\x01\x00\x0a"
 
 // A stream is one direction of a connection.
 type stream struct {
-	from      io.Reader
-	greeted   bool
 	assembler amqp010.Assembler
+	raw       []byte // the frames since the last complete assembly
 }
 
-func newStream(from io.Reader) *stream {
-	const limit = 1 << 20
-	return &stream{from: from, assembler: amqp010.Assembler{MaxSegmentSize: limit, MaxBodySize: limit, MaxPending: limit}}
-}
-
-// next reads the frames up to the end of an assembly. The assembly is nil for the protocol header.
-func (s *stream) next() (a *amqp010.Assembly, raw []byte, err error) {
-	if !s.greeted {
-		s.greeted, raw = true, make([]byte, len(protocolHeader))
-		_, err = io.ReadFull(s.from, raw)
-		return nil, raw, err
-	}
-	for a == nil && err == nil {
-		const sizeEnd = 4 // in a frame
-		frame := make([]byte, sizeEnd)
-		if _, err := io.ReadFull(s.from, frame); err != nil {
-			return nil, nil, err
-		}
-		frame = append(frame, make([]byte, max(0, int(binary.BigEndian.Uint16(frame[2:]))-sizeEnd))...)
-		if _, err = io.ReadFull(s.from, frame[sizeEnd:]); err == nil {
-			a, _, err = s.assembler.Next(frame)
-		}
-		raw = append(raw, frame...)
-	}
-	return a, raw, err
-}
-
-// A translator makes lines that are the same in every run of a scenario.
-type translator map[[2]int]*commands // by connection and channel
-
-// commands are those of the client in one session.
+// commands tracks the client's commands in one session.
 type commands struct {
 	next     uint32
 	awaiting []uint32 // have the sync bit and are not complete
 }
 
-func (t translator) lines(conn int, fromClient bool, a *amqp010.Assembly, raw []byte) ([]line, error) {
-	l := line{conn: conn, fromClient: fromClient}
-	if fromClient {
-		l.sent = string(raw)
+// Lane separates a channel's completions, its controls and its commands.
+func (translator) Lane(text string) string {
+	for _, kind := range []string{"completed", "Connection", "Session"} {
+		if strings.HasPrefix(text, kind) {
+			return kind
+		}
 	}
-	if a == nil {
-		l.text = fmt.Sprintf("%q", raw)
-		return []line{l}, nil
+	return ""
+}
+
+func (translator) ReadFrame(r io.Reader) ([]byte, error) {
+	const protocolHeaderSize = 8 // a frame is longer
+	frame := make([]byte, protocolHeaderSize)
+	if _, err := io.ReadFull(r, frame); err != nil || string(frame[:4]) == "AMQP" {
+		return frame, err
 	}
+	frame = append(frame, make([]byte, max(0, int(binary.BigEndian.Uint16(frame[2:]))-protocolHeaderSize))...)
+	_, err := io.ReadFull(r, frame[protocolHeaderSize:])
+	return frame, err
+}
+
+// Encode also decodes the line's bytes, to count the client's commands.
+func (t translator) Encode(l transcript.Line) ([]byte, error) {
+	sent, err := hex.DecodeString(l.Text[strings.LastIndex(l.Text, beforeBytes)+len(beforeBytes):])
+	for r := bytes.NewReader(sent); err == nil && r.Len() > 0; {
+		var frame []byte
+		if frame, err = t.ReadFrame(r); err == nil {
+			_, err = t.Decode(l.Conn, true, frame)
+		}
+	}
+	return sent, err
+}
+
+func (t translator) Decode(conn int, fromClient bool, frame []byte) (lines []transcript.Line, err error) {
+	const limit = 1 << 20
+	l, s := transcript.Line{Conn: conn, FromClient: fromClient}, t.streams[direction{conn, fromClient}]
+	if s == nil { // the frame is the protocol header
+		s = &stream{amqp010.Assembler{MaxSegmentSize: limit, MaxBodySize: limit, MaxPending: limit}, frame}
+		t.streams[direction{conn, fromClient}] = s
+		l.Text = fmt.Sprintf("%q", frame)
+		lines = append(lines, l)
+	} else {
+		s.raw = append(s.raw, frame...)
+		var a *amqp010.Assembly
+		if a, _, err = s.assembler.Next(frame); a == nil || err != nil {
+			return nil, err
+		}
+		lines, err = t.lines(l, a)
+	}
+	if fromClient && len(lines) > 0 {
+		lines[0].Text += beforeBytes + hex.EncodeToString(s.raw)
+	}
+	s.raw = nil
+	return lines, err
+}
+
+// lines describes an assembly in lines with the connection and direction of l.
+func (t translator) lines(l transcript.Line, a *amqp010.Assembly) ([]transcript.Line, error) {
 	m, sync, err := a.Decode()
 	if err != nil {
 		return nil, err
 	}
-	l.channel = a.Channel
-	key := [2]int{conn, int(a.Channel)}
-	if point, ok := m.(*amqp010.SessionCommandPoint); ok && fromClient {
-		t[key] = &commands{next: point.CommandID}
+	l.Channel = a.Channel
+	key := [2]int{l.Conn, int(a.Channel)}
+	if point, ok := m.(*amqp010.SessionCommandPoint); ok && l.FromClient {
+		t.sessions[key] = &commands{next: point.CommandID}
 	}
-	if c := t[key]; fromClient && a.Type == amqp010.SegmentCommand {
+	if c := t.sessions[key]; l.FromClient && a.Type == amqp010.SegmentCommand {
 		if sync {
 			c.awaiting = append(c.awaiting, c.next)
 		}
 		c.next++
 	}
-	if !fromClient {
+	if !l.FromClient {
 		switch m := m.(type) {
 		case *amqp010.SessionCompleted:
-			return t[key].complete(l, m.Commands), nil
+			return t.sessions[key].complete(l, m.Commands), nil
 		case *amqp010.SessionKnownCompleted, *amqp010.SessionFlush, *amqp010.ConnectionHeartbeat:
 			return nil, nil
 		case *amqp010.ConnectionStart:
@@ -134,25 +129,25 @@ func (t translator) lines(conn int, fromClient bool, a *amqp010.Assembly, raw []
 			m.Description = ""
 		}
 	}
-	if l.text = describe(reflect.ValueOf(m)); sync && fromClient {
-		l.text += " sync"
+	if l.Text = describe(reflect.ValueOf(m)); sync && l.FromClient {
+		l.Text += " sync"
 	}
 	if a.IsTransfer() {
 		var h amqp010.Header
-		if err = h.Decode(a.Header); !fromClient {
+		if err = h.Decode(a.Header); !l.FromClient {
 			h.Delivery.TTL.Value = 0
 		}
-		l.text += fmt.Sprintf(" %s %s %q", describe(reflect.ValueOf(h.Delivery)), describe(reflect.ValueOf(h.Message)), a.Body)
+		l.Text += fmt.Sprintf(" %s %s %q", describe(reflect.ValueOf(h.Delivery)), describe(reflect.ValueOf(h.Message)), a.Body)
 	}
-	return []line{l}, err
+	return []transcript.Line{l}, err
 }
 
 // complete returns a line like l for each awaited command in the set.
-func (c *commands) complete(l line, set amqp010.SequenceSet) (lines []line) {
+func (c *commands) complete(l transcript.Line, set amqp010.SequenceSet) (lines []transcript.Line) {
 	if c != nil {
 		c.awaiting = slices.DeleteFunc(c.awaiting, func(id uint32) bool {
 			if set.Contains(id) {
-				l.text = fmt.Sprint("completed ", id)
+				l.Text = fmt.Sprint("completed ", id)
 				lines = append(lines, l)
 			}
 			return set.Contains(id)
