@@ -1,6 +1,9 @@
 package refusal
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // Error is a refusal. Its text is RabbitMQ's where there is one: programs and people search for it.
 type Error struct {
@@ -36,3 +39,15 @@ func AtLimit(cause Cause, format string, args ...any) *Error {
 
 // Error implements error.
 func (e *Error) Error() string { return e.Text }
+
+// DiskFullText tells a client that the log had no room for its request.
+const DiskFullText = "the broker's disk is full; the operation was not stored"
+
+// TextOf returns the text of the refusal in err's chain. Any other error may name files or nodes, so it gets a fixed text, and the caller
+// must log it.
+func TextOf(err error) string {
+	if why, ok := errors.AsType[*Error](err); ok {
+		return why.Text
+	}
+	return "internal error; the broker's log has the details"
+}

@@ -110,7 +110,7 @@ func (c *Conn) readArrival(into ReadBuffer) (n int, err error) {
 		return n, nil
 	}
 	if len(a.Input) >= maxArrivalInput {
-		return 0, errLongHandshake
+		return 0, c.readError(errLongHandshake)
 	}
 	if n, err = c.readSocket(into); err == nil {
 		a.Input = append(a.Input, into.Room()[:n]...)

@@ -1,14 +1,14 @@
 package frontend
 
 import (
-	"errors"
-	"io"
 	"net"
 	"sync"
 	"time"
 )
 
 const (
+	// CloseTimeout is how long an AMQP client has to answer a close (ERR-07, A1-CONN-11).
+	CloseTimeout = 30 * time.Second
 	// LingerTimeout is how long a client has to read the broker's last frame, or to answer it during a shutdown.
 	LingerTimeout = time.Second
 	// LastWriteTimeout is how long a closing connection may take to write what is left.
@@ -178,22 +178,4 @@ func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.mu.closing, nc)
-}
-
-// IsEnd reports whether err ends a connection for a reason that is neither a protocol error nor an internal one.
-func IsEnd(err error) bool {
-	return errors.Is(err, ErrEnd) || errors.Is(err, ErrShutdown) || errors.Is(err, ErrNotReading) || errors.Is(err, net.ErrClosed)
-}
-
-// LogEnd logs why a connection ended that the protocol did not close itself.
-func (c *Conn) LogEnd(err error) {
-	switch {
-	case errors.Is(err, ErrEnd), c.Stopping():
-	case errors.Is(err, ErrNotReading):
-		c.Logger().Warn("closing connection: the client has stopped reading", "after", c.Config.StallTimeout)
-	case !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed):
-		c.Logger().Info("connection lost", "error", err)
-	case c.Client != nil:
-		c.Logger().Info("client disconnected without closing the connection")
-	}
 }

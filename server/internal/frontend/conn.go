@@ -82,6 +82,7 @@ type Conn struct {
 type reading struct {
 	arrival    *Arrival    // nil unless another Conn or another node has a part in the handshake
 	deadline   time.Time   // the read deadline that applies unless the reader is woken
+	failure    error       // of the last read that failed; see EndingOf
 	stalledAt  uint64      // input offset of the incomplete frame at the last stall check, or 0
 	source     string      // [Origin.Source]
 	loggedRate string      // the rate limit that was logged last

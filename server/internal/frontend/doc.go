@@ -8,6 +8,9 @@
 //	n, err := c.Read(buffer)    // in a loop, with Login and Connect, then Throttle for each read
 //	c.Close()                   // or Linger, or Reset
 //
+// The three versions of AMQP share that loop, and the closing handshake: each embeds an [AMQPConn] and implements [Protocol]. Alarms stay
+// with the protocol, because AMQP 1.0 keeps reading during one. MQTT has its own loop, which parks idle connections.
+//
 // # Goroutines
 //
 // Only [Writer.Start] starts one. One goroutine at a time is a connection's reader: it owns the Conn and does all the

@@ -96,8 +96,8 @@ func (c *Conn) PostponedBytes() int {
 	return c.postponed.bytes
 }
 
-// EndInput says that nothing more will be read. If it returns true, the reader must still handle the frames of NextInput.
-func (c *Conn) EndInput() bool {
+// endInput says that nothing more will be read. If it returns true, the reader must still handle the frames of NextInput.
+func (c *Conn) endInput() bool {
 	if c.postponed != nil {
 		c.postponed.ending = true
 	}

@@ -102,15 +102,6 @@ func (c *Conn) KeepRateToEnd(flush func() error) error {
 	return err
 }
 
-// CheckBlockedClient returns [ErrEnd] if a client has hung up while an alarm keeps it from being read.
-func (c *Conn) CheckBlockedClient() error {
-	if c.facts.Blocked.Load() && c.Config.Alarms.Active() != 0 && c.HungUp() {
-		c.Logger().Info("client disconnected while blocked")
-		return ErrEnd
-	}
-	return nil
-}
-
 // Leave says that the connection is ending: it no longer waits for a rate limit or for room in the log.
 func (c *Conn) Leave() { c.leaving = true }
 

@@ -71,14 +71,6 @@ func (c *Conn) SetReadDeadline(t time.Time) {
 	}
 }
 
-// AllowSilence gives the client the timeout to send its next byte, and up to an eighth more: setting a deadline costs about as much as
-// reading a small message.
-func (c *Conn) AllowSilence(timeout time.Duration) {
-	if earliest := time.Now().Add(timeout); c.deadline.Before(earliest) {
-		c.SetReadDeadline(earliest.Add(timeout / 8))
-	}
-}
-
 // readError explains a failed read.
 func (c *Conn) readError(err error) error {
 	woken := c.woken.Swap(false)
@@ -90,6 +82,7 @@ func (c *Conn) readError(err error) error {
 		c.SetReadDeadline(c.deadline)
 		return ErrWoken
 	}
+	c.failure = err
 	return err
 }
 

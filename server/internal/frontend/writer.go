@@ -37,6 +37,7 @@ type Writer struct {
 	wake    chan struct{} // capacity 1
 	done    chan struct{} // closed by finish
 	beats   atomic.Pointer[heartbeats]
+	silent  atomic.Bool // see StopHeartbeats
 
 	// mu is held by the goroutine that writes: run, or for a few microseconds a caller of SendNow. It guards the rest.
 	mu     sync.Mutex
@@ -75,6 +76,9 @@ func (w *Writer) StartHeartbeats(interval time.Duration) {
 	h.timer.Reset(interval) // only now, so that run finds h
 }
 
+// StopHeartbeats keeps heartbeats from following the frames that are added from now on.
+func (w *Writer) StopHeartbeats() { w.silent.Store(true) }
+
 // Close rejects further output, and does not wait. The channel is closed when the rest is written, and the broker knows that nothing
 // more will be sent.
 func (w *Writer) Close() (written <-chan struct{}) {
@@ -105,7 +109,7 @@ func (w *Writer) run() {
 		<-w.wake
 		h := w.beats.Load()
 		w.mu.Lock()
-		if open = w.drain(); open && h != nil && h.due.Swap(false) {
+		if open = w.drain(); open && h != nil && h.due.Swap(false) && !w.silent.Load() {
 			w.out.Buf = w.encoder.AppendHeartbeat(w.out.Buf)
 			w.out.Flush()
 		}

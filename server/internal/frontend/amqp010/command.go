@@ -1,8 +1,6 @@
 package amqp010
 
-import (
-	wire "github.com/millrace-mq/millrace/internal/amqp010"
-)
+import wire "github.com/millrace-mq/millrace/internal/amqp010"
 
 // command executes a command. It ends the session if the command fails.
 func (s *session) command(a *wire.Assembly) error {
@@ -40,7 +38,7 @@ func (s *session) decodeAndExecute(a *wire.Assembly) (sync bool, err error) {
 	}
 	switch m := m.(type) { // these are staged
 	case *wire.ExecutionSync:
-		c.answered = true
+		c.ExpectsReply = true
 		return true, nil
 	case *wire.MessageAccept:
 		return sync, s.accept(m.Transfers)
@@ -55,7 +53,7 @@ func (s *session) decodeAndExecute(a *wire.Assembly) (sync bool, err error) {
 		return false, err
 	}
 	result, err := s.execute(m)
-	if c.answered = c.answered || sync; err == nil && result != nil {
+	if c.ExpectsReply = c.ExpectsReply || sync; err == nil && result != nil {
 		s.sendCommand(&wire.ExecutionResult{CommandID: s.completion.next, Value: result})
 		err = c.Out.AwaitDrain(&c.Conn) // a result can be far larger than its command
 	}

@@ -18,9 +18,7 @@ type conn struct {
 	*frontend.AMQPConn
 	cfg      Config        // immutable
 	drained  chan struct{} // signals the end of a message.flush; immutable
-	requests frontend.Requests
-	draining atomic.Bool // a message.flush has not ended yet
-	silent   atomic.Bool // close was sent, and not even heartbeats may follow
+	draining atomic.Bool   // a message.flush has not ended yet
 
 	// mu guards the sessions, by channel. Only the reader changes the map, so it reads without the lock.
 	mu struct {
@@ -28,22 +26,18 @@ type conn struct {
 		sessions map[uint16]*session
 	}
 
-	nagle      frontend.NagleWatch
 	assembler  wire.Assembler
-	state      state
+	step       step
 	login      access.Login
 	heartbeat  time.Duration
 	sessionMax int
 	names      map[string]struct{} // of the sessions that are attached
 	recent     *session            // the session used last, nil or in sessions
-	now        int64               // when the current buffer was read, in ms
 
-	answered   bool // the last read had a control or command that gets an answer
-	mustPay    bool // the rate limits must be checked before the next frame
-	mustBlock  bool // it has published during an alarm, and must wait before the next frame
-	readFailed bool // the transport has returned an error, which is no fault of the broker
-	dropped    bool // the log has not taken a batch, so no session can go on
-	checked    bool // no part of an incomplete command has arrived since the last check for stalls
+	mustPay   bool // the rate limits must be checked before the next frame
+	mustBlock bool // it has published during an alarm, and must wait before the next frame
+	dropped   bool // the log has not taken a batch, so no session can go on
+	checked   bool // no part of an incomplete command has arrived since the last check for stalls
 
 	executed []*session      // have commands that the next flush passes on for completion
 	refilled []*subscription // get credit back with the next flush
@@ -62,17 +56,15 @@ type conn struct {
 	outbound message.AMQP010
 }
 
-// state is a stage in the life of a connection.
-type state uint8
+// step is a step of the handshake.
+type step uint8
 
 const (
-	awaitStartOK state = iota
+	awaitStartOK step = iota
 	awaitSecureOK
 	awaitTuneOK
 	awaitOpen
-	running
-	closing // close was sent; only close-ok matters
-	ended   // nothing more is read
+	handshakeDone
 )
 
 // Serve speaks AMQP 0-10, from the protocol header on. It closes the connection, and returns when both of its goroutines have ended.
@@ -81,69 +73,16 @@ func Serve(cfg *Config, front *frontend.AMQPConn) {
 	c.mu.sessions = make(map[uint16]*session)
 	c.Attach("AMQP 0-10", c)
 	c.start()
-	c.end(c.read())
-	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	<-c.Out.Close()
-	if c.CloseWrite(); c.state == running {
-		c.Close()
-	} else {
-		c.Linger(frontend.LingerTimeout, nil)
-	}
+	err := c.Run()
+	c.release()
+	c.HangUp(err)
 }
 
-// read reads and handles frames until the connection ends.
-func (c *conn) read() error {
-	for err := c.handleInput(); ; err = c.readOnce() {
-		if err == nil && c.state == running {
-			err = c.finishInput()
-		}
-		if err != nil {
-			err = c.fail(err)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-func (c *conn) readOnce() error {
-	err := c.In.Fill(&c.Conn)
-	if errors.Is(err, frontend.ErrWoken) {
-		if err := c.checkStalls(); err != nil || c.PostponedBytes() == 0 {
-			return err
-		}
-		c.now = c.Config.Now()
-		return c.handleInput()
-	}
-	if err != nil {
-		if c.EndInput() {
-			if err := c.handleInput(); err != nil {
-				return err
-			}
-		}
-		c.readFailed = true
-		return err
-	}
-	if c.now = c.Config.Now(); c.nagle.NeedsAck(&c.Conn, c.now) || c.answered {
-		c.answered = false
-		c.QuickAck()
-	}
-	if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
-		c.now = c.Config.Now()
-	}
-	if c.extendDeadline(); c.state == running {
-		if err := c.requests.Handle(); err != nil {
-			return err
-		}
-	}
-	return c.handleInput()
-}
-
-// handleInput handles the frames that have been read.
-func (c *conn) handleInput() error {
+// HandleInput implements [frontend.Protocol].
+func (c *conn) HandleInput() error {
 	for {
 		in, err := &c.In, error(nil)
-		if c.state == running && c.Postponing() {
+		if c.Phase == frontend.Running && c.Postponing() {
 			if in, err = c.NextInput(in, c, c.flush); err != nil {
 				return err
 			}
@@ -161,11 +100,11 @@ func (c *conn) handleInput() error {
 		} else {
 			c.checked = false
 		}
-		if err == nil && c.state == running {
+		if err == nil && c.Phase == frontend.Running {
 			err = c.afterFrame()
 		}
 		if err != nil {
-			if err = c.fail(err); err != nil {
+			if err = c.Fail(err); err != nil {
 				return err
 			}
 		}
@@ -178,7 +117,7 @@ func (c *conn) assembly(a *wire.Assembly) error {
 		return c.control(a)
 	}
 	switch s := c.session(a.Channel); {
-	case c.state == closing:
+	case c.Phase == frontend.Closing:
 		return nil
 	case s == nil:
 		return framingError("%v on channel %d, which has no session", a.Code(), a.Channel)
@@ -196,17 +135,17 @@ func (c *conn) control(a *wire.Assembly) error {
 	}
 	m, _, err := a.Decode()
 	switch {
-	case c.state == closing:
+	case c.Phase == frontend.Closing:
 		return c.controlWhileClosing(m)
 	case err != nil:
 		return framingError("%v", err)
-	case c.state == running && m.Code().Class() == wire.CodeSessionAttach.Class():
+	case c.Phase == frontend.Running && m.Code().Class() == wire.CodeSessionAttach.Class():
 		return c.sessionControl(a.Channel, m)
 	}
 	return c.connectionControl(m)
 }
 
-// afterFrame keeps the staged work small, and makes a publisher wait that must.
+// afterFrame keeps the staged work small, and pauses a publisher that is over a limit.
 func (c *conn) afterFrame() error {
 	if c.Client.Full() || c.mustBlock {
 		if err := c.flush(); err != nil {
@@ -229,8 +168,8 @@ func (c *conn) afterFrame() error {
 	return nil
 }
 
-// finishInput does what is due once for each read.
-func (c *conn) finishInput() error {
+// FinishInput implements [frontend.Protocol].
+func (c *conn) FinishInput() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -239,7 +178,7 @@ func (c *conn) finishInput() error {
 	if err := c.KeepRateToEnd(c.flush); err != nil {
 		return err
 	}
-	if err := c.requests.Handle(); err != nil {
+	if err := c.Requests.Handle(); err != nil {
 		return err
 	}
 	if err := c.afterFrame(); err != nil { // a flush may have waited for room
@@ -277,6 +216,6 @@ func (c *conn) framer(channel uint16) wire.Framer {
 
 // send adds a control to the outbox.
 func (c *conn) send(channel uint16, m wire.Method) {
-	c.answered = true
+	c.ExpectsReply = true
 	c.Out.Add(func(dst []byte) []byte { return c.framer(channel).Append(dst, m) })
 }

@@ -54,19 +54,19 @@ func (c *conn) connectionControl(m wire.Method) error {
 	case *wire.ConnectionClose:
 		return c.closedByClient(m)
 	case *wire.ConnectionStartOK:
-		if c.state == awaitStartOK {
+		if c.step == awaitStartOK {
 			return c.startOK(m)
 		}
 	case *wire.ConnectionSecureOK:
-		if c.state == awaitSecureOK {
+		if c.step == awaitSecureOK {
 			return c.authenticate(m.Response)
 		}
 	case *wire.ConnectionTuneOK:
-		if c.state == awaitTuneOK {
+		if c.step == awaitTuneOK {
 			return c.tuneOK(m)
 		}
 	case *wire.ConnectionOpen:
-		if c.state == awaitOpen {
+		if c.step == awaitOpen {
 			return c.open(m)
 		}
 	}
@@ -80,7 +80,7 @@ func (c *conn) startOK(m *wire.ConnectionStartOK) error {
 		return c.authenticate(m.Response)
 	}
 	c.answer(&wire.ConnectionSecure{Challenge: []byte{}})
-	c.state = awaitSecureOK
+	c.step = awaitSecureOK
 	return nil
 }
 
@@ -120,7 +120,7 @@ func (c *conn) authenticate(response []byte) error {
 	c.answer(&wire.ConnectionTune{
 		ChannelMax: uint16(c.cfg.SessionMax), MaxFrameSize: wire.MaxFrameSize, HeartbeatMax: uint16(c.cfg.Heartbeat / time.Second),
 	})
-	c.state = awaitTuneOK
+	c.step = awaitTuneOK
 	return nil
 }
 
@@ -134,7 +134,7 @@ func (c *conn) tuneOK(m *wire.ConnectionTuneOK) error {
 	c.heartbeat = time.Duration(m.Heartbeat) * time.Second
 	facts := c.Facts()
 	facts.ChannelMax, facts.FrameMax, facts.Heartbeat = c.sessionMax, uint32(frameMax), c.heartbeat
-	c.state = awaitOpen
+	c.step = awaitOpen
 	return nil
 }
 
@@ -158,8 +158,7 @@ func (c *conn) open(m *wire.ConnectionOpen) error {
 	}
 	a := &c.assembler
 	a.MaxFrameSize, a.MaxSegmentSize, a.MaxBodySize, a.MaxPending = int(facts.FrameMax), segmentMax, c.cfg.MaxMessageSize, c.cfg.MaxHeld
-	c.state = running
-	c.SetReadDeadline(time.Time{})
-	c.extendDeadline()
+	c.step = handshakeDone
+	c.Opened(2*c.heartbeat, c.heartbeat/4)
 	return nil
 }

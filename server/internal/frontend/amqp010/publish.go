@@ -16,7 +16,7 @@ func (s *session) publish(t *wire.MessageTransfer, a *wire.Assembly) error {
 		}
 	}
 	c.body[0] = a.Body
-	if err := c.inbound.Message(&c.ready, []byte(t.Destination), a.Header, c.body[:min(len(a.Body), 1)], c.now); err != nil {
+	if err := c.inbound.Message(&c.ready, []byte(t.Destination), a.Header, c.body[:min(len(a.Body), 1)], c.Now); err != nil {
 		return err
 	}
 	err := s.stage()

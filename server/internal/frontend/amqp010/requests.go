@@ -17,10 +17,10 @@ func (c *conn) sessionOn(channel uint16) *session {
 
 // endSoon has the reader end the session. Any goroutine may call it, with any lock held. Only the first reason counts.
 func (s *session) endSoon(why error) {
-	if s.doomed.Swap(true) {
+	if s.endRequested.Swap(true) {
 		return
 	}
-	s.conn.requests.Add(&s.conn.Conn, func() error {
+	s.conn.Requests.Add(&s.conn.Conn, func() error {
 		if s.ended {
 			return nil
 		}
@@ -43,7 +43,7 @@ func (c *conn) TakenBack(of *queue.Consumer, _ queue.Tag) {
 
 // Cancel implements [broker.Sink]. The channel and the destination may have been reused, so the reader asks whether the consumer has ended.
 func (c *conn) Cancel(channel uint16, destination string) {
-	c.requests.Add(&c.Conn, func() error {
+	c.Requests.Add(&c.Conn, func() error {
 		s := c.session(channel)
 		if s == nil {
 			return nil

@@ -116,16 +116,13 @@ func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte {
-	if c.silent.Load() {
-		return dst
-	}
 	return wire.Framer{}.Append(dst, &wire.ConnectionHeartbeat{})
 }
 
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing, and gets its credit back.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 	u, unsent := subscriptionOf(d.Consumer), run{ref: uint64(d.Tag), n: 1, size: d.Size}
-	c.requests.Add(&c.Conn, func() error {
+	c.Requests.Add(&c.Conn, func() error {
 		u.giveBack(unsent)
 		return c.flush()
 	})

@@ -18,7 +18,7 @@ type session struct {
 	name   string
 	framer wire.Framer
 
-	doomed atomic.Bool // another goroutine has asked for its end
+	endRequested atomic.Bool // another goroutine has asked for its end
 
 	ended          bool // all that is left is its channel, until the client says that it is detached
 	entities       *entity.Session

@@ -6,25 +6,12 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Resumed implements [frontend.Handler].
-func (c *conn) Resumed() error {
-	c.now = c.Config.Now()
-	c.extendDeadline() // nothing was read meanwhile, so no heartbeat counts as missed
-	return c.CheckBlockedClient()
-}
-
 // Blocked implements [frontend.Handler]. The protocol has no way to tell the client.
 func (c *conn) Blocked(alarm.Set) {}
-
-// extendDeadline gives the client two heartbeat intervals to send its next byte, or unlimited time without heartbeats.
-func (c *conn) extendDeadline() {
-	if c.state == running && c.heartbeat > 0 {
-		c.AllowSilence(2 * c.heartbeat)
-	}
-}
 
 // awaitRoom retries an append for which the log had no room. The connection then stays blocked until the alarms have ended.
 func (c *conn) awaitRoom(retry func() error) error {
@@ -40,10 +27,10 @@ func (c *conn) retryIfFull(write func() error) error {
 	return c.awaitRoom(write)
 }
 
-// checkStalls closes the connection if a frame or a command has made no progress since the last check.
-func (c *conn) checkStalls() error {
+// HandleWakeup implements [frontend.Protocol]. It closes the connection if a frame or a command has made no progress since the last check.
+func (c *conn) HandleWakeup() error {
 	check := c.CheckInput(len(c.In.Unread()))
-	if !check.Due || c.state != running {
+	if !check.Due || c.Phase != frontend.Running {
 		return nil
 	}
 	incomplete := c.assembler.Pending() > 0

@@ -56,7 +56,7 @@ func (c *conn) openChannel(f amqp.Frame) error {
 		return asReplyError(err, 0)
 	}
 	c.open++
-	c.expectsReply = true
+	c.ExpectsReply = true
 	c.holdNotices()
 	c.channels[f.Channel] = &channel{Session: opened, conn: c, consumers: make(map[string]*queue.Consumer)}
 	c.send(f.Channel, c.forVersion(&amqp.ChannelOpenOk{}))
@@ -166,7 +166,7 @@ func (ch *channel) handle(f amqp.Frame) error {
 		ch.reject(m)
 		return nil
 	}
-	ch.conn.expectsReply = true
+	ch.conn.ExpectsReply = true
 	ch.conn.holdNotices()
 	// All other methods see the effects of earlier staged work, and are answered in order (CHAN-05).
 	if err := ch.conn.flush(); err != nil {
@@ -244,7 +244,7 @@ func (ch *channel) publishContent() (err error) {
 		}
 	}
 	p := &ch.conn.ready
-	ch.content.publication(p, ch.conn.now)
+	ch.content.publication(p, ch.conn.Now)
 	if len(p.Header.Raw) > int(ch.conn.cfg.FrameMax) { // see parseLargeHeader
 		if err := message.CheckHeaderSize(&p.Header); err != nil {
 			return err

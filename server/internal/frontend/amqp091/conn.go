@@ -1,13 +1,8 @@
 package amqp091
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"errors"
-	"io"
-	"log/slog"
-	"net"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -22,17 +17,15 @@ import (
 // unless noted otherwise.
 type conn struct {
 	*frontend.AMQPConn
-	cfg      Config // immutable
-	scratch  []byte // for a header with a stream offset; owned by the goroutine that writes
-	requests frontend.Requests
+	cfg     Config // immutable
+	scratch []byte // for a header with a stream offset; owned by the goroutine that writes
 
-	nagle    frontend.NagleWatch
 	ackRun   frontend.AckRun
+	received int // bytes in the buffer after a read, until they are handled
 	acks     int // single acks in the current buffer
-	state    state
+	step     step
 	channels map[uint16]*channel
 	recent   *channel // the channel used last, nil or in channels
-	now      int64    // when the current buffer was read, in ms; one clock reading serves the whole buffer
 	open     int      // channels that count against channelMax: those not waiting for close-ok
 	login    access.Login
 	features features
@@ -41,7 +34,7 @@ type conn struct {
 	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
 	mustPay      bool // it must check the rate limits before the next frame
 	awaitingRoom bool // it is waiting for room in the log
-	expectsReply bool // it has just sent a method that gets a reply
+	needsAck     bool // see BeginInput
 	holding      bool // the outbox holds notices back
 	holdAgain    bool // it did so before the current wait
 	framingLost  bool // a frame was malformed, so the start of the next one is unknown
@@ -55,7 +48,6 @@ type conn struct {
 	frameMax   uint32
 	heartbeat  time.Duration
 
-	deadline   time.Time       // the read deadline last set by extendDeadline
 	partial    []*channel      // channels with a message that the current buffer did not complete
 	held       int             // bytes that channels hold for incomplete work; see hold
 	heldMemory int             // the memory that those bytes take
@@ -63,17 +55,15 @@ type conn struct {
 	ready      message.Message // reused for each publish
 }
 
-// state is a stage in the life of a connection.
-type state uint8
+// step is a step of the handshake.
+type step uint8
 
 const (
-	awaitHeader state = iota
+	awaitHeader step = iota
 	awaitStartOk
 	awaitTuneOk
 	awaitOpen
-	running
-	closing // connection.close was sent; only close-ok matters
-	ended
+	handshakeDone
 )
 
 // features are the client's capabilities that change what the server does (CONN-04).
@@ -87,24 +77,25 @@ type features struct {
 
 // Serve speaks AMQP 0-9-1, from the protocol header on. It closes the connection, and returns when both of its goroutines have ended.
 func Serve(cfg *Config, front *frontend.AMQPConn) {
-	c := &conn{AMQPConn: front, cfg: *cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
+	c := &conn{AMQPConn: front, cfg: *cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax}
 	c.Attach("AMQP 0-9-1", c)
-	err := c.handleInput()
-	c.releaseNotices()
-	if err == nil {
-		err = c.read()
-	}
+	c.ExpectsReply = true
+	err := c.Run()
 	if c.Stopping() {
 		err = c.closeForShutdown(err)
 	}
-	c.end(err)
-	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last close or close-ok
-	written := c.Out.Close()
-	if c.state == ended {
+	c.Leave()
+	c.closeChannels() // ERR-08, ERR-09
+	if c.Phase == frontend.Running && c.EndingOf(err) == frontend.Idle {
+		c.Logger().Warn(frontend.Idle.Text(err), "timeout", c.heartbeat)
+		err = frontend.ErrEnd
+	}
+	written := c.EndOutput(err)
+	if c.Phase == frontend.Closed {
 		c.Linger(hangUpTimeout, written)
 		return
 	}
-	if <-written; c.state == closing && !c.gotCloseOk {
+	if <-written; c.Phase == frontend.Closing && !c.gotCloseOk {
 		c.Reset()
 	} else {
 		c.Close()
@@ -118,54 +109,43 @@ const (
 	minFrameMax = amqp.MinFrameMax
 )
 
-// read reads and handles frames, in any state, until the connection ends.
-func (c *conn) read() error {
-	for {
-		err, polled, delaysAcks := c.In.Fill(&c.Conn), false, false
-		switch {
-		case err == nil:
-			c.now = c.Config.Now()
-			delaysAcks, c.expectsReply = c.nagle.NeedsAck(&c.Conn, c.now) || c.expectsReply, c.state != running
-			if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
-				c.restartClock()
-			}
-			bytes := len(c.In.Unread())
-			if err = c.afterFrame(c.requests.Handle()); err == nil {
-				err = c.handleInput()
-			}
-			c.gatherAcks(bytes - len(c.In.Unread()))
-		case errors.Is(err, frontend.ErrWoken):
-			if err = c.afterFrame(c.handleRequests()); err == nil && c.PostponedBytes() > 0 {
-				c.now = c.Config.Now()
-				err = c.handleInput()
-				polled = true
-			}
-		default:
-			if forced, ok := errors.AsType[*amqp.Error](err); ok {
-				err = c.closeConnection(forced)
-			} else if c.EndInput() {
-				err = cmp.Or(c.handleInput(), err)
-			}
-		}
-		if answered := c.releaseNotices(); delaysAcks && !answered { // an answer carries the ack
-			c.QuickAck()
-		}
-		if err == nil && c.state == running {
-			err = c.afterFrame(c.Out.AwaitDrain(&c.Conn))
-		}
-		if err != nil {
-			return err
-		}
-		if !polled || c.deadline.IsZero() { // a poll of the storage limit is no sign of life
-			c.extendDeadline()
-		}
-	}
+// BeginInput implements [frontend.Protocol]. The TCP ack waits for the end of HandleInput, because a reply may carry it.
+func (c *conn) BeginInput(needsAck bool) {
+	c.received, c.needsAck, c.ExpectsReply = len(c.In.Unread()), needsAck, c.Phase != frontend.Running
 }
+
+// HandleInput implements [frontend.Protocol].
+func (c *conn) HandleInput() error {
+	err := c.afterFrame(nil) // a request may have waited for room in the log
+	if err == nil {
+		err = c.handleFrames()
+	}
+	if c.received > 0 {
+		c.gatherAcks(c.received - len(c.In.Unread()))
+	}
+	if replied := c.releaseNotices(); c.needsAck && !replied {
+		c.QuickAck()
+	}
+	c.received, c.needsAck = 0, false
+	return err
+}
+
+// HandleWakeup implements [frontend.Protocol].
+func (c *conn) HandleWakeup() error {
+	err := c.afterFrame(c.handleRequests())
+	if c.PostponedBytes() == 0 { // a request may have taken long, but a poll of the storage limit is no sign of life
+		c.ExtendDeadline()
+	}
+	return err
+}
+
+// FinishInput implements [frontend.Protocol].
+func (c *conn) FinishInput() error { return c.afterFrame(c.Out.AwaitDrain(&c.Conn)) }
 
 // gatherAcks lets the next read wait for several acks, if the bytes just handled were nothing else.
 func (c *conn) gatherAcks(handled int) {
 	const ackFrameSize = 21
-	if handled != c.acks*ackFrameSize || c.state != running {
+	if handled != c.acks*ackFrameSize || c.Phase != frontend.Running {
 		c.acks = 0
 	}
 	c.GatherAcks(&c.ackRun, c.acks, ackFrameSize)
@@ -193,21 +173,19 @@ func (c *conn) releaseNotices() (sends bool) {
 	return sends
 }
 
-// handleInput handles the frames that have been read, and flushes what they staged.
-func (c *conn) handleInput() error {
-	for {
-		if c.state == awaitHeader {
-			done, err := c.protocolHeader()
-			if err != nil || !done {
-				return err
-			}
-			continue
+// handleFrames handles the frames that have been read, and flushes what they staged.
+func (c *conn) handleFrames() error {
+	if c.step == awaitHeader && c.Phase == frontend.Opening {
+		if done, err := c.protocolHeader(); err != nil || !done {
+			return err
 		}
+	}
+	for {
 		if c.framingLost {
 			return c.discardUntilCloseOk()
 		}
 		in, err := &c.In, error(nil)
-		if c.state == running && c.Postponing() {
+		if c.Phase == frontend.Running && c.Postponing() {
 			if in, err = c.NextInput(in, c, c.flushStaged); err != nil {
 				return c.fail(err)
 			}
@@ -238,7 +216,7 @@ func (c *conn) handleInput() error {
 	if err := c.afterFrame(c.keepToRate()); err != nil {
 		return err
 	}
-	if c.state == running && len(c.partial)+len(c.In.Unread()) > 0 {
+	if c.Phase == frontend.Running && len(c.partial)+len(c.In.Unread()) > 0 {
 		c.ExpectMore()
 	}
 	var overLimit error
@@ -255,7 +233,7 @@ func (c *conn) handleInput() error {
 		}
 	}
 	c.In.Expect(amqp.FrameSize(c.In.Unread()))
-	if c.state == running {
+	if c.Phase == frontend.Running {
 		c.Recount(&c.In, c.heldMemory+c.PostponedBytes())
 	}
 	return nil
@@ -316,7 +294,7 @@ func (c *conn) handleSettleErrors(err error) error {
 
 // frame handles one frame.
 func (c *conn) frame(f amqp.Frame) error {
-	if c.state == closing {
+	if c.Phase == frontend.Closing {
 		return c.frameWhileClosing(f)
 	}
 	if f.Type == amqp.FrameHeartbeat {
@@ -339,7 +317,7 @@ func (c *conn) frame(f amqp.Frame) error {
 		c.Out.SendCancels()
 		return err
 	}
-	if c.state != running {
+	if c.Phase != frontend.Running {
 		return c.closeSilently()
 	}
 	ch := c.channel(f.Channel)
@@ -355,26 +333,15 @@ func (c *conn) frame(f amqp.Frame) error {
 // fail handles an error by closing the affected channel or the connection. It returns an error if reading must stop
 // now.
 func (c *conn) fail(err error) error {
-	var onChannel *channelError
-	if errors.As(err, &onChannel) && !onChannel.err.Code.Connection() {
+	if onChannel, ok := errors.AsType[*channelError](err); ok && !onChannel.err.Code.Connection() {
 		if err = c.closeChannel(onChannel); err == nil {
 			return nil
 		}
 	}
-	var protocol *amqp.Error
-	switch {
-	case errors.As(err, &protocol):
-	case frontend.IsEnd(err) || c.state == closing:
-		return err
-	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
-		protocol = shutdown
-	case errors.Is(err, wal.ErrFull):
-		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full; the operation was not stored")
-	default:
-		c.Logger().Error("closing connection after an internal error", "error", err)
-		protocol = amqp.Errorf(amqp.InternalError, 0, "%s", err)
+	if c.Phase == frontend.Closing && c.IsProtocolError(err) {
+		return frontend.ErrEnd
 	}
-	return c.closeConnection(protocol)
+	return c.Fail(err)
 }
 
 // channelError is an error caused by a method or content on one channel.
@@ -385,120 +352,3 @@ type channelError struct {
 
 func (e *channelError) Error() string { return e.err.Error() }
 func (e *channelError) Unwrap() error { return e.err }
-
-// closeConnection sends connection.close and starts waiting for close-ok (ERR-07).
-func (c *conn) closeConnection(e *amqp.Error) error {
-	if c.state == closing {
-		return frontend.ErrEnd
-	}
-	level := slog.LevelWarn
-	if e == shutdown { // not an error
-		level = slog.LevelInfo
-	}
-	c.Logger().Log(context.Background(), level, "closing connection", "error", e.ReplyText())
-	if c.Client != nil {
-		_ = c.flush() // earlier commands take effect (ERR-05); their errors no longer matter
-	}
-	blind := e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
-	c.closeChannels() // other clients should not wait for a close-ok that may never come
-	c.Out.SendNotices()
-	c.send(0, c.forVersion(e.ConnectionClose()))
-	c.state = closing
-	if blind { // RabbitMQ does this to all clients when it stops
-		return frontend.ErrEnd
-	}
-	wait := closeOkTimeout
-	if c.heartbeat > 0 {
-		wait = min(wait, c.heartbeat)
-	}
-	if c.BeginClose(); c.Stopping() {
-		wait = frontend.LingerTimeout
-	}
-	c.closedAt = time.Now()
-	c.SetReadDeadline(c.closedAt.Add(wait))
-	return nil
-}
-
-// closeOkTimeout is how long to wait for close-ok (ERR-07).
-const closeOkTimeout = 30 * time.Second
-
-// The encoded replies to connection.close.
-var (
-	closeOkFrame    = amqp.AppendMethod(nil, 0, &amqp.ConnectionCloseOk{})
-	closeOkFrameV08 = amqp.AppendMethod(nil, 0, methodV08{&amqp.ConnectionCloseOk{}})
-)
-
-// discardUntilCloseOk discards input after framing is lost, until the input ends with close-ok. Closing the socket
-// earlier could make the peer miss our connection.close.
-func (c *conn) discardUntilCloseOk() error {
-	unread := c.In.Unread()
-	c.gotCloseOk = bytes.HasSuffix(unread, closeOkFrame) || c.old && bytes.HasSuffix(unread, closeOkFrameV08)
-	if c.gotCloseOk || len(unread) > 2*len(closeOkFrame) && c.ignoresClose() {
-		return frontend.ErrEnd
-	}
-	c.In.Advance(max(0, len(unread)-len(closeOkFrame)+1))
-	return nil
-}
-
-func (c *conn) frameWhileClosing(f amqp.Frame) error {
-	if f.Channel != 0 && c.ignoresClose() {
-		return frontend.ErrEnd
-	}
-	if f.Type != amqp.FrameMethod || f.Channel != 0 {
-		return nil
-	}
-	if c.old {
-		f.Payload = fromV08(f.Payload)
-	}
-	switch amqp.PeekMethod(f.Payload) {
-	case amqp.ConnectionCloseID:
-		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
-	case amqp.ConnectionCloseOkID:
-		c.gotCloseOk = true
-		return frontend.ErrEnd
-	}
-	return nil
-}
-
-// extendDeadline gives the peer two and a half heartbeat intervals to send its next byte, or unlimited time without
-// heartbeats (CONN-17). Setting a deadline costs about as much as reading a small message, so it is done at most once
-// per half interval.
-func (c *conn) extendDeadline() {
-	if c.state != running || c.heartbeat == 0 {
-		return
-	}
-	if deadline := time.Now().Add(c.heartbeat * 5 / 2); deadline.Sub(c.deadline) > c.heartbeat/2 {
-		c.deadline = deadline
-		c.SetReadDeadline(deadline)
-	}
-}
-
-// end releases the connection's resources (ERR-08, ERR-09).
-func (c *conn) end(err error) {
-	c.Leave()
-	c.closeChannels()
-	var timeout net.Error
-	switch {
-	case c.state == running && errors.As(err, &timeout) && timeout.Timeout(): // RabbitMQ's wording, which operators search for
-		c.Logger().Warn("missed heartbeats from client", "timeout", c.heartbeat)
-	case c.state != closing || !errors.Is(err, io.EOF):
-		c.LogEnd(err)
-	}
-}
-
-// closeChannels ends all channels and deletes the connection's exclusive queues.
-func (c *conn) closeChannels() {
-	if c.Client == nil {
-		return
-	}
-	if err := c.flush(); err != nil && !errors.Is(err, broker.ErrNotLeader) {
-		c.Logger().Error("the connection's last operations were not stored", "error", err)
-	}
-	for number, ch := range c.channels {
-		if !ch.closing {
-			ch.release()
-		}
-		c.dropChannel(number)
-	}
-	c.Client.Close()
-}

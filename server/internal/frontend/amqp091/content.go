@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // content is a message being received: basic.publish, then the header frame, then the body frames. A message that fits
@@ -93,7 +94,7 @@ func (c *content) setHeader(payload []byte, maxSize uint64) (done bool, err erro
 // parseLargeHeader parses the next frame again after the given error. A client that moves messages may exceed the frame size with a
 // content header, which cannot be split: other protocols allow larger properties.
 func (c *conn) parseLargeHeader(unread []byte, refused error) (amqp.Frame, int, error) {
-	if !c.features.tickets || c.state != running || amqp.FrameType(unread[0]) != amqp.FrameHeader {
+	if !c.features.tickets || c.Phase != frontend.Running || amqp.FrameType(unread[0]) != amqp.FrameHeader {
 		return amqp.Frame{}, 0, refused
 	}
 	return amqp.ParseFrame(unread, max(c.frameMax, amqp.MaxTransferHeader))

@@ -25,7 +25,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 			start := c.greeting().frame()
 			c.Out.Add(func(dst []byte) []byte { return append(dst, start...) })
 		}
-		c.state = awaitStartOk
+		c.step = awaitStartOk
 		return true, nil
 	}
 	c.Out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02
@@ -47,15 +47,15 @@ func (c *conn) method(payload []byte) error {
 	}
 	switch m := m.(type) {
 	case *amqp.ConnectionStartOk:
-		if c.state == awaitStartOk {
+		if c.step == awaitStartOk {
 			return c.startOk(m)
 		}
 	case *amqp.ConnectionTuneOk:
-		if c.state == awaitTuneOk {
+		if c.step == awaitTuneOk {
 			return c.tuneOk(m)
 		}
 	case *amqp.ConnectionOpen:
-		if c.state == awaitOpen {
+		if c.step == awaitOpen {
 			return c.openOk(m)
 		}
 	case *amqp.ConnectionClose:
@@ -67,18 +67,18 @@ func (c *conn) method(payload []byte) error {
 		c.closeChannels() // before the reply, so exclusive queue names are free when the client sees it (ERR-08)
 		c.Out.SendNotices()
 		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
-		c.state = ended
+		c.Phase = frontend.Closed
 		return frontend.ErrEnd
 	case *amqp.ConnectionCloseOk:
 		if c.Stopping() {
 			return frontend.ErrEnd
 		}
 	case *amqp.ConnectionUpdateSecret:
-		if c.state == running {
+		if c.Phase == frontend.Running {
 			return c.updateSecret(m.NewSecret)
 		}
 	}
-	if c.state != running {
+	if c.Phase != frontend.Running {
 		c.Logger().Warn("method out of order in the handshake", "method", m.ID().String())
 		return c.closeSilently()
 	}
@@ -105,7 +105,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	c.answer(&amqp.ConnectionTune{
 		ChannelMax: uint16(c.cfg.ChannelMax), FrameMax: c.cfg.FrameMax, Heartbeat: uint16(c.cfg.Heartbeat / time.Second),
 	})
-	c.state = awaitTuneOk
+	c.step = awaitTuneOk
 	return nil
 }
 
@@ -155,7 +155,7 @@ func (c *conn) tuneOk(m *amqp.ConnectionTuneOk) error {
 	if c.heartbeat > 0 {
 		c.Out.StartHeartbeats(c.heartbeat / 2) // CONN-16
 	}
-	c.state = awaitOpen
+	c.step = awaitOpen
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 		c.Logger().Debug("connection open")
 	}
 	c.send(0, &amqp.ConnectionOpenOk{})
-	c.state = running
-	c.SetReadDeadline(time.Time{}) // clear the handshake deadline; extendDeadline sets the next one
+	c.step = handshakeDone
+	c.Opened(2*c.heartbeat, c.heartbeat/2) // CONN-17
 	return nil
 }

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -17,7 +18,7 @@ func (c *conn) Revoke(channel uint16, consumer string) bool {
 
 // CloseSession implements [broker.Sink]. The channel's number may be reused before the reader sees the request.
 func (c *conn) CloseSession(s *queue.Session, why *refusal.Error) {
-	c.requests.Add(&c.Conn, func() error {
+	c.Requests.Add(&c.Conn, func() error {
 		ch, err := c.channels[s.Number], replyError(why, 0)
 		switch {
 		case ch == nil || ch.Session.Session != s:
@@ -31,7 +32,7 @@ func (c *conn) CloseSession(s *queue.Session, why *refusal.Error) {
 
 // handleRequests closes the requested channels and checks for stalls. The reader calls it when it may have been woken.
 func (c *conn) handleRequests() error {
-	if err := c.requests.Handle(); err != nil {
+	if err := c.Requests.Handle(); err != nil {
 		return err
 	}
 	return c.checkStalls()
@@ -47,7 +48,7 @@ type progress struct {
 // checkStalls returns a connection error if a frame or message has made no progress since the last check.
 func (c *conn) checkStalls() error {
 	check, timeout := c.CheckInput(len(c.In.Unread())), c.Config.StallTimeout
-	if !check.Due || c.state != running {
+	if !check.Due || c.Phase != frontend.Running {
 		return nil
 	}
 	if check.Stalled {

@@ -2,10 +2,10 @@ package amqp091
 
 import (
 	"net"
-	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // Paused implements [frontend.Handler]. Held notices must not wait for the reader.
@@ -20,10 +20,10 @@ func (c *conn) Paused() error {
 
 // Resumed implements [frontend.Handler].
 func (c *conn) Resumed() error {
-	if c.restartClock(); c.holdAgain {
+	if c.holdAgain {
 		c.holdNotices()
 	}
-	if err := c.CheckBlockedClient(); err != nil {
+	if err := c.AMQPConn.Resumed(); err != nil {
 		return err
 	}
 	if c.awaitingRoom { // closing a channel would flush again
@@ -32,13 +32,10 @@ func (c *conn) Resumed() error {
 	return c.handleRequests()
 }
 
-// restartClock is called after a wait. Nothing was read meanwhile, so no heartbeat counts as missed (CONN-18).
-func (c *conn) restartClock() { c.now, c.deadline = c.Config.Now(), time.Time{} }
-
 // Blocked implements [frontend.Handler] (CONN-21).
 func (c *conn) Blocked(by alarm.Set) {
 	switch {
-	case !c.features.blocked || c.state != running:
+	case !c.features.blocked || c.Phase != frontend.Running:
 	case by != 0:
 		c.send(0, &amqp.ConnectionBlocked{Reason: by.String()})
 	default:
@@ -50,7 +47,7 @@ func (c *conn) Blocked(by alarm.Set) {
 // active (CONN-20, CONN-22).
 func (c *conn) awaitAlarms() error {
 	err := c.flushStaged()
-	if c.mustBlock = false; err != nil || c.state != running {
+	if c.mustBlock = false; err != nil || c.Phase != frontend.Running {
 		return err
 	}
 	return c.AwaitAlarms()
@@ -75,7 +72,7 @@ func (c *conn) throttlePartial() error {
 
 // keepToRate waits for the rate limits.
 func (c *conn) keepToRate() error {
-	if c.mustPay = false; c.state != running {
+	if c.mustPay = false; c.Phase != frontend.Running {
 		return nil
 	}
 	return c.KeepRateToEnd(c.flushStaged)

@@ -1,12 +1,7 @@
 package amqp1
 
 import (
-	"context"
 	"errors"
-	"io"
-	"log/slog"
-	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -16,14 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 	"github.com/millrace-mq/millrace/wal"
-)
-
-// closeTimeout is how long a client has to answer a close (A1-CONN-11).
-const closeTimeout = 30 * time.Second
-
-var (
-	errShutdown = wire.Errorf(wire.ConnectionForced, "broker forced connection closure with reason 'shutdown'")
-	errIdle     = wire.Errorf(wire.ResourceLimitExceeded, "no frame received from client within idle timeout threshold")
 )
 
 // CloseConnection implements [broker.Sink].
@@ -47,61 +34,37 @@ func refusedOpen(err error) error {
 	return &wire.Error{Condition: wire.UnauthorizedAccess, Description: refused.Text}
 }
 
-// fail closes the connection for an error. It returns nil if the reader is to wait for the client's close.
-func (c *conn) fail(err error) error {
-	if c.state >= closing {
-		return err
+// IsProtocolError implements [frontend.Protocol].
+func (c *conn) IsProtocolError(err error) bool { return node.Condition(err) != nil }
+
+// Explain implements [frontend.Protocol].
+func (c *conn) Explain(e frontend.Ending, err error) error {
+	switch e {
+	case frontend.Refused, frontend.DiskFull:
+		return node.Condition(err)
+	case frontend.Idle:
+		return wire.Errorf(wire.ResourceLimitExceeded, "no frame received from client within idle timeout threshold")
+	case frontend.Shutdown:
+		return &wire.Error{Condition: wire.ConnectionForced, Description: e.Text(err)}
 	}
-	why := c.explain(err)
-	if why == nil {
-		return err
-	}
-	level := slog.LevelWarn
-	if why == errShutdown {
-		level = slog.LevelInfo
-	}
-	c.Logger().Log(context.Background(), level, "closing connection", "error", why)
-	if c.state < awaitOpen { // the SASL layer has no frame for errors
-		return frontend.ErrEnd
-	}
-	opened := c.state == running
-	c.release(endedByServer)
-	if !opened { // A1-CONN-03
-		failed := wire.Map{{Key: wire.Symbol("amqp:connection-establishment-failed"), Value: true}}
-		c.send(0, &wire.Open{ContainerID: c.Config.NodeName(), Properties: failed})
-	}
-	c.silent.Store(true)
-	c.send(0, &wire.Close{Error: c.shorten(why)})
-	if c.state = closing; !opened || why == errIdle {
-		return frontend.ErrEnd
-	}
-	wait := closeTimeout
-	if c.BeginClose(); c.Stopping() {
-		wait = frontend.LingerTimeout
-	}
-	c.SetReadDeadline(time.Now().Add(wait))
-	return nil
+	return &wire.Error{Condition: wire.InternalError, Description: e.Text(err)}
 }
 
-// explain returns what to tell the client about an error that ends its connection, or nil if there is no one to tell.
-func (c *conn) explain(err error) *wire.Error {
-	if why := node.Condition(err); why != nil {
-		return why
+// SendClose implements [frontend.Protocol].
+func (c *conn) SendClose(why error) time.Duration {
+	if c.step < awaitOpen { // the SASL layer has no frame for errors
+		return 0
 	}
-	switch _, broken := errors.AsType[net.Error](err); {
-	case errors.Is(err, frontend.ErrShutdown):
-		return errShutdown
-	case errors.Is(err, os.ErrDeadlineExceeded) && c.state == running:
-		return errIdle
-	case broken || c.readFailed || frontend.IsEnd(err) || c.state < awaitOpen:
-		return nil
-	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
-		return errShutdown
-	case errors.Is(err, wal.ErrFull):
-		return wire.Errorf(wire.ResourceLimitExceeded, "the broker's disk is full; the operation was not stored")
+	c.release(endedByServer)
+	wait := frontend.CloseTimeout
+	if c.Phase == frontend.Opening { // A1-CONN-03
+		failed := wire.Map{{Key: wire.Symbol("amqp:connection-establishment-failed"), Value: true}}
+		c.send(0, &wire.Open{ContainerID: c.Config.NodeName(), Properties: failed})
+		wait = 0
 	}
-	c.Logger().Error("closing connection after an internal error", "error", err)
-	return wire.Errorf(wire.InternalError, "internal error; the broker's log has the details")
+	c.Out.StopHeartbeats()
+	c.send(0, &wire.Close{Error: c.shorten(why.(*wire.Error))})
+	return wait
 }
 
 // shorten returns an error whose description is one line, and fits the client's frames.
@@ -133,25 +96,8 @@ func (c *conn) closedByClient(p *wire.Close) error {
 	}
 	c.release(endedByClient)
 	c.send(0, &wire.Close{})
-	c.state = closing
+	c.Phase = frontend.Closed
 	return frontend.ErrEnd
-}
-
-// end releases what is left of the connection, and logs why it ended unless that was done.
-func (c *conn) end(err error) {
-	c.release(endedByLoss)
-	if c.state < closing || !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.LogEnd(err)
-	}
-}
-
-// lingerTime is how long to discard input before the socket is closed. Closing it with unread input would reset it, and the client could
-// lose the last frame.
-func (c *conn) lingerTime() time.Duration {
-	if c.state == running {
-		return 0
-	}
-	return frontend.LingerTimeout
 }
 
 // release ends all sessions and deletes the connection's exclusive queues. Publishes that were handled take effect.
@@ -167,7 +113,7 @@ func (c *conn) release(how ending) {
 		}
 		c.dropSession(s)
 	}
-	if err != nil && !errors.Is(err, broker.ErrNotLeader) && !errors.Is(err, wal.ErrFull) { // nothing that these lose was confirmed
+	if err != nil && !errors.Is(err, broker.ErrNotLeader) && !errors.Is(err, wal.ErrFull) { // the lost work was not confirmed
 		c.Logger().Error("the connection's last operations were not stored", "error", err)
 	}
 	if c.nodes != nil {

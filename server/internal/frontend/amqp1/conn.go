@@ -1,7 +1,6 @@
 package amqp1
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -16,10 +15,8 @@ import (
 // conn is one connection.
 type conn struct {
 	*frontend.AMQPConn
-	server   *Server // immutable
-	cfg      Config  // immutable
-	requests frontend.Requests
-	silent   atomic.Bool  // close was sent, and not even heartbeats may follow
+	server   *Server      // immutable
+	cfg      Config       // immutable
 	unqueued atomic.Int64 // bytes of direct replies and management responses in the outbox
 
 	// mu guards what other goroutines read: the sessions and their links. Only the reader changes them, so it reads without the lock.
@@ -32,16 +29,12 @@ type conn struct {
 	frameMax, peerFrameMax uint32
 	channelMax             uint16
 
-	nagle      frontend.NagleWatch
-	state      state
-	mechanism  wire.Symbol // while a challenge waits for its response
-	login      access.Login
-	nodes      *node.Client
-	recent     *session // the session used last, nil or in sessions
-	now        int64    // when the current buffer was read, in ms
-	answered   bool     // the last read had a frame that gets an answer
-	mustPay    bool     // the rate limits must be checked before the next frame
-	readFailed bool     // the transport has returned an error, which is no fault of the broker
+	step      step
+	mechanism wire.Symbol // while a challenge waits for its response
+	login     access.Login
+	nodes     *node.Client
+	recent    *session // the session used last, nil or in sessions
+	mustPay   bool     // the rate limits must be checked before the next frame
 
 	confirming []*session // have publishes that the next flush confirms
 	deferred   *deferral  // nil unless the log has refused the staged publishes
@@ -67,18 +60,16 @@ type conn struct {
 	head     []byte
 }
 
-// state is a stage in the life of a connection.
-type state uint8
+// step is a step of the handshake.
+type step uint8
 
 const (
-	awaitSASLHeader state = iota
+	awaitSASLHeader step = iota
 	awaitSASLInit
 	awaitSASLResponse
 	awaitHeader
 	awaitOpen
-	running
-	closing // close was sent; only the client's close matters
-	lost    // close was sent, and the start of the next frame is unknown
+	handshakeDone
 )
 
 const (
@@ -88,49 +79,10 @@ const (
 	largestFrame = 1 << 20
 )
 
-// read reads and handles frames until the connection ends.
-func (c *conn) read() error {
-	for err := c.handleInput(); ; err = c.readOnce() {
-		if err == nil && c.state == running {
-			err = c.finishInput()
-		}
-		if err != nil {
-			err = c.fail(err)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-func (c *conn) readOnce() error {
-	err := c.In.Fill(&c.Conn)
-	if errors.Is(err, frontend.ErrWoken) {
-		return c.checkStalls()
-	}
-	if err != nil {
-		c.readFailed = true
-		return err
-	}
-	if c.now = c.Config.Now(); c.nagle.NeedsAck(&c.Conn, c.now) || c.answered {
-		c.answered = false
-		c.QuickAck()
-	}
-	if c.state == running && c.Throttle(len(c.In.Unread()), c.now) {
-		c.now = c.Config.Now()
-	}
-	if c.extendDeadline(); c.state == running {
-		if err := c.requests.Handle(); err != nil {
-			return err
-		}
-	}
-	return c.handleInput()
-}
-
-// handleInput handles the frames that have been read.
-func (c *conn) handleInput() error {
-	for c.state != lost {
-		if c.state == awaitSASLHeader || c.state == awaitHeader {
+// HandleInput implements [frontend.Protocol].
+func (c *conn) HandleInput() error {
+	for {
+		if c.step == awaitSASLHeader || c.step == awaitHeader {
 			if done, err := c.protocolHeader(); err != nil || !done {
 				return err
 			}
@@ -144,22 +96,21 @@ func (c *conn) handleInput() error {
 			c.In.Advance(n)
 			err = c.frame(f)
 		}
-		if err == nil && c.state == running {
+		if err == nil && c.Phase == frontend.Running {
 			err = c.afterFrame()
 		}
 		if err != nil {
-			if err = c.fail(err); err != nil {
+			if err = c.Fail(err); err != nil {
 				return err
 			}
-			if n == 0 {
-				c.state = lost
+			if n == 0 { // the start of the next frame is unknown
+				return frontend.ErrEnd
 			}
 		}
 	}
-	return frontend.ErrEnd
 }
 
-// afterFrame keeps the staged work small, and makes a publisher wait that must.
+// afterFrame keeps the staged work small, and pauses a publisher that is over a limit.
 func (c *conn) afterFrame() error {
 	if c.Client.Full() || c.settles >= settlesAtOnce {
 		if err := c.tryFlush(); err != nil {
@@ -173,8 +124,8 @@ func (c *conn) afterFrame() error {
 	return nil
 }
 
-// finishInput does what is due once for each read.
-func (c *conn) finishInput() error {
+// FinishInput implements [frontend.Protocol].
+func (c *conn) FinishInput() error {
 	if err := c.tryFlush(); err != nil {
 		return err
 	}
@@ -196,12 +147,12 @@ func (c *conn) finishInput() error {
 		c.ExpectMore()
 	}
 	c.Recount(&c.In, 0)
-	return c.requests.Handle()
+	return c.Requests.Handle()
 }
 
 // frame handles one frame.
 func (c *conn) frame(f wire.Frame) error {
-	if (f.Type == wire.FrameSASL) != (c.state < awaitHeader) {
+	if (f.Type == wire.FrameSASL) != (c.step < awaitHeader) {
 		return wire.Errorf(wire.FramingError, "a frame of type %d is not expected here", f.Type)
 	}
 	if len(f.Body) == 0 {
@@ -209,13 +160,13 @@ func (c *conn) frame(f wire.Frame) error {
 	}
 	body, err := wire.ParseBody(f.Body)
 	switch {
-	case c.state == closing && body.Code == wire.CodeClose:
+	case c.Phase == frontend.Closing && body.Code == wire.CodeClose:
 		return frontend.ErrEnd
-	case c.state == closing:
+	case c.Phase == frontend.Closing:
 		return nil
 	case err != nil:
 		return err
-	case c.state != running || body.Code < wire.CodeAttach || body.Code > wire.CodeEnd:
+	case c.Phase != frontend.Running || body.Code < wire.CodeAttach || body.Code > wire.CodeEnd:
 		return c.connectionFrame(f, &body)
 	}
 	s, err := c.session(f.Channel)
@@ -231,26 +182,26 @@ func (c *conn) connectionFrame(f wire.Frame, body *wire.Body) error {
 	if err != nil {
 		return err
 	}
-	c.answered = true
+	c.ExpectsReply = true
 	switch p := p.(type) {
 	case *wire.SASLInit:
-		if c.state == awaitSASLInit {
+		if c.step == awaitSASLInit {
 			return c.saslInit(p)
 		}
 	case *wire.SASLResponse:
-		if c.state == awaitSASLResponse {
+		if c.step == awaitSASLResponse {
 			return c.authenticate(p.Response)
 		}
 	case *wire.Open:
-		if c.state == awaitOpen {
+		if c.step == awaitOpen {
 			return c.open(p, len(f.Body))
 		}
 	case *wire.Begin:
-		if c.state == running {
+		if c.Phase == frontend.Running {
 			return c.begin(f.Channel, p)
 		}
 	case *wire.Close:
-		if c.state == running {
+		if c.Phase == frontend.Running {
 			return c.closedByClient(p)
 		}
 	}

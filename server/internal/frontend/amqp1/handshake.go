@@ -28,7 +28,7 @@ const (
 // protocolHeader handles the eight bytes that begin the SASL layer, or AMQP after it. done is false until all have arrived.
 func (c *conn) protocolHeader() (done bool, err error) {
 	want := wire.HeaderSASL
-	if c.state == awaitHeader {
+	if c.step == awaitHeader {
 		want = wire.HeaderAMQP
 	}
 	got := c.In.Unread()
@@ -39,14 +39,14 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		c.Out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
 	}
 	if string(got[:len(want)]) != want {
-		if c.state == awaitHeader { // the caller of Serve has logged the first one
+		if c.step == awaitHeader { // the caller of Serve has logged the first one
 			c.Logger().Warn("client sent an unexpected protocol header after SASL", "header", fmt.Sprintf("%q", got[:len(want)]))
 		}
 		return false, frontend.ErrEnd
 	}
 	c.In.Advance(len(want))
-	if c.state == awaitHeader {
-		c.state = awaitOpen
+	if c.step == awaitHeader {
+		c.step = awaitOpen
 		return true, nil
 	}
 	var offer wire.SASLMechanisms
@@ -54,7 +54,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		offer.Mechanisms = append(offer.Mechanisms, wire.Symbol(m))
 	}
 	c.answer(&offer)
-	c.state = awaitSASLInit
+	c.step = awaitSASLInit
 	return true, nil
 }
 
@@ -70,7 +70,7 @@ func (c *conn) saslInit(init *wire.SASLInit) error {
 		return c.authenticate(init.InitialResponse)
 	}
 	c.answer(&wire.SASLChallenge{}) // A1-SASL-02
-	c.state = awaitSASLResponse
+	c.step = awaitSASLResponse
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (c *conn) authenticate(response []byte) error {
 	credentials.Protocol = "amqp10"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
 		if !c.MustAnswer() { // a reception has accepted the login, so the client waits for open
-			c.state = awaitOpen
+			c.step = awaitOpen
 			return wire.Errorf(wire.UnauthorizedAccess, "%s", err)
 		}
 		c.send(0, &wire.SASLOutcome{Result: wire.SASLAuth})
@@ -91,7 +91,7 @@ func (c *conn) authenticate(response []byte) error {
 		return frontend.ErrEnd
 	}
 	c.answer(&wire.SASLOutcome{Result: wire.SASLOK})
-	c.state = awaitHeader
+	c.step = awaitHeader
 	return nil
 }
 
@@ -133,9 +133,8 @@ func (c *conn) open(open *wire.Open, size int) error {
 	if open.IdleTimeOut > 0 {
 		c.Out.StartHeartbeats(time.Duration(open.IdleTimeOut) * time.Millisecond / 2)
 	}
-	c.state, c.frameMax = running, c.cfg.FrameMax
-	c.SetReadDeadline(time.Time{})
-	c.extendDeadline()
+	c.step, c.frameMax = handshakeDone, c.cfg.FrameMax
+	c.Opened(c.cfg.Heartbeat, c.cfg.Heartbeat/8)
 	return nil
 }
 

@@ -82,7 +82,7 @@ func (l *link) manage(request *wire.Sections) error {
 	if err := c.tryFlush(); err != nil {
 		return err
 	}
-	c.answered = true
+	c.ExpectsReply = true
 	response, err := c.nodes.Manage(request)
 	if err != nil {
 		return err

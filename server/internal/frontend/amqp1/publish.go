@@ -58,7 +58,7 @@ func (l *link) publish(tx *transaction, size int) error {
 		err = l.checkSections()
 	}
 	if err == nil {
-		err = c.inbound.Message(&c.ready, &c.sections, route.Keys, route.Origin, c.now)
+		err = c.inbound.Message(&c.ready, &c.sections, route.Keys, route.Origin, c.Now)
 	}
 	if err != nil {
 		return l.reject(tx, err)

@@ -11,7 +11,7 @@ import (
 )
 
 // request has the reader call do. There is at most one request for each link, session, transaction or delivery.
-func (c *conn) request(do func() error) { c.requests.Add(&c.Conn, do) }
+func (c *conn) request(do func() error) { c.Requests.Add(&c.Conn, do) }
 
 // gone detaches the link because its node has gone. Any goroutine may call it.
 func (l *link) gone(why *wire.Error) { l.session.conn.request(func() error { return l.fail(why) }) }

@@ -85,12 +85,7 @@ func (c *conn) SendLater() { c.Out.SendLater() }
 func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
-func (c *conn) AppendHeartbeat(dst []byte) []byte {
-	if c.silent.Load() {
-		return dst
-	}
-	return wire.AppendHeartbeat(dst)
-}
+func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.AppendHeartbeat(dst) }
 
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {

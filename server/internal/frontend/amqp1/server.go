@@ -37,9 +37,7 @@ func (s *Server) Serve(cfg *Config, front *frontend.AMQPConn) {
 	c.inbound = message.AMQP1{DurableDefault: cfg.DurableDefault, OmitSections: cfg.OmitSections}
 	c.outbound = c.inbound
 	c.Attach("AMQP 1-0", c)
-	c.end(c.read())
-	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
-	<-c.Out.Close()
-	c.CloseWrite()
-	c.Linger(c.lingerTime(), nil)
+	err := c.Run()
+	c.release(endedByLoss)
+	c.HangUp(err)
 }

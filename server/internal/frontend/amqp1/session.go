@@ -154,7 +154,7 @@ func (s *session) frame(body *wire.Body, size int) error {
 		return err
 	}
 	if attach, ok := p.(*wire.Attach); ok && (invalid == nil || isInvalidField(invalid) && attach.Identified) {
-		c.answered = true
+		c.ExpectsReply = true
 		return s.attach(attach, size, invalid)
 	}
 	if invalid != nil {

@@ -102,7 +102,7 @@ func (l *link) control(message *wire.Sections) error {
 		body = wire.Value(message.Body).Content()
 	}
 	request, err := wire.ParseControl(body)
-	l.session.conn.answered = true
+	l.session.conn.ExpectsReply = true
 	switch {
 	case err != nil:
 		return l.reject(nil, err)

@@ -28,7 +28,7 @@ func Code(err error) (code amqp010.ErrorCode, text string, ok bool) {
 		return e.ErrorCode, e.Description, true
 	}
 	if errors.Is(err, wal.ErrFull) {
-		return amqp010.ResourceLimitExceeded, "the broker's disk is full; the operation was not stored", true
+		return amqp010.ResourceLimitExceeded, refusal.DiskFullText, true
 	}
 	why, ok := errors.AsType[*refusal.Error](err)
 	if !ok {

@@ -11,8 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-const diskFull = "the broker's disk is full; the operation was not stored"
-
 var conditions = map[refusal.Cause]wire.Symbol{
 	refusal.NotFound:       wire.NotFound,
 	refusal.Forbidden:      wire.UnauthorizedAccess,
@@ -31,7 +29,7 @@ func Condition(err error) *wire.Error {
 		return e
 	}
 	if errors.Is(err, wal.ErrFull) {
-		return &wire.Error{Condition: wire.ResourceLimitExceeded, Description: diskFull}
+		return &wire.Error{Condition: wire.ResourceLimitExceeded, Description: refusal.DiskFullText}
 	}
 	why, ok := errors.AsType[*refusal.Error](err)
 	if !ok {

@@ -108,7 +108,7 @@ func failureOf(err error) *failure {
 		return f
 	}
 	if errors.Is(err, wal.ErrFull) {
-		return &failure{503, diskFull}
+		return &failure{503, refusal.DiskFullText}
 	}
 	switch why, ok := errors.AsType[*refusal.Error](err); {
 	case !ok:
