@@ -172,7 +172,7 @@ func (s *restrictedSearch) findQueues(ctx context.Context) error {
 				continue
 			}
 			s.queues[q.ID] = searchedQueue{h.Name, q.Name, permits}
-			for _, id := range q.Predecessors() {
+			for _, id := range q.Restores().Predecessors() {
 				s.queues[id] = s.queues[q.ID]
 			}
 		}

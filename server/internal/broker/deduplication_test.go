@@ -78,7 +78,7 @@ func (f *fixture) duplicatesOf(name string) uint64 {
 	q := f.host().QueueNamed(name)
 	f.host().LockQueues()
 	defer f.host().UnlockQuiet()
-	return q.Deduplicated()
+	return q.Stats().Deduplicated()
 }
 
 func (f *fixture) oldestOf(name string) segment.LSN {

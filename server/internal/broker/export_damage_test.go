@@ -10,7 +10,7 @@ func (vh *VHost) OldestSegment(name string) queue.Shed {
 	q := vh.QueueNamed(name)
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
-	shed, _ := q.OldestSegment()
+	shed, _ := q.AsStream().OldestSegment()
 	return shed
 }
 

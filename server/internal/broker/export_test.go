@@ -265,7 +265,7 @@ func (b *Broker) TermLog() state.Log { return b.term }
 // UnreadIDs returns how many records a lookup of an unknown message id would read first.
 func (c *Connection) UnreadIDs() (n int) {
 	for q := range c.vhost.QueuesInTurn {
-		some, _, _ := q.Candidates(nil, queue.WaiterNames{}, Scheduled|Retrying|Parked, 0, waitersAtOnce)
+		some, _, _ := q.Waits().Candidates(nil, queue.WaiterNames{}, Scheduled|Retrying|Parked, 0, waitersAtOnce)
 		n += len(some)
 	}
 	return n

@@ -40,7 +40,7 @@ func TestDigestsCatchAChangeWithoutARecord(t *testing.T) {
 		},
 		"topology:": func(_ *fixture, vh *broker.VHost) { vh.QueueNamed("q").Pause(true) },
 		"streams:": func(_ *fixture, vh *broker.VHost) {
-			vh.QueueNamed("s").ChangeStream(&queue.StreamState{Places: map[string]uint64{"tag": 1}})
+			vh.QueueNamed("s").AsStream().Change(&queue.StreamState{Places: map[string]uint64{"tag": 1}})
 		},
 		"access:": func(f *fixture, _ *broker.VHost) {
 			_ = f.broker.Control().Apply(access.PutUser{User: access.User{Name: "unlogged"}})

@@ -230,11 +230,11 @@ func (w *journalWriter) gather(vh *VHost) {
 				Consumer: w.names.Name(&w.batch, vh.ID, by, now),
 			}, ranges)
 		})
-		if to, ok := q.NextHorizon(); ok {
+		if to, ok := q.Horizon().Next(); ok {
 			w.batch.AppendHorizon(now, vh.ID, q.ID, to)
 			w.raises = append(w.raises, raise{q, to})
 		}
-		if change := q.TakePlaces(); change != nil {
+		if change := q.AsStream().TakePlaces(); change != nil {
 			vh.AppendStream(&w.batch, q, change, now)
 			w.places = append(w.places, places{q, change})
 		}
@@ -276,7 +276,7 @@ func (w *journalWriter) write() error {
 	vh.LockQueues()
 	w.names.Appended(first)
 	for _, r := range w.raises {
-		r.queue.RaiseHorizon(r.to)
+		r.queue.Horizon().Raise(r.to)
 	}
 	clear(w.raises)
 	w.raises = w.raises[:0]
@@ -293,7 +293,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		first = lsn
 		w.host.HoldSettled(&w.batch)
 		for _, r := range w.raises {
-			r.queue.HorizonLogged(r.to)
+			r.queue.Horizon().SetLogged(r.to)
 			w.broker.state.Snapshot.Horizon(w.host.ID, r.queue.ID, r.to)
 		}
 		for _, p := range w.places {

@@ -46,7 +46,7 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 		return nil, nil
 	}
 	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
-	lineage := append(slices.Clone(q.Predecessors()), q.ID)
+	lineage := append(slices.Clone(q.Restores().Predecessors()), q.ID)
 	asked, now := said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now())
 	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), asked, now, segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))

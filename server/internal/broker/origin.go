@@ -93,7 +93,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (o *Origins) Of(record segment.Record, header, body []byte) amqp.Origin {
 	content := crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, body)
 	var facts [5 * 8]byte
-	for i, n := range [...]uint64{uint64(o.queue.ID), uint64(o.queue.Restored()), uint64(record.LSN()), uint64(record.Time()), uint64(content)} {
+	for i, n := range [...]uint64{uint64(o.queue.ID), uint64(o.queue.Restores().Last()), uint64(record.LSN()), uint64(record.Time()), uint64(content)} {
 		binary.BigEndian.PutUint64(facts[8*i:], n)
 	}
 	sum := sha256.Sum256(facts[:])

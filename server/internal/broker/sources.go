@@ -29,7 +29,7 @@ func (c *Connection) reportSources() {
 func (c *Connection) reportSourcesLocked() {
 	for _, r := range c.runs {
 		for _, q := range r.to.Clients() {
-			q.CountFrom(r.from.handle, r.n)
+			q.Stats().CountFrom(r.from.handle, r.n)
 		}
 	}
 	clear(c.runs)

@@ -61,7 +61,7 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 		return err
 	}
 	vh.LockQueues()
-	unlogged := q.Enrol(c)
+	unlogged := q.AsStream().Enrol(c)
 	vh.UnlockAndDispatch()
 	if unlogged {
 		if written, err := b.journal.awaitUnlessFull(); !written {
@@ -189,7 +189,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 	}
 	again := int64(0)
 	for again == 0 {
-		shed, ok := q.OldestSegment()
+		shed, ok := q.AsStream().OldestSegment()
 		if !ok {
 			break
 		}
@@ -208,7 +208,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 		}
 		vh.LockQueues()
 	}
-	q.Examined(again)
+	q.AsStream().Examined(again)
 	vh.UnlockAndDispatch()
 	return true
 }

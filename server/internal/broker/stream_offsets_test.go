@@ -199,7 +199,7 @@ func TestFirstPlaceOfAStreamConsumerIsSafeBeforeItStarts(t *testing.T) {
 			c.sendConfirmed("s", "before")
 			q := f.broker.VHost("/").QueueNamed("s")
 			if err := c.Consume("s", &queue.Consumer{Tag: "worker", Session: c.ch.Session, Limit: 1}, func() {
-				want(t, "places", q.StreamState().Places, map[string]uint64{"worker": 1})
+				want(t, "places", q.AsStream().State().Places, map[string]uint64{"worker": 1})
 			}); err != nil {
 				t.Fatal(err)
 			}
@@ -227,7 +227,7 @@ func TestOnlyRememberedConsumersGetAPlace(t *testing.T) {
 		t.Error("a shared limit is not refused")
 	}
 	f.broker.FlushJournal()
-	want(t, "places", len(f.broker.VHost("/").QueueNamed("s").StreamState().Places), 0)
+	want(t, "places", len(f.broker.VHost("/").QueueNamed("s").AsStream().State().Places), 0)
 }
 
 func TestFullDiskDoesNotStopNewStreamConsumers(t *testing.T) {
@@ -242,11 +242,11 @@ func TestFullDiskDoesNotStopNewStreamConsumers(t *testing.T) {
 	for i, logged := 0, true; logged; i++ { // until the places have used up the reserve
 		tag = fmt.Sprint(i, strings.Repeat("x", 240))
 		f.readStream("s", tag, nil)
-		_, logged = q.StreamState().Places[tag]
+		_, logged = q.AsStream().State().Places[tag]
 	}
 	disk.full.Store(false)
 	f.eventually("the place is logged", func() bool {
-		_, logged := q.StreamState().Places[tag]
+		_, logged := q.AsStream().State().Places[tag]
 		return logged
 	})
 }

@@ -219,7 +219,7 @@ func TestFirstRequestHasRatesAndAnIdleQueueNone(t *testing.T) {
 			q, lately := vh.QueueNamed("q"), f.broker.Timeline().Lately(f.broker.Hosts())
 			vh.LockQueues()
 			defer vh.UnlockQuiet()
-			a := q.Activity(f.broker.Now())
+			a := q.Stats().Activity(f.broker.Now())
 			want(t, "growth", a.Grown, int(a.Lately.Published))
 			return int64(a.Lately.Published) * 1000 / a.Span, lately.Events[timeline.Published] * 1000 / (lately.To - lately.From)
 		}

@@ -78,7 +78,7 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 		vh.LockQueues()
 		defer vh.UnlockAndDispatch()
 		for _, w := range some {
-			if q.DropWaiter(w) {
+			if q.Waits().Drop(w) {
 				n++
 			}
 		}
@@ -105,7 +105,7 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 		from = q
 		vh.LockQueues()
 		for i := range some {
-			if q.BeginRelease(&some[i], now) {
+			if q.Waits().BeginRelease(&some[i], now) {
 				n++
 			}
 		}
@@ -114,7 +114,7 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 		vh.LockQueues()
 		defer vh.UnlockAndDispatch()
 		for _, w := range some {
-			q.EndRelease(w)
+			q.Waits().EndRelease(w)
 		}
 		return true, err
 	})
@@ -204,7 +204,7 @@ func newWaiterFilter(query WaitingQuery) *waiterFilter {
 // next returns selected messages after a record, in the empty slice buf, and the record up to which it has searched.
 func (f *waiterFilter) next(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
 	vh.LockQueues()
-	some, err := q.Waiters(buf, f.states, after, waitersAtOnce)
+	some, err := q.Waits().List(buf, f.states, after, waitersAtOnce)
 	vh.UnlockQuiet()
 	if err != nil || len(some) == 0 {
 		return nil, ^segment.LSN(0), err
@@ -216,7 +216,7 @@ func (f *waiterFilter) next(vh *VHost, q *queue.Queue, buf []queue.Waiter, after
 // nextByID is next for a query with message ids. It reads the ids of the queue's candidates from the log.
 func (f *waiterFilter) nextByID(vh *VHost, q *queue.Queue, buf []queue.Waiter, after segment.LSN) ([]queue.Waiter, segment.LSN, error) {
 	vh.LockQueues()
-	some, reached, err := q.Candidates(buf, f.names, f.states, after, waitersAtOnce)
+	some, reached, err := q.Waits().Candidates(buf, f.names, f.states, after, waitersAtOnce)
 	vh.UnlockAndDispatch()
 	if err != nil || len(some) == 0 {
 		return some, reached, err
@@ -224,7 +224,7 @@ func (f *waiterFilter) nextByID(vh *VHost, q *queue.Queue, buf []queue.Waiter, a
 	named, err := f.readIDs(vh.broker, some)
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
-	q.NoteIDs(some)
+	q.Waits().NoteIDs(some)
 	return append(some[:0], named...), reached, err
 }
 

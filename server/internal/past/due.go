@@ -78,7 +78,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 	if c.record, err = h.Log.FindExactly(at); err != nil {
 		return nil, err
 	}
-	lineage := append(slices.Clone(q.Predecessors()), q.ID)
+	lineage := append(slices.Clone(q.Restores().Predecessors()), q.ID)
 	own := func(id segment.QueueID) bool { return slices.Contains(lineage, id) }
 	return c, h.walkBefore(segment.LSN(lineage[0]), Start{c.record, at.UnixMilli()}, func(r segment.Record, queues []segment.QueueID) error {
 		switch {
@@ -115,7 +115,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 
 // waitingFrom returns those of q's messages that count as newer than a cut, although their records are older.
 func (h History) waitingFrom(q *queue.Queue, c *Cut, among *roaring64.Bitmap) (*roaring64.Bitmap, error) {
-	newer, err := h.choose(q, among, func(lsn segment.LSN) bool { return q.WaitsFrom(lsn, c.time.UnixMilli()) })
+	newer, err := h.choose(q, among, func(lsn segment.LSN) bool { return q.Waits().LastsUntil(lsn, c.time.UnixMilli()) })
 	newer.Or(roaring64.And(among, &c.scheduled)) // a retry replaces the due time in the index
 	return newer, err
 }

@@ -80,5 +80,5 @@ func (n *Namesakes) Addressee(q *queue.Queue, lsn segment.LSN) (access.Identity,
 		return access.Identity{}, false
 	}
 	meant := cmp.Or(all.at(lsn), all[0])
-	return meant.declarer, !slices.Contains(q.Predecessors(), segment.QueueID(meant.declared))
+	return meant.declarer, !slices.Contains(q.Restores().Predecessors(), segment.QueueID(meant.declared))
 }

@@ -202,13 +202,13 @@ func (m *Missed) learn(from, to segment.LSN) error {
 	}
 	slices.SortFunc(m.pending, func(a, b pendingBinding) int { return cmp.Compare(a.made, b.made) })
 	// The queue may have had the original of a copy before the range. Only then is the rest of the history read.
-	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restored() != 0) && ledger.reachesBefore(from) {
+	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restores().Last() != 0) && ledger.reachesBefore(from) {
 		from, ledger = complete, m.history.newLedger()
 		if err := ledger.read(from, to); err != nil {
 			return err
 		}
 	}
-	m.had = ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+	m.had = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors()))
 	return ledger.addRouted(from, to, m.had)
 }
 

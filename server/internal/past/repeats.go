@@ -33,7 +33,7 @@ func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repea
 	}
 	lineage := r.lineage(l.Queue.ID, l.predecessors)
 	if q := h.Host.QueueNamed(l.Queue.Name); q != nil {
-		own := r.lineage(q.ID, q.Predecessors())
+		own := r.lineage(q.ID, q.Restores().Predecessors())
 		found.Into, found.Continues = q, slices.Contains(own, l.Queue.ID)
 		lineage = slices.Compact(slices.Sorted(slices.Values(append(lineage, own...))))
 	}

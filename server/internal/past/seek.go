@@ -36,7 +36,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.Restored() == 0 {
+	if q.Restores().Last() == 0 {
 		from = max(from, segment.LSN(q.ID))
 	}
 	ledger := h.newLedger()
@@ -44,7 +44,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if err := ledger.read(from, last); err != nil {
 		return nil, err
 	}
-	had := ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+	had := ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors()))
 	if err := h.checkReach(q, to, cut, had, live); err != nil {
 		return nil, err
 	}

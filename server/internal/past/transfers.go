@@ -83,7 +83,7 @@ func (h History) predecessorsOf(id segment.QueueID) []segment.QueueID {
 	h.Host.LockQueues()
 	defer h.Host.UnlockQuiet()
 	if q := h.Host.Queues.ByID[id]; q != nil {
-		return q.Predecessors()
+		return q.Restores().Predecessors()
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		}
 		for _, q := range reached {
 			if had[q] == nil {
-				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors())), new(state.Messages)
+				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors())), new(state.Messages)
 			}
 			if !had[q].hasMessage(p) {
 				had[q].add(p.LSN)
@@ -148,7 +148,7 @@ func (s *rescuer) receivers(p *published, exchange string) ([]*queue.Queue, erro
 func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
 	had := make(map[*queue.Queue]*received)
 	for q := range u.ByQueue {
-		had[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+		had[q] = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors()))
 	}
 	err := ledger.addRouted(from, to, slices.Collect(maps.Values(had))...)
 	for q, all := range u.ByQueue {

@@ -48,11 +48,11 @@ func (s *Session) Accept(tag Tag) (a Accepted, err error) {
 // AcceptAgain takes a message for the branch that had it before a restart. It reports false if the queue does not have the message, or
 // cannot read its index: see [Queue.Err].
 func (q *Queue) AcceptAgain(lsn segment.LSN) (Accepted, bool) {
-	l, e, state := q.lookup(lsn)
+	l, e, state := q.lanes.lookup(lsn)
 	if l == nil || state == index.StateTaken {
 		return Accepted{}, false
 	}
-	q.changing()
+	q.stats.changing()
 	l.take(e.Position, state)
 	return Accepted{Queue: q, entry: l.entry(&e)}, true
 }
@@ -64,7 +64,9 @@ func AcceptedOfDeleted(id segment.QueueID, lsn segment.LSN) Accepted {
 
 // DeletedQueue stands in for a queue that was deleted before a restart, on the route of a held message.
 func DeletedQueue(id segment.QueueID, agenda *Agenda) *Queue {
-	return &Queue{Declaration: Declaration{ID: id, Durable: true}, agenda: agenda, rules: &NoRules, deleted: true}
+	q := &Queue{Declaration: Declaration{ID: id, Durable: true}, agenda: agenda, rules: &NoRules, deleted: true}
+	q.stats = newStats(q)
+	return q
 }
 
 // LSN returns the message's record.
@@ -77,7 +79,7 @@ func (a *Accepted) Logged() bool { return a.Queue.deleted || a.Queue.Durable && 
 // Finish removes the entry, after the log has taken the commit.
 func (a *Accepted) Finish() {
 	if q := a.Queue; !q.deleted {
-		q.countAckedBy(a.protocol)
+		q.stats.countAckedBy(a.protocol)
 		q.removeLogged(a.entry, segment.RemovedAcked)
 	}
 }

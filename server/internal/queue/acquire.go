@@ -56,7 +56,7 @@ func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool,
 }
 
 func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Tag, error) {
-	l, e, state := q.lookup(lsn)
+	l, e, state := q.lanes.lookup(lsn)
 	if state&(index.StateReady|index.StateDue) == 0 {
 		return 0, q.Err()
 	}
@@ -97,7 +97,7 @@ func (q *Queue) offerToBrowsers(e entry) {
 			clear(c.following)
 		}
 		c.Reading.caughtUp = false
-		q.readOn(c)
+		c.wakeReader()
 	}
 }
 
@@ -111,7 +111,7 @@ func (q *Queue) showReady(c *Consumer, now int64) (size uint32, shown bool) {
 		} else {
 			lsn = r.chosen[0].LSN
 		}
-		_, e, state := q.lookup(lsn)
+		_, e, state := q.lanes.lookup(lsn)
 		shown = state&(index.StateReady|index.StateDue) != 0 && isAlive(&e, now)
 		if shown && !c.fits(lsn, e.Size) {
 			break
@@ -124,7 +124,7 @@ func (q *Queue) showReady(c *Consumer, now int64) (size uint32, shown bool) {
 			r.chosen = slices.DeleteFunc(r.chosen, func(m Message) bool { return m.LSN == lsn })
 		}
 		if shown {
-			d := q.copyFor(c, &Message{LSN: lsn, Size: e.Size}, uint64(lsn), now)
+			d := c.copyOf(&Message{LSN: lsn, Size: e.Size}, uint64(lsn), now)
 			d.Redelivered = e.Redelivered
 			c.Session.outlet.Deliver(d)
 			c.spend(lsn, e.Size)

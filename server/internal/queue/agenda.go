@@ -135,7 +135,7 @@ func (a *Agenda) TakeUrgent() (urgent bool) {
 }
 
 // TakeJournal appends the queues that have something for the log to dst and clears the list. Each of
-// them must be asked with [Queue.TakeJournal] and [Queue.NextHorizon] before the lock is released.
+// them must be asked with [Queue.TakeJournal] and [Horizon.Next] before the lock is released.
 func (a *Agenda) TakeJournal(dst []*Queue) []*Queue {
 	for _, q := range a.journal {
 		q.journaled = false

@@ -24,17 +24,17 @@ type Change struct {
 }
 
 // changing returns the queue's open change. Call it before counting an event, and whenever the depth may change.
-func (q *Queue) changing() *Change {
-	if q.change == nil {
-		q.openChange()
+func (st *Stats) changing() *Change {
+	if st.change == nil {
+		st.openChange()
 	}
-	return q.change
+	return st.change
 }
 
-func (q *Queue) openChange() {
-	q.change = &Change{ID: q.ID, Before: q.sampled, Counts: q.counts, queue: q}
-	if !q.deleted && q.rules.Holds == ForConsumers {
-		q.agenda.addChange(q.change)
+func (st *Stats) openChange() {
+	st.change = &Change{ID: st.q.ID, Before: st.sampled, Counts: st.counts, queue: st.q}
+	if !st.q.deleted && st.q.rules.Holds == ForConsumers {
+		st.q.agenda.addChange(st.change)
 	}
 }
 
@@ -56,13 +56,13 @@ func (a *Agenda) stampChanges(now int64) {
 func (a *Agenda) NoteStart() { a.addChange(&Change{Starts: 1}) }
 
 // NotePolicy notes that a policy has changed the queue's rules.
-func (q *Queue) NotePolicy() { q.changing().Policies++ }
+func (st *Stats) NotePolicy() { st.changing().Policies++ }
 
 // ReplayPurge calls apply, which applies the record of a purge, and notes how many messages that removes from the sampled depth.
-func (q *Queue) ReplayPurge(apply func()) {
-	before := q.lastingDepth().Ready
+func (st *Stats) ReplayPurge(apply func()) {
+	before := st.durableDepth().Ready
 	apply()
-	q.changing().Purged += uint64(before - q.lastingDepth().Ready)
+	st.changing().Purged += uint64(before - st.durableDepth().Ready)
 }
 
 // TakeChanges returns the changes that were opened since the last call. The caller must close each.
@@ -78,10 +78,10 @@ func (c *Change) Close(now int64) {
 	if q == nil {
 		return
 	}
-	if n := q.counts.Since(c.Counts); q.samples != nil || n.Published+n.Acked+n.DeliveredSettled+n.GotSettled > 1 {
-		q.Activity(now) // so that the next request has a rate; a single message is not worth the memory
+	if n := q.stats.counts.Since(c.Counts); q.stats.samples != nil || n.Published+n.Acked+n.DeliveredSettled+n.GotSettled > 1 {
+		q.stats.Activity(now) // so that the next request has a rate; a single message is not worth the memory
 	}
-	c.close(q.depth())
+	c.close(q.stats.depth())
 }
 
 // CloseReplayed is Close for a replay or a follower. The log has no deliveries, so every message that left the queue other than by a purge
@@ -91,7 +91,7 @@ func (c *Change) CloseReplayed() {
 	if q == nil {
 		return
 	}
-	c.close(q.lastingDepth())
+	c.close(q.stats.durableDepth())
 	if left := int64(c.Counts.Published-c.Purged) - int64(c.After.Ready-c.Before.Ready); left > 0 && !q.Stream {
 		c.Counts.Delivered, c.Counts.Acked = uint64(left), uint64(left)
 	}
@@ -99,56 +99,56 @@ func (c *Change) CloseReplayed() {
 
 func (c *Change) close(after Depth) {
 	q := c.queue
-	c.After, c.Counts, c.queue = after, q.counts.Since(c.Counts), nil
-	q.sampled, q.change = after, nil
+	c.After, c.Counts, c.queue = after, q.stats.counts.Since(c.Counts), nil
+	q.stats.sampled, q.stats.change = after, nil
 }
 
 // closeDeleted closes the change of a queue that is being deleted, so that the agenda does not keep the queue alive.
-func (q *Queue) closeDeleted() {
-	if q.change == nil && q.sampled == (Depth{}) {
+func (st *Stats) closeDeleted() {
+	if st.change == nil && st.sampled == (Depth{}) {
 		return
 	}
-	c := q.changing()
-	c.ID, c.Left = 0, c.Left+uint64(q.consumers)
+	c := st.changing()
+	c.ID, c.Left = 0, c.Left+uint64(st.q.consumers)
 	c.close(Depth{})
 }
 
 // Unsampled returns what has happened since the last sample, as if the change were closed now.
-func (q *Queue) Unsampled() Change {
-	c := Change{ID: q.ID, Before: q.depth()}
-	if q.change != nil {
-		c = *q.change
-		c.Counts, c.queue = q.counts.Since(c.Counts), nil
+func (st *Stats) Unsampled() Change {
+	c := Change{ID: st.q.ID, Before: st.depth()}
+	if st.change != nil {
+		c = *st.change
+		c.Counts, c.queue = st.counts.Since(c.Counts), nil
 	}
-	c.After = q.depth()
+	c.After = st.depth()
 	return c
 }
 
 // BeginSampling makes the depth that was loaded from the index the basis of the first change, and returns it. The caller must discard the
 // agenda's changes.
-func (q *Queue) BeginSampling() Depth {
-	if q.change = nil; q.rules.Holds == ForConsumers {
-		q.sampled = q.lastingDepth()
+func (st *Stats) BeginSampling() Depth {
+	if st.change = nil; st.q.rules.Holds == ForConsumers {
+		st.sampled = st.durableDepth()
 	}
-	return q.sampled
+	return st.sampled
 }
 
 // EndReplay opens a change if the queue has waiting messages. Replayed samples count them as ready, and the next sample corrects that.
-func (q *Queue) EndReplay() {
-	if q.waits {
-		q.changing()
+func (st *Stats) EndReplay() {
+	if st.q.waits.inUse() {
+		st.changing()
 	}
 }
 
-func (q *Queue) depth() Depth {
-	waiting, _ := q.count(index.StatesWaiting)
-	return Depth{q.Ready(), q.Unsettled(), q.consumers, waiting}
+func (st *Stats) depth() Depth {
+	waiting, _ := st.q.waits.count(index.StatesWaiting)
+	return Depth{st.q.Ready(), st.q.Unsettled(), st.q.consumers, waiting}
 }
 
-// lastingDepth is the depth that the queue would have after a restart.
-func (q *Queue) lastingDepth() (d Depth) {
-	if q.Durable {
-		for lane := range q.lanes.each {
+// durableDepth is the depth that the queue would have after a restart.
+func (st *Stats) durableDepth() (d Depth) {
+	if st.q.Durable {
+		for lane := range st.q.lanes.each {
 			d.Ready += lane.Ready() + lane.InFlight() - lane.Transient()
 		}
 	}

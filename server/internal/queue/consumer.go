@@ -144,7 +144,7 @@ func (q *Queue) Consume(c *Consumer) error {
 			return ErrSharedLimit
 		}
 		if q.stream != nil {
-			if err := q.begin(c); err != nil {
+			if err := q.stream.subscribe(c); err != nil {
 				return err
 			}
 		}
@@ -162,14 +162,14 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	q.levels[i].consumers = append(q.levels[i].consumers, c)
 	q.consumers++
-	q.changing().Joined++
+	q.stats.changing().Joined++
 	q.agenda.consumers[c.Session.Protocol]++
 	if q.active == nil {
 		q.active = c // and stays so while it is there, whoever comes; but see pickActive (SAC-02)
 	}
 	c.Session.consumers = append(c.Session.consumers, c)
 	if q.stream != nil {
-		q.readOn(c)
+		c.wakeReader()
 		return nil
 	}
 	if q.line != nil {
@@ -185,7 +185,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	q.agenda.schedule(q)
 	q.wake()
-	q.expect()
+	q.horizon.openIfEmpty()
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (q *Queue) drop(c *Consumer) {
 		q.levels = slices.Delete(q.levels, i, i+1)
 	}
 	q.consumers--
-	q.changing().Left++
+	q.stats.changing().Left++
 	q.agenda.consumers[c.Session.Protocol]--
 }
 
@@ -217,7 +217,7 @@ func (c *Consumer) Cancel() {
 	}
 	switch {
 	case q.stream != nil:
-		q.leave(c)
+		q.stream.unsubscribe(c)
 	case c.Reading != nil:
 		q.unobserve(c)
 		return

@@ -1,5 +1,23 @@
 package queue
 
+// Stats is the part of a queue that counts its traffic for metrics and charts. Guarded by the state lock.
+type Stats struct {
+	q          *Queue  // only read
+	totals     *Totals // of the queue's type
+	counts     Counts
+	removals   removals
+	duplicates uint64 // dropped since the start
+	sources    []Source
+	samples    *Samples[reading] // for rates; nil until the queue has traffic
+	change     *Change           // nil if nothing has happened since the last sample
+	sampled    Depth             // as of the last sample
+}
+
+func newStats(q *Queue) Stats { return Stats{q: q, totals: q.agenda.totalsOf(&q.Declaration)} }
+
+// Stats returns the queue's counters.
+func (q *Queue) Stats() *Stats { return &q.stats }
+
 // Counts are what has happened in a queue since the broker started. Guarded by the state lock.
 type Counts struct {
 	Published        uint64 // messages that entered
@@ -80,19 +98,19 @@ type reading struct {
 }
 
 // Counts returns what has happened in the queue. The state lock is held.
-func (q *Queue) Counts() Counts { return q.counts }
+func (st *Stats) Counts() Counts { return st.counts }
 
 // Activity returns the counts and takes a sample of them. The state lock is held.
-func (q *Queue) Activity(now int64) Activity {
-	a := Activity{Total: q.counts}
-	if q.counts == (Counts{}) {
+func (st *Stats) Activity(now int64) Activity {
+	a := Activity{Total: st.counts}
+	if st.counts == (Counts{}) {
 		return a // queues without traffic need no memory for samples
 	}
-	if q.samples == nil {
-		q.samples = &Samples[reading]{}
+	if st.samples == nil {
+		st.samples = &Samples[reading]{}
 	}
-	current := reading{q.counts, q.Ready() + q.Unsettled()}
-	if s, c := q.samples, q.change; now-s.last.at > staleSample {
+	current := reading{st.counts, st.q.Ready() + st.q.Unsettled()}
+	if s, c := st.samples, st.change; now-s.last.at > staleSample {
 		switch {
 		case c != nil && c.Since != 0: // traffic has just begun
 			*s = Samples[reading]{last: sample[reading]{min(c.Since, now-minRateSpan), reading{c.Counts, c.Before.Ready + c.Before.Unsettled}}}
@@ -100,7 +118,7 @@ func (q *Queue) Activity(now int64) Activity {
 			*s = Samples[reading]{last: sample[reading]{s.last.at + sampleEvery, current}}
 		}
 	}
-	earlier, span := q.samples.Look(now, current)
-	a.Lately, a.Grown, a.Span = q.counts.Since(earlier.counts), current.messages-earlier.messages, span
+	earlier, span := st.samples.Look(now, current)
+	a.Lately, a.Grown, a.Span = st.counts.Since(earlier.counts), current.messages-earlier.messages, span
 	return a
 }

@@ -45,7 +45,7 @@ func TestWhatHappensInAQueueIsCounted(t *testing.T) {
 	f.dispatch()
 	f.settle(s, 0, true, queue.Acked)
 	f.dispatch()
-	want(t, "counts", q.Counts(), queue.Counts{Published: 10, Got: 2, Delivered: 6, Redelivered: 1, Acked: 4})
+	want(t, "counts", q.Stats().Counts(), queue.Counts{Published: 10, Got: 2, Delivered: 6, Redelivered: 1, Acked: 4})
 	ofChannel := queue.Counts{Got: 2, Delivered: 6, Redelivered: 1, Acked: 4}
 	want(t, "counts of the channel", s.Counts(), ofChannel)
 	want(t, "counts of all queues", f.agenda.Totals().Classic.Counts, ofChannel)

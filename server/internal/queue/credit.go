@@ -165,7 +165,7 @@ func (q *Queue) stopDraining(done func(*Consumer) bool) {
 func (q *Queue) hasNothingFor(c *Consumer, waits bool) bool {
 	switch r := c.Reading; {
 	case q.stream != nil:
-		return q.paused.Load() || slices.Contains(q.stream.ended, c)
+		return q.paused.Load() || q.stream.isAtEnd(c)
 	case r != nil:
 		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
 	case q.paused.Load() || !c.Active() || c.Late() || q.Ready() == 0:

@@ -29,7 +29,7 @@ func (d *Death) Bury() {
 		return
 	}
 	if d.Cause < CauseDue && d.Queue.rules.LettersSurely {
-		d.Queue.totals.Relieved++
+		d.Queue.stats.countRelieved()
 	}
 	d.Queue.removeLogged(d.entry, segment.RemovedDeadLettered)
 }
@@ -41,7 +41,7 @@ func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
 // queue instead, so that an undo of the deletion finds it.
 func (d *Death) DropFor(cause segment.RemovalCause) {
 	q := d.Queue
-	if d.stay() || cause != segment.RemovedDamaged && q.park(d.entry, d.Cause, d.By) {
+	if d.stay() || cause != segment.RemovedDamaged && q.waits.park(d.entry, d.Cause, d.By) {
 		return
 	}
 	if q.removeLogged(d.entry, cause) {
@@ -98,7 +98,7 @@ func (q *Queue) giveUp(e entry, cause Cause, by *ConsumerRef, logged segment.Set
 		q.markDead(e, cause)
 	case logged != 0 && !q.rules.DeadLetters:
 		q.removeLogged(e, cause.removal())
-		q.countDead(cause)
+		q.stats.countDead(cause)
 		return
 	}
 	q.die(e, cause, by)
@@ -129,12 +129,12 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
 		q.agenda.hasDeaths(q)
 	default:
-		if q.park(e, cause, by) {
+		if q.waits.park(e, cause, by) {
 			return
 		}
 		q.remove(e, cause.removal(), by)
 	}
-	q.countDead(cause)
+	q.stats.countDead(cause)
 }
 
 // expire gives up the ready messages whose time is over, as many as this turn permits.
@@ -161,7 +161,7 @@ func (q *Queue) expire(now int64) {
 			if e, ok = l.Due(now); ok {
 				q.die(l.entry(&e), CauseExpired, nil)
 				if l.due != nil {
-					q.admitDue() // the next may have expired too
+					q.waits.admitDue() // the next may have expired too
 				}
 			}
 		}
@@ -225,7 +225,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 	}
 	q.ruled = true
 	if q.stream != nil {
-		q.stream.examined, q.stream.agesAt = 0, 0
+		q.stream.resetRetention()
 	}
 	q.rejects.Store(r.Rejects)
 	q.deduplication.Store(&q.rules.Deduplication)
@@ -265,11 +265,8 @@ func (q *Queue) nextTime() int64 {
 	if len(q.postponed) > 0 {
 		at = earlier(at, q.postponed[0].until)
 	}
-	if q.waits {
-		at = earlier(at, q.nextWake())
-	}
-	if q.ids != nil {
-		at = earlier(at, q.ids.expires)
+	if q.waits.inUse() {
+		at = earlier(at, q.waits.nextTime())
 	}
 	if q.mayExpire() {
 		at = earlier(at, q.used+q.rules.Expires)

@@ -187,9 +187,9 @@ func (q *Queue) restoreAside() {
 	for aside := &q.declines.aside; aside.count > 0; aside.drop() {
 		kind, at := aside.front()
 		l := q.lanes.of(kind.level)
-		q.retractDue(l)
+		q.waits.retractDue(l)
 		l.PutBack(at)
-		q.listIfDue(l, at)
+		q.waits.listIfDue(l, at)
 	}
 	q.rescan()
 	q.agenda.schedule(q)

@@ -35,15 +35,15 @@ func (q *Queue) Deduplication() *Deduplication {
 }
 
 // CountDuplicate counts a message that was dropped instead of entering the queue.
-func (q *Queue) CountDuplicate() { q.duplicates++ }
+func (st *Stats) CountDuplicate() { st.duplicates++ }
 
 // Deduplicated returns how many duplicates the queue has dropped since the broker started.
-func (q *Queue) Deduplicated() uint64 { return q.duplicates }
+func (st *Stats) Deduplicated() uint64 { return st.duplicates }
 
 // OccupiesKey reports whether a message is in the queue and can still be consumed. One that has expired, or that waits for the
 // dead-letter worker, must not cause another to be dropped.
 func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
-	l, e, state := q.lookup(lsn)
+	l, e, state := q.lanes.lookup(lsn)
 	if _, dead := Returns(e.Returns).death(); l == nil || dead {
 		return false
 	}

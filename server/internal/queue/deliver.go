@@ -12,7 +12,7 @@ func (q *Queue) deliver(now int64) {
 		return
 	}
 	if q.stream != nil {
-		q.deliverStream(now)
+		q.stream.deliver(now)
 		q.finishDrains(false)
 		return
 	}
@@ -20,8 +20,8 @@ func (q *Queue) deliver(now int64) {
 		q.used, q.left = now, false
 	}
 	q.busy = false
-	if q.waits {
-		q.endWaits(now)
+	if q.waits.inUse() {
+		q.waits.endDue(now)
 	}
 	if q.seeking == Frozen || q.keys != nil && !q.updateKeys() {
 		q.agenda.setTimer(q)
@@ -38,8 +38,8 @@ func (q *Queue) deliver(now int64) {
 		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
 		q.over = q.rules.limited() && !waits && !q.shorten()
 	}
-	if q.waits {
-		q.admitDue()
+	if q.waits.inUse() {
+		q.waits.admitDue()
 	}
 	if len(q.observers) > 0 {
 		q.serveObservers(now)
@@ -182,14 +182,14 @@ func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
 
 // front returns the lane of the next message, nil if there is none, or none that may be handed out yet.
 func (q *Queue) front() (*lane, error) {
-	if q.waits {
-		q.admitDue()
+	if q.waits.inUse() {
+		q.waits.admitDue()
 	}
 	if q.rules.AfterSync {
 		return q.frontSynced()
 	}
 	l := q.lanes.first()
-	if l != nil && !q.horizonAllows(l) {
+	if l != nil && !q.horizon.coversNext(l) {
 		return nil, ErrBehindHorizon
 	}
 	return l, nil
@@ -201,7 +201,7 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 		q.awaitSync(lsn)
 		return ErrNotSynced
 	}
-	if !q.horizonCovers(l, lsn) {
+	if !q.horizon.covers(l, lsn) {
 		return ErrBehindHorizon
 	}
 	return nil
@@ -229,7 +229,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
 		InDoubt: e.Redelivered && (e.Returns == 0 || e.LSN <= q.doubtedTo),
 	}
-	q.countHanded(s, c == nil, noAck, e.Redelivered)
+	q.stats.countDelivery(s, c == nil, noAck, e.Redelivered)
 	if c == nil {
 		s.beginGetting(q)
 	}

@@ -167,7 +167,7 @@ func (q *Queue) crowded() bool {
 	case !r.Groups:
 		return ready >= mostUnwanted
 	}
-	blocked, _ := q.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
+	blocked, _ := q.waits.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
 	return ready >= mostHeldBack && blocked == 0 || !q.mayScanGroups()
 }
 

@@ -134,28 +134,28 @@ func (l *lane) dueLists() *dueLists {
 }
 
 // deliversFromHead reports whether the next delivery is always the first ready message of a lane.
-func (q *Queue) deliversFromHead() bool { return !q.rules.Groups && len(q.selecting) == 0 }
+func (ws *Waits) deliversFromHead() bool { return !ws.q.rules.Groups && len(ws.q.selecting) == 0 }
 
 // fallDue is called for a scheduled message whose time has come.
-func (q *Queue) fallDue(l *lane, e entry, at int64) {
+func (ws *Waits) fallDue(l *lane, e entry, at int64) {
 	if d := l.dueLists(); d.pending.last.compare(dueTurn{at, e.lsn}) > 0 {
-		q.retractDue(l)
+		ws.retractDue(l)
 	}
 	l.due.pending.add(dueTurn{at, e.lsn})
-	q.offerDueToBrowsers(e, at)
-	if q.consumers > 0 { // the timer is always a little late, which must not let the message expire (TTL-04)
-		q.setGrace(0, at)
+	ws.q.offerDueToBrowsers(e, at)
+	if ws.q.consumers > 0 { // the timer is always a little late, which must not let the message expire (TTL-04)
+		ws.q.setGrace(0, at)
 	}
-	if q.keys != nil && q.keys.groups == nil && e.lsn < q.keys.next {
-		q.keepNewest(e, q.keyOf(e))
+	if ws.q.keys != nil && ws.q.keys.groups == nil && e.lsn < ws.q.keys.next {
+		ws.q.keepNewest(e, ws.q.keyOf(e))
 	}
 }
 
 // listIfDue is called for an entry that has become ready. If it was scheduled, it gets its turn by its due time again.
-func (q *Queue) listIfDue(l *lane, p index.Position) {
+func (ws *Waits) listIfDue(l *lane, p index.Position) {
 	switch e, ok := l.Entry(p); {
 	case !ok || !wasScheduled(&e):
-	case q.deliversFromHead():
+	case ws.deliversFromHead():
 		l.MakeDue(p)
 		l.dueLists().pending.add(turnOf(&e))
 		l.admitFirstDue()
@@ -165,29 +165,29 @@ func (q *Queue) listIfDue(l *lane, p index.Position) {
 }
 
 // admitDue makes the due messages ready that may be delivered next.
-func (q *Queue) admitDue() {
-	for l := range q.lanes.each {
+func (ws *Waits) admitDue() {
+	for l := range ws.q.lanes.each {
 		d := l.due
 		if d == nil {
 			continue
 		}
 		from := &d.pending
-		if q.deliversFromHead() {
+		if ws.deliversFromHead() {
 			from = &d.ready // the last selector has left, or the groups
 		}
-		for !from.empty() && (l.Ready() == 0 || q.mayGoOn()) {
+		for !from.empty() && (l.Ready() == 0 || ws.q.mayGoOn()) {
 			e, state := from.first(l)
 			if state == 0 {
 				break
 			}
 			if from.pop(e.LSN); state == index.StateDue {
-				q.makeReady(l.entry(&e), false)
+				ws.q.makeReady(l.entry(&e), false)
 			} else {
-				q.retractDue(l)
-				q.listIfDue(l, e.Position)
+				ws.retractDue(l)
+				ws.listIfDue(l, e.Position)
 			}
 		}
-		if q.deliversFromHead() {
+		if ws.deliversFromHead() {
 			l.admitFirstDue()
 		}
 		d.pending.compact(l)
@@ -208,8 +208,8 @@ func (l *lane) admitFirstDue() {
 
 // retractDue undoes admitFirstDue. Call it before a message returns to the lane, because that message may have the earlier turn.
 // A dispatch must follow.
-func (q *Queue) retractDue(l *lane) {
-	if l.due == nil || !q.deliversFromHead() {
+func (ws *Waits) retractDue(l *lane) {
+	if l.due == nil || !ws.deliversFromHead() {
 		return
 	}
 	if e, state := l.due.pending.first(l); state == index.StateReady {

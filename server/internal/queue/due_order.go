@@ -74,7 +74,7 @@ func (q *Queue) earliestHead() (groupHead, error) {
 			q.keepHead(&head)
 		}
 		due := all.dueHeads.pop()
-		if l, e, state := q.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || all.byKey[due.key].head == due.lsn) {
+		if l, e, state := q.lanes.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || all.byKey[due.key].head == due.lsn) {
 			return groupHead{l, e, due.key}, nil
 		}
 		all.heads.push(due.lsn, due.key) // popHead deals with outdated heads
@@ -84,7 +84,7 @@ func (q *Queue) earliestHead() (groupHead, error) {
 // scanToTurn moves the scan of groups past all messages that may precede a due one. Errors are those of scan.
 func (q *Queue) scanToTurn(due *index.Entry) error {
 	for q.mayScanGroups() {
-		if l, e, _ := q.seek(q.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
+		if l, e, _ := q.lanes.seek(q.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
 			break
 		}
 		if found, err := q.scanNextInGroups(); !found {
@@ -120,7 +120,7 @@ func (q *Queue) replaceHead(key Key, head *index.Entry) bool {
 // deferMembers defers the due messages at the front of a group's rest, and reports whether the next member precedes them all.
 func (q *Queue) deferMembers(r *groupRest) bool {
 	for !r.onlyDue() && !r.due.full() {
-		_, e, state := q.lookup(r.front())
+		_, e, state := q.lanes.lookup(r.front())
 		switch {
 		case q.Err() != nil:
 			return false
@@ -139,7 +139,7 @@ func (q *Queue) deferMembers(r *groupRest) bool {
 // Browse appends the next messages of those that were in the queue at its first call, and none at the end. They come in the order of
 // delivery, with unsettled and waiting ones in between. The state lock is held.
 func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
-	if !q.waits {
+	if !q.waits.inUse() {
 		return q.browseByRecord(dst, b)
 	}
 	for before := len(dst); len(dst) == before; {
@@ -152,7 +152,7 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 			return dst, err
 		}
 		for _, lsn := range found {
-			switch _, e, state := q.lookup(lsn); {
+			switch _, e, state := q.lanes.lookup(lsn); {
 			case state == index.StateScheduled:
 				dst = append(dst, lsn)
 			case wasScheduled(&e):

@@ -36,7 +36,7 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 		return dst, false, nil
 	}
 	for len(dst) < before+lettersInTurn {
-		l, e, state := q.seek(v.next, index.StatesAll)
+		l, e, state := q.lanes.seek(v.next, index.StatesAll)
 		if l == nil {
 			break
 		}
@@ -62,10 +62,10 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 // stay leaves a message of an evacuation in its queue, and reports false for any other death.
 func (d *Death) stay() bool {
 	if d.Cause == CauseDeleted && !d.Copied {
-		switch _, e, state := d.Queue.lookup(d.LSN); {
+		switch _, e, state := d.Queue.lanes.lookup(d.LSN); {
 		case state != index.StateTaken:
 		case e.Wait.Kind() != segment.WaitNone:
-			d.Queue.startWait(d.entry, e.Wait)
+			d.Queue.waits.start(d.entry, e.Wait)
 		default:
 			d.Queue.putBack(d.entry, false)
 		}

@@ -66,7 +66,7 @@ func (f *fixture) queue(d queue.Declaration) *queue.Queue {
 // durable makes a durable queue whose horizon is open, as that of one that has been consumed from.
 func (f *fixture) durable() *queue.Queue {
 	q := f.queue(queue.Declaration{Durable: true})
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	return q
 }
 
@@ -133,7 +133,7 @@ func (f *fixture) write() {
 				f.settled[q.ID] = append(f.settled[q.ID], r)
 			}
 		})
-		if to, ok := q.NextHorizon(); ok {
+		if to, ok := q.Horizon().Next(); ok {
 			word := fmt.Sprintf("horizon %d", to)
 			if to == openHorizon {
 				word = "horizon open"
@@ -143,7 +143,7 @@ func (f *fixture) write() {
 		}
 	}
 	for _, r := range raises {
-		r.q.RaiseHorizon(r.to)
+		r.q.Horizon().Raise(r.to)
 	}
 }
 

@@ -26,14 +26,8 @@ func (q *Queue) DropTransient() {
 // covers no later message until the log raises it.
 func (q *Queue) Restarted(lsn segment.LSN) {
 	q.DropTransient()
-	if !q.Durable || q.stream != nil {
-		return
-	}
-	h := &q.horizon
-	h.at, h.stored = min(h.at, lsn), min(h.stored, lsn)
-	for l := range q.lanes.each {
-		l.SetHorizon(min(l.Horizon(), lsn))
-		l.Recover(false)
+	if q.Durable && q.stream == nil {
+		q.horizon.restarted(lsn)
 	}
 }
 

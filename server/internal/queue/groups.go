@@ -76,7 +76,7 @@ func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
 			g.rest = new(groupRest)
 			q.chargeKeys(groupRestBytes)
 		}
-		first := lsn < g.head && !holds && !q.holdsGroup(g.head)
+		first := lsn < g.head && !holds && !q.lanes.holdsGroup(g.head)
 		if first {
 			g.head, lsn = lsn, g.head
 		}
@@ -98,8 +98,8 @@ func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
 // holdingStates are the states in which a message holds back its group.
 const holdingStates = index.StateTaken | index.StatesRetrying
 
-func (q *Queue) holdsGroup(lsn segment.LSN) bool {
-	_, _, state := q.lookup(lsn)
+func (ls *lanes) holdsGroup(lsn segment.LSN) bool {
+	_, _, state := ls.lookup(lsn)
 	return state&holdingStates != 0
 }
 
@@ -232,7 +232,7 @@ func (q *Queue) scanNextInGroups() (found bool, err error) {
 // popHead removes the oldest of the heads, and returns it if it is deliverable.
 func (q *Queue) popHead() (groupHead, error) {
 	all := q.keys.groups
-	l, e, state := q.lookup(all.heads[0].lsn)
+	l, e, state := q.lanes.lookup(all.heads[0].lsn)
 	if err := q.Err(); err != nil {
 		return groupHead{}, err
 	}
@@ -248,7 +248,7 @@ func (q *Queue) popHead() (groupHead, error) {
 	}
 	switch {
 	case head.key != NoKey && all.byKey[head.key].head != head.lsn:
-	case state == index.StateReady && q.waits && q.replaceHead(head.key, &e):
+	case state == index.StateReady && q.waits.inUse() && q.replaceHead(head.key, &e):
 	case state == index.StateReady:
 		return groupHead{l, e, head.key}, nil
 	case state&holdingStates == 0 && head.key != NoKey:

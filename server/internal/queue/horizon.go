@@ -21,7 +21,8 @@ import (
 // A queue with several lanes has one horizon in the log and one for each lane here. A rise holds for all of
 // them, but falls are to what each has handed out: a lane of a low priority may not have been reached at
 // all where another is at its end.
-type horizon struct {
+type Horizon struct {
+	q *Queue
 	// logged is what the log holds. Written under its append lock, so that the topology snapshot of a new segment,
 	// made under the same lock, agrees with the records before it.
 	logged atomic.Uint64
@@ -42,12 +43,45 @@ const horizonLead = 1 << 20
 // openHorizon covers all that may ever come.
 const openHorizon = ^segment.LSN(0)
 
-// horizonRecovered takes the horizon that the log had. An open one has done its work by now (the entries are
+// Horizon returns the queue's delivery horizon.
+func (q *Queue) Horizon() *Horizon { return &q.horizon }
+
+// init starts from the index's horizon. A queue that is not durable needs none, so its horizon is always open.
+func (h *Horizon) init(q *Queue) {
+	h.q = q
+	h.addLoadedLane(&q.lanes.base)
+	if !q.Durable {
+		h.at, h.stored, q.lanes.base.at = openHorizon, openHorizon, openHorizon
+	}
+}
+
+// addLoadedLane includes a lane that comes from the index with its own horizon.
+func (h *Horizon) addLoadedLane(l *lane) {
+	l.at = l.Horizon()
+	h.at = max(h.at, l.at)
+	h.stored = h.at
+}
+
+// addNewLane gives an empty lane the queue's horizon.
+func (h *Horizon) addNewLane(l *lane) {
+	l.at = h.at
+	l.SetHorizon(h.stored)
+}
+
+// restarted marks the entries up to the horizon as redelivered, and caps the horizon at the start record lsn.
+func (h *Horizon) restarted(lsn segment.LSN) {
+	h.at, h.stored = min(h.at, lsn), min(h.stored, lsn)
+	for l := range h.q.lanes.each {
+		l.SetHorizon(min(l.Horizon(), lsn))
+		l.Recover(false)
+	}
+}
+
+// recovered takes the horizon that the log had. An open one has done its work by now (the entries are
 // marked), so what counts from here on is the entries that there are.
-func (q *Queue) horizonRecovered() {
-	h := &q.horizon
+func (h *Horizon) recovered() {
 	h.at = 0
-	for l := range q.lanes.each {
+	for l := range h.q.lanes.each {
 		l.at = min(l.Horizon(), l.Last())
 		l.reached = l.at
 		l.SetHorizon(l.at)
@@ -57,79 +91,78 @@ func (q *Queue) horizonRecovered() {
 	h.logged.Store(uint64(h.at))
 }
 
-// Horizon is up to where messages may be handed out, as far as this start knows.
-func (q *Queue) Horizon() segment.LSN { return q.horizon.at }
+// At is up to where messages may be handed out, as far as this start knows.
+func (h *Horizon) At() segment.LSN { return h.at }
 
-// ReplayHorizon takes over a horizon from the log.
-func (q *Queue) ReplayHorizon(at segment.LSN) {
-	q.horizon.at = at
-	q.storeHorizon(at)
+// Replay takes over a horizon from the log.
+func (h *Horizon) Replay(at segment.LSN) {
+	h.at = at
+	h.store(at)
 }
 
-// storeHorizon tells the index.
-func (q *Queue) storeHorizon(at segment.LSN) {
-	q.horizon.stored = at
-	for l := range q.lanes.each {
+// store tells the index.
+func (h *Horizon) store(at segment.LSN) {
+	h.stored = at
+	for l := range h.q.lanes.each {
 		l.SetHorizon(at)
 	}
 }
 
-// expect opens the horizon for a consumer that finds nothing: the first message that comes should not have to
+// openIfEmpty opens the horizon for a consumer that finds nothing: the first message that comes should not have to
 // wait for that, and may not be allowed to (TTL-04).
-func (q *Queue) expect() {
-	if q.Durable && q.horizon.at != openHorizon && q.lanes.first() == nil {
-		q.horizon.wanted, q.agenda.urgent = true, true
-		q.agenda.note(q)
+func (h *Horizon) openIfEmpty() {
+	if h.q.Durable && h.at != openHorizon && h.q.lanes.first() == nil {
+		h.wanted, h.q.agenda.urgent = true, true
+		h.q.agenda.note(h.q)
 	}
 }
 
 // reached is the highest LSN handed out.
-func (q *Queue) reached() (reached segment.LSN) {
-	for l := range q.lanes.each {
+func (ls *lanes) reached() (reached segment.LSN) {
+	for l := range ls.each {
 		reached = max(reached, l.reached)
 	}
 	return reached
 }
 
-// horizonAllows reports whether the next entry of a lane may be handed out; if not, it asks the journal writer for
+// coversNext reports whether the next entry of a lane may be handed out; if not, it asks the journal writer for
 // a rise, after which the queue is dispatched again.
-func (q *Queue) horizonAllows(l *lane) bool {
+func (h *Horizon) coversNext(l *lane) bool {
 	if l.at >= l.Last() {
 		return true
 	}
 	e, ok := l.Peek()
-	return !ok || q.horizonCovers(l, e.LSN)
+	return !ok || h.covers(l, e.LSN)
 }
 
-// horizonCovers is horizonAllows for any entry of a lane.
-func (q *Queue) horizonCovers(l *lane, lsn segment.LSN) bool {
+// covers is coversNext for any entry of a lane.
+func (h *Horizon) covers(l *lane, lsn segment.LSN) bool {
 	if lsn <= l.at {
 		return true
 	}
-	q.horizon.needed = max(q.horizon.needed, lsn)
-	q.horizon.wanted, q.agenda.urgent = true, true
-	q.agenda.note(q)
+	h.needed = max(h.needed, lsn)
+	h.wanted, h.q.agenda.urgent = true, true
+	h.q.agenda.note(h.q)
 	return false
 }
 
-// NextHorizon returns the horizon that should be written to the log now, if one should. After the
-// record is in the log, RaiseHorizon makes it count.
-func (q *Queue) NextHorizon() (segment.LSN, bool) {
-	h := &q.horizon
+// Next returns the horizon that should be written to the log now, if one should. After the
+// record is in the log, Raise makes it count.
+func (h *Horizon) Next() (segment.LSN, bool) {
 	switch {
-	case q.deleted || !q.Durable:
+	case h.q.deleted || !h.q.Durable:
 		return 0, false
 	case h.wanted:
 		h.wanted, h.falls = false, false
-		to := q.rise()
+		to := h.rise()
 		h.needed = 0
-		q.storeHorizon(to)
+		h.store(to)
 		return to, true
-	case h.falls && (q.consumers == 0 || h.final):
+	case h.falls && (h.q.consumers == 0 || h.final):
 		h.falls = false
-		h.at = q.reached()
+		h.at = h.q.lanes.reached()
 		h.stored = h.at
-		for l := range q.lanes.each {
+		for l := range h.q.lanes.each {
 			l.at = l.reached
 			l.SetHorizon(l.at)
 		}
@@ -139,54 +172,62 @@ func (q *Queue) NextHorizon() (segment.LSN, bool) {
 }
 
 // rise is how far the horizon has to rise for the next delivery.
-func (q *Queue) rise() segment.LSN {
-	if l := q.lanes.first(); l != nil {
+func (h *Horizon) rise() segment.LSN {
+	if l := h.q.lanes.first(); l != nil {
 		// Never below what the log has: other lanes may have been served up to there.
 		e, ok := l.Peek()
-		if next := max(e.LSN, q.horizon.needed); ok && q.lanes.lastPushed()-next >= horizonLead {
-			return max(next+horizonLead, q.horizon.at+1)
+		if next := max(e.LSN, h.needed); ok && h.q.lanes.lastPushed()-next >= horizonLead {
+			return max(next+horizonLead, h.at+1)
 		}
 	}
 	return openHorizon
 }
 
-// HorizonLogged says, under the append lock, that the log holds the horizon.
-func (q *Queue) HorizonLogged(h segment.LSN) { q.horizon.logged.Store(uint64(h)) }
+// SetLogged says, under the append lock, that the log holds the horizon.
+func (h *Horizon) SetLogged(at segment.LSN) { h.logged.Store(uint64(at)) }
 
-// LoggedHorizon is the horizon that the log holds. It may be asked under the append lock alone.
-func (q *Queue) LoggedHorizon() segment.LSN { return segment.LSN(q.horizon.logged.Load()) }
+// Logged is the horizon that the log holds. It may be asked under the append lock alone.
+func (h *Horizon) Logged() segment.LSN { return segment.LSN(h.logged.Load()) }
 
 // Rest lets the horizon fall to what has been handed out: nobody is left to deliver to. A stream has its end logged.
 func (q *Queue) Rest() {
 	if q.stream != nil && q.stream.endMoved() {
 		q.agenda.note(q)
 	}
-	if q.Durable && q.horizon.at > q.reached() {
-		q.horizon.falls = true
-		q.agenda.note(q)
-	}
+	q.horizon.requestFall()
 }
 
 // HandOver puts into the journal what the next leader needs: how far deliveries have come, the places of a stream's consumers, and the
 // deaths that still wait. Deliveries and the dead-letter worker have stopped for good, but consumers may still be subscribed.
 func (q *Queue) HandOver() {
-	q.horizon.wanted, q.horizon.final = false, true
+	q.horizon.stop()
 	q.Rest()
 	q.SuspendDeaths()
-	if q.stream != nil && len(q.stream.moved) > 0 {
+	if q.stream != nil && q.stream.placesMoved() {
 		q.agenda.note(q)
 	}
 }
 
-// RaiseHorizon says that the log holds the horizon; deliveries up to it may go out.
-func (q *Queue) RaiseHorizon(to segment.LSN) {
-	if q.deleted || to <= q.horizon.at { // it was a fall, which has taken effect
+// Raise says that the log holds the horizon; deliveries up to it may go out.
+func (h *Horizon) Raise(to segment.LSN) {
+	if h.q.deleted || to <= h.at { // it was a fall, which has taken effect
 		return
 	}
-	q.horizon.at = to
-	for l := range q.lanes.each {
+	h.at = to
+	for l := range h.q.lanes.each {
 		l.at = to
 	}
-	q.storeHorizon(to)
-	q.wake()
+	h.store(to)
+	h.q.wake()
 }
+
+// requestFall asks the journal writer to lower the horizon to the last delivered message.
+func (h *Horizon) requestFall() {
+	if h.q.Durable && h.at > h.q.lanes.reached() {
+		h.falls = true
+		h.q.agenda.note(h.q)
+	}
+}
+
+// stop notes that deliveries have ended for good, so the horizon may fall although consumers remain.
+func (h *Horizon) stop() { h.wanted, h.final = false, true }

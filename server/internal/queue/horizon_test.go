@@ -61,7 +61,7 @@ func TestQueuesThatEndWithTheBrokerHaveNoHorizon(t *testing.T) {
 	f.push(q, 1)
 	want(t, "purged", q.Purge(), 1)
 	want(t, "journal", f.takeWritten(q), "reject 2-2")
-	if to, ok := q.NextHorizon(); ok {
+	if to, ok := q.Horizon().Next(); ok {
 		t.Errorf("horizon %d", to)
 	}
 	q.TakeJournal(nil, func(_ *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
@@ -111,13 +111,13 @@ func TestConsumerThatComesBetweenFallAndItsWritingWaits(t *testing.T) {
 	// The journal writer has taken the fall and is about to write it: from here on the log may say that
 	// nothing was handed out.
 	f.agenda.TakeJournal(nil)
-	to, ok := q.NextHorizon()
+	to, ok := q.Horizon().Next()
 	if !ok || to != 0 {
 		t.Fatalf("horizon %d, %v; want a fall to 0", to, ok)
 	}
 	f.consume(q, queue.Consumer{Tag: "b", Session: s})
 	want(t, "before the rise is written", out.words(), "")
-	q.RaiseHorizon(to) // the fall is written
+	q.Horizon().Raise(to) // the fall is written
 	f.dispatch()
 	want(t, "after the fall is written", out.words(), "")
 	want(t, "journal", f.takeWritten(q), "horizon open")

@@ -51,7 +51,7 @@ func (q *Queue) checkInvariants() error {
 		faults = append(faults, errors.New("more messages wait than are in flight"))
 	}
 	for l := range q.lanes.each {
-		if q.waits && !q.deleted {
+		if q.waits.inUse() && !q.deleted {
 			faults = append(faults, l.checkWaited())
 		}
 	}

@@ -137,7 +137,7 @@ func (q *Queue) isNextInGroup(s *Session, e entry) (bool, error) {
 		if !known || g.head == e.lsn {
 			return known, nil
 		}
-		if _, _, state := q.lookup(g.head); state&(index.StateReady|holdingStates) != 0 || q.Err() != nil {
+		if _, _, state := q.lanes.lookup(g.head); state&(index.StateReady|holdingStates) != 0 || q.Err() != nil {
 			return false, q.Err()
 		}
 		if !q.mayGoOn() {

@@ -116,7 +116,7 @@ var errKeyUnread = errors.New("the next message of the queue cannot be read from
 // scan returns the first message from a record on that is in one of the given states, with its key. The lane is nil if there is none. If
 // the scan cannot go on now, the error is ErrBusy, errKeyUnread or that of the index.
 func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, index.States, Key, error) {
-	l, e, state := q.seek(from, in)
+	l, e, state := q.lanes.seek(from, in)
 	if l == nil {
 		return nil, e, 0, 0, q.Err()
 	}
@@ -137,14 +137,14 @@ func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, ind
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
 	lane := q.lanes.of(e.level)
-	if q.retractDue(lane); seen {
+	if q.waits.retractDue(lane); seen {
 		lane.Requeue(e.position)
 		q.offerToBrowsers(e)
 	} else {
 		lane.PutBack(e.position)
 	}
-	if q.waits {
-		q.listIfDue(lane, e.position)
+	if q.waits.inUse() {
+		q.waits.listIfDue(lane, e.position)
 	}
 	for _, c := range q.selecting {
 		c.selection.offer(e)
@@ -196,7 +196,7 @@ func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
 	q := next.queue
 	*r = KeyRequest{Header: q.rules.KeyHeader, Messages: r.Messages[:0], queue: q}
 	for from := next.from; q.keys != nil && len(r.Messages) < chosenAtOnce; {
-		l, e, _ := q.seek(from, next.in)
+		l, e, _ := q.lanes.seek(from, next.in)
 		if l == nil {
 			break
 		}
@@ -212,7 +212,7 @@ func (r *KeyRequest) Answer(keys []Key) {
 		return
 	}
 	for i, lsn := range r.Messages {
-		switch l, e, _ := q.lookup(lsn); {
+		switch l, e, _ := q.lanes.lookup(lsn); {
 		case l == nil || r.Header != q.rules.KeyHeader:
 		case keys[i] == 0:
 			q.keys.unread = true

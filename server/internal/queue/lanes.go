@@ -36,21 +36,21 @@ func (l *lane) take(p index.Position, state index.States) {
 }
 
 // seek returns the oldest message from a record on that is in one of the given states, whatever its priority. Without one the lane is nil.
-func (q *Queue) seek(from segment.LSN, in index.States) (l *lane, e index.Entry, state index.States) {
-	for other := range q.lanes.each {
+func (ls *lanes) seek(from segment.LSN, in index.States) (l *lane, e index.Entry, state index.States) {
+	for other := range ls.each {
 		if found, itsState := other.Seek(from, in); itsState != 0 && (l == nil || found.LSN < e.LSN) {
 			l, e, state = other, found, itsState
 		}
 	}
-	if l != nil && q.lanes.more != nil && q.Err() != nil { // another lane may have an older one
+	if l != nil && ls.more != nil && ls.err() != nil { // another lane may have an older one
 		return nil, e, 0
 	}
 	return l, e, state
 }
 
 // lookup returns a message of the queue. If the queue does not have it, the lane is nil and the state 0.
-func (q *Queue) lookup(lsn segment.LSN) (*lane, index.Entry, index.States) {
-	for l := range q.lanes.each {
+func (ls *lanes) lookup(lsn segment.LSN) (*lane, index.Entry, index.States) {
+	for l := range ls.each {
 		if e, state := l.Lookup(lsn); state != 0 {
 			return l, e, state
 		}
@@ -75,25 +75,25 @@ type entry struct {
 func (l *lane) entry(e *index.Entry) entry { return entry{e.Position, e.LSN, l.Level(), e.Transient} }
 
 // of returns the lane of a level, nil if there is none yet.
-func (l *lanes) of(level byte) *lane {
+func (ls *lanes) of(level byte) *lane {
 	if level == 0 {
-		return &l.base
+		return &ls.base
 	}
-	if l.more == nil {
+	if ls.more == nil {
 		return nil
 	}
-	return l.more.byLevel[level]
+	return ls.more.byLevel[level]
 }
 
 // first returns the lane of the next message, nil if none is ready.
-func (l *lanes) first() *lane {
-	if l.more == nil {
-		if l.base.Ready() > 0 {
-			return &l.base
+func (ls *lanes) first() *lane {
+	if ls.more == nil {
+		if ls.base.Ready() > 0 {
+			return &ls.base
 		}
 		return nil
 	}
-	for _, lane := range l.more.order {
+	for _, lane := range ls.more.order {
 		if lane.Ready() > 0 {
 			return lane
 		}
@@ -102,22 +102,22 @@ func (l *lanes) first() *lane {
 }
 
 // each yields the lanes, the highest priority first.
-func (l *lanes) each(yield func(*lane) bool) {
-	if l.more == nil {
-		yield(&l.base)
+func (ls *lanes) each(yield func(*lane) bool) {
+	if ls.more == nil {
+		yield(&ls.base)
 		return
 	}
-	for _, lane := range l.more.order {
+	for _, lane := range ls.more.order {
 		if !yield(lane) {
 			return
 		}
 	}
 }
 
-func (l *lanes) ready() int        { return sum(l, (*index.Queue).Ready) }
-func (l *lanes) inFlight() int     { return sum(l, (*index.Queue).InFlight) }
-func (l *lanes) live() int         { return l.ready() + l.inFlight() }
-func (l *lanes) readyBytes() int64 { return sum(l, (*index.Queue).ReadyBytes) }
+func (ls *lanes) ready() int        { return sum(ls, (*index.Queue).Ready) }
+func (ls *lanes) inFlight() int     { return sum(ls, (*index.Queue).InFlight) }
+func (ls *lanes) live() int         { return ls.ready() + ls.inFlight() }
+func (ls *lanes) readyBytes() int64 { return sum(ls, (*index.Queue).ReadyBytes) }
 
 func sum[T int | int64](l *lanes, of func(*index.Queue) T) (n T) {
 	if l.more == nil {
@@ -130,16 +130,16 @@ func sum[T int | int64](l *lanes, of func(*index.Queue) T) (n T) {
 }
 
 // lastPushed is the LSN that came last.
-func (l *lanes) lastPushed() (last segment.LSN) {
-	for lane := range l.each {
+func (ls *lanes) lastPushed() (last segment.LSN) {
+	for lane := range ls.each {
 		last = max(last, lane.Last())
 	}
 	return last
 }
 
 // err is the first failed read of the index.
-func (l *lanes) err() error {
-	for lane := range l.each {
+func (ls *lanes) err() error {
+	for lane := range ls.each {
 		if err := lane.Err(); err != nil {
 			return err
 		}
@@ -148,8 +148,8 @@ func (l *lanes) err() error {
 }
 
 // nextDeadline is before or when the next ready message expires. What cannot be read will not.
-func (l *lanes) nextDeadline() (at int64, ok bool) {
-	for lane := range l.each {
+func (ls *lanes) nextDeadline() (at int64, ok bool) {
+	for lane := range ls.each {
 		if due, has := lane.NextDeadline(); has && lane.Err() == nil && (!ok || due < at) {
 			at, ok = due, true
 		}
@@ -183,32 +183,29 @@ func levelOf(m *Message, lowest, highest, normal byte) byte {
 // lane returns the lane for a message, which may be its first.
 func (q *Queue) lane(m *Message) *lane {
 	level := q.level(m)
-	if l := q.lanes.of(level); l != nil {
-		return l
+	l := q.lanes.of(level)
+	if l == nil {
+		l = q.lanes.add(q.lanes.base.NewLevel(level), q.normalPriority())
+		q.horizon.addNewLane(l)
 	}
-	entries := q.lanes.base.NewLevel(level)
-	entries.SetHorizon(q.horizon.stored)
-	return q.addLane(entries, q.horizon.at)
+	return l
 }
 
 // AddLevel gives the queue another level of messages that the index has, before it serves. Each comes with a
 // horizon of its own.
 func (q *Queue) AddLevel(entries *index.Queue) {
-	q.horizon.at = max(q.horizon.at, entries.Horizon())
-	q.horizon.stored = q.horizon.at
-	q.addLane(entries, entries.Horizon())
+	q.horizon.addLoadedLane(q.lanes.add(entries, q.normalPriority()))
 }
 
-func (q *Queue) addLane(entries *index.Queue, horizon segment.LSN) *lane {
-	l := &lane{Queue: entries, at: horizon}
-	m := q.lanes.more
+func (ls *lanes) add(entries *index.Queue, normal byte) *lane {
+	l := &lane{Queue: entries}
+	m := ls.more
 	if m == nil {
-		m = &manyLanes{order: []*lane{&q.lanes.base}}
-		m.byLevel[0] = &q.lanes.base
-		q.lanes.more = m
+		m = &manyLanes{order: []*lane{&ls.base}}
+		m.byLevel[0] = &ls.base
+		ls.more = m
 	}
 	m.byLevel[l.Level()] = l
-	normal := q.normalPriority()
 	m.order = append(m.order, l)
 	slices.SortFunc(m.order, func(a, b *lane) int { return int(b.Level()+normal) - int(a.Level()+normal) })
 	return l

@@ -42,7 +42,7 @@ func (q *Queue) keepNewest(e entry, key Key) {
 	}
 	var older entry
 	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
-		if l, other, state := q.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
+		if l, other, state := q.lanes.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
 			older = l.entry(&other)
 			if this, _ := q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
 				older, e = e, older

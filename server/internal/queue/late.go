@@ -52,7 +52,7 @@ func (u *unsettled) reclaim() bool {
 		return false
 	}
 	q, state := u.queue, u.state()
-	q.changing()
+	q.stats.changing()
 	q.lanes.of(u.entry.level).take(u.entry.position, state)
 	q.agenda.schedule(q) // a due message may have its turn now
 	u.returned = false

@@ -12,11 +12,11 @@ func (q *Queue) limitedStates() index.States {
 }
 
 // sparesRetried reports whether the length limits ignore retried messages even when they are ready.
-func (q *Queue) sparesRetried() bool { return q.waits && q.rules.parks() && q.rules.limited() }
+func (q *Queue) sparesRetried() bool { return q.waits.inUse() && q.rules.parks() && q.rules.limited() }
 
 // Length returns the number and the bytes of the messages that count towards the length limits.
 func (q *Queue) Length() (messages int, bytes int64) {
-	messages, bytes = q.count(q.limitedStates())
+	messages, bytes = q.waits.count(q.limitedStates())
 	if q.sparesRetried() {
 		for l := range q.lanes.each {
 			n, size := l.ReadyRetried()
@@ -40,7 +40,7 @@ func (q *Queue) countsForLength(e *index.Entry, state index.States) bool {
 func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
 	var state index.States
 	for l := range q.lanes.each {
-		if !q.waits && !q.rules.DropsLowest && l.Ready() > 0 { // the common case needs no comparison
+		if !q.waits.inUse() && !q.rules.DropsLowest && l.Ready() > 0 { // the common case needs no comparison
 			e, ok = l.Next()
 			return l, e, ok
 		}

@@ -47,7 +47,7 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 		return Claim{}, false
 	}
 	q.lanes.of(c.entry.level).take(c.entry.position, c.state)
-	if q.waits {
+	if q.waits.inUse() {
 		q.agenda.schedule(q) // the next due message has its turn
 	}
 	if q.rules.Groups {
@@ -70,7 +70,7 @@ func (q *Queue) holdGroup(e entry) {
 // GroupHolders appends the next messages, from a record on, that hold back their groups: they are unsettled or wait for a retry.
 func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN, error) {
 	for n := 0; n < chosenAtOnce && !q.deleted; n++ {
-		l, e, _ := q.seek(from, holdingStates)
+		l, e, _ := q.lanes.seek(from, holdingStates)
 		if l == nil {
 			break
 		}
@@ -80,7 +80,7 @@ func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN
 }
 
 // HoldsGroup reports whether a message is one of the [Queue.GroupHolders].
-func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.holdsGroup(lsn) }
+func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.lanes.holdsGroup(lsn) }
 
 // Logged reports whether the log must record that the message leaves, for a restart or for an undo.
 func (c *Claim) Logged() bool { return c.queue.Durable || !c.queue.Exclusive }
@@ -90,8 +90,8 @@ func (c *Claim) By() *ConsumerRef { return c.session.refOf(c.queue, nil) }
 
 // Finish removes the message, after the log has taken the move. It counts as a basic.get and an ack.
 func (c *Claim) Finish() {
-	c.queue.countHanded(c.session, true, false, c.redelivered)
-	c.queue.countAcked(c.session)
+	c.queue.stats.countDelivery(c.session, true, false, c.redelivered)
+	c.queue.stats.countAcked(c.session)
 	c.queue.removeLogged(c.entry, segment.RemovedMoved)
 }
 
@@ -103,7 +103,7 @@ func (q *Queue) putBack(e entry, seen bool) {
 	if q.deleted {
 		return
 	}
-	q.changing()
+	q.stats.changing()
 	q.makeReady(e, seen)
 	q.agenda.schedule(q) // it may have expired meanwhile
 	q.wake()

@@ -22,7 +22,7 @@ func (q *Queue) observe(c *Consumer) {
 	}
 	q.observers = append(q.observers, c)
 	c.Session.consumers = append(c.Session.consumers, c)
-	q.readOn(c)
+	c.wakeReader()
 }
 
 // unobserve ends one.
@@ -81,9 +81,9 @@ func (q *Queue) showNext(c *Consumer, now int64) (size uint32, shown bool) {
 	}
 	m := r.chosen[0]
 	r.chosen = r.chosen[1:]
-	d := q.copyFor(c, &m, uint64(m.LSN), now)
+	d := c.copyOf(&m, uint64(m.LSN), now)
 	if c.Transfers { // the flag tells it not to schedule its copy: see docs/moving.md
-		_, e, _ := q.lookup(m.LSN)
+		_, e, _ := q.lanes.lookup(m.LSN)
 		d.Redelivered = e.Wait.Kind() != segment.WaitScheduled || e.Wait.Until() <= now
 	}
 	c.Session.outlet.Deliver(d)
@@ -145,7 +145,7 @@ func (q *Queue) browseByRecord(dst []segment.LSN, b *Browsing) ([]segment.LSN, e
 
 func (q *Queue) browseMerged(dst []segment.LSN, all *browsedLane) ([]segment.LSN, error) {
 	for range chosenAtOnce {
-		l, e, _ := q.seek(all.next, index.StatesAll)
+		l, e, _ := q.lanes.seek(all.next, index.StatesAll)
 		if l == nil || e.LSN > all.last {
 			break
 		}
@@ -196,7 +196,7 @@ func (q *Queue) offerDueToBrowsers(e entry, at int64) {
 			f = followedLane{}
 		}
 		c.following[e.level], c.Reading.caughtUp = f, false
-		q.readOn(c)
+		c.wakeReader()
 	}
 }
 

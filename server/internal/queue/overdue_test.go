@@ -111,7 +111,7 @@ func TestPatienceOfAConsumerGoesBeforeItsQueues(t *testing.T) { // CONS-05
 func TestConsumerOfAQuorumQueueLosesWhatIsOverdue(t *testing.T) { // CONS-12, chapter 26
 	f, out := newFixture(t), newOutlet()
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
 	r.CountsReturns, r.Patience = true, 1000
 	q.SetRules(r, f.now)
@@ -162,7 +162,7 @@ func TestLooksPassOverWhatIsSettled(t *testing.T) { // CONS-12
 func TestLooksOfAQuorumQueuePassOverWhatIsSettled(t *testing.T) { // CONS-12
 	f, out := newFixture(t), newOutlet()
 	q := f.patient(f.queue(queue.Declaration{Durable: true, Quorum: true}), 1000)
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	s := queue.NewSession(1, out)
 	f.push(q, 3)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s})
@@ -204,7 +204,7 @@ func TestReturnedMessagesWait(t *testing.T) { // QQ-07
 	} {
 		f, out := newFixture(t), newOutlet()
 		q := f.queue(queue.Declaration{Durable: true, Quorum: true})
-		q.RaiseHorizon(openHorizon)
+		q.Horizon().Raise(openHorizon)
 		r := queue.NoRules
 		r.CountsReturns, r.RetryFailed, r.RetryReturned, r.RetryMin, r.RetryMax = true, test.failed, test.returned, 100, 250
 		q.SetRules(r, f.now)
@@ -240,7 +240,7 @@ func TestVeryManyOverdueDeliveriesGoBackInTurns(t *testing.T) {
 	const n = 50_000
 	f := newFixture(t)
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
 	r.CountsReturns, r.Patience = true, 1000
 	q.SetRules(r, f.now)

@@ -16,18 +16,20 @@ import (
 func (r *Rules) parks() bool { return r.RetryDelays != "" && !r.DeadLetters }
 
 // protects reports whether a message must stay in the queue if it dies and no other queue takes it.
-func (q *Queue) protects(e *index.Entry, cause Cause) bool {
-	return e.Wait.Released() || q.rules.RetryDelays != "" && (e.Wait.Retried() || cause == CauseDeliveryLimit || q.mayHaveFailed(e))
+func (ws *Waits) protects(e *index.Entry, cause Cause) bool {
+	return e.Wait.Released() || ws.q.rules.RetryDelays != "" && (e.Wait.Retried() || cause == CauseDeliveryLimit || ws.mayHaveFailed(e))
 }
 
 // mayHaveFailed reports whether a message may have been retried or parked before a restore, which keeps only its redelivered flag.
-func (q *Queue) mayHaveFailed(e *index.Entry) bool { return e.Redelivered && e.LSN < q.Restored() }
+func (ws *Waits) mayHaveFailed(e *index.Entry) bool {
+	return e.Redelivered && e.LSN < ws.q.restores.Last()
+}
 
 // ParksRestored reports whether a restored message is parked when its TTL ends.
 func (r *Rules) ParksRestored(m *segment.Restored) bool { return r.parks() && m.Redelivered }
 
-func (q *Queue) parkingWait(e *index.Entry) segment.Wait {
-	return e.Wait.Next(segment.WaitParked, q.agenda.now(), e.Wait.Attempts())
+func (ws *Waits) parkingWait(e *index.Entry) segment.Wait {
+	return e.Wait.Next(segment.WaitParked, ws.q.agenda.now(), e.Wait.Attempts())
 }
 
 // exceedsDeliveryLimit reports whether a failed delivery that leaves these counts was the last one allowed. A release keeps the counts, so
@@ -42,25 +44,25 @@ func (q *Queue) exceedsDeliveryLimit(e entry, returns uint32) bool {
 }
 
 // park parks a dying entry if the queue protects it, and reports whether it did.
-func (q *Queue) park(e entry, cause Cause, by *ConsumerRef) bool {
-	if q.deleted || !q.waits && q.rules.RetryDelays == "" {
+func (ws *Waits) park(e entry, cause Cause, by *ConsumerRef) bool {
+	if ws.q.deleted || !ws.used && ws.q.rules.RetryDelays == "" {
 		return false
 	}
-	l := q.lanes.of(e.level)
+	l := ws.q.lanes.of(e.level)
 	current, ok := l.Entry(e.position)
-	if !ok || !q.protects(&current, cause) {
+	if !ok || !ws.protects(&current, cause) {
 		return false
 	}
-	what := Settlement{Reason: segment.SettleWait, Wait: q.parkingWait(&current)}
+	what := Settlement{Reason: segment.SettleWait, Wait: ws.parkingWait(&current)}
 	if _, dead := Returns(current.Returns).death(); dead {
 		what.Mark = l.CountReturn(e.position, revive)
 	}
-	if dying := q.dying(); dying != nil {
+	if dying := ws.q.dying(); dying != nil {
 		dying.Remove(uint64(e.lsn))
 	}
-	q.log(e, what, by)
-	q.forgetDue(e.lsn)
-	q.startWait(e, what.Wait)
+	ws.q.log(e, what, by)
+	ws.q.forgetDue(e.lsn)
+	ws.start(e, what.Wait)
 	return true
 }
 
@@ -76,6 +78,6 @@ func (q *Queue) mayExpire() bool {
 	if q.rules.Expires <= 0 || !q.Unused() {
 		return false
 	}
-	waiting, _ := q.count(index.StatesWaiting)
+	waiting, _ := q.waits.count(index.StatesWaiting)
 	return waiting == 0
 }

@@ -28,11 +28,11 @@ func (f *fixture) attempt(q *queue.Queue, o queue.Outcome) {
 
 func (f *fixture) releaseParked(q *queue.Queue) {
 	f.Helper()
-	parked, err := q.Waiters(nil, queue.Parked, 0, 100)
+	parked, err := q.Waits().List(nil, queue.Parked, 0, 100)
 	want(f, "listing", err, nil)
 	for _, w := range parked {
-		q.BeginRelease(&w, f.now)
-		q.EndRelease(w)
+		q.Waits().BeginRelease(&w, f.now)
+		q.Waits().EndRelease(w)
 	}
 	f.pass(q, 1)
 }
@@ -57,7 +57,7 @@ func TestReleasedMessagesOutliveTTLAndLengthLimits(t *testing.T) {
 			f.releaseParked(q)
 			f.attempt(q, queue.Rejected)
 			wantCounts(t, q, 4, 0)
-			want(t, "removed", q.Removed(), queue.Removed{})
+			want(t, "removed", q.Stats().Removed(), queue.Removed{})
 
 			f.checkpoint(q)
 			entries, err := f.store.LoadQueue(q.ID)
@@ -81,7 +81,7 @@ func TestLengthLimitDropsOnlyUntriedMessagesOfAQueueThatParks(t *testing.T) {
 	f.attempt(q, queue.Acked)
 	f.push(q, 1)
 	want(t, "log", f.takeWritten(q), "drop 2-3, ack 1-1, drop 4-4")
-	want(t, "removed", q.Removed(), queue.Removed{segment.RemovedMaxLength: 3, segment.RemovedAcked: 1})
+	want(t, "removed", q.Stats().Removed(), queue.Removed{segment.RemovedMaxLength: 3, segment.RemovedAcked: 1})
 }
 
 func TestMessageThatExpiresDuringItsRetryIsParked(t *testing.T) {

@@ -38,9 +38,9 @@ func (q *Queue) endPostponed(now int64) {
 		if list.count > 0 {
 			kind, at := list.front()
 			l := q.lanes.of(kind.level)
-			q.retractDue(l)
+			q.waits.retractDue(l)
 			l.Requeue(at)
-			q.listIfDue(l, at)
+			q.waits.listIfDue(l, at)
 			list.drop()
 		}
 		if list.count == 0 {
@@ -49,7 +49,7 @@ func (q *Queue) endPostponed(now int64) {
 		ended = true
 	}
 	if ended {
-		q.changing()
+		q.stats.changing()
 		q.rescan()
 		q.agenda.schedule(q)
 		q.wake()

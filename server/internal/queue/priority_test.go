@@ -50,7 +50,7 @@ func TestHigherPrioritiesAreDeliveredFirst(t *testing.T) { // PRIO-01, PRIO-03
 		t.Run(test.name, func(t *testing.T) {
 			f, out := newFixture(t), newOutlet()
 			q := f.queue(test.declaration)
-			q.RaiseHorizon(openHorizon)
+			q.Horizon().Raise(openHorizon)
 			r := queue.NoRules
 			r.MaxPriority = test.max
 			q.SetRules(r, f.now)
@@ -219,7 +219,7 @@ func TestPrioritiesReturnFromTheIndex(t *testing.T) { // DUR-01, ACK-07
 		t.Fatal(err)
 	}
 	wantCounts(t, again, 3, 0)
-	again.RaiseHorizon(openHorizon)
+	again.Horizon().Raise(openHorizon)
 	for range 3 {
 		f.get(again, s, false)
 	}

@@ -12,7 +12,7 @@ func (q *Queue) Purge() int {
 	before := q.lanes.ready()
 	q.removeReady()
 	n := before - q.lanes.ready()
-	q.changing().Purged += uint64(n)
+	q.stats.changing().Purged += uint64(n)
 	return n
 }
 

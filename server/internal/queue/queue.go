@@ -20,7 +20,7 @@ var (
 	// ErrSingleActive: basic.get goes past the one consumer of a quorum queue (SAC-04).
 	ErrSingleActive = errors.New("queue has a single active consumer")
 	// ErrBehindHorizon: the next entry may be handed out only after the log knows about it; try again
-	// when the broker has written the queue's horizon (see [Queue.NextHorizon]).
+	// when the broker has written the queue's horizon (see [Horizon.Next]).
 	ErrBehindHorizon = errors.New("delivery horizon not yet in the log")
 	// ErrBusy: finding the next message takes so long that others must get their turn; try again.
 	ErrBusy = errors.New("queue is busy")
@@ -73,7 +73,7 @@ type Queue struct {
 
 	lanes  lanes
 	agenda *Agenda
-	stream *stream // nil for all other queues
+	stream *Stream // nil for all other queues
 
 	observers []*Consumer            // see observer.go
 	holder    atomic.Pointer[Holder] // written under the state lock
@@ -81,7 +81,6 @@ type Queue struct {
 	// replicated: it is of a type that RabbitMQ replicates. Such a queue keeps transient messages, and its consumers share no limit.
 	// Immutable.
 	replicated bool
-	totals     *Totals // of its type; immutable
 
 	levels    []level   // the consumers, highest priority first
 	consumers int       // how many there are
@@ -96,14 +95,11 @@ type Queue struct {
 	deleted  bool
 	measures bool // a consumer may wait for the size of a message: see sent_size.go
 
-	seeking   SeekPhase                         // see seek.go
-	restoring bool                              // see restore.go
-	restored  atomic.Uint64                     // written under the append lock
-	continues atomic.Pointer[[]segment.QueueID] // likewise; see Predecessors
-	renewal   atomic.Pointer[Renewal]           // likewise
+	seeking  SeekPhase // see seek.go
+	restores Restores
 
 	journal journal
-	horizon horizon
+	horizon Horizon
 
 	rules    *Rules      // never changed: queues share them
 	ruled    bool        // SetRules was called
@@ -117,8 +113,7 @@ type Queue struct {
 	over     bool // it has more messages than its limits permit
 	letters  *deadLetters
 
-	waits     bool        // messages may wait: see waiting.go
-	ids       *idIndex    // nil unless waiting messages were looked up by id
+	waits     Waits
 	postponed []postponed // the earliest first
 	keys      *keys       // nil without a key header
 	selecting []*Consumer // those with selections
@@ -137,35 +132,21 @@ type Queue struct {
 
 	scheduled, journaled, unsynced bool // on the agenda's lists
 
-	paused  atomic.Bool // consumers get nothing; for who writes a topology snapshot too
-	counts  Counts
-	samples *Samples[reading] // for rates; nil until the queue has traffic
-	change  *Change           // nil if nothing has happened since the last sample
-	sampled Depth             // as of the last sample
-	sources []Source
-
-	removals removals // see remove.go
+	paused atomic.Bool // consumers get nothing; for who writes a topology snapshot too
+	stats  Stats
 
 	deduplication atomic.Pointer[Deduplication] // of the rules, for publishers that do not hold the state lock
-	duplicates    uint64                        // dropped since the start
 }
 
-// New makes a queue over its entries, those without a priority of their own; AddLevel may follow. Queues that
-// do not survive a restart need no horizon and no journal: nobody will ask the log about them. After a
-// recovery, Recovered must follow.
+// New returns a queue over entries, the index of its messages of normal priority. AddLevel adds the other priorities. After a recovery,
+// the caller must call Recovered.
 func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 	q := &Queue{Declaration: d, agenda: agenda, rules: &NoRules, replicated: d.Quorum || d.Stream}
+	q.lanes.base.Queue, q.stats, q.waits = entries, newStats(q), newWaits(q)
+	q.horizon.init(q)
 	if d.Stream {
-		q.stream = &stream{}
-		q.stream.state.Store(&StreamState{})
+		q.stream = newStream(q, entries)
 	}
-	q.totals = agenda.totalsOf(&d)
-	q.horizon.at = entries.Horizon()
-	if !d.Durable {
-		q.horizon.at = openHorizon
-	}
-	q.horizon.stored = q.horizon.at
-	q.lanes.base = lane{Queue: entries, at: q.horizon.at}
 	return q
 }
 
@@ -173,18 +154,17 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 // again, what may have been handed out is marked so, transient messages are gone.
 func (q *Queue) Recovered() error {
 	for lane := range q.lanes.each {
-		if lane.Recover(false); q.schedules() && lane.HoldWaiting(q.agenda.now()) {
-			q.waits = true
-		}
+		lane.Recover(false)
+		q.waits.recovered(lane)
 	}
 	q.doubtedTo = q.lanes.lastPushed()
 	q.rescan()
 	if q.stream != nil {
-		if err := q.findTail(); err != nil {
+		if err := q.stream.findTail(); err != nil {
 			return err
 		}
 	} else if q.Durable {
-		q.horizonRecovered()
+		q.horizon.recovered()
 	}
 	return q.lanes.err()
 }
@@ -194,7 +174,7 @@ func (q *Queue) Err() error { return q.lanes.err() }
 
 // Ready is the number of messages that wait for a consumer.
 func (q *Queue) Ready() int {
-	due, _ := q.count(index.StateDue)
+	due, _ := q.waits.count(index.StateDue)
 	return q.lanes.ready() + due
 }
 
@@ -203,13 +183,13 @@ func (q *Queue) HasPriorities() bool { return q.lanes.more != nil }
 
 // Unsettled is the number of messages that consumers hold.
 func (q *Queue) Unsettled() int {
-	waiting, _ := q.count(index.StatesAll)
+	waiting, _ := q.waits.count(index.StatesAll)
 	return q.lanes.inFlight() - waiting
 }
 
 // MayBeHeld reports whether a channel may have unsettled deliveries of the queue. A stream knows only totals.
 func (q *Queue) MayBeHeld() bool {
-	return q.Unsettled() > 0 || q.Stream && q.counts.Delivered > q.counts.Acked
+	return q.Unsettled() > 0 || q.Stream && q.stats.Counts().Delivered > q.stats.Counts().Acked
 }
 
 // Consumers is the number of subscriptions.
@@ -244,10 +224,9 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 		return nil, 0
 	}
 	l := q.lane(m)
-	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(m), Wait: q.firstWait(l, m)}
+	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m)}
 	p := l.Push(item)
-	q.changing()
-	q.counts.Published++
+	q.stats.countPublished()
 	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
@@ -286,7 +265,7 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 		if err == ErrBusy {
 			q.agenda.schedule(q)
 		} else {
-			q.countNothing(s)
+			q.stats.countEmptyGet(s)
 		}
 		return false, err
 	}
@@ -304,8 +283,8 @@ func (q *Queue) beginGet(now int64) error {
 	q.Use(now)
 	q.demandMayChange()
 	q.agenda.turn = turn
-	if q.waits {
-		q.endWaits(now)
+	if q.waits.inUse() {
+		q.waits.endDue(now)
 		q.agenda.schedule(q)
 	}
 	return nil
@@ -354,10 +333,10 @@ func (q *Queue) Paused() bool { return q.paused.Load() }
 // Delete ends the queue: its consumers are removed and returned, its entries are forgotten, what is
 // still unsettled may be settled without effect (QUEUE-13).
 func (q *Queue) Delete() []*Consumer {
-	q.closeDeleted()
+	q.stats.closeDeleted()
 	q.deleted = true
 	q.removeAll()
-	q.discardIDs()
+	q.waits.discardIDs()
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
 	for _, l := range q.levels {
@@ -376,7 +355,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
 	q.selecting, q.line = nil, nil
 	if q.stream != nil {
-		q.stream.able, q.stream.ended, q.stream.moved = nil, nil, nil
+		q.stream.dropConsumers()
 	}
 	return consumers
 }
@@ -399,7 +378,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	if q.deleted {
 		return
 	}
-	q.changing()
+	q.stats.changing()
 	e := u.entry
 	if u.late && q.ackedLate[e.lsn] {
 		q.remove(e, segment.RemovedAcked, nil)
@@ -419,11 +398,11 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	case o == Untouched:
 		q.log(e, Settlement{Reason: segment.SettleReturn, Mark: returns}, by)
 	default:
-		what = q.returned(u, returns, failed)
+		what = q.waits.afterReturn(u, returns, failed)
 		q.log(e, what, by)
 	}
 	if q.forgetDue(e.lsn); what.Wait != 0 {
-		q.startWait(e, what.Wait)
+		q.waits.start(e, what.Wait)
 		return
 	}
 	q.makeReady(e, true)

@@ -43,11 +43,11 @@ func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	if unsettled {
 		n += q.Unsettled() + q.Waiting().Total()
 	}
-	put(uint64(n), uint64(max(applied, q.lanes.lastPushed())), uint64(q.Restored()), uint64(q.rules.MaxPriority), uint64(q.normalPriority()))
+	put(uint64(n), uint64(max(applied, q.lanes.lastPushed())), uint64(q.restores.Last()), uint64(q.rules.MaxPriority), uint64(q.normalPriority()))
 	for l := range q.lanes.each {
 		put(uint64(l.Level()), uint64(l.reached))
 		var last segment.LSN
-		if !l.Runs(unsettled, q.Restored(), func(r segment.Range) bool {
+		if !l.Runs(unsettled, q.restores.Last(), func(r segment.Range) bool {
 			put(uint64(r.From-last), uint64(r.To-r.From))
 			last = r.To
 			return len(encoded) < maxRemovalBytes

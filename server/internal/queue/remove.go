@@ -41,7 +41,7 @@ func (q *Queue) removeLogged(e entry, cause segment.RemovalCause) bool {
 	if !q.lanes.of(e.level).Settle(e.position) {
 		return false
 	}
-	q.countRemoved(1, cause)
+	q.stats.countRemoved(1, cause)
 	return true
 }
 
@@ -59,13 +59,13 @@ func (q *Queue) Discard(lsn segment.LSN) {
 func (q *Queue) RemoveRange(from, to segment.LSN, cause segment.RemovalCause) {
 	before := q.lanes.live()
 	q.Settled(from, to)
-	q.countRemoved(before-q.lanes.live(), cause)
+	q.stats.countRemoved(before-q.lanes.live(), cause)
 }
 
 // Settled replays the removal of the messages within [from, to]. The broker that logged it has counted them.
 func (q *Queue) Settled(from, to segment.LSN) {
 	if q.stream != nil {
-		q.keepOffsets(to)
+		q.stream.keepOffsets(to)
 	}
 	for lane := range q.lanes.each {
 		lane.SettleRange(from, to)
@@ -77,7 +77,7 @@ func (q *Queue) Settled(from, to segment.LSN) {
 func (q *Queue) removeReady() {
 	held, ok := q.heldByOthers()
 	for l := range q.lanes.each {
-		if !ok || q.restoring {
+		if !ok || q.restores.isRunning() {
 			for e, more := l.Next(); more; e, more = l.Next() {
 				q.remove(l.entry(&e), segment.RemovedPurged, nil)
 			}
@@ -85,7 +85,7 @@ func (q *Queue) removeReady() {
 		}
 		before := l.Ready()
 		l.Purge(func(from, to segment.LSN) { q.notePurged(from, to, held) })
-		q.countRemoved(before-l.Ready(), segment.RemovedPurged)
+		q.stats.countRemoved(before-l.Ready(), segment.RemovedPurged)
 	}
 	q.removedRange(1, lastLSN)
 }
@@ -93,7 +93,7 @@ func (q *Queue) removeReady() {
 // removeAll forgets the messages of a queue that has been deleted.
 func (q *Queue) removeAll() {
 	if q.agenda.dispatched != 0 { // a replay never dispatches
-		q.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
+		q.stats.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
 	if !q.hasUnloggedLoss() {
@@ -104,7 +104,7 @@ func (q *Queue) removeAll() {
 
 // removed notifies the parts of the queue that an entry is leaving.
 func (q *Queue) removed(e entry) {
-	q.changing()
+	q.stats.changing()
 	q.forgetDeclines(e.lsn)
 	if q.ackedLate != nil {
 		q.forgetLateAck(e.lsn)
@@ -120,7 +120,7 @@ func (q *Queue) removed(e entry) {
 
 // removedRange notifies the parts of the queue that some or all of the entries within [from, to] have left.
 func (q *Queue) removedRange(from, to segment.LSN) {
-	q.changing()
+	q.stats.changing()
 	q.forgetDying(from, to)
 	if q.declines != nil {
 		q.forgetRemovedDeclines(from, to)
@@ -134,7 +134,7 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 	if q.keys != nil && (q.keys.started() || q.deleted) {
 		q.rescan()
 	}
-	if q.waits {
+	if q.waits.inUse() {
 		q.agenda.schedule(q) // the next due message may have its turn
 	}
 	q.demandMayChange()
@@ -183,13 +183,13 @@ type removals struct {
 	others           *Removed // nil until there is one
 }
 
-func (q *Queue) countRemoved(messages int, cause segment.RemovalCause) {
+func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
 	// A delayed exchange's queue counts only the messages that it loses.
-	if holds := q.rules.Holds; messages == 0 || holds != ForConsumers && (holds != ForLater || cause == segment.RemovedDeadLettered) {
+	if holds := st.q.rules.Holds; messages == 0 || holds != ForConsumers && (holds != ForLater || cause == segment.RemovedDeadLettered) {
 		return
 	}
-	n, r := uint64(messages), &q.removals
-	switch q.totals.Removed[cause] += n; cause {
+	n, r := uint64(messages), &st.removals
+	switch st.totals.Removed[cause] += n; cause {
 	case segment.RemovedAcked:
 		r.acked += n
 	case segment.RemovedAutoAcked:
@@ -203,8 +203,8 @@ func (q *Queue) countRemoved(messages int, cause segment.RemovalCause) {
 }
 
 // Removed returns how many messages have left the queue since the broker started.
-func (q *Queue) Removed() (all Removed) {
-	r := &q.removals
+func (st *Stats) Removed() (all Removed) {
+	r := &st.removals
 	if r.others != nil {
 		all = *r.others
 	}

@@ -11,19 +11,19 @@ type Renewal struct {
 }
 
 // Renewal returns the queue's renewal. It may be asked without the state lock.
-func (q *Queue) Renewal() Renewal {
-	if r := q.renewal.Load(); r != nil {
+func (rs *Restores) Renewal() Renewal {
+	if r := rs.renewal.Load(); r != nil {
 		return *r
 	}
 	return Renewal{}
 }
 
 // Renew adds a renewal, under the append lock.
-func (q *Queue) Renew(r Renewal) {
-	if before := q.renewal.Load(); before != nil {
+func (rs *Restores) Renew(r Renewal) {
+	if before := rs.renewal.Load(); before != nil {
 		r.From, r.To, r.Time = min(r.From, before.From), max(r.To, before.To), max(r.Time, before.Time)
 	}
-	q.renewal.Store(&r)
+	rs.renewal.Store(&r)
 }
 
 // start returns the time from which a message's TTL counts, unless it is scheduled for later.

@@ -8,7 +8,7 @@ func (q *Queue) Reread() {
 	}
 	if failed {
 		if q.stream != nil {
-			q.stream.end = 0 // all are asked again
+			q.stream.reread()
 		}
 		q.rescan()
 		q.agenda.schedule(q)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
@@ -10,39 +11,54 @@ import (
 // Older messages of the log can be restored to a queue, where they stand among the others in the order of the log.
 //
 // The log tells of entries that leave in ranges, which may span records that the queue never had. Such a range must not follow a
-// restore of one of these records. So from BeginRestore on, and afterwards for all that is older than the restore, a range has no
+// restore of one of these records. So from Begin on, and afterwards for all that is older than the restore, a range has no
 // record but those that left.
 
-// Restored is the record of the last restore, 0 if there was none. It may be asked without the state lock.
-func (q *Queue) Restored() segment.LSN { return segment.LSN(q.restored.Load()) }
+// Restores is the part of a queue that remembers its restores. The atomic fields are written under the append lock.
+type Restores struct {
+	running      bool // between Begin and End; guarded by the state lock
+	last         atomic.Uint64
+	predecessors atomic.Pointer[[]segment.QueueID]
+	renewal      atomic.Pointer[Renewal]
+}
 
-// RestoreLogged says, under the append lock, that the log has a restore.
-func (q *Queue) RestoreLogged(at segment.LSN) { q.restored.Store(uint64(max(at, q.Restored()))) }
+// Restores returns the record of the queue's restores. It needs no lock.
+func (q *Queue) Restores() *Restores { return &q.restores }
+
+func (rs *Restores) isRunning() bool { return rs.running }
+
+// Last is the record of the last restore, 0 if there was none. It may be asked without the state lock.
+func (rs *Restores) Last() segment.LSN { return segment.LSN(rs.last.Load()) }
+
+// SetLogged says, under the append lock, that the log has a restore.
+func (rs *Restores) SetLogged(at segment.LSN) { rs.last.Store(uint64(max(at, rs.Last()))) }
 
 // Predecessors returns the deleted queues that this one continues because their deletion was undone, oldest first. The slice is
 // immutable. It may be asked without the state lock.
-func (q *Queue) Predecessors() []segment.QueueID {
-	if ids := q.continues.Load(); ids != nil {
+func (rs *Restores) Predecessors() []segment.QueueID {
+	if ids := rs.predecessors.Load(); ids != nil {
 		return *ids
 	}
 	return nil
 }
 
-// Continue replaces the predecessors, under the append lock.
-func (q *Queue) Continue(predecessors []segment.QueueID) { q.continues.Store(&predecessors) }
+// SetPredecessors replaces the predecessors, under the append lock.
+func (rs *Restores) SetPredecessors(predecessors []segment.QueueID) {
+	rs.predecessors.Store(&predecessors)
+}
 
-// BeginRestore announces a restore. The journal must be written between this call and the restore's record. EndRestore must follow.
-func (q *Queue) BeginRestore() { q.restoring = true }
+// Begin announces a restore. The journal must be written between this call and the restore's record. End must follow.
+func (rs *Restores) Begin() { rs.running = true }
 
-// EndRestore says that the restore is made, or given up.
-func (q *Queue) EndRestore() { q.restoring = false }
+// End says that the restore is made, or given up.
+func (rs *Restores) End() { rs.running = false }
 
 // exactTo is up to which record only neighbours in the log make a range. A range concerns all lanes, so with several that is always so.
 func (q *Queue) exactTo() segment.LSN {
-	if q.lanes.more != nil || q.restoring {
+	if q.lanes.more != nil || q.restores.isRunning() {
 		return ^segment.LSN(0)
 	}
-	return q.Restored()
+	return q.restores.Last()
 }
 
 // PrepareRestore reads what Restore needs of the index: see [index.Queue.Prepare].
@@ -57,12 +73,12 @@ func (q *Queue) Restore(messages *segment.RestoreList) {
 		l.Insert(entries)
 		for i := range entries {
 			if entries[i].Wait != 0 {
-				q.noteWaiter(entries[i].LSN)
+				q.waits.noteWaiter(entries[i].LSN)
 			}
 		}
 	})
 	q.rescan()
-	q.changing()
+	q.stats.changing()
 	q.agenda.schedule(q)
 	q.wake()
 }
@@ -76,12 +92,9 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 	for r := range messages.All {
 		m := messageOf(&r)
 		level := q.lane(&m).Level()
-		var wait segment.Wait
-		if m.Due != 0 && q.schedules() {
-			wait, q.waits = segment.NewWait(segment.WaitScheduled, m.Due), true
-		}
 		byLevel[level] = append(byLevel[level], index.Entry{
-			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: wait, Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
+			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.schedule(&m),
+			Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
 		})
 	}
 	for l := range q.lanes.each {

@@ -106,7 +106,7 @@ func (q *Queue) Enter(entered []Entered) {
 	lsns, deadlines := make([]segment.LSN, len(entered)), make([]int64, len(entered))
 	for i := range entered {
 		e := &entered[i]
-		lsns[i], deadlines[i] = e.LSN, q.deadline(&Message{Time: q.Renewal().start(e), Expiration: e.Expiration, Due: e.Due})
+		lsns[i], deadlines[i] = e.LSN, q.deadline(&Message{Time: q.restores.Renewal().start(e), Expiration: e.Expiration, Due: e.Due})
 	}
 	q.retiming.lanes[0].lane.Retime(lsns, deadlines)
 	q.agenda.schedule(q)

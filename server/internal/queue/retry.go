@@ -26,30 +26,30 @@ func (d Delays) len() int { return len(d) / 8 }
 
 func (d Delays) at(i int) int64 { return int64(binary.LittleEndian.Uint64([]byte(d[8*i : 8*i+8]))) }
 
-// waitAfterReject returns the wait of a rejected message: the next step, or after the last one parking. It is 0 if the message dies.
-func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
-	steps, attempts := q.rules.RetryDelays, e.Wait.Attempts()
+// afterReject returns the wait of a rejected message: the next step, or after the last one parking. It is 0 if the message dies.
+func (ws *Waits) afterReject(e *index.Entry, l *lane) segment.Wait {
+	steps, attempts := ws.q.rules.RetryDelays, e.Wait.Attempts()
 	switch {
 	case int(attempts) < steps.len():
-		return q.retryAfter(steps.at(int(attempts)), attempts+1, e, l)
-	case q.rules.parks():
-		return q.parkingWait(e)
+		return ws.retryAfter(steps.at(int(attempts)), attempts+1, e, l)
+	case ws.q.rules.parks():
+		return ws.parkingWait(e)
 	}
 	return 0
 }
 
-// returned is the settlement of a requeued message with its new counts, which are 0 if the return is not counted.
-func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
-	r, l := q.rules, q.lanes.of(u.entry.level)
+// afterReturn is the settlement of a requeued message with its new counts, which are 0 if the return is not counted.
+func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settlement {
+	r, l := ws.q.rules, ws.q.lanes.of(u.entry.level)
 	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
-	if failed && r.parks() && q.exceedsDeliveryLimit(u.entry, returns) {
+	if failed && r.parks() && ws.q.exceedsDeliveryLimit(u.entry, returns) {
 		if current, ok := l.Entry(u.entry.position); ok {
-			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.parkingWait(&current)}
+			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.parkingWait(&current)}
 		}
 	}
 	var asked int64 // the delay that the consumer wants (A1-OUT-17)
-	if due := q.dueAgain(u.entry.lsn); due != 0 {
-		asked = due - q.agenda.now()
+	if due := ws.q.dueAgain(u.entry.lsn); due != 0 {
+		asked = due - ws.q.agenda.now()
 	}
 	if asked <= 0 && (returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned) {
 		return atOnce
@@ -65,38 +65,38 @@ func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
 	if asked > 0 {
 		delay = asked
 	}
-	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.retryAfter(delay, current.Wait.Attempts(), &current, l)}
+	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: ws.retryAfter(delay, current.Wait.Attempts(), &current, l)}
 }
 
-func (q *Queue) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
+func (ws *Waits) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
 	kind := segment.WaitRetry
-	if q.rules.Groups && q.keyOf(l.entry(e)) > NoKey {
+	if ws.q.rules.Groups && ws.q.keyOf(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup
 	}
-	return e.Wait.Next(kind, q.agenda.now()+delay+1, attempts) // the time was cut to milliseconds: never early
+	return e.Wait.Next(kind, ws.q.agenda.now()+delay+1, attempts) // the time was cut to milliseconds: never early
 }
 
 // retryRejected makes a rejected message wait, and reports false if it is to die instead. logged is what a transaction has put in the log.
-func (q *Queue) retryRejected(e entry, by *ConsumerRef, logged *Settlement) bool {
+func (ws *Waits) retryRejected(e entry, by *ConsumerRef, logged *Settlement) bool {
 	switch {
-	case q.deleted:
+	case ws.q.deleted:
 		return false
 	case logged.Reason == segment.SettleWait:
-		q.startWait(e, logged.Wait)
+		ws.start(e, logged.Wait)
 		return true
-	case logged.Reason != 0 || q.rules.RetryDelays == "":
+	case logged.Reason != 0 || ws.q.rules.RetryDelays == "":
 		return false
 	}
-	l := q.lanes.of(e.level)
+	l := ws.q.lanes.of(e.level)
 	current, ok := l.Entry(e.position)
 	if !ok { // the index cannot be read now, and the message must not be lost
-		q.putBack(e, true)
+		ws.q.putBack(e, true)
 		return true
 	}
-	wait := q.waitAfterReject(&current, l)
+	wait := ws.afterReject(&current, l)
 	if wait != 0 {
-		q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, by)
-		q.startWait(e, wait)
+		ws.q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, by)
+		ws.start(e, wait)
 	}
 	return wait != 0
 }

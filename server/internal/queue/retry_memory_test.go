@@ -13,7 +13,7 @@ import (
 func TestMessagesThatWaitForTheirNextDeliveryTakeNoMemoryEach(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
 	r.RetryFailed, r.RetryMin, r.CountsReturns = true, 60_000, true
 	q.SetRules(r, f.now)

@@ -10,7 +10,7 @@ import (
 func TestWhatCannotBeReadStaysInItsQueue(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.durable()
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	s := queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
 	f.push(q, 2)

@@ -224,11 +224,11 @@ func (m *ruledModel) crash(t *rapid.T) {
 	for _, r := range m.settled[m.q.ID] {
 		q.Settled(r.From, r.To)
 	}
-	q.ReplayHorizon(m.q.Horizon()) // all has been written
+	q.Horizon().Replay(m.q.Horizon().At()) // all has been written
 	if err := q.Recovered(); err != nil {
 		t.Fatal(err)
 	}
-	q.RaiseHorizon(openHorizon)
+	q.Horizon().Raise(openHorizon)
 	out := newOutlet()
 	s := queue.NewSession(1, out)
 	for range m.messages {

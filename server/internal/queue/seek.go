@@ -39,7 +39,7 @@ func (q *Queue) SetSeeking(phase SeekPhase) {
 }
 
 // DeliveredUpTo returns a record after which no message has been delivered. A restored message may have been, by another queue.
-func (q *Queue) DeliveredUpTo() segment.LSN { return max(q.reached(), q.Restored()) }
+func (q *Queue) DeliveredUpTo() segment.LSN { return max(q.lanes.reached(), q.restores.Last()) }
 
 // Taken returns the messages that a consumer, a move or the dead-letter worker has.
 func (q *Queue) Taken() (taken []segment.LSN, err error) {
@@ -54,18 +54,18 @@ func (q *Queue) Taken() (taken []segment.LSN, err error) {
 	return taken, q.Err()
 }
 
-// WaitsFrom reports whether a message is or was due, is to be retried, or was parked at or after a time in ms.
-func (q *Queue) WaitsFrom(lsn segment.LSN, at int64) bool {
-	if !q.waits {
+// LastsUntil reports whether a message is or was due, is to be retried, or was parked at or after a time in ms.
+func (ws *Waits) LastsUntil(lsn segment.LSN, at int64) bool {
+	if !ws.used {
 		return false
 	}
-	_, e, _ := q.lookup(lsn)
+	_, e, _ := ws.q.lanes.lookup(lsn)
 	return e.Wait.Kind() != segment.WaitNone && e.Wait.Until() >= at
 }
 
 // IsReady reports whether the queue has a message, and could deliver it now.
 func (q *Queue) IsReady(lsn segment.LSN) bool {
-	_, _, state := q.lookup(lsn)
+	_, _, state := q.lanes.lookup(lsn)
 	return state&(index.StateReady|index.StateDue) != 0
 }
 
@@ -89,7 +89,7 @@ func (q *Queue) Fits(messages int, bytes int64, leaving []segment.Range) bool {
 			if fits() {
 				return true
 			}
-			if _, e, state := q.lookup(lsn); q.countsForLength(&e, state) {
+			if _, e, state := q.lanes.lookup(lsn); q.countsForLength(&e, state) {
 				messages, bytes = messages-1, bytes-int64(e.Size)
 			}
 		}

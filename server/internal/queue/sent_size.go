@@ -89,16 +89,9 @@ func (q *Queue) appendUpcoming(dst []Message, c *Consumer) []Message {
 		return append(dst, r.chosen[:min(len(r.chosen), measuredAtOnce)]...)
 	}
 	if q.stream != nil {
-		for place := index.ReadFrom(from); len(dst) < measuredAtOnce; {
-			lsn, size, ok := q.lanes.base.Read(&place, q.stream.end)
-			if !ok {
-				break
-			}
-			dst = append(dst, Message{LSN: lsn, Size: size})
-		}
-		return dst
+		return q.stream.read(dst, new(index.ReadFrom(from)), measuredAtOnce)
 	}
-	for l, e, state := q.lookup(from); state != 0 && len(dst) < measuredAtOnce; e, state = l.Seek(e.LSN+1, index.StateReady) {
+	for l, e, state := q.lanes.lookup(from); state != 0 && len(dst) < measuredAtOnce; e, state = l.Seek(e.LSN+1, index.StateReady) {
 		dst = append(dst, Message{LSN: e.LSN, Size: e.Size})
 	}
 	return dst

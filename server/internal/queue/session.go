@@ -280,17 +280,17 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	}
 	switch {
 	case o == Acked || o == Filtered:
-		q.countAcked(s)
+		q.stats.countAcked(s)
 	case o != Rejected && o != Undeliverable:
-	case o == Rejected && !u.returned && u.mayFail() && q.retryRejected(u.entry, by, logged):
+	case o == Rejected && !u.returned && u.mayFail() && q.waits.retryRejected(u.entry, by, logged):
 		u.returned = true
 	case !q.rules.DeadLetters:
-		q.countDead(CauseRejected)
+		q.stats.countDead(CauseRejected)
 	}
 	switch {
 	case u.returned:
 		if c != nil && c.Reading != nil {
-			q.concludeRead(s, u, o)
+			s.concludeRead(u, o)
 			return
 		}
 	case o.requeues() && c != nil && c.Transfers:

@@ -6,16 +6,16 @@ import "github.com/millrace-mq/millrace/segment"
 // them. It does so when it has more than Rules.MaxBytes, or when all of the segment are older than Rules.MaxAge. How old they are
 // stands in the log, which is read without the state lock; so somebody else looks, and has the log say that they are gone.
 
-// examine has the oldest messages looked at if they may have to go.
-func (q *Queue) examine(now int64) {
-	s, r, entries := q.stream, q.rules, q.lanes.base.Queue
+// checkRetention has the oldest messages looked at if they may have to go.
+func (s *Stream) checkRetention(now int64) {
+	r, entries := s.q.rules, s.entries
 	if s.shedding || entries.LiveBytes() < r.SegmentBytes {
 		return
 	}
 	came := entries.Last() != s.examined
 	if came && (r.MaxBytes >= 0 && entries.LiveBytes() > r.MaxBytes || r.MaxAge > 0 && s.agesAt == 0) || s.agesAt != 0 && s.agesAt <= now {
 		s.shedding = true
-		q.agenda.shedding = append(q.agenda.shedding, q)
+		s.q.agenda.shedding = append(s.q.agenda.shedding, s.q)
 	}
 }
 
@@ -39,48 +39,47 @@ type Shed struct {
 }
 
 // OldestSegment returns the segment that goes next; false if none does.
-func (q *Queue) OldestSegment() (shed Shed, ok bool) {
-	entries, r := q.lanes.base.Queue, q.rules
+func (s *Stream) OldestSegment() (shed Shed, ok bool) {
+	entries, r := s.entries, s.q.rules
 	shed.MaxAge = r.MaxAge
 	shed.Over = r.MaxBytes >= 0 && entries.LiveBytes() > r.MaxBytes
-	if q.deleted || !shed.Over && r.MaxAge <= 0 {
+	if s.q.deleted || !shed.Over && r.MaxAge <= 0 {
 		return shed, false
 	}
 	to, ok, err := entries.Prefix(r.SegmentBytes)
 	if err != nil || !ok {
 		return shed, false
 	}
-	s := q.StreamState()
+	state := s.State()
 	head, _ := entries.Head() // not behind s.After if the record of an earlier removal was lost
-	after := max(to, s.After)
-	first, err := q.offsetAt(after + 1)
-	shed.From, shed.To, shed.After = min(head, s.After+1), to, &StreamState{After: after, First: first}
+	after := max(to, state.After)
+	first, err := s.offsetAt(after + 1)
+	shed.From, shed.To, shed.After = min(head, state.After+1), to, &StreamState{After: after, First: first}
 	return shed, err == nil
 }
 
 // Examined says that the stream's oldest messages have been looked at, and when they will be too old, in ms; 0 if that is not known.
-func (q *Queue) Examined(agesAt int64) {
-	s := q.stream
-	s.shedding, s.examined, s.agesAt = false, q.lanes.base.Last(), agesAt
-	q.agenda.setTimer(q)
+func (s *Stream) Examined(agesAt int64) {
+	s.shedding, s.examined, s.agesAt = false, s.entries.Last(), agesAt
+	s.q.agenda.setTimer(s.q)
 }
 
-// tickStream does what the stream's timer was set for.
-func (q *Queue) tickStream(now int64) {
-	if s := q.stream; s.storeAt > 0 && s.storeAt <= now {
+// tick does what the stream's timer was set for.
+func (s *Stream) tick(now int64) {
+	if s.storeAt > 0 && s.storeAt <= now {
 		s.storeAt = toldSoon
-		q.agenda.note(q)
+		s.q.agenda.note(s.q)
 	}
-	q.examine(now)
+	s.checkRetention(now)
 }
 
 // nextTime is when the stream wants to be looked at again, 0 for never.
-func (s *stream) nextTime() int64 {
-	switch {
-	case s.shedding || s.agesAt == 0:
+func (s *Stream) nextTime() int64 {
+	if s.shedding {
 		return max(s.storeAt, 0)
-	case s.storeAt <= 0:
-		return s.agesAt
 	}
-	return min(s.storeAt, s.agesAt)
+	return earlier(max(s.storeAt, 0), s.agesAt)
 }
+
+// resetRetention makes the next dispatch check the retention limits, which may have changed.
+func (s *Stream) resetRetention() { s.examined, s.agesAt = 0, 0 }

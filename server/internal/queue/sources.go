@@ -12,15 +12,15 @@ type Source struct {
 const maxSources = 32
 
 // CountFrom counts messages that were published through an exchange. The caller holds the state lock.
-func (q *Queue) CountFrom(exchange unique.Handle[string], messages uint64) {
-	for i := range q.sources {
-		if s := &q.sources[i]; s.Exchange == exchange {
+func (st *Stats) CountFrom(exchange unique.Handle[string], messages uint64) {
+	for i := range st.sources {
+		if s := &st.sources[i]; s.Exchange == exchange {
 			s.Messages += messages
 			return
 		}
 	}
-	q.sources = append(q.sources[:min(len(q.sources), maxSources-1)], Source{exchange, messages})
+	st.sources = append(st.sources[:min(len(st.sources), maxSources-1)], Source{exchange, messages})
 }
 
 // Sources returns the counts by exchange. The slice is valid while the caller holds the state lock.
-func (q *Queue) Sources() []Source { return q.sources }
+func (st *Stats) Sources() []Source { return st.sources }

@@ -17,9 +17,11 @@ import (
 //
 // A stream hands out only what is synced: else a power cut could give an offset that a client has seen to another message.
 
-// stream is what only streams have.
-type stream struct {
-	state atomic.Pointer[StreamState]
+// Stream is the part of a queue that only streams have. Guarded by the state lock, except where noted.
+type Stream struct {
+	q       *Queue
+	entries *index.Queue // a stream has one lane
+	state   atomic.Pointer[StreamState]
 
 	// tail is the last message's record and the next offset. It changes under both the append lock and the state lock.
 	tail    Mark
@@ -39,6 +41,15 @@ type stream struct {
 	agesAt   int64       // when they are too old, in ms; 0 if that is not known
 	shedding bool        // on the agenda's list
 }
+
+func newStream(q *Queue, entries *index.Queue) *Stream {
+	s := &Stream{q: q, entries: entries}
+	s.state.Store(&StreamState{})
+	return s
+}
+
+// AsStream returns the queue's stream, or nil if the queue has another type. It needs no lock.
+func (q *Queue) AsStream() *Stream { return q.stream }
 
 // StreamState is what the log says of a stream besides its messages. Immutable.
 type StreamState struct {
@@ -85,12 +96,12 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 	return &next
 }
 
-// StreamState is what the log says of the stream. It may be asked without any lock.
-func (q *Queue) StreamState() *StreamState { return q.stream.state.Load() }
+// State is what the log says of the stream. It may be asked without any lock.
+func (s *Stream) State() *StreamState { return s.state.Load() }
 
-// ChangeStream makes a change that the log holds. The append lock is held, so that topology snapshots agree with the records
+// Change makes a change that the log holds. The append lock is held, so that topology snapshots agree with the records
 // before them; if messages have gone, so is the state lock.
-func (q *Queue) ChangeStream(c *StreamState) { q.stream.state.Store(q.StreamState().With(c)) }
+func (s *Stream) Change(c *StreamState) { s.state.Store(s.State().With(c)) }
 
 // StartKind says how a consumer names the place where it begins.
 type StartKind uint8
@@ -145,11 +156,11 @@ type Reading struct {
 // filters reports whether the consumer wants only some messages.
 func (r *Reading) filters() bool { return r.Filter != nil || r.Selector != nil }
 
-// begin finds the place of a new consumer.
-func (q *Queue) begin(c *Consumer) error {
-	r, s, entries := c.Reading, q.StreamState(), q.lanes.base.Queue
+// subscribe finds the place of a new consumer.
+func (s *Stream) subscribe(c *Consumer) error {
+	r, state, entries := c.Reading, s.State(), s.entries
 	if r.Remembered {
-		if at, ok := q.placeOf(c.Tag); ok {
+		if at, ok := s.placeOf(c.Tag); ok {
 			r.Start, r.Offset = StartOffset, at
 		}
 	}
@@ -157,46 +168,45 @@ func (q *Queue) begin(c *Consumer) error {
 	var err error
 	switch r.Start {
 	case StartFirst:
-		from = s.After + 1
+		from = state.After + 1
 	case StartLast:
 		if entries.Ready() > 0 {
 			from = entries.Last()
 		}
 	case StartOffset:
-		if from, err = q.recordAt(r.Offset); r.Rewinds && from > entries.Last() {
-			from = s.After + 1
+		if from, err = s.recordAt(r.Offset); r.Rewinds && from > entries.Last() {
+			from = state.After + 1
 		}
 	case StartRecord:
-		from = min(max(r.Record, s.After+1), from)
+		from = min(max(r.Record, state.After+1), from)
 	}
 	if err == nil {
-		err = q.moveTo(r, from)
+		err = s.moveTo(r, from)
 	}
 	return err
 }
 
 // Enrol gives a new consumer's tag a place at the end of the stream, unless the tag has one or the stream will refuse the consumer. It
 // reports whether the log lacks the tag's place; the journal then writes it next.
-func (q *Queue) Enrol(c *Consumer) (unlogged bool) {
-	s := q.stream
+func (s *Stream) Enrol(c *Consumer) (unlogged bool) {
 	if c.Session.limit > 0 {
 		return false
 	}
-	if _, ok := q.placeOf(c.Tag); !ok {
+	if _, ok := s.placeOf(c.Tag); !ok {
 		if s.fresh == nil {
 			s.fresh = make(map[string]uint64)
 		}
 		s.fresh[c.Tag] = s.tail.First
-	} else if _, logged := q.StreamState().Places[c.Tag]; logged {
+	} else if _, logged := s.State().Places[c.Tag]; logged {
 		return false
 	}
-	q.agenda.note(q)
+	s.q.agenda.note(s.q)
 	return true
 }
 
 // placeOf is where the next consumer of a tag goes on. The log may not know it yet.
-func (q *Queue) placeOf(tag string) (at uint64, ok bool) {
-	for _, c := range slices.Backward(q.stream.moved) {
+func (s *Stream) placeOf(tag string) (at uint64, ok bool) {
+	for _, c := range slices.Backward(s.moved) {
 		if c.Tag == tag && c.Reading.left {
 			return c.Reading.resumes, true
 		}
@@ -204,30 +214,31 @@ func (q *Queue) placeOf(tag string) (at uint64, ok bool) {
 			return c.nextPlace(), true
 		}
 	}
-	if at, ok = q.stream.fresh[tag]; ok {
+	if at, ok = s.fresh[tag]; ok {
 		return at, true
 	}
-	if at, ok = q.stream.told[tag]; !ok {
-		at, ok = q.StreamState().Places[tag]
+	if at, ok = s.told[tag]; !ok {
+		at, ok = s.State().Places[tag]
 	}
 	return at, ok && at != ForgottenPlace
 }
 
 // moveTo lets a consumer go on with the first message from a record on.
-func (q *Queue) moveTo(r *Reading, from segment.LSN) error {
-	offset, err := q.offsetAt(from)
+func (s *Stream) moveTo(r *Reading, from segment.LSN) error {
+	offset, err := s.offsetAt(from)
 	if err == nil {
 		r.place, r.offset = index.ReadFrom(from), offset
 	}
 	return err
 }
 
-// readOn says that a consumer of a stream may be able to take a message again.
-func (q *Queue) readOn(c *Consumer) {
+// wakeReader says that a consumer of a stream may be able to take a message again.
+func (c *Consumer) wakeReader() {
+	q := c.queue
 	if r := c.Reading; !r.waits {
 		r.waits = true
 		if q.stream != nil {
-			q.stream.able = append(q.stream.able, c)
+			q.stream.enqueue(c)
 		}
 	}
 	q.agenda.schedule(q)
@@ -236,52 +247,52 @@ func (q *Queue) readOn(c *Consumer) {
 // wake says that the consumer may be able to take a message again.
 func (c *Consumer) wake() {
 	if c.Reading != nil {
-		c.queue.readOn(c)
+		c.wakeReader()
 		return
 	}
 	c.queue.wake()
 }
 
-// deliverStream is deliver for a stream.
-func (q *Queue) deliverStream(now int64) {
-	s, last := q.stream, q.lanes.base.Last()
-	end := min(last, q.agenda.syncing.synced)
+// deliver is deliver for a stream.
+func (s *Stream) deliver(now int64) {
+	last := s.entries.Last()
+	end := min(last, s.q.agenda.syncing.synced)
 	if end > s.end {
 		s.end = end
 		s.able = append(s.able, s.ended...)
 		clear(s.ended)
 		s.ended = s.ended[:0]
 	}
-	if !q.paused.Load() {
+	if !s.q.paused.Load() {
 		able := s.able
 		s.able = s.spare[:0]
 		for _, c := range able {
 			if c.queue != nil {
-				q.serve(c, end, now)
+				s.serve(c, end, now)
 			}
 		}
 		clear(able)
 		s.spare = able[:0]
 		if len(s.able) > 0 { // they have had their turn, and others wait behind them
-			q.agenda.schedule(q)
+			s.q.agenda.schedule(s.q)
 		}
 	}
 	if len(s.ended) > 0 && last > end {
-		q.awaitSync(last)
+		s.q.awaitSync(last)
 	}
 	// Who is not at the end finds what comes without being told.
-	q.stalled = len(s.ended) == 0
-	if s.storeAt == 0 && (len(s.moved) > 0 || s.endMoved()) {
+	s.q.stalled = len(s.ended) == 0
+	if s.storeAt == 0 && (s.placesMoved() || s.endMoved()) {
 		s.storeAt = now + placesEvery
 	}
-	q.examine(now)
-	q.agenda.setTimer(q)
+	s.checkRetention(now)
+	s.q.agenda.setTimer(s.q)
 }
 
 // serve gives a consumer some messages, and notes what it waits for then.
-func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
-	s, r := q.stream, c.Reading
-	if after := q.StreamState().After; r.place.Next() <= after && q.moveTo(r, after+1) != nil { // it was too slow
+func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
+	r := c.Reading
+	if after := s.State().After; r.place.Next() <= after && s.moveTo(r, after+1) != nil { // it was too slow
 		s.ended = append(s.ended, c) // Reread asks for it again
 		return
 	}
@@ -291,7 +302,7 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 			return
 		}
 		place, before, chosen, offsets := r.place, r.offset, r.chosen, r.offsets
-		m, offset, ok := q.nextOf(r, end)
+		m, offset, ok := s.nextOf(r, end)
 		if ok && !c.fits(m.LSN, m.Size) {
 			r.place, r.offset, r.chosen, r.offsets, r.waits = place, before, chosen, offsets, false
 			return
@@ -300,33 +311,28 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 			switch {
 			case r.choosing:
 				r.waits = false // Choose asks for it again
-			case r.filters() && r.place.Next() <= end && q.lanes.base.Err() == nil:
+			case r.filters() && r.place.Next() <= end && s.entries.Err() == nil:
 				r.choosing, r.waits = true, false
-				q.agenda.choosing = append(q.agenda.choosing, c)
+				s.q.agenda.choosing = append(s.q.agenda.choosing, c)
 			default: // after a failed read Reread asks for it again
 				s.ended = append(s.ended, c)
 			}
 			return
 		}
-		q.handCopy(c, &m, offset, now)
+		c.Session.outlet.Deliver(c.copyOf(&m, offset, now))
+		c.spend(m.LSN, m.Size)
 		bytes += int(m.Size)
 	}
 	s.able = append(s.able, c)
 }
 
-// handCopy delivers a message that stays where it is.
-func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
-	c.Session.outlet.Deliver(q.copyFor(c, m, offset, now))
-	c.spend(m.LSN, m.Size)
-}
-
-// copyFor returns the delivery that handCopy makes.
-func (q *Queue) copyFor(c *Consumer, m *Message, offset uint64, now int64) Delivery {
+// copyOf returns a delivery of a message that stays in its queue.
+func (c *Consumer) copyOf(m *Message, offset uint64, now int64) Delivery {
 	tag := c.Session.NextTag()
-	q.countHanded(c.Session, false, c.NoAck, false)
+	c.queue.stats.countDelivery(c.Session, false, c.NoAck, false)
 	if !c.NoAck {
 		// As if it had gone back to the queue: nothing that is said of it has an effect but for the credit (STR-05).
-		c.Session.hold(unsettled{tag: tag, queue: q, consumer: c, entry: entry{position: index.Position(offset), lsn: m.LSN}, since: now, returned: true})
+		c.Session.hold(unsettled{tag: tag, queue: c.queue, consumer: c, entry: entry{position: index.Position(offset), lsn: m.LSN}, since: now, returned: true})
 	}
 	d := Delivery{Session: c.Session, Consumer: c, Tag: tag, LSN: m.LSN, Size: m.Size}
 	d.setOffset(offset)
@@ -334,17 +340,17 @@ func (q *Queue) copyFor(c *Consumer, m *Message, offset uint64, now int64) Deliv
 }
 
 // nextOf takes the next message for a consumer.
-func (q *Queue) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, ok bool) {
+func (s *Stream) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, ok bool) {
 	if !r.filters() {
-		if m.LSN, m.Size, ok = q.lanes.base.Read(&r.place, end); ok {
-			offset = r.pass(q.StreamState(), m.LSN)
+		if m.LSN, m.Size, ok = s.entries.Read(&r.place, end); ok {
+			offset = r.pass(s.State(), m.LSN)
 		}
 		return m, offset, ok
 	}
 	for len(r.chosen) > 0 && !ok {
 		m, offset = r.chosen[0], r.offsets[0]
 		r.chosen, r.offsets = r.chosen[1:], r.offsets[1:]
-		ok = m.LSN > q.StreamState().After
+		ok = m.LSN > s.State().After
 	}
 	return m, offset, ok
 }
@@ -389,27 +395,11 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 		if c.queue == nil {
 			continue
 		}
-		r := c.Reading
 		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0]}
 		if c.selection != nil {
 			c.queue.fillChoice(choice)
-		}
-		if c.queue.stream == nil {
-			return true
-		}
-		for len(choice.Messages) < chosenAtOnce {
-			lsn, size, ok := c.queue.lanes.base.Read(&r.place, c.queue.stream.end)
-			if !ok {
-				if end := c.queue.stream.end; r.place.Next() <= end && c.queue.lanes.base.Err() == nil {
-					r.place = index.ReadFrom(end + 1)
-				}
-				break
-			}
-			choice.Messages = append(choice.Messages, Message{LSN: lsn, Size: size})
-			choice.offsets = append(choice.offsets, r.pass(c.queue.StreamState(), lsn))
-		}
-		if len(choice.offsets) > 0 { // a stored place must not skip messages that may yet be chosen
-			r.offsets = []uint64{choice.offsets[0]}
+		} else if c.queue.stream != nil {
+			c.queue.stream.fillChoice(choice)
 		}
 		return true
 	}
@@ -461,25 +451,25 @@ func (c *Consumer) nextPlace() uint64 {
 	return at
 }
 
-// leave notes the place of a consumer whose subscription ends, before its channel gives back what it holds.
-func (q *Queue) leave(c *Consumer) {
-	s, r := q.stream, c.Reading
+// unsubscribe notes the place of a consumer whose subscription ends, before its channel gives back what it holds.
+func (s *Stream) unsubscribe(c *Consumer) {
+	r := c.Reading
 	gone := func(other *Consumer) bool { return other == c }
 	s.able, s.ended = slices.DeleteFunc(s.able, gone), slices.DeleteFunc(s.ended, gone)
 	if r.left = true; r.settled {
 		r.resumes = c.nextPlace()
-		q.notePlace(c)
-		q.agenda.note(q)
+		s.notePlace(c)
+		s.q.agenda.note(s.q)
 	}
 }
 
 // concludeRead gives back the credit of a delivery, and notes that the consumer has come further.
-func (q *Queue) concludeRead(s *Session, u *unsettled, o Outcome) {
-	c, offset := u.consumer, uint64(u.entry.position)
+func (s *Session) concludeRead(u *unsettled, o Outcome) {
+	q, c, offset := u.queue, u.consumer, uint64(u.entry.position)
 	u.queue, u.consumer = nil, nil
 	c.unsettled--
 	if c.queue != nil {
-		q.readOn(c)
+		c.wakeReader()
 	}
 	if !q.replicated {
 		if s.consumed--; s.limit > 0 && s.consumed == s.limit-1 {
@@ -494,27 +484,26 @@ func (q *Queue) concludeRead(s *Session, u *unsettled, o Outcome) {
 	if (o == Returned || o == Released || o == Failed || o == Untouched || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
 		r.givenBack = offset + 1
 	}
-	q.notePlace(c)
+	q.stream.notePlace(c)
 	if r.left {
 		r.resumes = c.nextPlace()
 		q.agenda.note(q)
 	}
 }
 
-func (q *Queue) notePlace(c *Consumer) {
+func (s *Stream) notePlace(c *Consumer) {
 	if !c.Reading.moved {
 		c.Reading.moved = true
-		q.stream.moved = append(q.stream.moved, c)
+		s.moved = append(s.moved, c)
 	}
 }
 
 // TakePlaces returns the places that consumers have reached since the last call, and the stream's end, for the log; nil if there is
-// nothing new. When the log has them ChangeStream follows.
-func (q *Queue) TakePlaces() *StreamState {
-	if q.stream == nil || q.deleted {
+// nothing new. When the log has them Change follows.
+func (s *Stream) TakePlaces() *StreamState {
+	if s == nil || s.q.deleted {
 		return nil
 	}
-	s := q.stream
 	s.told = nil
 	known, places := s.state.Load().Places, make(map[string]uint64, len(s.moved))
 	maps.Copy(places, s.fresh)
@@ -531,17 +520,17 @@ func (q *Queue) TakePlaces() *StreamState {
 	}
 	clear(s.moved)
 	s.moved, s.storeAt = s.moved[:0], 0
-	q.agenda.setTimer(q)
+	s.q.agenda.setTimer(s.q)
 	if len(places) == 0 && !s.endMoved() {
 		return nil
 	}
-	q.dropPlaces(known, places)
+	s.dropPlaces(known, places)
 	s.told, s.fresh = places, nil
 	return &StreamState{End: s.tail, Places: places}
 }
 
 // dropPlaces adds to changed places which others are to be forgotten for them.
-func (q *Queue) dropPlaces(known, changed map[string]uint64) {
+func (s *Stream) dropPlaces(known, changed map[string]uint64) {
 	if len(known)+len(changed) <= mostPlaces {
 		return
 	}
@@ -549,10 +538,10 @@ func (q *Queue) dropPlaces(known, changed map[string]uint64) {
 	maps.Copy(all, known)
 	maps.Copy(all, changed)
 	excess := max(0, len(all)-mostPlaces)
-	for tag := range q.stream.fresh { // about to subscribe
+	for tag := range s.fresh { // about to subscribe
 		delete(all, tag)
 	}
-	for _, l := range q.levels {
+	for _, l := range s.q.levels {
 		for _, c := range l.consumers {
 			if c.Reading.Remembered {
 				delete(all, c.Tag)
@@ -562,5 +551,42 @@ func (q *Queue) dropPlaces(known, changed map[string]uint64) {
 	tags := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Or(cmp.Compare(all[a], all[b]), cmp.Compare(a, b)) })
 	for _, tag := range tags[:min(excess, len(tags))] {
 		changed[tag] = ForgottenPlace
+	}
+}
+
+// enqueue has the next dispatch serve a consumer.
+func (s *Stream) enqueue(c *Consumer) { s.able = append(s.able, c) }
+
+// reread has the next dispatch serve the consumers that a failed read of the index has stopped.
+func (s *Stream) reread() { s.end = 0 }
+
+func (s *Stream) isAtEnd(c *Consumer) bool { return slices.Contains(s.ended, c) }
+func (s *Stream) placesMoved() bool        { return len(s.moved) > 0 }
+func (s *Stream) dropConsumers()           { s.able, s.ended, s.moved = nil, nil, nil }
+
+// read appends the synced messages at a place, and advances it, until dst has limit messages.
+func (s *Stream) read(dst []Message, place *index.Reader, limit int) []Message {
+	for len(dst) < limit {
+		lsn, size, ok := s.entries.Read(place, s.end)
+		if !ok {
+			break
+		}
+		dst = append(dst, Message{LSN: lsn, Size: size})
+	}
+	return dst
+}
+
+// fillChoice gives an empty choice the next messages that its consumer's filter must test.
+func (s *Stream) fillChoice(choice *Choice) {
+	r := choice.Consumer.Reading
+	choice.Messages = s.read(choice.Messages, &r.place, chosenAtOnce)
+	if len(choice.Messages) < chosenAtOnce && r.place.Next() <= s.end && s.entries.Err() == nil {
+		r.place = index.ReadFrom(s.end + 1)
+	}
+	for i := range choice.Messages {
+		choice.offsets = append(choice.offsets, r.pass(s.State(), choice.Messages[i].LSN))
+	}
+	if len(choice.offsets) > 0 { // a stored place must not skip messages that may yet be chosen
+		r.offsets = []uint64{choice.offsets[0]}
 	}
 }

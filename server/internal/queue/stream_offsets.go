@@ -46,17 +46,17 @@ func mergeMarks(older, newer []Mark) []Mark {
 }
 
 // offsetAt returns the offset of the first message from a record on.
-func (q *Queue) offsetAt(lsn segment.LSN) (uint64, error) {
-	mark := q.StreamState().MarkBefore(lsn)
-	n, err := q.lanes.base.Count(mark.After+1, lsn-1)
+func (s *Stream) offsetAt(lsn segment.LSN) (uint64, error) {
+	mark := s.State().MarkBefore(lsn)
+	n, err := s.entries.Count(mark.After+1, lsn-1)
 	return mark.First + uint64(n), err
 }
 
 // recordAt returns the record from which on the messages have at least an offset.
-func (q *Queue) recordAt(offset uint64) (segment.LSN, error) {
-	s := q.StreamState()
-	mark, limit := Mark{s.After, s.First}, endOfLog
-	for _, m := range s.Marks {
+func (s *Stream) recordAt(offset uint64) (segment.LSN, error) {
+	state := s.State()
+	mark, limit := Mark{state.After, state.First}, endOfLog
+	for _, m := range state.Marks {
 		if m.First > offset {
 			limit = m.After + 1
 			break
@@ -66,7 +66,7 @@ func (q *Queue) recordAt(offset uint64) (segment.LSN, error) {
 	if offset <= mark.First {
 		return mark.After + 1, nil
 	}
-	lsn, err := q.lanes.base.Skip(mark.After+1, offset-mark.First)
+	lsn, err := s.entries.Skip(mark.After+1, offset-mark.First)
 	return min(lsn, limit), err
 }
 
@@ -80,129 +80,128 @@ func (r *Reading) pass(s *StreamState, lsn segment.LSN) uint64 {
 }
 
 // BeginOffsets prepares the stream for a batch that is about to be appended. The append lock is held.
-func (q *Queue) BeginOffsets() { q.stream.claimed = q.stream.tail.First }
+func (s *Stream) BeginOffsets() { s.claimed = s.tail.First }
 
 // ClaimOffset returns the offset for that batch's next message. It is given again unless Appended follows. The append lock is held.
-func (q *Queue) ClaimOffset() uint64 {
-	q.stream.claimed++
-	return q.stream.claimed - 1
+func (s *Stream) ClaimOffset() uint64 {
+	s.claimed++
+	return s.claimed - 1
 }
 
 // Appended says that the log has the stream's next message. The append lock and the state lock are held, and Push follows.
-func (q *Queue) Appended(lsn segment.LSN) {
-	s := q.stream
+func (s *Stream) Appended(lsn segment.LSN) {
 	s.tail = Mark{lsn, s.tail.First + 1}
 	if s.storeAt == 0 {
-		q.agenda.schedule(q) // sets the timer for logging the end
+		s.q.agenda.schedule(s.q) // sets the timer for logging the end
 	}
 }
 
 // endMoved reports whether the stream has grown since the log was told of its end.
-func (s *stream) endMoved() bool { return s.tail.First > s.state.Load().End.First }
+func (s *Stream) endMoved() bool { return s.tail.First > s.state.Load().End.First }
 
-// ApplyStream is ChangeStream for a replay, or for a new stream that an undo fills. The state lock is held.
-func (q *Queue) ApplyStream(c *StreamState) {
-	q.ChangeStream(c)
+// Apply is Change for a replay, or for a new stream that an undo fills. The state lock is held.
+func (s *Stream) Apply(c *StreamState) {
+	s.Change(c)
 	if c.After == 0 && len(c.Marks) == 0 {
 		return
 	}
-	if mark := q.StreamState().MarkBefore(endOfLog); mark.After >= q.lanes.base.Last() {
-		q.stream.tail = mark
+	if mark := s.State().MarkBefore(endOfLog); mark.After >= s.entries.Last() {
+		s.tail = mark
 	} else {
-		q.stream.tail.After = 0 // count again
+		s.tail.After = 0 // count again
 	}
 }
 
 // nextOffset is offsetAt for a record behind all messages of the stream. It counts only if the last message's offset is not known.
-func (q *Queue) nextOffset(lsn segment.LSN) (uint64, error) {
-	last := q.lanes.base.Last()
-	if mark := q.StreamState().MarkBefore(lsn); mark.After >= last {
+func (s *Stream) nextOffset(lsn segment.LSN) (uint64, error) {
+	last := s.entries.Last()
+	if mark := s.State().MarkBefore(lsn); mark.After >= last {
 		return mark.First, nil
 	}
-	if tail := q.stream.tail; tail.After == last {
+	if tail := s.tail; tail.After == last {
 		return tail.First, nil
 	}
-	return q.offsetAt(lsn)
+	return s.offsetAt(lsn)
 }
 
 // needsOffset reports whether a replayed message is neither in the index already nor dropped by retention.
-func (q *Queue) needsOffset(lsn segment.LSN) bool {
-	return lsn > max(q.lanes.base.Last(), q.StreamState().After)
+func (s *Stream) needsOffset(lsn segment.LSN) bool {
+	return lsn > max(s.entries.Last(), s.State().After)
 }
 
 // ReplayMessage is Push for a stream in a replay. If the record states no offset, the message gets the next one.
-func (q *Queue) ReplayMessage(m Message, offset uint64, stated bool) error {
-	if q.needsOffset(m.LSN) {
-		next, err := q.nextOffset(m.LSN)
+func (s *Stream) ReplayMessage(m Message, offset uint64, stated bool) error {
+	if s.needsOffset(m.LSN) {
+		next, err := s.nextOffset(m.LSN)
 		if err != nil {
 			return err
 		}
 		if stated && offset != next {
-			q.ChangeStream(&StreamState{Marks: []Mark{{m.LSN - 1, offset}}})
+			s.Change(&StreamState{Marks: []Mark{{m.LSN - 1, offset}}})
 			next = offset
 		}
-		q.stream.tail = Mark{m.LSN, next + 1}
+		s.tail = Mark{m.LSN, next + 1}
 	}
-	q.Push(m)
+	s.q.Push(m)
 	return nil
 }
 
 // ReplayLoss leaves a gap for a message that a restore lists and the log no longer has.
-func (q *Queue) ReplayLoss(lsn segment.LSN) error {
-	s := *q.StreamState()
-	if !q.needsOffset(lsn) || s.MarkBefore(lsn+1).After == lsn {
+func (s *Stream) ReplayLoss(lsn segment.LSN) error {
+	state := *s.State()
+	if !s.needsOffset(lsn) || state.MarkBefore(lsn+1).After == lsn {
 		return nil
 	}
-	offset, err := q.nextOffset(lsn)
+	offset, err := s.nextOffset(lsn)
 	if err != nil {
 		return err
 	}
 	// Marks behind the last message have no message to count for, so a run of losses needs only one.
-	s.Marks = slices.Concat(s.Marks[:marksBefore(s.Marks, q.lanes.base.Last())], []Mark{{lsn, offset + 1}}, s.Marks[marksBefore(s.Marks, lsn):])
-	q.stream.state.Store(&s)
+	state.Marks = slices.Concat(state.Marks[:marksBefore(state.Marks, s.entries.Last())], []Mark{{lsn, offset + 1}}, state.Marks[marksBefore(state.Marks, lsn):])
+	s.state.Store(&state)
 	return nil
 }
 
 // keepOffsets is called before a stream's messages up to a record are removed. The log states the new first offset in the next record,
 // but that one may be damaged.
-func (q *Queue) keepOffsets(to segment.LSN) {
-	if to <= q.StreamState().After {
+func (s *Stream) keepOffsets(to segment.LSN) {
+	if to <= s.State().After {
 		return
 	}
-	if first, err := q.offsetAt(to + 1); err == nil {
-		q.ChangeStream(&StreamState{After: to, First: first})
+	if first, err := s.offsetAt(to + 1); err == nil {
+		s.Change(&StreamState{After: to, First: first})
 	}
 }
 
 // findTail finds the offset of the next message after a replay.
-func (q *Queue) findTail() error {
-	last := q.lanes.base.Last()
-	if end := q.StreamState().End; end.After > last {
-		next, err := q.nextOffset(end.After + 1)
+func (s *Stream) findTail() error {
+	last := s.entries.Last()
+	if end := s.State().End; end.After > last {
+		next, err := s.nextOffset(end.After + 1)
 		if err != nil {
 			return err
 		}
 		if next < end.First { // the newest messages are lost
-			q.ChangeStream(&StreamState{Marks: []Mark{end}})
+			s.Change(&StreamState{Marks: []Mark{end}})
 		}
 	}
-	next, err := q.nextOffset(endOfLog)
-	q.stream.tail = Mark{max(last, q.StreamState().MarkBefore(endOfLog).After), next}
+	next, err := s.nextOffset(endOfLog)
+	s.tail = Mark{max(last, s.State().MarkBefore(endOfLog).After), next}
 	return err
 }
 
 // MarkLosses adds a mark behind each run of messages that the index has and the log has lost. An index made from the log then gives the
 // same offsets, even to messages whose records state none.
-func (q *Queue) MarkLosses(inLog func(segment.LSN) bool) error {
-	s, entries := q.StreamState(), q.lanes.base.Queue
-	r := Reading{place: index.ReadFrom(s.After + 1), offset: s.First}
+func (s *Stream) MarkLosses(inLog func(segment.LSN) bool) error {
+	state, entries := s.State(), s.entries
+	r := Reading{place: index.ReadFrom(state.After + 1), offset: state.First}
 	var marks []Mark
 	for inRun := false; ; {
 		lsn, _, ok := entries.Read(&r.place, endOfLog)
 		if !ok {
 			break
 		}
-		offset, lost := r.pass(s, lsn), !inLog(lsn)
+		offset, lost := r.pass(state, lsn), !inLog(lsn)
 		if lost && inRun {
 			marks = marks[:len(marks)-1]
 		}
@@ -210,6 +209,6 @@ func (q *Queue) MarkLosses(inLog func(segment.LSN) bool) error {
 			marks = append(marks, Mark{lsn, offset + 1})
 		}
 	}
-	q.ChangeStream(&StreamState{Marks: marks})
+	s.Change(&StreamState{Marks: marks})
 	return entries.Err()
 }

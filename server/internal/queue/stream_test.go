@@ -33,11 +33,11 @@ func (o *outlet) offsets() (words string) {
 
 // places does what the journal writer does with the places of consumers.
 func (f *fixture) places(q *queue.Queue) string {
-	change := q.TakePlaces()
+	change := q.AsStream().TakePlaces()
 	if change == nil {
 		return "none"
 	}
-	q.ChangeStream(change)
+	q.AsStream().Change(change)
 	return fmt.Sprint(change.Places)
 }
 
@@ -138,7 +138,7 @@ func TestStreamRemembersSoManyPlacesOnly(t *testing.T) {
 		}
 	}
 	f.places(q)
-	places := q.StreamState().Places
+	places := q.AsStream().State().Places
 	if _, ok := places["49"]; ok || len(places) != most || places["50"] != 51 {
 		t.Errorf("%d places, the oldest %d", len(places), places["50"])
 	}
@@ -159,14 +159,14 @@ func TestSlowConsumerGoesOnWithWhatIsLeft(t *testing.T) { // LEN-06
 	if f.agenda.TakeShedding() != q {
 		t.Fatal("nobody looks after the length")
 	}
-	shed, ok := q.OldestSegment()
+	shed, ok := q.AsStream().OldestSegment()
 	want(t, "first segment", fmt.Sprint(shed.To, shed.Over, ok, shed.After.First), "3 true true 3")
 	q.Settled(1, shed.To)
-	q.ChangeStream(shed.After)
-	if _, ok := q.OldestSegment(); ok {
+	q.AsStream().Change(shed.After)
+	if _, ok := q.AsStream().OldestSegment(); ok {
 		t.Error("it is short enough")
 	}
-	q.Examined(0)
+	q.AsStream().Examined(0)
 	want(t, "before", out.offsets(), " c:1=0")
 	f.settle(s, 1, false, queue.Acked)
 	want(t, "after", out.offsets(), " c:4=3")
@@ -198,21 +198,21 @@ func TestReplayedMessageWithoutAnOffsetGetsTheNext(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.stream(queue.NoRules), newOutlet()
 	for _, err := range []error{
-		q.ReplayMessage(queue.Message{LSN: 2}, 0, false),
-		q.ReplayMessage(queue.Message{LSN: 3}, 0, false),
-		q.ReplayLoss(4),
-		q.ReplayLoss(5),
-		q.ReplayMessage(queue.Message{LSN: 6}, 0, false),
-		q.ReplayMessage(queue.Message{LSN: 3}, 0, false), // the index was ahead
-		q.ReplayMessage(queue.Message{LSN: 8}, 7, true),
-		q.ReplayMessage(queue.Message{LSN: 9}, 8, true),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 2}, 0, false),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, false),
+		q.AsStream().ReplayLoss(4),
+		q.AsStream().ReplayLoss(5),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 6}, 0, false),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, false), // the index was ahead
+		q.AsStream().ReplayMessage(queue.Message{LSN: 8}, 7, true),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 9}, 8, true),
 		q.Recovered(),
 	} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	want(t, "marks", q.StreamState().Marks, []queue.Mark{{After: 5, First: 4}, {After: 7, First: 7}})
+	want(t, "marks", q.AsStream().State().Marks, []queue.Mark{{After: 5, First: 4}, {After: 7, First: 7}})
 	all := []string{" c:2=0", " c:3=1", " c:6=4", " c:8=7", " c:9=8"}
 	for offset, first := range []int{0, 1, 2, 2, 2, 3, 3, 3, 4, 5, 5} {
 		f.read(q, queue.NewSession(1, out), "c", 10, queue.Reading{Start: queue.StartOffset, Offset: uint64(offset)})
@@ -223,15 +223,15 @@ func TestReplayedMessageWithoutAnOffsetGetsTheNext(t *testing.T) {
 func TestNewTagsDoNotDisplaceASubscribedConsumer(t *testing.T) {
 	f := newFixture(t)
 	q, s := f.stream(queue.NoRules), queue.NewSession(1, newOutlet())
-	q.Enrol(&queue.Consumer{Tag: "a", Session: s})
+	q.AsStream().Enrol(&queue.Consumer{Tag: "a", Session: s})
 	f.read(q, s, "a", 1, queue.Reading{Remembered: true})
 	for i := range 1010 {
-		q.Enrol(&queue.Consumer{Tag: fmt.Sprint("b", i), Session: s})
+		q.AsStream().Enrol(&queue.Consumer{Tag: fmt.Sprint("b", i), Session: s})
 		if i%100 == 9 {
 			f.places(q)
 		}
 	}
-	places := q.StreamState().Places
+	places := q.AsStream().State().Places
 	if _, ok := places["a"]; !ok || len(places) != 1000 {
 		t.Errorf("%d places, that of the subscribed consumer among them: %v", len(places), ok)
 	}
@@ -241,8 +241,8 @@ func TestIndexTellsWhereMessagesWereLost(t *testing.T) {
 	f := newFixture(t)
 	q := f.stream(queue.NoRules)
 	f.push(q, 6)
-	want(t, "error", q.MarkLosses(func(lsn segment.LSN) bool { return lsn == 1 || lsn == 4 || lsn == 5 }), nil)
-	want(t, "marks", q.StreamState().Marks, []queue.Mark{{After: 3, First: 3}, {After: 6, First: 6}})
+	want(t, "error", q.AsStream().MarkLosses(func(lsn segment.LSN) bool { return lsn == 1 || lsn == 4 || lsn == 5 }), nil)
+	want(t, "marks", q.AsStream().State().Marks, []queue.Mark{{After: 3, First: 3}, {After: 6, First: 6}})
 }
 
 func TestAPlaceStaysBeforeMessagesThatAreBeingChosen(t *testing.T) {

@@ -51,7 +51,7 @@ func (q *Queue) frontSynced() (*lane, error) {
 		}
 		e, ok := l.Peek()
 		if !ok || e.LSN <= q.agenda.syncing.synced {
-			if !q.horizonAllows(l) {
+			if !q.horizon.coversNext(l) {
 				return nil, ErrBehindHorizon
 			}
 			return l, nil

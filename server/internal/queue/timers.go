@@ -73,13 +73,13 @@ func (a *Agenda) Tick(now int64) {
 			a.schedule(q)
 		}
 		if q.stream != nil {
-			q.tickStream(now)
+			q.stream.tick(now)
 			a.setTimer(q)
 			continue
 		}
 		q.endPostponed(now)
-		if q.waits {
-			q.endWaits(now)
+		if q.waits.inUse() {
+			q.waits.endDue(now)
 			a.schedule(q)
 			if q.busy {
 				a.turn = 0 // others get the lock before it goes on

@@ -90,66 +90,75 @@ func (a *Agenda) totalsOf(d *Declaration) *Totals {
 	return &a.totals.Classic
 }
 
-// countHanded counts a message that a consumer of a channel gets, or its basic.get.
-func (q *Queue) countHanded(s *Session, got, settled, again bool) {
-	q.changing()
-	total := &q.totals.ByProtocol[s.Protocol]
+func (st *Stats) countPublished() {
+	if st.change == nil { // a call of changing would exceed the inlining budget
+		st.openChange()
+	}
+	st.counts.Published++
+}
+
+func (st *Stats) countRelieved() { st.totals.Relieved++ }
+
+// countDelivery counts a message that a consumer of a channel gets, or its basic.get.
+func (st *Stats) countDelivery(s *Session, got, settled, again bool) {
+	st.changing()
+	total := &st.totals.ByProtocol[s.Protocol]
 	switch {
 	case got && settled:
-		q.counts.GotSettled++
+		st.counts.GotSettled++
 		s.counts.GotSettled++
 		total.GotSettled++
 	case got:
-		q.counts.Got++
+		st.counts.Got++
 		s.counts.Got++
 		total.Got++
 	case settled:
-		q.counts.DeliveredSettled++
+		st.counts.DeliveredSettled++
 		s.counts.DeliveredSettled++
 		total.DeliveredSettled++
 	default:
-		q.counts.Delivered++
+		st.counts.Delivered++
 		s.counts.Delivered++
 		total.Delivered++
 	}
 	if again {
-		q.counts.Redelivered++
+		st.counts.Redelivered++
 		s.counts.Redelivered++
 		total.Redelivered++
 	}
 }
 
-func (q *Queue) countNothing(s *Session) {
-	q.changing()
-	q.counts.GotNothing++
+func (st *Stats) countEmptyGet(s *Session) {
+	st.changing()
+	st.counts.GotNothing++
 	s.counts.GotNothing++
-	q.totals.ByProtocol[s.Protocol].GotNothing++
+	st.totals.ByProtocol[s.Protocol].GotNothing++
 }
 
-func (q *Queue) countAcked(s *Session) {
+func (st *Stats) countAcked(s *Session) {
 	s.counts.Acked++
-	q.countAckedBy(s.Protocol)
+	st.countAckedBy(s.Protocol)
 }
 
-func (q *Queue) countAckedBy(p Protocol) {
-	q.changing()
-	q.counts.Acked++
-	q.totals.ByProtocol[p].Acked++
+func (st *Stats) countAckedBy(p Protocol) {
+	st.changing()
+	st.counts.Acked++
+	st.totals.ByProtocol[p].Acked++
 }
 
-func (q *Queue) countDead(cause Cause) {
-	if q.stream != nil {
+func (st *Stats) countDead(cause Cause) {
+	if st.q.stream != nil {
 		return // who rejects a message of a stream only gives back credit
 	}
-	q.changing()
+	st.changing()
 	fate := Dropped
 	switch {
-	case q.rules.DeadLetters && q.rules.LettersSurely:
+	case st.q.rules.DeadLetters && st.q.rules.LettersSurely:
 		fate = SentSurely
-	case q.rules.DeadLetters:
+	case st.q.rules.DeadLetters:
 		fate = SentOnce
 	}
-	q.totals.Died[cause][fate]++
+	st.totals.Died[cause][fate]++
 }
 
 // Counts returns what the channel has got and acknowledged. The state lock is held.

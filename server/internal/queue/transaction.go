@@ -98,7 +98,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		if !ok {
 			return Settlement{}
 		}
-		if wait := q.waitAfterReject(&current, l); wait != 0 {
+		if wait := q.waits.afterReject(&current, l); wait != 0 {
 			return Settlement{Reason: segment.SettleWait, Wait: wait}
 		}
 	case Acked, Lost, Filtered, Undeliverable:
@@ -110,7 +110,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 		returns := countReturn(u.fails(o))(current.Returns)
 		if !q.exhausted(u.entry, returns, u.fails(o)) {
-			return q.returned(u, returns, u.fails(o))
+			return q.waits.afterReturn(u, returns, u.fails(o))
 		}
 		cause = CauseDeliveryLimit
 	default:

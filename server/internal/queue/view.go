@@ -26,14 +26,14 @@ type View struct {
 func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers,
-		Waiting: q.Waiting(), Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
+		Waiting: q.Waiting(), Used: q.used, Activity: q.stats.Activity(now), Paused: q.Paused(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
 		v.ActiveConsumer = q.active
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
-	v.Deduplicated = q.duplicates
+	v.Deduplicated = q.stats.Deduplicated()
 	return v
 }
 
@@ -42,7 +42,7 @@ func (q *Queue) Bytes() (all, ready int64) {
 	for lane := range q.lanes.each {
 		all += lane.LiveBytes()
 	}
-	_, due := q.count(index.StateDue)
+	_, due := q.waits.count(index.StateDue)
 	return all, q.lanes.readyBytes() + due
 }
 
@@ -76,10 +76,10 @@ func (q *Queue) Oldest() (oldest segment.LSN) {
 // OldestDue is Oldest for the age of a backlog, in which a scheduled message counts from its due time. due is that time in ms, or 0 if the
 // message was not scheduled.
 func (q *Queue) OldestDue() (lsn segment.LSN, due int64) {
-	if !q.waits {
+	if !q.waits.inUse() {
 		return q.Oldest(), 0
 	}
-	l, oldest, _ := q.seek(0, index.StatesAll&^index.StateScheduled)
+	l, oldest, _ := q.lanes.seek(0, index.StatesAll&^index.StateScheduled)
 	if l == nil {
 		return 0, 0
 	}

@@ -38,16 +38,16 @@ type WaiterNames struct {
 	Records []segment.LSN
 }
 
-// Candidates is like Waiters, but leaves out messages that are known not to be named. The caller reads the ids of the others, and
+// Candidates is like List, but leaves out messages that are known not to be named. The caller reads the ids of the others, and
 // reports them to NoteIDs. The search has come as far as reached, and goes on from there even if nothing was appended.
-func (q *Queue) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, most int) (_ []Waiter, reached segment.LSN, _ error) {
-	if n, _ := q.count(in & index.StatesWaiting); n == 0 || q.deleted {
-		return dst, lastLSN, q.Err()
+func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, most int) (_ []Waiter, reached segment.LSN, _ error) {
+	if n, _ := ws.count(in & index.StatesWaiting); n == 0 || ws.q.deleted {
+		return dst, lastLSN, ws.q.Err()
 	}
-	x := q.useIDs()
-	defer q.agenda.setTimer(q)
-	if after >= x.covered && !q.extendIDs(most) {
-		all, err := q.Waiters(dst, in, after, most)
+	x := ws.useIDs()
+	defer ws.q.agenda.setTimer(ws.q)
+	if after >= x.covered && !ws.extendIDs(most) {
+		all, err := ws.List(dst, in, after, most)
 		if len(all) == len(dst) {
 			return all, lastLSN, err
 		}
@@ -55,17 +55,17 @@ func (q *Queue) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after
 	}
 	found, reached := x.find(names, in, after, most)
 	for _, r := range found {
-		switch _, e, state := q.lookup(r.lsn); {
-		case q.Err() != nil:
-			return dst, after, q.Err()
+		switch _, e, state := ws.q.lanes.lookup(r.lsn); {
+		case ws.q.Err() != nil:
+			return dst, after, ws.q.Err()
 		case state&index.StatesWaiting == 0, r.key <= Key(index.StatesAll) && r.key != Key(state) && r.key != 0:
 			x.records.remove(r)
 		case state&in != 0 && r.lsn > after:
 			dst, after = append(dst, Waiter{LSN: r.lsn, Wait: e.Wait, state: state}), r.lsn
 		}
 	}
-	q.chargeIDs()
-	return dst, max(reached, after), q.Err()
+	ws.chargeIDs()
+	return dst, max(reached, after), ws.q.Err()
 }
 
 // find returns the entries in (after, reached] that may be named, in log order. There are about most of them unless the index ends sooner.
@@ -103,80 +103,80 @@ func (x *idIndex) find(names WaiterNames, in WaitStates, after segment.LSN, most
 }
 
 // NoteIDs remembers the ID of each candidate that has it set.
-func (q *Queue) NoteIDs(candidates []Waiter) {
-	if q.ids == nil {
+func (ws *Waits) NoteIDs(candidates []Waiter) {
+	if ws.ids == nil {
 		return
 	}
 	for _, w := range candidates {
-		if w.ID != 0 && q.ids.records.remove(keyedRecord{Key(w.state), w.LSN}) && w.ID != NoKey {
-			q.ids.records.add(keyedRecord{w.ID, w.LSN})
+		if w.ID != 0 && ws.ids.records.remove(keyedRecord{Key(w.state), w.LSN}) && w.ID != NoKey {
+			ws.ids.records.add(keyedRecord{w.ID, w.LSN})
 		}
 	}
-	q.chargeIDs()
+	ws.chargeIDs()
 }
 
 // useIDs returns the id index, which it creates if necessary.
-func (q *Queue) useIDs() *idIndex {
-	if q.ids == nil {
-		q.ids = &idIndex{}
+func (ws *Waits) useIDs() *idIndex {
+	if ws.ids == nil {
+		ws.ids = &idIndex{}
 	}
-	if !q.ids.full {
-		q.ids.expires = q.agenda.now() + idIndexIdleMillis
+	if !ws.ids.full {
+		ws.ids.expires = ws.q.agenda.now() + idIndexIdleMillis
 	}
-	return q.ids
+	return ws.ids
 }
 
 // extendIDs makes the id index cover up to most further messages, and reports whether it has grown.
-func (q *Queue) extendIDs(most int) bool {
-	x, before := q.ids, q.ids.covered
-	if !q.agenda.withinKeyLimit(q.agenda.idBytes / 3 * 4) { // leaves room for older messages that begin to wait
-		x.full, x.expires = true, min(x.expires, q.agenda.now()+idIndexFullMillis)
+func (ws *Waits) extendIDs(most int) bool {
+	x, before := ws.ids, ws.ids.covered
+	if !ws.q.agenda.withinKeyLimit(ws.q.agenda.idBytes / 3 * 4) { // leaves room for older messages that begin to wait
+		x.full, x.expires = true, min(x.expires, ws.q.agenda.now()+idIndexFullMillis)
 		return false
 	}
 	for range most {
-		l, e, state := q.seek(x.covered+1, index.StatesWaiting)
+		l, e, state := ws.q.lanes.seek(x.covered+1, index.StatesWaiting)
 		if l == nil {
 			break
 		}
 		x.records.add(keyedRecord{Key(state), e.LSN})
 		x.covered = e.LSN
 	}
-	q.chargeIDs()
+	ws.chargeIDs()
 	return x.covered > before
 }
 
 // noteWaiter must be called for each message that begins to wait, unless it has just been pushed.
-func (q *Queue) noteWaiter(lsn segment.LSN) {
-	if q.ids == nil || lsn > q.ids.covered {
+func (ws *Waits) noteWaiter(lsn segment.LSN) {
+	if ws.ids == nil || lsn > ws.ids.covered {
 		return
 	}
-	_, _, state := q.lookup(lsn)
-	q.ids.records.add(keyedRecord{Key(state), lsn})
-	if q.chargeIDs(); q.Err() != nil || !q.agenda.withinKeyLimit(q.agenda.idBytes) {
-		q.discardIDs()
+	_, _, state := ws.q.lanes.lookup(lsn)
+	ws.ids.records.add(keyedRecord{Key(state), lsn})
+	if ws.chargeIDs(); ws.q.Err() != nil || !ws.q.agenda.withinKeyLimit(ws.q.agenda.idBytes) {
+		ws.discardIDs()
 	}
 }
 
-func (q *Queue) chargeIDs() {
-	bytes := q.ids.records.bytes()
-	q.agenda.idBytes += bytes - q.ids.bytes
-	q.ids.bytes = bytes
+func (ws *Waits) chargeIDs() {
+	bytes := ws.ids.records.bytes()
+	ws.q.agenda.idBytes += bytes - ws.ids.bytes
+	ws.ids.bytes = bytes
 }
 
 // expireIDs discards an id index that has expired or is mostly stale. In the second case, the next lookup reads fewer messages than
 // there were stale entries, so the cost per message stays constant.
-func (q *Queue) expireIDs(now int64) {
-	if q.ids == nil {
+func (ws *Waits) expireIDs(now int64) {
+	if ws.ids == nil {
 		return
 	}
-	if waiting, _ := q.count(index.StatesWaiting); q.ids.expires <= now || q.ids.records.len > 2*waiting {
-		q.discardIDs()
+	if waiting, _ := ws.count(index.StatesWaiting); ws.ids.expires <= now || ws.ids.records.len > 2*waiting {
+		ws.discardIDs()
 	}
 }
 
-func (q *Queue) discardIDs() {
-	if q.ids != nil {
-		q.agenda.idBytes -= q.ids.bytes
-		q.ids = nil
+func (ws *Waits) discardIDs() {
+	if ws.ids != nil {
+		ws.q.agenda.idBytes -= ws.ids.bytes
+		ws.ids = nil
 	}
 }

@@ -32,7 +32,7 @@ func isNamed(names queue.WaiterNames, lsn segment.LSN) bool {
 // named does a lookup as the broker does, and counts the records that it reads.
 func (f *fixture) named(q *queue.Queue, names queue.WaiterNames, in queue.WaitStates, after segment.LSN) (found []queue.Waiter, reads int) {
 	for after < f.last {
-		some, reached, err := q.Candidates(nil, names, in, after, 7)
+		some, reached, err := q.Waits().Candidates(nil, names, in, after, 7)
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func (f *fixture) named(q *queue.Queue, names queue.WaiterNames, in queue.WaitSt
 				found = append(found, queue.Waiter{LSN: w.LSN, Wait: w.Wait})
 			}
 		}
-		q.NoteIDs(some)
+		q.Waits().NoteIDs(some)
 		after, reads = reached, reads+len(some)
 	}
 	return found, reads
@@ -51,7 +51,7 @@ func (f *fixture) named(q *queue.Queue, names queue.WaiterNames, in queue.WaitSt
 func (f *fixture) cancelByID(q *queue.Queue, lsn segment.LSN) int {
 	f.Helper()
 	found, reads := f.named(q, queue.WaiterNames{IDs: []queue.Key{idOf(lsn)}}, anyWait, 0)
-	if len(found) != 1 || !q.DropWaiter(found[0]) {
+	if len(found) != 1 || !q.Waits().Drop(found[0]) {
 		f.Fatalf("found %v for the id of record %d", found, lsn)
 	}
 	f.dispatch()
@@ -117,13 +117,13 @@ func TestLookupByIDFindsWhatAScanFinds(t *testing.T) {
 		f.pass(q, r.Int64N(4))
 		names := queue.WaiterNames{IDs: []queue.Key{idOf(record() | 1), idOf(2)}, Records: []segment.LSN{record()}}
 		in, after := queue.WaitStates(r.Uint32())&anyWait, record()*segment.LSN(r.IntN(2))
-		all, _ := q.Waiters(nil, in, after, int(f.last))
+		all, _ := q.Waits().List(nil, in, after, int(f.last))
 		all = slices.DeleteFunc(all, func(w queue.Waiter) bool { return !isNamed(names, w.LSN) })
 		if found, _ := f.named(q, names, in, after); !slices.Equal(found, all) {
 			t.Fatalf("step %d: found %v, want %v", step, found, all)
 		}
-		if len(all) > 0 && q.BeginRelease(&all[0], f.now) {
-			q.EndRelease(all[0])
+		if len(all) > 0 && q.Waits().BeginRelease(&all[0], f.now) {
+			q.Waits().EndRelease(all[0])
 		}
 	}
 }

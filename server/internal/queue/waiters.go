@@ -27,32 +27,32 @@ type Waiter struct {
 	released entry        // set by BeginRelease
 }
 
-// Waiters appends up to most messages after a record that wait for one of the given reasons, in log order.
-func (q *Queue) Waiters(dst []Waiter, in WaitStates, after segment.LSN, most int) ([]Waiter, error) {
-	for ; most > 0 && !q.deleted; most-- {
-		l, e, _ := q.seek(after+1, in&index.StatesWaiting)
+// List appends up to most messages after a record that wait for one of the given reasons, in log order.
+func (ws *Waits) List(dst []Waiter, in WaitStates, after segment.LSN, most int) ([]Waiter, error) {
+	for ; most > 0 && !ws.q.deleted; most-- {
+		l, e, _ := ws.q.lanes.seek(after+1, in&index.StatesWaiting)
 		if l == nil {
 			break
 		}
 		dst, after = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait}), e.LSN
 	}
-	return dst, q.Err()
+	return dst, ws.q.Err()
 }
 
 // stillWaits returns the entry of a waiter, unless its wait has ended.
-func (q *Queue) stillWaits(w Waiter) (entry, bool) {
-	if l, e, state := q.lookup(w.LSN); !q.deleted && state&index.StatesWaiting != 0 && e.Wait == w.Wait {
+func (ws *Waits) stillWaits(w Waiter) (entry, bool) {
+	if l, e, state := ws.q.lanes.lookup(w.LSN); !ws.q.deleted && state&index.StatesWaiting != 0 && e.Wait == w.Wait {
 		return l.entry(&e), true
 	}
 	return entry{}, false
 }
 
-// DropWaiter removes a message if it still waits, and reports whether it did.
-func (q *Queue) DropWaiter(w Waiter) bool {
-	e, ok := q.stillWaits(w)
+// Drop removes a message if it still waits, and reports whether it did.
+func (ws *Waits) Drop(w Waiter) bool {
+	e, ok := ws.stillWaits(w)
 	if ok {
-		q.remove(e, segment.RemovedCancelled, nil)
-		q.agenda.schedule(q)
+		ws.q.remove(e, segment.RemovedCancelled, nil)
+		ws.q.agenda.schedule(ws.q)
 	}
 	return ok
 }
@@ -60,33 +60,33 @@ func (q *Queue) DropWaiter(w Waiter) bool {
 // BeginRelease puts into the journal that a message's wait ends now, and reports whether it still waited. A parked message starts its
 // retries over. The message is in flight until EndRelease, which should follow once the log has the release. Otherwise a crash could leave a
 // delivered message scheduled, and it would come again without the redelivered flag.
-func (q *Queue) BeginRelease(w *Waiter, now int64) bool {
-	e, ok := q.stillWaits(*w)
+func (ws *Waits) BeginRelease(w *Waiter, now int64) bool {
+	e, ok := ws.stillWaits(*w)
 	if !ok {
 		return false
 	}
 	wait := w.Wait.Next(w.Wait.Kind(), now, w.Wait.Attempts())
 	if w.Wait.Kind() == segment.WaitParked {
 		wait = w.Wait.Next(segment.WaitRetry, now, 0).Release()
-	} else if w.Wait.Retried() && q.rules.parks() {
+	} else if w.Wait.Retried() && ws.q.rules.parks() {
 		wait = wait.Release()
 	}
-	l := q.lanes.of(e.level)
+	l := ws.q.lanes.of(e.level)
 	l.SetWait(e.position, wait)
 	l.Unhold(e.position)
-	q.Use(now)
-	q.changing()
-	q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
+	ws.q.Use(now)
+	ws.q.stats.changing()
+	ws.q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
 	w.Wait, w.released = wait, e
 	return true
 }
 
 // EndRelease has the next dispatch make a message ready, if BeginRelease has released it.
-func (q *Queue) EndRelease(w Waiter) {
-	if w.released.lsn == 0 || q.deleted {
+func (ws *Waits) EndRelease(w Waiter) {
+	if w.released.lsn == 0 || ws.q.deleted {
 		return
 	}
-	if _, _, state := q.lookup(w.LSN); state == index.StateTaken || q.Err() != nil {
-		q.startWait(w.released, w.Wait)
+	if _, _, state := ws.q.lanes.lookup(w.LSN); state == index.StateTaken || ws.q.Err() != nil {
+		ws.start(w.released, w.Wait)
 	}
 }

@@ -11,6 +11,35 @@ import (
 //
 // A retried message is ready again at its old place. A scheduled one takes its turn by its due time: see due.go.
 
+// Waits is the part of a queue that starts and ends waits. Guarded by the state lock.
+type Waits struct {
+	q    *Queue
+	used bool     // a message has waited
+	ids  *idIndex // nil unless waiting messages were looked up by id
+}
+
+func newWaits(q *Queue) Waits { return Waits{q: q} }
+
+// Waits returns the queue's scheduled, retrying and parked messages.
+func (q *Queue) Waits() *Waits { return &q.waits }
+
+// inUse reports whether messages may be waiting or due. A plain queue pays only for this test.
+func (ws *Waits) inUse() bool { return ws.used }
+
+// recovered resumes a lane's waits after a replay.
+func (ws *Waits) recovered(l *lane) {
+	ws.used = ws.q.schedules() && l.HoldWaiting(ws.q.agenda.now()) || ws.used
+}
+
+// schedule returns the wait of an arriving message until its due time, or 0 if it is not scheduled.
+func (ws *Waits) schedule(m *Message) segment.Wait {
+	if m.Due == 0 || !ws.q.schedules() {
+		return 0
+	}
+	ws.used = true
+	return segment.NewWait(segment.WaitScheduled, m.Due)
+}
+
 // Waiting counts the messages of a queue that wait.
 type Waiting struct {
 	Scheduled, Retrying, Parked int
@@ -23,25 +52,25 @@ func (w Waiting) Total() int { return w.Scheduled + w.Retrying + w.Parked }
 
 // Waiting counts the messages that wait. They count neither as ready nor as unsettled.
 func (q *Queue) Waiting() (w Waiting) {
-	if !q.waits {
+	if !q.waits.inUse() {
 		return w
 	}
-	w.Scheduled, _ = q.count(index.StateScheduled)
-	w.Retrying, _ = q.count(index.StatesRetrying)
-	w.Parked, _ = q.count(index.StateParked)
-	_, w.Bytes = q.count(index.StatesWaiting)
+	w.Scheduled, _ = q.waits.count(index.StateScheduled)
+	w.Retrying, _ = q.waits.count(index.StatesRetrying)
+	w.Parked, _ = q.waits.count(index.StateParked)
+	_, w.Bytes = q.waits.count(index.StatesWaiting)
 	if q.rules.Groups {
-		w.BlockedGroups, _ = q.count(index.StateRetryInGroup)
+		w.BlockedGroups, _ = q.waits.count(index.StateRetryInGroup)
 	}
 	return w
 }
 
 // count returns the number and the bytes of the messages that wait or are due, as far as they are in the given states.
-func (q *Queue) count(in index.States) (messages int, bytes int64) {
-	if !q.waits {
+func (ws *Waits) count(in index.States) (messages int, bytes int64) {
+	if !ws.used {
 		return 0, 0
 	}
-	for l := range q.lanes.each {
+	for l := range ws.q.lanes.each {
 		n, size := l.Waiting(in)
 		messages, bytes = messages+n, bytes+size
 	}
@@ -49,17 +78,16 @@ func (q *Queue) count(in index.States) (messages int, bytes int64) {
 }
 
 // firstWait returns the wait with which a message enters a lane.
-func (q *Queue) firstWait(l *lane, m *Message) segment.Wait {
+func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 	latestDue := l.LatestDue()
-	if q.keys != nil && q.lanes.more != nil { // last values and groups compare messages of different priorities
-		for other := range q.lanes.each {
+	if ws.q.keys != nil && ws.q.lanes.more != nil { // last values and groups compare messages of different priorities
+		for other := range ws.q.lanes.each {
 			latestDue = max(latestDue, other.LatestDue())
 		}
 	}
 	switch {
-	case m.Due != 0 && q.schedules():
-		q.waits = true
-		return segment.NewWait(segment.WaitScheduled, m.Due)
+	case m.Due != 0 && ws.q.schedules():
+		return ws.schedule(m)
 	case m.Time <= latestDue && latestDue != 0:
 		return segment.NewWait(segment.WaitNone, m.Time)
 	}
@@ -69,27 +97,30 @@ func (q *Queue) firstWait(l *lane, m *Message) segment.Wait {
 // schedules reports whether the queue heeds the due times of messages.
 func (q *Queue) schedules() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
 
-// startWait makes an entry wait that is in flight. If the index cannot be read, the entry is ready as soon as it can.
-func (q *Queue) startWait(e entry, w segment.Wait) {
-	l := q.lanes.of(e.level)
+// start makes an entry wait that is in flight. If the index cannot be read, the entry is ready as soon as it can.
+func (ws *Waits) start(e entry, w segment.Wait) {
+	l := ws.q.lanes.of(e.level)
 	if _, ok := l.Entry(e.position); !ok {
-		q.putBack(e, true)
+		ws.q.putBack(e, true)
 		return
 	}
 	l.SetWait(e.position, w)
 	l.Hold(e.position)
-	q.noteWaiter(e.lsn)
-	q.waits = true
-	q.changing()
-	q.agenda.schedule(q) // sets the timer
+	ws.noteWaiter(e.lsn)
+	ws.used = true
+	ws.q.stats.changing()
+	ws.q.agenda.schedule(ws.q) // sets the timer
 	if w.Kind() == segment.WaitParked {
-		q.leaveKeys(e)
+		ws.q.leaveKeys(e)
 	}
 }
 
-// nextWake returns when the next wait ends, or 0.
-func (q *Queue) nextWake() (next int64) {
-	for l := range q.lanes.each {
+// nextTime returns when the next wait ends or the id index expires, or 0.
+func (ws *Waits) nextTime() (next int64) {
+	if ws.ids != nil {
+		next = ws.ids.expires
+	}
+	for l := range ws.q.lanes.each {
 		if at, ok := l.NextWake(); ok {
 			next = earlier(next, max(at, 1))
 		}
@@ -97,35 +128,35 @@ func (q *Queue) nextWake() (next int64) {
 	return next
 }
 
-// endWaits ends the waits whose time has come, as many as this turn permits.
-func (q *Queue) endWaits(now int64) {
-	for l := range q.lanes.each {
+// endDue ends the waits whose time has come, as many as this turn permits.
+func (ws *Waits) endDue(now int64) {
+	for l := range ws.q.lanes.each {
 		woken := l.Wake(now)
 		for _, w := range woken {
 			if e := (entry{position: w.Position, lsn: w.LSN, level: l.Level()}); w.Wait.Kind() == segment.WaitScheduled {
-				q.fallDue(l, e, w.Wait.Until())
+				ws.fallDue(l, e, w.Wait.Until())
 			} else {
-				q.makeReady(e, true)
+				ws.q.makeReady(e, true)
 			}
 		}
-		if q.agenda.turn -= len(woken); len(woken) > 0 {
-			q.Use(now) // x-expires counts from the end of the last wait
-			q.changing()
+		if ws.q.agenda.turn -= len(woken); len(woken) > 0 {
+			ws.q.Use(now) // x-expires counts from the end of the last wait
+			ws.q.stats.changing()
 		}
 		if at, ok := l.NextWake(); ok && at <= now {
-			q.busy = true
+			ws.q.busy = true
 		}
 	}
-	q.admitDue()
-	q.expireIDs(now)
+	ws.admitDue()
+	ws.expireIDs(now)
 }
 
 // PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
 // must follow before the state lock is released.
 func (q *Queue) PreparePurge() {
 	q.restoreAside()
-	q.discardIDs()
-	if q.waits {
+	q.waits.discardIDs()
+	if q.waits.inUse() {
 		for l := range q.lanes.each {
 			l.UnholdAll()
 			l.due = nil

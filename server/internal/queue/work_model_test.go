@@ -208,17 +208,17 @@ func (m *workModel) operate() string {
 	if j == nil {
 		return "nothing waits"
 	}
-	found, err := m.q.Waiters(nil, queue.Scheduled|queue.Retrying|queue.Parked, j.lsn-1, 1)
+	found, err := m.q.Waits().List(nil, queue.Scheduled|queue.Retrying|queue.Parked, j.lsn-1, 1)
 	if err != nil || len(found) != 1 || found[0].LSN != j.lsn {
 		m.Fatalf("waiters from %d on: %v, %v", j.lsn, found, err)
 	}
 	if m.rand.IntN(3) == 0 {
-		want(m, "dropped", m.q.DropWaiter(found[0]), true)
+		want(m, "dropped", m.q.Waits().Drop(found[0]), true)
 		m.remove(j)
 		return fmt.Sprint("drop ", j.lsn)
 	}
-	want(m, "released", m.q.BeginRelease(&found[0], m.now), true)
-	m.q.EndRelease(found[0])
+	want(m, "released", m.q.Waits().BeginRelease(&found[0], m.now), true)
+	m.q.Waits().EndRelease(found[0])
 	if j.parked {
 		j.parked, j.attempts = false, 0
 	} else if j.until = m.now; !j.retrying {
@@ -256,8 +256,8 @@ func (m *workModel) advance() {
 				m.logSettled(what, r)
 			}
 		})
-		if to, ok := q.NextHorizon(); ok {
-			q.RaiseHorizon(to)
+		if to, ok := q.Horizon().Next(); ok {
+			q.Horizon().Raise(to)
 		}
 	}
 	newest := map[queue.Key]*job{}

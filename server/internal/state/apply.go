@@ -155,7 +155,7 @@ func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue
 		}
 	}
 	if len(levels) == 0 && d.Durable {
-		q.ReplayHorizon(horizon)
+		q.Horizon().Replay(horizon)
 	}
 	return q, nil
 }

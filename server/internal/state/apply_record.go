@@ -52,7 +52,7 @@ func (r *Replayer) applyToQueues(record segment.Record, queues []segment.QueueID
 	case segment.KindHorizon:
 		horizon, err := record.Horizon()
 		if q := r.queue(record.VHost(), horizon.Queue); err == nil && q != nil {
-			q.ReplayHorizon(horizon.LSN)
+			q.Horizon().Replay(horizon.LSN)
 		}
 		return err
 	}
@@ -129,7 +129,7 @@ func (r *Replayer) noteHorizon(entry []byte) error {
 func (r *Replayer) endSnapshot() {
 	for _, h := range r.horizons {
 		h.host.LockQueues()
-		h.queue.ReplayHorizon(h.at)
+		h.queue.Horizon().Replay(h.at)
 		h.host.UnlockQuiet()
 	}
 	clear(r.horizons)
@@ -155,7 +155,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 	for _, id := range queues {
 		if q := byID[id]; q != nil && q.Stream {
 			offset, stated := offsets.Seek(id)
-			if err := q.ReplayMessage(m, offset, stated); err != nil {
+			if err := q.AsStream().ReplayMessage(m, offset, stated); err != nil {
 				return err
 			}
 		} else if q != nil {
@@ -217,7 +217,7 @@ func (r *Replayer) applySettle(record segment.Record) error {
 		}
 	}
 	if settled.Reason == segment.SettlePurge {
-		q.ReplayPurge(apply)
+		q.Stats().ReplayPurge(apply)
 	} else {
 		apply()
 	}

@@ -105,7 +105,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 	for i, q := range queues {
 		if !q.Deleted() && q.Rules() != rules[i] {
 			q.SetRules(rules[i], at)
-			q.NotePolicy()
+			q.Stats().NotePolicy()
 			h.reviewWindowsLocked(q)
 			if rules[i].Groups {
 				h.leader.Cancelled(q, q.CancelSelecting())

@@ -87,7 +87,7 @@ func (h *Host) limited() bool {
 // CheckStoredOffset refuses a consumer tag that a stream has no offset for, if the virtual host has no memory left for one. Errors are
 // *refusal.Error.
 func (h *Host) CheckStoredOffset(stream *queue.Queue, tag string) error {
-	if _, ok := stream.StreamState().Places[tag]; ok {
+	if _, ok := stream.AsStream().State().Places[tag]; ok {
 		return nil
 	}
 	return h.Memory.Objects.Check(cost(offsetFootprint(tag)))
@@ -120,7 +120,7 @@ func offsetsFootprint(s *queue.StreamState) (f router.Footprint) {
 // chargeOffsets records the effect that a change is about to have on a stream's stored offsets.
 func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
 	var removed, added router.Footprint
-	stored := stream.StreamState().Places
+	stored := stream.AsStream().State().Places
 	for tag, offset := range change.Places {
 		if _, ok := stored[tag]; ok {
 			removed = removed.Plus(offsetFootprint(tag))
@@ -136,7 +136,7 @@ func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
 func (h *Host) releaseQueue(q *queue.Queue) {
 	f := queueFootprint(&q.Declaration)
 	if q.Stream {
-		f = f.Plus(offsetsFootprint(q.StreamState()))
+		f = f.Plus(offsetsFootprint(q.AsStream().State()))
 	}
 	h.charge(f, router.Footprint{})
 }

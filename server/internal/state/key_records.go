@@ -281,7 +281,7 @@ func (b *Batch) applyClaims(h *Host) {
 	for _, d := range cs.dropped {
 		h.of.Duplicates.Add(1)
 		for _, q := range d.queues {
-			q.CountDuplicate()
+			q.Stats().CountDuplicate()
 		}
 	}
 	if h.Memory.Objects.Check(1) != nil {

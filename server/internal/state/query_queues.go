@@ -37,7 +37,7 @@ func (h *Host) QueueHead(q *queue.Queue) (next queue.Head, oldest segment.LSN, d
 func (h *Host) QueueRemovals(q *queue.Queue) queue.Removed {
 	h.LockQueues()
 	defer h.UnlockQuiet()
-	return q.Removed()
+	return q.Stats().Removed()
 }
 
 // QueueTotals returns the sums over all queues, including deleted ones.
@@ -75,7 +75,7 @@ func (h *Host) QueueLengths() iter.Seq2[*queue.Queue, *QueueLength] {
 
 // QueueSources yields the counts by exchange of every queue, including holding queues.
 func (h *Host) QueueSources() iter.Seq2[*queue.Queue, *[]queue.Source] {
-	return snapshots(h, true, func(q *queue.Queue) []queue.Source { return slices.Clone(q.Sources()) })
+	return snapshots(h, true, func(q *queue.Queue) []queue.Source { return slices.Clone(q.Stats().Sources()) })
 }
 
 // QueueViews yields a view of every queue that clients can see.
@@ -100,11 +100,11 @@ type QueueDepth struct {
 // QueueDepths yields the depth of every queue that clients can see.
 func (h *Host) QueueDepths(now int64) iter.Seq2[*queue.Queue, *QueueDepth] {
 	return snapshots(h, false, func(q *queue.Queue) QueueDepth {
-		d := QueueDepth{QueueLength: lengthOf(q), VHost: h.Name, Name: q.Name, Type: q.Type(), Oldest: q.Oldest(), Counts: q.Counts()}
+		d := QueueDepth{QueueLength: lengthOf(q), VHost: h.Name, Name: q.Name, Type: q.Type(), Oldest: q.Oldest(), Counts: q.Stats().Counts()}
 		d.Bytes, d.ReadyBytes = q.Bytes()
-		d.Capacity = Capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
+		d.Capacity = Capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Stats().Activity(now) })
 		d.OldestDue, d.DueAt = q.OldestDue()
-		d.Deduplicated = q.Deduplicated()
+		d.Deduplicated = q.Stats().Deduplicated()
 		return d
 	})
 }

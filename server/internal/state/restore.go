@@ -36,7 +36,7 @@ type Restore struct {
 	Renewal queue.Renewal
 	// At is the restore's record. It is set only in a snapshot, which has neither Cause nor Undoes.
 	At segment.LSN
-	// Predecessors, unless empty, replaces the queue's: see [queue.Queue.Predecessors]. The undo of a deletion sets it.
+	// Predecessors, unless empty, replaces the queue's: see [queue.Restores.Predecessors]. The undo of a deletion sets it.
 	Predecessors []segment.QueueID
 	// Seek is set for a seek and for its undo.
 	Seek *SeekDetails
@@ -131,14 +131,14 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
-		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
+		q.Restores().SetLogged(cmp.Or(c.Restore.At, lsn))
 		h.successors.missed.restored(q.ID, c.Restore)
 		if c.Restore.Renewal.Time != 0 {
-			q.Renew(c.Restore.Renewal)
+			q.Restores().Renew(c.Restore.Renewal)
 		}
 		if len(c.Restore.Predecessors) > 0 {
 			h.successors.replace(q, c.Restore.Predecessors)
-			q.Continue(c.Restore.Predecessors)
+			q.Restores().SetPredecessors(c.Restore.Predecessors)
 		}
 	}
 }

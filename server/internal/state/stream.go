@@ -23,7 +23,7 @@ func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
 			h.chargeOffsets(q, change)
 		}
 	}
-	q.ChangeStream(change)
+	q.AsStream().Change(change)
 	h.of.Snapshot.stream(h.ID, q)
 }
 
@@ -56,7 +56,7 @@ func (h *Host) applyStream(c *Change) {
 	defer h.UnlockAndDispatch()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
 		h.chargeOffsets(q, c.Stream)
-		q.ApplyStream(c.Stream)
+		q.AsStream().Apply(c.Stream)
 	}
 }
 
@@ -65,13 +65,13 @@ func (h *Host) applyStream(c *Change) {
 func (b *Batch) stampOffsets() {
 	for _, m := range b.streamed {
 		for _, q := range m.streams {
-			q.BeginOffsets()
+			q.AsStream().BeginOffsets()
 		}
 	}
 	for _, m := range b.streamed {
 		b.offsets = b.offsets[:0]
 		for _, q := range m.streams {
-			b.offsets = append(b.offsets, q.ClaimOffset())
+			b.offsets = append(b.offsets, q.AsStream().ClaimOffset())
 		}
 		b.SetStreamOffsets(m.place, b.offsets)
 	}
@@ -81,7 +81,7 @@ func (b *Batch) stampOffsets() {
 func (b *Batch) useOffsets(first segment.LSN) {
 	for _, m := range b.streamed {
 		for _, q := range m.streams {
-			q.Appended(first + segment.LSN(m.place))
+			q.AsStream().Appended(first + segment.LSN(m.place))
 		}
 	}
 }
@@ -96,11 +96,11 @@ type streamed struct {
 func (r *Replayer) restoreStream(q *queue.Queue, messages *segment.RestoreList) (err error) {
 	for m := range messages.All {
 		if r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
-			err = q.ReplayMessage(queue.Message{LSN: m.LSN, Size: m.Size}, 0, false)
+			err = q.AsStream().ReplayMessage(queue.Message{LSN: m.LSN, Size: m.Size}, 0, false)
 		} else if r.following {
 			err = errNotInLog(q, m.LSN)
 		} else {
-			err = q.ReplayLoss(m.LSN)
+			err = q.AsStream().ReplayLoss(m.LSN)
 		}
 		if err != nil {
 			break
@@ -113,7 +113,7 @@ func (r *Replayer) restoreStream(q *queue.Queue, messages *segment.RestoreList) 
 func (h *Host) StreamPayload(q *queue.Queue) []byte { return appendStreamEntry(nil, h.ID, q) }
 
 func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {
-	c := Change{Op: schema.NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.StreamState()}
+	c := Change{Op: schema.NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.AsStream().State()}
 	return appendEntry(dst, c.AppendTo)
 }
 

@@ -23,7 +23,7 @@ const warningPause = 60_000
 
 // replace notes the predecessors that a queue is about to get.
 func (s *successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
-	for _, id := range q.Predecessors() {
+	for _, id := range q.Restores().Predecessors() {
 		s.byID.CompareAndDelete(id, q)
 	}
 	for _, id := range predecessors {

@@ -246,8 +246,8 @@ func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Q
 	for level := range q.Levels() {
 		ck.Queue(level)
 	}
-	if q.Stream && c.streams[q.ID] != q.StreamState() {
-		c.streams[q.ID] = q.StreamState()
+	if q.Stream && c.streams[q.ID] != q.AsStream().State() {
+		c.streams[q.ID] = q.AsStream().State()
 		ck.PutObject(streamKey(q.ID), h.StreamPayload(q))
 	}
 }

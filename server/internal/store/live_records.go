@@ -125,7 +125,7 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 				set.queues[id] = append(set.queues[id], live)
 			}
 		}
-		if at := q.Restored(); at != 0 {
+		if at := q.Restores().Last(); at != 0 {
 			if set.restored[id] = at; at > set.from && len(set.queues[id]) > 0 {
 				set.unnamed = append(set.unnamed, id)
 			}

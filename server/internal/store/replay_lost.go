@@ -32,7 +32,7 @@ func itemsOf(past *state.State, l index.LostEntries) (items []index.Item, known 
 	least := 0
 	for _, h := range past.Hosts() {
 		if q := h.Queues.ByID[l.Queue]; q != nil {
-			if known = true; q.Stream && l.To > q.StreamState().After {
+			if known = true; q.Stream && l.To > q.AsStream().State().After {
 				least = l.Live
 			}
 		}

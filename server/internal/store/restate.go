@@ -58,7 +58,7 @@ func (s *Store) replayForRestating() (err error) {
 			if !q.Stream {
 				continue
 			}
-			if err := q.MarkLosses(inLog); err != nil {
+			if err := q.AsStream().MarkLosses(inLog); err != nil {
 				return fmt.Errorf("stream %q: %w", q.Name, err)
 			}
 		}

@@ -53,7 +53,7 @@ func (r *Recorder) Queue(h *state.Host, q *queue.Queue, age int64) (*History, er
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h.LockQueues()
-	change := q.Unsampled()
+	change := q.Stats().Unsampled()
 	h.UnlockQuiet()
 	now := r.cfg.Now()
 	past := &History{Now: now, Begin: now}

@@ -19,7 +19,7 @@ func (r *Recorder) BeginReplay() {
 		known := r.hostLocked(h)
 		h.Queues.Agenda.TakeChanges()
 		for _, q := range h.Queues.ByID {
-			known.depth = known.depth.plus(depthOf(q.BeginSampling()))
+			known.depth = known.depth.plus(depthOf(q.Stats().BeginSampling()))
 		}
 	}
 }
@@ -55,7 +55,7 @@ func (r *Recorder) EndReplay() {
 	for _, h := range r.cfg.State.Hosts() {
 		h.LockQueues()
 		for _, q := range h.Queues.ByID {
-			q.EndReplay()
+			q.Stats().EndReplay()
 		}
 		h.UnlockQuiet()
 	}

@@ -72,7 +72,7 @@ func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cau
 		from, err = h.backfillFrom(&q.Declaration, own, h.of.cfg.Now())
 	case q.Arguments[argBackfill] != nil && segment.LSN(q.ID) >= complete:
 		id := q.ID
-		for _, earlier := range q.Predecessors() {
+		for _, earlier := range q.Restores().Predecessors() {
 			if segment.LSN(earlier) >= complete {
 				id = min(id, earlier)
 			}

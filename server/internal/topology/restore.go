@@ -37,17 +37,17 @@ func (r *Registry) reportDamage(err error) error {
 	return nil
 }
 
-// announce tells queues of a restore: see [queue.Queue.BeginRestore]. end must be called, after an error too.
+// announce tells queues of a restore: see [queue.Restores.Begin]. end must be called, after an error too.
 func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
-	tell := func(do func(*queue.Queue)) {
+	tell := func(do func(*queue.Restores)) {
 		h.LockQueues()
 		defer h.UnlockQuiet()
 		for _, q := range queues {
-			do(q)
+			do(q.Restores())
 		}
 	}
-	tell((*queue.Queue).BeginRestore)
-	return func() { tell((*queue.Queue).EndRestore) }, h.of.cfg.AwaitJournal()
+	tell((*queue.Restores).Begin)
+	return func() { tell((*queue.Restores).End) }, h.of.cfg.AwaitJournal()
 }
 
 // pauseTimeout limits the wait for a transfer. On a full disk, that transfer may wait for a checkpoint, which waits for the restore.
