@@ -33,15 +33,9 @@ func (f FirstStart) clusterName() string {
 
 func (f FirstStart) access() access.FirstStart {
 	first := access.DefaultFirstStart()
-	if f.User != "" {
-		first.User = f.User
-	}
-	if f.Password != "" {
-		first.Password = f.Password
-	}
-	if f.VHost != "" {
-		first.VHost.Name = f.VHost
-	}
+	first.User = cmp.Or(f.User, first.User)
+	first.Password = cmp.Or(f.Password, first.Password)
+	first.VHost.Name = cmp.Or(f.VHost, first.VHost.Name)
 	return first
 }
 

@@ -198,7 +198,7 @@ func (c Config) validateAddresses() error {
 		case l.service == serviceMetrics:
 			subject = "address %q for metrics"
 		}
-		if l.service == serviceAPI || l.service == serviceMetrics {
+		if l.answersProbes() {
 			list = []string{l.address} // these take one address only
 		}
 		for _, address := range list {

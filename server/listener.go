@@ -80,10 +80,7 @@ func (s *Server) listen(cfg *Config) error {
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
 	}
 	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
-	proxies, err := parseProxies(cfg.TrustedProxies)
-	if err != nil {
-		return err
-	}
+	proxies, _ := parseProxies(cfg.TrustedProxies) // already validated
 	for _, l := range cfg.listeners() {
 		if l.proxy {
 			l.proxies = proxies

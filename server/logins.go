@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -105,17 +104,11 @@ func clientTLS(authorityFile, certificateFile, keyFile string) (*tls.Config, err
 	if authorityFile == "" && certificateFile == "" {
 		return nil, nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if authorityFile != "" {
-		authorities, err := loadCertificates(authorityFile)
-		if err != nil {
-			return nil, fmt.Errorf("CA certificates: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		for _, a := range authorities {
-			config.RootCAs.AddCert(a)
-		}
+	roots, err := loadAuthorities(authorityFile)
+	if err != nil {
+		return nil, fmt.Errorf("CA certificates: %w", err)
 	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	if certificateFile != "" {
 		pair, err := loadKeyPair(certificateFile, keyFile)
 		if err != nil {

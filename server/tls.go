@@ -80,25 +80,31 @@ func (c TLSConfig) Load() (*tls.Config, error) {
 	case VerifyRequire:
 		config.ClientAuth = tls.RequireAndVerifyClientCert
 	}
-	if c.AuthorityFile != "" {
-		authorities, err := loadCertificates(c.AuthorityFile)
-		if err != nil {
-			return nil, fmt.Errorf("tls CA file: %w", err)
-		}
-		config.ClientCAs = x509.NewCertPool()
-		for _, authority := range authorities {
-			config.ClientCAs.AddCert(authority)
-		}
+	if config.ClientCAs, err = loadAuthorities(c.AuthorityFile); err != nil {
+		return nil, fmt.Errorf("tls CA file: %w", err)
 	}
 	return config, nil
 }
 
+// loadAuthorities reads a file of CA certificates. It returns nil if no file is named.
+func loadAuthorities(file string) (*x509.CertPool, error) {
+	if file == "" {
+		return nil, nil
+	}
+	authorities, err := loadFile(file, certfile.Certificates)
+	pool := x509.NewCertPool()
+	for _, authority := range authorities {
+		pool.AddCert(authority)
+	}
+	return pool, err
+}
+
 func loadKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
-	certificates, err := loadCertificates(certificateFile)
+	certificates, err := loadFile(certificateFile, certfile.Certificates)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("tls certificate: %w", err)
 	}
-	key, err := loadKey(keyFile)
+	key, err := loadFile(keyFile, certfile.Key)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("tls key: %w", err)
 	}
@@ -113,20 +119,11 @@ func loadKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// loadCertificates reads the certificates of a file, which must have at least one.
-func loadCertificates(file string) ([]*x509.Certificate, error) {
+// loadFile reads a file and decodes it with a function of package certfile.
+func loadFile[T any](file string, decode func(name string, data []byte) ([]T, error)) ([]T, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	return certfile.Certificates(file, data)
-}
-
-// loadKey reads the first private key in a file, as PEM.
-func loadKey(file string) ([]byte, error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	return certfile.Key(file, data)
+	return decode(file, data)
 }

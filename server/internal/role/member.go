@@ -129,7 +129,7 @@ func (m *member) open(cfg *Settings) error {
 func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set, error) {
 	n, b := m.node, &cfg.Broker
 	replica := cluster.Config{
-		Name: m.cfg.Name, Peers: peer.Names(m.cfg.Peers), Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout, Hub: new(cluster.Hub),
+		Name: m.cfg.Name, Peers: peer.Names(m.cfg.Peers), Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout,
 		Follower: follower.Config{
 			Data: b.Data, SegmentSize: b.SegmentSize, CheckpointEvery: b.CheckpointEvery,
 			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),

@@ -82,11 +82,11 @@ func (o memberOperator) CopyIndex(name string) error {
 	if node == nil {
 		return backup.ErrNoReplica
 	}
-	if t, _ := o.member.serving(group); t != nil && t.enter(&t.requests) {
-		defer t.requests.Done()
-		return backup.MarkRefused(t.broker.CopyIndex(name))
+	var err error
+	if t, _ := o.member.serving(group); t == nil || !t.use(func() { err = t.broker.CopyIndex(name) }) {
+		err = node.CopyIndex(name)
 	}
-	return backup.MarkRefused(node.CopyIndex(name))
+	return backup.MarkRefused(err)
 }
 
 func (m *member) backupReplica(ctx context.Context, group int, to string) (store.Backup, error) {
@@ -173,7 +173,7 @@ func (m *member) fetchGroup(ctx context.Context, node string, group int, to stri
 // serveBackup is the other node's side of fetchGroup. A start removes the links that a crash has left behind.
 func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 	group, err := strconv.Atoi(r.PathValue("group"))
-	if err != nil || group < 0 || group >= groupdir.Max || m.groups.Node(group) == nil {
+	if err != nil || m.groups.Node(group) == nil {
 		http.Error(w, backup.ErrNoReplica.Error(), http.StatusNotFound)
 		return
 	}

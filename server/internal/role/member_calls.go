@@ -147,12 +147,7 @@ func (m *member) call(ctx context.Context, number int, c *call, hold time.Durati
 	ctx, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
 	local := func(t *term) bool {
-		if !t.enter(&t.requests) {
-			return false
-		}
-		defer t.requests.Done()
-		reply, err = m.answerCall(t, c)
-		return true
+		return t.use(func() { reply, err = m.answerCall(t, c) })
 	}
 	remote := func(to relay.Leader) bool {
 		body, _ := json.Marshal(c) // strings and bytes
@@ -211,15 +206,11 @@ func (m *member) serveCall(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	t, _ := m.serving(number)
-	if t == nil || !t.enter(&t.requests) {
+	var result callResult // written outside use, because the write may block
+	if t, _ := m.serving(number); t == nil || !t.use(func() { result = resultOf(m.answerCall(t, &c)) }) {
 		relay.Refuse(w)
 		return
 	}
-	result := func() callResult {
-		defer t.requests.Done() // before the write, which may wait
-		return resultOf(m.answerCall(t, &c))
-	}()
 	_ = json.NewEncoder(w).Encode(result) // the other node may have disconnected
 }
 

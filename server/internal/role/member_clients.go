@@ -74,7 +74,7 @@ func (m *member) Serve(at Endpoint, conn net.Conn) {
 		defer t.clients.Done()
 		t.serve(at, conn)
 	case link != nil:
-		m.node.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
+		m.node.Dismiss(conn) // the leader's lobby counts it until it has logged in
 		link.Copy(conn)
 	default:
 		m.node.turnAway(conn)

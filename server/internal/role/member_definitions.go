@@ -57,12 +57,7 @@ func (m *member) define(next, previous *reading) (err error) {
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
 	local := func(t *term) bool {
-		if !t.enter(&t.requests) {
-			return false
-		}
-		defer t.requests.Done()
-		err = t.defineInCluster(next, previous)
-		return err != errNoLeader
+		return t.use(func() { err = t.defineInCluster(next, previous) }) && err != errNoLeader
 	}
 	remote := func(to relay.Leader) bool {
 		err = m.sendDefinitions(definitionsChange{next, previous}, to)

@@ -39,7 +39,7 @@ func (m *member) serveInGroup(at Endpoint, conn net.Conn) {
 		defer t.clients.Done()
 		t.serve(at, arrival)
 	case link != nil:
-		m.node.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
+		m.node.Dismiss(conn) // the leader's lobby counts it until it has logged in
 		link.Prepend(arrival.Input)
 		link.Copy(conn)
 	default:

@@ -133,12 +133,11 @@ func (t *term) configureClients(cfg *Settings) {
 
 // reconfigure applies the settings that can change, unless the term is closing.
 func (t *term) reconfigure(cfg *Settings) {
-	if t.enter(&t.requests) {
-		defer t.requests.Done()
+	t.use(func() {
 		t.broker.SetLimits(cfg.Broker.Limits, cfg.Broker.Alarms.Memory, cfg.Broker.Alarms.DiskFree)
 		t.configureClients(cfg)
 		t.bridges.SetHosts(cfg.BridgeHosts)
-	}
+	})
 }
 
 // enter adds a user of the broker to t.clients or t.requests, or returns false if the term is closing. After true, the caller must call Done.
@@ -149,6 +148,16 @@ func (t *term) enter(users *sync.WaitGroup) bool {
 		users.Add(1)
 	}
 	return !t.mu.closed
+}
+
+// use keeps the broker open while it calls f. It returns false, and does not call f, if the term is closing.
+func (t *term) use(f func()) bool {
+	if !t.enter(&t.requests) {
+		return false
+	}
+	defer t.requests.Done()
+	f()
+	return true
 }
 
 func (t *term) closing() bool {
@@ -171,18 +180,15 @@ func (t *term) serve(at Endpoint, conn net.Conn) {
 
 // answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.
 func (t *term) answer(handler http.Handler, w http.ResponseWriter, r *http.Request) bool {
-	if !t.enter(&t.requests) {
-		return false
-	}
-	defer t.requests.Done()
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(t.cutOff, func() {
-		cancel()
-		breakConnection(w, r)
-	})()
-	handler.ServeHTTP(w, r.WithContext(ctx))
-	return true
+	return t.use(func() {
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		defer context.AfterFunc(t.cutOff, func() {
+			cancel()
+			breakConnection(w, r)
+		})()
+		handler.ServeHTTP(w, r.WithContext(ctx))
+	})
 }
 
 // refuse lets nothing enter any more, and ends the event streams.
