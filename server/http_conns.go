@@ -139,7 +139,7 @@ func (a *anonymousConns) count(c *httpConn, input []byte) (largest *httpConn) {
 func (a *anonymousConns) displace(c *httpConn) {
 	c.Close()
 	a.mu.Lock()
-	warn := time.Since(a.mu.warned) > portTells
+	warn := time.Since(a.mu.warned) > portWarnEvery
 	if warn {
 		a.mu.warned = time.Now()
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
-// Compacted tells what Compact did.
+// Compacted reports what Compact did.
 type Compacted = broker.Compacted
 
-// Compact takes out of a data folder's log what nobody needs, history too, and compresses the rest. No broker may run on
-// the folder. After the end of ctx everything is in its place.
+// Compact removes unneeded records, including history, from a data folder's log and compresses the rest. No broker may run on
+// the folder. If ctx ends early, the folder stays consistent.
 func Compact(ctx context.Context, data string, logger *slog.Logger) (Compacted, error) {
 	if err := RefuseClusterMember(data); err != nil {
 		return Compacted{}, err
@@ -21,16 +21,16 @@ func Compact(ctx context.Context, data string, logger *slog.Logger) (Compacted, 
 	return broker.Compact(ctx, broker.Config{Data: data, Logger: logger})
 }
 
-// Rebuilt tells of an index that was made anew.
+// Rebuilt describes a rebuilt index.
 type Rebuilt struct {
-	Aside    string // where the old one is; empty: there was none
+	Aside    string // path of the old index; empty if there was none
 	Replayed int    // records
 	Queues   int
 	Messages int
 }
 
-// RebuildIndex sets a data folder's index aside and makes it anew from the log. No broker may run on the folder. If
-// repair is set it goes on without messages whose queues damaged records have told of.
+// RebuildIndex sets a data folder's index aside and rebuilds it from the log. No broker may run on the folder. If
+// repair is set, it skips messages whose queues were declared in damaged records.
 func RebuildIndex(data string, repair bool, logger *slog.Logger) (Rebuilt, error) {
 	if err := RefuseClusterMember(data); err != nil {
 		return Rebuilt{}, err

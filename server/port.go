@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// port is where clients come in. It leaves some file descriptors to the log and the index: without them publishers would wait for as
-// long as all connections stay. When no others are left, the next connection waits here, and those behind it in the kernel.
+// port is a TCP listener that reserves file descriptors for the log and the index. Without those, publishers would block until a
+// connection closed. When only the reserve is left, the next connection waits here, and later ones in the kernel.
 type port struct {
 	net.Listener
 	logger *slog.Logger
 	closed chan struct{}
 	once   sync.Once
-	told   time.Time // when it last told that connections wait; owned by who accepts
+	warned time.Time // time of the last warning; owned by the accepting goroutine
 }
 
 const (
-	portPause = 50 * time.Millisecond // between looks for a free descriptor
-	portTells = time.Minute           // between lines in the log
+	portPause     = 50 * time.Millisecond // between checks for a free descriptor
+	portWarnEvery = time.Minute           // between warnings
 )
 
 func listenOn(address string, logger *slog.Logger) (net.Listener, error) {
@@ -42,7 +42,7 @@ func (p *port) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed):
 			return nil, err
 		case err != nil:
-			if p.tell(err); !p.pause() {
+			if p.warn(err); !p.pause() {
 				return nil, net.ErrClosed
 			}
 		case p.awaitDescriptors(conn):
@@ -66,17 +66,17 @@ func (p *port) awaitDescriptors(conn net.Conn) bool {
 		if free {
 			return true
 		}
-		if p.tell(errors.New("out of file descriptors")); !p.pause() {
+		if p.warn(errors.New("out of file descriptors")); !p.pause() {
 			return false
 		}
 	}
 }
 
-// lowestFree is the number that the next descriptor will have: as many are in use at least.
+// lowestFree returns the number of the next descriptor. At least that many are in use.
 func lowestFree(fd int) int {
 	free, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return int(^uint(0) >> 1) // none is
+		return int(^uint(0) >> 1) // none is free
 	}
 	unix.Close(free)
 	return free
@@ -91,9 +91,9 @@ func usableDescriptors() int {
 	return int(limit.Cur - min(limit.Cur/8, 32))
 }
 
-func (p *port) tell(why error) {
-	if time.Since(p.told) > portTells {
-		p.told = time.Now()
+func (p *port) warn(why error) {
+	if time.Since(p.warned) > portWarnEvery {
+		p.warned = time.Now()
 		p.logger.Warn("not accepting connections until others close; raise the open files limit", "address", p.Addr(), "cause", why, "usable", usableDescriptors())
 	}
 }

@@ -15,21 +15,21 @@ import (
 // DefinitionsFile is the configured definitions file (see package definitions).
 type DefinitionsFile struct {
 	logger   *slog.Logger
-	atStart  bool                    // the node was started with a file
-	hasUsers bool                    // the reading at the start names users
-	current  atomic.Pointer[reading] // the last valid reading; nil if there is no file
+	atStart  bool                        // the node was started with a file
+	hasUsers bool                        // the version at the start names users
+	current  atomic.Pointer[fileVersion] // the last valid version; nil if there is no file
 
 	mu struct {
-		sync.Mutex          // held from reading the file until it is applied, so that an older reading never undoes a newer one
-		path       string   // empty for none
-		strict     bool     // anything that would be skipped is an error
-		first      *reading // from the start; nil once it, or a later one, has been applied
-		applied    *reading // the last that was applied; nil before the first
+		sync.Mutex              // held from reading the file until it is applied, so that an older version never undoes a newer one
+		path       string       // empty for none
+		strict     bool         // anything that would be skipped is an error
+		first      *fileVersion // from the start; nil once it, or a later one, has been applied
+		applied    *fileVersion // the last that was applied; nil before the first
 	}
 }
 
-// reading is the content of a definitions file at one moment. A member of a cluster sends it to the leader as JSON.
-type reading struct {
+// fileVersion is the content of a definitions file at one moment. A member of a cluster sends it to the leader as JSON.
+type fileVersion struct {
 	Name   string `json:"name"`
 	Text   []byte `json:"text"`
 	Strict bool   `json:"strict"`
@@ -40,7 +40,7 @@ type reading struct {
 }
 
 // parse sets r.parsed.
-func (r *reading) parse() error {
+func (r *fileVersion) parse() error {
 	d, err := r.decode()
 	if err != nil {
 		return err
@@ -76,8 +76,8 @@ func (f *DefinitionsFile) SetPath(path string, strict bool) {
 }
 
 // readLocked reads the file, and logs the parts that will be skipped.
-func (f *DefinitionsFile) readLocked() (r *reading, err error) {
-	r = &reading{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
+func (f *DefinitionsFile) readLocked() (r *fileVersion, err error) {
+	r = &fileVersion{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
 	if err = r.load(f.mu.path, f.logger); err == nil {
 		err = r.parse()
 	}
@@ -93,8 +93,8 @@ func (f *DefinitionsFile) readLocked() (r *reading, err error) {
 	return r, nil
 }
 
-// applyFirst applies the reading from the start, unless there is none or a reading has been applied already.
-func (f *DefinitionsFile) applyFirst(define func(next, previous *reading) error) error {
+// applyFirst applies the version from the start, unless there is none or a version has been applied already.
+func (f *DefinitionsFile) applyFirst(define func(next, previous *fileVersion) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.first == nil {
@@ -103,7 +103,7 @@ func (f *DefinitionsFile) applyFirst(define func(next, previous *reading) error)
 	return f.applyLocked(define, f.mu.first)
 }
 
-func (f *DefinitionsFile) applyLocked(define func(next, previous *reading) error, next *reading) error {
+func (f *DefinitionsFile) applyLocked(define func(next, previous *fileVersion) error, next *fileVersion) error {
 	if err := define(next, f.mu.applied); err != nil {
 		return fmt.Errorf("definitions: %w", err)
 	}
@@ -112,9 +112,9 @@ func (f *DefinitionsFile) applyLocked(define func(next, previous *reading) error
 	return nil
 }
 
-// define applies a reading of a definitions file. Some things that only the previous reading has are removed: see
+// define applies a version of a definitions file. Some things that only the previous version has are removed: see
 // [broker.Broker.ApplyDefinitions].
-func (t *term) define(next, previous *reading) error {
+func (t *term) define(next, previous *fileVersion) error {
 	t.defining.Lock()
 	defer t.defining.Unlock()
 	if previous == nil {

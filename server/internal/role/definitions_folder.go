@@ -14,7 +14,7 @@ import (
 
 // load reads a definitions file, or the files of a folder in the order of their names. It skips subfolders and hidden files, which
 // Kubernetes adds to a mounted ConfigMap, and files that are clearly not JSON.
-func (r *reading) load(path string, logger *slog.Logger) (err error) {
+func (r *fileVersion) load(path string, logger *slog.Logger) (err error) {
 	if info, statErr := os.Stat(path); statErr != nil || !info.IsDir() {
 		r.Text, err = os.ReadFile(path)
 		return err
@@ -59,7 +59,7 @@ type definitionsText struct {
 }
 
 // decode parses the file, or parses and merges the files of the folder.
-func (r *reading) decode() (*definitions.Definitions, error) {
+func (r *fileVersion) decode() (*definitions.Definitions, error) {
 	if r.Files == nil {
 		return definitions.Parse(r.Name, r.Text)
 	}

@@ -44,14 +44,14 @@ type member struct {
 	metrics   *metrics.Handler // likewise
 	leaders   *groupLeaders
 	requests  *connQueue   // connections on which other nodes relay requests
-	http      *http.Server // serves those
+	http      *http.Server // serves those connections
 	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
 	nodeRequests http.ServeMux
 
 	secrets atomic.Pointer[[][]byte]
 	opened  chan struct{} // closed when open has succeeded
-	defined chan struct{} // closed when the definitions of the start have been applied, or if there are none
-	broken  chan struct{} // closed by fail
+	defined chan struct{} // closed when the initial definitions have been applied, or if there are none
+	failed  chan struct{} // closed by fail
 
 	running context.Context // ends when close begins
 	stop    context.CancelFunc
@@ -61,11 +61,11 @@ type member struct {
 		sync.Mutex
 		serving [groupdir.Max]serving
 		failure error
-		warned  time.Time // of clients that have found no leader
+		warned  time.Time // time of the last warnNoLeader
 	}
 }
 
-// followerWriteBuffer is small, because a follower reads each batch only once, right after it has written it.
+// followerWriteBuffer returns the size of a follower's write buffer. It is small, because each batch is read once, right after the write.
 func (m *member) followerWriteBuffer(memoryLimit int64) int64 {
 	const most = 8 << 20
 	if m.cfg.Groups <= 1 {
@@ -75,7 +75,7 @@ func (m *member) followerWriteBuffer(memoryLimit int64) int64 {
 }
 
 func newMember(n *Node, cfg Cluster) *member {
-	m := &member{node: n, cfg: cfg, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
+	m := &member{node: n, cfg: cfg, opened: make(chan struct{}), defined: make(chan struct{}), failed: make(chan struct{}), requests: newConnQueue()}
 	m.running, m.stop = context.WithCancel(context.Background())
 	for i := range m.mu.serving {
 		m.mu.serving[i].changed = make(chan struct{})
@@ -168,17 +168,17 @@ func (m *member) watchNode() {
 	}
 }
 
-// fail ends the server. Only the first call counts.
+// fail marks the node as failed. Only the first call counts.
 func (m *member) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !isClosed(m.broken) {
+	if !isClosed(m.failed) {
 		m.mu.failure = err
-		close(m.broken)
+		close(m.failed)
 	}
 }
 
-func (m *member) Failed() <-chan struct{} { return m.broken }
+func (m *member) Failed() <-chan struct{} { return m.failed }
 
 // Recovery has nothing to report, because a member recovers in the background.
 func (m *member) Recovery() broker.Recovery { return broker.Recovery{} }
@@ -193,7 +193,7 @@ func (m *member) reconfigure(cfg *Settings) {
 
 func (m *member) WhyNotReady() string {
 	switch {
-	case isClosed(m.broken):
+	case isClosed(m.failed):
 		return "the node has failed"
 	case !m.groups.Status().Ready:
 		return "waiting for the cluster; 'millrace cluster status' says why"

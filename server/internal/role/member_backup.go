@@ -102,7 +102,7 @@ func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done
 		done, err = m.copyFrom(ctx, node, group, to)
 		return err == nil
 	}
-	wait, cancel := context.WithTimeout(ctx, holdRequest)
+	wait, cancel := context.WithTimeout(ctx, requestWait)
 	defer cancel()
 	if m.reachLeader(wait, group, func(*term) bool { return from(m.cfg.Name) }, func(l relay.Leader) bool { return from(l.Name) }) {
 		return done, nil

@@ -51,20 +51,20 @@ func (g ownGroup) Count() int {
 
 // Forward implements topology.Groups.
 func (g ownGroup) Forward(author access.Author, changes []access.Change) error {
-	_, err := g.member.call(g.ctx, 0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
+	_, err := g.member.call(g.ctx, 0, &call{Author: author, Changes: directory.Encode(changes)}, clientWait)
 	return err
 }
 
 // Define implements topology.Groups.
 func (g ownGroup) Define(group int, part *definitions.Part) (definitions.Outcome, error) {
-	reply, err := g.member.call(g.ctx, group, &call{Part: part}, holdClient)
+	reply, err := g.member.call(g.ctx, group, &call{Part: part}, clientWait)
 	return reply.Outcome, err
 }
 
 // exportEvents sends events to the group that has the event exchange. They are lost if it has no leader.
 func (m *member) exportEvents(exported []events.Exported) (heard bool, err error) {
 	group, _ := m.directory.GroupOf(router.EventVHost)
-	reply, err := m.call(m.running, group, &call{Events: exported}, retryLeader)
+	reply, err := m.call(m.running, group, &call{Events: exported}, leaderRetryDelay)
 	return reply.Heard, err
 }
 
@@ -82,22 +82,22 @@ type call struct {
 	Changes  [][]byte          `json:"changes,omitempty"`
 }
 
-// callReply is what a call returns: the outcome of a part, whether events were heard, or a revision that has the reclaimed hosts.
+// callReply is what a call returns: the outcome of a part, whether events have subscribers, or a revision that has the reclaimed hosts.
 type callReply struct {
 	Outcome  definitions.Outcome `json:"outcome"`
 	Heard    bool                `json:"heard,omitempty"`
 	Revision access.Revision     `json:"revision,omitzero"`
 }
 
-// callResult is a reply and an error on their way to another node.
+// callResult is the wire form of a reply and its error.
 type callResult struct {
 	callReply
 	Error   string         `json:"error,omitempty"`
 	Refusal *refusal.Error `json:"refusal,omitempty"`
-	Matches string         `json:"matches,omitempty"` // the text of the one of knownErrors that the error matches
+	Matches string         `json:"matches,omitempty"` // the text of the matching entry of knownErrors
 }
 
-// knownErrors keep their identity on the way to another node.
+// knownErrors still match with errors.Is on the calling node.
 var knownErrors = []error{access.ErrNoUser, access.ErrNoVHost, access.ErrNoParameter, group.ErrNotLeader, directory.ErrNotHeld, directory.ErrMissingGroup}
 
 // matchingError has a text of its own, and matches another error.
@@ -139,12 +139,12 @@ func (r *callResult) err() error {
 	return errors.New(r.Error)
 }
 
-// call has the leader of a group make a call, and waits at most hold for there to be one. The error matches directory.ErrMissingGroup
-// if none has answered.
-func (m *member) call(ctx context.Context, number int, c *call, hold time.Duration) (reply callReply, err error) {
-	lasting, stop := context.WithTimeout(ctx, callTimeout(c))
+// call runs c on the leader of a group. wait limits the time to find that leader. The error matches directory.ErrMissingGroup
+// if no leader has answered.
+func (m *member) call(ctx context.Context, number int, c *call, wait time.Duration) (reply callReply, err error) {
+	callCtx, stop := context.WithTimeout(ctx, callTimeout(c))
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, hold)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	local := func(t *term) bool {
 		return t.use(func() { reply, err = m.answerCall(t, c) })
@@ -152,7 +152,7 @@ func (m *member) call(ctx context.Context, number int, c *call, hold time.Durati
 	remote := func(to relay.Leader) bool {
 		body, _ := json.Marshal(c) // strings and bytes
 		var result callResult
-		if body, err = m.post(lasting, to, callPath+strconv.Itoa(number), body); err == nil {
+		if body, err = m.post(callCtx, to, callPath+strconv.Itoa(number), body); err == nil {
 			err = json.Unmarshal(body, &result)
 		}
 		if err != nil {

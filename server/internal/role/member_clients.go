@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// holdClient is how long a new connection waits for a leader.
-	holdClient = 5 * time.Second
+	// clientWait is how long a new connection waits for a leader.
+	clientWait = 5 * time.Second
 	// identifyTimeout limits the PROXY header and the TLS handshake of a client that no front end serves yet.
 	identifyTimeout = 10 * time.Second
-	// retryLeader is the pause before a leader that has not taken a client is tried again. A change of leader ends it.
-	retryLeader = 50 * time.Millisecond
+	// leaderRetryDelay is the pause before a leader that has not taken a client is tried again. A change of leader ends it.
+	leaderRetryDelay = 50 * time.Millisecond
 )
 
-// reachLeader offers something to a group's leader until it is taken, and reports whether it was before ctx ended. It calls local while this
-// node serves, and remote while another one leads. Without remote it gives up as soon as this node does not lead.
+// reachLeader offers a client or request to a group's leader until the leader accepts it, and returns false if ctx ends first.
+// It calls local while this node serves, and remote while another one leads. If remote is nil, it fails unless this node leads.
 func (m *member) reachLeader(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
 	for ctx.Err() == nil {
 		t, termChanged := m.serving(group)
@@ -39,7 +39,7 @@ func (m *member) reachLeader(ctx context.Context, group int, local func(*term) b
 		case remote(relay.Leader{Name: name, Group: group, Changed: leaderChanged}):
 			return true
 		default:
-			retry = time.After(retryLeader)
+			retry = time.After(leaderRetryDelay)
 		}
 		select {
 		case <-termChanged:
@@ -53,7 +53,7 @@ func (m *member) reachLeader(ctx context.Context, group int, local func(*term) b
 	return false
 }
 
-// admit is reachLeader for a client, which must not be served before this node's definitions are applied.
+// admit is like reachLeader, for a client, which must not be served before this node's definitions are applied.
 func (m *member) admit(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
 	select {
 	case <-m.defined:
@@ -77,12 +77,12 @@ func (m *member) Serve(at Endpoint, conn net.Conn) {
 		m.node.Dismiss(conn) // the leader's lobby counts it until it has logged in
 		link.Copy(conn)
 	default:
-		m.node.turnAway(conn)
+		m.node.reject(conn)
 	}
 }
 
 // place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
-// neither if the client must be turned away.
+// neither if the client must be rejected.
 func (m *member) place(at Endpoint, conn net.Conn) (own *term, link *relay.Link) {
 	if t, _ := m.serving(0); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
 		return t, nil
@@ -105,9 +105,9 @@ func newClient(at Endpoint) relay.Client {
 	return client
 }
 
-// offer is place for a client whose origin and group are known.
+// offer is like place, for a client whose origin and group are known.
 func (m *member) offer(group int, client relay.Client, conn net.Conn) (own *term, link *relay.Link) {
-	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	ctx, cancel := context.WithTimeout(m.running, clientWait)
 	defer cancel()
 	m.node.lobby.OnDisplace(conn, cancel)
 	var err error
@@ -116,7 +116,7 @@ func (m *member) offer(group int, client relay.Client, conn net.Conn) (own *term
 		return err == nil
 	})
 	if !placed && ctx.Err() == context.DeadlineExceeded {
-		m.warnUnplaced(client.Peer, err)
+		m.warnNoLeader(client.Peer, err)
 	}
 	return own, link
 }
@@ -132,7 +132,7 @@ func enterClients(entered **term) func(*term) bool {
 	}
 }
 
-// identify completes the handshakes below a client's protocol. It logs a failure.
+// identify completes a client's PROXY and TLS handshakes. It logs a failure.
 func (m *member) identify(conn net.Conn) (origin frontend.Origin, ok bool) {
 	abort := frontend.NewStream(conn).Abort
 	defer context.AfterFunc(m.running, abort)()
@@ -144,13 +144,13 @@ func (m *member) identify(conn net.Conn) (origin frontend.Origin, ok bool) {
 	return origin, err == nil
 }
 
-// unplacedWarnEvery is the least time between two warnings about clients that have found no leader.
-const unplacedWarnEvery = 10 * time.Second
+// noLeaderWarnEvery is the least time between two warnings about clients that have found no leader.
+const noLeaderWarnEvery = 10 * time.Second
 
-// warnUnplaced logs that a client has waited in vain. cause is the last error of the relay, or nil.
-func (m *member) warnUnplaced(peer string, cause error) {
+// warnNoLeader logs that a client found no leader in time. cause is the last error of the relay, or nil.
+func (m *member) warnNoLeader(peer string, cause error) {
 	m.mu.Lock()
-	warn := time.Since(m.mu.warned) > unplacedWarnEvery
+	warn := time.Since(m.mu.warned) > noLeaderWarnEvery
 	if warn {
 		m.mu.warned = time.Now()
 	}
@@ -158,7 +158,7 @@ func (m *member) warnUnplaced(peer string, cause error) {
 	if !warn {
 		return
 	}
-	attrs := []any{"peer", peer, "waited", holdClient}
+	attrs := []any{"peer", peer, "waited", clientWait}
 	if cause != nil {
 		attrs = append(attrs, "error", cause)
 	}
@@ -169,7 +169,7 @@ func (m *member) warnUnplaced(peer string, cause error) {
 func (m *member) serveRelayed(from string, conn net.Conn) {
 	t, client := m.placeRelayed(from, conn)
 	if t == nil {
-		m.node.turnAway(conn)
+		m.node.reject(conn)
 		return
 	}
 	defer t.clients.Done()
@@ -185,7 +185,7 @@ func (m *member) serveRelayed(from string, conn net.Conn) {
 		login, err := t.broker.Control().OwnerLogin(*client.Owner, client.VHost, time.Now())
 		if err != nil {
 			m.node.logger.Warn("bridge refused", "node", from, "peer", client.Peer, "error", err)
-			m.node.turnAway(conn)
+			m.node.reject(conn)
 			return
 		}
 		relayed.Login = &login
@@ -196,11 +196,11 @@ func (m *member) serveRelayed(from string, conn net.Conn) {
 // placeRelayed reads the preamble and waits for this node's broker. Unless it returns nil, it has entered the term's clients.
 func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay.Client) {
 	n := m.node
-	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	ctx, cancel := context.WithTimeout(m.running, clientWait)
 	defer cancel()
 	n.Admit(conn)
 	n.lobby.OnDisplace(conn, cancel)
-	conn.SetReadDeadline(time.Now().Add(holdClient))
+	conn.SetReadDeadline(time.Now().Add(clientWait))
 	client, err := relay.ReadPreamble(conn)
 	if err != nil {
 		n.logger.Debug("relayed connection refused", "node", from, "error", err)

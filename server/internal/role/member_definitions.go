@@ -17,18 +17,18 @@ import (
 // definitionsPath is where a node posts a definitionsChange to the leader.
 const definitionsPath = "/cluster/definitions"
 
-// definitionsChange is a node's new reading of its definitions file, and the one before, if any.
+// definitionsChange is a node's new version of its definitions file, and the one before, if any.
 type definitionsChange struct {
-	Next     *reading `json:"next"`
-	Previous *reading `json:"previous"`
+	Next     *fileVersion `json:"next"`
+	Previous *fileVersion `json:"previous"`
 }
 
 var errNoLeader = errors.New("no leader is available; see 'millrace cluster status'")
 
-// invalidDefinitions is the leader's finding that a file has faults, and has changed nothing.
+// invalidDefinitions reports that the leader rejected a faulty file and changed nothing.
 type invalidDefinitions struct{ error }
 
-// defineFirst has the leader apply the definitions of the start, however long it takes to find one. As on a single node, faults in the
+// defineFirst has the leader apply the initial definitions, however long it takes to find one. As on a single node, faults in the
 // file end the server. With several groups, clients wait for one attempt only, so that a group without a leader does not stop the others.
 func (m *member) defineFirst() {
 	admit := sync.OnceFunc(func() { close(m.defined) })
@@ -52,9 +52,9 @@ func (m *member) defineFirst() {
 	admit()
 }
 
-// define repeats an attempt that a change of leader has interrupted, since applying definitions twice is harmless.
-func (m *member) define(next, previous *reading) (err error) {
-	ctx, cancel := context.WithTimeout(m.running, holdClient)
+// define applies definitions on the leader of group 0. It retries after a change of leader, since applying them twice is harmless.
+func (m *member) define(next, previous *fileVersion) (err error) {
+	ctx, cancel := context.WithTimeout(m.running, clientWait)
 	defer cancel()
 	local := func(t *term) bool {
 		return t.use(func() { err = t.defineInCluster(next, previous) }) && err != errNoLeader
@@ -69,8 +69,8 @@ func (m *member) define(next, previous *reading) (err error) {
 	return err
 }
 
-// defineInCluster is define with the errors that a member must tell apart: errNoLeader and invalidDefinitions.
-func (t *term) defineInCluster(next, previous *reading) error {
+// defineInCluster calls define, and returns the errors that a member must tell apart: errNoLeader and invalidDefinitions.
+func (t *term) defineInCluster(next, previous *fileVersion) error {
 	err := t.define(next, previous)
 	if _, faulty := errors.AsType[*definitions.Faults](err); faulty {
 		return invalidDefinitions{err}

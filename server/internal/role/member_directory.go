@@ -23,8 +23,8 @@ const (
 	spreadTimeout = 10 * time.Second
 	// refreshTimeout is how long a new leader waits for nodes that do not answer, if group 0's leader is among them.
 	refreshTimeout = 500 * time.Millisecond
-	// firstDirectory is how long after a node's start its new leaders wait for group 0.
-	firstDirectory = 5 * time.Second
+	// firstDirectoryWait is how long after a node's start its new leaders wait for group 0.
+	firstDirectoryWait = 5 * time.Second
 )
 
 // openDirectory creates the node's view of the directory.
@@ -77,9 +77,9 @@ func (m *member) joinDirectory(t *term) error {
 	m.directory.Offer(t.broker.Access())
 	if first, _ := m.serving(0); first == nil || !first.broker.Leads() {
 		m.awaitFirstDirectory(ctx)
-		decisive, _ := m.groups.Leader(0)
+		firstLeader, _ := m.groups.Leader(0)
 		refreshing, stop := context.WithTimeout(ctx, refreshTimeout)
-		m.directory.Refresh(refreshing, decisive)
+		m.directory.Refresh(refreshing, firstLeader)
 		stop()
 	}
 	if err := m.reclaimHosts(ctx, t); err != nil {
@@ -93,9 +93,9 @@ func (m *member) joinDirectory(t *term) error {
 // awaitFirstDirectory gives group 0 time to elect a leader after the node's start. If all nodes have restarted, a change that a group
 // has missed is in no node's view until then.
 func (m *member) awaitFirstDirectory(ctx context.Context) {
-	ctx, cancel := context.WithDeadline(ctx, m.started.Add(firstDirectory))
+	ctx, cancel := context.WithDeadline(ctx, m.started.Add(firstDirectoryWait))
 	defer cancel()
-	if reply, err := m.call(ctx, 0, &call{Revision: true}, firstDirectory); err == nil {
+	if reply, err := m.call(ctx, 0, &call{Revision: true}, firstDirectoryWait); err == nil {
 		m.directory.Await(ctx, reply.Revision)
 	}
 }
@@ -119,7 +119,7 @@ func (m *member) reclaimHosts(ctx context.Context, t *term) error {
 		if len(lost) == 0 {
 			return nil
 		}
-		reply, err := m.call(ctx, 0, &call{Reclaim: lost}, holdClient)
+		reply, err := m.call(ctx, 0, &call{Reclaim: lost}, clientWait)
 		if err == nil && m.directory.Await(ctx, reply.Revision) {
 			return nil
 		}

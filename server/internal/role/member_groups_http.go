@@ -14,8 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
-// tryGroup is how long a request that any group can answer waits for one whose leader is not serving yet.
-const tryGroup = 500 * time.Millisecond
+// groupWait is how long a request that any group can answer waits for one whose leader is not serving yet.
+const groupWait = 500 * time.Millisecond
 
 // groupAPI is the cluster as the API of one group sees it.
 type groupAPI struct {
@@ -32,7 +32,7 @@ func (g groupAPI) Transfer(ctx context.Context, to string) error {
 type groupLeaders struct {
 	member *member
 	router *admin.Router
-	// missed says that a group's last request has waited in vain. The next ones do not wait while the group has no leader.
+	// missed says that a group's last request has timed out. The next ones do not wait while the group has no leader.
 	missed [groupdir.Max]atomic.Bool
 }
 
@@ -48,7 +48,7 @@ func (l *groupLeaders) Ask(w http.ResponseWriter, r *http.Request, group int, op
 	if name, _ := m.groups.Leader(group); name == "" && l.missed[group].Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	ctx, cancel := context.WithTimeout(r.Context(), requestWait)
 	defer cancel()
 	if taken, _ := m.offerRequest(ctx, w, r, client, group, nil); r.Context().Err() == nil {
 		l.missed[group].Store(!taken)
@@ -67,13 +67,13 @@ func (l *groupLeaders) groupFor(r *http.Request, control *access.Control) int {
 	return admin.AnyGroup // which refuses the request
 }
 
-// offerToAny is offerRequest for the first group whose leader takes the request. If none does, it waits for group 0.
+// offerToAny offers a request to each group's leader in turn. If none accepts it, it waits for group 0.
 func (m *member) offerToAny(ctx context.Context, w http.ResponseWriter, r *http.Request, client relay.Client) (taken bool, err error) {
 	for group := range m.groups.Count() {
 		if name, _ := m.groups.Leader(group); name == "" {
 			continue
 		}
-		once, cancel := context.WithTimeout(ctx, tryGroup)
+		once, cancel := context.WithTimeout(ctx, groupWait)
 		taken, err = m.offerRequest(once, w, r, client, group, cancel)
 		if cancel(); taken {
 			return true, err

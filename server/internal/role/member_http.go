@@ -17,8 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
-// holdRequest is how long a request waits for a leader. It outlasts an election.
-const holdRequest = 2 * time.Second
+// requestWait is how long a request waits for a leader. It outlasts an election.
+const requestWait = 2 * time.Second
 
 // openAPI creates the handlers that need no broker, and the server for the requests that other nodes relay.
 func (m *member) openAPI(cfg *Settings) {
@@ -55,7 +55,7 @@ func (m *member) ServeAPI(w http.ResponseWriter, r *http.Request) {
 	m.route(w, r, relay.ClientOf(r))
 }
 
-// route has a leader answer a request that this node has received. The node answers those about itself, and all if there is no leader.
+// route passes a request to a leader. The node answers requests about itself, and all requests while there is no leader.
 func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client) {
 	switch {
 	case m.api.Answers(r):
@@ -95,9 +95,9 @@ func (m *member) offerRequest(
 	return taken, err
 }
 
-// routeTo has the leader of a group, or of admin.AnyGroup, answer a request.
+// routeTo passes a request to the leader of a group, or to any leader for admin.AnyGroup.
 func (m *member) routeTo(w http.ResponseWriter, r *http.Request, client relay.Client, group int) {
-	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	ctx, cancel := context.WithTimeout(r.Context(), requestWait)
 	defer cancel()
 	var taken bool
 	var err error
@@ -122,7 +122,7 @@ func (m *member) routeTo(w http.ResponseWriter, r *http.Request, client relay.Cl
 	}
 }
 
-// answerInTerm is answerAPI, unless the term knows that the request belongs to another group. The node that has routed it may not have
+// answerInTerm calls answerAPI, unless the term knows that the request belongs to another group. The node that has routed it may not have
 // learnt of a new virtual host yet.
 func (m *member) answerInTerm(t *term, client relay.Client, w http.ResponseWriter, r *http.Request) bool {
 	if m.groups.Count() > 1 && !client.Part && !client.Rerouted {
@@ -135,7 +135,7 @@ func (m *member) answerInTerm(t *term, client relay.Client, w http.ResponseWrite
 	return t.answerAPI(client, w, r)
 }
 
-// answerAPI is answer for the management API of a cluster. A transfer of leadership goes on after the request has left the term.
+// answerAPI passes a request to the term's management API. A transfer of leadership continues after the request has left the term.
 func (t *term) answerAPI(client relay.Client, w http.ResponseWriter, r *http.Request) bool {
 	handler := http.Handler(t.api)
 	if client.Protocol == relay.Operator {
@@ -161,7 +161,7 @@ func (m *member) serveRelayedRequest(w http.ResponseWriter, r *http.Request) {
 		m.nodeRequests.ServeHTTP(w, r)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	ctx, cancel := context.WithTimeout(r.Context(), requestWait)
 	defer cancel()
 	local := func(t *term) bool { return m.answerInTerm(t, client, w, r) }
 	if client.Protocol == relay.Operator && r.URL.Path == definitionsPath {

@@ -10,11 +10,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
-// closeGrace is how long the clients of a term that has ended may take to read and answer the news. The data folder stays closed until
-// they have gone.
+// closeGrace is how long the clients of a term that has ended may take to complete the close handshake. The data folder stays closed until
+// they have disconnected.
 const closeGrace = 100 * time.Millisecond
 
-// leader is a term as the cluster sees it.
+// leader adapts a term to cluster.Leader.
 type leader struct {
 	member   *member
 	term     *term
@@ -105,7 +105,7 @@ func (l leader) admitClients() {
 func (l leader) Drain(ctx context.Context) {
 	l.starting.Wait()
 	l.member.setServing(l.term.group, nil)
-	l.term.bridges.Stop(ctx) // first, because they need the broker to settle what is under way
+	l.term.bridges.Stop(ctx) // first, because they need the broker to settle the messages in flight
 	l.term.broker.Drain(ctx)
 }
 
@@ -118,7 +118,7 @@ func (l leader) Close() error {
 	t.refuse()
 	t.cancelLogins()
 	defer time.AfterFunc(closeGrace, func() {
-		t.cut()
+		t.abortRequests()
 		t.conns.Abort()
 	}).Stop()
 	t.bridges.Abort()

@@ -43,7 +43,7 @@ func (m *member) serveInGroup(at Endpoint, conn net.Conn) {
 		link.Prepend(arrival.Input)
 		link.Copy(conn)
 	default:
-		m.node.turnAway(conn)
+		m.node.reject(conn)
 	}
 }
 
@@ -52,7 +52,7 @@ func (m *member) receive(at Endpoint, conn net.Conn) (arrival *frontend.Arrival)
 	n := m.node
 	directory := m.awaitDirectory(conn)
 	if directory == nil {
-		n.turnAway(conn)
+		n.reject(conn)
 		return nil
 	}
 	// The handshake gets a goroutine of its own, so that the connection does not keep the large stack.
@@ -65,7 +65,7 @@ func (m *member) receive(at Endpoint, conn net.Conn) (arrival *frontend.Arrival)
 	return arrival
 }
 
-// awaitDirectory returns this node's copy of the directory once it has the definitions of the start, or nil if the client has waited in vain.
+// awaitDirectory returns this node's copy of the directory once it has the initial definitions, or nil if the client has timed out.
 func (m *member) awaitDirectory(conn net.Conn) *access.Control {
 	if known := m.directory.Control(); known != nil && isClosed(m.defined) {
 		return known
@@ -73,7 +73,7 @@ func (m *member) awaitDirectory(conn net.Conn) *access.Control {
 	if _, ok := m.identify(conn); !ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	ctx, cancel := context.WithTimeout(m.running, clientWait)
 	defer cancel()
 	m.node.lobby.OnDisplace(conn, cancel)
 	select {
@@ -84,7 +84,7 @@ func (m *member) awaitDirectory(conn net.Conn) *access.Control {
 	case <-ctx.Done():
 	}
 	if ctx.Err() == context.DeadlineExceeded {
-		m.warnUnplaced(conn.RemoteAddr().String(), nil)
+		m.warnNoLeader(conn.RemoteAddr().String(), nil)
 	}
 	return nil
 }

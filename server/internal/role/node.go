@@ -40,8 +40,8 @@ type Role interface {
 	EndRequests()
 
 	open(*Settings) error
-	reconfigure(*Settings)                // the caller holds the node's lock
-	define(next, previous *reading) error // previous may be nil
+	reconfigure(*Settings)                    // the caller holds the node's lock
+	define(next, previous *fileVersion) error // previous may be nil
 	close() error
 }
 
@@ -96,7 +96,7 @@ func (n *Node) Dismiss(conn net.Conn) { n.lobby.Dismiss(conn) }
 // Start serves a connection in a new goroutine, or closes it if the node is closing.
 func (n *Node) Start(at Endpoint, conn net.Conn) {
 	if !n.Enter() {
-		n.turnAway(conn)
+		n.reject(conn)
 		return
 	}
 	go func() {
@@ -118,8 +118,8 @@ func (n *Node) Enter() bool {
 // Leave must follow each successful Enter.
 func (n *Node) Leave() { n.mu.clients.Done() }
 
-// turnAway closes a connection that will not be served.
-func (n *Node) turnAway(conn net.Conn) {
+// reject closes a connection that will not be served.
+func (n *Node) reject(conn net.Conn) {
 	frontend.NewStream(conn).Abort() // a WebSocket would wait for its client
 	conn.Close()
 	n.Dismiss(conn)

@@ -48,7 +48,7 @@ func (s *single) open(cfg *Settings) (err error) {
 
 func (s *single) Serve(at Endpoint, conn net.Conn) {
 	if !s.term.enter(&s.term.clients) {
-		s.node.turnAway(conn)
+		s.node.reject(conn)
 		return
 	}
 	defer s.term.clients.Done()
@@ -92,11 +92,11 @@ func (s *single) WhyNotStop() string { return "" }
 func (s *single) Identity() (string, net.Addr) { return "", nil }
 func (s *single) ReloadSecret() error          { return errors.New("the server is not a member of a cluster") }
 
-func (s *single) reconfigure(cfg *Settings)            { s.term.reconfigure(cfg) }
-func (s *single) define(next, previous *reading) error { return s.term.define(next, previous) }
-func (s *single) Recovery() broker.Recovery            { return s.term.broker.Recovery() }
-func (s *single) Failed() <-chan struct{}              { return s.term.broker.Failed() }
-func (s *single) EndRequests()                         { s.term.endRequests() }
+func (s *single) reconfigure(cfg *Settings)                { s.term.reconfigure(cfg) }
+func (s *single) define(next, previous *fileVersion) error { return s.term.define(next, previous) }
+func (s *single) Recovery() broker.Recovery                { return s.term.broker.Recovery() }
+func (s *single) Failed() <-chan struct{}                  { return s.term.broker.Failed() }
+func (s *single) EndRequests()                             { s.term.endRequests() }
 
 func (s *single) close() error {
 	defer s.term.cancelLogins()

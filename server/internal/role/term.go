@@ -20,8 +20,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// term is a broker with everything that belongs to it. A single node has one for its whole life. A member of a cluster has a new one
-// each time that it leads a group, and none in between.
+// term is a broker with its front ends, bridges, API and metrics. A single node has one for its whole life. A member of a cluster
+// has a new one each time that it leads a group, and none in between.
 type term struct {
 	// Immutable once the term is open.
 	node    *Node
@@ -35,20 +35,20 @@ type term struct {
 	api     *admin.API
 	metrics *metrics.Handler
 
-	cancelLogins context.CancelFunc // ends the calls to login services
-	cutOff       context.Context    // once it has ended, requests in progress lose their connections
-	cut          context.CancelFunc
+	cancelLogins  context.CancelFunc // ends the calls to login services
+	aborted       context.Context    // once it has ended, requests in progress lose their connections
+	abortRequests context.CancelFunc
 
-	clients  sync.WaitGroup          // connection readers, and the goroutine that waits for requests
-	requests sync.WaitGroup          // HTTP requests, and other short uses of the broker
-	defined  atomic.Pointer[reading] // the definitions file that another node last sent in this term
-	defining sync.Mutex              // held while a definitions file is applied
+	clients  sync.WaitGroup              // connection readers, and the goroutine that waits for requests
+	requests sync.WaitGroup              // HTTP requests, and other short uses of the broker
+	defined  atomic.Pointer[fileVersion] // the definitions file that another node last sent in this term
+	defining sync.Mutex                  // held while a definitions file is applied
 
 	mu struct {
 		sync.Mutex
 		front  *frontend.Config // for new connections
 		amqp   *amqpmux.Config  // for new AMQP connections
-		closed bool             // nothing enters any more
+		closed bool             // new clients and requests are refused
 	}
 }
 
@@ -87,7 +87,7 @@ func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks,
 		return nil, errors.Join(err, t.broker.Close())
 	}
 	t.amqp = amqpmux.New(t.broker)
-	t.cutOff, t.cut = context.WithCancel(context.Background())
+	t.aborted, t.abortRequests = context.WithCancel(context.Background())
 	t.configureClients(cfg)
 	t.openAPI(cfg)
 	return t, nil
@@ -178,12 +178,12 @@ func (t *term) serve(at Endpoint, conn net.Conn) {
 	}
 }
 
-// answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.
+// answer passes a request to one of the term's handlers. It returns false, and does nothing, if the term is closing.
 func (t *term) answer(handler http.Handler, w http.ResponseWriter, r *http.Request) bool {
 	return t.use(func() {
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		defer context.AfterFunc(t.cutOff, func() {
+		defer context.AfterFunc(t.aborted, func() {
 			cancel()
 			breakConnection(w, r)
 		})()
@@ -191,7 +191,7 @@ func (t *term) answer(handler http.Handler, w http.ResponseWriter, r *http.Reque
 	})
 }
 
-// refuse lets nothing enter any more, and ends the event streams.
+// refuse rejects new clients and requests, and ends the event streams.
 func (t *term) refuse() {
 	t.mu.Lock()
 	t.mu.closed = true
@@ -203,12 +203,12 @@ func (t *term) refuse() {
 // handlers may still be running when it returns; they count among the clients.
 func (t *term) endRequests() {
 	t.refuse()
-	defer time.AfterFunc(RequestGrace, t.cut).Stop()
+	defer time.AfterFunc(RequestGrace, t.abortRequests).Stop()
 	t.clients.Go(func() {
 		t.requests.Wait()
-		t.cut()
+		t.abortRequests()
 	})
-	<-t.cutOff.Done()
+	<-t.aborted.Done()
 }
 
 // close notifies the clients, waits for their connections and requests to end, and closes the data folder. The caller must have called
@@ -221,12 +221,12 @@ func (t *term) close() error {
 	t.clients.Wait()
 	t.conns.Wait() // parked MQTT connections are not among the clients
 	t.mqtt.Wait()
-	t.cut()
+	t.abortRequests()
 	return t.broker.Close()
 }
 
 // countMQTT returns the MQTT counts for the metrics.
 func (t *term) countMQTT() metrics.MQTT {
-	away, connected := t.mqtt.Sessions()
-	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
+	sessions, connected := t.mqtt.Sessions()
+	return metrics.MQTT{Connected: connected, Away: sessions - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
 }
