@@ -67,9 +67,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	wantJSON := func(path, wanted string) {
 		t.Helper()
 		var expected any
-		if err := json.Unmarshal([]byte(wanted), &expected); err != nil {
-			t.Fatal(err)
-		}
+		must(t, json.Unmarshal([]byte(wanted), &expected))
 		eventually(t, func() error {
 			var got any
 			if _, body := s.request("GET", path, guest); json.Unmarshal([]byte(body), &got) != nil || !reflect.DeepEqual(got, expected) {
@@ -141,13 +139,9 @@ func TestEventsReportAMQP1Clients(t *testing.T) {
 			err = ch.QueueBind(queue.Name, key, "amq.rabbitmq.event", false, nil)
 		}
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	events, err := ch.Consume(queue.Name, "", true, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	c := transport{}.connect(t, s, amqp1test.Options{Open: amqp1.Open{ContainerID: "billing"}})
 	c.Begin().Receiver("q")
 	c.Close()

@@ -17,9 +17,7 @@ import (
 func (via transport) greet(t *testing.T, s *running) *amqp1test.Conn {
 	t.Helper()
 	conn, err := via.dial(t, s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return amqp1test.New(t, conn)
 }
 
@@ -80,9 +78,7 @@ func TestAMQP1WorksOverEveryTransport(t *testing.T) {
 				} else if wanted.Mechanism, offered = "EXTERNAL", "[EXTERNAL PLAIN ANONYMOUS]"; openWith(c, "EXTERNAL") != nil {
 					t.Fatalf("the certificate is refused:\n%s", c.History())
 				}
-				if err := echoAMQP1(c); err != nil {
-					t.Fatal(err)
-				}
+				must(t, echoAMQP1(c))
 				eventually(t, func() error { // an earlier connection may still be listed
 					var listed []connection
 					getAsAnn(t, s, "/api/connections", &listed)
@@ -133,9 +129,7 @@ func TestAnonymousLogsInAsTheConfiguredUser(t *testing.T) { // A1-SASL-03
 	}
 
 	device.Data, device.Listen, device.AMQP1.NoAnonymous = t.TempDir(), freePort, true
-	if err := s.Reconfigure(device); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Reconfigure(device))
 	unlisted := start(t, server.Config{Mechanisms: []string{"PLAIN", "AMQPLAIN"}})
 	guestFromAfar := start(t, server.Config{ProxyProtocol: true})
 	wantRefusals(t, "ANONYMOUS", remote.greet(t, s), transport{}.greet(t, unlisted), remote.greet(t, guestFromAfar))
@@ -180,9 +174,7 @@ func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A
 		},
 	} {
 		test.cfg.Data, test.cfg.Listen = "unchanged", freePort
-		if err := s.Reconfigure(test.cfg); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Reconfigure(test.cfg))
 		if got := describe(); got != test.want {
 			t.Errorf("got  %s\nwant %s", got, test.want)
 		}

@@ -40,9 +40,7 @@ func TestAFolderWithoutANameKeepsTheDefault(t *testing.T) {
 	if err == nil {
 		err = b.Close()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if got := clusterNameOf(t, servertest.Start(t, server.Config{Data: data})); got != "millrace" {
 		t.Errorf("the name is %q", got)
 	}

@@ -271,13 +271,9 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 	})
 
 	t.Run("a new secret", func(t *testing.T) {
-		if err := os.Rename(brokertest.NewSecretFile(t), all[0].cfg.Cluster.SecretFile); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Rename(brokertest.NewSecretFile(t), all[0].cfg.Cluster.SecretFile))
 		for _, n := range all[1:] {
-			if err := n.ReloadClusterSecret(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, n.ReloadClusterSecret())
 		}
 		all[0].stop()
 		all[0].start(t) // it knows only the new secret
@@ -298,9 +294,7 @@ func TestDefinitionsAndTheFirstUserAreNotAppliedAgainByANewLeader(t *testing.T) 
 	all.wantNames(t, "/api/users", "ann")
 	all.wantNames(t, "/api/policies", "deleted", "dropped")
 
-	if err := os.WriteFile(file, policies("added", "deleted"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, policies("added", "deleted"), 0o600))
 	_, follower, _ := all.await(t)
 	eventually(t, follower.ReloadDefinitions)
 	all.wantNames(t, "/api/policies", "added", "deleted")
@@ -317,9 +311,7 @@ func TestDefinitionsAndTheFirstUserAreNotAppliedAgainByANewLeader(t *testing.T) 
 	all.wantNames(t, "/api/policies", "added")
 	all.wantNames(t, "/api/users")
 
-	if err := os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600))
 	all.inOneTerm(t, func(_, follower *node) error {
 		err := follower.ReloadDefinitions()
 		return want(fmt.Sprintf("the error %q names the virtual host", err), err != nil && strings.Contains(err.Error(), "missing"), true)

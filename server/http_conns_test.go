@@ -18,9 +18,7 @@ func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", MemoryLimit: server.MemoryLimit{Bytes: 1}}) // which allows 256
 	send := func(text string) net.Conn {
 		conn, err := net.Dial("tcp", s.HTTPAddr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		if _, err := io.WriteString(conn, text); err != nil {
 			t.Fatal(err)

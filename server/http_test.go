@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace-mq/millrace/server"
 )
@@ -17,9 +16,7 @@ func TestTheConsoleStandsBesideTheAPI(t *testing.T) {
 		r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+path, nil)
 		r.SetBasicAuth("guest", "guest")
 		response, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		body, _ := io.ReadAll(response.Body)
 		response.Body.Close()
 		if got := response.Header.Get("Content-Type"); response.StatusCode != http.StatusOK || got != want {
@@ -38,9 +35,7 @@ func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
 	r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+"/api/live?get=/api/whoami", nil)
 	r.SetBasicAuth("guest", "guest")
 	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer response.Body.Close()
 	if _, err := response.Body.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
@@ -51,9 +46,5 @@ func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
 		_, _ = io.Copy(io.Discard, response.Body)
 	}()
 	go s.stop()
-	select {
-	case <-ended:
-	case <-time.After(eventTimeout):
-		t.Error("the stream goes on")
-	}
+	wait(t, ended)
 }

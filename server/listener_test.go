@@ -3,7 +3,6 @@ package server_test
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"io"
 	"net"
@@ -26,11 +25,8 @@ const freePort = "127.0.0.1:0"
 func TestServerListensOnSeveralAddresses(t *testing.T) {
 	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0, 127.0.0.1:0", SegmentSize: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() { done <- s.Serve() }()
+	must(t, err)
+	serve(t, s)
 	all := s.Addrs(false)
 	if len(all) != 2 || s.Addr() != all[0] || s.TLSAddr() != nil {
 		t.Errorf("listens on %v, first %v, with TLS on %v", all, s.Addr(), s.TLSAddr())
@@ -43,10 +39,6 @@ func TestServerListensOnSeveralAddresses(t *testing.T) {
 		}
 		conn.Close()
 	}
-	if err := s.Shutdown(); err != nil {
-		t.Error(err)
-	}
-	<-done
 }
 
 // startAllPorts starts a server with all four kinds of AMQP port and the user ann. It returns a TLS configuration with her certificate.
@@ -60,17 +52,10 @@ func startAllPorts(t *testing.T, cfg server.Config) (*running, *tls.Config) {
 func withAllPorts(t *testing.T, cfg server.Config) (server.Config, *tls.Config) {
 	t.Helper()
 	trusted := newAuthority(t, "authority")
-	certificate, key := trusted.issue(t, "localhost")
 	cfg.TLSListen, cfg.WebSocketListen, cfg.WebSocketTLSListen, cfg.HTTPListen = freePort, freePort, freePort, freePort
 	cfg.First, cfg.CertificateName = server.FirstStart{User: "ann", Password: "secret"}, "common_name"
-	cfg.TLS = server.TLSConfig{
-		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key)),
-		AuthorityFile: writeFile(t, "ca.pem", certificatePEM(trusted.certificate)), Verify: server.VerifyPeer,
-	}
-	own, ownKey := trusted.issue(t, "ann")
-	client := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", Certificates: []tls.Certificate{{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}}}
-	client.RootCAs.AddCert(trusted.certificate)
-	return cfg, client
+	cfg.TLS = trusted.serverFiles(t, server.VerifyPeer)
+	return cfg, trusted.client(trusted.clientCertificate(t, "ann"))
 }
 
 // transport describes the layers of a client's connection.
@@ -89,9 +74,7 @@ func (via transport) dial(t *testing.T, s *running) (net.Conn, error) {
 		address = s.WebSocketAddrs(via.tls != nil)[0]
 	}
 	tcp, err := net.Dial("tcp", address.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { tcp.Close() })
 	conn := tcp
 	conn.SetDeadline(time.Now().Add(eventTimeout))
@@ -131,43 +114,8 @@ var (
 // getAsAnn decodes a response of the management API.
 func getAsAnn(t *testing.T, s *running, path string, into any) {
 	t.Helper()
-	response, err := http.Get("http://ann:secret@" + s.HTTPAddr().String() + path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// echoMessage publishes and consumes a message that spans several frames.
-func echoMessage(t *testing.T, conn *amqp091.Connection) {
-	t.Helper()
-	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
-	queue, err := ch.QueueDeclare("", false, false, true, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	deliveries, err := ch.Consume(queue.Name, "", true, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	body := strings.Repeat("0123456789", 30_000)
-	if err := ch.Publish("", queue.Name, false, false, amqp091.Publishing{Body: []byte(body)}); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case got := <-deliveries:
-		if string(got.Body) != body {
-			t.Errorf("the body changed: got %d bytes, sent %d", len(got.Body), len(body))
-		}
-	case <-time.After(eventTimeout):
-		t.Fatal("no delivery")
-	}
+	_, body := s.request("GET", path, basic("ann", "secret"))
+	must(t, json.Unmarshal([]byte(body), into))
 }
 
 func TestAMQPWorksOverEveryTransport(t *testing.T) {
@@ -180,11 +128,9 @@ func TestAMQPWorksOverEveryTransport(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					via.proxy, via.source = proxy, remoteClient
 					conn, err := via.open(t, s, annsPassword)
-					if err != nil {
-						t.Fatal(err)
-					}
+					must(t, err)
 					defer conn.Close()
-					echoMessage(t, conn)
+					must(t, roundTrip(conn))
 					want := "127.0.0.1"
 					if proxy != 0 {
 						want = remoteClient.String()
@@ -248,9 +194,7 @@ func TestShutdownDoesNotWaitForAProxyHeader(t *testing.T) {
 		via.dial(t, s) // stays silent
 		via.proxy, via.source = 2, remoteClient
 		conn, err := via.open(t, s, annsPassword) // once this is served, the silent connection has been accepted
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		conn.Close()
 	}
 	s.stop()
@@ -324,8 +268,7 @@ func TestTheAPINamesEveryListener(t *testing.T) {
 
 func TestAnyTLSPortNeedsAndReloadsCertificates(t *testing.T) {
 	t.Parallel()
-	certificate, key := newAuthority(t, "authority").issue(t, "localhost")
-	files := server.TLSConfig{CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key))}
+	files := newAuthority(t, "authority").serverFiles(t, "")
 	for name, cfg := range map[string]server.Config{
 		"AMQP wss": {WebSocketTLSListen: freePort},
 		"MQTT TLS": {Listen: freePort, MQTT: server.MQTTConfig{TLSListen: freePort}},

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"bytes"
 	"crypto/ecdsa"
 	"encoding/json"
 	"errors"
@@ -21,26 +20,12 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 )
 
-// logged is a log that many write and a test reads.
-type logged struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logged) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logged) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
+// logged collects the log of servers. It is safe for concurrent use.
+type logged struct{ brokertest.LockedBuffer }
 
 func (l *logged) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
@@ -71,13 +56,9 @@ func reason(err error) string {
 func try(t *testing.T, conn *amqp091.Connection, what, want string, do func(*amqp091.Channel) error) {
 	t.Helper()
 	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	if err := ch.Confirm(false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, ch.Confirm(false))
 	confirms := ch.NotifyPublish(make(chan amqp091.Confirmation, 1))
 	if err = do(ch); err == nil && ch.GetNextPublishSeqNo() > 1 {
 		// Wait for the confirm or the close. If the client closes at the same moment, it may send channel.close after its close-ok.
@@ -233,17 +214,11 @@ func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 		t.Fatal(refused)
 	}
 	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(declare("ann-1")(ch), ch.Confirm(false)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, errors.Join(declare("ann-1")(ch), ch.Confirm(false)))
 	before := service.asked.Load()
 	for i := range 1000 {
-		if err := publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch); err != nil {
-			t.Fatal(err)
-		}
+		must(t, publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch))
 	}
 	publish(t, ch, "ann-1", "last")
 	if asked := service.asked.Load() - before; asked > 5 { // two exchanges, three topics
@@ -326,9 +301,7 @@ func newIdentityProvider(t *testing.T, backends ...string) *identityProvider {
 		t.Fatal(err)
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: "one"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p.config = server.Config{Logger: p.log.logger(), HTTPListen: "127.0.0.1:0", Logins: server.LoginConfig{
 		Backends: backends, OAuth2: server.OAuth2Login{Resource: "mq", Keys: []string{writeFile(t, "keys.json", string(set))}},
 	}}
@@ -340,9 +313,7 @@ func (p *identityProvider) token(t *testing.T, user string, lasts time.Duration,
 	token, err := jwt.Signed(p.signer).Claims(map[string]any{
 		"sub": user, "aud": "mq", "exp": time.Now().Add(lasts).Unix(), "scope": strings.Join(scopes, " "),
 	}).Serialize()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return token
 }
 
@@ -400,9 +371,7 @@ func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
 	stolen, refused := open()
 
 	try(t, renewed, "publish", "ACCESS_REFUSED - write access to exchange 'amq.fanout' in vhost '/' refused for user 'ann'", publishTo("amq.fanout", ""))
-	if err := renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"))
 	try(t, renewed, "publish with the new token", "", publishTo("amq.fanout", ""))
 	try(t, renewed, "declare with the new token", "ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'ann'", declare("q"))
 
@@ -433,19 +402,13 @@ func wait[T any](t *testing.T, from <-chan T) (value T) {
 func (r *running) request(method, path string, how func(*http.Request)) (status int, body string) {
 	r.t.Helper()
 	request, err := http.NewRequest(method, "http://"+r.HTTPAddr().String()+path, nil)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	how(request)
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	defer response.Body.Close()
 	data, err := io.ReadAll(response.Body)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return response.StatusCode, strings.TrimSpace(string(data))
 }
 

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"net"
 	"net/http"
@@ -17,38 +16,22 @@ import (
 func TestACertificateNamesUserVHostAndClientOfMQTT(t *testing.T) {
 	t.Parallel()
 	trusted := newAuthority(t, "authority")
-	certificate, key := trusted.issue(t, "localhost")
-	s, err := server.Open(server.Config{
-		Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20, CertificateName: "common_name",
-		TLS: server.TLSConfig{
-			CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key)),
-			AuthorityFile: writeFile(t, "ca.pem", certificatePEM(trusted.certificate)), Verify: server.VerifyRequire,
-		},
+	s := start(t, server.Config{
+		TLS: trusted.serverFiles(t, server.VerifyRequire), CertificateName: "common_name",
 		MQTT: server.MQTTConfig{TLSListen: "127.0.0.1:0", WebSocketTLSListen: "127.0.0.1:0", CertificateLogin: true, ClientIDFrom: "common_name"},
 		Definitions: writeFile(t, "definitions.json", `{
 			"users": [{"name": "meter", "password": "unused", "tags": ""}], "vhosts": [{"name": "plant"}],
 			"permissions": [{"user": "meter", "vhost": "plant", "configure": ".*", "write": ".*", "read": ".*"}],
 			"global_parameters": [{"name": "mqtt_default_vhosts", "value": {"CN=meter": "plant"}}]}`),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	go s.Serve()
-	defer s.Shutdown()
-	own, ownKey := trusted.issue(t, "meter")
-	client := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", Certificates: []tls.Certificate{{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}}}
-	client.RootCAs.AddCert(trusted.certificate)
+	client := trusted.client(trusted.clientCertificate(t, "meter"))
 	_, secure, _ := s.MQTTAddrs()
 	for id, want := range map[string]byte{"meter": 0, "other": 2} {
 		direct, err := tls.Dial("tcp", secure[0].String(), client)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		socket, _, err := websocket.Dial(t.Context(), "wss://"+s.MQTTSecureWebAddrs()[0].String()+"/ws",
 			&websocket.DialOptions{Subprotocols: []string{"mqtt"}, HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: client}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, conn := range []net.Conn{direct, websocket.NetConn(t.Context(), socket, websocket.MessageBinary)} {
 			conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true, ClientID: []byte(id)}))
 			var connack [4]byte

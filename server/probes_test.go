@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -61,12 +60,7 @@ func wantProbes(t *testing.T, address any, ready string) {
 
 func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 	// Not parallel, so that no other test takes the port.
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	l.Close()
+	address := freeAddress(t)
 	recovery, logger := pauseAt(t, "log opened")
 	cfg := server.Config{Data: t.TempDir(), SegmentSize: 1 << 20, Listen: "127.0.0.1:0", HTTPListen: address, MetricsListen: "127.0.0.1:0", Logger: logger}
 	var s *server.Server
@@ -85,14 +79,10 @@ func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 	go func() { early <- answerOf("http://guest:guest@" + address + "/api/whoami") }()
 	wantProbes(t, address, "503 starting")
 	recovery.resume()
-	if err := <-opened; err != nil {
-		t.Fatal(err)
-	}
+	must(t, <-opened)
 	wantProbes(t, s.MetricsAddr(), "503 starting")
 
-	r := &running{Server: s, t: t, done: make(chan error, 1)}
-	go func() { r.done <- s.Serve() }()
-	defer r.stop()
+	serve(t, s)
 	if got := <-early; !strings.HasPrefix(got, "200 ") {
 		t.Errorf("a request during the recovery: %s", got)
 	}

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"testing"
 	"time"
 
@@ -14,19 +13,11 @@ import (
 // Files may get other names while a server runs, and a port for TLS keeps what it asks of clients.
 func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	t.Parallel()
-	files := func(a *authority) server.TLSConfig {
-		certificate, key := a.issue(t, "localhost")
-		return server.TLSConfig{
-			CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key)),
-		}
-	}
 	first, second := newAuthority(t, "first"), newAuthority(t, "second")
-	cfg := server.Config{TLSListen: "127.0.0.1:0", TLS: files(first)}
+	cfg := server.Config{TLSListen: "127.0.0.1:0", TLS: first.serverFiles(t, "")}
 	s := start(t, cfg)
 	trusts := func(a *authority) error {
-		roots := x509.NewCertPool()
-		roots.AddCert(a.certificate)
-		conn, err := tls.Dial("tcp", s.TLSAddr().String(), &tls.Config{RootCAs: roots, ServerName: "localhost"})
+		conn, err := tls.Dial("tcp", s.TLSAddr().String(), a.client())
 		if err == nil {
 			conn.Close()
 		}
@@ -37,23 +28,17 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	}
 
 	cfg.Data, cfg.Listen = "data", "127.0.0.1:0"
-	cfg.TLS = files(second)
+	cfg.TLS = second.serverFiles(t, "")
 	cfg.Definitions = writeFile(t, "definitions.json", `{"vhosts": [{"name": "/"}], "queues": [{"vhost": "/", "name": "defined"}]}`)
-	if err := s.Reconfigure(cfg); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Reconfigure(cfg))
 	if err := trusts(first); err != nil {
 		t.Errorf("the certificate changed before it was read: %v", err)
 	}
-	if err := s.ReloadCertificates(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.ReloadCertificates())
 	if err := trusts(second); err != nil {
 		t.Errorf("the new certificate is not shown: %v", err)
 	}
-	if err := s.ReloadDefinitions(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.ReloadDefinitions())
 	_, ch := s.connect()
 	if _, err := ch.QueueDeclarePassive("defined", true, false, false, false, nil); err != nil {
 		t.Error(err)
@@ -68,15 +53,11 @@ func TestLimitsChangeWhileTheServerRuns(t *testing.T) {
 	if err := s.Reconfigure(server.Config{Limits: server.Limits{Channels: -1}}); err == nil {
 		t.Error("a wrong configuration was taken")
 	}
-	if err := s.Reconfigure(cfg); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.Reconfigure(cfg))
 	open := func() *amqp091.Channel {
 		t.Helper()
 		ch, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return ch
 	}
 	for name, exceed := range map[string]func(ch *amqp091.Channel, name string) error{

@@ -18,6 +18,13 @@ import (
 // eventTimeout is how long a test waits for what must come.
 const eventTimeout = 20 * time.Second
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // running is a server that serves until the test ends or stops it.
 type running struct {
 	*server.Server
@@ -34,9 +41,12 @@ func start(t testing.TB, cfg server.Config) *running {
 	}
 	cfg.SegmentSize = 1 << 20
 	s, err := server.Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	return serve(t, s)
+}
+
+// serve runs an open server.
+func serve(t testing.TB, s *server.Server) *running {
 	r := &running{Server: s, t: t, done: make(chan error, 1)}
 	go func() { r.done <- s.Serve() }()
 	t.Cleanup(r.stop)
@@ -65,13 +75,9 @@ func (r *running) stop() {
 func (r *running) connect() (*amqp091.Connection, *amqp091.Channel) {
 	r.t.Helper()
 	conn, err := amqp091.Dial("amqp://guest:guest@" + r.Addr().String())
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	ch, err := conn.Channel()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	return conn, ch
 }
 
@@ -80,9 +86,7 @@ func publish(t testing.TB, ch *amqp091.Channel, queue string, bodies ...string) 
 	for _, body := range bodies {
 		confirm, err := ch.PublishWithDeferredConfirmWithContext(t.Context(), "", queue, false, false,
 			amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: []byte(body)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if ok, err := confirm.WaitContext(t.Context()); !ok || err != nil {
 			t.Fatalf("confirm: %v, %v", ok, err)
 		}
@@ -102,9 +106,7 @@ func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
 		if err != nil || q.Messages != run {
 			t.Errorf("run %d: %+v, %v", run, q, err)
 		}
-		if err := ch.Confirm(false); err != nil {
-			t.Fatal(err)
-		}
+		must(t, ch.Confirm(false))
 		publish(t, ch, "q", fmt.Sprint(run))
 		if err := conn.Close(); err != nil {
 			t.Error(err)
@@ -129,9 +131,7 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 		closes = append(closes, conn.NotifyClose(make(chan *amqp091.Error, 1)))
 	}
 	idle, err := net.Dial("tcp", s.Addr().String()) // a client that never says a word
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer idle.Close()
 
 	begin := time.Now()
@@ -140,13 +140,8 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 		t.Errorf("shutdown took %v", took)
 	}
 	for _, closed := range closes {
-		select {
-		case err := <-closed:
-			if err == nil || err.Code != 320 || err.Reason != "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'" {
-				t.Errorf("told %v", err)
-			}
-		case <-time.After(eventTimeout):
-			t.Error("a client was not told")
+		if err := wait(t, closed); err == nil || err.Code != 320 || err.Reason != "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'" {
+			t.Errorf("told %v", err)
 		}
 	}
 	if conn, err := net.Dial("tcp", s.Addr().String()); err == nil {
@@ -168,9 +163,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	enough := make(chan struct{}, 1000)
 	for number := range 3 {
 		_, ch := s.connect()
-		if err := ch.Confirm(false); err != nil {
-			t.Fatal(err)
-		}
+		must(t, ch.Confirm(false))
 		publishers.Go(func() {
 			for i := 0; ; i++ {
 				body := fmt.Sprintf("%d.%d", number, i)
@@ -200,9 +193,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	_, ch := s.connect()
 	for {
 		m, ok, err := ch.Get("q", true)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if !ok {
 			break
 		}
@@ -240,26 +231,20 @@ func TestDataFolderInUse(t *testing.T) {
 func TestDataFolderThatCannotBe(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(file, nil, 0o640); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, nil, 0o640))
 	listen := freeAddress(t)
 	if _, err := server.Open(server.Config{Data: file, Listen: listen}); err == nil || !strings.Contains(err.Error(), file) {
 		t.Errorf("error %v", err)
 	}
 	l, err := net.Listen("tcp", listen) // the port is free again
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.Close()
 }
 
 func freeAddress(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
@@ -267,9 +252,7 @@ func freeAddress(t testing.TB) string {
 func TestShutdownBeforeServe(t *testing.T) {
 	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := s.Shutdown(); err != nil {
 		t.Error(err)
 	}
@@ -286,16 +269,9 @@ func TestSettingsReachTheClients(t *testing.T) {
 		t.Errorf("properties %v, heartbeat %v", conn.Properties, conn.Config.Heartbeat)
 	}
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	if err := ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-closed:
-		if err == nil || err.Code != 406 || !strings.Contains(err.Reason, "message size 101 is larger than configured max size 100") {
-			t.Errorf("told %v", err)
-		}
-	case <-time.After(eventTimeout):
-		t.Error("not told")
+	must(t, ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}))
+	if err := wait(t, closed); err == nil || err.Code != 406 || !strings.Contains(err.Reason, "message size 101 is larger than configured max size 100") {
+		t.Errorf("told %v", err)
 	}
 	conn.Close()
 }

@@ -69,9 +69,7 @@ func TestTheAPIAndTheConsoleWorkBelowAPrefix(t *testing.T) {
 	base := "http://" + start(t, server.Config{HTTPListen: freePort, HTTPPathPrefix: "a/mq/"}).HTTPAddr().String()
 	wantPages(t, base, prefixedPages...)
 	response, err := http.PostForm(base+"/a/mq/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer response.Body.Close()
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].Path != "/a/mq/" {
 		t.Errorf("cookies: %v", cookies)
@@ -96,9 +94,7 @@ func TestAFollowerRelaysRequestsBelowAPrefixAndAFolderOfDefinitions(t *testing.T
 func definitionsFolder(t *testing.T) string {
 	t.Helper()
 	folder := t.TempDir()
-	if err := os.Mkdir(filepath.Join(folder, "..data"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(folder, "..data"), 0o700))
 	for name, text := range map[string]string{
 		"1.json": `{"vhosts": [{"name": "/"}], "users": [{"name": "ann", "password": "old", "tags": "management"}],
 			"queues": [{"vhost": "/", "name": "orders", "durable": true, "arguments": {"x-queue-type": "quorum"}}]}`,
@@ -107,12 +103,8 @@ func definitionsFolder(t *testing.T) string {
 			"queues": [{"vhost": "/", "name": "orders", "durable": true}]}`,
 		"README": "Our definitions.",
 	} {
-		if err := os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600))
+		must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)))
 	}
 	return folder
 }
@@ -126,9 +118,7 @@ func TestAFolderOfDefinitionsAppliesInOrder(t *testing.T) {
 	if got := getAs("ann", "new", base+"/api/whoami"); !strings.HasPrefix(got, "200") {
 		t.Errorf("the later password: %s", got)
 	}
-	if err := os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600))
 	if err := s.ReloadDefinitions(); !strings.Contains(fmt.Sprint(err), "3.json:2") {
 		t.Errorf("a broken file: %v", err)
 	}
@@ -168,9 +158,7 @@ func TestMetricsCanBePerObjectAndNeedALogin(t *testing.T) {
 func TestHeartbeatsAndPasswordLoginsCanBeDisabled(t *testing.T) {
 	t.Parallel()
 	conn, err := amqp091.DialConfig("amqp://"+start(t, server.Config{NoHeartbeat: true}).Addr().String()+"?heartbeat=0", amqp091.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	if conn.Config.Heartbeat != 0 {
 		t.Errorf("heartbeat %v", conn.Config.Heartbeat)
@@ -201,8 +189,6 @@ func TestHTTPSCanHaveItsOwnCertificatesAndRules(t *testing.T) {
 		t.Errorf("admitted with a certificate: %v, without: %v, with TLS 1.2: %v", with, without, outdated)
 	}
 	conn, err := amqp091.DialTLS("amqps://"+s.TLSAddr().String(), amqpCA.ClientConfig(t, nil))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	conn.Close()
 }

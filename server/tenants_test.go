@@ -17,9 +17,7 @@ func (r *running) askAs(user, method, path, body string, status int) string {
 	request, _ := http.NewRequest(method, "http://"+r.HTTPAddr().String()+"/api"+path, strings.NewReader(body))
 	request.SetBasicAuth(user, user)
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode != status {
@@ -103,9 +101,7 @@ func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 		}
 		defer conn.Close()
 		ch, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if err := ch.QueueBind("q", "user.*", "amq.rabbitmq.event", false, nil); (err == nil) != (row.status == 201) {
 			t.Errorf("%s binds over AMQP: %v", row.user, err)
 		}

@@ -44,6 +44,30 @@ func (a *authority) issue(t *testing.T, name string) (*x509.Certificate, *ecdsa.
 	return sign(t, template, a.certificate, key, a.key), key
 }
 
+// serverFiles issues a certificate for localhost. If the verify mode is set, the result also names a as the clients' authority.
+func (a *authority) serverFiles(t *testing.T, verify server.VerifyMode) server.TLSConfig {
+	t.Helper()
+	certificate, key := a.issue(t, "localhost")
+	files := server.TLSConfig{CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key))}
+	if verify != "" {
+		files.Verify, files.AuthorityFile = verify, writeFile(t, "ca.pem", certificatePEM(a.certificate))
+	}
+	return files
+}
+
+// client returns the configuration of a client that trusts a.
+func (a *authority) client(own ...tls.Certificate) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AddCert(a.certificate)
+	return &tls.Config{RootCAs: roots, ServerName: "localhost", Certificates: own}
+}
+
+func (a *authority) clientCertificate(t *testing.T, name string) tls.Certificate {
+	t.Helper()
+	certificate, key := a.issue(t, name)
+	return tls.Certificate{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}
+}
+
 func certificateTemplate(name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
@@ -54,22 +78,16 @@ func certificateTemplate(name string) *x509.Certificate {
 func newKey(t *testing.T) *ecdsa.PrivateKey {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return key
 }
 
 func sign(t *testing.T, template, parent *x509.Certificate, key, by *ecdsa.PrivateKey) *x509.Certificate {
 	t.Helper()
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), by)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	certificate, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return certificate
 }
 
@@ -80,18 +98,14 @@ func certificatePEM(c *x509.Certificate) string {
 func keyPEM(t *testing.T, key *ecdsa.PrivateKey) string {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 }
 
 func writeFile(t *testing.T, name, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
 }
 
@@ -99,9 +113,7 @@ func writeFile(t *testing.T, name, text string) string {
 func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.ConnectionState, error) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer listener.Close()
 	done := make(chan struct{})
 	go func() {
@@ -114,9 +126,7 @@ func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.Connec
 	}()
 	defer func() { <-done }()
 	conn, err := listener.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	accepted := tls.Server(conn, serverConfig)
 	err = accepted.Handshake()
@@ -126,12 +136,7 @@ func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.Connec
 func TestTLSVerifyModeDecidesWhichClientsComeIn(t *testing.T) { // chapter 11
 	t.Parallel()
 	trusted, stranger := newAuthority(t, "authority"), newAuthority(t, "stranger")
-	certificate, key := trusted.issue(t, "localhost")
-	cfg := server.TLSConfig{
-		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)),
-		KeyFile:         writeFile(t, "key.pem", keyPEM(t, key)),
-		AuthorityFile:   writeFile(t, "ca.pem", certificatePEM(trusted.certificate)),
-	}
+	cfg := trusted.serverFiles(t, server.VerifyNone)
 	const nobody, friend, foe = "nobody", "friend", "foe"
 	tests := []struct {
 		verify server.VerifyMode
@@ -155,21 +160,15 @@ func TestTLSVerifyModeDecidesWhichClientsComeIn(t *testing.T) { // chapter 11
 			cfg := cfg
 			cfg.Verify = test.verify
 			config, err := cfg.Load()
-			if err != nil {
-				t.Fatal(err)
-			}
-			roots := x509.NewCertPool()
-			roots.AddCert(trusted.certificate)
-			client := &tls.Config{RootCAs: roots, ServerName: "localhost"}
+			must(t, err)
+			client := trusted.client()
 			if test.client != nobody {
 				issuer := trusted
 				if test.client == foe {
 					issuer = stranger
 				}
-				own, ownKey := issuer.issue(t, test.client)
-				client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-					return &tls.Certificate{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}, nil
-				}
+				own := issuer.clientCertificate(t, test.client)
+				client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }
 			}
 			state, err := handshake(t, config, client)
 			if (err == nil) != test.ok {
@@ -190,17 +189,13 @@ func TestTLSVersions(t *testing.T) { // chapter 11
 		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)+certificatePEM(a.certificate)),
 		KeyFile:         writeFile(t, "key.pem", keyPEM(t, key)),
 	}.Load()
-	if err != nil {
-		t.Fatal(err)
-	}
-	roots := x509.NewCertPool()
-	roots.AddCert(a.certificate)
+	must(t, err)
 	for version, ok := range map[uint16]bool{
 		tls.VersionTLS10: false, tls.VersionTLS11: false, tls.VersionTLS12: true, tls.VersionTLS13: true,
 	} {
-		_, err := handshake(t, config, &tls.Config{
-			RootCAs: roots, ServerName: "localhost", MinVersion: version, MaxVersion: version,
-		})
+		client := a.client()
+		client.MinVersion, client.MaxVersion = version, version
+		_, err := handshake(t, config, client)
 		if (err == nil) != ok {
 			t.Errorf("%s: %v", tls.VersionName(version), err)
 		}
@@ -210,14 +205,8 @@ func TestTLSVersions(t *testing.T) { // chapter 11
 func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "authority")
-	certificate, key := a.issue(t, "localhost")
+	good := a.serverFiles(t, server.VerifyRequire)
 	_, otherKey := a.issue(t, "localhost")
-	good := server.TLSConfig{
-		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)),
-		KeyFile:         writeFile(t, "key.pem", keyPEM(t, key)),
-		AuthorityFile:   writeFile(t, "ca.pem", certificatePEM(a.certificate)),
-		Verify:          server.VerifyRequire,
-	}
 	block := func(kind, body string) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: []byte(body)}))
 	}
@@ -320,16 +309,9 @@ func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
 	template.IsCA, template.BasicConstraintsValid, template.KeyUsage = true, true, x509.KeyUsageCertSign
 	between.certificate = sign(t, template, root.certificate, between.key, root.key)
 	certificate, key := between.issue(t, "localhost")
-	own, ownKey := between.issue(t, "client")
-	roots := x509.NewCertPool()
-	roots.AddCert(root.certificate)
-	client := &tls.Config{RootCAs: roots, ServerName: "localhost", Certificates: []tls.Certificate{{
-		Certificate: [][]byte{own.Raw}, PrivateKey: ownKey,
-	}}}
+	client := root.client(between.clientCertificate(t, "client"))
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	utf16 := func(text string) string {
 		wide := "\xff\xfe"
 		for _, c := range []byte(text) {
@@ -352,9 +334,7 @@ func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
 				CertificateFile: writeFile(t, "cert", files[0]), KeyFile: writeFile(t, "key", files[1]), AuthorityFile: writeFile(t, "ca", files[2]),
 				Verify: server.VerifyRequire,
 			}.Load()
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if _, err := handshake(t, config, client); err != nil {
 				t.Errorf("handshake: %v", err)
 			}
