@@ -79,7 +79,7 @@ func (c *clock) tick(now int64) {
 	for vh := range c.broker.hosts {
 		vh.LockQueues()
 		vh.Queues.Agenda.Tick(now)
-		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextLook()
+		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
 		sweep := vh.SweepWindows(now)
 		forget := vh.SweepBranches(now)
 		vh.unlockAndDispatchAt(now) // says the next time

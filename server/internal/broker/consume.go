@@ -111,10 +111,10 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 		c.Selector = said.Selector
 	}
 	if said.Timeout.OK {
-		c.Patience = cmp.Or(said.Timeout.Value.Milliseconds(), -1)
+		c.AckTimeout = cmp.Or(said.Timeout.Value.Milliseconds(), -1)
 	}
 	if c.Transfers = said.Transfer; c.Transfers {
-		c.Patience = -1 // it waits as long as its destination blocks publishers
+		c.AckTimeout = -1 // it waits as long as its destination blocks publishers
 	}
 	switch {
 	case q.Stream:

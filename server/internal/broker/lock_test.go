@@ -18,6 +18,6 @@ func TestRaceBuildsCatchAQuietUnlockAfterScheduledWork(t *testing.T) {
 		vh.QueueRules(q) // a later caller is not blamed for that work
 	}()
 	vh.LockQueues()
-	q.GoOn()
+	q.Schedule()
 	vh.UnlockQuiet()
 }

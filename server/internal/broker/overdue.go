@@ -10,7 +10,7 @@ func (vh *VHost) look(now int64) int64 {
 	clients := vh.openConnections() // later ones hold nothing yet
 	vh.LockQueues()
 	defer vh.unlockAndDispatchAt(now)
-	vh.Queues.Agenda.Look(now, func(yield func(*queue.Session) bool) {
+	vh.Queues.Agenda.CheckTimeouts(now, func(yield func(*queue.Session) bool) {
 		for _, c := range clients {
 			for _, s := range c.sessions {
 				if !yield(s.Session) {
@@ -19,7 +19,7 @@ func (vh *VHost) look(now int64) int64 {
 			}
 		}
 	}, vh.overdueLocked)
-	return vh.Queues.Agenda.NextLook()
+	return vh.Queues.Agenda.NextTimeoutCheck()
 }
 
 // overdueLocked tells a client that it took too long: its channel ends, or with a quorum queue its consumer
@@ -30,18 +30,18 @@ func (vh *VHost) overdueLocked(o queue.Overdue) {
 	if o.Consumer.UsesCredit() {
 		if !o.Consumer.Late() {
 			vh.broker.logger.Warn("delivery acknowledgement timed out; the consumer gets no more messages until it catches up",
-				"vhost", vh.Name, "queue", o.Consumer.QueueName(), "consumer", o.Consumer.Tag, "timeout_ms", o.Patience)
+				"vhost", vh.Name, "queue", o.Consumer.QueueName(), "consumer", o.Consumer.Tag, "timeout_ms", o.Timeout)
 		}
 		sink.(Creditor).TakenBack(o.Consumer, o.Tag)
 		return
 	}
 	if o.Consumer != nil {
 		vh.broker.logger.Warn("consumer cancelled: delivery acknowledgement timed out",
-			"vhost", vh.Name, "queue", o.Consumer.Queue().Name, "consumer", o.Consumer.Tag, "timeout_ms", o.Patience)
+			"vhost", vh.Name, "queue", o.Consumer.Queue().Name, "consumer", o.Consumer.Tag, "timeout_ms", o.Timeout)
 		sink.Cancel(s.Number, o.Consumer.Tag)
 		return
 	}
 	sink.CloseSession(s, refusal.Errorf(refusal.Precondition,
 		"delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
-			"This timeout value can be configured, see consumers doc guide to learn more", s.Number, o.Patience))
+			"This timeout value can be configured, see consumers doc guide to learn more", s.Number, o.Timeout))
 }

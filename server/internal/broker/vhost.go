@@ -126,7 +126,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
-		vh.broker.clock.before(s.Agenda.NextLook())
+		vh.broker.clock.before(s.Agenda.NextTimeoutCheck())
 	}
 	vh.UnlockUnchecked() // this is the dispatch
 	for _, c := range first {

@@ -256,7 +256,7 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	} else {
 		open, complete = w.batch.Admitted(h, to, &w.dead)
 	}
-	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
+	switch insists := rules.LettersAtLeastOnce && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
 	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && w.cfg.KeepsUnroutable(h, &w.dead):
@@ -354,7 +354,7 @@ func (w *Worker) flush(h *state.Host, now time.Time) error {
 		return err
 	}
 	for i := range w.carried {
-		w.carried[i].Bury()
+		w.carried[i].Finish()
 	}
 	h.UnlockAndDispatch()
 	return nil

@@ -295,11 +295,11 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 		}
 		for _, s := range c.Sessions() {
 			o := s.Oldest
-			if waited := now - o.Since; o.Queue != nil && o.Patience > 0 && waited > o.Patience*8/10 {
+			if waited := now - o.Since; o.Queue != nil && o.Timeout > 0 && waited > o.Timeout*8/10 {
 				late = append(late, Finding{
 					Kind: ConsumerTimeout, Urgent: true, VHost: c.VHost, Queue: o.Queue.Name,
 					Text: fmt.Sprintf("channel %d of %s has had an unacked message for %v; the consumer timeout closes it after %v", s.Number, c.Name,
-						(time.Duration(waited) * time.Millisecond).Round(time.Second), time.Duration(o.Patience)*time.Millisecond),
+						(time.Duration(waited) * time.Millisecond).Round(time.Second), time.Duration(o.Timeout)*time.Millisecond),
 					Advice: "ack sooner, or raise the queue's x-consumer-timeout",
 				})
 			}

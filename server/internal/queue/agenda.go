@@ -88,8 +88,8 @@ func (q *Queue) mayGoOn() bool {
 // up all of them. It gets the next one at the latest when the agenda is asked to [Agenda.Tick].
 func (q *Queue) Busy() bool { return q.busy && !q.deleted }
 
-// GoOn gives a busy queue its next turn with the next dispatch.
-func (q *Queue) GoOn() { q.agenda.schedule(q) }
+// Schedule gives a busy queue its next turn with the next dispatch.
+func (q *Queue) Schedule() { q.agenda.schedule(q) }
 
 // A queue hands out so many messages or bytes in a row when others wait behind it.
 const (

@@ -25,7 +25,7 @@ func TestAnnotationsReachLaterDeliveriesAndTheDeath(t *testing.T) {
 	death := f.agenda.TakeDeaths(nil, f.now)[0]
 	want(t, "death", string(death.Annotations.Bytes()), "ab")
 	want(t, "failures", death.Failures, 1)
-	death.Bury()
+	death.Finish()
 	want(t, "memory", f.agenda.AnnotationBytes(), 0)
 }
 

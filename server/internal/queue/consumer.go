@@ -85,9 +85,9 @@ func (c *Consumer) EndRation() {
 type ConsumerRules struct {
 	// Priority: consumers of a higher one are served first as long as one of them can take (CONS-08).
 	Priority int
-	// Patience is how long a delivery may be unsettled, in milliseconds, instead of what the queue's rules say;
+	// AckTimeout is how long a delivery may be unsettled, in milliseconds, instead of what the queue's rules say;
 	// negative is for ever, 0 what they say (CONS-12).
-	Patience int64
+	AckTimeout int64
 	// Transfers: the consumer moves messages to another broker. It gets them as they are stored, and those that it does not ack
 	// return as they were (see move.go). An auto-delete queue outlives it.
 	Transfers bool
@@ -155,7 +155,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	c.queue, c.name = q, q.Name
 	q.restoreAside()
-	q.agenda.watch(c.Patience)
+	q.agenda.watch(c.AckTimeout)
 	i, found := slices.BinarySearchFunc(q.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
 	if !found {
 		q.levels = slices.Insert(q.levels, i, level{priority: c.Priority})
@@ -330,4 +330,4 @@ func (c *Consumer) canTake() bool {
 func (c *Consumer) shares() bool { return c.queue == nil || !c.queue.replicated }
 
 // Timeout returns how long the consumer may leave a delivery unacked, in ms; 0 means no limit. The state lock is held.
-func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.Patience, c.queue.rules.Patience)) }
+func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.AckTimeout, c.queue.rules.AckTimeout)) }

@@ -23,12 +23,12 @@ type Death struct {
 	entry   entry
 }
 
-// Bury makes the dead message leave its queue. The log knows it to be gone.
-func (d *Death) Bury() {
+// Finish makes the dead message leave its queue. The log knows it to be gone.
+func (d *Death) Finish() {
 	if d.Copied {
 		return
 	}
-	if d.Cause < CauseDue && d.Queue.rules.LettersSurely {
+	if d.Cause < CauseDue && d.Queue.rules.LettersAtLeastOnce {
 		d.Queue.stats.countRelieved()
 	}
 	d.Queue.removeLogged(d.entry, segment.RemovedDeadLettered)
@@ -231,7 +231,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 	q.deduplication.Store(&q.rules.Deduplication)
 	q.used = max(q.used, now)
 	q.stalled = false
-	q.agenda.watch(r.Patience)
+	q.agenda.watch(r.AckTimeout)
 	q.agenda.schedule(q)
 	q.agenda.setTimer(q)
 }

@@ -88,7 +88,7 @@ func TestSlowConsumersDoNotPassMessagesAroundForEver(t *testing.T) { // CONS-12
 func TestStandbyTakesOverFromALateSingleActiveConsumer(t *testing.T) { // CONS-12
 	f, out := newFixture(t), newOutlet()
 	q, r, s := f.durable(), queue.NoRules, queue.NewSession(1, out)
-	r.SingleActive, r.Patience = true, 1000
+	r.SingleActive, r.AckTimeout = true, 1000
 	q.SetRules(r, f.now)
 	for _, tag := range []string{"late", "standby"} {
 		f.grant(f.consumeOnCredit(q, queue.Consumer{Tag: tag, Session: s}), 10, queue.Unlimited, false)
@@ -101,7 +101,7 @@ func TestStandbyTakesOverFromALateSingleActiveConsumer(t *testing.T) { // CONS-1
 
 func TestLateAckRemovesDueMessagesAndFreesTheirKeys(t *testing.T) { // CONS-12
 	f, s := newFixture(t), queue.NewSession(1, newOutlet())
-	q := f.ruled(func(r *queue.Rules) { r.Patience, r.Deduplication.Header = 1000, "key" })
+	q := f.ruled(func(r *queue.Rules) { r.AckTimeout, r.Deduplication.Header = 1000, "key" })
 	freedBy := func(o queue.Outcome) (keys int) {
 		s.KeysFreedBy(0, true, o, func(*queue.Queue, segment.LSN) { keys++ })
 		return keys

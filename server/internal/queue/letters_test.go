@@ -98,7 +98,7 @@ func (f *fixture) carry(q *queue.Queue) (lsns []segment.LSN) {
 		}
 		for i := range deaths {
 			lsns = append(lsns, deaths[i].LSN)
-			deaths[i].Bury()
+			deaths[i].Finish()
 		}
 		f.dispatch()
 	}
@@ -205,7 +205,7 @@ func TestRefusedLettersNeedLittleMemoryAndAllHaveTheirTurn(t *testing.T) {
 	f := newFixture(t)
 	q := f.durable()
 	r := queue.NoRules
-	r.DeadLetters, r.LettersSurely = true, true
+	r.DeadLetters, r.LettersAtLeastOnce = true, true
 	q.SetRules(r, f.now)
 	f.fill(q, n, func(int) int64 { return 1000 })
 	f.now += 2000

@@ -24,7 +24,7 @@ type Overdue struct {
 	Session  *Session
 	Consumer *Consumer
 	Tag      Tag
-	Patience int64 // that was at an end, in milliseconds
+	Timeout  int64 // that was at an end, in milliseconds
 }
 
 // Late reports whether the consumer has yet to settle deliveries that have timed out.
@@ -39,8 +39,8 @@ func (a *Agenda) watch(patience int64) {
 	}
 }
 
-// NextLook is when Look should be called, in milliseconds; 0 is never.
-func (a *Agenda) NextLook() int64 { return a.look }
+// NextTimeoutCheck is when Look should be called, in milliseconds; 0 is never.
+func (a *Agenda) NextTimeoutCheck() int64 { return a.look }
 
 // TakeSooner reports whether the time of the next look has come nearer since the last call.
 func (a *Agenda) TakeSooner() bool {
@@ -52,9 +52,9 @@ func (a *Agenda) TakeSooner() bool {
 // takenBackAtOnce is how many deliveries a Look goes through to take them back: a consumer without a limit may hold millions.
 const takenBackAtOnce = 16 << 10
 
-// Look finds what is overdue among what the channels hold, which must be all channels, and the time of the
+// CheckTimeouts finds what is overdue among what the channels hold, which must be all channels, and the time of the
 // next look. That is at once when there is more to be taken back than should be done while others wait.
-func (a *Agenda) Look(now int64, channels iter.Seq[*Session], late func(Overdue)) {
+func (a *Agenda) CheckTimeouts(now int64, channels iter.Seq[*Session], late func(Overdue)) {
 	next, most := now+a.patience, takenBackAtOnce
 	for s := range channels {
 		next = min(next, s.look(now, a.patience, late, &most))
@@ -127,19 +127,19 @@ func (s *Session) checkTimeout(u *unsettled, now int64, late func(Overdue), most
 		return u.since + patience
 	case u.consumer.UsesCredit():
 		*most--
-		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Patience: patience})
+		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Timeout: patience})
 		s.held.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum && u.consumer == nil: // by basic.get
 		s.held.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum:
 		if u.consumer.queue != nil {
-			late(Overdue{Session: s, Consumer: u.consumer, Patience: patience})
+			late(Overdue{Session: s, Consumer: u.consumer, Timeout: patience})
 			u.consumer.Cancel()
 		}
 		s.held.late, s.held.lateTo = u.consumer, 0
 	default:
 		s.doomed = true // said once: the channel is closed by its connection, in its own time
-		late(Overdue{Session: s, Patience: patience})
+		late(Overdue{Session: s, Timeout: patience})
 	}
 	return math.MaxInt64
 }
@@ -175,8 +175,8 @@ func (p *packed) patience() (least int64) {
 
 // patience is how long a delivery that is outstanding may be unsettled, in milliseconds; 0 and less is for ever.
 func (u *unsettled) patience() int64 {
-	if u.consumer != nil && u.consumer.Patience != 0 {
-		return u.consumer.Patience
+	if u.consumer != nil && u.consumer.AckTimeout != 0 {
+		return u.consumer.AckTimeout
 	}
-	return u.queue.rules.Patience
+	return u.queue.rules.AckTimeout
 }

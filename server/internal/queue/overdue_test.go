@@ -12,16 +12,16 @@ import (
 // look looks for what is overdue at the time when it should be looked for, and says what it found.
 func (f *fixture) look(channels ...*queue.Session) string {
 	f.Helper()
-	at := f.agenda.NextLook()
+	at := f.agenda.NextTimeoutCheck()
 	if at == 0 {
 		return "never"
 	}
 	f.now = max(f.now, at)
 	var found []string
-	f.agenda.Look(f.now, slices.Values(channels), func(o queue.Overdue) {
-		word := fmt.Sprintf("channel %d after %d", o.Session.Number, o.Patience)
+	f.agenda.CheckTimeouts(f.now, slices.Values(channels), func(o queue.Overdue) {
+		word := fmt.Sprintf("channel %d after %d", o.Session.Number, o.Timeout)
 		if o.Consumer != nil {
-			word = fmt.Sprintf("%s after %d", o.Consumer.Tag, o.Patience)
+			word = fmt.Sprintf("%s after %d", o.Consumer.Tag, o.Timeout)
 		}
 		found = append(found, word)
 	})
@@ -32,7 +32,7 @@ func (f *fixture) look(channels ...*queue.Session) string {
 // patient gives a queue how long it waits.
 func (f *fixture) patient(q *queue.Queue, patience int64) *queue.Queue {
 	r := q.Rules()
-	r.Patience = patience
+	r.AckTimeout = patience
 	q.SetRules(r, f.now)
 	return q
 }
@@ -98,7 +98,7 @@ func TestPatienceOfAConsumerGoesBeforeItsQueues(t *testing.T) { // CONS-05
 		f, out := newFixture(t), newOutlet()
 		q := f.patient(f.transient(), 1000)
 		s := queue.NewSession(1, out)
-		f.consume(q, queue.Consumer{Tag: "c", Session: s, ConsumerRules: queue.ConsumerRules{Patience: patience}})
+		f.consume(q, queue.Consumer{Tag: "c", Session: s, ConsumerRules: queue.ConsumerRules{AckTimeout: patience}})
 		f.push(q, 1)
 		got := ""
 		for range 20 {
@@ -113,7 +113,7 @@ func TestConsumerOfAQuorumQueueLosesWhatIsOverdue(t *testing.T) { // CONS-12, ch
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
 	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
-	r.CountsReturns, r.Patience = true, 1000
+	r.CountsReturns, r.AckTimeout = true, 1000
 	q.SetRules(r, f.now)
 	slow, s := queue.NewSession(1, out), queue.NewSession(2, out)
 	f.push(q, 3)
@@ -242,7 +242,7 @@ func TestVeryManyOverdueDeliveriesGoBackInTurns(t *testing.T) {
 	q := f.queue(queue.Declaration{Durable: true, Quorum: true})
 	q.Horizon().Raise(openHorizon)
 	r := queue.NoRules
-	r.CountsReturns, r.Patience = true, 1000
+	r.CountsReturns, r.AckTimeout = true, 1000
 	q.SetRules(r, f.now)
 	s := queue.NewSession(1, &sink{})
 	f.push(q, n)
@@ -256,12 +256,12 @@ func TestVeryManyOverdueDeliveriesGoBackInTurns(t *testing.T) {
 	f.now += 1000
 	var ended []string
 	for looks, back := 1, 0; back < n; looks++ {
-		f.agenda.Look(f.now, slices.Values([]*queue.Session{s}), func(o queue.Overdue) { ended = append(ended, o.Consumer.Tag) })
+		f.agenda.CheckTimeouts(f.now, slices.Values([]*queue.Session{s}), func(o queue.Overdue) { ended = append(ended, o.Consumer.Tag) })
 		if more := q.Ready() - back; more > 16<<10 || more == 0 && looks > 20 {
 			t.Fatalf("%d deliveries went back in look %d", more, looks)
 		}
-		if back = q.Ready(); back < n && f.agenda.NextLook() > f.now {
-			t.Fatalf("the next look is in %d ms, when %d of %d are back", f.agenda.NextLook()-f.now, back, n)
+		if back = q.Ready(); back < n && f.agenda.NextTimeoutCheck() > f.now {
+			t.Fatalf("the next look is in %d ms, when %d of %d are back", f.agenda.NextTimeoutCheck()-f.now, back, n)
 		}
 	}
 	want(t, "ended", strings.Join(ended, " "), "a b")

@@ -21,7 +21,7 @@ type Rules struct {
 	DeadLetterExchange, DeadLetterKey string
 	DeadLetterKeySet                  bool
 	// LettersSurely: a dead letter that nobody takes stays until somebody does (DLX-11).
-	LettersSurely bool
+	LettersAtLeastOnce bool
 	// LettersOnDelete: the messages are dead-lettered before the queue is deleted. See [Evacuation].
 	LettersOnDelete bool
 	// DeliveryLimit is how often a delivery may fail; negative is without end (QQ-03).
@@ -41,8 +41,8 @@ type Rules struct {
 	// SyncHoldsExpiry: a message does not expire while a consumer that could take it waits for its sync. A TTL of 0 then works as it does
 	// without AfterSync (TTL-04).
 	SyncHoldsExpiry bool
-	// Patience is how long a delivery may be unsettled, in milliseconds; 0 is for ever (CONS-12).
-	Patience int64
+	// AckTimeout is how long a delivery may be unsettled, in milliseconds; 0 is for ever (CONS-12).
+	AckTimeout int64
 	// RetryFailed and RetryReturned: messages that come back after a failure, or else, wait before they are
 	// ready again: RetryMin times how often they came back, at most RetryMax if that is not 0; in milliseconds
 	// (QQ-07). RetryMin is at most ten years.

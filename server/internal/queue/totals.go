@@ -153,7 +153,7 @@ func (st *Stats) countDead(cause Cause) {
 	st.changing()
 	fate := Dropped
 	switch {
-	case st.q.rules.DeadLetters && st.q.rules.LettersSurely:
+	case st.q.rules.DeadLetters && st.q.rules.LettersAtLeastOnce:
 		fate = SentSurely
 	case st.q.rules.DeadLetters:
 		fate = SentOnce

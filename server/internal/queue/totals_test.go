@@ -12,7 +12,7 @@ func TestDeathsAreCountedByCauseAndFate(t *testing.T) {
 	for fate, change := range []func(*queue.Rules){
 		queue.Dropped:    func(*queue.Rules) {},
 		queue.SentOnce:   func(r *queue.Rules) { r.DeadLetters = true },
-		queue.SentSurely: func(r *queue.Rules) { r.DeadLetters, r.LettersSurely = true, true },
+		queue.SentSurely: func(r *queue.Rules) { r.DeadLetters, r.LettersAtLeastOnce = true, true },
 	} {
 		q, s := f.durable(), queue.NewSession(1, &sink{})
 		r := queue.NoRules

@@ -99,7 +99,7 @@ type Held struct {
 	Queue    *Queue
 	Consumer *Consumer // nil: by basic.get
 	Since    int64     // ms
-	Patience int64     // how long it may be held, in ms; 0 or less is for ever
+	Timeout  int64     // how long it may be held, in ms; 0 or less is for ever
 }
 
 // Oldest returns the delivery that the channel has held for longest, if it holds any. The state lock is held.
@@ -119,5 +119,5 @@ func (s *Session) Oldest() (h Held, ok bool) {
 }
 
 func heldSince(u *unsettled) Held {
-	return Held{Queue: u.queue, Consumer: u.consumer, Since: u.since, Patience: u.patience()}
+	return Held{Queue: u.queue, Consumer: u.consumer, Since: u.since, Timeout: u.patience()}
 }

@@ -116,7 +116,7 @@ func (m *workModel) publish() string {
 	m.jobs, m.keys[j.lsn] = append(m.jobs, j), j.key
 	push := func(q *queue.Queue) { q.PushKeyed(message, j.key) }
 	if m.rand.IntN(8) == 0 { // as after a change of policy
-		push = func(q *queue.Queue) { q.Push(message); q.GoOn() }
+		push = func(q *queue.Queue) { q.Push(message); q.Schedule() }
 	}
 	push(m.q)
 	m.log = append(m.log, push)

@@ -86,7 +86,7 @@ func (h *Host) rulesOf(d *queue.Declaration) queue.Rules {
 		r.AfterSync, r.SyncHoldsExpiry = true, true
 	}
 	if !settings.ConsumerTimeout.OK && settings.Type != policy.Stream {
-		r.Patience = max(0, h.of.cfg.ConsumerTimeout.Milliseconds())
+		r.AckTimeout = max(0, h.of.cfg.ConsumerTimeout.Milliseconds())
 	}
 	return r
 }
@@ -142,7 +142,7 @@ func rules(s *policy.Settings) queue.Rules {
 	r.SingleActive = s.SingleActiveConsumer
 	r.AfterSync = s.DeliverAfterSync
 	r.MinPriority, r.MaxPriority = s.MinPriority, s.MaxPriority
-	r.Patience = s.ConsumerTimeout.Value.Milliseconds()
+	r.AckTimeout = s.ConsumerTimeout.Value.Milliseconds()
 	if s.Type == policy.Stream {
 		r.MaxAge, r.SegmentBytes = s.MaxAge.Value.Milliseconds(), defaultSegmentBytes
 		if s.MaxSegmentBytes.OK {
@@ -158,7 +158,7 @@ func rules(s *policy.Settings) queue.Rules {
 	if s.Type == policy.Quorum {
 		r.MaxPriority = quorumMaxPriority
 		// DLX-11; a queue that gives up its oldest cannot insist.
-		r.LettersSurely = s.DeadLetterStrategy.Value == policy.AtLeastOnce && r.Rejects
+		r.LettersAtLeastOnce = s.DeadLetterStrategy.Value == policy.AtLeastOnce && r.Rejects
 	}
 	setRetries(&r, s)
 	if r.Groups, r.KeyHeader = s.MessageGroups.Value, s.LastValueKey.Value; r.Groups {

@@ -99,7 +99,7 @@ func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 func (h *Host) lockSettled(q *queue.Queue) {
 	h.LockQueues()
 	for q.Busy() && !h.of.stopping() {
-		q.GoOn()
+		q.Schedule()
 		h.UnlockAndDispatch()
 		h.LockQueues()
 	}

@@ -263,7 +263,7 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 	}
 	// The queue may be a quorum queue that was imported. MQTT repeats a message however often the connection is lost.
 	consumer := &queue.Consumer{Tag: tag, Session: c.channel.Session, NoAck: noAck, NeverFails: true}
-	consumer.Patience = -1 // no ack timeout: only a reconnect redelivers a message
+	consumer.AckTimeout = -1 // no ack timeout: only a reconnect redelivers a message
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
 	}
