@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server"
 )
 
@@ -21,7 +22,8 @@ type node struct {
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	n.running = start(t, n.cfg)
-	n.ask.API = "http://" + n.HTTPAddr().String()
+	n.ask.HTTP = n.HTTPAddr().String()
+	n.ask.API = "http://" + n.ask.HTTP
 }
 
 // probe returns a check of a probe's status.
@@ -52,8 +54,8 @@ func newNodes(t *testing.T, cfg server.Config) (all nodes) {
 	cfg.Cluster = server.ClusterConfig{SecretFile: brokertest.NewSecretFile(t), ElectionTimeout: time.Second}
 	for i, name := range []string{"a", "b", "c"} {
 		cfg.Data, cfg.Cluster.NodeName, cfg.Logger = t.TempDir(), name, log.logger().With("at", name)
-		ask := &brokertest.Node{Name: fmt.Sprint("127.0.0.", i+1), Dir: cfg.Data}
-		all, peers = append(all, &node{cfg: cfg, ask: ask}), append(peers, name+"="+ask.FreeAddress(t))
+		ask := &brokertest.Node{Node: &proc.Node{Name: fmt.Sprint("127.0.0.", i+1), Dir: cfg.Data}}
+		all, peers = append(all, &node{cfg: cfg, ask: ask}), append(peers, name+"="+brokertest.FreeAddress(t, ask.Name))
 	}
 	for _, n := range all {
 		n.cfg.Cluster.Peers = strings.Join(peers, ",")

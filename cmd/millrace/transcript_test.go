@@ -19,6 +19,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 var withRabbitMQ = flag.Bool("compat", false, "also run the transcripts that need RabbitMQ, which may take a minute to start")
@@ -59,11 +60,11 @@ func TestTranscripts(t *testing.T) {
 			if name != "rabbitmq" {
 				return false, fmt.Errorf("unknown condition %s", name)
 			}
-			return *withRabbitMQ && brokertest.RabbitMQHome() != "", nil
+			return *withRabbitMQ && proc.RabbitMQHome() != "", nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {
-				ts.Setenv("URL", brokertest.StartRabbitMQ(t, brokertest.RabbitMQHome()).URL)
+				ts.Setenv("URL", brokertest.StartRabbitMQ(t, proc.RabbitMQHome()).URL)
 			},
 			"exits":   exits,
 			"until":   until,

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -47,14 +46,7 @@ func TestTheLoginServiceOfTheManualWorks(t *testing.T) {
 	needsProgram(t, "python3")
 	port := fmt.Sprint(brokertest.FreePort(t))
 	service := exec.Command("python3", "-c", strings.Replace(exampleIn(t, loginsPage, "python"), "8000", port, 1))
-	service.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := service.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = service.Process.Kill()
-		_ = service.Wait()
-	})
+	brokertest.StartProcess(t, service)
 	b := brokertest.Start(t, t.TempDir(), "--auth", "internal,http", "--auth-http-user", "http://127.0.0.1:"+port+"/auth/user", "--auth-http-method", "post")
 	var conn *amqp.Connection
 	brokertest.Eventually(t, "the login service", func() (up bool) {

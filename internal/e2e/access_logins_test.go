@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // questions is a login service that allows everything and records the requests.
@@ -85,7 +86,7 @@ func loginsCompared(t *testing.T, i *issuer, ours, theirs *questions) (b, r *bro
 	t.Helper()
 	b = brokertest.Start(t, t.TempDir(), "--auth", "internal,oauth2,http", "--auth-http-user", ours.URL+"/auth/user", "--auth-http-method", "post",
 		"--auth-oauth2-resource", "mq", "--auth-oauth2-keys", i.file)
-	home := brokertest.RabbitMQHome()
+	home := proc.RabbitMQHome()
 	if home == "" || testing.Short() {
 		return b, nil
 	}

@@ -16,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // listenTo binds a queue to a built-in exchange and returns its deliveries.
@@ -232,7 +233,7 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("%q is listed as a difference, and is none", d.theirs)
 		}
 	}
-	home := brokertest.RabbitMQ4Home()
+	home := proc.RabbitMQ4Home()
 	if home == "" || testing.Short() {
 		t.Skip("the record is not compared: RabbitMQ 4 is not installed")
 	}

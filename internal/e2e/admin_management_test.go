@@ -19,6 +19,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // managementStep is an API operation used by operator tools, with its visible
@@ -292,7 +293,7 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := brokertest.RabbitMQ4Home()
+	home := proc.RabbitMQ4Home()
 	if home == "" {
 		t.Skip("not compared: RabbitMQ 4 is not installed")
 	}

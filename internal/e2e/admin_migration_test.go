@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -174,8 +175,8 @@ func resumeDevice(t *testing.T, address string) (*mqttPeer, bool) {
 
 func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 	brokertest.NeedsProcess(t)
-	home := brokertest.RabbitMQHome()
-	if home == "" || strings.HasPrefix(brokertest.RabbitMQVersion(home), "3.") {
+	home := proc.RabbitMQHome()
+	if home == "" || strings.HasPrefix(proc.RabbitMQVersion(home), "3.") {
 		t.Skip("RabbitMQ 4 is not installed")
 	}
 	address := loopbackAddress(t)

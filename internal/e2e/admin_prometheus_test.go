@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -25,8 +24,7 @@ const monitoringFolder = "../../docs/monitoring"
 // prometheus is a Prometheus server started by the test. It scrapes the brokers
 // every second.
 type prometheus struct {
-	api    string
-	output brokertest.LockedBuffer
+	api string
 }
 
 // needsPrometheus skips the test if program is not installed. Debian ships it
@@ -64,18 +62,7 @@ func startPrometheus(t *testing.T, targets ...string) *prometheus {
 	p.api = "http://" + address + "/api/v1/"
 	cmd := exec.Command(path, "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"),
 		"--web.listen-address", address, "--log.level", "warn")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	cmd.Stdout, cmd.Stderr = &p.output, &p.output
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("prometheus: %s", p.output.String())
-		}
-	})
+	brokertest.StartProcess(t, cmd)
 	brokertest.Eventually(t, "Prometheus", func() bool { _, err := p.query("1"); return err == nil })
 	return p
 }

@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // These files hold what RabbitMQ 4.2 returns after useForQueries. The -update flag records them again.
@@ -283,7 +284,7 @@ func TestQueriesAndMetricsAreThoseOfRabbitMQ(t *testing.T) {
 }
 
 func checkRecordsOnRabbitMQ(t *testing.T) {
-	home := brokertest.RabbitMQ4Home()
+	home := proc.RabbitMQ4Home()
 	if home == "" || testing.Short() {
 		t.Skip("the records are not checked: RabbitMQ 4 is not installed")
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // ctlCommands are the commands that scripts use, in dependency order. Scripts
@@ -111,7 +112,7 @@ func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	if got := seen(exec.Command(brokertest.Binary(t), "rabbitmqctl", "--data", t.TempDir(), "status")); got != "\nexit code 69" {
 		t.Errorf("without a broker: %s", got)
 	}
-	home := brokertest.RabbitMQHome()
+	home := proc.RabbitMQHome()
 	if home == "" || testing.Short() {
 		t.Skip("not compared: rabbitmq-server is not installed")
 	}

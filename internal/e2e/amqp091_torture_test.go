@@ -196,7 +196,7 @@ type resources struct {
 
 func resourcesOf(t testing.TB, b *brokertest.Broker) resources {
 	t.Helper()
-	folder := fmt.Sprintf("/proc/%d/", b.Cmd.Process.Pid)
+	folder := fmt.Sprintf("/proc/%d/", b.PID())
 	status, err := os.ReadFile(folder + "status")
 	files, filesErr := os.ReadDir(folder + "fd")
 	if err := errors.Join(err, filesErr); err != nil {

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 var (
@@ -32,17 +32,16 @@ func TestBrokersAreCompared(t *testing.T) {
 	cert, key := authority.ServerFiles(t)
 	args = append(args, "--tls-ca", authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw))
 	needsAMQP1 := *benchSuite == "amqp1"
-	if needsAMQP1 && brokertest.RabbitMQ4Home() == "" {
+	if needsAMQP1 && proc.RabbitMQ4Home() == "" {
 		fmt.Fprintln(t.Output(), "RabbitMQ 4 is not installed (see CONTRIBUTING.md), and is not measured")
-	} else if home := brokertest.RabbitMQHome(); home == "" {
+	} else if home := proc.RabbitMQHome(); home == "" {
 		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see CONTRIBUTING.md), and is not measured")
 	} else {
 		tlsPort := brokertest.FreePort(t)
 		r := brokertest.StartRabbitMQWith(t, home, fmt.Sprintf(
 			"listeners.ssl.1 = 127.0.0.1:%d\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n",
 			tlsPort, cert, key))
-		awaitPort(t, tlsPort)
-		args = append(args, againstFlags(&r.OtherBroker, "rabbitmq", tlsPort)...)
+		args = append(args, againstFlags(t, "rabbitmq", r.URL, tlsPort, r.EPMD, r.Nodes[0].Process)...)
 	}
 	if needsAMQP1 {
 		fmt.Fprintln(t.Output(), "LavinMQ does not speak AMQP 1.0, and is not measured")
@@ -50,9 +49,8 @@ func TestBrokersAreCompared(t *testing.T) {
 		fmt.Fprintln(t.Output(), "lavinmq is not on the PATH, and is not measured")
 	} else {
 		tlsPort := brokertest.FreePort(t)
-		r := startLavinMQ(t, fmt.Sprint("--amqps-port=", tlsPort), "--cert", cert, "--key", key, "--mqtts-port=-1")
-		awaitPort(t, tlsPort)
-		args = append(args, againstFlags(r, "lavinmq", tlsPort)...)
+		url, p := startLavinMQ(t, fmt.Sprint("--amqps-port=", tlsPort), "--cert", cert, "--key", key, "--mqtts-port=-1")
+		args = append(args, againstFlags(t, "lavinmq", url, tlsPort, p)...)
 	}
 	cmd := exec.Command(brokertest.Binary(t), append(args, flag.Args()...)...)
 	cmd.Dir = filepath.Join("..", "..")
@@ -63,41 +61,40 @@ func TestBrokersAreCompared(t *testing.T) {
 	}
 }
 
-// awaitPort waits until a port on loopback accepts connections.
-func awaitPort(t *testing.T, port int) {
+// againstFlags waits for a broker's TLS port, and returns the flags that make `millrace bench run` measure that broker.
+func againstFlags(t *testing.T, name, url string, tlsPort int, processes ...*proc.Process) []string {
 	t.Helper()
-	brokertest.Eventually(t, fmt.Sprint("a listener on port ", port), func() bool {
-		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-		return err == nil && conn.Close() == nil
-	})
-}
-
-// againstFlags returns the flags that make `millrace bench run` measure this
-// broker.
-func againstFlags(r *brokertest.OtherBroker, name string, tlsPort int) []string {
-	value := fmt.Sprintf("%s=%s,tls=127.0.0.1:%d", name, r.URL, tlsPort)
-	for _, pid := range r.PIDs {
-		value += fmt.Sprintf(",pid=%d", pid)
+	address := fmt.Sprint("127.0.0.1:", tlsPort)
+	if err := processes[len(processes)-1].AwaitPort(t.Context(), address); err != nil {
+		t.Fatal(err)
+	}
+	value := fmt.Sprintf("%s=%s,tls=%s", name, url, address)
+	for _, p := range processes {
+		value += fmt.Sprintf(",pid=%d", p.PID())
 	}
 	return []string{"--against", value}
 }
 
 // startLavinMQ starts LavinMQ on loopback with its defaults and an empty
 // folder, and waits until it responds.
-func startLavinMQ(t testing.TB, flags ...string) *brokertest.OtherBroker {
+func startLavinMQ(t testing.TB, flags ...string) (url string, p *proc.Process) {
 	t.Helper()
 	port := brokertest.FreePort(t)
-	r := &brokertest.OtherBroker{Dir: t.TempDir(), URL: fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)}
+	dir, address := t.TempDir(), fmt.Sprint("127.0.0.1:", port)
 	config := ""
 	if *benchSuite == "apps" { // without it, their rates would only show a delayed TCP ack
 		config = "[main]\ntcp_nodelay = true\n"
 	}
-	r.Write(t, "lavinmq.ini", config) // overrides the system configuration
-	r.Ended = r.Start(t, "lavinmq", append(flags, "--config=lavinmq.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
+	if err := os.WriteFile(filepath.Join(dir, "lavinmq.ini"), []byte(config), 0o600); err != nil { // overrides the system configuration
+		t.Fatal(err)
+	}
+	cmd := exec.Command("lavinmq", append(flags, "--config=lavinmq.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
 		fmt.Sprint("--amqp-port=", port), fmt.Sprint("--http-port=", brokertest.FreePort(t)), fmt.Sprint("--mqtt-port=", brokertest.FreePort(t)),
 		fmt.Sprint("--metrics-http-port=", brokertest.FreePort(t)))...)
-	if err := r.AwaitReady(port); err != nil {
-		t.Fatalf("LavinMQ: %v\n%s", err, &r.Output)
+	cmd.Dir = dir
+	p = brokertest.StartProcess(t, cmd)
+	if err := p.AwaitAMQP(t.Context(), address); err != nil {
+		t.Fatalf("LavinMQ: %v", err)
 	}
-	return r
+	return "amqp://guest:guest@" + address + "/", p
 }

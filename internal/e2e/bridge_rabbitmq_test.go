@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 var (
@@ -20,10 +21,10 @@ type brokerPair struct {
 
 func needsRabbitMQ4(t *testing.T) (home string) {
 	t.Helper()
-	if home = brokertest.RabbitMQ4Home(); home == "" {
+	if home = proc.RabbitMQ4Home(); home == "" {
 		t.Fatal("RabbitMQ 4 is not on the PATH; CONTRIBUTING.md says how to install it")
 	}
-	t.Log("RabbitMQ", brokertest.RabbitMQVersion(home))
+	t.Log("RabbitMQ", proc.RabbitMQVersion(home))
 	return home
 }
 

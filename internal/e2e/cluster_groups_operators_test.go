@@ -17,19 +17,14 @@ func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
 	}
 	voters := make([][]string, 3)
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "three groups with three voters", func() bool {
-		var status struct {
-			Groups []struct {
-				MayFail int `json:"may_fail"`
-				Members []struct{ Name, Role string }
-			}
-		}
-		if c.Nodes[0].Request(http.MethodGet, "/api/cluster", nil, &status) != nil || len(status.Groups) != len(voters) {
+		status, err := c.Nodes[0].TryStatus()
+		if err != nil || len(status.Groups) != len(voters) {
 			return false
 		}
 		for i, g := range status.Groups {
 			voters[i] = nil
 			for _, m := range g.Members {
-				if m.Role == "leader" || m.Role == "follower" {
+				if m.Votes() {
 					voters[i] = append(voters[i], m.Name)
 				}
 			}

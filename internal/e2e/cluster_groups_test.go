@@ -13,6 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -95,7 +96,7 @@ func wantOwnMessage(t *testing.T, n *brokertest.Node, vhost string) {
 }
 
 // awaitEvenSpread waits until each group has three voters among the active nodes, and each of those has its share of voters and leaders.
-func awaitEvenSpread(t *testing.T, cluster *brokertest.Cluster, count int) (groups []brokertest.GroupStatus) {
+func awaitEvenSpread(t *testing.T, cluster *brokertest.Cluster, count int) (groups []api.GroupStatus) {
 	t.Helper()
 	defer func() {
 		if t.Failed() {
@@ -118,13 +119,13 @@ func awaitEvenSpread(t *testing.T, cluster *brokertest.Cluster, count int) (grou
 				}
 			}
 		}
-		settled := !slices.ContainsFunc(groups, func(g brokertest.GroupStatus) bool { return len(votersOf(g)) != 3 || g.Leader != g.Preferred })
+		settled := !slices.ContainsFunc(groups, func(g api.GroupStatus) bool { return len(votersOf(g)) != 3 || g.Leader != g.Preferred })
 		return settled && total == 3*count && slices.Max(votes)-slices.Min(votes) <= 1 && slices.Max(leads)-slices.Min(leads) <= 1
 	})
 	return groups
 }
 
-func votersOf(g brokertest.GroupStatus) (names []string) {
+func votersOf(g api.GroupStatus) (names []string) {
 	for _, m := range g.Members {
 		if m.Role == "leader" || m.Role == "follower" {
 			names = append(names, m.Name)

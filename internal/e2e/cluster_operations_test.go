@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -130,7 +131,7 @@ func TestClusterFormsOnlyOnceItsNodesAgree(t *testing.T) {
 	wantUnformed()
 
 	t.Log("another list of peers")
-	c.SecretFile, c.Peers = a.SecretFile, a.Peers+",fourth="+c.FreeAddress(t)
+	c.SecretFile, c.Peers = a.SecretFile, a.Peers+",fourth="+brokertest.FreeAddress(t, c.Name)
 	c.Launch(t)
 	untilPrinted(t, a, "cluster status", 1, "fourth")
 	untilPrinted(t, c, "cluster status", 1, "the peer lists differ")
@@ -282,7 +283,7 @@ func TestClusterRotatesItsSecretAndRemovesANode(t *testing.T) {
 		brokertest.Run(t, "cluster", "transfer", b.Name, "--data", c.Dir)
 		brokertest.Run(t, "cluster", "remove", c.Name, "--data", a.Dir)
 		status := a.Status(t)
-		return status.Leader != "" && !slices.ContainsFunc(status.Members, func(m brokertest.MemberStatus) bool { return m.Name == c.Name && m.ID != "" })
+		return status.Leader != "" && !slices.ContainsFunc(status.Members, func(m api.MemberStatus) bool { return m.Name == c.Name && m.ID != "" })
 	})
 	wantNodeRefused(t, c, "removed")
 	c.Launch(t)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // difference describes scenarios in which Millrace deliberately differs from
@@ -38,7 +38,7 @@ func (o occurrence) String() string {
 }
 
 // isRabbitMQ3 reports whether the RabbitMQ installed in home is older than 4.0.
-func isRabbitMQ3(home string) bool { return strings.HasPrefix(brokertest.RabbitMQVersion(home), "3.") }
+func isRabbitMQ3(home string) bool { return strings.HasPrefix(proc.RabbitMQVersion(home), "3.") }
 
 // differencesFrom returns the differences from the RabbitMQ installed in home.
 func differencesFrom(home string) []difference {

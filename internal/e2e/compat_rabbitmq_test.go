@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 var (
@@ -33,7 +34,7 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	if !*compat {
 		t.Skip("make compat runs it")
 	}
-	home := brokertest.RabbitMQHome()
+	home := proc.RabbitMQHome()
 	if home == "" {
 		t.Skip("rabbitmq-server is not installed; see CONTRIBUTING.md")
 	}
@@ -56,9 +57,9 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 		t.Run("exchange federation", func(t *testing.T) { testFederation(t, r) })
 	}
 	t.Logf("RabbitMQ %s: %d scenarios are the same, %d differ, %d do not apply",
-		brokertest.RabbitMQVersion(home), results.passed, len(results.failures), results.skipped)
+		proc.RabbitMQVersion(home), results.passed, len(results.failures), results.skipped)
 	if t.Failed() {
-		t.Logf("output of RabbitMQ:\n%s", &r.Output)
+		t.Logf("output of RabbitMQ:\n%s", &r.Nodes[0].Output)
 	}
 }
 

@@ -1,19 +1,18 @@
 package e2e_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // failFrom makes a system call of the running broker fail from now on, as on a
@@ -24,25 +23,15 @@ func failFrom(t *testing.T, b *brokertest.Broker, call string) {
 	if err != nil {
 		t.Skip("strace, which injects the errors, is not installed")
 	}
-	cmd := exec.Command(path, "-f", "-o", "/dev/null", "-e", "trace="+call, "-e", "inject="+call+":error=EIO", "-p", fmt.Sprint(b.Cmd.Process.Pid))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	said, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	cmd := exec.Command(path, "-f", "-o", "/dev/null", "-e", "trace="+call, "-e", "inject="+call+":error=EIO", "-p", fmt.Sprint(b.PID()))
 	attached := make(chan string, 1)
-	go func() {
-		for scanner := bufio.NewScanner(said); scanner.Scan(); {
-			select {
-			case attached <- scanner.Text():
-			default:
-			}
+	cmd.Stderr = proc.EachLine(func(line string) {
+		select {
+		case attached <- line:
+		default:
 		}
-	}()
+	})
+	brokertest.StartProcess(t, cmd)
 	// The first line covers all existing threads; new threads are attached as
 	// they start.
 	if line := brokertest.Await(t, "strace", attached).Value; !strings.Contains(line, "attached") {

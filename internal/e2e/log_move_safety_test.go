@@ -124,8 +124,7 @@ func TestAKilledMoveCountsNoDeliveries(t *testing.T) {
 	old.WantReady("q", 5)
 	moving := startMove(t, "q", "--from-url", from.URL, "--to-url", blocked.URL)
 	old.WantReady("q", 0)
-	_ = moving.cmd.Process.Kill()
-	_ = moving.cmd.Wait()
+	moving.Kill()
 	brokertest.Eventually(t, "unacked messages return", func() bool { return old.Ready("q") >= 4 })
 	for _, d := range taken(old.Chan, "q") {
 		if d.Redelivered || len(d.Headers) > 0 {

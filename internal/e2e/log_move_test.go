@@ -6,12 +6,13 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	direct "github.com/millrace-mq/millrace/server/client"
 )
@@ -108,9 +109,8 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 
 // follower is a running 'millrace move --follow'.
 type follower struct {
-	t      testing.TB
-	cmd    *exec.Cmd
-	output bytes.Buffer
+	t testing.TB
+	*proc.Process
 }
 
 func startMove(t testing.TB, args ...string) *follower {
@@ -120,28 +120,14 @@ func startMove(t testing.TB, args ...string) *follower {
 
 func startFollower(t testing.TB, cmd *exec.Cmd) *follower {
 	t.Helper()
-	f := &follower{t: t, cmd: cmd}
-	cmd.Stdout, cmd.Stderr = &f.output, &f.output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if cmd.ProcessState == nil { // the test has failed
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-			t.Logf("move said:\n%s", &f.output)
-		}
-	})
-	return f
+	return &follower{t, brokertest.StartProcess(t, cmd)}
 }
 
 // stop interrupts the command, expects a clean exit, and returns its output.
 func (f *follower) stop() string {
 	f.t.Helper()
-	_ = f.cmd.Process.Signal(syscall.SIGTERM)
-	if err := f.cmd.Wait(); err != nil {
-		f.t.Errorf("move: %v\n%s", err, &f.output)
+	if code := f.Stop(3 * time.Minute); code != 0 {
+		f.t.Errorf("move: exit code %d", code)
 	}
-	return f.output.String()
+	return f.Output.String()
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	direct "github.com/millrace-mq/millrace/server/client"
 )
@@ -247,7 +248,7 @@ func TestMessagesComeThroughAnArchiveAsTheyAre(t *testing.T) {
 		wantSame(t, other.URL, want)
 	})
 	t.Run("replayed to RabbitMQ", func(t *testing.T) {
-		home := brokertest.RabbitMQHome()
+		home := proc.RabbitMQHome()
 		if home == "" {
 			t.Skip("rabbitmq-server is not installed; see CONTRIBUTING.md")
 		}

@@ -25,28 +25,18 @@ func findMosquitto(t *testing.T) string {
 // runMosquitto starts Mosquitto with a configuration file. stop sends it a signal and waits for it to exit; the end of the test kills it.
 func runMosquitto(t *testing.T, program, conf string) (stop func(syscall.Signal)) {
 	t.Helper()
-	var log brokertest.LockedBuffer
-	cmd := exec.Command(program, "-c", conf)
-	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stop = func(signal syscall.Signal) {
-		_ = cmd.Process.Signal(signal)
-		_ = cmd.Wait()
-	}
-	t.Cleanup(func() {
-		if stop(syscall.SIGKILL); t.Failed() {
-			t.Logf("Mosquitto's log:\n%.4000s", log.String())
-		}
-	})
+	p := brokertest.StartProcess(t, exec.Command(program, "-c", conf))
+	log := &p.Output
 	brokertest.Eventually(t, "the start of Mosquitto", func() bool {
 		if strings.Contains(log.String(), "Error") {
 			t.Fatal(log.String())
 		}
 		return strings.Contains(log.String(), " running")
 	})
-	return stop
+	return func(signal syscall.Signal) {
+		p.Signal(signal)
+		<-p.Exited
+	}
 }
 
 // bridgeKind is one combination of a bridge's options.

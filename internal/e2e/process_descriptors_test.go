@@ -42,7 +42,7 @@ func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 	brokertest.Eventually(t, "a broker that accepts no more", func() bool { return strings.Contains(b.Stderr.String(), "not accepting connections") })
 	for range 10 {
 		c.SendConfirmed("", q, brokertest.Persistent(strings.Repeat("x", 1<<20))) // each needs another file
-		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Cmd.Process.Pid))
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.PID()))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -118,25 +117,15 @@ func TestWhoReadsStdoutHoldsNothingUp(t *testing.T) {
 	}
 	defer b.Close()
 	cmd := exec.Command(brokertest.Binary(t), "serve", "--data", t.TempDir(), "--listen", port)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Stdout, cmd.Stderr = b, b
-	if err := cmd.Start(); err != nil {
+	served := &brokertest.Broker{URL: "amqp://guest:guest@" + port + "/", Process: brokertest.StartProcess(t, cmd)}
+	defer time.AfterFunc(brokertest.Timeout, served.Kill).Stop()
+	if err := served.AwaitPort(t.Context(), port); err != nil {
 		t.Fatal(err)
 	}
-	timer := time.AfterFunc(brokertest.Timeout, func() { _ = cmd.Process.Kill() })
-	defer timer.Stop()
-	served := &brokertest.Broker{URL: "amqp://guest:guest@" + port + "/"}
-	brokertest.Eventually(t, "a broker that listens", func() bool {
-		conn, err := net.Dial("tcp", port)
-		if err == nil {
-			conn.Close()
-		}
-		return err == nil
-	})
 	served.Connect(t).Queue("q", brokertest.QueueSpec{})
-	_ = cmd.Process.Signal(syscall.SIGTERM)
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
+	if code := served.Stop(); code != 0 {
+		t.Errorf("exit code %d", code)
 	}
 }
 

@@ -297,7 +297,7 @@ func (r resident) String() string {
 
 func (s *scale) memory() resident {
 	s.t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.broker.Cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.broker.PID()))
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func TestScaleOfInterleavedBacklogs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			m := load.Measurement{Workload: w, Address: address, Meter: coldMeter{contender.NewMeter(s.broker.Cmd.Process.Pid), s.forget}}
+			m := load.Measurement{Workload: w, Address: address, Meter: coldMeter{contender.NewMeter(s.broker.PID()), s.forget}}
 			results, err := m.Run(t.Context())
 			if err != nil || results[0].Failed() || results[0].Broker.DiskRead == nil {
 				t.Fatalf("%v: %+v", err, results)

@@ -1,8 +1,6 @@
 package e2e_test
 
 import (
-	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -18,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -45,23 +44,17 @@ func mosquitto(t *testing.T) *mqttBroker {
 		t.Fatal(err)
 	}
 	b.run = func(...string) {
-		p := &brokertest.Broker{Cmd: exec.Command("mosquitto", "-c", conf), Exited: make(chan struct{})}
-		log, err := p.Cmd.StderrPipe()
-		if err := errors.Join(err, p.Cmd.Start()); err != nil {
-			t.Fatal(err)
-		}
-		for lines := bufio.NewScanner(log); lines.Scan(); {
-			if strings.HasSuffix(lines.Text(), " running") {
-				break
+		cmd, running := exec.Command("mosquitto", "-c", conf), make(chan struct{})
+		cmd.Stderr = proc.EachLine(func(line string) { // no polling, because the start is timed
+			if strings.HasSuffix(line, " running") {
+				close(running)
 			}
+		})
+		b.broker = &brokertest.Broker{Process: brokertest.StartProcess(t, cmd)}
+		select {
+		case <-running:
+		case <-b.broker.Exited:
 		}
-		go func() {
-			_, _ = io.Copy(io.Discard, log)
-			_ = p.Cmd.Wait()
-			close(p.Exited)
-		}()
-		t.Cleanup(p.Kill)
-		b.broker = p
 	}
 	return b
 }
@@ -186,7 +179,7 @@ func TestScaleOfMQTTMessages(t *testing.T) {
 		}
 		sideBySide(t, func(b *mqttBroker) []float64 {
 			b.run("--sync", w.sync)
-			r := b.bench("--protocol mqtt --url mqtt://%s --server-pid %d --size 100 --messages %d %s", b.address, b.broker.Cmd.Process.Pid, scaled(w.messages), w.flags)
+			r := b.bench("--protocol mqtt --url mqtt://%s --server-pid %d --size 100 --messages %d %s", b.address, b.broker.PID(), scaled(w.messages), w.flags)
 			switch {
 			case b.t.Failed():
 				return nil

@@ -122,7 +122,7 @@ func TestMetricsWakeNobody(t *testing.T) {
 // wakesOf returns how often the broker's threads have slept so far.
 func wakesOf(t *testing.T, b *brokertest.Broker) (n int) {
 	t.Helper()
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.Cmd.Process.Pid))
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.PID()))
 	if err != nil || len(threads) == 0 {
 		t.Fatalf("no threads: %v", err)
 	}

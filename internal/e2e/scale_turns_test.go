@@ -15,7 +15,7 @@ import (
 // s.
 func cpuPerMessage(t *testing.T, b *brokertest.Broker) float64 {
 	t.Helper()
-	out := brokertest.Run(t, "bench", "--workload", "W3", "--duration", "5s", "--url", b.URL, "--server-pid", fmt.Sprint(b.Cmd.Process.Pid), "--json")
+	out := brokertest.Run(t, "bench", "--workload", "W3", "--duration", "5s", "--url", b.URL, "--server-pid", fmt.Sprint(b.PID()), "--json")
 	var report struct {
 		Results []struct {
 			Published float64

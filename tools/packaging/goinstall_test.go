@@ -7,10 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-
-	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
@@ -39,24 +36,9 @@ func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
 		t.Errorf("the broker says %q, and not its commit %s", said, commit[:12])
 	}
 
-	port := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
-	broker := exec.Command(binary, "serve", "--data", filepath.Join(dir, "data"), "--listen", port, "--http", "none")
-	broker.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := broker.Start(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the broker", func() bool {
-		conn, err := amqp.Dial("amqp://guest:guest@" + port + "/")
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err == nil
-	})
-	t.Run("its threads have more timer slack", func(t *testing.T) { wantRelaxedTimers(t, broker.Process.Pid) })
-	_ = broker.Process.Signal(syscall.SIGTERM)
-	if err := broker.Wait(); err != nil {
-		t.Errorf("the broker ends with %v", err)
-	}
+	broker := brokertest.StartWrapped(t, nil, binary, filepath.Join(dir, "data"))
+	broker.Connect(t)
+	t.Run("its threads have more timer slack", func(t *testing.T) { wantRelaxedTimers(t, broker.PID()) })
 }
 
 // wantRelaxedTimers needs a broker that is built without cgo, which those of the race detector are not.

@@ -1,17 +1,14 @@
 package packaging_test
 
 import (
-	"bufio"
 	"debug/elf"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -134,21 +131,8 @@ func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
 	if said := run(t, emulator, binary, "version"); said != "millrace "+version+"\n" {
 		t.Errorf("the broker says %q", said)
 	}
-	serve := exec.Command(emulator, binary, "serve", "--data", filepath.Join(t.TempDir(), "data"), "--listen", "127.0.0.1:0", "--http", "none")
-	serve.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := serve.StdoutPipe()
-	if err == nil {
-		err = serve.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	line, err := bufio.NewReader(out).ReadString('\n')
-	address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line)
-	if err != nil || address == "" {
-		t.Fatalf("the broker says %q, %v", line, err)
-	}
-	conn, err := amqp.Dial("amqp://guest:guest@" + address)
+	broker := brokertest.StartWrapped(t, []string{emulator}, binary, filepath.Join(t.TempDir(), "data"))
+	conn, err := amqp.Dial(broker.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,10 +146,7 @@ func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
 		t.Errorf("got %q, %t: %v", m.Body, ok, errors.Join(declared, published, err))
 	}
 	_ = conn.Close()
-	if err := serve.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := serve.Wait(); err != nil {
-		t.Errorf("the broker did not stop cleanly: %v", err)
+	if code := broker.Stop(); code != 0 {
+		t.Errorf("the broker did not stop cleanly: exit code %d", code)
 	}
 }

@@ -1,8 +1,6 @@
 package brokertest
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -13,12 +11,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // Broker is the broker under test: a `millrace serve` process with its own data folder or, if MILLRACE_TEST_URL is set,
@@ -28,13 +27,11 @@ type Broker struct {
 	Dir       string // data folder; "" for an external broker
 	StartLine string // the line that the process printed to stdout when it was ready
 
-	Cmd    *exec.Cmd
-	Stdout LockedBuffer
-	Stderr LockedBuffer
-	Exited chan struct{} // closed when the process has ended
+	*proc.Process  // nil for an external broker
+	Stdout, Stderr LockedBuffer
 
 	binary string // differs from Cmd.Path if a wrapper started the process
-	isSite bool   // it has no Cmd, but ends with the test
+	isSite bool   // it has no Process, but ends with the test
 }
 
 var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.\d+:\d+)`)
@@ -49,7 +46,7 @@ func New(t testing.TB, flags ...string) *Broker {
 }
 
 // External reports whether the broker was started outside the tests.
-func (b *Broker) External() bool { return b.Cmd == nil }
+func (b *Broker) External() bool { return b.Process == nil }
 
 // NeedsProcess marks a test that starts, stops or damages a broker. It skips the test
 // with -short or if MILLRACE_TEST_URL is set.
@@ -61,23 +58,29 @@ func NeedsProcess(t testing.TB) {
 	}
 }
 
-// ServeArgs returns the arguments that every test broker starts with: a free port, and segments small enough that a
-// test fills several.
+// segmentSize is so small that a test fills several segments.
+const segmentSize = "1MiB"
+
+// ServeArgs returns the arguments that every test broker starts with: a free port, and small segments.
 func ServeArgs(dir string, flags ...string) []string {
-	return append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0", "--segment-size", "1MiB"}, flags...)
+	return append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0", "--segment-size", segmentSize}, flags...)
 }
 
 // Start runs the binary on the data folder and returns once it is listening. The process is stopped when the test ends,
 // and the test fails if the shutdown is not clean.
 func Start(t testing.TB, dir string, flags ...string) *Broker {
 	t.Helper()
-	b, err := Launch(Binary(t), dir, flags...)
+	return StartWrapped(t, nil, Binary(t), dir, flags...)
+}
+
+// StartWrapped is like Start for any build of millrace. It runs it through wrapper, an optional command that executes its arguments.
+func StartWrapped(t testing.TB, wrapper []string, path, dir string, flags ...string) *Broker {
+	t.Helper()
+	b, err := launch(wrapper, path, dir, flags)
 	if b != nil {
 		t.Cleanup(func() { b.Finish(t) })
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return b
 }
 
@@ -87,10 +90,18 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 	return launch(nil, path, dir, flags)
 }
 
-// launch runs the binary through wrapper, a command that ends by executing its arguments. The wrapper may be empty.
 func launch(wrapper []string, path, dir string, flags []string) (*Broker, error) {
-	b, line, err := spawn(wrapper, path, dir, flags)
-	if err != nil {
+	b, line := &Broker{Dir: dir, binary: path}, make(chan string, 1)
+	args := slices.Concat(wrapper, []string{path}, ServeArgs(dir, flags...))
+	cmd := exec.Command(args[0], args[1:]...)
+	b.prepare(cmd)
+	cmd.Stdout = io.MultiWriter(&b.Stdout, proc.EachLine(func(text string) {
+		if listening.MatchString(text) && len(line) == 0 {
+			line <- text
+		}
+	}))
+	var err error
+	if b.Process, err = proc.Start(cmd); err != nil {
 		return nil, err
 	}
 	select {
@@ -104,36 +115,10 @@ func launch(wrapper []string, path, dir string, flags []string) (*Broker, error)
 	}
 }
 
-// spawn starts the process and does not wait for it. The channel gets the line in which the broker says that it listens.
-func spawn(wrapper []string, path, dir string, flags []string) (*Broker, <-chan string, error) {
-	b := &Broker{Dir: dir, Exited: make(chan struct{}), binary: path}
-	args := slices.Concat(wrapper, []string{path}, ServeArgs(dir, flags...))
-	b.Cmd = exec.Command(args[0], args[1:]...)
-	b.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	b.Cmd.Env = append(environment(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none")
-	b.Cmd.Stderr = &b.Stderr
-	stdout, err := b.Cmd.StdoutPipe()
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := b.Cmd.Start(); err != nil {
-		return nil, nil, err
-	}
-	line := make(chan string, 1)
-	go func() {
-		scanner := bufio.NewScanner(io.TeeReader(stdout, &b.Stdout))
-		for scanner.Scan() {
-			if listening.MatchString(scanner.Text()) {
-				line <- scanner.Text()
-				break
-			}
-		}
-		for scanner.Scan() { // drain the pipe
-		}
-		_ = b.Cmd.Wait()
-		close(b.Exited)
-	}()
-	return b, line, nil
+// prepare sets the environment and the output of the broker's command.
+func (b *Broker) prepare(cmd *exec.Cmd) {
+	cmd.Env = append(environment(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none")
+	cmd.Stdout, cmd.Stderr = &b.Stdout, &b.Stderr
 }
 
 // Announced waits for the line of stdout that begins with prefix, such as "MQTT ", and returns the address in it.
@@ -144,34 +129,8 @@ func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
 	return line.FindStringSubmatch(b.Stdout.String())[1]
 }
 
-// Kill sends SIGKILL and waits for the process to exit.
-func (b *Broker) Kill() {
-	_ = b.Cmd.Process.Kill()
-	<-b.Exited
-}
-
-// Stop asks for a clean shutdown and returns the exit code, or -1 when the
-// process had to be killed.
-func (b *Broker) Stop() int {
-	_ = b.Cmd.Process.Signal(syscall.SIGTERM)
-	select {
-	case <-b.Exited:
-		return b.Cmd.ProcessState.ExitCode()
-	case <-time.After(Timeout):
-		b.Kill()
-		return -1
-	}
-}
-
-// Running reports whether the process is still running.
-func (b *Broker) Running() bool {
-	select {
-	case <-b.Exited:
-		return false
-	default:
-		return true
-	}
-}
+// Stop asks for a clean shutdown and returns the exit code, or -1 if the process had to be killed.
+func (b *Broker) Stop() int { return b.Process.Stop(Timeout) }
 
 // Restart stops the broker cleanly and starts another on its data folder.
 func (b *Broker) Restart(t testing.TB, flags ...string) *Broker {
@@ -226,31 +185,11 @@ func ProcessFault(stderr string) string {
 	return ""
 }
 
-// LockedBuffer collects the output of a process. It is safe for concurrent use.
-type LockedBuffer struct {
-	mu     sync.Mutex
-	buffer bytes.Buffer
-}
-
-func (b *LockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buffer.Write(p)
-}
-
-func (b *LockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buffer.String()
-}
-
 // Address returns the broker's listen address, for tests that use a raw socket.
 func (b *Broker) Address(t testing.TB) string {
 	t.Helper()
 	parsed, err := url.Parse(b.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return parsed.Host
 }
 
@@ -259,7 +198,7 @@ const Never = "1h"
 
 // As returns a handle to the same broker that connects with the given credentials and virtual host.
 func (b *Broker) As(user, password, vhost string) *Broker {
-	other := &Broker{Dir: b.Dir, Cmd: b.Cmd}
+	other := &Broker{Dir: b.Dir, Process: b.Process}
 	uri, err := amqp.ParseURI(b.URL)
 	if err != nil {
 		panic(err) // the URL comes from the test setup
@@ -284,8 +223,6 @@ func (b *Broker) Hangup(t testing.TB, logged string) {
 	t.Helper()
 	said := func() int { return strings.Count(b.Stderr.String(), `msg="`+logged) }
 	before := said()
-	if err := b.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	check(t, b.Cmd.Process.Signal(syscall.SIGHUP))
 	Eventually(t, logged, func() bool { return said() > before })
 }

@@ -23,14 +23,7 @@ func StartConfined(t testing.TB, memory int64, dir string, flags ...string) *Bro
 	t.Cleanup(func() { _ = os.Remove(group) }) // runs after the broker has stopped
 	// The broker reads its control group at the start, so it must be inside before it runs.
 	enter := []string{"/bin/sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}
-	b, err := launch(enter, binary, dir, flags)
-	if b != nil {
-		t.Cleanup(func() { b.Finish(t) })
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
+	return StartWrapped(t, enter, binary, dir, flags...)
 }
 
 // newMemoryGroup creates a control group below the one of this process, and returns its folder.

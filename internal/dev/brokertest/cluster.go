@@ -1,27 +1,26 @@
 package brokertest
 
 import (
-	"crypto/rand"
-	"encoding/hex"
-	"errors"
+	"context"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
-// ClusterTimeout is how long a test waits for a cluster to form, elect a leader or catch up. That may take several elections.
-const ClusterTimeout = 90 * time.Second
+// ClusterTimeout is how long a test waits for a cluster to form, elect a leader or catch up.
+const ClusterTimeout = proc.ClusterTimeout
 
 // Cluster is several broker processes on 127.0.0.1, 127.0.0.2 and so on. Use it from one goroutine at a time.
 //
 // A busy machine can cause an election at any moment, so a node that was the leader may no longer be.
 type Cluster struct {
 	Nodes []*Node
+	inner proc.Cluster // the same nodes
 }
 
 // StartCluster starts three nodes with the given flags, and returns once all are voters and ready.
@@ -43,19 +42,11 @@ func NewCluster(t testing.TB, flags ...string) *Cluster {
 func NewClusterOf(t testing.TB, size int, flags ...string) *Cluster {
 	t.Helper()
 	NeedsProcess(t)
-	c, root, secret := &Cluster{}, t.TempDir(), NewSecretFile(t)
-	var peers []string
-	for i := 1; i <= size; i++ {
-		n := &Node{
-			Name: fmt.Sprint("127.0.0.", i), Dir: filepath.Join(root, fmt.Sprint(i)), SecretFile: secret,
-			Flags: slices.Clone(flags),
-		}
-		n.AMQP, n.HTTP, n.MQTT, n.Peer = n.FreeAddress(t), n.FreeAddress(t), n.FreeAddress(t), n.FreeAddress(t)
-		n.URL, n.API = "amqp://guest:guest@"+n.AMQP+"/", "http://"+n.HTTP
-		c.Nodes, peers = append(c.Nodes, n), append(peers, n.Peer)
-	}
-	for _, n := range c.Nodes {
-		n.Peers = strings.Join(peers, ",")
+	inner, err := proc.NewCluster("", t.TempDir(), size, newPorts(t), flags...)
+	check(t, err)
+	c := &Cluster{inner: inner}
+	for _, n := range inner {
+		c.Nodes = append(c.Nodes, &Node{Node: n, URL: "amqp://guest:guest@" + n.AMQP + "/", API: "http://" + n.HTTP})
 	}
 	t.Cleanup(func() { c.finish(t) })
 	return c
@@ -64,12 +55,8 @@ func NewClusterOf(t testing.TB, size int, flags ...string) *Cluster {
 // NewSecretFile returns the path of a file with a new cluster secret.
 func NewSecretFile(t testing.TB) string {
 	t.Helper()
-	secret := make([]byte, 32)
-	_, _ = rand.Read(secret) // it never fails
-	path := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(path, []byte(hex.EncodeToString(secret)+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path, err := proc.NewSecretFile(t.TempDir())
+	check(t, err)
 	return path
 }
 
@@ -86,7 +73,7 @@ func (c *Cluster) Start(t testing.TB) {
 
 // Active returns the nodes that the test has started, and has not ended or paused since.
 func (c *Cluster) Active() []*Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.started || n.paused })
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Active() })
 }
 
 // Others returns all nodes but one, running or not.
@@ -95,34 +82,19 @@ func (c *Cluster) Others(but *Node) []*Node {
 }
 
 // AwaitReady waits until the active nodes are ready voters that have caught up with the same leader, and returns that leader.
-func (c *Cluster) AwaitReady(t testing.TB) (leader *Node) {
+func (c *Cluster) AwaitReady(t testing.TB) *Node {
 	t.Helper()
-	c.await(t, "a ready cluster", func() (err error) {
-		if leader, err = c.findLeader(); err != nil {
-			return err
-		}
-		view, err := leader.TryStatus()
-		if err != nil {
-			return err
-		}
-		for _, n := range c.Active() {
-			if err := errors.Join(n.checkFollows(view), view.checkVoter(n.Name)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return leader
+	leader, err := c.inner.AwaitReady(context.Background())
+	c.checkWait(t, "a ready cluster", err)
+	return c.Node(leader.Name)
 }
 
 // Leader waits until an active node leads and serves clients, and returns it.
-func (c *Cluster) Leader(t testing.TB) (leader *Node) {
+func (c *Cluster) Leader(t testing.TB) *Node {
 	t.Helper()
-	c.await(t, "a leader", func() (err error) {
-		leader, err = c.findLeader()
-		return err
-	})
-	return leader
+	leader, err := c.inner.AwaitLeader(context.Background())
+	c.checkWait(t, "a leader", err)
+	return c.Node(leader.Name)
 }
 
 // Follower is like AwaitReady, but returns an active node that does not lead.
@@ -159,59 +131,21 @@ func (c *Cluster) Transfer(t testing.TB, to *Node) *Node {
 	return leader
 }
 
-// findLeader returns the active node that leads in the highest term that any active node knows.
-func (c *Cluster) findLeader() (*Node, error) {
-	var leader *Node
-	var term uint64
-	for _, n := range c.Active() {
-		status, err := n.TryStatus()
-		if err != nil {
-			continue // it may be starting
-		}
-		if status.Term > term {
-			leader, term = nil, status.Term
-		}
-		if status.Term == term && status.Role == "leader" {
-			leader = n
-		}
-	}
-	if leader == nil {
-		return nil, errors.New("no node leads")
-	}
-	return leader, leader.Probe("leader")
-}
-
-// await polls until check returns nil. It fails the test at once if a node has ended by itself.
-func (c *Cluster) await(t testing.TB, what string, check func() error) {
+// checkWait fails the test, with each active node's view of the cluster, if a wait has failed.
+func (c *Cluster) checkWait(t testing.TB, what string, err error) {
 	t.Helper()
-	for deadline := time.Now().Add(ClusterTimeout); ; time.Sleep(20 * time.Millisecond) {
-		late := time.Now().After(deadline) // one more check follows, in case this process was not running
-		err := check()
-		if err == nil {
-			return
-		}
-		for _, n := range c.Active() {
-			if !n.Running() {
-				t.Fatalf("waiting for %s: node %s has ended: %v", what, n.Name, n.Cmd.ProcessState)
-			}
-		}
-		if late {
-			t.Fatalf("waiting for %s: %v\n%s", what, err, c.describe())
-		}
+	if err == nil {
+		return
 	}
-}
-
-// describe returns each active node's view of the cluster.
-func (c *Cluster) describe() string {
-	var text strings.Builder
+	var views strings.Builder
 	for _, n := range c.Active() {
 		if status, err := n.TryStatus(); err != nil {
-			fmt.Fprintln(&text, err)
+			fmt.Fprintln(&views, err)
 		} else {
-			fmt.Fprintf(&text, "%+v\n", status)
+			fmt.Fprintf(&views, "%+v\n", status)
 		}
 	}
-	return text.String()
+	t.Fatalf("waiting for %s: %v\n%s", what, err, &views)
 }
 
 // Stop stops all running nodes at the same time, and fails the test unless each stops cleanly.
@@ -231,15 +165,7 @@ func (c *Cluster) Stop(t testing.TB) {
 }
 
 // Kill kills all running nodes.
-func (c *Cluster) Kill() {
-	running := c.running()
-	for _, n := range running {
-		_ = n.Cmd.Process.Kill() // before any waiting, so that no election comes between
-	}
-	for _, n := range running {
-		n.Kill()
-	}
-}
+func (c *Cluster) Kill() { c.inner.Kill() }
 
 func (c *Cluster) running() []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })

@@ -1,23 +1,17 @@
 package brokertest
 
 import (
+	"context"
 	"fmt"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
-// GroupStatus is one raft group in a [ClusterStatus].
-type GroupStatus struct {
-	Group             int
-	Leader, Preferred string
-	Term              uint64
-	Waiting           string
-	Members           []MemberStatus
-}
-
-// StartGroups starts a cluster of nodes with several raft groups and small log files, and calls [Cluster.AwaitGroups].
+// StartGroups starts a cluster of nodes with several raft groups, and calls [Cluster.AwaitGroups].
 func StartGroups(t testing.TB, nodes, groups int, flags ...string) *Cluster {
 	t.Helper()
-	c := NewClusterOf(t, nodes, append([]string{"--cluster-groups", fmt.Sprint(groups), "--segment-size", "1MiB"}, flags...)...)
+	c := NewClusterOf(t, nodes, append([]string{"--cluster-groups", fmt.Sprint(groups)}, flags...)...)
 	for _, n := range c.Nodes {
 		n.Launch(t)
 	}
@@ -27,9 +21,9 @@ func StartGroups(t testing.TB, nodes, groups int, flags ...string) *Cluster {
 
 // AwaitGroups waits until all active nodes are ready and agree on the leader of each group, and the groups' replicas on active nodes
 // have caught up. It returns the groups.
-func (c *Cluster) AwaitGroups(t testing.TB, count int) (groups []GroupStatus) {
+func (c *Cluster) AwaitGroups(t testing.TB, count int) (groups []api.GroupStatus) {
 	t.Helper()
-	c.await(t, fmt.Sprint(count, " groups"), func() error {
+	err := c.inner.Await(context.Background(), func() error {
 		groups = nil
 		for _, n := range c.Active() {
 			status, err := n.TryStatus()
@@ -54,15 +48,16 @@ func (c *Cluster) AwaitGroups(t testing.TB, count int) (groups []GroupStatus) {
 		}
 		return nil
 	})
+	c.checkWait(t, fmt.Sprint(count, " groups"), err)
 	return groups
 }
 
-func (c *Cluster) checkGroup(g *GroupStatus) error {
+func (c *Cluster) checkGroup(g *api.GroupStatus) error {
 	if !c.isActive(g.Leader) {
 		return fmt.Errorf("group %d has the leader %q", g.Group, g.Leader)
 	}
 	for _, m := range g.Members {
-		if c.isActive(m.Name) && (!m.CaughtUp || g.Group != 0 && m.Role == "learner") {
+		if c.isActive(m.Name) && (!m.CaughtUp || g.Group != 0 && m.Role == api.RoleLearner) {
 			return fmt.Errorf("group %d has the replica %+v", g.Group, m)
 		}
 	}
@@ -71,7 +66,7 @@ func (c *Cluster) checkGroup(g *GroupStatus) error {
 
 func (c *Cluster) isActive(name string) bool {
 	n := c.Node(name)
-	return n != nil && n.started && !n.paused
+	return n != nil && n.Active()
 }
 
 // Node returns the node with a name, or nil.

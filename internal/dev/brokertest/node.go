@@ -1,33 +1,34 @@
 package brokertest
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
 	"os"
-	"slices"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
-// Node is one node of a [Cluster]. Its addresses stay the same across restarts. Changes to its other fields apply at its next start.
+// Node is one node of a [Cluster]. Its name is also its IP address. If its Binary is "", it runs this checkout's.
 type Node struct {
-	// Broker is the latest process, or nil before the first start. Each start replaces it.
-	*Broker
+	*proc.Node
+	latest
 
-	Name                   string // also its IP address
-	AMQP, HTTP, MQTT, Peer string // host:port
-	URL                    string // amqp://guest:guest@host:port/
-	API                    string // http://host:port
+	URL string // amqp://guest:guest@host:port/
+	API string // http://host:port
 
-	Dir        string   // data folder
-	Peers      string   // value of --cluster-peers
-	SecretFile string   // value of --cluster-secret-file
-	Flags      []string // further flags; they override those of the harness
-	Binary     string   // another build of millrace, or "" for this checkout's
-
-	started, paused bool
-	earlierLog      string // stderr of the earlier processes
+	earlierLog string // stderr of the earlier processes
 }
+
+// latest holds a node's latest process, or nil before the first start. Because of this extra level of embedding, the fields and methods
+// of proc.Node take precedence over those of Broker.
+type latest struct{ *Broker }
 
 // electionTimeout is longer than the broker's default, so that a busy machine causes few elections.
 func electionTimeout() time.Duration {
@@ -37,71 +38,44 @@ func electionTimeout() time.Duration {
 	return time.Second
 }
 
-// FreeAddress reserves one more address on the node's host until the test ends, for a flag such as --tls-listen or --metrics.
-func (n *Node) FreeAddress(t testing.TB) string {
-	t.Helper()
-	return reserveAddress(t, n.Name)
-}
-
 // Launch starts the node's process and does not wait for it.
 func (n *Node) Launch(t testing.TB) {
 	t.Helper()
-	if n.Running() {
-		t.Fatalf("node %s is already running", n.Name)
+	if n.Binary == "" {
+		n.Binary = Binary(t)
 	}
-	binary := n.Binary
-	if binary == "" {
-		binary = Binary(t)
+	b := &Broker{URL: n.URL, Dir: n.Dir}
+	n.Prepare = func(cmd *exec.Cmd) {
+		b.prepare(cmd)
+		cmd.Args = append(cmd.Args, "--segment-size", segmentSize, "--cluster-election-timeout", electionTimeout().String())
 	}
-	b, _, err := spawn(nil, binary, n.Dir, slices.Concat([]string{
-		"--listen", n.AMQP, "--http", n.HTTP, "--mqtt", n.MQTT,
-		"--cluster-peers", n.Peers, "--node-name", n.Name, "--cluster-secret-file", n.SecretFile,
-		"--cluster-election-timeout", electionTimeout().String(),
-	}, n.Flags))
-	if err != nil {
-		t.Fatal(err)
-	}
-	b.URL = n.URL
-	n.earlierLog = n.Log()
-	n.Broker, n.started, n.paused = b, true, false
+	check(t, n.Node.Start())
+	b.Process, n.earlierLog = n.Process, n.Log()
+	n.Broker = b
 }
 
 // Start starts the node and returns once it reports its status. It may not have joined yet: see [Cluster.AwaitReady].
 func (n *Node) Start(t testing.TB) {
 	t.Helper()
 	n.Launch(t)
-	EventuallyWithin(t, ClusterTimeout, "the start of node "+n.Name, func() bool {
-		if !n.Running() {
-			t.Fatalf("node %s ended while starting: %v", n.Name, n.Cmd.ProcessState)
-		}
+	check(t, proc.Cluster{n.Node}.Await(context.Background(), func() error {
 		_, err := n.TryStatus()
-		return err == nil && n.Probe("live") == nil
-	})
+		return errors.Join(err, n.Probe("live"))
+	}))
 }
 
 // AwaitExit waits for the node to end by itself, as it does after a refusal.
 func (n *Node) AwaitExit(t testing.TB) Result {
 	t.Helper()
 	EventuallyWithin(t, ClusterTimeout, "the exit of node "+n.Name, func() bool { return !n.Running() })
-	n.started = false
+	n.ExpectExit()
 	return Result{n.Cmd.ProcessState.ExitCode(), n.Stdout.String(), n.Stderr.String()}
-}
-
-// Running reports whether the node has a process.
-func (n *Node) Running() bool { return n.Broker != nil && n.Broker.Running() }
-
-// Kill sends SIGKILL and waits for the process to exit. It does nothing if the node is not running.
-func (n *Node) Kill() {
-	n.started = false
-	if n.Running() {
-		n.Broker.Kill()
-	}
 }
 
 // Stop asks for a clean shutdown and returns the exit code, or -1 if the process had to be killed.
 func (n *Node) Stop() int {
 	n.Resume()
-	n.started = false
+	n.ExpectExit()
 	return n.Broker.Stop()
 }
 
@@ -118,22 +92,14 @@ func (n *Node) Restart(t testing.TB) {
 func (n *Node) Empty(t testing.TB) {
 	t.Helper()
 	n.Kill()
-	if err := os.RemoveAll(n.Dir); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.RemoveAll(n.Dir))
 }
 
 // Pause freezes the process with SIGSTOP.
-func (n *Node) Pause() {
-	n.paused = true
-	_ = n.Cmd.Process.Signal(syscall.SIGSTOP)
-}
+func (n *Node) Pause() { n.Signal(syscall.SIGSTOP) }
 
 // Resume undoes Pause.
-func (n *Node) Resume() {
-	n.paused = false
-	_ = n.Cmd.Process.Signal(syscall.SIGCONT)
-}
+func (n *Node) Resume() { n.Signal(syscall.SIGCONT) }
 
 // Log returns the stderr of all processes that the node has had.
 func (n *Node) Log() string {
@@ -147,4 +113,36 @@ func (n *Node) Log() string {
 func (n *Node) AwaitLog(t testing.TB, text string) {
 	t.Helper()
 	EventuallyWithin(t, ClusterTimeout, text+" in the log of node "+n.Name, func() bool { return strings.Contains(n.Stderr.String(), text) })
+}
+
+// Status returns the node's view of its cluster.
+func (n *Node) Status(t testing.TB) api.ClusterStatus {
+	t.Helper()
+	status, err := n.TryStatus()
+	check(t, err)
+	return status
+}
+
+// TryStatus is like Status, for a node that may not answer.
+func (n *Node) TryStatus() (api.ClusterStatus, error) { return n.Node.Status(context.Background()) }
+
+// Request calls the management API through the node's control socket, which needs no user. Body and reply are JSON, and may be nil.
+// Any status but a success is an error.
+func (n *Node) Request(method, path string, body, reply any) error {
+	return exchangeJSON(body, reply, func(text string) ([]byte, error) { return n.Node.Request(context.Background(), method, path, text) })
+}
+
+// exchangeJSON encodes body for send, and decodes its answer into reply.
+func exchangeJSON(body, reply any, send func(string) ([]byte, error)) error {
+	var text strings.Builder
+	if body != nil {
+		if err := json.NewEncoder(&text).Encode(body); err != nil {
+			return err
+		}
+	}
+	answer, err := send(text.String())
+	if err != nil || reply == nil {
+		return err
+	}
+	return json.Unmarshal(answer, reply)
 }

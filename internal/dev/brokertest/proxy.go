@@ -1,6 +1,8 @@
 package brokertest
 
 import (
+	"encoding/binary"
+	"io"
 	"math"
 	"net"
 	"sync"
@@ -198,4 +200,15 @@ func (p *Proxy) admit(from net.Conn, n int) int {
 func (p *Proxy) isOpenLocked(conn net.Conn) bool {
 	_, open := p.open[conn]
 	return open
+}
+
+// ReadFrame reads one frame and returns its payload.
+func ReadFrame(r io.Reader) ([]byte, error) {
+	var header [7]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
+		return nil, err
+	}
+	payload := make([]byte, binary.BigEndian.Uint32(header[3:])+1)
+	_, err := io.ReadFull(r, payload)
+	return payload[:len(payload)-1], err
 }

@@ -1,12 +1,14 @@
 package brokertest
 
 import (
+	"context"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // Site is one end of a bridge: a Millrace or a RabbitMQ with a management API. Its addresses stay the same across restarts.
@@ -26,10 +28,10 @@ type Site struct {
 func StartSite(t *testing.T, a *Authority, flags ...string) *Site {
 	t.Helper()
 	NeedsProcess(t)
-	s := &Site{Product: "Millrace", AMQP: reserveAddress(t, "127.0.0.1"), HTTP: reserveAddress(t, "127.0.0.1"), owner: t}
+	s := &Site{Product: "Millrace", AMQP: FreeAddress(t, "127.0.0.1"), HTTP: FreeAddress(t, "127.0.0.1"), owner: t}
 	s.flags = slices.Concat([]string{"--listen", s.AMQP, "--http", s.HTTP}, flags)
 	if a != nil {
-		s.TLS = reserveAddress(t, "127.0.0.1")
+		s.TLS = FreeAddress(t, "127.0.0.1")
 		cert, key := a.ServerFiles(t)
 		s.flags = append(s.flags, "--tls-listen", s.TLS, "--tls-cert", cert, "--tls-key", key)
 	}
@@ -41,11 +43,11 @@ func StartSite(t *testing.T, a *Authority, flags ...string) *Site {
 // StartRabbitMQSite starts the RabbitMQ in home with TLS and the plugins for shovels and federation.
 func StartRabbitMQSite(t *testing.T, home string, a *Authority) *Site {
 	t.Helper()
-	s := &Site{Product: "RabbitMQ", TLS: reserveAddress(t, "127.0.0.1"), owner: t}
+	s := &Site{Product: "RabbitMQ", TLS: FreeAddress(t, "127.0.0.1"), owner: t}
 	cert, key := a.ServerFiles(t)
 	settings := fmt.Sprintf("listeners.ssl.1 = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n", s.TLS, cert, key)
 	s.rabbitMQ = StartRabbitMQWith(t, home, settings, "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation_management")
-	s.AMQP, s.HTTP = fmt.Sprint("127.0.0.1:", s.rabbitMQ.port), s.rabbitMQ.API[len("http://"):]
+	s.AMQP, s.HTTP = s.rabbitMQ.Nodes[0].AMQP, s.rabbitMQ.API[len("http://"):]
 	s.awaitAPI(t)
 	return s
 }
@@ -56,20 +58,14 @@ func (s *Site) awaitAPI(t testing.TB) {
 }
 
 // Kill sends SIGKILL and waits for the process to exit.
-func (s *Site) Kill() {
-	if s.rabbitMQ != nil {
-		s.rabbitMQ.kill()
-	} else {
-		s.Millrace.Kill()
-	}
-}
+func (s *Site) Kill() { s.process().Kill() }
 
 // Start starts a killed site again on its folder.
 func (s *Site) Start(t testing.TB) {
 	t.Helper()
 	var err error
 	if s.rabbitMQ != nil {
-		err = s.rabbitMQ.launch(s.owner)
+		err = s.rabbitMQ.StartNodes(context.Background())
 	} else {
 		var b *Broker
 		if b, err = Launch(Binary(t), s.Millrace.Dir, s.flags...); b != nil {
@@ -77,18 +73,18 @@ func (s *Site) Start(t testing.TB) {
 			s.owner.Cleanup(func() { b.Finish(s.owner) })
 		}
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	s.awaitAPI(t)
 }
 
 // PID returns the id of the broker's latest process.
-func (s *Site) PID() int {
+func (s *Site) PID() int { return s.process().PID() }
+
+func (s *Site) process() *proc.Process {
 	if s.rabbitMQ != nil {
-		return s.rabbitMQ.PIDs[len(s.rabbitMQ.PIDs)-1]
+		return s.rabbitMQ.Nodes[0].Process
 	}
-	return s.Millrace.Cmd.Process.Pid
+	return s.Millrace.Process
 }
 
 // URL returns the URL with which guest connects to a virtual host.
@@ -104,7 +100,9 @@ func (s *Site) Connect(t testing.TB, vhost string) *Client {
 
 // Request calls the management API as guest. Body and reply are JSON, and may be nil. Any status but a success is an error.
 func (s *Site) Request(method, path string, body, reply any) error {
-	return exchange(&http.Transport{}, method, "http://guest:guest@"+s.HTTP+path, body, reply)
+	return exchangeJSON(body, reply, func(text string) ([]byte, error) {
+		return proc.Request(context.Background(), method, "http://guest:guest@"+s.HTTP+path, text)
+	})
 }
 
 // Put sends a PUT request that must succeed.

@@ -111,5 +111,5 @@ func (b *Broker) TLSAddress() string { return secured.FindStringSubmatch(b.Start
 
 // OverTLS returns a handle to the same broker that connects over TLS.
 func (b *Broker) OverTLS() *Broker {
-	return &Broker{URL: "amqps://guest:guest@" + b.TLSAddress() + "/", Cmd: b.Cmd}
+	return &Broker{URL: "amqps://guest:guest@" + b.TLSAddress() + "/", Process: b.Process}
 }

@@ -119,7 +119,7 @@ func checkMemory(t *testing.T, b *brokertest.Broker) {
 	if strings.Contains(b.Stderr.String(), "low on memory") {
 		t.Error("the memory alarm blocked the publishers of all virtual hosts")
 	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.Cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.PID()))
 	found := anonymous.FindSubmatch(status)
 	if found == nil {
 		t.Errorf("no memory figure in the broker's status: %v", err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
@@ -130,7 +131,7 @@ func (r *run) unreplicated() string {
 	return c.lagging(c.leader.Status(c.t).Members)
 }
 
-func (c *cluster) lagging(members []brokertest.MemberStatus) string {
+func (c *cluster) lagging(members []api.MemberStatus) string {
 	for _, m := range members {
 		if m.Lag > 0 && (m.Name != c.spare.Name || c.spare.Running()) {
 			return fmt.Sprintf("node %s lacks %d records", m.Name, m.Lag)

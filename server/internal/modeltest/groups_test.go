@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
@@ -14,8 +15,8 @@ import (
 
 // leadership says who leads in a cluster with several groups.
 type leadership struct {
-	settled []brokertest.GroupStatus // as their leaders saw them after the last planned change
-	ending  []int                    // whose leaders the current operation ends
+	settled []api.GroupStatus // as their leaders saw them after the last planned change
+	ending  []int             // whose leaders the current operation ends
 }
 
 // missingHeader names the groups that an answer does not cover.
@@ -90,13 +91,13 @@ func (r *run) findLeaders() {
 }
 
 // awaitGroups waits until each running node votes in all groups, and returns these as their leaders see them.
-func (r *run) awaitGroups() (all []brokertest.GroupStatus) {
+func (r *run) awaitGroups() (all []api.GroupStatus) {
 	c := r.cluster
 	r.within(brokertest.ClusterTimeout, func() string {
 		all = c.AwaitGroups(c.t, r.groupCount)
 		for g := range all {
 			all[g] = c.Node(all[g].Leader).Status(c.t).Groups[g]
-			lacks := func(m brokertest.MemberStatus) bool {
+			lacks := func(m api.MemberStatus) bool {
 				return m.Role != "leader" && m.Role != "follower" || c.Node(m.Name).Running() && !(m.Up && m.CaughtUp)
 			}
 			if all[g].Leader == "" || len(all[g].Members) != len(c.Nodes) || slices.ContainsFunc(all[g].Members, lacks) {
@@ -110,7 +111,7 @@ func (r *run) awaitGroups() (all []brokertest.GroupStatus) {
 
 // undisturbed reports whether each leader is still in the term that it had after the last planned change.
 func (l *leadership) undisturbed(c *cluster) bool {
-	return !slices.ContainsFunc(l.settled, func(g brokertest.GroupStatus) bool {
+	return !slices.ContainsFunc(l.settled, func(g api.GroupStatus) bool {
 		status, err := c.Node(g.Leader).TryStatus()
 		return err != nil || status.Groups[g.Group].Leader != g.Leader || status.Groups[g.Group].Term != g.Term
 	})

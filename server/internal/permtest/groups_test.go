@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
 )
@@ -39,19 +40,19 @@ func startGroups(t *testing.T, cfg server.Config) *server.Server {
 	t.Helper()
 	cfg.Cluster.Groups, cfg.Cluster.RebalanceAfter = len(groupLeaders), -1
 	nodes, probes := startNodes(t, cfg)
-	api := &broker{addresses: map[string]string{"http": nodes[1].HTTPAddr().String()}, client: &http.Client{Timeout: 2 * brokertest.Timeout}}
-	defer api.client.CloseIdleConnections()
+	admin := &broker{addresses: map[string]string{"http": nodes[1].HTTPAddr().String()}, client: &http.Client{Timeout: 2 * brokertest.Timeout}}
+	defer admin.client.CloseIdleConnections()
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the planned leaders", func() bool {
 		if probes[0].Probe("ready") != nil || probes[1].Probe("ready") != nil {
 			return false
 		}
-		var status brokertest.ClusterStatus
-		check(t, json.Unmarshal(api.asRoot(t, "GET /api/cluster", ""), &status))
+		var status api.ClusterStatus
+		check(t, json.Unmarshal(admin.asRoot(t, "GET /api/cluster", ""), &status))
 		for _, g := range status.Groups {
 			if to := groupLeaders[g.Group]; g.Leader != to {
-				r := api.request(t, "http", "POST /api/cluster/transfer", fmt.Sprintf(`{"group": %d, "node": %q}`, g.Group, to))
+				r := admin.request(t, "http", "POST /api/cluster/transfer", fmt.Sprintf(`{"group": %d, "node": %q}`, g.Group, to))
 				r.SetBasicAuth(root, password)
-				api.do(t, r) // it is repeated if it fails
+				admin.do(t, r) // it is repeated if it fails
 				return false
 			}
 		}

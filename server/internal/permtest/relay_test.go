@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -22,16 +23,16 @@ func staysOnItsNode(r row) bool {
 }
 
 // startNodes starts the nodes a and b of a cluster, and returns them with their probes.
-func startNodes(t *testing.T, cfg server.Config) (nodes []*server.Server, probes []*brokertest.Node) {
+func startNodes(t *testing.T, cfg server.Config) (nodes []*server.Server, probes []*proc.Node) {
 	t.Helper()
-	host := &brokertest.Node{Name: "127.0.0.1"}
 	cfg.Sync, cfg.Cluster.ElectionTimeout = wal.SyncDisk, 3*time.Second
-	cfg.Cluster.Peers, cfg.Cluster.SecretFile = fmt.Sprintf("a=%s,b=%s", host.FreeAddress(t), host.FreeAddress(t)), brokertest.NewSecretFile(t)
+	cfg.Cluster.Peers = fmt.Sprintf("a=%s,b=%s", brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1"))
+	cfg.Cluster.SecretFile = brokertest.NewSecretFile(t)
 	for _, cfg.Cluster.NodeName = range []string{"a", "b"} {
 		cfg.Data = t.TempDir()
 		cfg.LogTool = logTool(cfg.Data)
 		s := serve(t, cfg)
-		nodes, probes = append(nodes, s), append(probes, &brokertest.Node{API: "http://" + s.HTTPAddr().String()})
+		nodes, probes = append(nodes, s), append(probes, &proc.Node{HTTP: s.HTTPAddr().String()})
 	}
 	return nodes, probes
 }

@@ -1,0 +1,87 @@
+package proc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"time"
+)
+
+// Linux assigns ports from 32768 up to outgoing connections and to listeners on port 0, and the scripts in internal/dev/clients use those
+// from 20000 up. A lower port stays free while its process restarts.
+const firstPort, portCount = 12400, 7600
+
+// Ports is a set of reserved TCP ports. No other user of this package gets them, even while nothing listens on them. A reservation is a
+// socket in Linux's abstract namespace, so it applies to all processes and ends with this one. The zero value is an empty set.
+type Ports struct{ reservations []net.Listener }
+
+// Reserve adds count ports that are free on host, and returns them.
+func (p *Ports) Reserve(host string, count int) (ports []int, err error) {
+	for range 200 {
+		port := firstPort + rand.IntN(portCount)
+		var reservation, listener net.Listener
+		if reservation, err = net.Listen("unix", fmt.Sprint("@millrace-test-port-", port)); err != nil {
+			continue
+		}
+		p.reservations = append(p.reservations, reservation)
+		if listener, err = net.Listen("tcp", fmt.Sprint(host, ":", port)); err != nil {
+			continue
+		}
+		_ = listener.Close()
+		if ports = append(ports, port); len(ports) == count {
+			return ports, nil
+		}
+	}
+	return nil, errors.Join(fmt.Errorf("found no %d free ports on %s", count, host), err)
+}
+
+// Assign reserves a port for each of the addresses, and sets them to host:port.
+func (p *Ports) Assign(host string, addresses ...*string) error {
+	ports, err := p.Reserve(host, len(addresses))
+	for i, port := range ports {
+		*addresses[i] = fmt.Sprint(host, ":", port)
+	}
+	return err
+}
+
+// Release ends all reservations.
+func (p *Ports) Release() {
+	for _, reservation := range p.reservations {
+		_ = reservation.Close()
+	}
+	p.reservations = nil
+}
+
+// startTimeout is long because RabbitMQ starts slowly on a busy machine.
+const startTimeout = 4 * time.Minute
+
+// AwaitPort waits until the process accepts connections at address.
+func (p *Process) AwaitPort(ctx context.Context, address string) error {
+	return await(ctx, startTimeout, []*Process{p}, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
+// AwaitAMQP waits until the process answers the protocol header of AMQP 0-9-1 at address.
+func (p *Process) AwaitAMQP(ctx context.Context, address string) error {
+	return await(ctx, startTimeout, []*Process{p}, func() error {
+		conn, err := net.DialTimeout("tcp", address, time.Second)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		if _, err := io.WriteString(conn, "AMQP\x00\x00\x09\x01"); err != nil {
+			return err
+		}
+		_, err = conn.Read(make([]byte, 4096)) // connection.start
+		return err
+	})
+}
