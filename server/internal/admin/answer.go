@@ -33,6 +33,9 @@ var notFound = &failure{http.StatusNotFound, "Object Not Found", "Not Found"}
 
 var errNoVHost = &failure{http.StatusNotFound, "not_found", "vhost_not_found"}
 
+// errInternal replaces an internal error, whose text may name files or the objects of other virtual hosts.
+var errInternal = &failure{http.StatusInternalServerError, "internal_error", "the request failed; see the broker's log"}
+
 func badRequest(reason string) error { return &failure{http.StatusBadRequest, "bad_request", reason} }
 
 func reply(w http.ResponseWriter, f *failure) {
@@ -222,8 +225,8 @@ func (a *API) failureOf(r *request, err error) *failure {
 		return &failure{http.StatusServiceUnavailable, "disk_full", "the disk is full; nothing was changed"}
 	}
 	a.Logger.Error("HTTP request failed", "method", r.Method, "path", r.path, "error", err)
-	if !r.user.MayMonitor() { // the text may name files or objects of other virtual hosts
-		return &failure{http.StatusInternalServerError, "internal_error", "the request failed; see the broker's log"}
+	if r.local { // the owner of the data folder can read the log anyway
+		return &failure{errInternal.status, errInternal.kind, err.Error()}
 	}
-	return &failure{http.StatusInternalServerError, "internal_error", err.Error()}
+	return errInternal
 }

@@ -285,7 +285,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		if w.begun || fault == http.ErrAbortHandler {
 			panic(http.ErrAbortHandler) // which breaks the connection, or half of an answer would pass for a whole one
 		}
-		reply(w, &failure{http.StatusInternalServerError, "internal_error", "the request failed; see the broker's log"})
+		reply(w, errInternal)
 	}()
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("Vary", "Accept, Accept-Encoding, Origin")

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"io"
 	"log/slog"
 	"maps"
@@ -93,5 +94,22 @@ func TestListThatBreaksDoesNotLookWhole(t *testing.T) {
 	}
 	if status, err := ask(func(*request) (any, error) { panic("before anything was written") }); err != nil || status != http.StatusInternalServerError {
 		t.Errorf("status %d, %v", status, err)
+	}
+}
+
+func TestInternalErrorTextReachesOnlyTheLogAndTheControlSocket(t *testing.T) {
+	const text = "open /data/index/000007.sst: input/output error"
+	a := newTestAPI(t)
+	a.routes[0].serve = func(*request) (any, error) { return nil, errors.New(text) }
+	for local, handler := range map[bool]http.Handler{false: a, true: a.Operator()} {
+		var log strings.Builder
+		a.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		w, r := httptest.NewRecorder(), httptest.NewRequest(get, "http://localhost"+a.routes[0].path, nil)
+		r.RemoteAddr = "127.0.0.1:1"
+		r.SetBasicAuth("guest", "guest") // an administrator
+		handler.ServeHTTP(w, r)
+		if w.Code != http.StatusInternalServerError || strings.Contains(w.Body.String(), text) != local || !strings.Contains(log.String(), text) {
+			t.Errorf("control socket %t: status %d, body %s, log %s", local, w.Code, w.Body, &log)
+		}
 	}
 }
