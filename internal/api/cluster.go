@@ -97,3 +97,9 @@ type MemberStatus struct {
 
 // Votes reports whether the node counts towards a majority.
 func (m MemberStatus) Votes() bool { return m.Role == RoleLeader || m.Role == RoleFollower }
+
+// Transfer is the answer to POST /api/cluster/transfer.
+type Transfer struct {
+	Group  *int   `json:"group,omitzero"` // if there are several
+	Leader string `json:"leader"`
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -116,7 +117,7 @@ func addBridgeFlags(c *cobra.Command, keys string) bridgeFlags {
 }
 
 // put adds the settings of --set to a definition, and stores it.
-func (f bridgeFlags) put(ctx context.Context, a *api, kind, name string, value object) error {
+func (f bridgeFlags) put(ctx context.Context, a *client, kind, name string, value object) error {
 	settings, err := arguments(*f.pairs)
 	if err != nil {
 		return err
@@ -146,7 +147,7 @@ func shovelAdd() *cobra.Command {
 	flags := addBridgeFlags(c, `ack-mode=on-confirm ack-mode=on-publish ack-mode=no-ack dest-add-forward-headers=true dest-add-timestamp-header=true
 		dest-predeclared=true dest-publish-properties= dest-queue-args= reconnect-delay= src-consumer-args= src-delete-after=
 		src-predeclared=true src-prefetch-count= src-queue-args=`)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if from.passwordFile == "-" && to.passwordFile == "-" && !isPrompt(c) {
 			return command.Usagef("only one password can come from stdin")
 		}
@@ -156,7 +157,7 @@ func shovelAdd() *cobra.Command {
 				return err
 			}
 		}
-		return flags.put(ctx, a, shovel, args[0], value)
+		return flags.put(ctx, a, api.Shovel, args[0], value)
 	})
 }
 
@@ -182,10 +183,10 @@ func upstreamAdd() *cobra.Command {
 	}
 	flags := addBridgeFlags(c, `ack-mode=on-confirm ack-mode=on-publish ack-mode=no-ack consumer-tag= exchange= expires= max-hops= message-ttl=
 		prefetch-count= queue= queue-type= reconnect-delay= resource-cleanup-mode=never trust-user-id=true`)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		uri, err := withPassword(c, args[1], *passwordFile)
 		if err == nil {
-			err = flags.put(ctx, a, upstream, args[0], object{"uri": uri})
+			err = flags.put(ctx, a, api.Upstream, args[0], object{"uri": uri})
 		}
 		for _, target := range federated {
 			switch {
@@ -201,7 +202,7 @@ func upstreamAdd() *cobra.Command {
 }
 
 // federate sets the policy that applies an upstream to exchanges or queues.
-func (a *api) federate(ctx context.Context, c *cobra.Command, vhost, name, target string) error {
+func (a *client) federate(ctx context.Context, c *cobra.Command, vhost, name, target string) error {
 	policy, pattern := federationPolicy(name, target), c.Flag(target).Value.String()
 	var before, after []object
 	policies := path(target, vhost) + "?columns=name,policy"
@@ -250,7 +251,7 @@ func reportFederated(c *cobra.Command, name, target string, before, after []obje
 }
 
 // dropFederationPolicy deletes a policy that federate has set, unless it has been given other settings since.
-func (a *api) dropFederationPolicy(ctx context.Context, vhost, name, target string) error {
+func (a *client) dropFederationPolicy(ctx context.Context, vhost, name, target string) error {
 	at := path("policies", vhost, federationPolicy(name, target))
 	p, err := a.find(ctx, at)
 	if err != nil || compact(p["definition"]) != compact(object{"federation-upstream": name}) {

@@ -10,19 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// The kinds of bridges.
-const (
-	shovel   = "shovel"
-	upstream = "upstream"
-)
-
 // bridgePath returns the path of the parameter that defines a bridge.
 func bridgePath(kind, vhost, name string) string {
-	if kind == upstream {
+	if kind == api.Upstream {
 		return path("parameters", "federation-upstream", vhost, name)
 	}
 	return path("parameters", "shovel", vhost, name)
@@ -32,33 +27,36 @@ func bridgeCommands() []*cobra.Command {
 	return []*cobra.Command{bridgeList(), noun("add", "add a shovel or a federation upstream", shovelAdd(), upstreamAdd()), bridgeRestart(), bridgeDelete()}
 }
 
+var bridgeTable = []column[api.Bridge]{
+	left("NAME", func(b api.Bridge) string { return b.Name }),
+	left("VHOST", func(b api.Bridge) string { return b.VHost }),
+	wide(left("KIND", func(b api.Bridge) string { return b.Kind })),
+	left("STATE", func(b api.Bridge) string { return b.State }),
+	left("FROM", func(b api.Bridge) string { return bridgeEnd(b.From) }),
+	left("TO", func(b api.Bridge) string { return bridgeEnd(b.To) }),
+	wide(right("FORWARDED", func(b api.Bridge) int64 { return b.Forwarded })),
+	right("RATE", func(b api.Bridge) string { return onlyIf(b.Rate != nil, rateText(orZero(b.Rate).PerSecond)) }),
+	right("BACKLOG", func(b api.Bridge) string { return onlyIf(b.Backlog != nil, fmt.Sprint(orZero(b.Backlog))) }),
+	optional(left("CAUSE", func(b api.Bridge) string { return b.Cause })),
+}
+
 func bridgeList() *cobra.Command {
-	backlog := column{title: "BACKLOG", right: true, of: text("", "backlog").of}
-	c := lister("ls", "list shovels and federation links", "bridges",
-		text("NAME", "name"), text("VHOST", "vhost"), wide(text("KIND", "kind")), text("STATE", "state"), bridgeEnd("FROM", "from"), bridgeEnd("TO", "to"),
-		wide(number("FORWARDED", "forwarded")), rate("RATE", "forwarded_details.rate"), backlog, optional(text("CAUSE", "cause")))
+	c := lister("ls", "list shovels and federation links", "bridges", bridgeTable...)
 	c.Long = "List shovels and federation links. An upstream has a row for each exchange or queue that it feeds, or one with the state\n" +
 		"'unused' if no policy applies it to any. RATE is in messages per second. BACKLOG is the number of messages that wait at\n" +
 		"the source, if that is known. URIs are shown without user and password."
 	return c
 }
 
-// bridgeEnd is a column for the source or the destination.
-func bridgeEnd(title, end string) column {
-	return column{title: title, of: func(o object) string {
-		var words []string
-		for _, part := range []string{"queue", "exchange", "key", "address"} {
-			if name := o.text(end + "." + part); name != "" {
-				words = append(words, part, name)
-			}
+// bridgeEnd describes a source or a destination.
+func bridgeEnd(e api.BridgeEnd) string {
+	var words []string
+	for _, part := range [][2]string{{"queue", e.Queue}, {"exchange", e.Exchange}, {"key", e.Key}, {"address", e.Address}, {"at", e.URI}} {
+		if part[1] != "" {
+			words = append(words, part[:]...)
 		}
-		if uri := o.text(end + ".uri"); uri != "" && len(words) > 0 {
-			words = append(words, "at", uri)
-		} else if uri != "" {
-			words = append(words, uri)
-		}
-		return strings.Join(words, " ")
-	}}
+	}
+	return strings.TrimPrefix(strings.Join(words, " "), "at ")
 }
 
 func bridgeRestart() *cobra.Command {
@@ -66,7 +64,7 @@ func bridgeRestart() *cobra.Command {
 		Use: "restart NAME", Short: "reconnect a shovel, or all links of an upstream",
 		Long:    "Reconnect a shovel, or all links of an upstream, at once. A bridge that is down also retries by itself.",
 		Example: "\n  millrace bridge restart orders-to-cloud",
-	}, func(ctx context.Context, a *api, kind, vhost, name string) error {
+	}, func(ctx context.Context, a *client, kind, vhost, name string) error {
 		return a.do(ctx, http.MethodPost, path("bridges", vhost, kind, name, "restart"), nil, nil)
 	})
 }
@@ -77,11 +75,11 @@ func bridgeDelete() *cobra.Command {
 		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
 			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange are deleted.",
 		Example: "\n  millrace bridge delete orders-to-cloud",
-	}, func(ctx context.Context, a *api, kind, vhost, name string) error {
+	}, func(ctx context.Context, a *client, kind, vhost, name string) error {
 		// The upstream goes first: a link that loses only its policy leaves its backlog at the other broker.
 		err := a.do(ctx, http.MethodDelete, bridgePath(kind, vhost, name), nil, nil)
 		for _, target := range federated {
-			if err == nil && kind == upstream {
+			if err == nil && kind == api.Upstream {
 				err = a.dropFederationPolicy(ctx, vhost, name, target)
 			}
 		}
@@ -90,13 +88,13 @@ func bridgeDelete() *cobra.Command {
 }
 
 // onBridge makes c call do for the bridge that its argument names.
-func onBridge(c *cobra.Command, do func(ctx context.Context, a *api, kind, vhost, name string) error) *cobra.Command {
+func onBridge(c *cobra.Command, do func(ctx context.Context, a *client, kind, vhost, name string) error) *cobra.Command {
 	c.Args, c.ValidArgsFunction = command.Args("NAME"), completeBridge
 	vhost := vhostFlag(c)
 	wanted := c.Flags().String("kind", "", "shovel or upstream, if both have this name")
-	command.Choices(c, "kind", shovel, upstream)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
-		if *wanted != "" && *wanted != shovel && *wanted != upstream {
+	command.Choices(c, "kind", api.Shovel, api.Upstream)
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
+		if *wanted != "" && *wanted != api.Shovel && *wanted != api.Upstream {
 			return command.Usagef("--kind must be shovel or upstream, not %q", *wanted)
 		}
 		all, err := list{vhost: *vhost}.get(ctx, a, "bridges")
@@ -104,14 +102,14 @@ func onBridge(c *cobra.Command, do func(ctx context.Context, a *api, kind, vhost
 			return err
 		}
 		kind := ""
-		for _, b := range all {
-			if b.text("name") != args[0] || *wanted != "" && b.text("kind") != *wanted {
+		for _, b := range api.As[[]api.Bridge](all) {
+			if b.Name != args[0] || *wanted != "" && b.Kind != *wanted {
 				continue
 			}
-			if kind != "" && kind != b.text("kind") {
+			if kind != "" && kind != b.Kind {
 				return command.Usagef("%q is both a shovel and an upstream; choose one with --kind", args[0])
 			}
-			kind = b.text("kind")
+			kind = b.Kind
 		}
 		if kind == "" {
 			return fmt.Errorf("%s %q not found in vhost %q", cmp.Or(*wanted, "bridge"), args[0], *vhost)
@@ -125,9 +123,9 @@ func completeBridge(c *cobra.Command, args []string, begun string) (names []stri
 	defer cancel()
 	if a, err := targetOf(c).open(); err == nil && len(args) == 0 {
 		all, _ := list{vhost: c.Flag("vhost").Value.String()}.get(ctx, a, "bridges") // a shell cannot show an error
-		for _, b := range all {
-			if strings.HasPrefix(b.text("name"), begun) {
-				names = append(names, terminal.Safe(b.text("name")))
+		for _, b := range api.As[[]api.Bridge](all) {
+			if strings.HasPrefix(b.Name, begun) {
+				names = append(names, terminal.Safe(b.Name))
 			}
 		}
 	}

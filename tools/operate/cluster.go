@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -31,79 +32,73 @@ func clusterStatusCommand() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) (err error) {
-		var status object
-		if err := a.do(ctx, http.MethodGet, path("cluster"), nil, &status); err != nil {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) (err error) {
+		var answer object
+		if err := a.do(ctx, http.MethodGet, path("cluster"), nil, &answer); err != nil {
 			return err
 		}
+		status := api.As[api.ClusterStatus](answer)
 		if *asJSON {
-			err = print(c.OutOrStdout(), true, []object{status})
+			err = printJSON(c.OutOrStdout(), answer)
 		} else {
 			err = printCluster(c.OutOrStdout(), status)
 		}
-		if err == nil && status.number("may_fail") < 1 {
+		if err == nil && status.MayFail < 1 {
 			return command.ErrFaults
 		}
 		return err
 	})
 }
 
-var memberTable = []column{
-	text("NODE", "name"), text("ROLE", "role"),
-	{title: "STATE", of: memberState},
-	ifUp(number("LAG", "lag")),
-	wide(ifUp(column{title: "DISK FREE", right: true, of: func(m object) string { return size(m.number("disk_free")) }})),
-	text("VERSION", "version"), wide(text("ID", "id")),
+var memberTable = []column[api.MemberStatus]{
+	left("NODE", func(m api.MemberStatus) string { return m.Name }),
+	left("ROLE", func(m api.MemberStatus) string { return string(m.Role) }),
+	left("STATE", memberState),
+	right("LAG", func(m api.MemberStatus) string { return ifUp(m, fmt.Sprint(m.Lag)) }),
+	wide(right("DISK FREE", func(m api.MemberStatus) string { return ifUp(m, size(float64(m.DiskFree))) })),
+	left("VERSION", func(m api.MemberStatus) string { return m.Version }),
+	wide(left("ID", func(m api.MemberStatus) string { return m.ID })),
 }
 
-// ifUp leaves a column empty for a member whose figures are unknown or stale.
-func ifUp(c column) column {
-	of := c.of
-	c.of = func(m object) string {
-		if !m.flag("up") || m.text("id") == "" {
-			return ""
-		}
-		return of(m)
-	}
-	return c
-}
+// ifUp hides a member's figure if it is unknown or stale.
+func ifUp(m api.MemberStatus, figure string) string { return onlyIf(m.Up && m.ID != "", figure) }
 
-func memberState(m object) string {
+func memberState(m api.MemberStatus) string {
 	switch {
-	case m.text("id") == "":
+	case m.ID == "":
 		return "not a member"
-	case m.text("unreachable") != "":
+	case m.Unreachable != "":
 		return "unreachable"
-	case !m.flag("up"):
+	case !m.Up:
 		return "down"
-	case m.flag("disk_full"):
+	case m.DiskFull:
 		return "disk full"
-	case m.flag("receiving"):
+	case m.Receiving:
 		return "receiving copy"
-	case !m.flag("caught_up"):
+	case !m.CaughtUp:
 		return "behind"
 	}
 	return "up"
 }
 
-func printCluster(out io.Writer, status object) error {
-	if status.text("cluster") == "" && status.text("role") == "leader" {
+func printCluster(out io.Writer, status api.ClusterStatus) error {
+	if status.Cluster == "" && status.Role == api.RoleLeader {
 		_, err := io.WriteString(out, "This broker is a single node, so nothing is replicated. Use --cluster-peers to form a cluster.\n")
 		return err
 	}
-	members := status.objects("members")
-	for _, m := range members {
-		if status.number("may_fail") < 0 { // without a leader, no node is behind
-			m["caught_up"] = true
+	members := status.Members
+	for i := range members {
+		if status.MayFail < 0 { // without a leader, no node is behind
+			members[i].CaughtUp = true
 		}
 	}
-	if id := status.text("cluster"); id != "" {
-		fmt.Fprintln(out, terminal.Safe(fmt.Sprintf("Cluster %s, term %.0f, as seen by node %s", id, status.number("term"), status.text("node"))))
+	if id := status.Cluster; id != "" {
+		fmt.Fprintln(out, terminal.Safe(fmt.Sprintf("Cluster %s, term %d, as seen by node %s", id, status.Term, status.Node)))
 	}
-	if err := print(out, false, members, memberTable...); err != nil {
+	if err := printTable(out, members, memberTable...); err != nil {
 		return err
 	}
-	t, groups, summary := terminal.Of(out), status.objects("groups"), redundancy
+	t, groups, summary := terminal.Of(out), status.Groups, redundancy
 	if len(groups) > 0 {
 		summary = groupRedundancy
 	}
@@ -112,17 +107,17 @@ func printCluster(out io.Writer, status object) error {
 		return err
 	}
 	for _, m := range members {
-		if why := m.text("unreachable"); why != "" {
-			notes += terminal.Safe(fmt.Sprintf("Node %s is running, but %s.", m.text("name"), why)) + "\n"
+		if why := m.Unreachable; why != "" {
+			notes += terminal.Safe(fmt.Sprintf("Node %s is running, but %s.", m.Name, why)) + "\n"
 		}
-		if differs := text("", "differs").of(m); differs != "" {
-			notes += terminal.Safe(fmt.Sprintf("Node %s differs from the leader in these settings: %s.", m.text("name"), differs)) + "\n"
+		if differs := strings.Join(m.Differs, ", "); differs != "" {
+			notes += terminal.Safe(fmt.Sprintf("Node %s differs from the leader in these settings: %s.", m.Name, differs)) + "\n"
 		}
 	}
-	if waiting := status.text("waiting"); waiting != "" {
-		notes += terminal.Safe(fmt.Sprintf("Node %s is not ready: %s.", status.text("node"), strings.TrimSuffix(waiting, "."))) + "\n"
+	if waiting := status.Waiting; waiting != "" {
+		notes += terminal.Safe(fmt.Sprintf("Node %s is not ready: %s.", status.Node, strings.TrimSuffix(waiting, "."))) + "\n"
 	}
-	_, err = io.WriteString(out, t.Fold(notes+summary(int(status.number("may_fail")), t)+"\n"))
+	_, err = io.WriteString(out, t.Fold(notes+summary(status.MayFail, t)+"\n"))
 	return err
 }
 
@@ -149,7 +144,7 @@ func transferCommand() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	group := c.Flags().Int("group", 0, "`number` of the raft group")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		request, answer := object{}, object{}
 		if c.Flags().Changed("group") {
 			request["group"] = *group
@@ -160,15 +155,9 @@ func transferCommand() *cobra.Command {
 		if err := a.do(ctx, http.MethodPost, path("cluster", "transfer"), request, &answer); err != nil {
 			return err
 		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{answer})
-		}
-		of := ""
-		if answer.at("group") != nil {
-			of = fmt.Sprintf(" of group %.0f", answer.number("group"))
-		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is the leader%s.\n", terminal.Safe(answer.text("leader")), of)
-		return err
+		t := api.As[api.Transfer](answer)
+		of := onlyIf(t.Group != nil, fmt.Sprint(" of group ", orZero(t.Group)))
+		return printAnswer(c.OutOrStdout(), *asJSON, answer, fmt.Sprintf("Node %s is the leader%s.\n", terminal.Safe(t.Leader), of))
 	})
 }
 
@@ -181,7 +170,7 @@ func removeNodeCommand() *cobra.Command {
 		Example: "\n  millrace cluster remove mq-2",
 	}
 	asJSON := jsonFlag(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var unfinished []byte
 		if err := a.do(ctx, http.MethodDelete, path("cluster", "members", args[0]), nil, &unfinished); err != nil {
 			return err
@@ -191,10 +180,6 @@ func removeNodeCommand() *cobra.Command {
 			field = "leaving"
 			message = "Node %s is leaving, and exits when its replicas have been copied. Then remove it from --cluster-peers on the other nodes.\n"
 		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{{field: args[0]}})
-		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), message, terminal.Safe(args[0]))
-		return err
+		return printAnswer(c.OutOrStdout(), *asJSON, object{field: args[0]}, fmt.Sprintf(message, terminal.Safe(args[0])))
 	})
 }

@@ -64,6 +64,8 @@ func TestClusterCommands(t *testing.T) {
 		{"status", `{"role":"joining","may_fail":-1}`, "GET /api/cluster", "has no leader", 1},
 		{"status", `{"role":"leader","may_fail":0}`, "GET /api/cluster", "single node", 1},
 		{"status --json", `{"may_fail":0}`, "GET /api/cluster", `{"may_fail":0}`, 1},
+		{"status --json", `{"newer":null,"may_fail":1}`, "GET /api/cluster", `{"may_fail":1,"newer":null}`, 0},
+		{"status", `{"cluster":"c1","term":[],"may_fail":1}`, "GET /api/cluster", "1 node may fail.", 0},
 		{"transfer", `{"leader":"b"}`, "POST /api/cluster/transfer {}", "Node b is the leader.", 0},
 		{"transfer c --json", `{"leader":"c"}`, `POST /api/cluster/transfer {"node":"c"}`, `{"leader":"c"}`, 0},
 		{"remove c", "", "DELETE /api/cluster/members/c", "Node c was removed.", 0},

@@ -56,7 +56,7 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 }
 
 // run gives c the flags that select a broker, and makes it call do with that broker's API.
-func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *api, args []string) error) *cobra.Command {
+func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *client, args []string) error) *cobra.Command {
 	targetFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		a, err := targetOf(c).open()

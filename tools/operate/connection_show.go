@@ -23,7 +23,7 @@ func connectionShow() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		conn, err := findConnection(ctx, a, args[0])
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ func connectionShow() *cobra.Command {
 			return err
 		}
 		if conn[field] = parts; *asJSON {
-			return print(c.OutOrStdout(), true, []object{conn})
+			return printJSON(c.OutOrStdout(), conn)
 		}
 		return describeConnection(c.OutOrStdout(), conn)
 	})
@@ -46,7 +46,7 @@ func connectionShow() *cobra.Command {
 func isAMQP1(conn object) bool { return conn.text("protocol") == "AMQP 1-0" }
 
 // findConnection returns the connection with the given name, or else the only one whose client has that name.
-func findConnection(ctx context.Context, a *api, name string) (conn object, err error) {
+func findConnection(ctx context.Context, a *client, name string) (conn object, err error) {
 	if err = a.do(ctx, http.MethodGet, path("connections", name), nil, &conn); !isMissing(err) {
 		return conn, err
 	}
@@ -80,7 +80,7 @@ func describeConnection(out io.Writer, conn object) error {
 	sessions := conn.objects("sessions")
 	for _, table := range []struct {
 		rows    []object
-		columns []column
+		columns []column[object]
 	}{
 		{conn.objects("channel_details"), channelColumns},
 		{sessions, sessionColumns},
@@ -90,7 +90,7 @@ func describeConnection(out io.Writer, conn object) error {
 			continue
 		}
 		fmt.Fprintln(out)
-		if err := print(out, false, table.rows, withoutUnused(table.rows, table.columns)...); err != nil {
+		if err := printTable(out, table.rows, withoutUnused(table.rows, table.columns)...); err != nil {
 			return err
 		}
 	}
@@ -98,15 +98,15 @@ func describeConnection(out io.Writer, conn object) error {
 }
 
 var (
-	channelColumns = []column{
+	channelColumns = []column[object]{
 		number("CHANNEL", "number"), number("CONSUMERS", "consumer_count"), number("PREFETCH", "prefetch_count"),
 		number("UNACKED", "messages_unacknowledged"), number("UNCONFIRMED", "messages_unconfirmed"),
 	}
-	sessionColumns = []column{
+	sessionColumns = []column[object]{
 		number("SESSION", "channel_number"), number("UNACKED", "outgoing_unsettled_deliveries"),
 		number("WINDOW IN", "incoming_window"), number("WINDOW OUT", "remote_incoming_window"),
 	}
-	linkColumns = []column{
+	linkColumns = []column[object]{
 		number("SESSION", "session"), number("LINK", "handle"), text("ROLE", "role"), text("ADDRESS", "address"),
 		optional(text("QUEUE", "queue_name")), number("CREDIT", "credit"), optional(number("UNCONFIRMED", "unconfirmed_messages")),
 		{title: "FILTER", of: filterText, optional: true},

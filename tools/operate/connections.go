@@ -14,7 +14,7 @@ import (
 )
 
 // connectionState includes the limit that throttles the connection, if any.
-var connectionState = column{title: "STATE", of: func(o object) string {
+var connectionState = column[object]{title: "STATE", of: func(o object) string {
 	if by := o.text("millrace_held_back_by"); by != "" {
 		return o.text("state") + ": " + by
 	}
@@ -22,7 +22,7 @@ var connectionState = column{title: "STATE", of: func(o object) string {
 }}
 
 // connectionClient is the name that a client has given its connection, or else its container id or MQTT client id.
-var connectionClient = column{title: "CLIENT", of: func(o object) string {
+var connectionClient = column[object]{title: "CLIENT", of: func(o object) string {
 	return cmp.Or(o.text("user_provided_name"), o.text("container_id"), o.text("client_properties.client_id"))
 }}
 
@@ -37,7 +37,7 @@ func connectionCommands() []*cobra.Command {
 }
 
 // listConnections asks twice if no connection has a rate: the broker measures byte rates between requests, so the first has none.
-func listConnections(ctx context.Context, a *api, l list) ([]object, error) {
+func listConnections(ctx context.Context, a *client, l list) ([]object, error) {
 	all, err := l.get(ctx, a, "connections")
 	if err != nil || len(all) == 0 || slices.ContainsFunc(all, func(c object) bool {
 		return c.number("recv_oct_details.rate")+c.number("send_oct_details.rate") > 0
@@ -62,7 +62,7 @@ func connectionClose() *cobra.Command {
 		Example: "\n  millrace connection close '10.0.0.7:52114 -> 10.0.0.1:5672'\n  millrace connection close --user billing",
 	}
 	user := c.Flags().String("user", "", "close all connections of this `user`")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (len(args) == 0) == (*user == "") {
 			return command.Usagef("specify either connection names or --user")
 		}
@@ -83,7 +83,7 @@ func connectionClose() *cobra.Command {
 }
 
 // closeConnectionsOf closes a user's connections, and returns how many there were just before.
-func closeConnectionsOf(ctx context.Context, a *api, user string) (int, error) {
+func closeConnectionsOf(ctx context.Context, a *client, user string) (int, error) {
 	var open []object
 	at := path("connections", "username", user)
 	if err := a.do(ctx, http.MethodGet, at+"?columns=name", nil, &open); err != nil {

@@ -16,7 +16,7 @@ func TestFirstConnectionListHasRates(t *testing.T) {
 	}))
 	defer broker.Close()
 	for _, wantRequests := range []int32{2, 3} { // once there are rates, one request is enough
-		all, err := listConnections(t.Context(), &api{base: broker.URL}, list{})
+		all, err := listConnections(t.Context(), &client{base: broker.URL}, list{})
 		if err != nil || len(all) != 1 || all[0].rate("recv_oct") != "700" || requests.Load() != wantRequests {
 			t.Errorf("got %v, %v after %d requests, want a rate of 700 after %d", all, err, requests.Load(), wantRequests)
 		}

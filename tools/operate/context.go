@@ -72,7 +72,7 @@ func contextCommands() []*cobra.Command {
 		}}
 	}
 	add := local("add NAME URL", "save a broker's URL and switch to it", []string{"NAME", "URL"}, func(c *cobra.Command, all *contexts, args []string) error {
-		if _, err := apiAt(args[1]); err != nil {
+		if _, err := clientAt(args[1]); err != nil {
 			return err
 		}
 		if previous, ok := all.URLs[args[0]]; ok && previous != args[1] {
@@ -102,7 +102,7 @@ func contextCommands() []*cobra.Command {
 				}
 				shown = append(shown, o)
 			}
-			return print(c.OutOrStdout(), false, shown, text("NAME", "name"), text("CURRENT", "current"), text("URL", "url"))
+			return printTable(c.OutOrStdout(), shown, text("NAME", "name"), text("CURRENT", "current"), text("URL", "url"))
 		}),
 		local("delete NAME", "delete a saved broker URL", []string{"NAME"}, func(_ *cobra.Command, all *contexts, args []string) error {
 			delete(all.URLs, args[0])

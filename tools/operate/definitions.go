@@ -21,7 +21,7 @@ func definitionsCommands() []*cobra.Command {
 	}
 	vhost := export.Flags().StringP("vhost", "p", "", "export only this virtual `host`")
 	force := export.Flags().BoolP("force", "f", false, "overwrite an existing file")
-	run(export, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	run(export, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at := path("definitions")
 		if *vhost != "" {
 			at = path("definitions", *vhost)
@@ -37,7 +37,7 @@ func definitionsCommands() []*cobra.Command {
 		Example: "\n  millrace definitions import definitions.json",
 	}
 	into := load.Flags().StringP("vhost", "p", "", "import into this virtual `host`")
-	run(load, func(ctx context.Context, c *cobra.Command, a *api, args []string) (err error) {
+	run(load, func(ctx context.Context, c *cobra.Command, a *client, args []string) (err error) {
 		var data []byte
 		if len(args) == 1 && args[0] != "-" {
 			data, err = os.ReadFile(args[0])

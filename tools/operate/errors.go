@@ -83,7 +83,7 @@ func notFound(names []string) string {
 }
 
 // explain rewords an error response for people. The API keeps RabbitMQ's texts, because programs match them.
-func (a *api) explain(ctx context.Context, err error) error {
+func (a *client) explain(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*refused](err)
 	if !ok || error(e) != err {
 		return err

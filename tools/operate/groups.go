@@ -6,12 +6,13 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // warnOfMissingGroups says that an answer lacks some raft groups, unless the previous warning has said the same.
-func (a *api) warnOfMissingGroups(response *http.Response) {
-	missing := response.Header.Get("X-Millrace-Missing-Groups")
+func (a *client) warnOfMissingGroups(response *http.Response) {
+	missing := response.Header.Get(api.MissingHeader)
 	if missing == "" || a.warnings == nil || response.StatusCode == http.StatusServiceUnavailable { // that error names them
 		return
 	}
@@ -27,39 +28,36 @@ func (a *api) warnOfMissingGroups(response *http.Response) {
 // shownHosts is how many of a group's virtual hosts the placement names.
 const shownHosts = 3
 
-var placementTable = []column{
-	number("GROUP", "group"), text("LEADER", "leader"),
-	{title: "REPLICAS", of: func(g object) string {
+var placementTable = []column[api.GroupStatus]{
+	right("GROUP", func(g api.GroupStatus) int { return g.Group }),
+	left("LEADER", func(g api.GroupStatus) string { return g.Leader }),
+	{title: "REPLICAS", of: func(g api.GroupStatus) string {
 		var names []string
-		for _, m := range g.objects("members") {
-			name := m.text("name")
+		for _, m := range g.Members {
+			name := m.Name
 			switch state := memberState(m); {
-			case !m.flag("up") && state != "unreachable": // a node without a replica may not know its id
+			case !m.Up && state != "unreachable": // a node without a replica may not know its id
 				name += " (down)"
-			case g.text("leader") == "" && m.text("role") == "joining":
+			case g.Leader == "" && m.Role == api.RoleJoining:
 				name += " (no copy)"
-			case state != "up" && g.text("leader") != "": // without a leader, no node is behind
+			case state != "up" && g.Leader != "": // without a leader, no node is behind
 				name += " (" + state + ")"
-			case m.text("role") == "learner":
+			case m.Role == api.RoleLearner:
 				name += " (learner)"
 			}
 			names = append(names, name)
 		}
 		return strings.Join(names, ", ")
 	}},
-	{title: "VIRTUAL HOSTS", of: func(g object) string {
-		all, _ := g.at("vhosts").([]any)
-		names := text("", "names").of(object{"names": all[:min(len(all), shownHosts)]})
-		if len(all) > shownHosts {
-			names += fmt.Sprintf(" and %d more", len(all)-shownHosts)
-		}
-		return names
+	{title: "VIRTUAL HOSTS", of: func(g api.GroupStatus) string {
+		more := len(g.VHosts) - shownHosts
+		return strings.Join(g.VHosts[:min(len(g.VHosts), shownHosts)], ", ") + onlyIf(more > 0, fmt.Sprintf(" and %d more", more))
 	}},
-	{title: "STATE", of: func(g object) string {
+	{title: "STATE", of: func(g api.GroupStatus) string {
 		switch {
-		case g.text("leader") == "":
+		case g.Leader == "":
 			return "no leader"
-		case g.number("may_fail") < 1:
+		case g.MayFail < 1:
 			return "no redundancy"
 		}
 		return "ok"
@@ -67,17 +65,17 @@ var placementTable = []column{
 }
 
 // printPlacement prints the raft groups of a cluster that has several, and returns notes about them.
-func printPlacement(out io.Writer, groups []object) (notes string, err error) {
+func printPlacement(out io.Writer, groups []api.GroupStatus) (notes string, err error) {
 	if len(groups) == 0 {
 		return "", nil
 	}
 	for _, g := range groups {
-		if waiting := g.text("waiting"); waiting != "" {
-			notes += terminal.Safe(fmt.Sprintf("Group %.0f: %s.", g.number("group"), strings.TrimSuffix(waiting, "."))) + "\n"
+		if waiting := g.Waiting; waiting != "" {
+			notes += terminal.Safe(fmt.Sprintf("Group %d: %s.", g.Group, strings.TrimSuffix(waiting, "."))) + "\n"
 		}
 	}
 	fmt.Fprintln(out)
-	return notes, print(out, false, groups, placementTable...)
+	return notes, printTable(out, groups, placementTable...)
 }
 
 // groupRedundancy is redundancy for a cluster with several groups, which fail one by one.
@@ -92,14 +90,8 @@ func groupRedundancy(mayFail int, t terminal.Terminal) string {
 }
 
 // ifKnown leaves a count empty for a virtual host whose group has not answered.
-func ifKnown(title, path string) column {
-	c := number(title, path)
-	of := c.of
-	c.of = func(v object) string {
-		if v.at(path) == nil && v.at("group") != nil {
-			return ""
-		}
-		return of(v)
-	}
-	return c
+func ifKnown(title, path string) column[object] {
+	return right(title, func(v object) string {
+		return onlyIf(v.at(path) != nil || v.at("group") == nil, number(title, path).of(v))
+	})
 }

@@ -5,10 +5,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 func TestClusterStatusShowsThePlacement(t *testing.T) {
-	var status object
+	var status api.ClusterStatus
 	if err := json.Unmarshal([]byte(`{"cluster":"1","node":"a","may_fail":-1,"groups":[
 		{"group":0,"leader":"a","may_fail":1,"vhosts":["/","b","c","d"],"members":[{"name":"a","id":"1","up":true,"caught_up":true}]},
 		{"group":1,"leader":"","may_fail":-1,"waiting":"there is no leader","vhosts":[],"members":[{"name":"b","id":"2"}]}]}`), &status); err != nil {
@@ -28,7 +30,7 @@ func TestClusterStatusShowsThePlacement(t *testing.T) {
 
 func TestMissingGroupsAreReportedOnce(t *testing.T) {
 	var out strings.Builder
-	a := &api{warnings: &out}
+	a := &client{warnings: &out}
 	for range 2 {
 		a.warnOfMissingGroups(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"X-Millrace-Missing-Groups": {"1, 3"}}})
 	}

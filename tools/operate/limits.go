@@ -25,7 +25,7 @@ func limitCommands() []*cobra.Command {
 	ls := &cobra.Command{Use: "ls", Short: "list the limits of virtual hosts and users"}
 	asJSON := jsonFlag(ls)
 	command.OnlyLooks(ls)
-	run(ls, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
+	run(ls, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		var hosts, users []object
 		if err := a.do(ctx, http.MethodGet, path("vhost-limits"), nil, &hosts); err != nil {
 			return err
@@ -33,7 +33,10 @@ func limitCommands() []*cobra.Command {
 		if err := a.do(ctx, http.MethodGet, path("user-limits"), nil, &users); err != nil {
 			return err
 		}
-		return print(c.OutOrStdout(), *asJSON, append(hosts, users...), text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
+		if *asJSON {
+			return printJSON(c.OutOrStdout(), append(hosts, users...)...)
+		}
+		return printTable(c.OutOrStdout(), append(hosts, users...), text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
 	})
 	set := limitChange("set LIMIT NUMBER", "set a limit for a virtual host or a user", "LIMIT", "NUMBER")
 	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited.\n"
@@ -49,7 +52,7 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: about, Args: command.Args(names...), ValidArgsFunction: completeLimit}
 	vhost := c.Flags().StringP("vhost", "p", "", "the virtual `host` that the limit applies to")
 	user := c.Flags().String("user", "", "the `user` that the limit applies to")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		if (*vhost == "") == (*user == "") {
 			return command.Usagef("specify either --vhost or --user")
 		}

@@ -3,12 +3,14 @@ package operate
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -35,7 +37,7 @@ func listFlags(c *cobra.Command) *list {
 const maxPageSize = 500
 
 // get fetches a list. The result may be longer than the limit.
-func (l list) get(ctx context.Context, a *api, kind string) ([]object, error) {
+func (l list) get(ctx context.Context, a *client, kind string) ([]object, error) {
 	at := path(kind)
 	if l.vhost != "" {
 		at = path(kind, l.vhost)
@@ -64,16 +66,16 @@ func (l list) get(ctx context.Context, a *api, kind string) ([]object, error) {
 }
 
 // lister returns a command that prints one of the API's lists.
-func lister(use, short, kind string, columns ...column) *cobra.Command {
-	return listerOf(use, short, func(ctx context.Context, a *api, l list) ([]object, error) { return l.get(ctx, a, kind) }, columns...)
+func lister[T any](use, short, kind string, columns ...column[T]) *cobra.Command {
+	return listerOf(use, short, func(ctx context.Context, a *client, l list) ([]object, error) { return l.get(ctx, a, kind) }, columns...)
 }
 
 // listerOf returns a command that prints the result of fetch.
-func listerOf(use, short string, fetch func(context.Context, *api, list) ([]object, error), columns ...column) *cobra.Command {
+func listerOf[T any](use, short string, fetch func(context.Context, *client, list) ([]object, error), columns ...column[T]) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short}
 	l := listFlags(c)
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		all, err := fetch(ctx, a, *l)
 		if err != nil {
 			return err
@@ -81,19 +83,53 @@ func listerOf(use, short string, fetch func(context.Context, *api, list) ([]obje
 		if l.limit > 0 {
 			all = all[:min(l.limit, len(all))]
 		}
-		return print(c.OutOrStdout(), l.asJSON, all, columnsFor(all, columns)...)
+		return printList(c.OutOrStdout(), l.asJSON, all, columns)
 	})
 }
 
-// columnsFor omits unused optional columns, and the VHOST column if all rows have the same value.
-func columnsFor(all []object, columns []column) []column {
-	oneVHost := !slices.ContainsFunc(all, func(o object) bool { return o.text("vhost") != all[0].text("vhost") })
-	return slices.DeleteFunc(withoutUnused(all, columns), func(c column) bool { return oneVHost && c.title == "VHOST" })
+// printList prints a list as JSON or as a table. The table omits unused optional columns, and VHOST if all rows have the same.
+func printList[T any](out io.Writer, asJSON bool, all []object, columns []column[T]) error {
+	if asJSON {
+		return printJSON(out, all...)
+	}
+	rows := api.As[[]T](all)
+	return printTable(out, rows, slices.DeleteFunc(withoutUnused(rows, columns), func(c column[T]) bool {
+		return c.title == "VHOST" && !slices.ContainsFunc(rows, func(row T) bool { return c.of(row) != c.of(rows[0]) })
+	})...)
+}
+
+// pages passes a list to use, page by page. It reports whether the limit has left any rows out; 0 is no limit.
+type pages func(limit int, use func([]object) error) (more bool, err error)
+
+// printPages prints JSON as each page arrives, or a table after the last one. plural names the rows.
+func printPages[T any](c *cobra.Command, asJSON bool, limit int, plural string, columns []column[T], fetch pages) error {
+	if limit < 0 {
+		return command.Usagef("--limit must not be negative")
+	}
+	var all []object
+	more, err := fetch(limit, func(page []object) error {
+		if asJSON {
+			return printJSON(c.OutOrStdout(), page...)
+		}
+		all = append(all, page...)
+		return nil
+	})
+	switch {
+	case err != nil || asJSON:
+	case len(all) == 0:
+		note(c, "No %s found.", plural)
+	default:
+		err = printList(c.OutOrStdout(), false, all, columns)
+	}
+	if more {
+		note(c, "There are more; --limit 0 lists all.")
+	}
+	return err
 }
 
 // withoutUnused returns a copy of columns without the optional ones that are empty or 0 in all rows.
-func withoutUnused(all []object, columns []column) []column {
-	return slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return c.optional && !slices.ContainsFunc(all, func(o object) bool { return c.of(o) != "" && c.of(o) != "0" })
+func withoutUnused[T any](all []T, columns []column[T]) []column[T] {
+	return slices.DeleteFunc(slices.Clone(columns), func(c column[T]) bool {
+		return c.optional && !slices.ContainsFunc(all, func(row T) bool { return c.of(row) != "" && c.of(row) != "0" })
 	})
 }

@@ -11,13 +11,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // The columns of 'connection ls' that tell MQTT clients apart.
 var (
-	protocolColumn = column{title: "PROTOCOL", of: func(o object) string {
+	protocolColumn = column[object]{title: "PROTOCOL", of: func(o object) string {
 		if version, ok := strings.CutPrefix(o.text("protocol"), "MQTT "); ok {
 			return "MQTT " + strings.ReplaceAll(version, "-", ".")
 		}
@@ -26,7 +27,7 @@ var (
 		}
 		return o.text("protocol")
 	}}
-	keepAliveColumn = column{title: "KEEP-ALIVE", right: true, of: func(o object) string {
+	keepAliveColumn = column[object]{title: "KEEP-ALIVE", right: true, of: func(o object) string {
 		if o.number("timeout") == 0 {
 			return "off"
 		}
@@ -34,20 +35,38 @@ var (
 	}}
 )
 
+var mqttSessionTable = []column[api.MQTTSession]{
+	left("CLIENT", func(s api.MQTTSession) string { return s.ClientID }),
+	left("VHOST", func(s api.MQTTSession) string { return s.VHost }),
+	left("CONNECTED", func(s api.MQTTSession) string { return textOf(s.Connected) }),
+	right("SUBSCRIPTIONS", func(s api.MQTTSession) int { return s.Subscriptions }),
+	right("MESSAGES", func(s api.MQTTSession) int { return s.Messages }),
+	right("EXPIRES IN", func(s api.MQTTSession) string {
+		return onlyIf(s.ExpiresIn != nil, duration(float64(orZero(s.ExpiresIn))))
+	}),
+}
+
+var mqttSubscriptionTable = []column[api.MQTTSubscription]{
+	left("CLIENT", func(s api.MQTTSubscription) string { return s.ClientID }),
+	left("VHOST", func(s api.MQTTSubscription) string { return s.VHost }),
+	left("FILTER", func(s api.MQTTSubscription) string { return s.Filter }),
+	right("QOS", func(s api.MQTTSubscription) int { return s.QoS }),
+}
+
+var retainedTable = []column[api.RetainedMessage]{
+	left("TOPIC", func(m api.RetainedMessage) string { return m.Topic }),
+	left("VHOST", func(m api.RetainedMessage) string { return m.VHost }),
+	right("QOS", func(m api.RetainedMessage) int { return orZero(m.QoS) }),
+	right("BYTES", func(m api.RetainedMessage) int { return m.Bytes }),
+	wide(right("RECORD", func(m api.RetainedMessage) uint64 { return m.Record })),
+	left("PAYLOAD", payloadPreview),
+}
+
 func mqttCommands() []*cobra.Command {
-	client, vhost := text("CLIENT", "client_id"), text("VHOST", "vhost")
-	expires := column{title: "EXPIRES IN", right: true, of: func(o object) string {
-		if o.at("expires_in_seconds") == nil {
-			return ""
-		}
-		return duration(o.number("expires_in_seconds"))
-	}}
 	all := []*cobra.Command{
-		lister("sessions", "list sessions, connected or offline", "mqtt-sessions",
-			client, vhost, text("CONNECTED", "connected"), number("SUBSCRIPTIONS", "subscriptions"), number("MESSAGES", "messages"), expires),
-		lister("subscriptions", "list subscriptions", "mqtt-subscriptions", client, vhost, text("FILTER", "filter"), number("QOS", "qos")),
-		lister("retained", "list retained messages with the start of their payload", "mqtt-retained",
-			text("TOPIC", "topic"), vhost, number("QOS", "qos"), number("BYTES", "bytes"), wide(number("RECORD", "record")), column{title: "PAYLOAD", of: payloadPreview}),
+		lister("sessions", "list sessions, connected or offline", "mqtt-sessions", mqttSessionTable...),
+		lister("subscriptions", "list subscriptions", "mqtt-subscriptions", mqttSubscriptionTable...),
+		lister("retained", "list retained messages with the start of their payload", "mqtt-retained", retainedTable...),
 	}
 	for _, c := range all {
 		c.Example = "\n  millrace mqtt " + c.Use + " --filter plant"
@@ -56,18 +75,18 @@ func mqttCommands() []*cobra.Command {
 }
 
 // retainedPayload decodes the part of a retained message's payload that the API has sent. ok is false if the user may not read it.
-func retainedPayload(o object) (payload []byte, isText, ok bool) {
-	if o.text("payload_encoding") != "base64" {
-		return []byte(o.text("payload")), true, o.at("payload") != nil
+func retainedPayload(m api.RetainedMessage) (payload []byte, isText, ok bool) {
+	if m.Encoding != "base64" {
+		return []byte(orZero(m.Payload)), true, m.Payload != nil
 	}
-	payload, err := base64.StdEncoding.DecodeString(o.text("payload"))
+	payload, err := base64.StdEncoding.DecodeString(orZero(m.Payload))
 	return payload, false, err == nil
 }
 
 // payloadPreview shows the start of a payload in a table: text as it is, anything else in hex.
-func payloadPreview(o object) string {
+func payloadPreview(m api.RetainedMessage) string {
 	const width = 60
-	payload, isText, ok := retainedPayload(o)
+	payload, isText, ok := retainedPayload(m)
 	switch {
 	case !ok:
 		return "(no permission)"
@@ -86,9 +105,9 @@ func mqttGetRetained() *cobra.Command {
 	}
 	vhost := vhostFlag(c)
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		query := url.Values{"topic": {args[0]}, "truncate": {fmt.Sprint(most)}}
-		var found []object
+		var found []api.RetainedMessage
 		if err := a.do(ctx, http.MethodGet, path("mqtt-retained", *vhost)+"?"+query.Encode(), nil, &found); err != nil {
 			return err
 		}
@@ -99,7 +118,7 @@ func mqttGetRetained() *cobra.Command {
 		if !ok {
 			return fmt.Errorf("no permission to read topic %q", args[0])
 		}
-		if size := int(found[0].number("bytes")); len(payload) < size {
+		if size := found[0].Bytes; len(payload) < size {
 			return fmt.Errorf("the payload has %d bytes, more than this command can print; subscribe to the topic instead", size)
 		}
 		out := c.OutOrStdout()
@@ -142,7 +161,7 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 	prefix := c.Flags().String("prefix", "", "delete every "+item+" whose "+name+" starts with this `text`")
 	all := c.Flags().Bool("all", false, "delete every "+item+" in the virtual host")
 	dryRun := c.Flags().Bool("dry-run", false, "count the matches without deleting them")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		query := url.Values{"dry_run": {fmt.Sprint(*dryRun)}}
 		switch {
 		case len(args) == 1 && *prefix == "" && !*all:
@@ -157,23 +176,15 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 			return err
 		}
 		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{answer})
+			return printJSON(c.OutOrStdout(), answer)
 		}
-		deleted, verb := int(answer.number("deleted")), "deleted"
-		if *dryRun {
-			verb = "would be deleted"
+		d := api.As[api.MQTTDeletion](answer)
+		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted\n", count(d.Deleted, item), onlyIf(*dryRun, "would be "))
+		noteSkipped(c, d.Skipped, item)
+		if d.Refused > 0 {
+			return fmt.Errorf("no permission to delete %d more", d.Refused)
 		}
-		if deleted == 1 {
-			fmt.Fprintf(c.OutOrStdout(), "1 %s %s\n", item, verb)
-		} else {
-			fmt.Fprintf(c.OutOrStdout(), "%d %ss %s\n", deleted, item, verb)
-		}
-		skipped := int(answer.number("skipped"))
-		noteSkipped(c, skipped, item)
-		if refused := int(answer.number("refused")); refused > 0 {
-			return fmt.Errorf("no permission to delete %d more", refused)
-		}
-		if deleted+skipped == 0 {
+		if d.Deleted+d.Skipped == 0 {
 			fmt.Fprintf(c.ErrOrStderr(), "nothing matches in virtual host %q; use --vhost to select another\n", *vhost)
 		}
 		return nil

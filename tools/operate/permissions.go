@@ -27,7 +27,7 @@ func permissionSet() *cobra.Command {
 		Example: "\n  millrace permission set ann\n  millrace permission set ann '^$' '^orders' '^$' --vhost shop",
 	}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		p := []string{".*", ".*", ".*"}
 		if n := copy(p, args[1:]); n != 0 && n != len(p) {
 			return command.Usagef("specify all three patterns (CONFIGURE, WRITE and READ), or none")
@@ -47,7 +47,7 @@ func permissionSet() *cobra.Command {
 func permissionClear() *cobra.Command {
 	c := &cobra.Command{Use: "clear USER", Short: "revoke a user's access to a virtual host", Args: command.Args("USER")}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodDelete, path("permissions", *vhost, args[0]), nil, nil)
 	})
 }
@@ -69,7 +69,7 @@ func topicPermissionSet() *cobra.Command {
 		Example: "\n  millrace topic-permission set sensor amq.topic '^plant\\.{client_id}\\.' '^$'",
 	}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, next := path("topic-permissions", *vhost, args[0]), object{"exchange": args[1], "write": args[2], "read": args[3]}
 		var all []object
 		if err := a.do(ctx, http.MethodGet, at, nil, &all); err != nil && !isMissing(err) {
@@ -91,7 +91,7 @@ func topicPermissionClear() *cobra.Command {
 		Long: "Remove a user's topic restrictions on one exchange, or on all exchanges of the virtual host. The user may then use any\nrouting key.",
 	}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodDelete, path(append([]string{"topic-permissions", *vhost}, args...)...), nil, nil)
 	})
 }

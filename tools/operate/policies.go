@@ -39,7 +39,7 @@ func settingCompletions(prefix string) (all []string) {
 
 func policyList() *cobra.Command {
 	var onlyOperator bool
-	c := listerOf("ls", "list policies and operator policies", func(ctx context.Context, a *api, l list) (all []object, _ error) {
+	c := listerOf("ls", "list policies and operator policies", func(ctx context.Context, a *client, l list) (all []object, _ error) {
 		for _, operator := range []bool{false, true} {
 			if onlyOperator && !operator {
 				continue
@@ -88,7 +88,7 @@ func policySet() *cobra.Command {
 	applyTo := c.Flags().String("apply-to", "all", "all, queues, exchanges, classic_queues, quorum_queues or streams")
 	priority := c.Flags().Int("priority", 0, "if several policies match, the one with the highest priority applies")
 	operator := c.Flags().Bool("operator", false, "set an operator policy, which caps the values of arguments and other policies")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		definition, err := arguments(args[2:])
 		if err != nil {
 			return err
@@ -120,7 +120,7 @@ func policyDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a policy", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
 	operator := c.Flags().Bool("operator", false, "delete an operator policy")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		err := a.do(ctx, http.MethodDelete, path(policyKind(*operator), *vhost, args[0]), nil, nil)
 		if isMissing(err) && !*operator && a.do(ctx, http.MethodGet, path(policyKind(true), *vhost, args[0]), nil, nil) == nil {
 			return fmt.Errorf("%q is an operator policy; add --operator to delete it", args[0])

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,16 +13,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-var queueTable = []column{
+var queueTable = []column[object]{
 	text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
 	wide(optional(number("SCHEDULED", "messages_scheduled"))), wide(optional(number("RETRYING", "messages_retrying"))),
 	wide(optional(number("PARKED", "messages_parked"))),
 	number("CONSUMERS", "consumers"), rate("IN/S", "message_stats.publish_details.rate"), rate("OUT/S", "message_stats.deliver_get_details.rate"),
-	wide(text("STATE", "state")), wide(column{title: "FEATURES", of: featuresOf}), wide(column{title: "POLICY", of: policiesOf}),
+	wide(text("STATE", "state")), wide(left("FEATURES", featuresOf)), wide(left("POLICY", policiesOf)),
 }
 
 // featuresOf lists a queue's flags and arguments with the abbreviations of RabbitMQ's management UI.
@@ -94,7 +96,7 @@ func queueDeclare() *cobra.Command {
 	kind := c.Flags().String("type", "", "queue type: classic, quorum or stream")
 	transient := c.Flags().Bool("transient", false, "do not keep the queue across broker restarts")
 	autoDelete := c.Flags().Bool("auto-delete", false, "delete the queue when its last consumer leaves")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		with, err := arguments(*given)
 		if err != nil {
 			return err
@@ -109,7 +111,7 @@ func queueDeclare() *cobra.Command {
 func queuePurge() *cobra.Command {
 	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready and waiting messages; 'millrace undo' restores them", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var q object
 		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
 			return err
@@ -117,7 +119,8 @@ func queuePurge() *cobra.Command {
 		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents"), nil, nil); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%s purged\n", messages(int(q.number("messages_ready"))+waitingIn(q)))
+		w := api.As[api.WaitingCounts](q)
+		fmt.Fprintf(c.OutOrStdout(), "%s purged\n", messages(int(q.number("messages_ready"))+w.Scheduled+w.Retrying+w.Parked))
 		return nil
 	})
 }
@@ -125,7 +128,7 @@ func queuePurge() *cobra.Command {
 func queuePause(verb, about string) *cobra.Command {
 	c := &cobra.Command{Use: verb + " NAME", Short: about, Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], verb), nil, nil)
 	})
 }
@@ -141,7 +144,7 @@ func queueGet() *cobra.Command {
 	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
 	remove := c.Flags().Bool("remove", false, "remove the messages from the queue")
 	reject := c.Flags().Bool("reject", false, "reject the messages, so that they are retried, dead-lettered or dropped")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		mode := "ack_requeue_true"
 		switch {
 		case *remove && *reject:
@@ -151,11 +154,7 @@ func queueGet() *cobra.Command {
 		case *reject:
 			mode = "reject_requeue_false"
 		}
-		var all []object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *limit, "ackmode": mode, "encoding": "auto"}, &all); err != nil {
-			return err
-		}
-		return printMessages(c, *asJSON, all)
+		return printMessages(ctx, c, a, path("queues", *vhost, args[0], "get"), mode, *limit, *asJSON)
 	})
 }
 
@@ -167,37 +166,32 @@ func queueBrowse() *cobra.Command {
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 10, "maximum number of messages")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
-		var all []object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *limit, "ackmode": "browse", "encoding": "auto"}, &all); err != nil {
-			return err
-		}
-		return printMessages(c, *asJSON, all)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return printMessages(ctx, c, a, path("queues", *vhost, args[0], "get"), "browse", *limit, *asJSON)
 	})
 }
 
-func printMessages(c *cobra.Command, asJSON bool, all []object) error {
+// printMessages fetches messages from a path and prints them.
+func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode string, limit int, asJSON bool) error {
+	var all []object
+	if err := a.do(ctx, http.MethodPost, at, object{"count": limit, "ackmode": ackMode, "encoding": "auto"}, &all); err != nil {
+		return err
+	}
 	if asJSON {
-		return print(c.OutOrStdout(), true, all)
+		return printJSON(c.OutOrStdout(), all...)
 	}
 	if len(all) == 0 {
 		fmt.Fprintln(c.ErrOrStderr(), "The queue has no ready messages.")
 	}
 	for _, m := range all {
-		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"), redeliveredText(m))
+		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"),
+			onlyIf(m.flag("redelivered"), ", redelivered"))
 		if p := compact(m.at("properties")); p != "" {
 			fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
 		}
 		fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(m.text("payload")))
 	}
 	return nil
-}
-
-func redeliveredText(m object) string {
-	if m.flag("redelivered") {
-		return ", redelivered"
-	}
-	return ""
 }
 
 func queuePublish() *cobra.Command {
@@ -212,7 +206,7 @@ func queuePublish() *cobra.Command {
 	id := c.Flags().String("message-id", "", "give the message this `id`")
 	priority := c.Flags().Uint8("priority", 0, "give the message this `priority`")
 	pairs := c.Flags().StringArray("header", nil, "header as `KEY=VALUE`; VALUE is read as JSON if possible; can be repeated")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		headers, err := arguments(*pairs)
 		if err != nil {
 			return err
@@ -237,10 +231,7 @@ func queuePublish() *cobra.Command {
 		if !utf8.Valid(body) {
 			m["payload"], m["payload_encoding"] = body, "base64" // as encoding/json writes bytes
 		}
-		to := *exchange
-		if to == "" {
-			to = "amq.default"
-		}
+		to := cmp.Or(*exchange, "amq.default")
 		var answer struct{ Routed bool }
 		if err := a.do(ctx, http.MethodPost, path("exchanges", *vhost, to, "publish"), m, &answer); err != nil {
 			return err
@@ -265,7 +256,7 @@ func queueMove() *cobra.Command {
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
 	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
 	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages; 0 moves all")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		ask := object{}
 		if len(args) == 2 {
 			ask["to_queue"] = args[1]
@@ -285,11 +276,7 @@ func queueMove() *cobra.Command {
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
-		var done struct {
-			Moved, Left      int
-			HeldBack         int `json:"held_back"`
-			Full, Overflowed []string
-		}
+		var done api.Move
 		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &done); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -35,7 +36,7 @@ func queueDelete() *cobra.Command {
 	return run(c, d.run)
 }
 
-func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *api, names []string) error {
+func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *client, names []string) error {
 	switch {
 	case (len(names) == 0) == (d.match == ""):
 		return command.Usagef("specify either queue names or --match")
@@ -58,7 +59,7 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *api, names
 		note(c, "No queue in vhost %q matches.", *d.vhost)
 		return nil
 	}
-	if err := print(c.OutOrStdout(), false, queues, text("NAME", "name"), number("MESSAGES", "messages"), number("CONSUMERS", "consumers")); err != nil {
+	if err := printTable(c.OutOrStdout(), queues, text("NAME", "name"), number("MESSAGES", "messages"), number("CONSUMERS", "consumers")); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", count(len(queues), "queue"))
@@ -66,7 +67,7 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *api, names
 }
 
 // matching returns the queues that the flags select.
-func (d *queueDeletion) matching(ctx context.Context, a *api) ([]object, error) {
+func (d *queueDeletion) matching(ctx context.Context, a *client) ([]object, error) {
 	pattern, err := regexp.Compile(d.match)
 	if err != nil {
 		return nil, command.Usagef("invalid --match: %v", err)
@@ -79,15 +80,11 @@ func (d *queueDeletion) matching(ctx context.Context, a *api) ([]object, error) 
 }
 
 // keepToDryRun has the broker remember the queues of a dry run. With --yes it returns those that the dry run showed, or all if there was none.
-func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *api, queues []object) (names []string, err error) {
+func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *client, queues []object) (names []string, err error) {
 	for _, q := range queues {
 		names = append(names, q.text("name"))
 	}
-	var answer struct {
-		Queues   []string
-		Skipped  int
-		NoDryRun bool `json:"no_dry_run"`
-	}
+	var answer api.QueueMatches
 	err = a.do(ctx, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
 	if r, ok := errors.AsType[*refused](err); ok {
 		switch r.status {
@@ -112,12 +109,12 @@ func noteSkipped(c *cobra.Command, n int, item string) {
 	}
 }
 
-func (d *queueDeletion) deleteOne(ctx context.Context, a *api, name string) error {
+func (d *queueDeletion) deleteOne(ctx context.Context, a *client, name string) error {
 	return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", path("queues", *d.vhost, name), d.ifEmpty, d.ifUnused), nil, nil)
 }
 
 // deleteAll continues after a queue that the broker refuses to delete, and stops if the broker cannot be reached.
-func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *api, names []string) (result error) {
+func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *client, names []string) (result error) {
 	deleted := 0
 	for _, name := range names {
 		err := d.deleteOne(ctx, a, name)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 )
@@ -22,7 +23,7 @@ func queueSeek() *cobra.Command {
 	}
 	vhost, asJSON, yes := vhostFlag(c), jsonFlag(c), applyFlag(c)
 	to := c.Flags().String("to", "", "the `time` to move to: 10m or 2d (ago), 15:04:05.678 (today), 2026-01-02, RFC 3339 or now")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, err := seekTime(*to, time.Now())
 		if err != nil {
 			return err
@@ -51,17 +52,14 @@ func seekTime(text string, now time.Time) (time.Time, error) {
 	return m.First, nil
 }
 
-func describeSeek(s object) []string {
-	head := fmt.Sprintf("Seek of queue %s to %s", s.text("queue"), s.text("to"))
-	if record := s.number("record"); record > 0 {
-		head += fmt.Sprintf(", record %.0f", record)
-	}
-	lines := []string{head, toRestore(s), toRemove(s)}
-	return appendCounts(lines, s, [][2]string{
-		{"unacked_left_out", "older messages that stay because they are unacked"},
-		{"waiting_left_out", "older messages that stay because they are due, retried or parked after that time"},
-		{"repeats_left_out", "messages skipped because the queue would have them twice"},
-		{"messages_replaced", "further messages that newer last values replace at once"},
-		{"expired_left_out", "messages skipped because they have expired"},
+func describeSeek(s api.Seek) []string {
+	head := fmt.Sprintf("Seek of queue %s to %s", s.Queue, s.To) + onlyIf(s.Record > 0, fmt.Sprint(", record ", s.Record))
+	lines := []string{head, toRestore(s.QueueRestore), "  to remove: " + messages(s.Removed)}
+	return appendCounts(lines, []tally{
+		{s.UnackedLeftOut, "older messages that stay because they are unacked"},
+		{s.WaitingLeftOut, "older messages that stay because they are due, retried or parked after that time"},
+		{s.RepeatsLeftOut, "messages skipped because the queue would have them twice"},
+		{s.Replaced, "further messages that newer last values replace at once"},
+		{s.ExpiredLeftOut, "messages skipped because they have expired"},
 	})
 }

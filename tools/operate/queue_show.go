@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -24,7 +25,7 @@ func queueShow() *cobra.Command {
 	history := c.Flags().String("history", "10m", "time `range` of the sparklines: 10m, 1h, 1d or 1w")
 	command.Choices(c, "history", "10m", "1h", "1d", "1w")
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		chosen := slices.IndexFunc(historyRanges, func(r historyRange) bool { return r.name == *history })
 		if chosen < 0 {
 			return command.Usagef("--history must be 10m, 1h, 1d or 1w, not %q", *history)
@@ -34,7 +35,7 @@ func queueShow() *cobra.Command {
 			return err
 		}
 		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{q})
+			return printJSON(c.OutOrStdout(), q)
 		}
 		past, err := a.chartOf(ctx, *vhost, args[0], historyRanges[chosen])
 		if err != nil {
@@ -52,33 +53,31 @@ func describe(q object, past *chart) string {
 		fmt.Fprintf(&b, "  %-13s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
 	}
 	fmt.Fprintf(&b, "Queue %s in vhost %s, %s", terminal.Safe(q.text("name")), terminal.Safe(q.text("vhost")), q.text("type"))
-	if q.text("state") == "paused" {
-		b.WriteString(", paused")
-	}
-	b.WriteString("\n")
+	fmt.Fprintln(&b, onlyIf(q.text("state") == "paused", ", paused"))
 	isStream, depth := q.text("type") == "stream", "ready"
 	if isStream { // consuming does not remove its messages
 		depth = "stored"
 	}
 	line(depth, "%s, %s", messages(int(q.number("messages_ready"))), size(q.number("message_bytes_ready")))
 	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
-	for _, state := range waitStates {
-		if n := int(q.number("messages_" + state)); n > 0 {
-			line(state, "%s", messages(n))
+	waiting, own := api.As[api.WaitingCounts](q), api.As[api.QueueDetails](q["millrace"])
+	for i, n := range byWaitState(waiting) {
+		if n > 0 {
+			line(waitStates[i], "%s", messages(n))
 		}
 	}
-	if n := int(q.number("blocked_groups")); n > 0 {
+	if n := waiting.BlockedGroups; n > 0 {
 		line("blocked", "%s", count(n, "group"))
 	}
 	if n := int(q.number("messages_deduplicated")); n > 0 {
 		line("deduplicated", "%s since startup", messages(n))
 	}
-	if removed := removedText(q); removed != "" {
+	if removed := removedText(own.Removed); removed != "" {
 		line("removed", "%s since startup", removed)
 	}
-	for _, w := range q.objects("millrace.warnings") {
-		line("warning", "%s", w.text("text"))
-		line("", "%s", w.text("advice"))
+	for _, w := range own.Warnings {
+		line("warning", "%s", w.Text)
+		line("", "%s", w.Advice)
 	}
 	if q.at("message_stats") != nil {
 		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
@@ -86,17 +85,17 @@ func describe(q object, past *chart) string {
 	if past != nil {
 		past.describe(line)
 	}
-	if q.at("millrace.oldest_message_age") != nil {
-		line("oldest", "%s ago", duration(q.number("millrace.oldest_message_age")))
+	if own.OldestAge != nil {
+		line("oldest", "%s ago", duration(*own.OldestAge))
 	}
-	if n := q.number("millrace.head_message_returns"); n > 0 {
-		line("next message", "requeued %s", count(int(n), "time"))
+	if n := own.HeadReturns; n > 0 {
+		line("next message", "requeued %s", count(n, "time"))
 	}
-	if q.at("millrace.empty_in_seconds") != nil && !isStream {
-		line("empty in", "%s at this rate", duration(q.number("millrace.empty_in_seconds")))
+	if own.EmptyIn != nil && !isStream {
+		line("empty in", "%s at this rate", duration(*own.EmptyIn))
 	}
-	if exchange, ok := q.at("millrace.dead_letter_exchange").(string); ok {
-		line("dead letters", "%s", deadLetterText(exchange, q.text("millrace.dead_letter_routing_key")))
+	if own.DeadLetterExchange != nil {
+		line("dead letters", "%s", deadLetterText(*own.DeadLetterExchange, orZero(own.DeadLetterKey)))
 	}
 	if policies := policiesOf(q); policies != "" {
 		line("policy", "%s: %s", policies, compact(q.at("effective_policy_definition")))
@@ -121,11 +120,10 @@ func describe(q object, past *chart) string {
 }
 
 // removedText lists how many messages have left a queue, by cause.
-func removedText(q object) string {
-	byCause, _ := q.at("millrace.removed").(map[string]any)
+func removedText(byCause map[string]uint64) string {
 	var parts []string
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
-		parts = append(parts, fmt.Sprintf("%.0f %s", q.number("millrace.removed."+cause), cause))
+		parts = append(parts, fmt.Sprintf("%d %s", byCause[cause], cause))
 	}
 	return strings.Join(parts, ", ")
 }

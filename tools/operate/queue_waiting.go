@@ -11,27 +11,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// waitStates are the reasons for which a message waits. A queue's field messages_STATE counts each.
+// waitStates are the reasons for which a message waits.
 var waitStates = []string{"scheduled", "retrying", "parked"}
 
-// waitingIn returns the number of waiting messages in a queue or in totals.
-func waitingIn(o object) (n int) {
-	for _, state := range waitStates {
-		n += int(o.number("messages_" + state))
-	}
-	return n
-}
+// byWaitState returns the counts in the order of waitStates.
+func byWaitState(w api.WaitingCounts) []int { return []int{w.Scheduled, w.Retrying, w.Parked} }
 
 // depthText summarizes the totals of an overview. It mentions waiting messages only if there are any.
 func depthText(overview object) string {
 	text := fmt.Sprintf("%.0f ready, %.0f unacked", overview.number("queue_totals.messages_ready"), overview.number("queue_totals.messages_unacknowledged"))
-	for _, state := range waitStates {
-		if n := overview.number("queue_totals.messages_" + state); n > 0 {
-			text += fmt.Sprintf(", %.0f %s", n, state)
-		}
+	for i, n := range byWaitState(api.As[api.WaitingCounts](overview["queue_totals"])) {
+		text += onlyIf(n > 0, fmt.Sprintf(", %d %s", n, waitStates[i]))
 	}
 	return text
 }
@@ -72,23 +66,37 @@ func (s *waitingSelection) check(c *cobra.Command) error {
 	return nil
 }
 
-var waitingTable = []column{
-	number("RECORD", "record"), text("STATE", "state"), optional(text("DUE", "due")), optional(text("PARKED AT", "parked_at")),
-	optional(number("RETRIES", "retries")), text("MESSAGE ID", "properties.message_id"), optional(text("GROUP", "properties.headers.x-group-id")),
-	wide(column{title: "BODY", of: bodyPreview}),
+// waitingRow is a waiting message, with some of RabbitMQ's fields for a fetched message.
+type waitingRow struct {
+	api.WaitingMessage
+	Properties      object
+	Payload         string
+	PayloadEncoding string  `json:"payload_encoding"`
+	PayloadBytes    float64 `json:"payload_bytes"`
+}
+
+var waitingTable = []column[waitingRow]{
+	right("RECORD", func(m waitingRow) uint64 { return m.Record }),
+	left("STATE", func(m waitingRow) string { return m.State }),
+	optional(left("DUE", func(m waitingRow) string { return m.Due })),
+	optional(left("PARKED AT", func(m waitingRow) string { return m.ParkedAt })),
+	optional(right("RETRIES", func(m waitingRow) int { return m.Retries })),
+	left("MESSAGE ID", func(m waitingRow) string { return textOf(m.Properties["message_id"]) }),
+	optional(left("GROUP", func(m waitingRow) string { return textOf(m.Properties.at("headers.x-group-id")) })),
+	wide(left("BODY", bodyPreview)),
 }
 
 // previewBytes is how much of a body the table shows.
 const previewBytes = 40
 
-func bodyPreview(m object) string {
+func bodyPreview(m waitingRow) string {
 	switch {
-	case m.text("payload_encoding") != "string":
-		return "(" + size(m.number("payload_bytes")) + ")"
-	case m.number("payload_bytes") > previewBytes:
-		return m.text("payload") + "…"
+	case m.PayloadEncoding != "string":
+		return "(" + size(m.PayloadBytes) + ")"
+	case m.PayloadBytes > previewBytes:
+		return m.Payload + "…"
 	}
-	return m.text("payload")
+	return m.Payload
 }
 
 func queueWaiting() *cobra.Command {
@@ -102,37 +110,18 @@ func queueWaiting() *cobra.Command {
 	s := waitingFlags(c)
 	limit := c.Flags().IntP("limit", "n", 100, "maximum number of messages; 0 lists all")
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
 			return err
 		}
-		if *limit < 0 {
-			return command.Usagef("--limit must not be negative")
-		}
-		var all []object
-		more, err := s.list(ctx, a, args[0], *limit, func(page []object) error {
-			if *s.asJSON {
-				return print(c.OutOrStdout(), true, page)
-			}
-			all = append(all, page...)
-			return nil
+		return printPages(c, *s.asJSON, *limit, "waiting messages", waitingTable, func(limit int, use func([]object) error) (bool, error) {
+			return s.list(ctx, a, args[0], limit, use)
 		})
-		switch {
-		case err != nil || *s.asJSON:
-		case len(all) == 0:
-			note(c, "No waiting messages found.")
-		default:
-			err = print(c.OutOrStdout(), false, all, columnsFor(all, waitingTable)...)
-		}
-		if more {
-			note(c, "There are more; --limit 0 lists all.")
-		}
-		return err
 	})
 }
 
-// list passes the selected messages to use, page by page. It reports whether the limit has left any out; 0 is no limit.
-func (s *waitingSelection) list(ctx context.Context, a *api, queue string, limit int, use func([]object) error) (more bool, err error) {
+// list fetches the selected messages as [pages].
+func (s *waitingSelection) list(ctx context.Context, a *client, queue string, limit int, use func([]object) error) (more bool, err error) {
 	query := url.Values{"state": s.states, "message_id": s.ids, "record": s.records}
 	if !*s.asJSON {
 		query.Set("truncate", strconv.Itoa(previewBytes))
@@ -154,12 +143,12 @@ func (s *waitingSelection) list(ctx context.Context, a *api, queue string, limit
 			return false, err
 		}
 		listed += len(page)
-		query.Set("after", fmt.Sprintf("%.0f", page[len(page)-1].number("record")))
+		query.Set("after", fmt.Sprint(api.As[api.WaitingMessage](page[len(page)-1]).Record))
 	}
 }
 
 func queueRelease() *cobra.Command {
-	return changingWaiting("released", &cobra.Command{
+	return changingWaiting(api.Released, &cobra.Command{
 		Use: "release NAME", Short: "make scheduled, retrying or parked messages ready now",
 		Long: "Make waiting messages ready now. A parked message starts its retries again. The exit code is 1 if --message-id or\n" +
 			"--record matches no waiting message.",
@@ -168,7 +157,7 @@ func queueRelease() *cobra.Command {
 }
 
 func queueCancel() *cobra.Command {
-	return changingWaiting("cancelled", &cobra.Command{
+	return changingWaiting(api.Cancelled, &cobra.Command{
 		Use: "cancel NAME", Aliases: []string{"drop"}, Short: "delete scheduled, retrying or parked messages",
 		Long: "Delete waiting messages, without dead-lettering them. The exit code is 1 if --message-id or --record matches no\n" +
 			"waiting message.",
@@ -181,7 +170,7 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 	c.Args = command.Args("NAME")
 	s := waitingFlags(c)
 	all := c.Flags().Bool("all", false, "select all waiting messages, or all in --state")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
 			return err
 		}
@@ -195,11 +184,7 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 			return err
 		}
 		n := int(answer.number(outcome))
-		if *s.asJSON {
-			err = print(c.OutOrStdout(), true, []object{answer})
-		} else {
-			_, err = fmt.Fprintf(c.OutOrStdout(), "%s %s\n", messages(n), outcome)
-		}
+		err = printAnswer(c.OutOrStdout(), *s.asJSON, answer, messages(n)+" "+outcome+"\n")
 		if err == nil && n == 0 && !*all {
 			return command.ErrFaults
 		}

@@ -59,7 +59,7 @@ type ctlCommand struct {
 // ctl is one invocation of a command.
 type ctl struct {
 	context.Context
-	*api
+	*client
 	args  []string
 	flags struct {
 		vhost, formatter, user, applyTo, unit string
@@ -110,10 +110,10 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if slices.ContainsFunc(ctlUnsupported, func(u ctlCommand) bool { return u.name == name }) { // these need no broker
 		return c.exit(o.do(c))
 	}
-	if c.api, err = where.open(); err != nil {
+	if c.client, err = where.open(); err != nil {
 		return c.exit(failed(codeUnavailable, "%s", err))
 	}
-	c.api.warnings = streams.Err
+	c.client.warnings = streams.Err
 	if o.banner != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
 		fmt.Fprintln(streams.Out, safeLines(c.expand(o.banner)))
 	}

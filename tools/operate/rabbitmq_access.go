@@ -34,7 +34,7 @@ var ctlAccess = []ctlCommand{
 		}),
 	},
 	{"clear_topic_permissions", "<username>", "topic-permission clear", `Clearing topic permissions for user "$1" in vhost "$p" ...`, changing(http.MethodDelete, "/api/topic-permissions/$p/$1", nil)},
-	{"list_topic_permissions", "", "topic-permission ls", `Listing topic permissions for vhost "$p" ...`, listTopicPermissions},
+	{"list_topic_permissions", "", "topic-permission ls", `Listing topic permissions for vhost "$p" ...`, listing("/api/vhosts/$p/topic-permissions", "user", "exchange", "write", "read")},
 	{"add_vhost", "<vhost>", "vhost add", `Adding vhost "$1" ...`, changing(http.MethodPut, "/api/vhosts/$1", nil)},
 	{"delete_vhost", "<vhost>", "vhost delete", `Deleting vhost "$1" ...`, missing(changing(http.MethodDelete, "/api/vhosts/$1", nil), codeData, "Virtual host '$1' does not exist")},
 	{"list_vhosts", "[column…]", "vhost ls", "Listing vhosts ...", listing("/api/vhosts", "name")},
@@ -132,14 +132,6 @@ func topicPermissionsOf(c *ctl) error {
 	}
 	c.args, c.flags.noHeaders = nil, true
 	return c.table(all, "vhost", "exchange", "write", "read")
-}
-
-func listTopicPermissions(c *ctl) error {
-	var all []object
-	if err := c.get(&all, "vhosts", c.flags.vhost, "topic-permissions"); err != nil {
-		return err
-	}
-	return c.table(all, "user", "exchange", "write", "read")
 }
 
 // setLimits reads limits, a JSON object, and sets each.

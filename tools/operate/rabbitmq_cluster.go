@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -34,29 +35,9 @@ var ctlCluster = []ctlCommand{
 	{"await_online_quorum_plus_one", "", "cluster status", "", awaitMayStop},
 }
 
-// clusterView is what these commands read of /api/cluster.
-type clusterView struct {
-	Cluster, Node, Role, Leader string
-
-	Term    uint64
-	PID     int
-	MayFail int  `json:"may_fail"`
-	MayStop bool `json:"may_stop"`
-	Ready   bool
-	Members []memberView
-}
-
-type memberView struct {
-	Name, Role, Version string
-
-	Up       bool
-	Lag      uint64
-	DiskFull bool `json:"disk_full"`
-}
-
 // cluster returns the view of the node that is asked, or nil if that is a single node.
-func (c *ctl) cluster() (*clusterView, error) {
-	var v clusterView
+func (c *ctl) cluster() (*api.ClusterStatus, error) {
+	var v api.ClusterStatus
 	err := c.get(&v, "cluster")
 	if _, ok := errors.AsType[*refused](err); ok { // a single node may be of an older version, and needs no tag monitoring
 		var overview object
@@ -64,7 +45,7 @@ func (c *ctl) cluster() (*clusterView, error) {
 			return nil, nil
 		}
 	}
-	if err != nil || v.Cluster == "" && v.Role == "leader" {
+	if err != nil || v.Cluster == "" && v.Role == api.RoleLeader {
 		return nil, err
 	}
 	return &v, nil
@@ -81,18 +62,20 @@ func (c *ctl) nodeNames() (own, leader string) {
 	return c.own, c.leader
 }
 
-// names lists the members that pass, each name once. Peers that have not joined are no members.
-func (v *clusterView) names(pass func(memberView) bool) []string {
+// memberNames lists the members that pass, each name once. Peers that have not joined are not members.
+func memberNames(v *api.ClusterStatus, pass func(api.MemberStatus) bool) []string {
 	all := []string{}
 	for _, m := range v.Members {
-		if m.Role != "joining" && pass(m) {
+		if m.Role != api.RoleJoining && pass(m) {
 			all = append(all, nodePrefix+m.Name)
 		}
 	}
 	return slices.Compact(all)
 }
 
-func (v *clusterView) running() []string { return v.names(func(m memberView) bool { return m.Up }) }
+func runningNodes(v *api.ClusterStatus) []string {
+	return memberNames(v, func(m api.MemberStatus) bool { return m.Up })
+}
 
 // clusterStatus also answers without a leader, but then lacks what only a broker knows: the cluster's name and RabbitMQ's version.
 func clusterStatus(c *ctl) error {
@@ -132,19 +115,19 @@ type clusterReport struct {
 }
 
 // newClusterReport takes a nil view for a single node.
-func newClusterReport(v *clusterView, overview, leader object) *clusterReport {
+func newClusterReport(v *api.ClusterStatus, overview, leader object) *clusterReport {
 	r := &clusterReport{Name: overview.text("cluster_name"), Alarms: []object{}, Versions: map[string]object{}}
 	if v == nil {
 		r.Members, r.Running = []string{singleNode}, []string{singleNode}
 		r.Versions[singleNode] = object{"rabbitmq_version": overview.at("rabbitmq_version")}
 		return r
 	}
-	r.Members, r.Running = v.names(func(memberView) bool { return true }), v.running()
+	r.Members, r.Running = memberNames(v, func(api.MemberStatus) bool { return true }), runningNodes(v)
 	alarm := func(resource, node string) {
 		r.Alarms = append(r.Alarms, object{"type": "resource_limit", "resource": resource, "node": node})
 	}
 	for _, m := range v.Members {
-		if !m.Up || m.Role == "joining" {
+		if !m.Up || m.Role == api.RoleJoining {
 			continue
 		}
 		r.Versions[nodePrefix+m.Name] = object{"rabbitmq_version": overview.at("rabbitmq_version"), "product_version": m.Version}
@@ -158,7 +141,7 @@ func newClusterReport(v *clusterView, overview, leader object) *clusterReport {
 	return r
 }
 
-func (r *clusterReport) text(v *clusterView) string {
+func (r *clusterReport) text(v *api.ClusterStatus) string {
 	basics := []string{"Cluster name: " + cmp.Or(r.Name, "(unknown)")}
 	if v != nil && v.Leader == "" {
 		basics = append(basics, "Leader: (none)")
@@ -198,7 +181,7 @@ func quorumStatus(c *ctl) error {
 		return err
 	}
 	if v == nil {
-		v = &clusterView{Leader: "localhost", Members: []memberView{{Name: "localhost", Role: "leader", Up: true}}}
+		v = &api.ClusterStatus{Leader: "localhost", Members: []api.MemberStatus{{Name: "localhost", Role: api.RoleLeader, Up: true}}}
 	}
 	if v.Leader != "" {
 		if err := c.get(nil, "queues", c.flags.vhost, c.args[0]); err != nil {
@@ -207,11 +190,11 @@ func quorumStatus(c *ctl) error {
 	}
 	var rows []object
 	for _, m := range v.Members {
-		if m.Role == "joining" {
+		if m.Role == api.RoleJoining {
 			continue
 		}
-		state, membership := m.Role, "voter"
-		if m.Role == "learner" {
+		state, membership := string(m.Role), "voter"
+		if m.Role == api.RoleLearner {
 			state, membership = "follower", "promotable"
 		}
 		if !m.Up {
@@ -224,11 +207,11 @@ func quorumStatus(c *ctl) error {
 }
 
 func awaitReady(c *ctl) error {
-	return c.await("this node to be ready", func(v *clusterView) bool { return v.Ready })
+	return c.await("this node to be ready", func(v *api.ClusterStatus) bool { return v.Ready })
 }
 
 func awaitMayStop(c *ctl) error {
-	return c.await("enough other nodes to catch up and form a majority", func(v *clusterView) bool { return v.MayStop })
+	return c.await("enough other nodes to catch up and form a majority", func(v *api.ClusterStatus) bool { return v.MayStop })
 }
 
 func awaitOnlineNodes(c *ctl) error {
@@ -236,11 +219,11 @@ func awaitOnlineNodes(c *ctl) error {
 	if err != nil {
 		return failed(codeUsage, "Error (argument validation): %s is not a number", c.args[0])
 	}
-	return c.await(fmt.Sprint(want, " nodes to be online"), func(v *clusterView) bool { return len(v.running()) >= want })
+	return c.await(fmt.Sprint(want, " nodes to be online"), func(v *api.ClusterStatus) bool { return len(runningNodes(v)) >= want })
 }
 
 // await waits until a cluster meets a condition. A single node only has to answer.
-func (c *ctl) await(what string, met func(*clusterView) bool) error {
+func (c *ctl) await(what string, met func(*api.ClusterStatus) bool) error {
 	limit := awaitTimeout
 	if seconds, err := strconv.ParseInt(c.flags.timeout, 10, 32); err == nil {
 		limit = time.Duration(seconds) * time.Second

@@ -53,14 +53,8 @@ func saying(text string) func(*ctl) error {
 // checking makes a health check; it prints ok on success.
 func checking(at, ok string) func(*ctl) error {
 	return func(c *ctl) error {
-		if err := changing(http.MethodGet, at, nil)(c); err != nil {
-			if answer, is := errors.AsType[*refused](err); is {
-				return failed(codeUnavailable, "%s", answer.reason)
-			}
+		if err := inWords(changing(http.MethodGet, at, nil))(c); err != nil || ok == "" {
 			return err
-		}
-		if ok == "" {
-			return nil
 		}
 		return saying(terminal.Safe(c.expand(ok)))(c)
 	}

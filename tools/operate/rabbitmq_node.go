@@ -119,7 +119,7 @@ func stop(c *ctl) error {
 // trace makes a command that turns tracing on or off for a virtual host.
 func trace(on bool, said string) func(*ctl) error {
 	return missing(func(c *ctl) error {
-		if err := traceHost(c, c.api, c.flags.vhost, on); err != nil {
+		if err := traceHost(c, c.client, c.flags.vhost, on); err != nil {
 			return err
 		}
 		return saying(terminal.Safe(c.expand(said)))(c)
@@ -134,10 +134,7 @@ func listeners(c *ctl) error {
 	purposes := map[string]string{
 		"amqp": "AMQP 0-9-1 and AMQP 1.0", "amqp/ssl": "AMQP 0-9-1 and AMQP 1.0 over TLS", "http": "HTTP API", "https": "HTTP API over TLS",
 	}
-	all, _ := overview.at("listeners").([]any)
-	for _, one := range all {
-		l, _ := one.(map[string]any)
-		o := object(l)
+	for _, o := range overview.objects("listeners") {
 		fmt.Fprintf(c.streams.Out, "Interface: %s, port: %.0f, protocol: %s, purpose: %s\n", o.text("ip_address"), o.number("port"), o.text("protocol"), purposes[o.text("protocol")])
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -52,71 +53,73 @@ func undoCommand() *cobra.Command {
 	})
 }
 
-func describeUndo(u object) []string {
+func describeUndo(u api.Undo) []string {
+	seek := orZero(u.UndoneSeek)
 	lines := []string{
-		fmt.Sprintf("%s queue %s, record %.0f, %s", lossTitles[u.text("kind")], u.text("queue"), u.number("record"), u.text("time")),
-		toRestore(u),
+		fmt.Sprintf("%s queue %s, record %d, %s", lossTitles[u.Kind], u.Queue, u.Record, u.Time),
+		toRestore(u.QueueRestore),
 	}
-	if u.text("kind") == "seek" {
-		lines = append(lines, toRemove(u))
+	if u.Kind == "seek" {
+		lines = append(lines, "  to remove: "+messages(seek.Removed))
 	}
-	switch missing := messages(int(u.number("messages_missing"))); {
-	case u.flag("partial") && !slices.Contains([]string{"purge", "delete", "seek"}, u.text("kind")):
+	switch missing := messages(u.Missing); {
+	case u.Partial && !slices.Contains([]string{"purge", "delete", "seek"}, u.Kind):
 		lines = append(lines, "  partial undo; no longer in the history: at least "+missing)
-	case u.flag("partial"):
+	case u.Partial:
 		lines = append(lines, "  partial undo; no longer in the history: "+missing)
 	}
-	if u.flag("declares_queue") {
+	if u.DeclaresQueue {
 		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
-	if ms := u.number("queue_expires"); ms > 0 {
+	if ms := u.QueueExpires; ms > 0 {
 		lines = append(lines, fmt.Sprintf("  the queue expires again if it is unused for %v", time.Duration(ms)*time.Millisecond))
 	}
 	copies := "dead letters"
-	switch u.text("kind") {
+	switch u.Kind {
 	case "expire":
 		lines = append(lines, "  their TTL starts again")
 	case "move":
 		copies = "moved copies"
 	}
-	lines = appendCounts(lines, u, [][2]string{
-		{"messages_expired", "further messages that expire at once (--kind expire then restores them with a new TTL)"},
-		{"messages_parked", "of these, messages that are parked at once because their TTL has ended"},
-		{"expired_left_out", "messages skipped because their TTL has ended (their " + copies + " stay)"},
-		{"messages_over_limit", "messages skipped because of the length limit (undo again when there is room)"},
-		{"messages_replaced", "messages skipped because newer last values replace them"},
-		{"repeats_left_out", "messages skipped because they are already back in this queue or the one that they came from"},
-		{"bindings", "bindings to restore"},
-		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
-		{"bindings_withheld", "bindings skipped because another user has redeclared their exchange (--force restores them)"},
-		{"dead_letters", copies + " to remove from their queues"},
-		{"dead_letters_left_out", copies + " that have already left their queues or remain in a stream"},
-		{"unacked_left_out", "messages restored by the seek that stay because they are unacked"},
-		{"consumed_left_out", "messages restored by the seek that have already left the queue"},
+	lines = appendCounts(lines, []tally{
+		{u.Expired, "further messages that expire at once (--kind expire then restores them with a new TTL)"},
+		{u.Parked, "of these, messages that are parked at once because their TTL has ended"},
+		{u.ExpiredLeftOut, "messages skipped because their TTL has ended (their " + copies + " stay)"},
+		{u.OverLimit, "messages skipped because of the length limit (undo again when there is room)"},
+		{u.Replaced, "messages skipped because newer last values replace them"},
+		{u.RepeatsLeftOut, "messages skipped because they are already back in this queue or the one that they came from"},
+		{u.Bindings, "bindings to restore"},
+		{u.BindingsLeftOut, "bindings skipped because their exchange no longer exists"},
+		{u.BindingsWithheld, "bindings skipped because another user has redeclared their exchange (--force restores them)"},
+		{u.DeadLetters, copies + " to remove from their queues"},
+		{u.DeadLettersLeftOut, copies + " that have already left their queues or remain in a stream"},
+		{seek.UnackedLeftOut, "messages restored by the seek that stay because they are unacked"},
+		{seek.ConsumedLeftOut, "messages restored by the seek that have already left the queue"},
 	})
-	if others, _ := u.at("other_losses").([]any); len(others) > 0 && u.flag("dry_run") {
+	if len(u.OtherLosses) > 0 && u.DryRun {
 		lines = append(lines, "Other recent losses of this queue:")
-		for _, one := range others {
-			l, _ := one.(map[string]any)
-			lines = append(lines, fmt.Sprintf("  %s, record %.0f, %s", l["kind"], l["record"], l["time"]))
+		for _, l := range u.OtherLosses {
+			lines = append(lines, fmt.Sprintf("  %s, record %d, %s", l.Kind, l.Record, l.Time))
 		}
 	}
 	return lines
 }
 
-func toRestore(answer object) string {
-	return fmt.Sprintf("  to restore: %s, %s", messages(int(answer.number("messages"))), size(answer.number("bytes")))
+func toRestore(r api.QueueRestore) string {
+	return fmt.Sprintf("  to restore: %s, %s", messages(r.Messages), size(float64(r.Bytes)))
 }
 
-func toRemove(answer object) string {
-	return "  to remove: " + messages(int(answer.number("messages_removed")))
+// tally is a count and its label.
+type tally struct {
+	n     int
+	label string
 }
 
-// appendCounts appends a line for each count that is not zero. A count is a field of the answer and its text.
-func appendCounts(lines []string, answer object, counts [][2]string) []string {
-	for _, count := range counts {
-		if n := answer.number(count[0]); n > 0 {
-			lines = append(lines, fmt.Sprintf("  %s: %.0f", count[1], n))
+// appendCounts appends a line for each count that is not zero.
+func appendCounts(lines []string, counts []tally) []string {
+	for _, c := range counts {
+		if c.n > 0 {
+			lines = append(lines, fmt.Sprintf("  %s: %d", c.label, c.n))
 		}
 	}
 	return lines
@@ -142,32 +145,27 @@ func rescueCommand() *cobra.Command {
 	})
 }
 
-func describeRescue(r object) (lines []string) {
-	queues, _ := r.at("queues").(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(queues)) {
-		n, _ := queues[name].(float64)
-		lines = append(lines, fmt.Sprintf("to queue %s: %s", name, messages(int(n))))
+func describeRescue(r api.Rescue) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(r.Queues)) {
+		lines = append(lines, fmt.Sprintf("to queue %s: %s", name, messages(r.Queues[name])))
 	}
-	lines = appendCounts(lines, r, [][2]string{
-		{"messages_expired", "further messages that expire at once ('undo --kind expire' restores them)"},
-		{"messages_over_limit", "messages that length limits drop unless consumers take them ('undo --kind drop' restores them)"},
-		{"messages_replaced", "further messages that newer last values replace at once"},
+	lines = appendCounts(lines, []tally{
+		{r.Expired, "further messages that expire at once ('undo --kind expire' restores them)"},
+		{r.OverLimit, "messages that length limits drop unless consumers take them ('undo --kind drop' restores them)"},
+		{r.Replaced, "further messages that newer last values replace at once"},
 	})
-	lines = append(lines, "still unroutable: "+messages(int(r.number("left"))))
-	if n := r.number("forbidden"); n > 0 {
-		lines = append(lines, fmt.Sprintf("  skipped because you have no read permission for their exchange or topic: %.0f", n))
-	}
-	if n := r.number("withheld"); n > 0 {
-		lines = append(lines, fmt.Sprintf("  skipped because another user has redeclared their deleted queue or exchange (--force delivers them): %.0f", n))
-	}
-	return lines
+	lines = append(lines, "still unroutable: "+messages(r.Left))
+	return appendCounts(lines, []tally{
+		{r.Forbidden, "skipped because you have no read permission for their exchange or topic"},
+		{r.Withheld, "skipped because another user has redeclared their deleted queue or exchange (--force delivers them)"},
+	})
 }
 
 // restoring makes c put messages from the history into queues. Without --yes it is a dry run.
-func restoring(c *cobra.Command, endpoint string, describe func(object) []string, request func(args []string) (object, error)) *cobra.Command {
+func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []string, request func(args []string) (object, error)) *cobra.Command {
 	vhost, asJSON, yes := vhostFlag(c), jsonFlag(c), applyFlag(c)
 	force := c.Flags().Bool("force", false, "proceed even if another user has redeclared a deleted queue or exchange")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		ask, err := request(args)
 		if err != nil {
 			return err
@@ -186,18 +184,18 @@ func applyFlag(c *cobra.Command) *bool {
 }
 
 // printEffects prints the answer to a request that was either applied or a dry run.
-func printEffects(c *cobra.Command, answer object, describe func(object) []string, asJSON, applied bool) error {
+func printEffects[T any](c *cobra.Command, answer object, describe func(T) []string, asJSON, applied bool) error {
 	if asJSON {
-		return print(c.OutOrStdout(), true, []object{answer})
+		return printJSON(c.OutOrStdout(), answer)
 	}
-	if answer.flag("no_dry_run") {
+	if api.As[api.Restore](answer).NoDryRun {
 		noteNoDryRun(c)
 	}
 	end := "Dry run: nothing was changed. Add --yes to apply."
 	if applied {
 		end = "Done."
 	}
-	for _, line := range append(describe(answer), end) {
+	for _, line := range append(describe(api.As[T](answer)), end) {
 		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(line))
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // historyRange is a value of 'queue show --history'.
@@ -17,23 +19,14 @@ type historyRange struct {
 
 var historyRanges = []historyRange{{"10m", 600}, {"1h", 3600}, {"1d", 86_400}, {"1w", 604_800}}
 
-// chart is a queue's history as the API serves it. Times are in ms.
+// chart is a queue's history over a range.
 type chart struct {
-	From, To                int64
-	Times                   []int64
-	Ready, Unacked, In, Out []float64
-	Waiting                 []float64 // empty from an older broker
-	Marks                   []struct {
-		At         int64
-		Kind, Text string
-	}
-	Reconstructed bool
-
+	api.Chart
 	over historyRange
 }
 
 // chartOf returns nil if the broker serves no charts.
-func (a *api) chartOf(ctx context.Context, vhost, queue string, over historyRange) (*chart, error) {
+func (a *client) chartOf(ctx context.Context, vhost, queue string, over historyRange) (*chart, error) {
 	c := chart{over: over}
 	err := a.do(ctx, http.MethodGet, fmt.Sprintf("%s?age=%d", path("charts", vhost, queue), over.seconds), nil, &c)
 	if isMissing(err) {
@@ -48,12 +41,12 @@ func (c *chart) describe(line func(name, format string, args ...any)) {
 	if n == 0 || c.To <= c.From || len(c.Ready) != n || len(c.Unacked) != n || len(c.In) != n || len(c.Out) != n {
 		return
 	}
-	depth := slices.Clone(c.Ready)
+	depth := make([]float64, n)
 	for i, unacked := range c.Unacked {
-		depth[i] += unacked
+		depth[i] = float64(c.Ready[i] + unacked)
 	}
 	for i, waiting := range c.Waiting[:min(n, len(c.Waiting))] {
-		depth[i] += waiting
+		depth[i] += float64(waiting)
 	}
 	deepest, in, out := slices.Max(depth), slices.Max(c.In), slices.Max(c.Out)
 	line("depth, "+c.over.name, "%s  peak %.0f", c.sparkline(depth, deepest), deepest)

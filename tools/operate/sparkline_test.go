@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 func TestSparklinesShowGrowthAndAPurge(t *testing.T) {
-	c := chart{From: 0, To: 80, over: historyRanges[0]}
+	c := chart{Chart: api.Chart{From: 0, To: 80}, over: historyRanges[0]}
 	for at := int64(40); at <= c.To; at++ {
-		ready, in := float64(at-40)*10, 10.0
+		ready, in := (at-40)*10, 10.0
 		if at > 68 {
 			ready, in = 0, 0
 		}

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,38 +15,56 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// column describes a column of a table.
-type column struct {
+// column describes a column of a table whose rows are of type T.
+type column[T any] struct {
 	title    string
-	of       func(object) string
+	of       func(T) string
 	right    bool // right-aligned, and never truncated
 	extra    bool // omitted if the terminal is too narrow
 	optional bool // omitted if it is empty or 0 in all rows
 }
 
-func text(title, path string) column {
-	return column{title: title, of: func(o object) string {
-		switch v := o.at(path).(type) {
-		case nil:
-			return ""
-		case string:
-			return v
-		case bool:
-			if v {
-				return "yes"
-			}
-			return ""
-		case []any:
-			words := make([]string, len(v))
-			for i := range v {
-				words[i] = fmt.Sprint(v[i])
-			}
-			return strings.Join(words, ", ")
-		default:
-			return compact(v)
-		}
-	}}
+// left returns a column of texts.
+func left[T any](title string, of func(T) string) column[T] { return column[T]{title: title, of: of} }
+
+// right returns a column of numbers.
+func right[T, V any](title string, of func(T) V) column[T] {
+	return column[T]{title: title, right: true, of: func(row T) string { return fmt.Sprint(of(row)) }}
 }
+
+func text(title, path string) column[object] {
+	return left(title, func(o object) string { return textOf(o.at(path)) })
+}
+
+// textOf formats a JSON value for a table.
+func textOf(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return ""
+	case string:
+		return v
+	case bool:
+		return onlyIf(v, "yes")
+	case []any:
+		words := make([]string, len(v))
+		for i := range v {
+			words[i] = fmt.Sprint(v[i])
+		}
+		return strings.Join(words, ", ")
+	}
+	return compact(v)
+}
+
+// onlyIf returns text if it is shown, and "" otherwise.
+func onlyIf(shown bool, text string) string {
+	if !shown {
+		return ""
+	}
+	return text
+}
+
+// orZero returns the value of an optional field.
+func orZero[T any](field *T) T { return *cmp.Or(field, new(T)) }
 
 // compact formats a value as JSON. An empty object or list becomes "".
 func compact(v any) string {
@@ -55,17 +74,12 @@ func compact(v any) string {
 	return ""
 }
 
-func number(title, path string) column {
-	return column{title: title, right: true, of: func(o object) string { return strconv.FormatFloat(o.number(path), 'f', -1, 64) }}
+func number(title, path string) column[object] {
+	return right(title, func(o object) string { return strconv.FormatFloat(o.number(path), 'f', -1, 64) })
 }
 
-func rate(title, path string) column {
-	return column{title: title, right: true, of: func(o object) string {
-		if o.at(path) == nil {
-			return ""
-		}
-		return rateText(o.number(path))
-	}}
+func rate(title, path string) column[object] {
+	return right(title, func(o object) string { return onlyIf(o.at(path) != nil, rateText(o.number(path))) })
 }
 
 // rateText keeps one decimal of a low rate, so that slow traffic does not look like none.
@@ -86,25 +100,36 @@ func count(n int, noun string) string {
 
 func messages(n int) string { return count(n, "message") }
 
-func wide(c column) column { c.extra = true; return c }
+func wide[T any](c column[T]) column[T] { c.extra = true; return c }
 
-func optional(c column) column { c.optional = true; return c }
+func optional[T any](c column[T]) column[T] { c.optional = true; return c }
 
 // gap separates columns.
 const gap = "  "
 
-// print prints objects: a line of JSON for each, or a table that fits the terminal.
-func print(out io.Writer, asJSON bool, all []object, columns ...column) error {
-	if asJSON {
-		encoder := json.NewEncoder(out)
-		encoder.SetEscapeHTML(false)
-		for _, o := range all {
-			if err := encoder.Encode(o); err != nil {
-				return err
-			}
+// printJSON prints a line for each object. Callers pass the broker's answer, not a type of package api, which may lack newer fields.
+func printJSON(out io.Writer, all ...object) error {
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	for _, o := range all {
+		if err := encoder.Encode(o); err != nil {
+			return err
 		}
-		return nil
 	}
+	return nil
+}
+
+// printAnswer prints an answer as JSON, or else a text that describes it.
+func printAnswer(out io.Writer, asJSON bool, answer object, text string) error {
+	if asJSON {
+		return printJSON(out, answer)
+	}
+	_, err := io.WriteString(out, text)
+	return err
+}
+
+// printTable prints a table that fits the terminal.
+func printTable[T any](out io.Writer, all []T, columns ...column[T]) error {
 	text := tabulate(all, columns, terminal.Of(out).Width())
 	head, rest, _ := strings.Cut(text, "\n")
 	_, err := io.WriteString(out, terminal.Of(out).Paint(terminal.Dim, head)+"\n"+rest)
@@ -112,7 +137,7 @@ func print(out io.Writer, asJSON bool, all []object, columns ...column) error {
 }
 
 // tabulate fits a table into width, which is unlimited if 0. It first omits extra columns, then truncates the widest texts.
-func tabulate(all []object, columns []column, width int) string {
+func tabulate[T any](all []T, columns []column[T], width int) string {
 	rows := make([][]string, len(all)+1)
 	for _, c := range columns {
 		rows[0] = append(rows[0], c.title)

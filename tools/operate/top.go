@@ -24,23 +24,23 @@ func topCommand() *cobra.Command {
 	}
 	every := c.Flags().Duration("every", 2*time.Second, "refresh interval")
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		if !terminal.Of(c.OutOrStdout()).IsTerminal() {
 			return command.Usagef("top needs a terminal; in scripts, use 'millrace queue ls'")
 		}
 		if *every < 100*time.Millisecond {
 			return command.Usagef("--every must be at least 100ms, not %v", *every)
 		}
-		_, err := tea.NewProgram(&top{ctx: ctx, api: a, every: *every, order: "growth"}, tea.WithContext(ctx), tea.WithOutput(c.OutOrStdout())).Run()
+		_, err := tea.NewProgram(&top{ctx: ctx, client: a, every: *every, order: "growth"}, tea.WithContext(ctx), tea.WithOutput(c.OutOrStdout())).Run()
 		return err
 	})
 }
 
 // top is the state of the screen. Bubble Tea's loop owns it.
 type top struct {
-	ctx   context.Context
-	api   *api
-	every time.Duration
+	ctx    context.Context
+	client *client
+	every  time.Duration
 
 	width, height int
 	connections   bool // shown in place of queues
@@ -82,22 +82,22 @@ func (t *top) refresh() tea.Cmd {
 	connections, filter, order, opened := t.connections, t.filter, t.order, t.openedQueue
 	return func() tea.Msg {
 		l := snapshot{connections: connections}
-		if l.failed = t.api.do(t.ctx, http.MethodGet, path("overview"), nil, &l.overview); l.failed != nil {
+		if l.failed = t.client.do(t.ctx, http.MethodGet, path("overview"), nil, &l.overview); l.failed != nil {
 			return l
 		}
 		if opened != nil {
-			l.failed = t.api.do(t.ctx, http.MethodGet, path("queues", opened.text("vhost"), opened.text("name")), nil, &l.queue)
+			l.failed = t.client.do(t.ctx, http.MethodGet, path("queues", opened.text("vhost"), opened.text("name")), nil, &l.queue)
 			if l.failed == nil {
-				l.past, l.failed = t.api.chartOf(t.ctx, opened.text("vhost"), opened.text("name"), historyRanges[0])
+				l.past, l.failed = t.client.chartOf(t.ctx, opened.text("vhost"), opened.text("name"), historyRanges[0])
 			}
 			return l
 		}
 		rows := list{filter: filter, limit: maxRows, sort: orders[order], reverse: order == "name"}
 		if connections {
 			rows.sort, rows.reverse = "send_oct_details.rate", false
-			l.rows, l.failed = listConnections(t.ctx, t.api, rows)
+			l.rows, l.failed = listConnections(t.ctx, t.client, rows)
 		} else {
-			l.rows, l.failed = rows.get(t.ctx, t.api, "queues")
+			l.rows, l.failed = rows.get(t.ctx, t.client, "queues")
 		}
 		return l
 	}
@@ -197,7 +197,7 @@ func (t *top) View() tea.View {
 	return v
 }
 
-var connectionTable = []column{
+var connectionTable = []column[object]{
 	text("CONNECTION", "name"), text("USER", "user"), connectionState, number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"),
 	rate("B/S OUT", "send_oct_details.rate"), wide(connectionClient),
 }

@@ -22,7 +22,7 @@ func exchangeCommands() []*cobra.Command {
 	autoDelete := declare.Flags().Bool("auto-delete", false, "delete the exchange when its last binding is removed")
 	internal := declare.Flags().Bool("internal", false, "accept messages only from other exchanges, not from clients")
 	given := argumentFlag(declare)
-	run(declare, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	run(declare, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		with, err := arguments(*given)
 		if err != nil {
 			return err
@@ -34,7 +34,7 @@ func exchangeCommands() []*cobra.Command {
 	remove := &cobra.Command{Use: "delete NAME", Short: "delete an exchange and its bindings", Args: command.Args("NAME")}
 	removeHost := vhostFlag(remove)
 	unused := remove.Flags().Bool("if-unused", false, "delete the exchange only if it has no bindings")
-	run(remove, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	run(remove, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-unused=%t", path("exchanges", *removeHost, args[0]), *unused), nil, nil)
 	})
 	return []*cobra.Command{
@@ -53,7 +53,7 @@ func bindingCommands() []*cobra.Command {
 		vhost := vhostFlag(c)
 		given := argumentFlag(c)
 		toExchange := c.Flags().Bool("to-exchange", false, "the destination is an exchange, not a queue")
-		return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+		return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 			with, err := arguments(*given)
 			if err != nil {
 				return err
@@ -89,4 +89,4 @@ func bindingCommands() []*cobra.Command {
 }
 
 // bindingKeyColumn shows an MQTT filter as it was typed. Its routing key may contain escapes.
-var bindingKeyColumn = column{title: "ROUTING KEY", of: func(o object) string { return cmp.Or(o.text("arguments.x-mqtt-filter"), o.text("routing_key")) }}
+var bindingKeyColumn = column[object]{title: "ROUTING KEY", of: func(o object) string { return cmp.Or(o.text("arguments.x-mqtt-filter"), o.text("routing_key")) }}

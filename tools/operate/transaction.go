@@ -3,7 +3,6 @@ package operate
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -44,12 +44,12 @@ func transactionRollback() *cobra.Command {
 }
 
 // onTransaction makes c send one request about the transaction that its arguments name, and print the answer.
-func onTransaction(c *cobra.Command, method string, describe func(object) string, action ...string) *cobra.Command {
+func onTransaction(c *cobra.Command, method string, describe func(api.Transaction) string, action ...string) *cobra.Command {
 	c.Args, c.ValidArgsFunction = command.Args("[ID]"), completeTransaction
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	c.Flags().String("user", "", "the `user` who owns the transaction, if several use this ID")
 	record := c.Flags().Uint64("record", 0, "select the transaction by its record `number` instead of its ID")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (len(args) == 1) == (*record != 0) {
 			return command.Usagef("give either a transaction's ID or --record")
 		}
@@ -67,30 +67,26 @@ func onTransaction(c *cobra.Command, method string, describe func(object) string
 		if err := a.do(ctx, method, path(append([]string{"transactions", *vhost, fmt.Sprint(*record)}, action...)...), nil, &t); err != nil {
 			return err
 		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{t})
-		}
-		_, err = io.WriteString(c.OutOrStdout(), describe(t))
-		return err
+		return printAnswer(c.OutOrStdout(), *asJSON, t, describe(api.As[api.Transaction](t)))
 	})
 }
 
 // findTransaction returns the record of the only transaction with an id.
-func (a *api) findTransaction(ctx context.Context, vhost, id string, query url.Values) (record uint64, err error) {
+func (a *client) findTransaction(ctx context.Context, vhost, id string, query url.Values) (record uint64, err error) {
 	query.Set("id", id)
 	query.Set("count", "5")
-	page, err := a.transactions(ctx, vhost, query)
+	page, _, err := a.transactions(ctx, vhost, query)
 	switch {
 	case err != nil:
 		return 0, err
 	case len(page.Items) == 0:
 		return 0, fmt.Errorf("transaction '%s' not found in vhost %q", terminal.Safe(id), vhost)
 	case len(page.Items) == 1:
-		return uint64(page.Items[0].number("record")), nil
+		return page.Items[0].Record, nil
 	}
 	var choices []string
 	for _, t := range page.Items {
-		choices = append(choices, fmt.Sprintf("record %.0f of user %q (%s)", t.number("record"), t.text("user"), t.text("state")))
+		choices = append(choices, fmt.Sprintf("record %d of user %q (%s)", t.Record, t.User, t.State))
 	}
 	return 0, fmt.Errorf("%d transactions have the ID '%s'; choose one with --user or --record: %s", page.Total, terminal.Safe(id), strings.Join(choices, ", "))
 }
@@ -103,50 +99,50 @@ func completeTransaction(c *cobra.Command, args []string, begun string) (ids []s
 	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 	if a, err := targetOf(c).open(); err == nil && len(args) == 0 {
-		page, _ := a.transactions(ctx, c.Flag("vhost").Value.String(), url.Values{"prefix": {begun}}) // a shell cannot show an error
+		page, _, _ := a.transactions(ctx, c.Flag("vhost").Value.String(), url.Values{"prefix": {begun}}) // a shell cannot show an error
 		for _, t := range page.Items {
-			ids = append(ids, terminal.Safe(t.text("id")))
+			ids = append(ids, terminal.Safe(t.ID))
 		}
 	}
 	return ids, cobra.ShellCompDirectiveNoFileComp
 }
 
 // transactionTitle names a transaction.
-func transactionTitle(t object) string {
+func transactionTitle(t api.Transaction) string {
 	kind := "Transaction"
-	if t.text("kind") == "xa" {
+	if t.Kind == "xa" {
 		kind = "XA branch"
 	}
-	return terminal.Safe(fmt.Sprintf("%s %s in vhost %s", kind, t.text("id"), t.text("vhost")))
+	return terminal.Safe(fmt.Sprintf("%s %s in vhost %s", kind, t.ID, t.VHost))
 }
 
-func describeDecision(t object) string {
-	return fmt.Sprintf("%s is %s\n", transactionTitle(t), terminal.Safe(strings.ReplaceAll(t.text("state"), "-", " ")))
+func describeDecision(t api.Transaction) string {
+	return fmt.Sprintf("%s is %s\n", transactionTitle(t), terminal.Safe(strings.ReplaceAll(t.State, "-", " ")))
 }
 
-func describeTransaction(t object) string {
+func describeTransaction(t api.Transaction) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "  %-12s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
 	}
 	b.WriteString(transactionTitle(t) + "\n")
-	line("state", "%s", t.text("state"))
-	line("user", "%s", t.text("user"))
-	line("prepared", "%s, record %.0f", t.text("prepared_at"), t.number("record"))
-	if n := int(t.number("messages")); n > 0 {
-		line("publishes", "%s, %s", messages(n), size(t.number("bytes")))
+	line("state", "%s", t.State)
+	line("user", "%s", t.User)
+	line("prepared", "%s, record %d", t.PreparedAt, t.Record)
+	if n := t.Messages; n > 0 {
+		line("publishes", "%s, %s", messages(n), size(float64(t.Bytes)))
 	}
-	if n := int(t.number("acks")); n > 0 {
+	if n := t.Acks; n > 0 {
 		line("acks", "%s", messages(n))
 	}
-	if queues := text("", "queues").of(t); queues != "" {
+	if queues := strings.Join(t.Queues, ", "); queues != "" {
 		line("queues", "%s", queues)
 	}
-	if queue := t.text("check_queue"); queue != "" {
-		line("check-backs", "%.0f sent to queue %s", t.number("checks"), queue)
+	if queue := t.CheckQueue; queue != "" {
+		line("check-backs", "%d sent to queue %s", t.Checks, queue)
 	}
-	for _, field := range [][2]string{{"next check", "next_check_at"}, {"decided", "decided_at"}, {"decided by", "decided_by"}} {
-		if value := t.text(field[1]); value != "" {
+	for _, field := range [][2]string{{"next check", t.NextCheck}, {"decided", t.DecidedAt}, {"decided by", t.DecidedBy}} {
+		if value := field[1]; value != "" {
 			line(field[0], "%s", value)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -23,26 +24,28 @@ func transactionCommands() []*cobra.Command {
 	return []*cobra.Command{transactionList(), transactionShow(), transactionCommit(), transactionRollback()}
 }
 
-var transactionTable = []column{
-	number("RECORD", "record"), text("VHOST", "vhost"), text("ID", "id"), text("KIND", "kind"), text("USER", "user"), text("STATE", "state"),
-	wide(text("PREPARED AT", "prepared_at")), number("MESSAGES", "messages"), optional(number("ACKS", "acks")), wide(optional(number("CHECKS", "checks"))),
+var transactionTable = []column[api.Transaction]{
+	right("RECORD", func(t api.Transaction) uint64 { return t.Record }),
+	left("VHOST", func(t api.Transaction) string { return t.VHost }),
+	left("ID", func(t api.Transaction) string { return t.ID }),
+	left("KIND", func(t api.Transaction) string { return t.Kind }),
+	left("USER", func(t api.Transaction) string { return t.User }),
+	left("STATE", func(t api.Transaction) string { return t.State }),
+	wide(left("PREPARED AT", func(t api.Transaction) string { return t.PreparedAt })),
+	right("MESSAGES", func(t api.Transaction) int { return t.Messages }),
+	optional(right("ACKS", func(t api.Transaction) int { return t.Acks })),
+	wide(optional(right("CHECKS", func(t api.Transaction) int { return t.Checks }))),
 }
 
-// transactionPage is one answer of the API's list. Next is 0 on the last page.
-type transactionPage struct {
-	Items []object
-	Total int
-	Next  uint64
-}
-
-// transactions fetches a page. An empty vhost means all.
-func (a *api) transactions(ctx context.Context, vhost string, query url.Values) (page transactionPage, err error) {
+// transactions fetches a page, and also returns its items as the broker has sent them. An empty vhost means all.
+func (a *client) transactions(ctx context.Context, vhost string, query url.Values) (page api.TransactionList, items []object, err error) {
 	at := path("transactions")
 	if vhost != "" {
 		at = path("transactions", vhost)
 	}
-	err = a.do(ctx, http.MethodGet, at+"?"+query.Encode(), nil, &page)
-	return page, err
+	var answer object
+	err = a.do(ctx, http.MethodGet, at+"?"+query.Encode(), nil, &answer)
+	return api.As[api.TransactionList](answer), answer.objects("items"), err
 }
 
 func transactionList() *cobra.Command {
@@ -62,33 +65,14 @@ func transactionList() *cobra.Command {
 	command.Choices(c, "kind", transactionKinds...)
 	command.Choices(c, "state", transactionStates...)
 	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		query, err := transactionFilters(c)
 		if err != nil {
 			return err
 		}
-		if *limit < 0 {
-			return command.Usagef("--limit must not be negative")
-		}
-		var all []object
-		more, err := a.eachTransaction(ctx, *vhost, query, *limit, func(page []object) error {
-			if *asJSON {
-				return print(c.OutOrStdout(), true, page)
-			}
-			all = append(all, page...)
-			return nil
+		return printPages(c, *asJSON, *limit, "transactions", transactionTable, func(limit int, use func([]object) error) (bool, error) {
+			return a.eachTransaction(ctx, *vhost, query, limit, use)
 		})
-		switch {
-		case err != nil || *asJSON:
-		case len(all) == 0:
-			note(c, "No transactions found.")
-		default:
-			err = print(c.OutOrStdout(), false, all, columnsFor(all, transactionTable)...)
-		}
-		if more {
-			note(c, "There are more; --limit 0 lists all.")
-		}
-		return err
 	})
 }
 
@@ -112,22 +96,19 @@ func transactionFilters(c *cobra.Command) (url.Values, error) {
 	return query, nil
 }
 
-// maxTransactionPage is the largest page of transactions that the API returns.
-const maxTransactionPage = 10_000
-
-// eachTransaction passes the selected transactions to use, page by page. It reports whether the limit has left any out; 0 is no limit.
-func (a *api) eachTransaction(ctx context.Context, vhost string, query url.Values, limit int, use func([]object) error) (more bool, err error) {
+// eachTransaction fetches the selected transactions as [pages].
+func (a *client) eachTransaction(ctx context.Context, vhost string, query url.Values, limit int, use func([]object) error) (more bool, err error) {
 	for listed := 0; limit == 0 || listed < limit; {
-		wanted := maxTransactionPage
+		wanted := api.MaxTransactions
 		if limit > 0 {
 			wanted = min(wanted, limit-listed)
 		}
 		query.Set("count", strconv.Itoa(wanted))
-		page, err := a.transactions(ctx, vhost, query)
+		page, items, err := a.transactions(ctx, vhost, query)
 		if err != nil {
 			return false, err
 		}
-		if err := use(page.Items); err != nil || page.Next == 0 {
+		if err := use(items); err != nil || page.Next == 0 {
 			return false, err
 		}
 		listed += len(page.Items)

@@ -24,7 +24,7 @@ func userCommands() []*cobra.Command {
 }
 
 // listUsers takes --vhost to mean the users with permissions in that virtual host.
-func listUsers(ctx context.Context, a *api, l list) ([]object, error) {
+func listUsers(ctx context.Context, a *client, l list) ([]object, error) {
 	if l.vhost == "" {
 		return l.get(ctx, a, "users")
 	}
@@ -49,7 +49,7 @@ func userAdd() *cobra.Command {
 		Example: "\n  millrace user add ann --tags monitoring\n  millrace user add billing < password.txt",
 	}
 	tags := c.Flags().StringSlice("tags", nil, "comma-separated tags: administrator, monitoring, policymaker, management, or your own")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := checkUserIsNew(ctx, a, args[0]); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func userAdd() *cobra.Command {
 	})
 }
 
-func checkUserIsNew(ctx context.Context, a *api, name string) error {
+func checkUserIsNew(ctx context.Context, a *client, name string) error {
 	u, err := a.find(ctx, path("users", name))
 	if u != nil {
 		return fmt.Errorf("user %q already exists; use 'user password' or 'user tags'", name)
@@ -79,7 +79,7 @@ func userPassword() *cobra.Command {
 			"'millrace connection close --user'.",
 		Example: "\n  millrace user password ann\n  millrace user password billing < password.txt",
 	}
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var u object
 		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, &u); err != nil {
 			return err
@@ -98,7 +98,7 @@ func userTags() *cobra.Command {
 		Long:    "Replace a user's tags. With no TAG, all tags are removed.",
 		Example: "\n  millrace user tags ann monitoring policymaker",
 	}
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var user struct{ Tags []string }
 		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, &user); err != nil {
 			return err
@@ -115,7 +115,7 @@ func userTags() *cobra.Command {
 
 func userDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a user and close the user's connections", Args: command.Args("NAME")}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodDelete, path("users", args[0]), nil, nil)
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -20,7 +21,7 @@ func vhostCommands() []*cobra.Command {
 	}
 }
 
-func listVHosts(ctx context.Context, a *api, l list) ([]object, error) {
+func listVHosts(ctx context.Context, a *client, l list) ([]object, error) {
 	if l.vhost == "" {
 		return l.get(ctx, a, "vhosts")
 	}
@@ -37,7 +38,7 @@ func vhostAdd() *cobra.Command {
 	}
 	description := c.Flags().String("description", "", "description shown in lists")
 	group := c.Flags().Int("group", 0, "`number` of the raft group that keeps the virtual host for good; by default the emptiest")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, next := path("vhosts", args[0]), object{}
 		previous, err := a.find(ctx, at)
 		if err != nil {
@@ -67,13 +68,13 @@ func vhostTrace() *cobra.Command {
 		Example: "\n  millrace vhost trace shop\n  millrace vhost trace shop --off",
 	}
 	off := c.Flags().Bool("off", false, "stop tracing")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return traceHost(ctx, a, args[0], !*off)
 	})
 }
 
 // traceHost turns tracing on or off. It first checks that the virtual host exists, because the PUT would create it.
-func traceHost(ctx context.Context, a *api, name string, on bool) error {
+func traceHost(ctx context.Context, a *client, name string, on bool) error {
 	if err := a.do(ctx, http.MethodGet, path("vhosts", name), nil, nil); err != nil {
 		return err
 	}
@@ -92,7 +93,7 @@ func vhostIgnoreHeader() *cobra.Command {
 	}
 	off := c.Flags().Bool("off", false, "give the header its effect again")
 	release := c.Flags().Bool("release", false, "also deliver the messages that x-transaction-id alone has held")
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, setting := path("vhosts", args[0]), headerSettings[args[1]]
 		if setting == "" {
 			return command.Usagef("HEADER must be x-transaction-id, x-producer or x-sequence, not %q", args[1])
@@ -100,7 +101,7 @@ func vhostIgnoreHeader() *cobra.Command {
 		if *release && (*off || args[1] != "x-transaction-id") {
 			return command.Usagef("--release works only with x-transaction-id, and without --off")
 		}
-		var v, released object
+		var v object
 		if err := a.do(ctx, http.MethodGet, at, nil, &v); err != nil { // the PUT would create it
 			return err
 		}
@@ -111,17 +112,18 @@ func vhostIgnoreHeader() *cobra.Command {
 		if err := a.do(ctx, http.MethodPut, at, object{setting: !*off}, nil); err != nil || !*release {
 			return err
 		}
+		var released api.UncheckedRelease
 		if err := a.do(ctx, http.MethodPost, path("transactions", args[0], "unchecked", "release"), nil, &released); err != nil {
 			return fmt.Errorf("the header is now ignored, but not all messages were released: %w", err)
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Released %s\n", messages(int(released.number("messages"))))
+		_, err := fmt.Fprintf(c.OutOrStdout(), "Released %s\n", messages(released.Messages))
 		return err
 	})
 }
 
 func vhostDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME")}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 		return a.do(ctx, http.MethodDelete, path("vhosts", args[0]), nil, nil)
 	})
 }

@@ -26,6 +26,15 @@ var (
 	federationLinkFields = strings.Fields(`id node vhost upstream uri timestamp status error type exchange upstream_exchange queue upstream_queue`)
 )
 
+// setTexts adds the fields that are not empty, with a prefix before their names.
+func setTexts(o object, prefix string, fields map[string]string) {
+	for name, text := range fields {
+		if text != "" {
+			o[prefix+name] = text
+		}
+	}
+}
+
 // pluginObject returns the fields that shovels and federation links share.
 func (r *request) pluginObject(b *monitor.Bridge) object {
 	return object{"vhost": b.VHost, "node": r.nodeName(), "timestamp": b.Since.UTC().Format(time.DateTime)}

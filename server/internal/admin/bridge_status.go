@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -14,24 +15,18 @@ import (
 // /api/bridges is Millrace's own view of shovels and federation. Unlike RabbitMQ's, it has causes, rates and backlogs, and policymakers
 // may read it.
 
-// The kinds of bridges, which are what users create and name. An upstream has any number of links.
-const (
-	shovelKind   = "shovel"
-	upstreamKind = "upstream"
-)
-
 func kindOf(b *monitor.Bridge) string {
 	if b.Kind == bridge.Shovel {
-		return shovelKind
+		return api.Shovel
 	}
-	return upstreamKind
+	return api.Upstream
 }
 
 func listBridges(r *request) (any, error) {
-	all, linked := []object{}, make(map[[2]string]bool)
+	all, linked := []api.Bridge{}, make(map[[2]string]bool)
 	for _, b := range r.api.Monitor.MeasuredBridges(r.Context(), r.seesVHost) {
-		all = append(all, bridgeObject(&b))
-		if kindOf(&b) == upstreamKind {
+		all = append(all, bridgeRow(&b))
+		if kindOf(&b) == api.Upstream {
 			linked[[2]string{b.VHost, b.Name}] = true
 		}
 	}
@@ -42,57 +37,36 @@ func listBridges(r *request) (any, error) {
 		if v, _ := r.api.Broker.Access().VHost(p.VHost); v.Remote { // its own group lists it
 			continue
 		}
-		from := object{}
+		unused := api.Bridge{VHost: p.VHost, Name: p.Name, Kind: api.Upstream, State: "unused"}
 		if u, err := spec.ParseUpstream(p.VHost, p.Value); err == nil {
-			from["uri"] = u.URIs[0].String()
+			unused.From.URI = u.URIs[0].String()
 		}
-		all = append(all, object{"vhost": p.VHost, "name": p.Name, "kind": upstreamKind, "state": "unused", "from": from, "to": object{}, "forwarded": 0})
+		all = append(all, unused)
 	}
-	slices.SortStableFunc(all, func(a, b object) int {
-		return cmp.Or(cmp.Compare(a["vhost"].(string), b["vhost"].(string)), cmp.Compare(a["name"].(string), b["name"].(string)))
-	})
-	return small(all, "name", "vhost", "name", "kind", "id", "state", "since", "cause", "from", "to", "forwarded", "forwarded_details",
-		"pending", "failures", "backlog", "remaining"), nil
+	slices.SortStableFunc(all, func(a, b api.Bridge) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
+	return listing[api.Bridge]{all, columnsOf[api.Bridge](), func(b *api.Bridge) string { return b.Name }}, nil
 }
 
-func bridgeObject(b *monitor.Bridge) object {
-	o := object{
-		"vhost": b.VHost, "name": b.Name, "kind": kindOf(b), "id": b.ID(), "state": string(b.State), "since": timeText(b.Since.UnixMilli()),
-		"from": endObject(b.Source, b.VHost), "to": endObject(b.Destination, b.VHost), "forwarded": b.Forwarded, "pending": b.Pending,
-		"failures": b.Failures, "forwarded_details": object{"rate": math.Round(b.Rate*10) / 10},
+func bridgeRow(b *monitor.Bridge) api.Bridge {
+	return api.Bridge{
+		VHost: b.VHost, Name: b.Name, Kind: kindOf(b), ID: b.ID(), State: string(b.State), Since: timeText(b.Since.UnixMilli()), Cause: b.Cause,
+		From: bridgeEnd(b.Source, b.VHost), To: bridgeEnd(b.Destination, b.VHost),
+		Forwarded: b.Forwarded, Rate: &api.Rate{PerSecond: math.Round(b.Rate*10) / 10}, Pending: new(b.Pending), Failures: new(b.Failures),
+		Backlog: optional(b.Backlog, b.Backlog != bridge.Unknown), Remaining: optional(b.Remaining, b.Remaining != bridge.Unknown),
 	}
-	setTexts(o, "", map[string]string{"cause": b.Cause})
-	for name, n := range map[string]int64{"backlog": b.Backlog, "remaining": b.Remaining} {
-		if n != bridge.Unknown {
-			o[name] = n
-		}
-	}
-	return o
 }
 
-// endObject has no URI for an end in the bridge's own virtual host.
-func endObject(e bridge.End, vhost string) object {
+func bridgeEnd(e bridge.End, vhost string) api.BridgeEnd {
 	if e.VHost == vhost {
 		e.URI = ""
 	}
-	o := object{}
-	setTexts(o, "", map[string]string{"protocol": e.Protocol, "uri": e.URI, "queue": e.Queue, "exchange": e.Exchange, "key": e.Key, "address": e.Address})
-	return o
-}
-
-// setTexts adds the fields that are not empty, with a prefix before their names.
-func setTexts(o object, prefix string, fields map[string]string) {
-	for name, text := range fields {
-		if text != "" {
-			o[prefix+name] = text
-		}
-	}
+	return api.BridgeEnd{Protocol: e.Protocol, URI: e.URI, Queue: e.Queue, Exchange: e.Exchange, Key: e.Key, Address: e.Address}
 }
 
 func restartBridge(r *request) (any, error) {
 	kind, name := r.names["kind"], r.names["bridge"]
 	answer, err := r.restartLinks(func(b *monitor.Bridge) bool { return kindOf(b) == kind && b.Name == name })
-	if err == nil || kind != upstreamKind {
+	if err == nil || kind != api.Upstream {
 		return answer, err
 	}
 	if _, ok := r.api.Broker.Access().VHostParameter(r.names["vhost"], spec.UpstreamComponent, name); ok {

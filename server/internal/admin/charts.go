@@ -7,31 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
-
-// chart is the history of a queue or of virtual hosts, as points in order of time. Times are in ms.
-type chart struct {
-	From      int64       `json:"from"`
-	To        int64       `json:"to"`
-	Step      int64       `json:"step"`
-	Times     []int64     `json:"times"`
-	Ready     []int64     `json:"ready"`
-	Unacked   []int64     `json:"unacked"`
-	Waiting   []int64     `json:"waiting"`
-	Consumers []int64     `json:"consumers"`
-	In        []float64   `json:"in"` // messages per second in the step that ends at the point
-	Out       []float64   `json:"out"`
-	Marks     []chartMark `json:"marks"`
-	// Reconstructed says that more than the last moments before a crash come from the log, which lacks deliveries.
-	Reconstructed bool `json:"reconstructed"`
-}
-
-type chartMark struct {
-	At   int64  `json:"at"`
-	Kind string `json:"kind"`
-	Text string `json:"text"`
-}
 
 // hostChart serves the chart of the virtual hosts that the user may see. With the parameter at, it lists their deepest queues at that time.
 func hostChart(r *request) (any, error) {
@@ -67,24 +45,24 @@ func (r *request) chart(ofHosts bool, read func(age time.Duration) (*timeline.Hi
 }
 
 // newChart has a point at each multiple of the step, and one for the present. A short history gets a finer step.
-func newChart(past *timeline.History, age int64, ofHosts bool) *chart {
-	c := &chart{From: past.Now - age, To: past.Now, Marks: []chartMark{}}
+func newChart(past *timeline.History, age int64, ofHosts bool) *api.Chart {
+	c := &api.Chart{From: past.Now - age, To: past.Now, Marks: []api.ChartMark{}}
 	first := max(c.From, past.Begin-1)
 	c.Step = timeline.Resolution(c.To - first)
 	for t := first - first%c.Step; t < c.To; t += c.Step {
-		c.addPoint(past, t)
+		addPoint(c, past, t)
 	}
-	c.addPoint(past, c.To)
+	addPoint(c, past, c.To)
 	_, before := past.At(c.From)
 	_, all := past.At(c.To)
 	c.Reconstructed = all[timeline.Replayed]-before[timeline.Replayed] > 2
 	for _, s := range past.Marks(c.From, c.Step) {
-		c.addMarks(max(s.From, c.From), &s.Events, ofHosts)
+		addMarks(c, max(s.From, c.From), &s.Events, ofHosts)
 	}
 	return c
 }
 
-func (c *chart) addPoint(past *timeline.History, t int64) {
+func addPoint(c *api.Chart, past *timeline.History, t int64) {
 	depth, events := past.At(t)
 	_, earlier := past.At(t - c.Step)
 	events.Sub(&earlier)
@@ -94,8 +72,8 @@ func (c *chart) addPoint(past *timeline.History, t int64) {
 	c.In, c.Out = append(c.In, rate(events[timeline.Entered])), append(c.Out, rate(events.Consumed()))
 }
 
-func (c *chart) addMarks(at int64, e *timeline.Events, ofHosts bool) {
-	add := func(kind, text string) { c.Marks = append(c.Marks, chartMark{at, kind, text}) }
+func addMarks(c *api.Chart, at int64, e *timeline.Events, ofHosts bool) {
+	add := func(kind, text string) { c.Marks = append(c.Marks, api.ChartMark{At: at, Kind: kind, Text: text}) }
 	if e[timeline.Starts] > 0 {
 		add("start", "Broker started")
 	}
@@ -138,9 +116,9 @@ func deepestQueues(r *request, at string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	queues := make([]object, len(deepest))
+	queues := make([]api.QueueDepth, len(deepest))
 	for i, q := range deepest {
-		queues[i] = object{"vhost": q.VHost, "name": q.Name, "ready": q.Ready, "unacked": q.Unacked, "waiting": q.Waiting}
+		queues[i] = api.QueueDepth{VHost: q.VHost, Name: q.Name, Ready: q.Ready, Unacked: q.Unacked, Waiting: q.Waiting}
 	}
 	return object{"at": t, "queues": queues}, nil
 }

@@ -6,13 +6,11 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
-
-// warningHeader carries a warning about a request that succeeded. The command line prints it.
-const warningHeader = "X-Millrace-Warning"
 
 // maxWarnings limits the warnings in one response.
 const maxWarnings = 10
@@ -37,7 +35,7 @@ func (r *request) warnOfReverts(h http.Header) {
 		effects = append(effects[:maxWarnings-1], fmt.Sprintf("undo %d more changes", more))
 	}
 	for _, effect := range effects {
-		h.Add(warningHeader, fmt.Sprintf("the definitions file %q will %s at the next start or reload; edit the file to keep this change", d.File, effect))
+		h.Add(api.WarningHeader, fmt.Sprintf("the definitions file %q will %s at the next start or reload; edit the file to keep this change", d.File, effect))
 	}
 }
 

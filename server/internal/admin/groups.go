@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
@@ -21,9 +22,6 @@ type Groups interface {
 	// operator selects [API.Operator].
 	Ask(w http.ResponseWriter, r *http.Request, group int, operator bool)
 }
-
-// MissingHeader lists the groups that an answer does not cover because they have not answered, as in "1, 3".
-const MissingHeader = "X-Millrace-Missing-Groups"
 
 type partKey struct{}
 
@@ -81,7 +79,7 @@ var errOtherGroup = &failure{http.StatusServiceUnavailable, "other_group", "the 
 // setMissing names groups in the header of the answer.
 func (r *request) setMissing(groups []int) {
 	if r.missing = groups; len(groups) > 0 {
-		r.header.Set(MissingHeader, groupList(groups))
+		r.header.Set(api.MissingHeader, groupList(groups))
 	}
 }
 
@@ -93,9 +91,9 @@ func groupList(groups []int) string {
 	return strings.Join(texts, ", ")
 }
 
-// missingIn reads MissingHeader.
+// missingIn reads api.MissingHeader.
 func missingIn(h http.Header) (groups []int) {
-	for text := range strings.SplitSeq(h.Get(MissingHeader), ", ") {
+	for text := range strings.SplitSeq(h.Get(api.MissingHeader), ", ") {
 		if g, err := strconv.Atoi(text); err == nil {
 			groups = append(groups, g)
 		}

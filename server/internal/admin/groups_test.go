@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
@@ -131,7 +132,7 @@ func TestSeveralGroups(t *testing.T) {
 				"/api/vhosts?columns=name&sort_reverse=true&page=2&page_size=1",
 			} {
 				got, want := f.ask("GET", path, ""), whole.ask("GET", path, "")
-				if got.Code != want.Code || got.Body.String() != want.Body.String() || got.Header().Get(admin.MissingHeader) != "" {
+				if got.Code != want.Code || got.Body.String() != want.Body.String() || got.Header().Get(api.MissingHeader) != "" {
 					t.Errorf("%s, GET %s:\n got %d %.600s\nwant %d %.600s", user, path, got.Code, got.Body, want.Code, want.Body)
 				}
 			}
@@ -178,7 +179,7 @@ func TestSeveralGroups(t *testing.T) {
 	t.Run("a missing group is named", func(t *testing.T) {
 		g.down[1].Store(true)
 		for _, path := range []string{"/api/queues", "/api/overview", "/api/attention", "/api/transactions", "/api/charts", "/api/vhosts"} {
-			if w := f.ask("GET", path, ""); w.Code != 200 || w.Header().Get(admin.MissingHeader) != "1" || strings.Contains(w.Body.String(), `"vhost":"b"`) {
+			if w := f.ask("GET", path, ""); w.Code != 200 || w.Header().Get(api.MissingHeader) != "1" || strings.Contains(w.Body.String(), `"vhost":"b"`) {
 				t.Errorf("GET %s: %d %v %.300s", path, w.Code, w.Header(), w.Body)
 			}
 		}

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"math"
 	"net/url"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 
-	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -62,6 +60,9 @@ func addFields(to, from object, names ...string) {
 	}
 }
 
+// overviewTotals are the sections of the overview in which every number is summed, even one that only a newer node reports.
+var overviewTotals = []string{"message_stats", "queue_totals", "object_totals", "churn_rates"}
+
 func mergeOverview(r *request) (any, error) {
 	all, err := gather[object](r, r.wholeQuery())
 	if err != nil {
@@ -70,7 +71,7 @@ func mergeOverview(r *request) (any, error) {
 	base := all[own(r, all)]
 	for _, a := range all {
 		if a.group != base.group {
-			addFields(base.body, a.body, "message_stats", "queue_totals", "object_totals", "churn_rates")
+			addFields(base.body, a.body, overviewTotals...)
 		}
 	}
 	return base.body, nil
@@ -140,19 +141,20 @@ func mergeAttention(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, seen := []object{}, make(map[string]bool)
+	found, seen := []object{}, make(map[api.Finding]bool)
 	for _, group := range r.missing {
-		o := findingObject(monitor.MissingGroupFinding(group))
-		o["group"] = group
-		found = append(found, o)
+		f := monitor.MissingGroupFinding(group)
+		f.Group = &group
+		found = append(found, objectOf(f))
 	}
 	for _, a := range all {
 		for _, o := range a.body {
-			about := o["text"]
-			if o["kind"] == monitor.LowMemory || o["kind"] == monitor.DiskFills { // each group has measured at another moment
-				about = nil
+			f := api.As[api.Finding](o)
+			key := api.Finding{Kind: f.Kind, Node: f.Node, VHost: f.VHost, Queue: f.Queue, Bridge: f.Bridge, Text: f.Text}
+			if f.Kind == monitor.LowMemory || f.Kind == monitor.DiskFills { // each group has measured at another moment
+				key.Text = ""
 			}
-			if key := fmt.Sprintf("%q %q %q %q %q %q", o["kind"], o["node"], o["vhost"], o["queue"], o["bridge"], about); !seen[key] {
+			if !seen[key] {
 				found, seen[key] = append(found, o), true
 			}
 		}
@@ -234,7 +236,7 @@ func mergeTransactions(r *request) (any, error) {
 	if err := firstOf(badAfter, badCount); err != nil {
 		return nil, err
 	}
-	all, err := gather[transactionList](r, func(group int) url.Values {
+	all, err := gather[api.TransactionList](r, func(group int) url.Values {
 		query := r.URL.Query()
 		query.Set("after", strconv.FormatInt(max(0, after-int64(group)<<cursorBits), 10))
 		return query
@@ -242,13 +244,12 @@ func mergeTransactions(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	list := transactionList{Items: []transactionFields{}}
-	var last segment.LSN
+	list := api.TransactionList{Items: []api.Transaction{}}
+	var last uint64
 	for _, a := range all {
-		list.Total += a.body.Total
-		taken := a.body.Items[:min(len(a.body.Items), int(count)-len(list.Items))]
-		if list.Items = append(list.Items, taken...); len(taken) > 0 {
-			last = segment.LSN(a.group)<<cursorBits | taken[len(taken)-1].Record
+		taken := list.Add(&a.body, int(count))
+		if len(taken) > 0 {
+			last = uint64(a.group)<<cursorBits | taken[len(taken)-1].Record
 		}
 		if a.body.Next != 0 || len(taken) < len(a.body.Items) {
 			list.Next = last
@@ -261,83 +262,40 @@ func mergeCharts(r *request) (any, error) {
 	if r.URL.Query().Get("at") != "" {
 		return mergeDeepest(r)
 	}
-	all, err := gather[chart](r, r.wholeQuery())
+	all, err := gather[api.Chart](r, r.wholeQuery())
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(all, func(a answerFrom[chart]) bool { return !a.body.complete() }) {
+	if slices.ContainsFunc(all, func(a answerFrom[api.Chart]) bool { return !a.body.Complete() }) {
 		return nil, errCutOff
 	}
 	// The longest history has the longest step, and all the points that are needed.
-	base := slices.MaxFunc(all, func(a, b answerFrom[chart]) int {
+	base := slices.MaxFunc(all, func(a, b answerFrom[api.Chart]) int {
 		return cmp.Or(cmp.Compare(a.body.Step, b.body.Step), cmp.Compare(len(a.body.Times), len(b.body.Times)))
 	})
 	c := &base.body
 	for _, a := range all {
 		if a.group != base.group {
-			c.add(&a.body)
+			c.Add(&a.body)
 		}
 	}
-	slices.SortStableFunc(c.Marks, func(a, b chartMark) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(c.Marks, func(a, b api.ChartMark) int { return cmp.Compare(a.At, b.At) })
 	return c, nil
 }
 
-// complete reports whether each series has a value for each time.
-func (c *chart) complete() bool {
-	lengths := []int{len(c.Times), len(c.Ready), len(c.Unacked), len(c.Waiting), len(c.Consumers), len(c.In), len(c.Out)}
-	return slices.Min(lengths) == slices.Max(lengths)
-}
-
-// add adds a chart whose step is not longer. Its rates are averaged over each of c's steps.
-func (c *chart) add(o *chart) {
-	upTo := func(t int64) int { return sort.Search(len(o.Times), func(i int) bool { return o.Times[i] > t }) }
-	for i, t := range c.Times {
-		from, to := upTo(t-c.Step), upTo(t)
-		steps := float64(max(1, c.Step/max(1, o.Step)))
-		if i == len(c.Times)-1 { // the present, whatever the other node's clock says
-			from, to, steps = len(o.Times)-1, len(o.Times), 1
-		}
-		if to == 0 {
-			continue
-		}
-		c.Ready[i] += o.Ready[to-1]
-		c.Unacked[i] += o.Unacked[to-1]
-		c.Waiting[i] += o.Waiting[to-1]
-		c.Consumers[i] += o.Consumers[to-1]
-		for j := max(from, to-int(steps)); j < to; j++ {
-			c.In[i] += o.In[j] / steps
-			c.Out[i] += o.Out[j] / steps
-		}
-		c.In[i], c.Out[i] = math.Round(c.In[i]*1e4)/1e4, math.Round(c.Out[i]*1e4)/1e4
-	}
-	for _, m := range o.Marks {
-		if m.Kind != "start" || !slices.Contains(c.Marks, m) {
-			c.Marks = append(c.Marks, m)
-		}
-	}
-	c.Reconstructed = c.Reconstructed || o.Reconstructed
-}
-
 func mergeDeepest(r *request) (any, error) {
-	type depth struct {
-		VHost   string `json:"vhost"`
-		Name    string `json:"name"`
-		Ready   int64  `json:"ready"`
-		Unacked int64  `json:"unacked"`
-		Waiting int64  `json:"waiting"`
-	}
 	all, err := gather[struct {
 		At     int64
-		Queues []depth
+		Queues []api.QueueDepth
 	}](r, r.wholeQuery())
 	if err != nil {
 		return nil, err
 	}
-	queues := []depth{}
+	queues := []api.QueueDepth{}
 	for _, a := range all {
 		queues = append(queues, a.body.Queues...)
 	}
-	slices.SortStableFunc(queues, func(a, b depth) int {
+	slices.SortStableFunc(queues, func(a, b api.QueueDepth) int {
 		return cmp.Or(cmp.Compare(b.Ready+b.Unacked+b.Waiting, a.Ready+a.Unacked+a.Waiting), cmp.Compare(a.VHost, b.VHost))
 	})
 	return object{"at": all[0].body.At, "queues": queues[:min(len(queues), deepestListed)]}, nil

@@ -13,6 +13,8 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // Each group filters and sorts its own rows of a list, and the API that the client has asked merges them as they arrive. It holds one
@@ -173,7 +175,7 @@ func (r *request) standIn(parts []*part, query url.Values, header http.Header) {
 		return
 	}
 	header = maps.Clone(header)
-	header.Set(MissingHeader, groupList(r.missing))
+	header.Set(api.MissingHeader, groupList(r.missing))
 	ctx, cancel := context.WithTimeout(r.Context(), partTimeout)
 	defer cancel()
 	if again := r.ask(r.api.Group, query, header); again.await(ctx) && again.status == http.StatusOK {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -108,17 +109,8 @@ func moveMessages(r *request) (any, error) {
 		}
 		return nil, &f
 	}
-	answer := object{"moved": result.Moved, "left": result.Unrouted + result.Refused + result.HeldBack}
-	if result.HeldBack > 0 {
-		answer["held_back"] = result.HeldBack
-	}
-	if len(result.Overflowed) > 0 {
-		answer["overflowed"] = result.Overflowed
-	}
-	if len(result.Full) > 0 {
-		answer["full"] = result.Full
-	}
-	return answer, nil
+	left := result.Unrouted + result.Refused + result.HeldBack
+	return api.Move{Moved: result.Moved, Left: left, HeldBack: result.HeldBack, Overflowed: result.Overflowed, Full: result.Full}, nil
 }
 
 // moveBytes is the memory that a move or a replay needs for its batch. It needs twice the size of its largest message as well.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -15,42 +16,26 @@ func ofMQTT[T any](r *request, in func(*mqtt.Server, *state.Host) []T) (all []T)
 	return all
 }
 
-var mqttSessionColumns = columns[mqtt.SessionView]{
-	"vhost":     func(_ *request, s *mqtt.SessionView) any { return s.VHost },
-	"client_id": func(_ *request, s *mqtt.SessionView) any { return s.ClientID },
-	"connected": func(_ *request, s *mqtt.SessionView) any { return s.Connection != "" },
-	"connection": func(r *request, s *mqtt.SessionView) any {
-		if s.Connection == "" || !r.user.MayMonitor() { // others see their own connections only
-			return absent{}
-		}
-		return s.Connection
-	},
-	"queue":         func(_ *request, s *mqtt.SessionView) any { return s.Queue },
-	"messages":      func(_ *request, s *mqtt.SessionView) any { return s.Messages },
-	"subscriptions": func(_ *request, s *mqtt.SessionView) any { return len(s.Subscriptions) },
-	"expires_in_seconds": func(_ *request, s *mqtt.SessionView) any {
-		if s.ExpiresIn == 0 {
-			return absent{}
-		}
-		return int(s.ExpiresIn.Seconds())
-	},
-}
-
 func listMQTTSessions(r *request) (any, error) {
-	return listing[mqtt.SessionView]{ofMQTT(r, (*mqtt.Server).SessionsIn), mqttSessionColumns, func(s *mqtt.SessionView) string { return s.ClientID }}, nil
-}
-
-var mqttSubscriptionColumns = columns[mqtt.SubscriptionView]{
-	"vhost":     func(_ *request, s *mqtt.SubscriptionView) any { return s.VHost },
-	"client_id": func(_ *request, s *mqtt.SubscriptionView) any { return s.ClientID },
-	"filter":    func(_ *request, s *mqtt.SubscriptionView) any { return s.Filter },
-	"qos":       func(_ *request, s *mqtt.SubscriptionView) any { return int(s.QoS) },
+	sessions := ofMQTT(r, (*mqtt.Server).SessionsIn)
+	all := make([]api.MQTTSession, len(sessions))
+	for i, s := range sessions {
+		all[i] = api.MQTTSession{
+			VHost: s.VHost, ClientID: s.ClientID, Connected: s.Connection != "", Queue: s.Queue, Messages: s.Messages,
+			Subscriptions: len(s.Subscriptions), ExpiresIn: optional(int(s.ExpiresIn.Seconds()), s.ExpiresIn != 0),
+		}
+		if r.user.MayMonitor() { // other users may see only their own connections
+			all[i].Connection = s.Connection
+		}
+	}
+	return listing[api.MQTTSession]{all, columnsOf[api.MQTTSession](), func(s *api.MQTTSession) string { return s.ClientID }}, nil
 }
 
 func listMQTTSubscriptions(r *request) (any, error) {
-	var all []mqtt.SubscriptionView
+	var all []api.MQTTSubscription
 	for _, s := range ofMQTT(r, (*mqtt.Server).SessionsIn) {
 		all = append(all, s.Subscriptions...)
 	}
-	return listing[mqtt.SubscriptionView]{all, mqttSubscriptionColumns, func(s *mqtt.SubscriptionView) string { return s.ClientID + " " + s.Filter }}, nil
+	name := func(s *api.MQTTSubscription) string { return s.ClientID + " " + s.Filter }
+	return listing[api.MQTTSubscription]{all, columnsOf[api.MQTTSubscription](), name}, nil
 }

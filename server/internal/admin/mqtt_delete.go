@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -42,9 +43,5 @@ func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server
 	case result.Count > 0 && !d.DryRun:
 		r.api.Logger.Info("MQTT "+what+" deleted", "count", result.Count, "vhost", h.Name, "user", r.user.Name, "selected by", r.URL.RawQuery)
 	}
-	answer := map[string]int{"deleted": result.Count, "refused": result.Refused}
-	if bulk.Skipped > 0 {
-		answer["skipped"] = bulk.Skipped
-	}
-	return answer, err
+	return api.MQTTDeletion{Deleted: result.Count, Refused: result.Refused, Skipped: bulk.Skipped}, err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -46,49 +47,47 @@ func listMQTTRetained(r *request) (any, error) {
 	return listing[mqtt.RetainedView]{all, l.columns(), func(m *mqtt.RetainedView) string { return m.Topic }}, nil
 }
 
+// columns reads the log only for the fields that need it, so that sorting by topic stays cheap.
 func (l *retainedList) columns() columns[mqtt.RetainedView] {
-	return columns[mqtt.RetainedView]{
-		"vhost":  func(_ *request, m *mqtt.RetainedView) any { return m.VHost },
-		"topic":  func(_ *request, m *mqtt.RetainedView) any { return m.Topic },
-		"record": func(_ *request, m *mqtt.RetainedView) any { return int64(m.Record) },
-		"bytes": func(r *request, m *mqtt.RetainedView) any {
-			return readRetained(r, m, 0, func(p *segment.Publish, _ segment.Record) any { return len(p.Body) })
-		},
-		"published_at": func(r *request, m *mqtt.RetainedView) any {
-			return readRetained(r, m, absent{}, func(_ *segment.Publish, record segment.Record) any { return record.Time() })
-		},
-		"qos": func(r *request, m *mqtt.RetainedView) any {
-			return readRetained(r, m, absent{}, func(p *segment.Publish, record segment.Record) any {
-				var terms message.MQTT
-				terms.Read(p, record, 0, false)
-				return int(terms.QoS)
-			})
-		},
-		"payload": l.payloadColumn(func(preview []byte, isText bool) any {
-			if isText {
-				return string(preview)
+	c := columns[mqtt.RetainedView]{}
+	for name, field := range columnsOf[api.RetainedMessage]() {
+		inLog, ofPayload := name != "vhost" && name != "topic" && name != "record", strings.HasPrefix(name, "payload")
+		c[name] = func(r *request, m *mqtt.RetainedView) any {
+			row := api.RetainedMessage{VHost: m.VHost, Topic: m.Topic, Record: uint64(m.Record)}
+			if inLog && (!ofPayload || l.mayRead(r, m)) {
+				l.read(r, &row, ofPayload)
 			}
-			return base64.StdEncoding.EncodeToString(preview)
-		}),
-		"payload_encoding": l.payloadColumn(func(_ []byte, isText bool) any {
-			if isText {
-				return "string"
-			}
-			return "base64"
-		}),
-	}
-}
-
-// payloadColumn makes a column from the start of the payload. It is absent unless the user could subscribe to the topic.
-func (l *retainedList) payloadColumn(of func(preview []byte, isText bool) any) func(*request, *mqtt.RetainedView) any {
-	return func(r *request, m *mqtt.RetainedView) any {
-		if !l.mayRead(r, m) {
-			return absent{}
+			return field(r, &row)
 		}
-		return readRetained(r, m, absent{}, func(p *segment.Publish, _ segment.Record) any { return of(previewOf(p.Body, l.truncate)) })
 	}
+	return c
 }
 
+// read fills in a row from its record, unless the message has been replaced and has left the log.
+func (l *retainedList) read(r *request, row *api.RetainedMessage, withPayload bool) {
+	view := r.api.Broker.NewView()
+	defer view.Release()
+	_ = view.Read(segment.LSN(row.Record), func(record segment.Record) error {
+		p, err := record.Publish()
+		if err != nil {
+			return err
+		}
+		var terms message.MQTT
+		terms.Read(&p, record, 0, false)
+		row.Bytes, row.PublishedAt, row.QoS = len(p.Body), new(record.Time()), new(int(terms.QoS))
+		if !withPayload {
+			return nil
+		}
+		if preview, isText := previewOf(p.Body, l.truncate); isText {
+			row.Payload, row.Encoding = new(string(preview)), "string"
+		} else {
+			row.Payload, row.Encoding = new(base64.StdEncoding.EncodeToString(preview)), "base64"
+		}
+		return nil
+	})
+}
+
+// mayRead reports whether the user could subscribe to a message's topic.
 func (l *retainedList) mayRead(r *request, m *mqtt.RetainedView) bool {
 	if !r.mayEnter(m.VHost) || strings.HasPrefix(m.Topic, "$SYS/") && !r.user.MayMonitor() {
 		return false
@@ -124,18 +123,4 @@ func previewOf(payload []byte, limit int) (preview []byte, isText bool) {
 		return payload[:end], true
 	}
 	return preview, false
-}
-
-// readRetained returns a field of a retained message, or missing if the message has been replaced and has left the log.
-func readRetained(r *request, m *mqtt.RetainedView, missing any, field func(*segment.Publish, segment.Record) any) any {
-	view, value := r.api.Broker.NewView(), missing
-	defer view.Release()
-	_ = view.Read(m.Record, func(record segment.Record) error {
-		p, err := record.Publish()
-		if err == nil {
-			value = field(&p, record)
-		}
-		return err
-	})
-	return value
 }

@@ -80,7 +80,7 @@ func (n *NodeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) { n.api.Serv
 // Operator returns the same API without a login, for the owner of the data folder.
 func (n *NodeAPI) Operator() http.Handler { return n.api.Operator() }
 
-// noLeader is the answer to a request that needs a broker. With several groups, the caller of the API has set MissingHeader.
+// noLeader is the answer to a request that needs a broker. With several groups, the caller of the API has set api.MissingHeader.
 func (r *request) noLeader() *failure {
 	if r.missing = missingIn(r.header); len(r.missing) > 0 {
 		return &failure{http.StatusServiceUnavailable, "no_leader", unavailable(r.missing)}

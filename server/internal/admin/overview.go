@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -82,19 +83,18 @@ func overview(r *request) (any, error) {
 		"cluster_tags": r.clusterTags(), "node_tags": object{}, "default_queue_type": r.api.Broker.DefaultQueueType().String(),
 		"is_op_policy_updating_enabled": true,
 	}
-	connections, channels := r.api.Broker.CountConnected()
-	if !r.user.MayMonitor() {
-		connections, channels = 0, 0
+	totals := api.ObjectTotals{Queues: t.Now.Queues, Exchanges: t.Now.Exchanges, Consumers: t.Now.Consumers}
+	if r.user.MayMonitor() {
+		totals.Connections, totals.Channels = r.api.Broker.CountConnected()
+	} else {
 		for _, c := range r.api.Monitor.Connections() {
 			if r.seesConnection(&c) {
-				connections++
-				channels += c.Channels
+				totals.Connections++
+				totals.Channels += c.Channels
 			}
 		}
 	}
-	o["object_totals"] = object{
-		"connections": connections, "channels": channels, "queues": t.Now.Queues, "exchanges": t.Now.Exchanges, "consumers": t.Now.Consumers,
-	}
+	o["object_totals"] = objectOf(totals)
 	if r.statsDisabled() {
 		delete(o, "message_stats")
 		delete(o, "queue_totals")
@@ -102,20 +102,19 @@ func overview(r *request) (any, error) {
 		o["churn_rates"] = churnRates(r.api.Monitor.Churn())
 		o["listeners"], o["contexts"] = r.listeners()
 		if r.api.Cluster != nil {
-			o["millrace_cluster"] = r.clusterSummary()
+			o["millrace_cluster"] = objectOf(r.clusterSummary())
 		}
 	}
 	return o, nil
 }
 
-// clusterSummary names the leader of group 0, and counts the groups if there are several.
-func (r *request) clusterSummary() object {
+func (r *request) clusterSummary() api.ClusterSummary {
 	s := r.cluster()
-	o := object{"leader": s.Node, "nodes": len(s.members), "running": len(s.online), "may_fail": s.MayFail}
+	summary := api.ClusterSummary{Leader: s.Node, Groups: len(s.Groups), Nodes: len(s.members), Running: len(s.online), MayFail: s.MayFail}
 	if len(s.Groups) > 0 {
-		o["leader"], o["groups"] = s.Leader, len(s.Groups)
+		summary.Leader = s.Leader
 	}
-	return o
+	return summary
 }
 
 // clusterTags returns the global parameter cluster_tags, if it is an object.
@@ -171,29 +170,9 @@ func attention(r *request) (any, error) {
 	}
 	all := []object{}
 	for _, f := range found {
-		all = append(all, findingObject(f))
+		all = append(all, objectOf(f))
 	}
 	return all, nil
-}
-
-func findingObject(f monitor.Finding) object {
-	o := object{"kind": f.Kind, "urgent": f.Urgent, "text": f.Text, "advice": f.Advice}
-	if f.VHost != "" {
-		o["vhost"] = f.VHost
-	}
-	if f.Node != "" {
-		o["node"] = f.Node
-	}
-	if f.Bridge != "" {
-		o["bridge"] = f.Bridge
-	}
-	if f.Queue != "" {
-		o["queue"] = f.Queue
-	}
-	if f.Kind == monitor.UnroutableKeys && f.VHost != "" { // not the one that counts others
-		o["exchange"], o["routing_key"] = f.Exchange, strings.ToValidUTF8(f.Key, "�")
-	}
-	return o
 }
 
 func hashPassword(r *request) (any, error) {

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
@@ -88,17 +89,17 @@ func (r *request) ask(group int, query url.Values, header http.Header) *part {
 	maps.Copy(out.Header, header)
 	copyPassedHeaders(out.Header, r.Header)
 	out = frontend.RelayedRequest(out.WithContext(ctx), frontend.Origin{Identity: r.client})
-	api, operator := r.api, r.local
+	a, operator := r.api, r.local
 	go func() {
 		w := &partWriter{Conn: writer, part: p, header: http.Header{}}
 		defer func() {
 			if fault := recover(); fault != nil && fault != http.ErrAbortHandler { // the reader notices that the answer is cut off
-				api.Logger.Error("HTTP request failed with an internal error", "group", group, "error", fault, "stack", string(debug.Stack()))
+				a.Logger.Error("HTTP request failed with an internal error", "group", group, "error", fault, "stack", string(debug.Stack()))
 			}
 			w.WriteHeader(0)
 			writer.Close()
 		}()
-		api.Groups.Ask(w, out, group, operator)
+		a.Groups.Ask(w, out, group, operator)
 	}()
 	return p
 }
@@ -300,7 +301,7 @@ func findInGroups(r *request) (any, error) {
 	}
 	for _, p := range parts {
 		if p.status < http.StatusMultipleChoices {
-			r.header.Del(MissingHeader) // the answer is complete
+			r.header.Del(api.MissingHeader) // the answer is complete
 			return p.whole(r.memory)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -193,28 +194,18 @@ func showQueue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Millrace's own fields.
-	own := object{"growth": q.Growth(), "removed": q.Removed()}
-	if !head.Oldest.IsZero() {
-		own["oldest_message_age"] = time.Since(head.Oldest).Seconds()
-	}
-	if head.Returns > 0 {
-		own["head_message_returns"] = head.Returns
-	}
-	if left, ok := q.EmptyIn(); ok {
-		own["empty_in_seconds"] = left.Seconds()
+	left, drains := q.EmptyIn()
+	own := api.QueueDetails{
+		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns),
+		OldestAge: optional(time.Since(head.Oldest).Seconds(), !head.Oldest.IsZero()), EmptyIn: optional(left.Seconds(), drains),
 	}
 	if to, key, ok := q.DeadLetters(); ok {
-		own["dead_letter_exchange"], own["dead_letter_routing_key"] = to, key
+		own.DeadLetterExchange, own.DeadLetterKey = &to, &key
 	}
-	var warnings []object
 	for _, f := range r.api.Monitor.HeaderFindings(&q) {
-		warnings = append(warnings, object{"kind": f.Kind, "text": f.Text, "advice": f.Advice})
+		own.Warnings = append(own.Warnings, api.Warning{Kind: f.Kind, Text: f.Text, Advice: f.Advice})
 	}
-	if warnings != nil {
-		own["warnings"] = warnings
-	}
-	o["millrace"] = own
+	o["millrace"] = objectOf(own)
 	return o, nil
 }
 
@@ -306,7 +297,7 @@ func matchQueues(r *request) (any, error) {
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return c.Host.QueueNamed(name) == nil || !bulk.Includes(name) })
 	bulk.Finish()
-	return object{"queues": listOf(names), "skipped": bulk.Skipped, "no_dry_run": bulk.NoDryRun()}, nil
+	return api.QueueMatches{Queues: listOf(names), Skipped: bulk.Skipped, NoDryRun: bulk.NoDryRun()}, nil
 }
 
 func isTrue(query url.Values, name string) bool { return query.Get(name) == "true" }

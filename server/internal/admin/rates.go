@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -55,9 +56,11 @@ func (r *request) messageStats(t *monitor.Trend) object {
 
 // queueTotals returns the message counts of virtual hosts, with samples for the group's time range.
 func (r *request) queueTotals(group string, t *monitor.Trend) object {
-	o := object{}
-	waiting := t.Now.Waiting.Total() // has no history, so it does not count towards the rate
-	addWaiting(o, t.Now.Waiting)
+	w := t.Now.Waiting
+	o := objectOf(api.WaitingCounts{
+		Delayed: w.Scheduled + w.Retrying, Scheduled: w.Scheduled, Retrying: w.Retrying, Parked: w.Parked, BlockedGroups: w.BlockedGroups,
+	})
+	waiting := w.Total() // has no history, so it does not count towards the rate
 	level(o, "messages", t.Now.Ready+t.Now.Unsettled+waiting, t.Before.Ready+t.Before.Unsettled+waiting, t.Span)
 	level(o, "messages_ready", t.Now.Ready, t.Before.Ready, t.Span)
 	level(o, "messages_unacknowledged", t.Now.Unsettled, t.Before.Unsettled, t.Span)

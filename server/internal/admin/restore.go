@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -32,26 +33,25 @@ func undo(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := object{
-		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": timeText(u.Time),
-		"messages": u.Forecast.Staying, "bytes": u.Forecast.StayingBytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
-		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
-		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld, "expired_left_out": u.Forecast.Stale, "messages_parked": u.Forecast.Parked,
-		"messages_expired": u.Forecast.Expired, "messages_replaced": u.Forecast.Replaced, "messages_over_limit": u.Forecast.NoRoom,
+	f := u.Forecast
+	answer := api.Undo{
+		Loss: api.Loss{Kind: string(u.Kind), Record: uint64(u.Records.From), Time: timeText(u.Time)},
+		QueueRestore: api.QueueRestore{
+			Restore: api.Restore{DryRun: dryRun, NoDryRun: u.NoDryRun, Replaced: f.Replaced},
+			Queue:   u.Queue.Name, Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: u.Repeats, ExpiredLeftOut: f.Stale,
+		},
+		Partial: u.Partial, Missing: u.Missing, Expired: f.Expired, Parked: f.Parked, OverLimit: f.NoRoom,
+		DeclaresQueue: u.Declares, QueueExpires: u.Expires, Bindings: u.Bound, BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
+		DeadLetters: u.LettersFound, DeadLettersLeftOut: u.LettersTaken, OtherLosses: []api.Loss{},
 	}
-	answer["no_dry_run"] = u.NoDryRun
-	others := []object{}
 	for _, l := range u.Others {
-		others = append(others, object{"kind": l.Kind, "record": l.Records.From, "time": timeText(l.Time)})
-	}
-	if answer["other_losses"] = others; u.Expires > 0 {
-		answer["queue_expires"] = u.Expires
+		answer.OtherLosses = append(answer.OtherLosses, api.Loss{Kind: string(l.Kind), Record: uint64(l.Records.From), Time: timeText(l.Time)})
 	}
 	if u.Kind == past.Seek {
-		answer["to"], answer["messages_removed"], answer["unacked_left_out"] = u.Seek.To, u.Removed.Count, u.Removed.Unacked
-		answer["consumed_left_out"] = u.Sought - u.Removed.Count - u.Removed.Unacked
+		consumed := u.Sought - u.Removed.Count - u.Removed.Unacked
+		answer.UndoneSeek = &api.UndoneSeek{To: u.Seek.To, Removed: u.Removed.Count, UnackedLeftOut: u.Removed.Unacked, ConsumedLeftOut: consumed}
 	}
-	return answer, nil
+	return objectOf(answer), nil
 }
 
 // rescue gives unroutable messages to the queues that they reach now.
@@ -81,14 +81,15 @@ func rescue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	queues, expired, replaced, overLimit := object{}, 0, 0, 0
+	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
+	answer.DryRun, answer.NoDryRun = asked.DryRun, found.NoDryRun
 	for q, f := range found.Forecasts {
-		queues[q.Name], expired, replaced, overLimit = f.Staying, expired+f.Expired, replaced+f.Replaced, overLimit+f.NoRoom
+		answer.Queues[q.Name] = f.Staying
+		answer.Expired += f.Expired
+		answer.Replaced += f.Replaced
+		answer.OverLimit += f.NoRoom
 	}
-	return object{
-		"queues": queues, "left": found.Left, "forbidden": found.Forbidden, "withheld": found.Withheld, "dry_run": asked.DryRun,
-		"messages_expired": expired, "messages_replaced": replaced, "messages_over_limit": overLimit, "no_dry_run": found.NoDryRun,
-	}, nil
+	return objectOf(answer), nil
 }
 
 // callerAndBody returns the request's user in the virtual host of its path, and its body.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -26,15 +27,14 @@ func seekQueue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := object{
-		"queue": r.names["queue"], "to": state.SeekTime(s.To), "messages": s.Forecast.Staying, "bytes": s.Forecast.StayingBytes,
-		"unacked_left_out": s.Removed.Unacked, "repeats_left_out": s.Repeats, "expired_left_out": s.Expired + s.Forecast.Expired, "dry_run": dryRun,
-		"messages_removed": s.Removed.Count, "messages_replaced": s.Forecast.Replaced, "waiting_left_out": s.Removed.Waiting, "no_dry_run": s.NoDryRun,
-	}
-	if s.Record != 0 {
-		answer["record"] = s.Record
-	}
-	return answer, nil
+	f := s.Forecast
+	return objectOf(api.Seek{
+		QueueRestore: api.QueueRestore{
+			Restore: api.Restore{DryRun: dryRun, NoDryRun: s.NoDryRun, Replaced: f.Replaced},
+			Queue:   r.names["queue"], Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: s.Repeats, ExpiredLeftOut: s.Expired + f.Expired,
+		},
+		To: state.SeekTime(s.To), Record: uint64(s.Record), Removed: s.Removed.Count, UnackedLeftOut: s.Removed.Unacked, WaitingLeftOut: s.Removed.Waiting,
+	}), nil
 }
 
 // moment reads a time in RFC 3339, or in milliseconds since 1970, and cuts it to the millisecond.

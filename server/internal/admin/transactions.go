@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -20,33 +21,12 @@ import (
 
 const (
 	defaultTransactions = 100
-	maxTransactions     = 10_000
 	allBranches         = broker.XABranches | broker.OpenMessages | broker.DecidedMessages
 )
 
-// transactionFields is a transaction in JSON.
-type transactionFields struct {
-	VHost      string      `json:"vhost"`
-	Record     segment.LSN `json:"record"`
-	ID         string      `json:"id"`
-	Kind       string      `json:"kind"`
-	User       string      `json:"user"`
-	State      string      `json:"state"`
-	PreparedAt string      `json:"prepared_at"`
-	Messages   int         `json:"messages"`
-	Acks       int         `json:"acks"`
-	Bytes      int64       `json:"bytes"`
-	Queues     []string    `json:"queues,omitempty"`
-	CheckQueue string      `json:"check_queue,omitempty"`
-	Checks     int         `json:"checks"`
-	NextCheck  string      `json:"next_check_at,omitempty"`
-	DecidedAt  string      `json:"decided_at,omitempty"`
-	DecidedBy  string      `json:"decided_by,omitempty"`
-}
-
-func (r *request) transactionFields(t monitor.Transaction) transactionFields {
-	f := transactionFields{
-		VHost: t.VHost, Record: t.Record, ID: t.ID.Text(), Kind: t.ID.Kind(), User: t.User.Name, State: t.State, PreparedAt: timeText(t.Time),
+func (r *request) transactionFields(t monitor.Transaction) api.Transaction {
+	f := api.Transaction{
+		VHost: t.VHost, Record: uint64(t.Record), ID: t.ID.Text(), Kind: t.ID.Kind(), User: t.User.Name, State: t.State, PreparedAt: timeText(t.Time),
 		Messages: t.Messages, Acks: t.Acks, Bytes: t.Bytes, Queues: t.Queues, CheckQueue: t.CheckQueue, Checks: t.Checks,
 	}
 	if t.Outcome != broker.Undecided {
@@ -70,13 +50,6 @@ func (r *request) maySeeTransaction(t *broker.BranchInfo) bool {
 	return r.user.MayMonitor() || t.User == r.user.Identity()
 }
 
-// transactionList is an answer with a page of transactions. It is a struct so that the general query parameters leave it alone.
-type transactionList struct {
-	Items []transactionFields `json:"items"`
-	Total int                 `json:"total"`
-	Next  segment.LSN         `json:"next,omitempty"`
-}
-
 func listTransactions(r *request) (any, error) {
 	given := r.URL.Query()
 	query, err := r.transactionQuery(given)
@@ -85,17 +58,17 @@ func listTransactions(r *request) (any, error) {
 	if err := firstOf(err, badAfter, badCount); err != nil {
 		return nil, err
 	}
-	if count < 1 || count > maxTransactions {
-		return nil, badRequest(fmt.Sprintf("count must be from 1 to %d, not %d", maxTransactions, count))
+	if count < 1 || count > api.MaxTransactions {
+		return nil, badRequest(fmt.Sprintf("count must be from 1 to %d, not %d", api.MaxTransactions, count))
 	}
 	query.After, query.Count = segment.LSN(after), int(count)
 	page := r.api.Monitor.Transactions(query)
-	list := transactionList{Items: make([]transactionFields, len(page.Items)), Total: page.Total}
+	list := api.TransactionList{Items: make([]api.Transaction, len(page.Items)), Total: page.Total}
 	for i, t := range page.Items {
 		list.Items[i] = r.transactionFields(t)
 	}
 	if page.More {
-		list.Next = page.Items[len(page.Items)-1].Record
+		list.Next = list.Items[len(list.Items)-1].Record
 	}
 	return list, nil
 }
@@ -207,5 +180,5 @@ func releaseUnchecked(r *request) (any, error) {
 	if n > 0 {
 		r.api.Logger.Info("held messages released", "vhost", vh.Name, "messages", n, "user", r.user.Name)
 	}
-	return object{"messages": n}, err
+	return api.UncheckedRelease{Messages: n}, err
 }

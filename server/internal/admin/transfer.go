@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -72,9 +73,9 @@ func (t transfer) run(w http.ResponseWriter, r *request) {
 		return
 	}
 	s := r.api.Cluster.Status()
-	answer := object{"leader": s.Leader}
+	answer := api.Transfer{Leader: s.Leader}
 	if r.api.Group < len(s.Groups) {
-		answer = object{"leader": s.Groups[r.api.Group].Leader, "group": r.api.Group}
+		answer = api.Transfer{Leader: s.Groups[r.api.Group].Leader, Group: new(r.api.Group)}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(answer) // the client may have gone

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // waitStates names the reasons for which a message waits.
@@ -19,12 +19,6 @@ var waitStates = map[string]broker.WaitState{"scheduled": broker.Scheduled, "ret
 
 // defaultWaiting is how many waiting messages a request lists unless it gives a count.
 const defaultWaiting = 100
-
-// addWaiting adds the counts of waiting messages to the totals of virtual hosts. The names are those in [queueColumns].
-func addWaiting(o object, w queue.Waiting) {
-	o["messages_delayed"], o["messages_scheduled"], o["messages_retrying"] = w.Scheduled+w.Retrying, w.Scheduled, w.Retrying
-	o["messages_parked"], o["blocked_groups"] = w.Parked, w.BlockedGroups
-}
 
 // waitingQuery checks what a request selects. states is a comma-separated list; empty means all.
 func waitingQuery(states string, ids, records []string) (q broker.WaitingQuery, err error) {
@@ -121,26 +115,24 @@ func (l *waitingList) write(w http.ResponseWriter, r *request) error {
 }
 
 func waitingFields(m broker.WaitingMessage) object {
-	o := object{"record": m.LSN, "retries": m.Attempts}
+	w := api.WaitingMessage{Record: uint64(m.LSN), Retries: m.Attempts, Due: timeText(m.Until)}
 	for name, state := range waitStates {
 		if state == m.State {
-			o["state"] = name
+			w.State = name
 		}
 	}
-	field := "due"
 	if m.State == broker.Parked {
-		field = "parked_at"
+		w.ParkedAt, w.Due = w.Due, ""
 	}
-	o[field] = timeText(m.Until)
-	return o
+	return objectOf(w)
 }
 
 func releaseWaiting(r *request) (any, error) {
-	return r.changeWaiting("released", (*broker.Connection).ReleaseWaiting)
+	return r.changeWaiting(api.Released, (*broker.Connection).ReleaseWaiting)
 }
 
 func cancelWaiting(r *request) (any, error) {
-	return r.changeWaiting("cancelled", (*broker.Connection).DropWaiting)
+	return r.changeWaiting(api.Cancelled, (*broker.Connection).DropWaiting)
 }
 
 // changeWaiting applies change to the messages that the body selects. The body must ask for all of them explicitly, so that a misspelt

@@ -9,23 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
-// Finding is something that an operator should look at.
-type Finding struct {
-	Kind   string // for programs; docs/operations.md explains each
-	Urgent bool   // clients are blocked, soon will be, or would be after one more failure
-	VHost  string // empty if it concerns no virtual host
-	Queue  string // empty if it concerns no queue
-	Node   string // the node of a cluster that it is about
-	Bridge string // the shovel or upstream that it is about
-	// Exchange and Key are those of messages that reached no queue, with UnroutableKeys. The default exchange has no name.
-	Exchange, Key string
-	Text          string // the problem
-	Advice        string // what to do
-}
+// Finding is a problem that an operator should look at.
+type Finding = api.Finding
 
 // The kinds of findings.
 const (
@@ -270,7 +260,7 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 			}
 			exchange := cmp.Or(u.Exchange, "(the default exchange)")
 			found = append(found, Finding{
-				Kind: UnroutableKeys, VHost: h.Name, Exchange: u.Exchange, Key: u.Key,
+				Kind: UnroutableKeys, VHost: h.Name, Exchange: new(u.Exchange), Key: new(strings.ToValidUTF8(u.Key, "\uFFFD")),
 				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", counted(u.Messages), exchange, u.Key),
 				Advice: "bind a queue with this key, or set an alternate exchange; then run 'millrace rescue' to route the messages that are still in the log",
 			})

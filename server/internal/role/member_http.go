@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
@@ -109,7 +110,7 @@ func (m *member) routeTo(w http.ResponseWriter, r *http.Request, client relay.Cl
 	switch {
 	case !taken || errors.Is(err, relay.ErrNotLeading):
 		if group != admin.AnyGroup && m.groups.Count() > 1 {
-			w.Header().Set(admin.MissingHeader, strconv.Itoa(group))
+			w.Header().Set(api.MissingHeader, strconv.Itoa(group))
 		}
 		m.ownAPI(client).ServeHTTP(w, r)
 	case err != nil:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -18,15 +19,9 @@ type SessionView struct {
 	// Connection is the connection's name, or empty if the client is offline. An offline session ends after ExpiresIn; 0 means never.
 	Connection    string
 	ExpiresIn     time.Duration
-	Subscriptions []SubscriptionView
+	Subscriptions []api.MQTTSubscription
 	Queue         string // the session's own queue, or empty
 	Messages      int    // messages in Queue
-}
-
-// SubscriptionView is a subscription as operators see it.
-type SubscriptionView struct {
-	VHost, ClientID, Filter string
-	QoS                     uint8
 }
 
 // RetainedView locates the retained message of a topic.
@@ -36,7 +31,7 @@ type RetainedView struct {
 }
 
 func (v *SessionView) add(sub *subscription) {
-	v.Subscriptions = append(v.Subscriptions, SubscriptionView{v.VHost, v.ClientID, sub.name(), sub.QoS})
+	v.Subscriptions = append(v.Subscriptions, api.MQTTSubscription{VHost: v.VHost, ClientID: v.ClientID, Filter: sub.name(), QoS: int(sub.QoS)})
 }
 
 // SessionsIn lists the sessions of a virtual host, sorted by client identifier.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -39,8 +40,8 @@ func targetOf(c *cobra.Command) *target {
 	return &target{data: new(c.Flag("data").Value.String()), url: c.Flag("url").Value.String(), isLocal: func() bool { return c.Flags().Changed("data") }}
 }
 
-// api is a client of the management API.
-type api struct {
+// client calls the management API.
+type client struct {
 	base     string
 	user     *url.Userinfo
 	http     http.Client
@@ -49,7 +50,7 @@ type api struct {
 }
 
 // open selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
-func (t *target) open() (*api, error) {
+func (t *target) open() (*client, error) {
 	if t.url == "" && !t.isLocal() {
 		all, err := readContexts()
 		if err != nil {
@@ -71,18 +72,18 @@ func (t *target) open() (*api, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &api{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
+		return &client{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
 	}
-	return apiAt(t.url)
+	return clientAt(t.url)
 }
 
-// apiAt returns a client for a remote broker.
-func apiAt(address string) (*api, error) {
+// clientAt returns a client for a remote broker.
+func clientAt(address string) (*client, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, command.Usagef("invalid broker URL; expected http://user:password@host:port, or https:// for TLS")
 	}
-	a := &api{user: u.User, base: u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/")}
+	a := &client{user: u.User, base: u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/")}
 	if a.user == nil {
 		a.user = url.UserPassword("guest", "guest")
 	}
@@ -100,7 +101,7 @@ func path(names ...string) string {
 }
 
 // do sends a request. in and out are encoded as JSON, except that a []byte and a *[]byte are passed unchanged.
-func (a *api) do(ctx context.Context, method, path string, in, out any) error {
+func (a *client) do(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	switch in := in.(type) {
 	case nil:
@@ -131,7 +132,7 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 		return err
 	}
 	defer response.Body.Close()
-	for _, warning := range response.Header.Values("X-Millrace-Warning") {
+	for _, warning := range response.Header.Values(api.WarningHeader) {
 		if a.warnings != nil {
 			fmt.Fprintln(a.warnings, "warning:", safeLines(warning))
 		}
@@ -155,7 +156,7 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 }
 
 // node describes the broker's process. In a cluster that is the leader's.
-func (a *api) node(ctx context.Context) (object, error) {
+func (a *client) node(ctx context.Context) (object, error) {
 	var all []object
 	if err := a.do(ctx, http.MethodGet, path("nodes"), nil, &all); err != nil {
 		return nil, err
@@ -167,7 +168,7 @@ func (a *api) node(ctx context.Context) (object, error) {
 }
 
 // find returns the object at a path, or nil if it does not exist.
-func (a *api) find(ctx context.Context, path string) (object, error) {
+func (a *client) find(ctx context.Context, path string) (object, error) {
 	var o object
 	if err := a.do(ctx, http.MethodGet, path, nil, &o); err != nil && !isMissing(err) {
 		return nil, err

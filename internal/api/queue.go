@@ -1,0 +1,60 @@
+package api
+
+// QueueDetails is the field millrace of GET /api/queues/{vhost}/{queue}.
+type QueueDetails struct {
+	Growth             float64           `json:"growth"`                      // messages per second
+	Removed            map[string]uint64 `json:"removed"`                     // by cause
+	OldestAge          *float64          `json:"oldest_message_age,omitzero"` // seconds
+	HeadReturns        int               `json:"head_message_returns,omitzero"`
+	EmptyIn            *float64          `json:"empty_in_seconds,omitzero"`
+	DeadLetterExchange *string           `json:"dead_letter_exchange,omitzero"`
+	DeadLetterKey      *string           `json:"dead_letter_routing_key,omitzero"`
+	Warnings           []Warning         `json:"warnings,omitzero"`
+}
+
+// Warning is a [Finding] in the details of its queue.
+type Warning struct {
+	Advice string `json:"advice"`
+	Kind   string `json:"kind"`
+	Text   string `json:"text"`
+}
+
+// WaitingCounts has the fields that Millrace adds to the message counts of a queue or of the overview.
+type WaitingCounts struct {
+	Delayed       int `json:"messages_delayed"` // scheduled or retrying
+	Scheduled     int `json:"messages_scheduled"`
+	Retrying      int `json:"messages_retrying"`
+	Parked        int `json:"messages_parked"`
+	BlockedGroups int `json:"blocked_groups"`
+}
+
+// WaitingMessage has the fields that GET /api/queues/{vhost}/{queue}/waiting adds to those of a fetched message.
+type WaitingMessage struct {
+	Record   uint64 `json:"record"`
+	State    string `json:"state"`
+	Retries  int    `json:"retries"`
+	Due      string `json:"due,omitzero"`
+	ParkedAt string `json:"parked_at,omitzero"`
+}
+
+// The only fields of the answers to POST /api/queues/{vhost}/{queue}/waiting/release and /cancel. They count messages.
+const (
+	Released  = "released"
+	Cancelled = "cancelled"
+)
+
+// Move is the answer to POST /api/queues/{vhost}/{queue}/move.
+type Move struct {
+	Full       []string `json:"full,omitempty"`     // queues that have rejected messages
+	HeldBack   int      `json:"held_back,omitzero"` // those of Left that wait for an earlier message of their group
+	Left       int      `json:"left"`
+	Moved      int      `json:"moved"`
+	Overflowed []string `json:"overflowed,omitempty"` // queues that have exceeded their length limit
+}
+
+// QueueMatches is the answer to POST /api/queue-matches/{vhost}.
+type QueueMatches struct {
+	NoDryRun bool     `json:"no_dry_run"`
+	Queues   []string `json:"queues"`
+	Skipped  int      `json:"skipped"` // because the dry run did not show them
+}

@@ -1,0 +1,74 @@
+package api
+
+// Restore has the fields that [Undo], [Seek] and [Rescue] share.
+type Restore struct {
+	DryRun   bool `json:"dry_run"`
+	NoDryRun bool `json:"no_dry_run"`        // the broker remembers no dry run of this request
+	Replaced int  `json:"messages_replaced"` // by newer last values
+}
+
+// QueueRestore counts the messages that an undo or a seek returns to a queue, and those that it skips.
+type QueueRestore struct {
+	Restore
+	Queue          string `json:"queue"`
+	Messages       int    `json:"messages"`
+	Bytes          int64  `json:"bytes"`
+	RepeatsLeftOut int    `json:"repeats_left_out"`
+	ExpiredLeftOut int    `json:"expired_left_out"`
+}
+
+// Loss is a purge, a deletion or another removal of messages that can be undone.
+type Loss struct {
+	Kind   string `json:"kind"`
+	Record uint64 `json:"record"`
+	Time   string `json:"time"`
+}
+
+// Undo is the answer to POST /api/undo/{vhost}.
+type Undo struct {
+	Loss
+	QueueRestore
+	*UndoneSeek               // nil for other kinds
+	Partial            bool   `json:"partial"`
+	Missing            int    `json:"messages_missing"` // no longer in the history
+	Expired            int    `json:"messages_expired"`
+	Parked             int    `json:"messages_parked"`
+	OverLimit          int    `json:"messages_over_limit"`
+	DeclaresQueue      bool   `json:"declares_queue"`
+	QueueExpires       int64  `json:"queue_expires,omitzero"` // ms
+	Bindings           int    `json:"bindings"`
+	BindingsLeftOut    int    `json:"bindings_left_out"`
+	BindingsWithheld   int    `json:"bindings_withheld"`
+	DeadLetters        int    `json:"dead_letters"`
+	DeadLettersLeftOut int    `json:"dead_letters_left_out"`
+	OtherLosses        []Loss `json:"other_losses"`
+}
+
+// UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.
+type UndoneSeek struct {
+	To              string `json:"to"`
+	Removed         int    `json:"messages_removed"`
+	UnackedLeftOut  int    `json:"unacked_left_out"`
+	ConsumedLeftOut int    `json:"consumed_left_out"`
+}
+
+// Seek is the answer to POST /api/queues/{vhost}/{queue}/seek.
+type Seek struct {
+	QueueRestore
+	To             string `json:"to"`
+	Record         uint64 `json:"record,omitzero"` // 0 if nothing was changed
+	Removed        int    `json:"messages_removed"`
+	UnackedLeftOut int    `json:"unacked_left_out"`
+	WaitingLeftOut int    `json:"waiting_left_out"`
+}
+
+// Rescue is the answer to POST /api/rescue/{vhost}. Its numbers count messages.
+type Rescue struct {
+	Restore
+	Queues    map[string]int `json:"queues"`
+	Expired   int            `json:"messages_expired"`
+	OverLimit int            `json:"messages_over_limit"`
+	Left      int            `json:"left"` // still unroutable
+	Forbidden int            `json:"forbidden"`
+	Withheld  int            `json:"withheld"` // another user has redeclared their queue or exchange
+}
