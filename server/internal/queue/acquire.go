@@ -32,7 +32,7 @@ func (c *Consumer) Browsed() *Queue {
 // Acquire takes ready messages for the session of a browser, wherever they stand, and makes no deliveries. It appends one tag for each
 // message, which is 0 if the message cannot be had. After an error, which is one of Take's, the caller may go on with the remaining messages.
 func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool, now int64) ([]Tag, error) {
-	if q.deleted || q.exclusive != nil || q.rules.SingleActive && q.consumers > 0 {
+	if q.deleted || q.exclusive != nil || q.rules.SingleActive && q.consumers.len() > 0 {
 		return append(tags, make([]Tag, len(lsns))...), nil
 	}
 	if err := q.beginGet(now); err != nil {
@@ -64,7 +64,7 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 		return 0, err
 	}
 	if q.rules.Groups {
-		if next, err := q.isNextInGroup(c.Session, l.entry(&e)); !next {
+		if next, err := q.keys.grouped().isNext(c.Session, l.entry(&e)); !next {
 			return 0, err
 		}
 	}
@@ -75,16 +75,16 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 	tag := q.hand(c.Session, nil, l, &e, noAck, now).Tag
 	if q.rules.Groups {
 		if !noAck {
-			q.keepGroup(c, l.entry(&e))
+			q.keys.grouped().keep(c, l.entry(&e))
 		}
-		q.dropStaleHeads()
+		q.keys.grouped().dropStaleHeads()
 	}
 	return tag, nil
 }
 
-// offerToBrowsers is called for a message that has returned from a consumer.
-func (q *Queue) offerToBrowsers(e entry) {
-	for _, c := range q.observers {
+// offerReturned is called for a message that has returned from a consumer.
+func (o *observers) offerReturned(e entry) {
+	for _, c := range *o {
 		a := c.acquiring
 		if a == nil || !a.takes || c.Selector != nil {
 			continue
@@ -102,7 +102,7 @@ func (q *Queue) offerToBrowsers(e entry) {
 }
 
 // showReady is showNext for a browser that acquires. It skips the messages that are no longer ready.
-func (q *Queue) showReady(c *Consumer, now int64) (size uint32, shown bool) {
+func (c *Consumer) showReady(now int64) (size uint32, shown bool) {
 	r, a := c.Reading, c.acquiring
 	for len(a.again)+len(r.chosen) > 0 {
 		var lsn segment.LSN
@@ -111,7 +111,7 @@ func (q *Queue) showReady(c *Consumer, now int64) (size uint32, shown bool) {
 		} else {
 			lsn = r.chosen[0].LSN
 		}
-		_, e, state := q.lanes.lookup(lsn)
+		_, e, state := c.queue.lanes.lookup(lsn)
 		shown = state&(index.StateReady|index.StateDue) != 0 && isAlive(&e, now)
 		if shown && !c.fits(lsn, e.Size) {
 			break

@@ -115,7 +115,7 @@ func (a *Agenda) Dispatch(now int64) {
 		q.scheduled = false
 		a.others = i+1 < len(a.dispatch)
 		if q.deliver(now); q.demand != nil {
-			q.reviewDemand()
+			q.demand.review()
 		}
 	}
 	clear(a.dispatch)

@@ -24,7 +24,7 @@ func (a *Annotations) memory() int {
 	return len(a.Encoded) + annotationsOverhead
 }
 
-// annotated holds what consumers have said about the messages of a queue.
+// annotated holds what consumers have said about the messages of a queue. Its maps are nil while both are empty.
 type annotated struct {
 	of  map[segment.LSN]*Annotations
 	due map[segment.LSN]int64 // of deliveries that are about to return
@@ -44,8 +44,8 @@ func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64)
 	if q == nil || edit == nil && due == 0 {
 		return true
 	}
-	if q.annotated == nil {
-		q.annotated = &annotated{of: make(map[segment.LSN]*Annotations), due: make(map[segment.LSN]int64)}
+	if !q.annotated.inUse() {
+		q.annotated = annotated{of: make(map[segment.LSN]*Annotations), due: make(map[segment.LSN]int64)}
 	}
 	if due != 0 {
 		q.annotated.due[lsn] = due
@@ -57,7 +57,7 @@ func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64)
 	next := &Annotations{edit(former.Bytes())}
 	grown := next.memory() - former.memory()
 	if len(next.Encoded) > MaxAnnotations || q.agenda.annotations+grown > MaxAllAnnotations {
-		q.trimAnnotated()
+		q.annotated.trim()
 		return false
 	}
 	q.annotated.of[lsn] = next
@@ -76,41 +76,41 @@ func (a *Annotations) Bytes() []byte {
 // AnnotationBytes returns the memory that the annotations of the virtual host's messages take.
 func (a *Agenda) AnnotationBytes() int { return a.annotations }
 
-func (q *Queue) annotationsOf(lsn segment.LSN) *Annotations {
-	if q.annotated == nil {
+func (a *annotated) inUse() bool { return a.of != nil }
+
+func (a *annotated) get(lsn segment.LSN) *Annotations {
+	if !a.inUse() { // saves each delivery a call into the runtime
 		return nil
 	}
-	return q.annotated.of[lsn]
+	return a.of[lsn]
 }
 
 // dueAgain returns the time before which a consumer does not want a returning message to be delivered, or 0.
-func (q *Queue) dueAgain(lsn segment.LSN) int64 {
-	if q.annotated == nil {
-		return 0
-	}
-	return q.annotated.due[lsn]
-}
+func (a *annotated) dueAgain(lsn segment.LSN) int64 { return a.due[lsn] }
 
 // forgetDue is called for a delivery that has returned.
-func (q *Queue) forgetDue(lsn segment.LSN) {
-	if q.annotated != nil {
-		delete(q.annotated.due, lsn)
-		q.trimAnnotated()
+func (a *annotated) forgetDue(lsn segment.LSN) {
+	if a.inUse() {
+		delete(a.due, lsn)
+		a.trim()
 	}
 }
 
-// forgetAnnotations is called for an entry that leaves the queue.
-func (q *Queue) forgetAnnotations(lsn segment.LSN) {
-	if q.annotated != nil {
-		q.agenda.annotations -= q.annotated.of[lsn].memory()
-		delete(q.annotated.of, lsn)
-		q.forgetDue(lsn)
-	}
+// forget is called for an entry that leaves the queue.
+func (a *annotated) forget(agenda *Agenda, lsn segment.LSN) {
+	agenda.annotations -= a.of[lsn].memory()
+	delete(a.of, lsn)
+	a.forgetDue(lsn)
 }
 
-// trimAnnotated releases the maps once they are empty, because a map does not shrink.
-func (q *Queue) trimAnnotated() {
-	if len(q.annotated.of)+len(q.annotated.due) == 0 {
-		q.annotated = nil
+// forgetRange forgets the messages within [from, to] that have left the queue.
+func (a *annotated) forgetRange(q *Queue, from, to segment.LSN) {
+	eachRemoved(q, a.of, from, to, func(lsn segment.LSN) { a.forget(q.agenda, lsn) })
+}
+
+// trim releases the maps once they are empty, because a map does not shrink.
+func (a *annotated) trim() {
+	if len(a.of)+len(a.due) == 0 {
+		*a = annotated{}
 	}
 }

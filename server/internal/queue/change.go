@@ -109,7 +109,7 @@ func (st *Stats) closeDeleted() {
 		return
 	}
 	c := st.changing()
-	c.ID, c.Left = 0, c.Left+uint64(st.q.consumers)
+	c.ID, c.Left = 0, c.Left+uint64(st.q.consumers.len())
 	c.close(Depth{})
 }
 
@@ -142,7 +142,7 @@ func (st *Stats) EndReplay() {
 
 func (st *Stats) depth() Depth {
 	waiting, _ := st.q.waits.count(index.StatesWaiting)
-	return Depth{st.q.Ready(), st.q.Unsettled(), st.q.consumers, waiting}
+	return Depth{st.q.Ready(), st.q.Unsettled(), st.q.consumers.len(), waiting}
 }
 
 // durableDepth is the depth that the queue would have after a restart.

@@ -106,7 +106,7 @@ func (c *Consumer) Unsettled() int { return c.unsettled }
 
 // Active reports whether the consumer gets messages: where the queue wants a single active one, only that does.
 func (c *Consumer) Active() bool {
-	return c.queue != nil && (!c.queue.rules.SingleActive || c.queue.active == c)
+	return c.queue != nil && (!c.queue.rules.SingleActive || c.queue.consumers.singleActive() == c)
 }
 
 // FillWithNext fills the capacity of dst with the first ready messages of the queue, if the consumer takes them in that order.
@@ -124,6 +124,50 @@ func (c *Consumer) FillWithNext(dst []segment.LSN) []segment.LSN {
 	return dst
 }
 
+// consumerSet is the part of a queue that has its consumers and decides whose turn it is. Observers are not in it.
+type consumerSet struct {
+	levels []level // highest priority first
+	count  int
+	active *Consumer // gets all messages under Rules.SingleActive; nil without consumers
+}
+
+func (cs *consumerSet) len() int                { return cs.count }
+func (cs *consumerSet) singleActive() *Consumer { return cs.active }
+
+// first returns the oldest consumer of the highest priority. The set must not be empty.
+func (cs *consumerSet) first() *Consumer { return cs.levels[0].consumers[0] }
+
+// each yields the consumers, highest priority first.
+func (cs *consumerSet) each(yield func(*Consumer) bool) {
+	for i := range cs.levels {
+		for _, c := range cs.levels[i].consumers {
+			if !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+func (cs *consumerSet) add(c *Consumer) {
+	i, found := slices.BinarySearchFunc(cs.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
+	if !found {
+		cs.levels = slices.Insert(cs.levels, i, level{priority: c.Priority})
+	}
+	cs.levels[i].consumers = append(cs.levels[i].consumers, c)
+	cs.count++
+	cs.active = cmp.Or(cs.active, c) // only activeNow lets a later consumer take over (SAC-02)
+}
+
+// replaceActive chooses another active consumer if the removed one was active (SAC-01).
+func (cs *consumerSet) replaceActive(removed *Consumer) {
+	if cs.count == 0 {
+		cs.active = nil
+	} else if cs.active == removed {
+		cs.active = cs.first()
+		cs.active.reportActivity()
+	}
+}
+
 // level is the consumers of one priority, who take turns.
 type level struct {
 	priority  int
@@ -135,7 +179,8 @@ type level struct {
 func (q *Queue) Consume(c *Consumer) error {
 	switch {
 	case c.Reading != nil && q.stream == nil:
-		q.observe(c)
+		c.queue, c.name = q, q.Name
+		q.observers.add(c)
 		return nil
 	case c.Selector != nil && q.rules.Groups:
 		return ErrSelectorWithGroups
@@ -148,25 +193,17 @@ func (q *Queue) Consume(c *Consumer) error {
 				return err
 			}
 		}
-	case q.exclusive != nil || c.Exclusive && (q.consumers > 0 || q.rules.SingleActive): // SAC-03
+	case q.exclusive != nil || c.Exclusive && (q.consumers.len() > 0 || q.rules.SingleActive): // SAC-03
 		return ErrExclusiveUse
 	case c.Exclusive:
 		q.exclusive = c
 	}
 	c.queue, c.name = q, q.Name
-	q.restoreAside()
+	q.declines.restoreAside()
 	q.agenda.watch(c.AckTimeout)
-	i, found := slices.BinarySearchFunc(q.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
-	if !found {
-		q.levels = slices.Insert(q.levels, i, level{priority: c.Priority})
-	}
-	q.levels[i].consumers = append(q.levels[i].consumers, c)
-	q.consumers++
+	q.consumers.add(c)
 	q.stats.changing().Joined++
 	q.agenda.consumers[c.Session.Protocol]++
-	if q.active == nil {
-		q.active = c // and stays so while it is there, whoever comes; but see pickActive (SAC-02)
-	}
 	c.Session.consumers = append(c.Session.consumers, c)
 	if q.stream != nil {
 		c.wakeReader()
@@ -178,7 +215,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	if c.Selector != nil {
 		q.startSelecting(c)
 	}
-	q.shareGroups()
+	q.keys.grouped().rebalance()
 	if q.Durable {
 		c.ref = &ConsumerRef{Queue: q, Session: c.Session, Consumer: c}
 		q.agenda.start(c.ref)
@@ -189,21 +226,19 @@ func (q *Queue) Consume(c *Consumer) error {
 	return nil
 }
 
-// drop takes a consumer out of its level.
-func (q *Queue) drop(c *Consumer) {
-	i := slices.IndexFunc(q.levels, func(l level) bool { return l.priority == c.Priority })
-	l := &q.levels[i]
+// remove takes a consumer out of its level.
+func (cs *consumerSet) remove(c *Consumer) {
+	i := slices.IndexFunc(cs.levels, func(l level) bool { return l.priority == c.Priority })
+	l := &cs.levels[i]
 	at := slices.Index(l.consumers, c)
 	l.consumers = slices.Delete(l.consumers, at, at+1)
 	if l.turn > at {
 		l.turn--
 	}
 	if len(l.consumers) == 0 {
-		q.levels = slices.Delete(q.levels, i, i+1)
+		cs.levels = slices.Delete(cs.levels, i, i+1)
 	}
-	q.consumers--
-	q.stats.changing().Left++
-	q.agenda.consumers[c.Session.Protocol]--
+	cs.count--
 }
 
 // Cancel ends the subscription. What it holds stays with its channel until settled (CONS-06).
@@ -219,37 +254,30 @@ func (c *Consumer) Cancel() {
 	case q.stream != nil:
 		q.stream.unsubscribe(c)
 	case c.Reading != nil:
-		q.unobserve(c)
+		q.observers.remove(c)
 		return
 	}
 	c.queue = nil
 	c.Session.forget(c)
-	q.drop(c)
+	q.consumers.remove(c)
+	q.stats.changing().Left++
+	q.agenda.consumers[c.Session.Protocol]--
 	if q.demand != nil || q.grace != nil {
 		q.agenda.schedule(q)
 	}
 	q.OfferAgain(c)
-	q.shareGroups()
+	q.keys.grouped().rebalance()
 	if q.line != nil {
-		q.leaveLine(c)
+		q.line.leave(c)
 	}
 	if q.exclusive == c {
 		q.exclusive = nil
 	}
-	if q.active == c {
-		q.active = nil
-		if q.consumers > 0 { // the first that registered of those with the highest priority (SAC-01)
-			q.active = q.levels[0].consumers[0]
-			q.reportActivity(q.active)
-		}
-	}
+	q.consumers.replaceActive(c)
 	if q.rules.SingleActive || q.gated {
 		q.wake() // the consumer may have kept the others waiting
 	}
-	if q.consumers > 0 {
-		return
-	}
-	if q.stream != nil {
+	if q.consumers.len() > 0 || q.stream != nil {
 		return
 	}
 	q.left = true
@@ -262,12 +290,12 @@ func (c *Consumer) Cancel() {
 
 // pick returns the next consumer in turn that can take a message, of the highest priority that has one,
 // nil if there is none (CONS-08).
-func (q *Queue) pick() *Consumer {
-	if q.rules.SingleActive {
-		return q.pickActive()
+func (cs *consumerSet) pick(r *Rules) *Consumer {
+	if r.SingleActive {
+		return cs.pickActive()
 	}
-	for i := range q.levels {
-		l := &q.levels[i]
+	for i := range cs.levels {
+		l := &cs.levels[i]
 		for range l.consumers {
 			if l.turn >= len(l.consumers) {
 				l.turn = 0
@@ -283,8 +311,8 @@ func (q *Queue) pick() *Consumer {
 }
 
 // pickActive returns the single active consumer if it can take the next message.
-func (q *Queue) pickActive() *Consumer {
-	if c := q.activeNow(); c != nil && c.takesAny() {
+func (cs *consumerSet) pickActive() *Consumer {
+	if c := cs.activeNow(); c != nil && c.takesAny() {
 		return c
 	}
 	return nil
@@ -292,19 +320,20 @@ func (q *Queue) pickActive() *Consumer {
 
 // activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
 // has settled what it holds (SAC-02). A federation link gives way in any queue.
-func (q *Queue) activeNow() *Consumer {
-	if q.active.Late() && q.active.late == q.active.unsettled {
-		q.replaceLateActive()
+func (cs *consumerSet) activeNow() *Consumer {
+	if cs.active.Late() && cs.active.late == cs.active.unsettled {
+		cs.replaceLateActive()
 	}
-	if best := q.levels[0].consumers[0]; (q.Quorum || q.active.Federates) && best.Priority > q.active.Priority && !best.Late() {
-		if q.active.unsettled > 0 {
+	if best := cs.first(); (best.queue.Quorum || cs.active.Federates) && best.Priority > cs.active.Priority && !best.Late() {
+		if cs.active.unsettled > 0 {
 			return nil
 		}
-		former := q.active
-		q.active = best
-		q.reportActivity(former, best)
+		former := cs.active
+		cs.active = best
+		former.reportActivity()
+		best.reportActivity()
 	}
-	return q.active
+	return cs.active
 }
 
 // takesAny reports whether the consumer can take a message that no selector has tested.

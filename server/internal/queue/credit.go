@@ -67,20 +67,18 @@ func (c *Consumer) SetCredit(credit Credit) {
 // ReportCredit has a report made: see [Agenda.TakeCreditReports].
 func (c *Consumer) ReportCredit() {
 	if c.queue != nil {
-		c.queue.report(c, false)
+		c.report(false)
 	}
 }
 
-func (q *Queue) report(c *Consumer, drained bool) {
-	q.agenda.reports = append(q.agenda.reports, CreditReport{c, *c.credit, q.Ready(), drained, c.Active()})
+func (c *Consumer) report(drained bool) {
+	c.queue.agenda.reports = append(c.queue.agenda.reports, CreditReport{c, *c.credit, c.queue.Ready(), drained, c.Active()})
 }
 
-// reportActivity tells consumers that use credit that they have become the single active one, or have stopped being that.
-func (q *Queue) reportActivity(consumers ...*Consumer) {
-	for _, c := range consumers {
-		if c.ReportsActivity() {
-			q.report(c, false)
-		}
+// reportActivity notifies a consumer that uses credit when it becomes the single active one, or stops being that.
+func (c *Consumer) reportActivity() {
+	if c.ReportsActivity() {
+		c.report(false)
 	}
 }
 
@@ -137,14 +135,14 @@ func (q *Queue) finishDrains(waits bool) {
 	}
 	q.stopDraining(func(c *Consumer) bool {
 		credit := c.credit
-		if c.awaitsSize() || !credit.usedUp() && !q.hasNothingFor(c, waits) {
+		if c.awaitsSize() || !credit.usedUp() && !c.isDrained(waits) {
 			return false
 		}
 		if credit.Messages > 0 && credit.Messages != Unlimited {
 			credit.Used += uint64(credit.Messages)
 		}
 		credit.Messages, credit.Drain = 0, false
-		q.report(c, true)
+		c.report(true)
 		return true
 	})
 }
@@ -160,9 +158,10 @@ func (q *Queue) stopDraining(done func(*Consumer) bool) {
 	}
 }
 
-// hasNothingFor reports whether a consumer has been given all that it can get now. If it returns false, the queue is dispatched again
+// isDrained reports whether a consumer has been given all that it can get now. If it returns false, the queue is dispatched again
 // when that may have changed.
-func (q *Queue) hasNothingFor(c *Consumer, waits bool) bool {
+func (c *Consumer) isDrained(waits bool) bool {
+	q := c.queue
 	switch r := c.Reading; {
 	case q.stream != nil:
 		return q.paused.Load() || q.stream.isAtEnd(c)
@@ -170,7 +169,7 @@ func (q *Queue) hasNothingFor(c *Consumer, waits bool) bool {
 		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
 	case q.paused.Load() || !c.Active() || c.Late() || q.Ready() == 0:
 		return true
-	case q.isReserving(c):
+	case q.line.isReserving(c):
 		return false
 	}
 	return !waits && c.canTake()

@@ -61,10 +61,7 @@ func (d *Death) Refuse() {
 	}
 	q.lanes.of(d.entry.level).Take(d.entry.position) // a delayed message that is due was still ready
 	d.Mark()
-	l := q.deadLetters()
-	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
-	l.refusals++
-	q.refuses()
+	q.deadLetters().addRefused(d)
 }
 
 // Mark records the death in the log, so that the message is not delivered again after a restart. It has no effect on a message that has
@@ -123,15 +120,10 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	case q.deleted:
 		return
 	case q.rules.DeadLetters:
-		l := q.deadLetters()
-		l.waiting.add(deathKind{by, e.level, cause}, e.position)
-		q.noteDying(e.lsn)
-		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
-		q.agenda.hasDeaths(q)
+		q.deadLetters().add(e, cause, by)
+	case q.waits.park(e, cause, by):
+		return
 	default:
-		if q.waits.park(e, cause, by) {
-			return
-		}
 		q.remove(e, cause.removal(), by)
 	}
 	q.stats.countDead(cause)
@@ -141,8 +133,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 func (q *Queue) expire(now int64) {
 	if q.rules.Holds == ForLater {
 		if at, ok := q.lanes.base.NextDeadline(); ok && at <= now { // without priorities
-			q.deadLetters().due = true
-			q.agenda.hasDeaths(q)
+			q.deadLetters().addDue()
 		}
 		return
 	}
@@ -263,7 +254,7 @@ func (q *Queue) nextTime() int64 {
 		at = 0
 	}
 	if len(q.postponed) > 0 {
-		at = earlier(at, q.postponed[0].until)
+		at = earlier(at, q.postponed.nextTime())
 	}
 	if q.waits.inUse() {
 		at = earlier(at, q.waits.nextTime())

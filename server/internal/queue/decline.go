@@ -14,6 +14,7 @@ import (
 
 // declines holds the declined messages of a queue.
 type declines struct {
+	q      *Queue
 	blocks map[segment.LSN][]declineMark // by LSN / blockSize
 	aside  deathList                     // in flight, but with no consumer
 }
@@ -33,8 +34,8 @@ const (
 func bitOf(lsn segment.LSN) uint64 { return 1 << (lsn % blockSize) }
 
 // resolve turns Declined into Rejected if the queue keeps rejected messages. Clients of RabbitMQ dead-letter with annotations that way.
-func (q *Queue) resolve(o Outcome) Outcome {
-	if o == Declined && (q.rules.DeadLetters || q.rules.RetryDelays != "") {
+func (r *Rules) resolve(o Outcome) Outcome {
+	if o == Declined && (r.DeadLetters || r.RetryDelays != "") {
 		return Rejected
 	}
 	return o
@@ -44,7 +45,7 @@ func (q *Queue) resolve(o Outcome) Outcome {
 func (q *Queue) decline(u *unsettled, o Outcome, by *ConsumerRef) {
 	switch c := u.consumer; {
 	case c != nil && c.queue != nil && !q.markDeclined(c, u.entry.lsn):
-		q.setAside(u.entry)
+		q.declines.setAside(u.entry)
 	case o == Unsent:
 		q.putBack(u.entry, false)
 	default:
@@ -55,7 +56,7 @@ func (q *Queue) decline(u *unsettled, o Outcome, by *ConsumerRef) {
 // markDeclined reports false if there is no memory for the mark.
 func (q *Queue) markDeclined(c *Consumer, lsn segment.LSN) bool {
 	if q.declines == nil {
-		q.declines = &declines{blocks: make(map[segment.LSN][]declineMark)}
+		q.declines = &declines{q: q, blocks: make(map[segment.LSN][]declineMark)}
 	}
 	if c.selection == nil {
 		q.startSelecting(c)
@@ -73,58 +74,50 @@ func (q *Queue) markDeclined(c *Consumer, lsn segment.LSN) bool {
 	return true
 }
 
-func (q *Queue) declinedBy(c *Consumer, lsn segment.LSN) bool {
-	if q.rules.Groups && q.mayBounce(c, lsn) {
-		return true
-	}
-	return q.declines != nil &&
-		slices.ContainsFunc(q.declines.blocks[lsn/blockSize], func(m declineMark) bool { return m.by == c && m.records&bitOf(lsn) != 0 })
+// excludes reports whether a consumer must not be given a message. d may be nil.
+func (d *declines) excludes(c *Consumer, lsn segment.LSN) bool {
+	return d != nil && (d.q.rules.Groups && d.mayBounce(c, lsn) ||
+		slices.ContainsFunc(d.blocks[lsn/blockSize], func(m declineMark) bool { return m.by == c && m.records&bitOf(lsn) != 0 }))
 }
 
 // unmark clears the bits that choose returns from the marks of a block.
-func (q *Queue) unmark(block segment.LSN, choose func(declineMark) uint64) {
-	marks := q.declines.blocks[block]
+func (d *declines) unmark(block segment.LSN, choose func(declineMark) uint64) {
+	marks := d.blocks[block]
 	for i := range marks {
 		marks[i].records &^= choose(marks[i])
 	}
 	kept := slices.DeleteFunc(marks, func(m declineMark) bool { return m.records == 0 })
-	if q.agenda.declineMarks -= len(marks) - len(kept); len(kept) == 0 {
-		delete(q.declines.blocks, block)
+	if d.q.agenda.declineMarks -= len(marks) - len(kept); len(kept) == 0 {
+		delete(d.blocks, block)
 	} else {
-		q.declines.blocks[block] = kept
+		d.blocks[block] = kept
 	}
 }
 
-// forgetDeclines is called for an entry that leaves the queue.
-func (q *Queue) forgetDeclines(lsn segment.LSN) {
-	if q.declines != nil {
-		q.unmarkRecord(lsn)
-	}
+// forget is called for an entry that leaves the queue.
+func (d *declines) forget(lsn segment.LSN) {
+	d.unmark(lsn/blockSize, func(declineMark) uint64 { return bitOf(lsn) })
 }
 
-func (q *Queue) unmarkRecord(lsn segment.LSN) {
-	q.unmark(lsn/blockSize, func(declineMark) uint64 { return bitOf(lsn) })
-}
-
-// forgetRemovedDeclines forgets the marks of the messages within [from, to] that have left the queue.
-func (q *Queue) forgetRemovedDeclines(from, to segment.LSN) {
+// forgetRange forgets the marks of the messages within [from, to] that have left the queue.
+func (d *declines) forgetRange(from, to segment.LSN) {
 	visit := func(block segment.LSN) {
-		q.unmark(block, func(m declineMark) (gone uint64) {
+		d.unmark(block, func(m declineMark) (gone uint64) {
 			for rest := m.records; rest != 0; rest &= rest - 1 {
-				if lsn := block*blockSize + segment.LSN(bits.TrailingZeros64(rest)); from <= lsn && lsn <= to && (q.deleted || !q.Has(lsn)) {
+				if lsn := block*blockSize + segment.LSN(bits.TrailingZeros64(rest)); from <= lsn && lsn <= to && (d.q.deleted || !d.q.Has(lsn)) {
 					gone |= bitOf(lsn)
 				}
 			}
 			return gone
 		})
 	}
-	if first, last := from/blockSize, to/blockSize; last-first < segment.LSN(len(q.declines.blocks)) {
+	if first, last := from/blockSize, to/blockSize; last-first < segment.LSN(len(d.blocks)) {
 		for block := first; block <= last; block++ {
 			visit(block)
 		}
 		return
 	}
-	for block := range q.declines.blocks {
+	for block := range d.blocks {
 		visit(block)
 	}
 }
@@ -136,62 +129,56 @@ func (q *Queue) OfferAgain(c *Consumer) {
 	}
 	if c.selection != nil {
 		for block := range q.declines.blocks {
-			q.unmark(block, func(m declineMark) uint64 {
+			q.declines.unmark(block, func(m declineMark) uint64 {
 				if m.by != c {
 					return 0
 				}
 				return m.records
 			})
 		}
-		for _, other := range q.selecting {
-			if other == c || other.Federates { // see mayBounce
-				other.selection.rewind()
-			}
-		}
+		q.line.rewind(func(other *Consumer) bool { return other == c || other.Federates }) // see mayBounce
 		q.wake()
 	}
-	if q.restoreAside(); len(q.declines.blocks) == 0 {
+	if q.declines.restoreAside(); len(q.declines.blocks) == 0 {
 		q.declines = nil
 	}
 }
 
 // redirect returns the consumer for a group's head that c has declined. That is c if all have declined it. It is nil if the others are busy,
 // and the head then waits for one of them without holding up other groups.
-func (q *Queue) redirect(c *Consumer, key Key, lsn segment.LSN) *Consumer {
+func (gs *groups) redirect(c *Consumer, key Key, lsn segment.LSN) *Consumer {
 	var busy *Consumer
-	for _, l := range q.levels {
-		for _, other := range l.consumers {
-			switch {
-			case !other.Active() || q.declinedBy(other, lsn):
-			case other.canTake():
-				return other
-			case busy == nil || busy.Late():
-				busy = other
-			}
+	for other := range gs.q.consumers.each {
+		switch {
+		case !other.Active() || gs.q.declines.excludes(other, lsn):
+		case other.canTake():
+			return other
+		case busy == nil || busy.Late():
+			busy = other
 		}
 	}
 	if busy == nil {
 		return c
 	}
-	q.keys.groups.awaitOwner(busy, key, lsn)
+	gs.awaitOwner(busy, key, lsn)
 	return nil
 }
 
-func (q *Queue) setAside(e entry) { q.declines.aside.add(deathKind{level: e.level}, e.position) }
+func (d *declines) setAside(e entry) { d.aside.add(deathKind{level: e.level}, e.position) }
 
-// restoreAside offers the messages again that were set aside or redirected.
-func (q *Queue) restoreAside() {
-	if q.declines == nil || q.declines.aside.count == 0 && (!q.rules.Groups || len(q.declines.blocks) == 0) {
+// restoreAside offers the messages again that were set aside or redirected. d may be nil.
+func (d *declines) restoreAside() {
+	if d == nil || d.aside.count == 0 && (!d.q.rules.Groups || len(d.blocks) == 0) {
 		return
 	}
-	for aside := &q.declines.aside; aside.count > 0; aside.drop() {
+	for aside := &d.aside; aside.count > 0; aside.drop() {
 		kind, at := aside.front()
-		l := q.lanes.of(kind.level)
-		q.waits.retractDue(l)
+		l := d.q.lanes.of(kind.level)
+		d.q.waits.retractDue(l)
 		l.PutBack(at)
-		q.waits.listIfDue(l, at)
+		d.q.waits.listIfDue(l, at)
 	}
-	q.rescan()
-	q.agenda.schedule(q)
-	q.wake()
+	d.q.rescan()
+	d.q.agenda.schedule(d.q)
+	d.q.wake()
 }

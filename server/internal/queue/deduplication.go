@@ -48,46 +48,65 @@ func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
 		return false
 	}
 	if state == index.StateTaken {
-		dying := q.dying()
-		return dying == nil || !dying.Contains(uint64(lsn))
+		return !q.letters.freedKey(lsn)
 	}
 	return state == index.StateParked || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.holdsExpiryOf(&e)
 }
 
-// dying returns the messages that noteDying has noted and that are still in the queue, or nil.
-func (q *Queue) dying() *roaring64.Bitmap {
-	if q.letters == nil {
-		return nil
+// add hands an entry in flight to the worker, and frees its deduplication key.
+func (l *deadLetters) add(e entry, cause Cause, by *ConsumerRef) {
+	l.waiting.add(deathKind{by, e.level, cause}, e.position)
+	if l.q.rules.Deduplication.WhileQueued() {
+		if l.dying == nil {
+			l.dying = roaring64.New()
+		}
+		l.dying.Add(uint64(e.lsn))
 	}
-	return q.letters.dying
+	l.q.agenda.many = l.q.agenda.many || l.waiting.count > manyLetters
+	l.notifyWorker()
 }
 
-// noteDying frees the key of a message that is handed to the dead-letter worker.
-func (q *Queue) noteDying(lsn segment.LSN) {
-	if !q.rules.Deduplication.WhileQueued() {
-		return
-	}
-	l := q.deadLetters()
-	if l.dying == nil {
-		l.dying = roaring64.New()
-	}
-	l.dying.Add(uint64(lsn))
+// addDue has the worker look for delayed messages that are due.
+func (l *deadLetters) addDue() {
+	l.due = true
+	l.notifyWorker()
 }
 
-// forgetDying forgets the noted messages within [from, to] that have left.
-func (q *Queue) forgetDying(from, to segment.LSN) {
-	dying := q.dying()
-	if dying == nil || q.deleted {
+// addRefused keeps a dead message for the next round.
+func (l *deadLetters) addRefused(d *Death) {
+	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
+	l.refusals++
+	l.retryLater()
+}
+
+// pending reports whether the worker is about to take dead messages. l may be nil.
+func (l *deadLetters) pending() bool { return l != nil && l.waiting.count > 0 && l.listed }
+
+// freedKey reports whether add has freed a message's deduplication key. l may be nil.
+func (l *deadLetters) freedKey(lsn segment.LSN) bool {
+	return l != nil && l.dying != nil && l.dying.Contains(uint64(lsn))
+}
+
+// forget is called for an entry that leaves the queue or is parked. l may be nil.
+func (l *deadLetters) forget(lsn segment.LSN) {
+	if l != nil && l.dying != nil {
+		l.dying.Remove(uint64(lsn))
+	}
+}
+
+// forgetRange forgets the messages within [from, to] that have left the queue. l may be nil.
+func (l *deadLetters) forgetRange(from, to segment.LSN) {
+	if l == nil || l.dying == nil || l.q.deleted {
 		return
 	}
 	var left roaring64.Bitmap
-	it := dying.Iterator()
+	it := l.dying.Iterator()
 	for it.AdvanceIfNeeded(uint64(from)); it.HasNext() && it.PeekNext() <= uint64(to); {
-		if lsn := it.Next(); !q.Has(segment.LSN(lsn)) {
+		if lsn := it.Next(); !l.q.Has(segment.LSN(lsn)) {
 			left.Add(lsn)
 		}
 	}
-	dying.AndNot(&left)
+	l.dying.AndNot(&left)
 }
 
 // KeysFreedBy yields the messages whose keys a call of Settle with these arguments would free. It changes nothing.
@@ -118,7 +137,7 @@ func (u *unsettled) freesKey(o Outcome) bool {
 	if q.deleted || !q.rules.Deduplication.WhileQueued() {
 		return false
 	}
-	if o = q.resolve(o); u.returned && (o != Acked && o != Rejected || !u.reclaimable()) {
+	if o = q.rules.resolve(o); u.returned && (o != Acked && o != Rejected || !u.reclaimable()) {
 		return false
 	}
 	reason := q.settlementOf(u, o).Reason

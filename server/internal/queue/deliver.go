@@ -23,7 +23,7 @@ func (q *Queue) deliver(now int64) {
 	if q.waits.inUse() {
 		q.waits.endDue(now)
 	}
-	if q.seeking == Frozen || q.keys != nil && !q.updateKeys() {
+	if q.seeking == Frozen || q.keys != nil && !q.keys.prepare() {
 		q.agenda.setTimer(q)
 		return
 	}
@@ -42,10 +42,10 @@ func (q *Queue) deliver(now int64) {
 		q.waits.admitDue()
 	}
 	if len(q.observers) > 0 {
-		q.serveObservers(now)
+		q.observers.serve(q, now)
 	}
 	if q.finishDrains(waits); q.demand != nil {
-		q.demand.served = !waits
+		q.demand.setServed(!waits)
 	}
 	q.agenda.setTimer(q)
 }
@@ -61,9 +61,9 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	switch {
 	case q.paused.Load() || q.seeking != NotSeeking:
 	case q.line != nil && !q.rules.Groups:
-		reserved, waits = q.handOutInLine(now, expiry)
+		reserved, waits = q.line.handOut(now, expiry)
 	default:
-		if waits = q.handOutAny(now, expiry); !q.rules.Groups || q.stalled || q.consumers == 0 {
+		if waits = q.handOutAny(now, expiry); !q.rules.Groups || q.stalled || q.consumers.len() == 0 {
 			break
 		}
 		if waits {
@@ -76,13 +76,13 @@ func (q *Queue) handOut(now int64) (waits bool) {
 		reserved = min(reserved, q.oldestUnmeasured())
 	}
 	if q.grace != nil && waits && q.scheduled { // the hand-out goes on in this dispatch
-		reserved = min(reserved, q.grace.from)
+		reserved = min(reserved, q.grace.oldest())
 	}
 	if reserved != lastLSN || q.grace != nil {
 		q.setGrace(reserved, now)
 	}
 	if held && q.measures { // the consumer's wait began before the measuring
-		q.grace.since = now - graceTime
+		q.grace.backdate(now)
 	}
 	return waits
 }
@@ -90,7 +90,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 // handOutAny is handOut for consumers without selectors.
 func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 	messages, bytes := 0, 0
-	for q.consumers > 0 {
+	for q.consumers.len() > 0 {
 		if q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
 			q.agenda.schedule(q)
 			return true
@@ -101,11 +101,11 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 		var err error
 		if q.rules.Groups {
 			// Some message nearly always waits for a sync. That must not suspend the limits for those that no consumer can take.
-			if c, l, e, err = q.nextInGroups(expiry); err == ErrNotSynced {
+			if c, l, e, err = q.keys.grouped().next(expiry); err == ErrNotSynced {
 				return false
 			}
 		} else if l, err = q.front(); l != nil { // before a consumer's turn is taken
-			if c = q.pick(); c == nil {
+			if c = q.consumers.pick(q.rules); c == nil {
 				q.stalled = true
 				return false
 			}
@@ -212,7 +212,7 @@ func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
 	c.Session.outlet.Deliver(q.hand(c.Session, c, l, e, c.NoAck, now))
 	c.spend(e.LSN, e.Size)
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
-		q.keepGroup(c, l.entry(e))
+		q.keys.grouped().keep(c, l.entry(e))
 	}
 }
 
@@ -225,7 +225,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 		l.reached = max(l.reached, e.LSN)
 	}
 	d := Delivery{
-		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotationsOf(e.LSN),
+		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotated.get(e.LSN),
 		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
 		InDoubt: e.Redelivered && (e.Returns == 0 || e.LSN <= q.doubtedTo),
 	}

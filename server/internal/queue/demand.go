@@ -16,9 +16,9 @@ import (
 // Whatever may change the demand schedules the queue, and the dispatch compares. A queue without watchers pays one test for nil. The one
 // change that goes unnoticed is that other queues use up a limit which the consumer shares with them. The next message corrects that.
 
-// willing reports whether one of the queue's consumers may be given a message.
-func (q *Queue) willing(c *Consumer) bool {
-	return (!q.rules.SingleActive || q.activeNow() == c) && c.canTake()
+// willing reports whether a subscribed consumer may be given a message.
+func (c *Consumer) willing() bool {
+	return (!c.queue.rules.SingleActive || c.queue.consumers.activeNow() == c) && c.canTake()
 }
 
 // Demand says which messages a queue could deliver at once. The zero value is no demand. Its slices are immutable.
@@ -40,6 +40,7 @@ func (d *Demand) Exists() bool { return d.Any || len(d.Consumers) > 0 }
 
 // demand is the state of a queue whose demand is watched.
 type demand struct {
+	q        *Queue
 	told     Demand
 	watchers []*DemandWatcher
 	served   bool        // the current dispatch has handed out all that it can
@@ -57,45 +58,47 @@ type DemandWatcher struct {
 // which the caller fetches messages. changed runs under the state lock, and must not block. A stream or a deleted queue never has demand.
 func (q *Queue) WatchDemand(upstream string, changed func(Demand)) *DemandWatcher {
 	if q.demand == nil {
-		q.demand = &demand{}
+		q.demand = &demand{q: q}
 	}
 	w := &DemandWatcher{queue: q, upstream: upstream, changed: changed}
-	q.setWatchers(append(q.demand.watchers, w))
+	q.demand.setWatchers(append(q.demand.watchers, w))
 	return w
 }
 
 // Stop ends the calls. It may be called once.
 func (w *DemandWatcher) Stop() {
-	w.queue.setWatchers(slices.DeleteFunc(w.queue.demand.watchers, func(other *DemandWatcher) bool { return other == w }))
+	w.queue.demand.setWatchers(slices.DeleteFunc(w.queue.demand.watchers, func(other *DemandWatcher) bool { return other == w }))
 }
 
-func (q *Queue) setWatchers(watchers []*DemandWatcher) {
-	if q.declines != nil { // mayBounce may change
-		q.rescan()
-		q.restoreAside()
-		q.wake()
+func (d *demand) setWatchers(watchers []*DemandWatcher) {
+	if d.q.declines != nil { // mayBounce may change
+		d.q.rescan()
+		d.q.declines.restoreAside()
+		d.q.wake()
 	}
-	if q.demand.watchers, q.demand.told.Upstreams = watchers, nil; len(watchers) == 0 {
-		q.demand = nil
-	}
-	q.demandMayChange()
-}
-
-// demandMayChange has the next dispatch review the demand, if it is watched.
-func (q *Queue) demandMayChange() {
-	if q.demand != nil {
-		q.agenda.schedule(q)
+	if d.watchers, d.told.Upstreams = watchers, nil; len(watchers) == 0 {
+		d.q.demand = nil
+	} else {
+		d.mayChange()
 	}
 }
 
-// reviewDemand follows a dispatch.
-func (q *Queue) reviewDemand() {
-	d := q.demand
+// mayChange has the next dispatch review the demand. d may be nil.
+func (d *demand) mayChange() {
+	if d != nil {
+		d.q.agenda.schedule(d.q)
+	}
+}
+
+func (d *demand) setServed(served bool) { d.served = served }
+
+// review notifies the watchers after a dispatch that has changed the demand.
+func (d *demand) review() {
 	served := d.served
-	if d.served = false; q.scheduled { // the dispatch is not over
+	if d.served = false; d.q.scheduled { // the dispatch is not over
 		return
 	}
-	now := q.findDemand(d.scratch, served)
+	now := d.find(d.scratch, served)
 	d.scratch = now.Consumers[:0]
 	defer clear(now.Consumers)
 	newWatchers := d.told.Upstreams == nil && now.Exists()
@@ -114,33 +117,31 @@ func (q *Queue) reviewDemand() {
 	}
 }
 
-// findDemand returns the demand without its Upstreams, and uses an empty slice for its Consumers.
-func (q *Queue) findDemand(consumers []*Consumer, served bool) Demand {
-	if q.consumers == 0 || q.Stream || q.paused.Load() || q.seeking != NotSeeking || q.Err() != nil {
+// find returns the demand without its Upstreams, and uses an empty slice for its Consumers.
+func (d *demand) find(consumers []*Consumer, served bool) Demand {
+	if d.q.consumers.len() == 0 || d.q.Stream || d.q.paused.Load() || d.q.seeking != NotSeeking || d.q.Err() != nil {
 		return Demand{}
 	}
-	empty, crowded, subscribed := q.Ready() == 0, q.crowded(), 0
-	for _, l := range q.levels {
-		if l.priority >= 0 {
-			subscribed += len(l.consumers)
+	empty, crowded, subscribed := d.q.Ready() == 0, d.crowded(), 0
+	for c := range d.q.consumers.each {
+		if c.Priority >= 0 {
+			subscribed++
 		} else if len(consumers) == 0 {
 			break
 		}
-		for _, c := range l.consumers {
-			switch {
-			case l.priority < 0:
-				c.idle = c.Federates && q.willing(c)
-			case !q.willing(c) || c.Selector == nil && crowded:
-				c.idle = false
-			case served && q.isReserving(c): // undecided, as after each arrival; a change would restart the links' consumers
-			default:
-				c.idle = empty || served
-			}
-			if c.idle && c.Selector == nil && l.priority >= 0 {
-				return Demand{Any: true}
-			} else if c.idle {
-				consumers = append(consumers, c)
-			}
+		switch {
+		case c.Priority < 0:
+			c.idle = c.Federates && c.willing()
+		case !c.willing() || c.Selector == nil && crowded:
+			c.idle = false
+		case served && d.q.line.isReserving(c): // undecided, as after each arrival; a change would restart the links' consumers
+		default:
+			c.idle = empty || served
+		}
+		if c.idle && c.Selector == nil && c.Priority >= 0 {
+			return Demand{Any: true}
+		} else if c.idle {
+			consumers = append(consumers, c)
 		}
 	}
 	if len(consumers) == 0 {
@@ -156,9 +157,9 @@ const (
 )
 
 // crowded reports whether the queue must not fetch messages that may stay in it.
-func (q *Queue) crowded() bool {
-	r, ready := q.rules, q.Ready()
-	messages, bytes := q.Length()
+func (d *demand) crowded() bool {
+	r, ready := d.q.rules, d.q.Ready()
+	messages, bytes := d.q.Length()
 	switch {
 	case ready == 0:
 		return false
@@ -167,13 +168,14 @@ func (q *Queue) crowded() bool {
 	case !r.Groups:
 		return ready >= mostUnwanted
 	}
-	blocked, _ := q.waits.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
-	return ready >= mostHeldBack && blocked == 0 || !q.mayScanGroups()
+	blocked, _ := d.q.waits.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
+	return ready >= mostHeldBack && blocked == 0 || !d.q.keys.grouped().mayScan()
 }
 
 // mayBounce reports whether a message could go back and forth for ever if it were given to c. A consumer that has declined it is still idle,
 // so a federated queue fetches it back. A link therefore gets it only if it has crossed no link yet, or never if the queue has groups.
-func (q *Queue) mayBounce(c *Consumer, lsn segment.LSN) bool {
-	return c.Federates && q.demand != nil && q.declines != nil &&
-		slices.ContainsFunc(q.declines.blocks[lsn/blockSize], func(m declineMark) bool { return m.records&bitOf(lsn) != 0 })
+// d may be nil.
+func (d *declines) mayBounce(c *Consumer, lsn segment.LSN) bool {
+	return c.Federates && d != nil && d.q.demand != nil &&
+		slices.ContainsFunc(d.blocks[lsn/blockSize], func(m declineMark) bool { return m.records&bitOf(lsn) != 0 })
 }

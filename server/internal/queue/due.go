@@ -134,7 +134,7 @@ func (l *lane) dueLists() *dueLists {
 }
 
 // deliversFromHead reports whether the next delivery is always the first ready message of a lane.
-func (ws *Waits) deliversFromHead() bool { return !ws.q.rules.Groups && len(ws.q.selecting) == 0 }
+func (ws *Waits) deliversFromHead() bool { return !ws.q.rules.Groups && ws.q.line == nil }
 
 // fallDue is called for a scheduled message whose time has come.
 func (ws *Waits) fallDue(l *lane, e entry, at int64) {
@@ -142,12 +142,12 @@ func (ws *Waits) fallDue(l *lane, e entry, at int64) {
 		ws.retractDue(l)
 	}
 	l.due.pending.add(dueTurn{at, e.lsn})
-	ws.q.offerDueToBrowsers(e, at)
-	if ws.q.consumers > 0 { // the timer is always a little late, which must not let the message expire (TTL-04)
+	ws.q.observers.offerDue(e, at)
+	if ws.q.consumers.len() > 0 { // the timer is always a little late, which must not let the message expire (TTL-04)
 		ws.q.setGrace(0, at)
 	}
-	if ws.q.keys != nil && ws.q.keys.groups == nil && e.lsn < ws.q.keys.next {
-		ws.q.keepNewest(e, ws.q.keyOf(e))
+	if ws.q.keys.hasLastValues() {
+		ws.q.keys.ready(e)
 	}
 }
 

@@ -59,35 +59,35 @@ func (q *Queue) peekInTurn(l *lane) (index.Entry, bool) {
 }
 
 // earliestHead is oldestHead in the order of turns.
-func (q *Queue) earliestHead() (groupHead, error) {
-	for all := q.keys.groups; ; {
-		head, err := q.oldestHead()
+func (gs *groups) earliestHead() (groupHead, error) {
+	for {
+		head, err := gs.oldestHead()
 		switch {
 		case err != nil:
 			return head, err
-		case head.lane != nil && wasScheduled(&head.entry) && !all.dueHeads.full():
-			all.dueHeads.add(&head.entry, head.key)
+		case head.lane != nil && wasScheduled(&head.entry) && !gs.dueHeads.full():
+			gs.dueHeads.add(&head.entry, head.key)
 			continue
-		case len(all.dueHeads) == 0 || head.lane != nil && !all.dueHeads.precedes(&head.entry):
+		case len(gs.dueHeads) == 0 || head.lane != nil && !gs.dueHeads.precedes(&head.entry):
 			return head, nil
 		case head.lane != nil:
-			q.keepHead(&head)
+			gs.putBackHead(&head)
 		}
-		due := all.dueHeads.pop()
-		if l, e, state := q.lanes.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || all.byKey[due.key].head == due.lsn) {
+		due := gs.dueHeads.pop()
+		if l, e, state := gs.q.lanes.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || gs.byKey[due.key].head == due.lsn) {
 			return groupHead{l, e, due.key}, nil
 		}
-		all.heads.push(due.lsn, due.key) // popHead deals with outdated heads
+		gs.heads.push(due.lsn, due.key) // popHead deals with outdated heads
 	}
 }
 
 // scanToTurn moves the scan of groups past all messages that may precede a due one. Errors are those of scan.
-func (q *Queue) scanToTurn(due *index.Entry) error {
-	for q.mayScanGroups() {
-		if l, e, _ := q.lanes.seek(q.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
+func (gs *groups) scanToTurn(due *index.Entry) error {
+	for gs.mayScan() {
+		if l, e, _ := gs.q.lanes.seek(gs.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
 			break
 		}
-		if found, err := q.scanNextInGroups(); !found {
+		if found, err := gs.scanNext(); !found {
 			return err
 		}
 	}
@@ -95,9 +95,8 @@ func (q *Queue) scanToTurn(due *index.Entry) error {
 }
 
 // replaceHead gives a group's turn to a member that precedes its ready head, and reports whether there is one.
-func (q *Queue) replaceHead(key Key, head *index.Entry) bool {
-	all := q.keys.groups
-	g := all.byKey[key]
+func (gs *groups) replaceHead(key Key, head *index.Entry) bool {
+	g := gs.byKey[key]
 	r := g.rest
 	if r == nil || !wasScheduled(head) && !r.due.precedes(head) {
 		return false
@@ -106,23 +105,23 @@ func (q *Queue) replaceHead(key Key, head *index.Entry) bool {
 	if !wasScheduled(head) {
 		g.head = r.popDue()
 		r.add(head.LSN, g.head)
-	} else if r.addDue(head); q.deferMembers(r) {
+	} else if r.addDue(head); gs.deferMembers(r) {
 		g.head = r.pop()
 	} else {
 		g.head = r.popDue()
 	}
-	if q.storeShortened(key, g, before-r.size); g.head != head.LSN {
-		all.heads.push(g.head, key)
+	if gs.storeShortened(key, g, before-r.size); g.head != head.LSN {
+		gs.heads.push(g.head, key)
 	}
 	return g.head != head.LSN
 }
 
 // deferMembers defers the due messages at the front of a group's rest, and reports whether the next member precedes them all.
-func (q *Queue) deferMembers(r *groupRest) bool {
+func (gs *groups) deferMembers(r *groupRest) bool {
 	for !r.onlyDue() && !r.due.full() {
-		_, e, state := q.lanes.lookup(r.front())
+		_, e, state := gs.q.lanes.lookup(r.front())
 		switch {
-		case q.Err() != nil:
+		case gs.q.Err() != nil:
 			return false
 		case state == 0:
 			r.pop()
@@ -140,11 +139,11 @@ func (q *Queue) deferMembers(r *groupRest) bool {
 // delivery, with unsettled and waiting ones in between. The state lock is held.
 func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 	if !q.waits.inUse() {
-		return q.browseByRecord(dst, b)
+		return b.nextInLogOrder(dst, q)
 	}
 	for before := len(dst); len(dst) == before; {
 		lanes := len(b.lanes)
-		found, err := q.browseByRecord(nil, b)
+		found, err := b.nextInLogOrder(nil, q)
 		for len(b.due) > 0 && (len(found) == 0 || len(b.lanes) != lanes) { // their lane has ended
 			dst = append(dst, b.due.pop().lsn)
 		}

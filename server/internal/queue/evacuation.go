@@ -32,7 +32,7 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 	if !q.NeedsEvacuation() {
 		return dst, true, nil
 	}
-	if l := q.letters; l != nil && l.waiting.count > 0 && l.listed { // they would be taken for messages that consumers hold
+	if q.letters.pending() { // they would be taken for messages that consumers hold
 		return dst, false, nil
 	}
 	for len(dst) < before+lettersInTurn {
@@ -47,7 +47,7 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 			v.rounds, v.last = v.rounds+1, q.lanes.lastPushed()
 		}
 		v.next = e.LSN + 1
-		d := Death{Queue: q, LSN: e.LSN, Cause: CauseDeleted, Annotations: q.annotationsOf(e.LSN), entry: l.entry(&e)}
+		d := Death{Queue: q, LSN: e.LSN, Cause: CauseDeleted, Annotations: q.annotated.get(e.LSN), entry: l.entry(&e)}
 		if d.Copied = state == index.StateTaken; !d.Copied {
 			l.take(e.Position, state)
 		}

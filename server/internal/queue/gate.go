@@ -12,13 +12,11 @@ type Gate interface {
 // admitted reports whether the consumer's gate is open.
 func (c *Consumer) admitted(now int64) bool { return c.Gate == nil || c.Gate.Open(now) }
 
-// awaitGate makes the queue wait for a consumer whose gate is closed. The consumer keeps its turn, and no message expires meanwhile.
-// Skipping it instead would starve a consumer whose check is out of date whenever a message arrives.
-func (q *Queue) awaitGate(c *Consumer) {
-	q.gated = true
-	for i := range q.levels {
-		if at := slices.Index(q.levels[i].consumers, c); at >= 0 {
-			q.levels[i].turn = at
+// setTurn makes a consumer the next of its priority.
+func (cs *consumerSet) setTurn(c *Consumer) {
+	for i := range cs.levels {
+		if at := slices.Index(cs.levels[i].consumers, c); at >= 0 {
+			cs.levels[i].turn = at
 		}
 	}
 }
@@ -38,14 +36,17 @@ func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
 // admit returns c if it may be given an entry that has left its lane. Otherwise the entry is set aside if unwanted is true, or else waits
 // in its lane.
 func (q *Queue) admit(c *Consumer, e entry, now int64) (to *Consumer, unwanted bool) {
-	if q.declinedBy(c, e.lsn) { // and so by all: see redirect
-		q.setAside(e)
+	if q.declines.excludes(c, e.lsn) { // and so by all: see redirect
+		q.declines.setAside(e)
 		return nil, true
 	}
 	if c.admitted(now) {
 		return c, false
 	}
-	q.awaitGate(c)
+	// The queue waits for the gate, and no message expires meanwhile. Skipping the consumer would starve one whose check is out of date
+	// whenever a message arrives.
+	q.gated = true
+	q.consumers.setTurn(c)
 	q.makeReady(e, false)
 	return nil, false
 }

@@ -40,6 +40,11 @@ func (q *Queue) setGrace(from segment.LSN, now int64) {
 	}
 }
 
+func (g *grace) oldest() segment.LSN { return g.from }
+
+// backdate lets the grace begin as early as graceTime allows.
+func (g *grace) backdate(now int64) { g.since = now - graceTime }
+
 // earliestDeadline returns the earliest deadline with which a message may still be delivered. g may be nil.
 func (g *grace) earliestDeadline(now int64) int64 {
 	if g == nil {

@@ -26,34 +26,33 @@ const (
 
 // ownerOf returns the consumer for the next message of a group, or nil if that message must wait for its owner. Some consumer must be
 // able to take a message.
-func (q *Queue) ownerOf(key Key) *Consumer {
-	all := q.keys.groups
-	if key == NoKey || q.rules.SingleActive {
-		return q.pick()
+func (gs *groups) ownerOf(key Key) *Consumer {
+	if key == NoKey || gs.q.rules.SingleActive {
+		return gs.q.consumers.pick(gs.q.rules)
 	}
-	if all.owners == nil {
-		all.owners = new(owners)
+	if gs.owners == nil {
+		gs.owners = new(owners)
 	}
-	o := all.owners
+	o := gs.owners
 	owner := o.bound[key].owner
 	if owner == nil {
 		slot := &o.slots[key%Key(len(o.slots))]
-		if c := *slot; c == nil || !c.canTake() || c.Priority != q.levels[0].priority {
-			*slot = q.pick()
+		if c := *slot; c == nil || !c.canTake() || c.Priority != gs.q.consumers.first().Priority {
+			*slot = gs.q.consumers.pick(gs.q.rules)
 		}
 		owner = *slot
 	} else if !owner.canTake() {
 		return nil
 	}
 	if owner != nil && owner.NoAck { // a session can stall at any time, without the lock
-		q.bindGroup(key, owner)
+		gs.bind(key, owner)
 	}
 	return owner
 }
 
-// bindGroup notes that a no-ack consumer gets a message of a group.
-func (q *Queue) bindGroup(key Key, c *Consumer) {
-	o, a := q.keys.groups.owners, q.agenda
+// bind notes that a no-ack consumer gets a message of a group.
+func (gs *groups) bind(key Key, c *Consumer) {
+	o, a := gs.owners, gs.q.agenda
 	if o.bound == nil {
 		o.bound, o.given = make(map[Key]binding), make(map[*Consumer]uint64)
 	}
@@ -64,57 +63,57 @@ func (q *Queue) bindGroup(key Key, c *Consumer) {
 	}
 	if a.ownerBytes += bindingBytes; before >= mostBound || before >= leastBound && !a.withinKeyLimit(a.ownerBytes) {
 		recent := uint64(before / 2 / len(o.given))
-		q.keepBindings(func(b binding) bool { return o.given[b.owner]-b.last <= recent })
+		gs.keepBindings(func(b binding) bool { return o.given[b.owner]-b.last <= recent })
 	}
 }
 
 // keepBindings releases the groups for which keep is false.
-func (q *Queue) keepBindings(keep func(binding) bool) {
-	o, kept := q.keys.groups.owners, make(map[Key]binding) // maps never shrink
+func (gs *groups) keepBindings(keep func(binding) bool) {
+	o, kept := gs.owners, make(map[Key]binding) // maps never shrink
 	for key, b := range o.bound {
 		if keep(b) {
 			kept[key] = b
 		}
 	}
-	q.agenda.ownerBytes -= bindingBytes * int64(len(o.bound)-len(kept))
+	gs.q.agenda.ownerBytes -= bindingBytes * int64(len(o.bound)-len(kept))
 	o.bound = kept
 }
 
 // awaitOwner sets a head aside until the owner of its group can take it, so that it holds up no other consumer's groups.
-func (g *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
-	if g.awaiting[owner] == nil {
-		if g.awaiting == nil {
-			g.awaiting = make(map[*Consumer]*lsnHeap)
+func (gs *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
+	if gs.awaiting[owner] == nil {
+		if gs.awaiting == nil {
+			gs.awaiting = make(map[*Consumer]*lsnHeap)
 		}
-		g.awaiting[owner] = new(lsnHeap)
+		gs.awaiting[owner] = new(lsnHeap)
 	}
-	waiting := g.awaiting[owner]
-	if len(*waiting) > 2*len(g.byKey)+keptKeys { // most have expired or were dropped
-		waiting.keepOnly(func(head keyedLSN) bool { return g.byKey[head.key].head == head.lsn })
+	waiting := gs.awaiting[owner]
+	if len(*waiting) > 2*len(gs.byKey)+keptKeys { // most have expired or were dropped
+		waiting.keepOnly(func(head keyedLSN) bool { return gs.byKey[head.key].head == head.lsn })
 	}
 	waiting.push(lsn, key)
 }
 
 // resumeOwners returns to the heads one message of each owner that can take one, and all messages of those that are gone.
-func (g *groups) resumeOwners() {
-	for owner, waiting := range g.awaiting {
+func (gs *groups) resumeOwners() {
+	for owner, waiting := range gs.awaiting {
 		for more := owner.queue == nil || owner.canTake(); more; more = owner.queue == nil && len(*waiting) > 0 {
 			head := waiting.pop()
-			g.heads.push(head.lsn, head.key)
+			gs.heads.push(head.lsn, head.key)
 		}
 		if len(*waiting) == 0 {
-			delete(g.awaiting, owner)
+			delete(gs.awaiting, owner)
 		}
 	}
 }
 
 // anyCanTake reports whether pick would find a consumer.
-func (q *Queue) anyCanTake() bool {
-	if q.rules.SingleActive {
-		return q.pickActive() != nil
+func (cs *consumerSet) anyCanTake(r *Rules) bool {
+	if r.SingleActive {
+		return cs.pickActive() != nil
 	}
-	for i := range q.levels {
-		l := &q.levels[i]
+	for i := range cs.levels {
+		l := &cs.levels[i]
 		for n := range l.consumers {
 			if l.consumers[(l.turn+n)%len(l.consumers)].takesAny() {
 				return true
@@ -124,19 +123,20 @@ func (q *Queue) anyCanTake() bool {
 	return false
 }
 
-// shareGroups is called after a consumer has come or gone. It frees the groups of those that are gone, and the slots beyond a fair share.
-func (q *Queue) shareGroups() {
-	if q.keys == nil || q.keys.groups == nil {
+// rebalance is called after a consumer has come or gone. It frees the groups of those that are gone, and the slots beyond a fair share.
+// gs may be nil.
+func (gs *groups) rebalance() {
+	if gs == nil {
 		return
 	}
-	if q.keys.groups.resumeOwners(); q.keys.groups.owners == nil {
+	if gs.resumeOwners(); gs.owners == nil {
 		return
 	}
-	o := q.keys.groups.owners
+	o := gs.owners
 	for c := range o.given {
 		if c.queue == nil {
 			delete(o.given, c)
-			q.keepBindings(func(b binding) bool { return b.owner != c })
+			gs.keepBindings(func(b binding) bool { return b.owner != c })
 		}
 	}
 	slots, used := &o.slots, 0
@@ -152,9 +152,9 @@ func (q *Queue) shareGroups() {
 		if owner == nil {
 			continue
 		}
-		if owned[owner]++; (owned[owner]-1)*q.consumers >= used {
+		if owned[owner]++; (owned[owner]-1)*gs.q.consumers.len() >= used {
 			slots[i] = nil
 		}
 	}
-	q.wake()
+	gs.q.wake()
 }

@@ -95,17 +95,17 @@ func (r *groupRest) keepOnly(keep func(segment.LSN) bool) {
 }
 
 // leavesUnlisted reports whether a message that joins a group is left off its list. So large groups leave half of the memory to the others.
-func (q *Queue) leavesUnlisted(g messageGroup, lsn segment.LSN) bool {
+func (gs *groups) leavesUnlisted(g messageGroup, lsn segment.LSN) bool {
 	r := g.rest
 	if r == nil || lsn <= r.scanned.write || lsn <= g.head {
 		return false
 	}
-	r.cut = r.cut || r.size >= largeGroup && !q.agenda.withinKeyLimit(2*q.agenda.keyBytes)
+	r.cut = r.cut || r.size >= largeGroup && !gs.q.agenda.withinKeyLimit(2*gs.q.agenda.keyBytes)
 	return r.cut
 }
 
 // leaveRest is called for a message that leaves the queue before its turn. A stuck group can lose any number of messages that way.
-func (q *Queue) leaveRest(key Key, g messageGroup, lsn segment.LSN) {
+func (gs *groups) leaveRest(key Key, g messageGroup, lsn segment.LSN) {
 	r := g.rest
 	if r == nil || lsn < r.front() || lsn > max(r.scanned.write, g.head) {
 		return
@@ -114,20 +114,19 @@ func (q *Queue) leaveRest(key Key, g messageGroup, lsn segment.LSN) {
 	if lsn == r.front() {
 		r.pop()
 	} else if r.gone++; 2*r.gone > r.size {
-		r.keepOnly(func(other segment.LSN) bool { return other != lsn && (q.Has(other) || q.Err() != nil) })
+		r.keepOnly(func(other segment.LSN) bool { return other != lsn && (gs.q.Has(other) || gs.q.Err() != nil) })
 	}
-	q.storeShortened(key, g, before-r.size)
+	gs.storeShortened(key, g, before-r.size)
 }
 
 // storeShortened stores a group whose rest has lost n messages.
-func (q *Queue) storeShortened(key Key, g messageGroup, n int) {
-	all := q.keys.groups
-	if q.chargeKeys(-n * memberBytes); g.rest.size == 0 {
-		all.incomplete = all.incomplete || g.rest.cut
+func (gs *groups) storeShortened(key Key, g messageGroup, n int) {
+	if gs.keys.charge(-n * memberBytes); g.rest.size == 0 {
+		gs.incomplete = gs.incomplete || g.rest.cut
 		g.rest = nil
-		q.chargeKeys(-groupRestBytes)
+		gs.keys.charge(-groupRestBytes)
 	}
-	all.byKey[key] = g
+	gs.byKey[key] = g
 }
 
 // withinKeyLimit reports whether the groups, or the id indexes, of all queues may use the given memory.
@@ -139,15 +138,15 @@ func (a *Agenda) withinKeyLimit(bytes int64) bool {
 	return limit == 0 || bytes < limit
 }
 
-// mayScanGroups reports whether there is memory for the scan to go on. If not, the queue is dispatched again when there is.
-func (q *Queue) mayScanGroups() bool {
+// mayScan reports whether there is memory for the scan to go on. If not, the queue is dispatched again when there is.
+func (gs *groups) mayScan() bool {
 	const least = 64 << 10 // bytes that a queue may use in any case
-	a := q.agenda
-	if q.keys.bytes < least || a.withinKeyLimit(a.keyBytes) {
+	a := gs.q.agenda
+	if gs.keys.bytes < least || a.withinKeyLimit(a.keyBytes) {
 		return true
 	}
-	if !slices.Contains(a.outOfMemory, q) {
-		a.outOfMemory = append(a.outOfMemory, q)
+	if !slices.Contains(a.outOfMemory, gs.q) {
+		a.outOfMemory = append(a.outOfMemory, gs.q)
 	}
 	return false
 }

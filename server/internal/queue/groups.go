@@ -15,6 +15,8 @@ import (
 
 // groups is the part of keys for a queue with groups.
 type groups struct {
+	q     *Queue
+	keys  *keys
 	byKey map[Key]messageGroup
 	// heads has the messages that may be deliverable: heads of groups, and messages without a group.
 	heads    lsnHeap
@@ -57,41 +59,40 @@ const (
 )
 
 // join adds a message to its group. holds says that it is unsettled or waits for a retry; otherwise it is ready.
-func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
-	all := q.keys.groups
-	g, known := all.byKey[key]
+func (gs *groups) join(key Key, lsn segment.LSN, holds bool) {
+	g, known := gs.byKey[key]
 	switch {
 	case key == NoKey:
 	case !known:
-		if all.byKey == nil {
-			all.byKey = make(map[Key]messageGroup)
+		if gs.byKey == nil {
+			gs.byKey = make(map[Key]messageGroup)
 		}
-		all.byKey[key] = messageGroup{head: lsn}
-		q.keys.peak = max(q.keys.peak, len(all.byKey))
-		q.chargeKeys(groupBytes)
-	case q.leavesUnlisted(g, lsn):
+		gs.byKey[key] = messageGroup{head: lsn}
+		gs.keys.peak = max(gs.keys.peak, len(gs.byKey))
+		gs.keys.charge(groupBytes)
+	case gs.leavesUnlisted(g, lsn):
 		return
 	case lsn != g.head:
 		if g.rest == nil {
 			g.rest = new(groupRest)
-			q.chargeKeys(groupRestBytes)
+			gs.keys.charge(groupRestBytes)
 		}
-		first := lsn < g.head && !holds && !q.lanes.holdsGroup(g.head)
+		first := lsn < g.head && !holds && !gs.q.lanes.holdsGroup(g.head)
 		if first {
 			g.head, lsn = lsn, g.head
 		}
 		g.rest.add(lsn, g.head)
-		q.chargeKeys(memberBytes)
-		if all.byKey[key], lsn = g, g.head; !first {
+		gs.keys.charge(memberBytes)
+		if gs.byKey[key], lsn = g, g.head; !first {
 			return
 		}
 	case g.rest != nil && len(g.rest.late) > 0 && g.rest.late[0].lsn < lsn: // an older message became ready while the head held the group
 		g.head = g.rest.pop()
 		g.rest.add(lsn, g.head)
-		all.byKey[key], lsn = g, g.head
+		gs.byKey[key], lsn = g, g.head
 	}
 	if !holds {
-		all.heads.push(lsn, key)
+		gs.heads.push(lsn, key)
 	}
 }
 
@@ -103,33 +104,32 @@ func (ls *lanes) holdsGroup(lsn segment.LSN) bool {
 	return state&holdingStates != 0
 }
 
-// readyInGroup is called for a message that has become ready.
-func (q *Queue) readyInGroup(e entry) {
-	key := q.keyOf(e)
-	if q.endKeeping(key, e.lsn); key == 0 && e.lsn < q.keys.next { // the index has lost it
-		q.rescan()
-	} else if e.lsn < q.keys.next || q.keys.groups.byKey[key].head == e.lsn {
-		q.join(key, e.lsn, false)
+// ready is called for a message that has become ready.
+func (gs *groups) ready(e entry) {
+	key := gs.keys.of(e)
+	if gs.endKeeping(key, e.lsn); key == 0 && e.lsn < gs.keys.next { // the index has lost it
+		gs.q.rescan()
+	} else if e.lsn < gs.keys.next || gs.byKey[key].head == e.lsn {
+		gs.join(key, e.lsn, false)
 	}
 }
 
-// leaveGroup takes a message out of its group. If it was the head, the next message follows.
-func (q *Queue) leaveGroup(key Key, lsn segment.LSN) {
-	all := q.keys.groups
-	g := all.byKey[key]
+// leave takes a message out of its group. If it was the head, the next message follows.
+func (gs *groups) leave(key Key, lsn segment.LSN) {
+	g := gs.byKey[key]
 	switch {
 	case g.head != lsn:
-		q.leaveRest(key, g, lsn)
+		gs.leaveRest(key, g, lsn)
 		return
 	case g.rest == nil:
-		delete(all.byKey, key)
-		q.chargeKeys(-groupBytes)
+		delete(gs.byKey, key)
+		gs.keys.charge(-groupBytes)
 	default:
 		g.head = g.rest.popHead()
-		q.storeShortened(key, g, 1)
-		all.heads.push(g.head, key)
+		gs.storeShortened(key, g, 1)
+		gs.heads.push(g.head, key)
 	}
-	q.wake()
+	gs.q.wake()
 }
 
 // groupHead is a ready message that its group does not hold back.
@@ -139,164 +139,161 @@ type groupHead struct {
 	key   Key
 }
 
-// nextHead finds the next message to deliver. The caller must take it, or call keepHead. Errors are those of scan.
-func (q *Queue) nextHead() (groupHead, error) {
-	all := q.keys.groups
-	oldest, err := q.earliestHead()
-	if oldest.lane == nil || oldest.key == NoKey || oldest.key != all.streak.key {
-		all.streak, all.yielded = streak{key: oldest.key}, false
+// nextHead finds the next message to deliver. The caller must take it, or call putBackHead. Errors are those of scan.
+func (gs *groups) nextHead() (groupHead, error) {
+	oldest, err := gs.earliestHead()
+	if oldest.lane == nil || oldest.key == NoKey || oldest.key != gs.streak.key {
+		gs.streak, gs.yielded = streak{key: oldest.key}, false
 		return oldest, err
 	}
-	if all.streak.length++; all.streak.length < longStreak || all.yielded {
-		all.yielded = false
+	if gs.streak.length++; gs.streak.length < longStreak || gs.yielded {
+		gs.yielded = false
 		return oldest, nil
 	}
-	other, _ := q.earliestHead()
+	other, _ := gs.earliestHead()
 	if other.lane == nil || other.entry.LSN == oldest.entry.LSN {
 		return oldest, nil
 	}
-	all.yielded = true
-	q.keepHead(&oldest)
+	gs.yielded = true
+	gs.putBackHead(&oldest)
 	return other, nil
 }
 
-// keepHead returns a message that nextHead has found.
-func (q *Queue) keepHead(h *groupHead) { q.keys.groups.heads.push(h.entry.LSN, h.key) }
+// putBackHead returns a message that nextHead has found.
+func (gs *groups) putBackHead(h *groupHead) { gs.heads.push(h.entry.LSN, h.key) }
 
 // oldestHead removes the oldest deliverable message from the heads, and scans if they have none.
-func (q *Queue) oldestHead() (groupHead, error) {
-	k, all := q.keys, q.keys.groups
-	if !all.foundBusy {
-		if err := q.findBusyGroups(); err != nil {
+func (gs *groups) oldestHead() (groupHead, error) {
+	k := gs.keys
+	if !gs.foundBusy {
+		if err := gs.findBusy(); err != nil {
 			return groupHead{}, err
 		}
 	}
 	for {
-		if all.incomplete {
-			q.busy = true
+		if gs.incomplete {
+			gs.q.busy = true
 			return groupHead{}, ErrBusy
 		}
-		if len(all.awaiting) > 0 {
-			all.resumeOwners()
+		if len(gs.awaiting) > 0 {
+			gs.resumeOwners()
 		}
 		// A head ahead of the scan has come back from a retry, and older messages may not have been found yet.
-		if len(all.heads) > 0 && (all.heads[0].lsn < k.next || !q.mayScanGroups()) {
-			if head, err := q.popHead(); head.lane != nil || err != nil {
+		if len(gs.heads) > 0 && (gs.heads[0].lsn < k.next || !gs.mayScan()) {
+			if head, err := gs.popHead(); head.lane != nil || err != nil {
 				return head, err
 			}
 			continue
 		}
-		if !q.mayScanGroups() {
+		if !gs.mayScan() {
 			return groupHead{}, nil
 		}
-		switch found, err := q.scanNextInGroups(); {
+		switch found, err := gs.scanNext(); {
 		case found:
-		case err != nil || len(all.heads) == 0:
+		case err != nil || len(gs.heads) == 0:
 			return groupHead{}, err
 		default:
-			k.next = q.lanes.lastPushed() + 1
+			k.next = gs.q.lanes.lastPushed() + 1
 		}
 	}
 }
 
-// findBusyGroups notes the messages that hold their groups already. Errors are those of scan.
-func (q *Queue) findBusyGroups() error {
-	for all := q.keys.groups; !all.foundBusy; {
-		l, e, state, key, err := q.scan(all.busyFrom, holdingStates)
+// findBusy notes the messages that hold their groups already. Errors are those of scan.
+func (gs *groups) findBusy() error {
+	for !gs.foundBusy {
+		l, e, state, key, err := gs.keys.scan(gs.busyFrom, holdingStates)
 		switch {
 		case err != nil:
 			return err
 		case l == nil:
-			all.foundBusy, all.kept.former = true, nil
+			gs.foundBusy, gs.kept.former = true, nil
 		default:
-			if all.busyFrom = e.LSN + 1; state != index.StateTaken || !q.noteKept(all.kept.former[e.LSN], key, e.LSN) {
-				q.join(key, e.LSN, true)
+			if gs.busyFrom = e.LSN + 1; state != index.StateTaken || !gs.noteKept(gs.kept.former[e.LSN], key, e.LSN) {
+				gs.join(key, e.LSN, true)
 			}
 		}
 	}
 	return nil
 }
 
-// scanNextInGroups moves the scan past one message, and reports whether there was one. Errors are those of scan.
-func (q *Queue) scanNextInGroups() (found bool, err error) {
-	l, e, state, key, err := q.scan(q.keys.next, index.StatesAll)
+// scanNext moves the scan past one message, and reports whether there was one. Errors are those of scan.
+func (gs *groups) scanNext() (found bool, err error) {
+	l, e, state, key, err := gs.keys.scan(gs.keys.next, index.StatesAll)
 	if l == nil {
 		return false, err
 	}
-	if q.keys.next = e.LSN + 1; state == index.StateReady && q.keys.groups.byKey[key].head != e.LSN {
-		q.join(key, e.LSN, false)
+	if gs.keys.next = e.LSN + 1; state == index.StateReady && gs.byKey[key].head != e.LSN {
+		gs.join(key, e.LSN, false)
 	}
 	return true, nil
 }
 
 // popHead removes the oldest of the heads, and returns it if it is deliverable.
-func (q *Queue) popHead() (groupHead, error) {
-	all := q.keys.groups
-	l, e, state := q.lanes.lookup(all.heads[0].lsn)
-	if err := q.Err(); err != nil {
+func (gs *groups) popHead() (groupHead, error) {
+	l, e, state := gs.q.lanes.lookup(gs.heads[0].lsn)
+	if err := gs.q.Err(); err != nil {
 		return groupHead{}, err
 	}
-	if state != index.StateReady && !q.mayGoOn() {
+	if state != index.StateReady && !gs.q.mayGoOn() {
 		return groupHead{}, ErrBusy
 	}
-	head := all.heads.pop()
+	head := gs.heads.pop()
 	if state == index.StateReady && head.key != NoKey && wasScheduled(&e) {
-		if err := q.scanToTurn(&e); err != nil {
-			all.heads.push(head.lsn, head.key)
+		if err := gs.scanToTurn(&e); err != nil {
+			gs.heads.push(head.lsn, head.key)
 			return groupHead{}, err
 		}
 	}
 	switch {
-	case head.key != NoKey && all.byKey[head.key].head != head.lsn:
-	case state == index.StateReady && q.waits.inUse() && q.replaceHead(head.key, &e):
+	case head.key != NoKey && gs.byKey[head.key].head != head.lsn:
+	case state == index.StateReady && gs.q.waits.inUse() && gs.replaceHead(head.key, &e):
 	case state == index.StateReady:
 		return groupHead{l, e, head.key}, nil
 	case state&holdingStates == 0 && head.key != NoKey:
-		q.leaveGroup(head.key, head.lsn)
+		gs.leave(head.key, head.lsn)
 	}
 	return groupHead{}, nil
 }
 
 // takeHead takes the next message that may be handed out and that accept agrees to. Without one the lane is nil. accept must keep the
 // heads that it refuses.
-func (q *Queue) takeHead(now int64, accept func(Key, segment.LSN) bool) (groupHead, error) {
+func (gs *groups) takeHead(now int64, accept func(Key, segment.LSN) bool) (groupHead, error) {
 	for {
-		head, err := q.nextHead()
+		head, err := gs.nextHead()
 		if head.lane == nil {
 			return head, err
 		}
-		if err = q.mayHandOut(head.lane, head.entry.LSN); err != nil {
-			q.keepHead(&head)
+		if err = gs.q.mayHandOut(head.lane, head.entry.LSN); err != nil {
+			gs.putBackHead(&head)
 			return groupHead{}, err
 		}
 		if accept(head.key, head.entry.LSN) {
-			if head.lane.Take(head.entry.Position); !q.diesAtItsTurn(head.lane, &head.entry, now) {
+			if head.lane.Take(head.entry.Position); !gs.q.diesAtItsTurn(head.lane, &head.entry, now) {
 				return head, nil
 			}
 		}
-		if !q.mayGoOn() {
+		if !gs.q.mayGoOn() {
 			return groupHead{}, ErrBusy
 		}
 	}
 }
 
-// nextInGroups takes the next message of a queue with groups, and returns its consumer. Without one the lane is nil.
-func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, err error) {
-	if q.stalled = !q.anyCanTake(); q.stalled {
+// next takes the next message of a queue with groups, and returns its consumer. Without one the lane is nil.
+func (gs *groups) next(now int64) (c *Consumer, l *lane, e index.Entry, err error) {
+	if gs.q.stalled = !gs.q.consumers.anyCanTake(gs.q.rules); gs.q.stalled {
 		return nil, nil, e, nil
 	}
-	q.keys.groups.restorePassed()
-	head, err := q.takeHead(now, func(key Key, lsn segment.LSN) bool {
-		all := q.keys.groups
-		if g, kept := all.kept.byKey[key]; kept {
-			c = q.ownerOfKept(g.owner, key, lsn)
-		} else if c = q.ownerOf(key); c == nil && all.owners != nil && all.owners.bound[key].owner != nil {
-			all.awaitOwner(all.owners.bound[key].owner, key, lsn)
+	gs.restorePassed()
+	head, err := gs.takeHead(now, func(key Key, lsn segment.LSN) bool {
+		if g, kept := gs.kept.byKey[key]; kept {
+			c = gs.ownerOfKept(g.owner, key, lsn)
+		} else if c = gs.ownerOf(key); c == nil && gs.owners != nil && gs.owners.bound[key].owner != nil {
+			gs.awaitOwner(gs.owners.bound[key].owner, key, lsn)
 		} else if c == nil { // the last consumer with room has just stalled
-			all.kept.passed = append(all.kept.passed, keyedLSN{lsn, key})
+			gs.kept.passed = append(gs.kept.passed, keyedLSN{lsn, key})
 		}
-		if c != nil && q.declinedBy(c, lsn) {
-			c = q.redirect(c, key, lsn)
+		if c != nil && gs.q.declines.excludes(c, lsn) {
+			c = gs.redirect(c, key, lsn)
 		}
 		return c != nil
 	})

@@ -9,7 +9,7 @@ type Holder struct {
 
 // Hold gives the queue to a holder, and reports whether the holder has it. It fails if the queue has consumers or belongs to somebody else.
 func (q *Queue) Hold(h *Holder) bool {
-	if q.Holder() == nil && q.consumers == 0 && !q.Excludes(h.Owner) {
+	if q.Holder() == nil && q.consumers.len() == 0 && !q.Excludes(h.Owner) {
 		q.holder.Store(h)
 		q.agenda.setTimer(q)
 	}
@@ -40,7 +40,7 @@ func (q *Queue) Excludes(o Owner) bool {
 }
 
 // Unused reports whether the queue has neither consumers nor a holder.
-func (q *Queue) Unused() bool { return q.consumers == 0 && q.Holder() == nil }
+func (q *Queue) Unused() bool { return q.consumers.len() == 0 && q.Holder() == nil }
 
 // ConsumedOnlyBy reports whether the queue has an exclusive consumer on a connection.
 func (q *Queue) ConsumedOnlyBy(o Outlet) bool {

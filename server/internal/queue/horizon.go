@@ -158,7 +158,7 @@ func (h *Horizon) Next() (segment.LSN, bool) {
 		h.needed = 0
 		h.store(to)
 		return to, true
-	case h.falls && (h.q.consumers == 0 || h.final):
+	case h.falls && (h.q.consumers.len() == 0 || h.final):
 		h.falls = false
 		h.at = h.q.lanes.reached()
 		h.stored = h.at

@@ -37,10 +37,8 @@ func (q *Queue) checkInvariants() error {
 		})
 	}
 	check("late acks", maps.Keys(q.ackedLate))
-	if q.annotated != nil {
-		check("annotations", maps.Keys(q.annotated.of))
-		check("requested delays", maps.Keys(q.annotated.due))
-	}
+	check("annotations", maps.Keys(q.annotated.of))
+	check("requested delays", maps.Keys(q.annotated.due))
 	if q.keys != nil {
 		check("last values", maps.Values(q.keys.newest))
 	}

@@ -27,16 +27,16 @@ type keptGroup struct {
 // keptBytes estimates the memory for one held message of a kept group.
 const keptBytes = 64
 
-// keepGroup is called when a consumer has been given the head of a group, and must settle it.
-func (q *Queue) keepGroup(c *Consumer, e entry) {
-	if key := q.keyOf(e); c.OwnsGroups && q.rules.RetryDelays == "" && q.rules.RetryMin == 0 && q.noteKept(c, key, e.lsn) {
-		q.leaveGroup(key, e.lsn)
+// keep is called when a consumer has been given the head of a group, and must settle it.
+func (gs *groups) keep(c *Consumer, e entry) {
+	if key := gs.keys.of(e); c.OwnsGroups && gs.q.rules.RetryDelays == "" && gs.q.rules.RetryMin == 0 && gs.noteKept(c, key, e.lsn) {
+		gs.leave(key, e.lsn)
 	}
 }
 
 // noteKept notes that a consumer holds a message of a group, and reports whether it keeps that group.
-func (q *Queue) noteKept(c *Consumer, key Key, lsn segment.LSN) bool {
-	k := &q.keys.groups.kept
+func (gs *groups) noteKept(c *Consumer, key Key, lsn segment.LSN) bool {
+	k := &gs.kept
 	g, known := k.byKey[key]
 	if c == nil || key <= NoKey || known && g.owner.Session != c.Session {
 		return false
@@ -45,29 +45,28 @@ func (q *Queue) noteKept(c *Consumer, key Key, lsn segment.LSN) bool {
 		k.byKey, k.messages = make(map[Key]keptGroup), make(map[segment.LSN]*Consumer)
 	}
 	k.byKey[key], k.messages[lsn] = keptGroup{c, g.held + 1}, c
-	q.keys.peak = max(q.keys.peak, len(k.messages))
-	q.chargeKeys(keptBytes)
+	gs.keys.peak = max(gs.keys.peak, len(k.messages))
+	gs.keys.charge(keptBytes)
 	return true
 }
 
 // endKeeping is called for a message that returns or leaves. If it was the last that its consumer held of a kept group, the group is free.
-func (q *Queue) endKeeping(key Key, lsn segment.LSN) {
-	all := q.keys.groups
-	k := &all.kept
+func (gs *groups) endKeeping(key Key, lsn segment.LSN) {
+	k := &gs.kept
 	if k.messages[lsn] == nil {
 		return
 	}
 	delete(k.messages, lsn)
-	q.chargeKeys(-keptBytes)
+	gs.keys.charge(-keptBytes)
 	g := k.byKey[key]
 	if g.held--; g.held > 0 {
 		k.byKey[key] = g
 		return
 	}
 	delete(k.byKey, key)
-	if rest, ok := all.byKey[key]; ok {
-		all.heads.push(rest.head, key)
-		q.wake()
+	if rest, ok := gs.byKey[key]; ok {
+		gs.heads.push(rest.head, key)
+		gs.q.wake()
 	}
 }
 
@@ -81,20 +80,20 @@ func (k *keptGroups) afterRescan() keptGroups {
 
 // ownerOfKept returns the owner of a kept group if it can take the group's head now. Otherwise the head waits until the owner can, or until
 // the group is free.
-func (q *Queue) ownerOfKept(owner *Consumer, key Key, head segment.LSN) *Consumer {
+func (gs *groups) ownerOfKept(owner *Consumer, key Key, head segment.LSN) *Consumer {
 	switch {
 	case !owner.Active() || owner.Reading != nil:
 	case owner.canTake():
 		return owner
 	default:
-		q.keys.groups.awaitOwner(owner, key, head)
+		gs.awaitOwner(owner, key, head)
 	}
 	return nil
 }
 
 // isFreeForGet reports whether a get may take the head of a group.
-func (q *Queue) isFreeForGet(key Key, head segment.LSN) bool {
-	k := &q.keys.groups.kept
+func (gs *groups) isFreeForGet(key Key, head segment.LSN) bool {
+	k := &gs.kept
 	g, kept := k.byKey[key]
 	if kept && g.owner.Active() && g.owner.Reading == nil {
 		k.passed = append(k.passed, keyedLSN{head, key})
@@ -102,54 +101,54 @@ func (q *Queue) isFreeForGet(key Key, head segment.LSN) bool {
 	return !kept
 }
 
-func (g *groups) restorePassed() {
-	for _, head := range g.kept.passed {
-		g.heads.push(head.lsn, head.key)
+func (gs *groups) restorePassed() {
+	for _, head := range gs.kept.passed {
+		gs.heads.push(head.lsn, head.key)
 	}
-	g.kept.passed = nil
+	gs.kept.passed = nil
 }
 
-// isNextInGroup reports whether a session may acquire a ready message: no older message of its group is ready, and nobody else holds the
+// isNext reports whether a session may acquire a ready message: no older message of its group is ready, and nobody else holds the
 // group. Errors are those of scan.
-func (q *Queue) isNextInGroup(s *Session, e entry) (bool, error) {
-	k, all := q.keys, q.keys.groups
-	if err := q.findBusyGroups(); err != nil {
+func (gs *groups) isNext(s *Session, e entry) (bool, error) {
+	k := gs.keys
+	if err := gs.findBusy(); err != nil {
 		return false, err
 	}
 	for k.next <= e.lsn {
-		if !q.mayScanGroups() {
+		if !gs.mayScan() {
 			return false, nil
 		}
-		if found, err := q.scanNextInGroups(); !found {
+		if found, err := gs.scanNext(); !found {
 			return false, err
 		}
 	}
-	key := q.keyOf(e)
-	if g, kept := all.kept.byKey[key]; key == NoKey || kept && g.owner.Session != s {
+	key := gs.keys.of(e)
+	if g, kept := gs.kept.byKey[key]; key == NoKey || kept && g.owner.Session != s {
 		return key == NoKey, nil
 	}
 	for {
-		if all.incomplete {
-			q.agenda.schedule(q)
+		if gs.incomplete {
+			gs.q.agenda.schedule(gs.q)
 			return false, ErrBusy
 		}
-		g, known := all.byKey[key]
+		g, known := gs.byKey[key]
 		if !known || g.head == e.lsn {
 			return known, nil
 		}
-		if _, _, state := q.lanes.lookup(g.head); state&(index.StateReady|holdingStates) != 0 || q.Err() != nil {
-			return false, q.Err()
+		if _, _, state := gs.q.lanes.lookup(g.head); state&(index.StateReady|holdingStates) != 0 || gs.q.Err() != nil {
+			return false, gs.q.Err()
 		}
-		if !q.mayGoOn() {
+		if !gs.q.mayGoOn() {
 			return false, ErrBusy
 		}
-		q.leaveGroup(key, g.head)
+		gs.leave(key, g.head)
 	}
 }
 
 // dropStaleHeads bounds the heads of a queue whose messages are acquired: no delivery removes them there.
-func (q *Queue) dropStaleHeads() {
-	if len(q.keys.groups.heads) > 4*q.Ready()+keptKeys {
-		q.rescan()
+func (gs *groups) dropStaleHeads() {
+	if len(gs.heads) > 4*gs.q.Ready()+keptKeys {
+		gs.q.rescan()
 	}
 }

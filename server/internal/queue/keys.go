@@ -27,6 +27,7 @@ func MakeKey(value []byte) Key { return max(Key(xxhash.Sum64(value)), NoKey+1) }
 
 // keys is the state of a queue with a key header.
 type keys struct {
+	q         *Queue
 	rule      uint64      // the hash of the header's name
 	next      segment.LSN // the scan has passed all earlier messages
 	requested bool        // the scan waits for a KeyRequest
@@ -57,37 +58,57 @@ func (q *Queue) PushKeyed(m Message, key Key) {
 	}
 }
 
-func (q *Queue) keyOf(e entry) Key { return Key(q.lanes.of(e.level).Key(e.position, q.keys.rule)) }
+func (k *keys) of(e entry) Key { return Key(k.q.lanes.of(e.level).Key(e.position, k.rule)) }
 
-// rescan discards what scans of the queue have found. Call it after changing messages in a way that makeReady and leaveKeys do not see.
+// rescan discards what the scans for keys and selectors have found. Call it after changing messages other than by makeReady or removed.
 func (q *Queue) rescan() {
-	for _, c := range q.selecting {
-		c.selection.rewind()
+	q.line.rewind(func(*Consumer) bool { return true })
+	if q.keys = q.keys.reset(q); q.keys != nil {
+		q.agenda.schedule(q)
 	}
-	old := q.keys
-	if old != nil {
-		q.agenda.keyBytes -= old.bytes
-		if g := old.groups; g != nil && g.owners != nil && (q.deleted || !q.rules.Groups) {
-			q.agenda.ownerBytes -= bindingBytes * int64(len(g.owners.bound))
-		}
-	}
-	if q.keys = nil; q.rules.KeyHeader == "" || q.deleted {
-		return
-	}
-	q.keys = &keys{rule: xxhash.Sum64String(q.rules.KeyHeader), requested: old != nil && old.requested}
-	if q.rules.Groups {
-		q.keys.groups = &groups{}
-		if old != nil && old.groups != nil {
-			q.keys.groups.owners = old.groups.owners
-			q.keys.groups.kept = old.groups.kept.afterRescan()
-		}
-	}
-	q.agenda.schedule(q)
 }
 
-func (q *Queue) chargeKeys(bytes int) {
-	q.keys.bytes += int64(bytes)
-	q.agenda.keyBytes += int64(bytes)
+// reset restarts the scan under q's current rules, and returns nil if q needs no keys. k may be nil. It resets k and its groups in place,
+// because their methods may be among its callers.
+func (k *keys) reset(q *Queue) *keys {
+	gs := k.grouped()
+	if k != nil {
+		q.agenda.keyBytes -= k.bytes
+	}
+	if gs != nil && gs.owners != nil && (q.deleted || !q.rules.Groups) {
+		q.agenda.ownerBytes -= bindingBytes * int64(len(gs.owners.bound))
+	}
+	if q.rules.KeyHeader == "" || q.deleted {
+		return nil
+	}
+	if k == nil {
+		k = new(keys)
+	}
+	*k = keys{q: q, rule: xxhash.Sum64String(q.rules.KeyHeader), requested: k.requested}
+	if q.rules.Groups {
+		if gs == nil {
+			gs = new(groups)
+		}
+		*gs = groups{q: q, keys: k, owners: gs.owners, kept: gs.kept.afterRescan()}
+		k.groups = gs
+	}
+	return k
+}
+
+// grouped returns the queue's groups, or nil if it has none. k may be nil.
+func (k *keys) grouped() *groups {
+	if k == nil {
+		return nil
+	}
+	return k.groups
+}
+
+// hasLastValues reports whether newer messages replace older ones. k may be nil.
+func (k *keys) hasLastValues() bool { return k != nil && k.groups == nil }
+
+func (k *keys) charge(bytes int) {
+	k.bytes += int64(bytes)
+	k.q.agenda.keyBytes += int64(bytes)
 }
 
 // KeyMemory estimates the bytes that the queue needs for its last values. Groups do not count, because [Agenda.KeyLimit] bounds them.
@@ -99,14 +120,14 @@ func (q *Queue) KeyMemory() int64 {
 	return perKey * int64(len(q.keys.newest))
 }
 
-// updateKeys prepares a dispatch, and reports whether it may go on.
-func (q *Queue) updateKeys() bool {
-	if k := q.keys; q.lanes.ready()+q.lanes.inFlight() == 0 && k.peak > keptKeys { // maps never shrink
-		q.rescan()
+// prepare prepares a dispatch, and reports whether it may go on.
+func (k *keys) prepare() bool {
+	if k.q.lanes.ready()+k.q.lanes.inFlight() == 0 && k.peak > keptKeys { // maps never shrink
+		k.q.rescan()
 	} else if k.groups == nil {
-		return q.dropReplaced() == nil
+		return k.dropReplaced() == nil
 	} else if k.groups.incomplete {
-		q.rescan()
+		k.q.rescan()
 	}
 	return true
 }
@@ -115,20 +136,20 @@ var errKeyUnread = errors.New("the next message of the queue cannot be read from
 
 // scan returns the first message from a record on that is in one of the given states, with its key. The lane is nil if there is none. If
 // the scan cannot go on now, the error is ErrBusy, errKeyUnread or that of the index.
-func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, index.States, Key, error) {
-	l, e, state := q.lanes.seek(from, in)
+func (k *keys) scan(from segment.LSN, in index.States) (*lane, index.Entry, index.States, Key, error) {
+	l, e, state := k.q.lanes.seek(from, in)
 	if l == nil {
-		return nil, e, 0, 0, q.Err()
+		return nil, e, 0, 0, k.q.Err()
 	}
-	key := q.keyOf(l.entry(&e))
-	if key == 0 && q.keys.unread {
+	key := k.of(l.entry(&e))
+	if key == 0 && k.unread {
 		return nil, e, 0, 0, errKeyUnread
 	}
-	if key == 0 && !q.keys.requested {
-		q.keys.requested = true
-		q.agenda.keyless = append(q.agenda.keyless, keyless{q, e.LSN, in})
+	if key == 0 && !k.requested {
+		k.requested = true
+		k.q.agenda.keyless = append(k.q.agenda.keyless, keyless{k.q, e.LSN, in})
 	}
-	if key == 0 || !q.mayGoOn() {
+	if key == 0 || !k.q.mayGoOn() {
 		return nil, e, 0, 0, ErrBusy
 	}
 	return l, e, state, key, nil
@@ -139,35 +160,37 @@ func (q *Queue) makeReady(e entry, seen bool) {
 	lane := q.lanes.of(e.level)
 	if q.waits.retractDue(lane); seen {
 		lane.Requeue(e.position)
-		q.offerToBrowsers(e)
+		q.observers.offerReturned(e)
 	} else {
 		lane.PutBack(e.position)
 	}
 	if q.waits.inUse() {
 		q.waits.listIfDue(lane, e.position)
 	}
-	for _, c := range q.selecting {
-		c.selection.offer(e)
+	if q.line != nil {
+		q.line.offer(e)
 	}
-	switch {
-	case q.keys == nil:
-	case q.keys.groups != nil:
-		q.readyInGroup(e)
-	case e.lsn < q.keys.next:
-		q.keepNewest(e, q.keyOf(e))
+	if q.keys != nil {
+		q.keys.ready(e)
 	}
 }
 
-// leaveKeys is called for an entry that is about to leave the queue, or has been parked.
-func (q *Queue) leaveKeys(e entry) {
-	if q.keys == nil {
-		return
+// ready is called for an entry that has become ready or due.
+func (k *keys) ready(e entry) {
+	if k.groups != nil {
+		k.groups.ready(e)
+	} else if e.lsn < k.next {
+		k.keepNewest(e, k.of(e))
 	}
-	if key := q.keyOf(e); key > NoKey && q.keys.groups != nil {
-		q.endKeeping(key, e.lsn)
-		q.leaveGroup(key, e.lsn)
-	} else if q.keys.newest[key] == e.lsn {
-		delete(q.keys.newest, key)
+}
+
+// leave is called for an entry that is about to leave the queue, or has been parked.
+func (k *keys) leave(e entry) {
+	if key := k.of(e); key > NoKey && k.groups != nil {
+		k.groups.endKeeping(key, e.lsn)
+		k.groups.leave(key, e.lsn)
+	} else if k.newest[key] == e.lsn {
+		delete(k.newest, key)
 	}
 }
 
@@ -195,12 +218,10 @@ func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
 	a.keyless[0], a.keyless = keyless{}, a.keyless[1:]
 	q := next.queue
 	*r = KeyRequest{Header: q.rules.KeyHeader, Messages: r.Messages[:0], queue: q}
-	for from := next.from; q.keys != nil && len(r.Messages) < chosenAtOnce; {
-		l, e, _ := q.lanes.seek(from, next.in)
-		if l == nil {
-			break
+	if q.keys != nil {
+		for e := range q.lanes.scan(next.from, next.in, chosenAtOnce) {
+			r.Messages = append(r.Messages, e.LSN)
 		}
-		r.Messages, from = append(r.Messages, e.LSN), e.LSN+1
 	}
 	return true
 }
@@ -216,7 +237,7 @@ func (r *KeyRequest) Answer(keys []Key) {
 		case l == nil || r.Header != q.rules.KeyHeader:
 		case keys[i] == 0:
 			q.keys.unread = true
-			q.rescanLater()
+			q.postponed.rescanLater(q)
 		default:
 			l.SetKey(e.Position, q.keys.rule, uint64(keys[i]))
 		}

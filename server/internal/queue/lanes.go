@@ -48,6 +48,19 @@ func (ls *lanes) seek(from segment.LSN, in index.States) (l *lane, e index.Entry
 	return l, e, state
 }
 
+// scan yields the first messages that seek finds, up to limit, with their states.
+func (ls *lanes) scan(from segment.LSN, in index.States, limit int) iter.Seq2[index.Entry, index.States] {
+	return func(yield func(index.Entry, index.States) bool) {
+		for range limit {
+			l, e, state := ls.seek(from, in)
+			if l == nil || !yield(e, state) {
+				return
+			}
+			from = e.LSN + 1
+		}
+	}
+}
+
 // lookup returns a message of the queue. If the queue does not have it, the lane is nil and the state 0.
 func (ls *lanes) lookup(lsn segment.LSN) (*lane, index.Entry, index.States) {
 	for l := range ls.each {

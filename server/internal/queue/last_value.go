@@ -12,28 +12,27 @@ import (
 //
 // A message that waits for a sync replaces nothing yet, unless the queue needs the room. Otherwise a key that changes faster than the log
 // is synced would never be delivered.
-func (q *Queue) dropReplaced() error {
-	for k := q.keys; ; {
-		l, e, state, key, err := q.scan(k.next, index.StatesAll)
+func (k *keys) dropReplaced() error {
+	for {
+		l, e, state, key, err := k.scan(k.next, index.StatesAll)
 		if l == nil {
 			return err
 		}
-		if q.rules.AfterSync && e.LSN > q.agenda.syncing.synced && !q.beyondLimits() {
-			q.awaitSync(e.LSN)
+		if k.q.rules.AfterSync && e.LSN > k.q.agenda.syncing.synced && !k.q.beyondLimits() {
+			k.q.awaitSync(e.LSN)
 			return nil
 		}
 		if k.next = e.LSN + 1; state&(index.StateReady|index.StateDue) != 0 {
-			q.keepNewest(l.entry(&e), key)
+			k.keepNewest(l.entry(&e), key)
 		}
 	}
 }
 
 // keepNewest drops the older of a ready message and the one that was ready with its key before.
-func (q *Queue) keepNewest(e entry, key Key) {
-	k := q.keys
+func (k *keys) keepNewest(e entry, key Key) {
 	switch {
 	case key == 0: // the index has lost it
-		q.rescan()
+		k.q.rescan()
 		return
 	case key == NoKey:
 		return
@@ -42,15 +41,15 @@ func (q *Queue) keepNewest(e entry, key Key) {
 	}
 	var older entry
 	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
-		if l, other, state := q.lanes.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
+		if l, other, state := k.q.lanes.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
 			older = l.entry(&other)
-			if this, _ := q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
+			if this, _ := k.q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
 				older, e = e, older
 			}
 		}
 	}
 	if k.newest[key] = e.lsn; older.lsn != 0 {
-		q.remove(older, segment.RemovedReplaced, nil)
+		k.q.remove(older, segment.RemovedReplaced, nil)
 	}
 	k.peak = max(k.peak, len(k.newest))
 }

@@ -77,14 +77,13 @@ func (u *unsettled) endLateness() {
 }
 
 // replaceLateActive lets another consumer take over from a single active one whose deliveries have all timed out.
-func (q *Queue) replaceLateActive() {
-	for _, l := range q.levels {
-		for _, c := range l.consumers {
-			if former := q.active; !c.Late() {
-				q.active = c
-				q.reportActivity(former, c)
-				return
-			}
+func (cs *consumerSet) replaceLateActive() {
+	for c := range cs.each {
+		if former := cs.active; !c.Late() {
+			cs.active = c
+			former.reportActivity()
+			c.reportActivity()
+			return
 		}
 	}
 }

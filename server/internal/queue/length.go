@@ -4,8 +4,8 @@ import "github.com/millrace-mq/millrace/index"
 
 // limitedStates returns the states of the messages that count towards the length limits. A scheduled message counts from its due time.
 // A queue that refuses publishes keeps room for it, because it cannot refuse it then.
-func (q *Queue) limitedStates() index.States {
-	if q.rules.Rejects {
+func (r *Rules) limitedStates() index.States {
+	if r.Rejects {
 		return index.StateReady | index.StateDue | index.StateScheduled
 	}
 	return index.StateReady | index.StateDue
@@ -16,7 +16,7 @@ func (q *Queue) sparesRetried() bool { return q.waits.inUse() && q.rules.parks()
 
 // Length returns the number and the bytes of the messages that count towards the length limits.
 func (q *Queue) Length() (messages int, bytes int64) {
-	messages, bytes = q.waits.count(q.limitedStates())
+	messages, bytes = q.waits.count(q.rules.limitedStates())
 	if q.sparesRetried() {
 		for l := range q.lanes.each {
 			n, size := l.ReadyRetried()
@@ -33,7 +33,7 @@ func (q *Queue) Overflows() bool {
 
 // countsForLength reports whether Length includes a message.
 func (q *Queue) countsForLength(e *index.Entry, state index.States) bool {
-	return state&q.limitedStates() != 0 && (!e.Wait.Retried() || !q.sparesRetried())
+	return state&q.rules.limitedStates() != 0 && (!e.Wait.Retried() || !q.sparesRetried())
 }
 
 // takeExcess takes the message that shorten gives up next.

@@ -13,8 +13,9 @@ import (
 
 // deadLetters is what of a queue waits for the worker.
 type deadLetters struct {
+	q       *Queue
 	waiting deathList
-	dying   *roaring64.Bitmap // see noteDying
+	dying   *roaring64.Bitmap // the dead messages whose deduplication keys are free; may be nil
 	due     bool              // messages that an exchange held are to go on
 	search  *index.DueSearch  // for the next of them
 
@@ -44,7 +45,7 @@ const (
 
 func (q *Queue) deadLetters() *deadLetters {
 	if q.letters == nil {
-		q.letters = new(deadLetters)
+		q.letters = &deadLetters{q: q}
 	}
 	return q.letters
 }
@@ -66,11 +67,11 @@ func (q *Queue) Letters() (taken uint64, behind bool) {
 // waitedFor reports whether the worker will say when more can expire.
 func (l *deadLetters) waitedFor() bool { return l.full() || l != nil && l.due }
 
-// hasDeaths puts the queue on the worker's list.
-func (a *Agenda) hasDeaths(q *Queue) {
-	if l := q.letters; !l.listed {
+// notifyWorker puts the queue on the worker's list.
+func (l *deadLetters) notifyWorker() {
+	if !l.listed {
 		l.listed = true
-		a.dying = append(a.dying, q)
+		l.q.agenda.dying = append(l.q.agenda.dying, l.q)
 	}
 }
 
@@ -96,7 +97,7 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 		}
 		l.listed = false
 		wasFull := l.full()
-		dst = q.takeDeaths(dst, min(lettersInTurn, most-len(dst)))
+		dst = l.take(dst, min(lettersInTurn, most-len(dst)))
 		if wasFull && !l.full() {
 			a.schedule(q)
 		}
@@ -104,16 +105,15 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 			continue
 		}
 		before := len(dst)
-		if dst = q.takeDue(dst, now); l.search != nil || len(dst) > before {
+		if dst = l.takeDue(dst, now); l.search != nil || len(dst) > before {
 			break // others come in the next batch: those that are due are to be carried first
 		}
 	}
 	return dst
 }
 
-// takeDeaths appends at most so many dead messages.
-func (q *Queue) takeDeaths(dst []Death, most int) []Death {
-	l := q.letters
+// take appends at most so many dead messages.
+func (l *deadLetters) take(dst []Death, most int) []Death {
 	for ; most > 0 && l.refusals < refusalsInRound; most-- {
 		list := &l.waiting
 		if list.count == 0 {
@@ -124,7 +124,7 @@ func (q *Queue) takeDeaths(dst []Death, most int) []Death {
 			list = &l.refused
 		}
 		kind, at := list.front()
-		lane := q.lanes.of(kind.level)
+		lane := l.q.lanes.of(kind.level)
 		e, ok := lane.Entry(at)
 		if !ok && lane.Err() != nil {
 			l.refusals = refusalsInRound // the index cannot be read: in the next round, perhaps
@@ -133,7 +133,7 @@ func (q *Queue) takeDeaths(dst []Death, most int) []Death {
 		list.drop()
 		l.taken++
 		if ok {
-			d := Death{Queue: q, LSN: e.LSN, Cause: kind.cause, By: kind.by, Annotations: q.annotationsOf(e.LSN), entry: lane.entry(&e)}
+			d := Death{Queue: l.q, LSN: e.LSN, Cause: kind.cause, By: kind.by, Annotations: l.q.annotated.get(e.LSN), entry: lane.entry(&e)}
 			if _, marked := Returns(e.Returns).death(); !marked {
 				d.Failures = failures(e.Returns)
 			}
@@ -142,20 +142,20 @@ func (q *Queue) takeDeaths(dst []Death, most int) []Death {
 	}
 	switch {
 	case l.refusals >= refusalsInRound:
-		q.refuses()
+		l.retryLater()
 	case l.waiting.count > 0 || l.again > 0:
-		q.agenda.hasDeaths(q)
+		l.notifyWorker()
 	}
 	return dst
 }
 
 // takeDue appends the next messages whose delay is over, or nothing while it looks for them.
-func (q *Queue) takeDue(dst []Death, now int64) []Death {
-	l, lane := q.letters, &q.lanes.base // without priorities
+func (l *deadLetters) takeDue(dst []Death, now int64) []Death {
+	lane := &l.q.lanes.base // without priorities
 	if l.search == nil {
 		l.search = lane.SearchDue(now, dueAtOnce)
 	}
-	q.agenda.hasDeaths(q)
+	l.notifyWorker()
 	if !lane.ContinueSearch(l.search, searchAtOnce) {
 		return dst
 	}
@@ -163,20 +163,20 @@ func (q *Queue) takeDue(dst []Death, now int64) []Death {
 	l.search = nil
 	for _, d := range found {
 		e := entry{position: d.Position, lsn: d.LSN}
-		dst = append(dst, Death{Queue: q, LSN: d.LSN, Cause: CauseDue, entry: e})
+		dst = append(dst, Death{Queue: l.q, LSN: d.LSN, Cause: CauseDue, entry: e})
 	}
 	if len(found) == 0 {
 		l.due = false
-		q.agenda.setTimer(q)
+		l.q.agenda.setTimer(l.q)
 	}
 	return dst
 }
 
-// refuses notes that the queue has messages for the next round.
-func (q *Queue) refuses() {
-	if l := q.letters; !l.refusing {
+// retryLater notes that the queue has messages for the next round.
+func (l *deadLetters) retryLater() {
+	if !l.refusing {
 		l.refusing = true
-		q.agenda.refusing = append(q.agenda.refusing, q)
+		l.q.agenda.refusing = append(l.q.agenda.refusing, l.q)
 	}
 }
 
@@ -188,7 +188,7 @@ func (a *Agenda) RetryDeaths() {
 	for _, q := range a.refusing {
 		if l := q.letters; l != nil {
 			l.refusing, l.refusals, l.again = false, 0, l.refused.count
-			a.hasDeaths(q)
+			l.notifyWorker()
 		}
 	}
 	a.refusing = nil
@@ -218,7 +218,7 @@ func (q *Queue) ResumeDeaths() {
 			if _, state := lane.Lookup(e.LSN); state&^index.StateTaken != 0 { // it may be in the state of its last retry
 				lane.take(e.Position, state)
 				q.deadLetters().waiting.add(deathKind{level: lane.Level(), cause: cause}, e.Position)
-				q.agenda.hasDeaths(q)
+				q.letters.notifyWorker()
 			}
 		}
 	}

@@ -19,6 +19,8 @@ import (
 
 // line is the state of a queue that has consumers with selections.
 type line struct {
+	q         *Queue
+	selecting []*Consumer    // the consumers that have selections
 	consumers []*Consumer    // highest priority first, and then the one that was served longest ago
 	choices   int            // asked for and not yet made
 	reserved  []reservedFrom // during a walk, for each lane in order
@@ -35,12 +37,10 @@ type reservedFrom struct {
 // startSelecting gives one of the queue's consumers a selection.
 func (q *Queue) startSelecting(c *Consumer) {
 	c.selection = &selection{places: make(map[byte]*place)}
-	if q.selecting = append(q.selecting, c); q.line == nil {
-		q.line = new(line)
-		for _, l := range q.levels {
-			q.line.consumers = append(q.line.consumers, l.consumers...)
-		}
+	if q.line == nil {
+		q.line = &line{q: q, consumers: slices.Collect(q.consumers.each)}
 	}
+	q.line.selecting = append(q.line.selecting, c)
 }
 
 // join puts a consumer behind all others of its priority.
@@ -57,46 +57,46 @@ func without(consumers []*Consumer, c *Consumer) []*Consumer {
 	return slices.Delete(consumers, at, at+1)
 }
 
-// leaveLine removes a cancelled consumer, and with it its reservations.
-func (q *Queue) leaveLine(c *Consumer) {
-	q.line.consumers = without(q.line.consumers, c)
+// leave removes a cancelled consumer, and with it its reservations.
+func (n *line) leave(c *Consumer) {
+	n.consumers = without(n.consumers, c)
 	if s := c.selection; s != nil {
-		if q.selecting = without(q.selecting, c); s.choosing {
-			q.line.choices--
+		if n.selecting = without(n.selecting, c); s.choosing {
+			n.choices--
 		}
 	}
-	if len(q.selecting) == 0 {
-		q.line = nil
+	if len(n.selecting) == 0 {
+		n.q.line = nil
 	}
-	q.agenda.schedule(q)
+	n.q.agenda.schedule(n.q)
 }
 
-// handOutInLine is handOut for a queue with a line. reserved is the oldest message that a consumer may yet take, or lastLSN.
-func (q *Queue) handOutInLine(now, expiry int64) (reserved segment.LSN, waits bool) {
-	n, messages, bytes := q.line, 0, 0
+// handOut is handOut for a queue with a line. reserved is the oldest message that a consumer may yet take, or lastLSN.
+func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
+	messages, bytes := 0, 0
 	for {
-		if q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
-			q.agenda.schedule(q)
+		if n.q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
+			n.q.agenda.schedule(n.q)
 			return 0, true
 		}
-		c, l, e := q.nextInLine(now)
+		c, l, e := n.next(now)
 		if c == nil {
 			break
 		}
-		if l.Take(e.Position); q.diesAtItsTurn(l, &e, expiry) {
-			if !q.mayGoOn() {
+		if l.Take(e.Position); n.q.diesAtItsTurn(l, &e, expiry) {
+			if !n.q.mayGoOn() {
 				return 0, true
 			}
 			continue
 		}
-		q.send(c, l, &e, now)
+		n.q.send(c, l, &e, now)
 		n.consumers = without(n.consumers, c)
 		n.join(c)
-		q.agenda.served++
-		q.served = q.agenda.served
+		n.q.agenda.served++
+		n.q.served = n.q.agenda.served
 		messages, bytes = messages+1, bytes+int(e.Size)
 	}
-	for _, c := range q.selecting {
+	for _, c := range n.selecting {
 		c.selection.fresh = false
 	}
 	reserved = lastLSN
@@ -106,14 +106,13 @@ func (q *Queue) handOutInLine(now, expiry int64) (reserved segment.LSN, waits bo
 	return reserved, false
 }
 
-// nextInLine returns the first consumer that can be given a message now, and that message, which is still ready.
-func (q *Queue) nextInLine(now int64) (*Consumer, *lane, index.Entry) {
-	n := q.line
+// next returns the first consumer that can be given a message now, and that message, which is still ready.
+func (n *line) next(now int64) (*Consumer, *lane, index.Entry) {
 	n.reserved = n.reserved[:0]
-	for l := range q.lanes.each {
+	for l := range n.q.lanes.each {
 		n.reserved = append(n.reserved, reservedFrom{l, lastLSN, lastLSN, lastLSN})
 	}
-	q.stalled = true
+	n.q.stalled = true
 	for i, c := range n.consumers {
 		if i > 0 && c.Priority != n.consumers[i-1].Priority {
 			for j := range n.reserved {
@@ -121,11 +120,11 @@ func (q *Queue) nextInLine(now int64) (*Consumer, *lane, index.Entry) {
 				r.higher, r.ahead = r.anyone, r.anyone
 			}
 		}
-		if c.reserves = false; !q.willing(c) {
+		if c.reserves = false; !c.willing() {
 			continue
 		}
-		q.stalled = false
-		if l, e := q.nextFor(c); l == nil || n.isReserved(c, l, e.LSN) || !c.admitted(now) {
+		n.q.stalled = false
+		if l, e := n.nextFor(c); l == nil || n.isReserved(c, l, e.LSN) || !c.admitted(now) {
 			n.reserve(c)
 		} else if c.fits(e.LSN, e.Size) {
 			if c.selection != nil {
@@ -138,22 +137,22 @@ func (q *Queue) nextInLine(now int64) (*Consumer, *lane, index.Entry) {
 }
 
 // nextFor returns the next message that a consumer wants. The lane is nil if none is known, or it may not be handed out yet.
-func (q *Queue) nextFor(c *Consumer) (*lane, index.Entry) {
+func (n *line) nextFor(c *Consumer) (*lane, index.Entry) {
 	if c.selection == nil {
-		l, _ := q.front()
+		l, _ := n.q.front()
 		if l == nil {
 			return nil, index.Entry{}
 		}
-		e, ok := q.peekInTurn(l)
+		e, ok := n.q.peekInTurn(l)
 		if !ok {
 			return nil, e
 		}
-		if !q.declinedBy(c, e.LSN) && !q.mayBounce(c, e.LSN) {
+		if !n.q.declines.excludes(c, e.LSN) && !n.q.declines.mayBounce(c, e.LSN) {
 			return l, e
 		}
-		q.startSelecting(c) // it needs its own place, to get past this message
+		n.q.startSelecting(c) // it needs its own place, to get past this message
 	}
-	return q.nextMatch(c)
+	return n.nextMatch(c)
 }
 
 // isReserved reports whether a consumer must leave a message to one before it in line.
@@ -182,5 +181,5 @@ func (n *line) reserve(c *Consumer) {
 	}
 }
 
-// isReserving reports whether the last hand-out left a consumer waiting for messages that it may want.
-func (q *Queue) isReserving(c *Consumer) bool { return c.reserves && q.line != nil && !q.rules.Groups }
+// isReserving reports whether the last hand-out left a consumer waiting for messages that it may want. n may be nil.
+func (n *line) isReserving(c *Consumer) bool { return c.reserves && n != nil && !n.q.rules.Groups }

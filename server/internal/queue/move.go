@@ -51,30 +51,28 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 		q.agenda.schedule(q) // the next due message has its turn
 	}
 	if q.rules.Groups {
-		q.holdGroup(c.entry)
+		q.keys.grouped().hold(c.entry)
 	}
-	q.demandMayChange()
+	q.demand.mayChange()
 	q.Use(now)
 	s.beginGetting(q)
 	c.session = s
 	return c, true
 }
 
-// holdGroup makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
-func (q *Queue) holdGroup(e entry) {
-	if key := q.keyOf(e); key > NoKey && q.keys.groups.byKey[key].head == 0 {
-		q.join(key, e.lsn, true)
+// hold makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
+func (gs *groups) hold(e entry) {
+	if key := gs.keys.of(e); key > NoKey && gs.byKey[key].head == 0 {
+		gs.join(key, e.lsn, true)
 	}
 }
 
 // GroupHolders appends the next messages, from a record on, that hold back their groups: they are unsettled or wait for a retry.
 func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN, error) {
-	for n := 0; n < chosenAtOnce && !q.deleted; n++ {
-		l, e, _ := q.lanes.seek(from, holdingStates)
-		if l == nil {
-			break
+	if !q.deleted {
+		for e := range q.lanes.scan(from, holdingStates, chosenAtOnce) {
+			dst = append(dst, e.LSN)
 		}
-		dst, from = append(dst, e.LSN), e.LSN+1
 	}
 	return dst, q.Err()
 }

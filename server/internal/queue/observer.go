@@ -11,56 +11,56 @@ import (
 // the queue's past, or what is in the queue. Observers take nothing from consumers and count for none of the queue's rules. The broker
 // finds their messages in the log: see [Agenda.TakeChoosing].
 
-// observe starts an observer.
-func (q *Queue) observe(c *Consumer) {
-	c.queue, c.name = q, q.Name
+// observers is the part of a queue that serves its observers.
+type observers []*Consumer
+
+func (o *observers) add(c *Consumer) {
 	if c.Browses {
 		c.following = following{}
 	}
 	if c.Browses && c.Acquires {
-		c.acquiring = &acquiring{queue: q}
+		c.acquiring = &acquiring{queue: c.queue}
 	}
-	q.observers = append(q.observers, c)
+	*o = append(*o, c)
 	c.Session.consumers = append(c.Session.consumers, c)
 	c.wakeReader()
 }
 
-// unobserve ends one.
-func (q *Queue) unobserve(c *Consumer) {
+func (o *observers) remove(c *Consumer) {
 	c.queue = nil
 	c.Session.forget(c)
-	q.observers = slices.DeleteFunc(q.observers, func(other *Consumer) bool { return other == c })
+	*o = without(*o, c)
 }
 
-// serveObservers shows each observer some messages.
-func (q *Queue) serveObservers(now int64) {
+// serve shows each observer some messages.
+func (o *observers) serve(q *Queue, now int64) {
 	if last := q.lanes.lastPushed(); last > q.agenda.syncing.synced { // a replay waits for that, and its publisher may not
 		q.awaitSync(last)
 	}
-	for _, c := range q.observers {
+	for _, c := range *o {
 		if r := c.Reading; r.caughtUp && r.newest != q.lanes.lastPushed() {
 			r.caughtUp, r.waits = false, true
 		}
-		if c.Reading.waits && q.show(c, now) {
+		if c.Reading.waits && c.show(now) {
 			q.agenda.schedule(q)
 		}
 	}
 }
 
 // show gives an observer some messages, and reports whether it can take more of them at its next turn.
-func (q *Queue) show(c *Consumer, now int64) bool {
+func (c *Consumer) show(now int64) bool {
 	r := c.Reading
 	for messages, bytes := 0, 0; messages < handful && bytes < handfulBytes; messages++ {
 		if !c.canTake() || !c.admitted(now) {
 			r.waits = false
 			return false
 		}
-		size, shown := q.showNext(c, now)
+		size, shown := c.showNext(now)
 		if !shown {
 			r.waits = false
 			if len(r.chosen) == 0 && !r.choosing && !r.caughtUp {
 				r.choosing = true
-				q.agenda.choosing = append(q.agenda.choosing, c)
+				c.queue.agenda.choosing = append(c.queue.agenda.choosing, c)
 			}
 			return false
 		}
@@ -71,9 +71,9 @@ func (q *Queue) show(c *Consumer, now int64) bool {
 
 // showNext hands an observer the next message that was found for it, and returns its size. It returns false if there is none, or if that
 // message does not fit the credit.
-func (q *Queue) showNext(c *Consumer, now int64) (size uint32, shown bool) {
+func (c *Consumer) showNext(now int64) (size uint32, shown bool) {
 	if c.acquiring != nil {
-		return q.showReady(c, now)
+		return c.showReady(now)
 	}
 	r := c.Reading
 	if len(r.chosen) == 0 || !c.fits(r.chosen[0].LSN, r.chosen[0].Size) {
@@ -83,7 +83,7 @@ func (q *Queue) showNext(c *Consumer, now int64) (size uint32, shown bool) {
 	r.chosen = r.chosen[1:]
 	d := c.copyOf(&m, uint64(m.LSN), now)
 	if c.Transfers { // the flag tells it not to schedule its copy: see docs/moving.md
-		_, e, _ := q.lanes.lookup(m.LSN)
+		_, e, _ := c.queue.lanes.lookup(m.LSN)
 		d.Redelivered = e.Wait.Kind() != segment.WaitScheduled || e.Wait.Until() <= now
 	}
 	c.Session.outlet.Deliver(d)
@@ -114,8 +114,8 @@ type browsedLane struct {
 	last  segment.LSN
 }
 
-// browseByRecord is Browse without regard to due times.
-func (q *Queue) browseByRecord(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+// nextInLogOrder is Browse without regard to due times.
+func (b *Browsing) nextInLogOrder(dst []segment.LSN, q *Queue) ([]segment.LSN, error) {
 	if !b.begun {
 		b.begun = true
 		for lane := range q.lanes.each {
@@ -126,7 +126,14 @@ func (q *Queue) browseByRecord(dst []segment.LSN, b *Browsing) ([]segment.LSN, e
 		}
 	}
 	if b.merged {
-		return q.browseMerged(dst, &b.lanes[0])
+		all := &b.lanes[0]
+		for e := range q.lanes.scan(all.next, index.StatesAll, chosenAtOnce) {
+			if e.LSN > all.last {
+				break
+			}
+			dst, all.next = append(dst, e.LSN), e.LSN+1
+		}
+		return dst, q.Err()
 	}
 	for len(b.lanes) > 0 {
 		l, before := &b.lanes[0], len(dst)
@@ -141,17 +148,6 @@ func (q *Queue) browseByRecord(dst []segment.LSN, b *Browsing) ([]segment.LSN, e
 		b.lanes = b.lanes[1:]
 	}
 	return dst, nil
-}
-
-func (q *Queue) browseMerged(dst []segment.LSN, all *browsedLane) ([]segment.LSN, error) {
-	for range chosenAtOnce {
-		l, e, _ := q.lanes.seek(all.next, index.StatesAll)
-		if l == nil || e.LSN > all.last {
-			break
-		}
-		dst, all.next = append(dst, e.LSN), e.LSN+1
-	}
-	return dst, q.Err()
 }
 
 // following is how far a consumer that [Consumer.Browses] has come, by level.
@@ -180,10 +176,10 @@ func (f *followedLane) advance(l *lane) (e index.Entry, state index.States, more
 	return e, state, true
 }
 
-// offerDueToBrowsers shows browsers a message that has become due, as if it had just arrived. A browser that is too far behind misses it,
+// offerDue shows browsers a message that has become due, as if it had just arrived. A browser that is too far behind misses it,
 // or starts again if it acquires messages.
-func (q *Queue) offerDueToBrowsers(e entry, at int64) {
-	for _, c := range q.observers {
+func (o *observers) offerDue(e entry, at int64) {
+	for _, c := range *o {
 		if !c.Browses {
 			continue
 		}

@@ -57,11 +57,9 @@ func (ws *Waits) park(e entry, cause Cause, by *ConsumerRef) bool {
 	if _, dead := Returns(current.Returns).death(); dead {
 		what.Mark = l.CountReturn(e.position, revive)
 	}
-	if dying := ws.q.dying(); dying != nil {
-		dying.Remove(uint64(e.lsn))
-	}
+	ws.q.letters.forget(e.lsn)
 	ws.q.log(e, what, by)
-	ws.q.forgetDue(e.lsn)
+	ws.q.annotated.forgetDue(e.lsn)
 	ws.start(e, what.Wait)
 	return true
 }

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
@@ -75,17 +76,15 @@ type Queue struct {
 	agenda *Agenda
 	stream *Stream // nil for all other queues
 
-	observers []*Consumer            // see observer.go
+	observers observers              // see observer.go
 	holder    atomic.Pointer[Holder] // written under the state lock
 
 	// replicated: it is of a type that RabbitMQ replicates. Such a queue keeps transient messages, and its consumers share no limit.
 	// Immutable.
 	replicated bool
 
-	levels    []level   // the consumers, highest priority first
-	consumers int       // how many there are
+	consumers consumerSet
 	exclusive *Consumer // the exclusive one, if there is one
-	active    *Consumer // whose turn it is where the rules want a single active one; nil without consumers
 	// stalled: no consumer could take a message when last asked; whatever may change that clears it.
 	// It keeps a publish to a queue with many busy consumers from asking each of them.
 	stalled  bool
@@ -114,11 +113,10 @@ type Queue struct {
 	letters  *deadLetters
 
 	waits     Waits
-	postponed []postponed // the earliest first
-	keys      *keys       // nil without a key header
-	selecting []*Consumer // those with selections
-	line      *line       // nil if there are none
-	grace     *grace      // nil unless a consumer with room waits for the broker
+	postponed postponed
+	keys      *keys  // nil without a key header
+	line      *line  // nil unless a consumer has a selection
+	grace     *grace // nil unless a consumer with room waits for the broker
 
 	declines *declines // nil unless a consumer has declined a message
 
@@ -126,7 +124,7 @@ type Queue struct {
 	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
 	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave if that one is late too
 
-	annotated *annotated // nil unless a consumer has annotated a message
+	annotated annotated
 
 	demand *demand // nil unless it is watched: see demand.go
 
@@ -193,7 +191,7 @@ func (q *Queue) MayBeHeld() bool {
 }
 
 // Consumers is the number of subscriptions.
-func (q *Queue) Consumers() int { return q.consumers }
+func (q *Queue) Consumers() int { return q.consumers.len() }
 
 // Deleted reports whether the queue has been deleted; publishes routed before may still arrive.
 func (q *Queue) Deleted() bool { return q.deleted }
@@ -227,7 +225,7 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m)}
 	p := l.Push(item)
 	q.stats.countPublished()
-	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
+	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
 	return l, p
@@ -281,7 +279,7 @@ func (q *Queue) beginGet(now int64) error {
 		return ErrFrozen
 	}
 	q.Use(now)
-	q.demandMayChange()
+	q.demand.mayChange()
 	q.agenda.turn = turn
 	if q.waits.inUse() {
 		q.waits.endDue(now)
@@ -292,8 +290,8 @@ func (q *Queue) beginGet(now int64) error {
 
 // dropBeforeGet drops the messages that were replaced or exceed a limit, so that a get does not take them.
 func (q *Queue) dropBeforeGet() error {
-	if q.keys != nil && q.keys.groups == nil {
-		if err := q.dropReplaced(); err != nil {
+	if q.keys.hasLastValues() {
+		if err := q.keys.dropReplaced(); err != nil {
 			return err
 		}
 	}
@@ -309,7 +307,7 @@ func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
 		return nil, e, err
 	}
 	if q.rules.Groups {
-		head, err := q.takeHead(now, q.isFreeForGet)
+		head, err := q.keys.grouped().takeHead(now, q.keys.grouped().isFreeForGet)
 		return head.lane, head.entry, err
 	}
 	if l, err = q.front(); l == nil {
@@ -324,7 +322,7 @@ func (q *Queue) Pause(paused bool) {
 	if q.paused.Swap(paused) && !paused {
 		q.wake()
 	}
-	q.demandMayChange()
+	q.demand.mayChange()
 }
 
 // Paused reports whether consumers get nothing. It may be asked without the state lock.
@@ -338,10 +336,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.removeAll()
 	q.waits.discardIDs()
 	q.agenda.setTimer(q) // nothing of it is waited for
-	var consumers []*Consumer
-	for _, l := range q.levels {
-		consumers = append(consumers, l.consumers...)
-	}
+	consumers := slices.Collect(q.consumers.each)
 	for _, c := range consumers {
 		q.agenda.consumers[c.Session.Protocol]--
 	}
@@ -352,8 +347,7 @@ func (q *Queue) Delete() []*Consumer {
 		c.queue = nil
 		c.Session.forget(c)
 	}
-	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
-	q.selecting, q.line = nil, nil
+	q.consumers, q.exclusive, q.line = consumerSet{}, nil, nil
 	if q.stream != nil {
 		q.stream.dropConsumers()
 	}
@@ -385,7 +379,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		return
 	}
 	lane, failed, returns := q.lanes.of(e.level), u.fails(o), uint32(0)
-	counts := q.countsReturns(u) && o != Interrupted
+	counts := q.rules.countsReturns(u) && o != Interrupted
 	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
 	}
@@ -401,7 +395,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		what = q.waits.afterReturn(u, returns, failed)
 		q.log(e, what, by)
 	}
-	if q.forgetDue(e.lsn); what.Wait != 0 {
+	if q.annotated.forgetDue(e.lsn); what.Wait != 0 {
 		q.waits.start(e, what.Wait)
 		return
 	}
@@ -411,15 +405,15 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 }
 
 // countsReturns reports whether a return of the delivery is counted.
-func (q *Queue) countsReturns(u *unsettled) bool {
-	return q.rules.CountsReturns || u.consumer.UsesCredit()
+func (r *Rules) countsReturns(u *unsettled) bool {
+	return r.CountsReturns || u.consumer.UsesCredit()
 }
 
 // wake says that a consumer may be able to take a message again.
 func (q *Queue) wake() {
 	stalled := q.stalled
 	q.stalled = false
-	if q.consumers > 0 && (q.lanes.first() != nil || q.demand != nil || q.isDraining()) {
+	if q.consumers.len() > 0 && (q.lanes.first() != nil || q.demand != nil || q.isDraining()) {
 		if stalled {
 			q.agenda.woken++
 		}

@@ -96,40 +96,42 @@ func (q *Queue) removeAll() {
 		q.stats.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
-	if !q.hasUnloggedLoss() {
+	if !q.schedules() || q.Exclusive || !q.journal.hasLoss() {
 		q.journal = journal{}
 	}
-	q.postponed, q.letters, q.declines, q.annotated = nil, nil, nil, nil
+	q.postponed, q.letters, q.declines, q.annotated = nil, nil, nil, annotated{}
 }
 
 // removed notifies the parts of the queue that an entry is leaving.
 func (q *Queue) removed(e entry) {
 	q.stats.changing()
-	q.forgetDeclines(e.lsn)
+	if q.declines != nil {
+		q.declines.forget(e.lsn)
+	}
 	if q.ackedLate != nil {
 		q.forgetLateAck(e.lsn)
 	}
-	q.forgetAnnotations(e.lsn)
-	if dying := q.dying(); dying != nil {
-		dying.Remove(uint64(e.lsn))
+	if q.annotated.inUse() {
+		q.annotated.forget(q.agenda, e.lsn)
 	}
+	q.letters.forget(e.lsn)
 	if q.keys != nil {
-		q.leaveKeys(e)
+		q.keys.leave(e)
 	}
 }
 
 // removedRange notifies the parts of the queue that some or all of the entries within [from, to] have left.
 func (q *Queue) removedRange(from, to segment.LSN) {
 	q.stats.changing()
-	q.forgetDying(from, to)
+	q.letters.forgetRange(from, to)
 	if q.declines != nil {
-		q.forgetRemovedDeclines(from, to)
+		q.declines.forgetRange(from, to)
 	}
 	if q.ackedLate != nil {
 		eachRemoved(q, q.ackedLate, from, to, q.forgetLateAck)
 	}
-	if q.annotated != nil {
-		eachRemoved(q, q.annotated.of, from, to, q.forgetAnnotations)
+	if q.annotated.inUse() {
+		q.annotated.forgetRange(q, from, to)
 	}
 	if q.keys != nil && (q.keys.started() || q.deleted) {
 		q.rescan()
@@ -137,7 +139,7 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 	if q.waits.inUse() {
 		q.agenda.schedule(q) // the next due message may have its turn
 	}
-	q.demandMayChange()
+	q.demand.mayChange()
 }
 
 // eachRemoved calls forget for the keys of a map that are within [from, to] and no longer in the queue.

@@ -114,9 +114,9 @@ func messageOf(r *segment.Restored) Message {
 	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration, Due: r.Due}
 }
 
-// hasUnloggedLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
-func (q *Queue) hasUnloggedLoss() bool {
-	return q.schedules() && !q.Exclusive && slices.ContainsFunc(q.journal.groups, func(g group) bool { return g.what.loses() })
+// hasLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
+func (j *journal) hasLoss() bool {
+	return slices.ContainsFunc(j.groups, func(g group) bool { return g.what.loses() })
 }
 
 // Has reports whether a message is in the queue, ready or not.

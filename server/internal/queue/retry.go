@@ -48,7 +48,7 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 		}
 	}
 	var asked int64 // the delay that the consumer wants (A1-OUT-17)
-	if due := ws.q.dueAgain(u.entry.lsn); due != 0 {
+	if due := ws.q.annotated.dueAgain(u.entry.lsn); due != 0 {
 		asked = due - ws.q.agenda.now()
 	}
 	if asked <= 0 && (returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned) {
@@ -70,7 +70,7 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 
 func (ws *Waits) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
 	kind := segment.WaitRetry
-	if ws.q.rules.Groups && ws.q.keyOf(l.entry(e)) > NoKey {
+	if ws.q.rules.Groups && ws.q.keys.of(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup
 	}
 	return e.Wait.Next(kind, ws.q.agenda.now()+delay+1, attempts) // the time was cut to milliseconds: never early

@@ -33,7 +33,7 @@ func (q *Queue) SetSeeking(phase SeekPhase) {
 	if q.seeking = phase; q.deleted {
 		return
 	}
-	q.restoreAside() // declined messages are in flight, and would stay
+	q.declines.restoreAside() // declined messages are in flight, and would stay
 	q.agenda.schedule(q)
 	q.wake()
 }

@@ -48,14 +48,14 @@ func (s *selection) in(level byte) *place {
 	return p
 }
 
-// offer notes a message that has become ready.
-func (s *selection) offer(e entry) {
-	p := s.in(e.level)
-	if e.lsn >= p.next {
-		return
-	}
-	if p.again.push(e.lsn, 0); len(p.again) > mostAgain {
-		*p = place{next: p.oldest(), testing: p.testing}
+// offer has all selectors test a message that has become ready.
+func (n *line) offer(e entry) {
+	for _, c := range n.selecting {
+		if p := c.selection.in(e.level); e.lsn < p.next {
+			if p.again.push(e.lsn, 0); len(p.again) > mostAgain {
+				*p = place{next: p.oldest(), testing: p.testing}
+			}
+		}
 	}
 }
 
@@ -88,17 +88,27 @@ func (p *place) leftOutOlder() bool {
 	return p.cut && len(p.again) > 0 && (len(p.matches) == 0 || p.again[0].lsn < p.matches[0].lsn)
 }
 
-// rewind has all messages tested again.
-func (s *selection) rewind() {
-	for _, p := range s.places {
-		*p = place{}
+// rewind has the matching consumers test all messages again. n may be nil.
+func (n *line) rewind(matches func(*Consumer) bool) {
+	if n == nil {
+		return
+	}
+	for _, c := range n.selecting {
+		if matches(c) {
+			for _, p := range c.selection.places {
+				*p = place{}
+			}
+		}
 	}
 }
 
 // CancelSelecting cancels the consumers that have selectors, and returns them. Call it when a queue gets groups, which exclude selectors.
 // An auto-delete queue stays, because its consumers did not choose to leave.
 func (q *Queue) CancelSelecting() []*Consumer {
-	cancelled, orphaned := slices.Clone(q.selecting), q.agenda.orphaned
+	if q.line == nil {
+		return nil
+	}
+	cancelled, orphaned := slices.Clone(q.line.selecting), q.agenda.orphaned
 	cancelled = slices.DeleteFunc(cancelled, func(c *Consumer) bool { return c.Selector == nil })
 	for _, c := range cancelled {
 		c.Cancel()
@@ -108,14 +118,14 @@ func (q *Queue) CancelSelecting() []*Consumer {
 }
 
 // nextMatch is nextFor for a consumer with a selection. It asks for a choice if an untested message may come first.
-func (q *Queue) nextMatch(c *Consumer) (*lane, index.Entry) {
+func (n *line) nextMatch(c *Consumer) (*lane, index.Entry) {
 	s, untested := c.selection, false
 	if s.choosing {
 		return nil, index.Entry{}
 	}
-	for l := range q.lanes.each {
+	for l := range n.q.lanes.each {
 		p := s.in(l.Level())
-		e, found := q.firstMatch(c, l, p)
+		e, found := n.firstMatch(c, l, p)
 		s.fresh = s.fresh && !p.leftOutOlder()
 		if untested = untested || len(p.again) > 0; !found {
 			untested = untested || p.next <= l.Last() && l.Ready() > 0
@@ -124,24 +134,24 @@ func (q *Queue) nextMatch(c *Consumer) (*lane, index.Entry) {
 		if untested && !s.fresh {
 			break
 		}
-		if err := q.mayHandOut(l, e.LSN); err == nil {
+		if err := n.q.mayHandOut(l, e.LSN); err == nil {
 			return l, e
 		} else if err != ErrNotSynced { // a message that is not synced has not arrived, so lower lanes go on
 			break
 		}
 	}
-	if untested && q.Err() == nil {
+	if untested && n.q.Err() == nil {
 		s.choosing = true
-		q.line.choices++
-		q.agenda.choosing = append(q.agenda.choosing, c)
+		n.choices++
+		n.q.agenda.choosing = append(n.q.agenda.choosing, c)
 	}
 	return nil, index.Entry{}
 }
 
 // firstMatch drops the outdated matches at the front of a place, and returns the next one.
-func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found bool) {
+func (n *line) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found bool) {
 	for ; len(p.matches) > 0; p.matches.pop() {
-		if e, found = q.stillMatches(c, l, p.matches[0]); l.Err() != nil || found && (!wasScheduled(&e) || p.due.full()) {
+		if e, found = n.stillMatches(c, l, p.matches[0]); l.Err() != nil || found && (!wasScheduled(&e) || p.due.full()) {
 			break
 		}
 		if found {
@@ -153,7 +163,7 @@ func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found
 		}
 	}
 	for ; len(p.due) > 0 && (found && p.due.precedes(&e) || !found && (p.sawAll || p.next > l.Last())); p.due.pop() {
-		if due, ok := q.stillMatches(c, l, keyedLSN{p.due[0].lsn, p.due[0].key}); ok || l.Err() != nil {
+		if due, ok := n.stillMatches(c, l, keyedLSN{p.due[0].lsn, p.due[0].key}); ok || l.Err() != nil {
 			return due, ok
 		}
 	}
@@ -162,9 +172,9 @@ func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found
 
 // stillMatches reports whether a consumer can be given a message that has matched. One that has failed since is tested again, because a
 // selector can ask for the count.
-func (q *Queue) stillMatches(c *Consumer, l *lane, match keyedLSN) (index.Entry, bool) {
+func (n *line) stillMatches(c *Consumer, l *lane, match keyedLSN) (index.Entry, bool) {
 	e, state := l.Lookup(match.lsn)
-	return e, state == index.StateReady && match.key == q.testKey(c, &e) && !q.declinedBy(c, e.LSN)
+	return e, state == index.StateReady && match.key == n.testKey(c, &e) && !n.q.declines.excludes(c, e.LSN)
 }
 
 // take removes the match that firstMatch has returned.
@@ -177,14 +187,14 @@ func (p *place) take(lsn segment.LSN) {
 }
 
 // fillChoice gives a choice the next messages that its consumer's selector must test.
-func (q *Queue) fillChoice(choice *Choice) {
+func (n *line) fillChoice(choice *Choice) {
 	add := func(l *lane, e *index.Entry) {
 		p := choice.Consumer.selection.in(l.Level())
 		p.testing = cmp.Or(p.testing, e.LSN)
 		choice.Messages = append(choice.Messages, Message{LSN: e.LSN, Size: e.Size})
-		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(q.testKey(choice.Consumer, e))<<8)
+		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(n.testKey(choice.Consumer, e))<<8)
 	}
-	for l := range q.lanes.each {
+	for l := range n.q.lanes.each {
 		p := choice.Consumer.selection.in(l.Level())
 		for len(p.again) > 0 && len(choice.Messages) < chosenAtOnce {
 			if e, state := l.Lookup(p.again.pop().lsn); state == index.StateReady {
@@ -213,9 +223,9 @@ func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 9) }
 func (c *Choice) MayBounce(i int) bool { return c.offsets[i]>>8&1 != 0 }
 
 // testKey returns the inputs of a message's test that can change: the failed deliveries, and mayBounce in the lowest bit.
-func (q *Queue) testKey(c *Consumer, e *index.Entry) Key {
+func (n *line) testKey(c *Consumer, e *index.Entry) Key {
 	key := Key(failures(e.Returns)) << 1
-	if q.mayBounce(c, e.LSN) {
+	if n.q.declines.mayBounce(c, e.LSN) {
 		key++
 	}
 	return key
@@ -240,7 +250,7 @@ func (c *Choice) Keep(n int) {
 // Retest has a queue test all its messages again later, because one of this choice could not be read. Streams do not support it.
 func (c *Choice) Retest() {
 	if q := c.Consumer.queue; q != nil {
-		q.rescanLater()
+		q.postponed.rescanLater(q)
 	}
 }
 

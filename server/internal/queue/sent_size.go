@@ -50,11 +50,9 @@ func (c *Consumer) awaitsSize() bool { return c.sizes != nil && c.sizes.awaited 
 // oldestUnmeasured returns the oldest message for whose size a consumer waits, or lastLSN.
 func (q *Queue) oldestUnmeasured() segment.LSN {
 	oldest := lastLSN
-	for _, l := range q.levels {
-		for _, c := range l.consumers {
-			if c.awaitsSize() {
-				oldest = min(oldest, c.sizes.awaited)
-			}
+	for c := range q.consumers.each {
+		if c.awaitsSize() {
+			oldest = min(oldest, c.sizes.awaited)
 		}
 	}
 	q.measures = oldest != lastLSN

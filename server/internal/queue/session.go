@@ -275,7 +275,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	if o != Acked && logged == &unlogged {
 		o = u.afterCancel(o)
 	}
-	if o = s.judge(u, q.resolve(o)); u.late {
+	if o = s.judge(u, q.rules.resolve(o)); u.late {
 		u.settleLate(o)
 	}
 	switch {
@@ -303,9 +303,9 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 		q.putBack(u.entry, true)
 	case o == Released:
 		q.putBack(u.entry, false)
-		q.offerToBrowsers(u.entry)
+		q.observers.offerReturned(u.entry)
 	case o == Unread:
-		q.postpone(u.entry)
+		q.postponed.add(q, u.entry)
 	case (o == Rejected || o == Undeliverable) && q.rules.DeadLetters:
 		q.giveUp(u.entry, CauseRejected, by, logged.Reason)
 	case logged.Reason != 0 && logged.Reason.Removes():

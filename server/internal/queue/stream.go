@@ -397,7 +397,7 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 		}
 		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0]}
 		if c.selection != nil {
-			c.queue.fillChoice(choice)
+			c.queue.line.fillChoice(choice)
 		} else if c.queue.stream != nil {
 			c.queue.stream.fillChoice(choice)
 		}
@@ -541,11 +541,9 @@ func (s *Stream) dropPlaces(known, changed map[string]uint64) {
 	for tag := range s.fresh { // about to subscribe
 		delete(all, tag)
 	}
-	for _, l := range s.q.levels {
-		for _, c := range l.consumers {
-			if c.Reading.Remembered {
-				delete(all, c.Tag)
-			}
+	for c := range s.q.consumers.each {
+		if c.Reading.Remembered {
+			delete(all, c.Tag)
 		}
 	}
 	tags := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Or(cmp.Compare(all[a], all[b]), cmp.Compare(a, b)) })

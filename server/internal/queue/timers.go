@@ -77,7 +77,7 @@ func (a *Agenda) Tick(now int64) {
 			a.setTimer(q)
 			continue
 		}
-		q.endPostponed(now)
+		q.postponed.endDue(q, now)
 		if q.waits.inUse() {
 			q.waits.endDue(now)
 			a.schedule(q)
@@ -86,7 +86,7 @@ func (a *Agenda) Tick(now int64) {
 			}
 		}
 		q.expire(now)
-		q.demandMayChange()
+		q.demand.mayChange()
 		if q.mayExpire() && q.used+q.rules.Expires <= now && !q.deleted {
 			a.expired = append(a.expired, q)
 			q.used = now // should it not be deleted, it is asked again after another turn

@@ -48,7 +48,7 @@ func (s *Session) eachReserved(do func(r *reservation, u *unsettled)) {
 // Reserve notes a settlement for Commit, with the meaning of Settle's arguments and its errors.
 func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 	reserve := func(u *unsettled) {
-		o := u.queue.resolve(o)
+		o := u.queue.rules.resolve(o)
 		if o == Acked || o == Rejected {
 			u.reclaim()
 		}
@@ -105,7 +105,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		return removalOf(o.removal())
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
-		if !ok || !q.countsReturns(u) || u.consumer != nil && u.consumer.Transfers {
+		if !ok || !q.rules.countsReturns(u) || u.consumer != nil && u.consumer.Transfers {
 			return Settlement{}
 		}
 		returns := countReturn(u.fails(o))(current.Returns)

@@ -25,12 +25,12 @@ type View struct {
 // View looks at the queue. The state lock is held.
 func (q *Queue) View(now int64) View {
 	v := View{
-		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers,
+		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers.len(),
 		Waiting: q.Waiting(), Used: q.used, Activity: q.stats.Activity(now), Paused: q.Paused(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
-		v.ActiveConsumer = q.active
+		v.ActiveConsumer = q.consumers.singleActive()
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
 	v.Deduplicated = q.stats.Deduplicated()

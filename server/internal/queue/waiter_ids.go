@@ -133,11 +133,7 @@ func (ws *Waits) extendIDs(most int) bool {
 		x.full, x.expires = true, min(x.expires, ws.q.agenda.now()+idIndexFullMillis)
 		return false
 	}
-	for range most {
-		l, e, state := ws.q.lanes.seek(x.covered+1, index.StatesWaiting)
-		if l == nil {
-			break
-		}
+	for e, state := range ws.q.lanes.scan(x.covered+1, index.StatesWaiting, most) {
 		x.records.add(keyedRecord{Key(state), e.LSN})
 		x.covered = e.LSN
 	}

@@ -29,12 +29,10 @@ type Waiter struct {
 
 // List appends up to most messages after a record that wait for one of the given reasons, in log order.
 func (ws *Waits) List(dst []Waiter, in WaitStates, after segment.LSN, most int) ([]Waiter, error) {
-	for ; most > 0 && !ws.q.deleted; most-- {
-		l, e, _ := ws.q.lanes.seek(after+1, in&index.StatesWaiting)
-		if l == nil {
-			break
+	if !ws.q.deleted {
+		for e := range ws.q.lanes.scan(after+1, in&index.StatesWaiting, most) {
+			dst = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait})
 		}
-		dst, after = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait}), e.LSN
 	}
 	return dst, ws.q.Err()
 }

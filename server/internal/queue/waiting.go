@@ -110,8 +110,8 @@ func (ws *Waits) start(e entry, w segment.Wait) {
 	ws.used = true
 	ws.q.stats.changing()
 	ws.q.agenda.schedule(ws.q) // sets the timer
-	if w.Kind() == segment.WaitParked {
-		ws.q.leaveKeys(e)
+	if w.Kind() == segment.WaitParked && ws.q.keys != nil {
+		ws.q.keys.leave(e)
 	}
 }
 
@@ -154,7 +154,7 @@ func (ws *Waits) endDue(now int64) {
 // PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
 // must follow before the state lock is released.
 func (q *Queue) PreparePurge() {
-	q.restoreAside()
+	q.declines.restoreAside()
 	q.waits.discardIDs()
 	if q.waits.inUse() {
 		for l := range q.lanes.each {
