@@ -24,8 +24,8 @@ type Agenda struct {
 	declineMarks int   // of all queues
 	keyBytes     int64
 	keyless      []keyless // see keys.go
-	ownerBytes   int64     // see group_owners.go
-	idBytes      int64     // see waiter_ids.go
+	ownerBytes   int64     // see keys_groups_owners.go
+	idBytes      int64     // see waits_ids.go
 	outOfMemory  []*Queue  // their scans for groups wait for KeyLimit
 
 	changes []*Change
@@ -37,7 +37,7 @@ type Agenda struct {
 	journal  []*Queue
 	orphaned []*Queue
 	expired  []*Queue
-	dying    []*Queue // have dead messages to be carried on: see letters.go
+	dying    []*Queue // have dead messages to be carried on: see dead_letters.go
 	refusing []*Queue // have some that nobody took
 	many     bool     // one of them has more than manyLetters
 	untimed  []*Queue // see retime.go
@@ -48,7 +48,7 @@ type Agenda struct {
 
 	choosing  []*Consumer // want some messages only, which must be found in the log
 	measuring []*Consumer // see sent_size.go
-	shedding  []*Queue    // streams: see shed.go
+	shedding  []*Queue    // streams: see stream_retention.go
 
 	promised map[*Queue]promise // see Queue.Promise
 

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
@@ -39,7 +38,7 @@ type Consumer struct {
 	Browses bool
 	// Acquires: the browser may take the messages that it is shown. See [Queue.Acquire].
 	Acquires bool
-	// OwnsGroups: the consumer may hold several messages of a group at a time. See kept_groups.go.
+	// OwnsGroups: the consumer may hold several messages of a group at a time. See keys_groups_kept.go.
 	OwnsGroups bool
 	// Link is the front end's own.
 	Link any
@@ -124,57 +123,6 @@ func (c *Consumer) FillWithNext(dst []segment.LSN) []segment.LSN {
 	return dst
 }
 
-// consumerSet is the part of a queue that has its consumers and decides whose turn it is. Observers are not in it.
-type consumerSet struct {
-	levels []level // highest priority first
-	count  int
-	active *Consumer // gets all messages under Rules.SingleActive; nil without consumers
-}
-
-func (cs *consumerSet) len() int                { return cs.count }
-func (cs *consumerSet) singleActive() *Consumer { return cs.active }
-
-// first returns the oldest consumer of the highest priority. The set must not be empty.
-func (cs *consumerSet) first() *Consumer { return cs.levels[0].consumers[0] }
-
-// each yields the consumers, highest priority first.
-func (cs *consumerSet) each(yield func(*Consumer) bool) {
-	for i := range cs.levels {
-		for _, c := range cs.levels[i].consumers {
-			if !yield(c) {
-				return
-			}
-		}
-	}
-}
-
-func (cs *consumerSet) add(c *Consumer) {
-	i, found := slices.BinarySearchFunc(cs.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
-	if !found {
-		cs.levels = slices.Insert(cs.levels, i, level{priority: c.Priority})
-	}
-	cs.levels[i].consumers = append(cs.levels[i].consumers, c)
-	cs.count++
-	cs.active = cmp.Or(cs.active, c) // only activeNow lets a later consumer take over (SAC-02)
-}
-
-// replaceActive chooses another active consumer if the removed one was active (SAC-01).
-func (cs *consumerSet) replaceActive(removed *Consumer) {
-	if cs.count == 0 {
-		cs.active = nil
-	} else if cs.active == removed {
-		cs.active = cs.first()
-		cs.active.reportActivity()
-	}
-}
-
-// level is the consumers of one priority, who take turns.
-type level struct {
-	priority  int
-	consumers []*Consumer
-	turn      int // the one to be asked next
-}
-
 // Consume starts a subscription. The first delivery is made when the agenda is dispatched.
 func (q *Queue) Consume(c *Consumer) error {
 	switch {
@@ -226,21 +174,6 @@ func (q *Queue) Consume(c *Consumer) error {
 	return nil
 }
 
-// remove takes a consumer out of its level.
-func (cs *consumerSet) remove(c *Consumer) {
-	i := slices.IndexFunc(cs.levels, func(l level) bool { return l.priority == c.Priority })
-	l := &cs.levels[i]
-	at := slices.Index(l.consumers, c)
-	l.consumers = slices.Delete(l.consumers, at, at+1)
-	if l.turn > at {
-		l.turn--
-	}
-	if len(l.consumers) == 0 {
-		cs.levels = slices.Delete(cs.levels, i, i+1)
-	}
-	cs.count--
-}
-
 // Cancel ends the subscription. What it holds stays with its channel until settled (CONS-06).
 func (c *Consumer) Cancel() {
 	q := c.queue
@@ -288,54 +221,6 @@ func (c *Consumer) Cancel() {
 	q.Rest()
 }
 
-// pick returns the next consumer in turn that can take a message, of the highest priority that has one,
-// nil if there is none (CONS-08).
-func (cs *consumerSet) pick(r *Rules) *Consumer {
-	if r.SingleActive {
-		return cs.pickActive()
-	}
-	for i := range cs.levels {
-		l := &cs.levels[i]
-		for range l.consumers {
-			if l.turn >= len(l.consumers) {
-				l.turn = 0
-			}
-			c := l.consumers[l.turn]
-			l.turn++
-			if c.takesAny() {
-				return c
-			}
-		}
-	}
-	return nil
-}
-
-// pickActive returns the single active consumer if it can take the next message.
-func (cs *consumerSet) pickActive() *Consumer {
-	if c := cs.activeNow(); c != nil && c.takesAny() {
-		return c
-	}
-	return nil
-}
-
-// activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
-// has settled what it holds (SAC-02). A federation link gives way in any queue.
-func (cs *consumerSet) activeNow() *Consumer {
-	if cs.active.Late() && cs.active.late == cs.active.unsettled {
-		cs.replaceLateActive()
-	}
-	if best := cs.first(); (best.queue.Quorum || cs.active.Federates) && best.Priority > cs.active.Priority && !best.Late() {
-		if cs.active.unsettled > 0 {
-			return nil
-		}
-		former := cs.active
-		cs.active = best
-		former.reportActivity()
-		best.reportActivity()
-	}
-	return cs.active
-}
-
 // takesAny reports whether the consumer can take a message that no selector has tested.
 func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
@@ -360,3 +245,12 @@ func (c *Consumer) shares() bool { return c.queue == nil || !c.queue.replicated 
 
 // Timeout returns how long the consumer may leave a delivery unacked, in ms; 0 means no limit. The state lock is held.
 func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.AckTimeout, c.queue.rules.AckTimeout)) }
+
+// wake says that the consumer may be able to take a message again.
+func (c *Consumer) wake() {
+	if c.Reading != nil {
+		c.wakeReader()
+		return
+	}
+	c.queue.wake()
+}

@@ -159,116 +159,70 @@ func (q *Queue) expire(now int64) {
 	}
 }
 
-// Remembered returns the messages of a queue that is for history, the oldest first.
-func (q *Queue) Remembered() []segment.LSN {
-	var lsns []segment.LSN
-	var taken []index.Position
-	l := &q.lanes.base // without priorities
-	for e, ok := l.Next(); ok; e, ok = l.Next() {
-		lsns, taken = append(lsns, e.LSN), append(taken, e.Position)
-	}
-	for _, p := range taken {
-		l.Requeue(p)
-	}
-	return lsns
+// Evacuation is one pass over a queue that dead-letters its messages before it is deleted.
+//
+// A ready message moves like any dead letter. One that a consumer or a transaction holds is only copied, and leaves with the
+// queue. So if a crash or an error prevents the deletion, the holder's outcome still applies, and at worst the message exists twice.
+type Evacuation struct {
+	Queue *Queue
+
+	next, last segment.LSN // the rest of the current round
+	rounds     int
 }
 
-// shorten gives up ready messages until the queue is within its limits: those that would be delivered next
-// (LEN-02), or the oldest of those that would be delivered last. It reports whether that is done: a turn may be over
-// before.
-func (q *Queue) shorten() bool {
-	for messages, bytes := q.spared(); q.exceedsLimitsBy(messages, bytes); {
-		if !q.mayGoOn() {
-			return false
-		}
-		l, e, ok := q.takeExcess()
-		if !ok {
+// evacuationRounds bounds how often an evacuation goes on to the messages that have arrived meanwhile. Later ones are lost with the queue,
+// as if they had been published after the deletion.
+const evacuationRounds = 8
+
+// NeedsEvacuation reports whether the queue has messages that must be dead-lettered before it is deleted.
+func (q *Queue) NeedsEvacuation() bool {
+	return !q.deleted && q.rules.DeadLetters && q.rules.LettersOnDelete && q.lanes.ready()+q.lanes.inFlight() > 0
+}
+
+// Take appends the next messages to dst, in the order of their arrival, and reports whether the pass is over. It is over only if Take
+// has appended nothing. An error means that the index cannot be read.
+func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
+	q, before := v.Queue, len(dst)
+	if !q.NeedsEvacuation() {
+		return dst, true, nil
+	}
+	if q.letters.pending() { // they would be taken for messages that consumers hold
+		return dst, false, nil
+	}
+	for len(dst) < before+lettersInTurn {
+		l, e, state := q.lanes.seek(v.next, index.StatesAll)
+		if l == nil {
 			break
 		}
-		q.die(l.entry(&e), CauseMaxLength, nil)
+		if e.LSN > v.last {
+			if v.rounds == evacuationRounds {
+				break
+			}
+			v.rounds, v.last = v.rounds+1, q.lanes.lastPushed()
+		}
+		v.next = e.LSN + 1
+		d := Death{Queue: q, LSN: e.LSN, Cause: CauseDeleted, Annotations: q.annotated.get(e.LSN), entry: l.entry(&e)}
+		if d.Copied = state == index.StateTaken; !d.Copied {
+			l.take(e.Position, state)
+		}
+		dst = append(dst, d)
 	}
-	return true
+	if len(dst) > before {
+		return dst, false, nil
+	}
+	return dst, true, q.Err()
 }
 
-func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
-
-// Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
-// beyond (LEN-03). The messages that it has been promised count too.
-func (q *Queue) Admits(messages int, bytes int64) bool {
-	r := q.rules
-	if !r.Rejects {
-		return true
+// stay leaves a message of an evacuation in its queue, and reports false for any other death.
+func (d *Death) stay() bool {
+	if d.Cause == CauseDeleted && !d.Copied {
+		switch _, e, state := d.Queue.lanes.lookup(d.LSN); {
+		case state != index.StateTaken:
+		case e.Wait.Kind() != segment.WaitNone:
+			d.Queue.waits.start(d.entry, e.Wait)
+		default:
+			d.Queue.putBack(d.entry, false)
+		}
 	}
-	has, hasBytes := q.Length()
-	promised := q.agenda.promised[q]
-	return r.Allows(has+promised.messages+messages, hasBytes+promised.bytes+bytes)
-}
-
-// SetRules changes what the queue does with its messages. now is in milliseconds.
-func (q *Queue) SetRules(r Rules, now int64) {
-	before := q.rules
-	q.rules = q.agenda.share(r)
-	if q.ruled && r.TTL != before.TTL {
-		q.retime(r.TTL < 0 || before.TTL >= 0 && r.TTL > before.TTL)
-	}
-	if r.KeyHeader != before.KeyHeader || r.Groups != before.Groups {
-		q.rescan()
-	}
-	q.ruled = true
-	if q.stream != nil {
-		q.stream.resetRetention()
-	}
-	q.rejects.Store(r.Rejects)
-	q.deduplication.Store(&q.rules.Deduplication)
-	q.used = max(q.used, now)
-	q.stalled = false
-	q.agenda.watch(r.AckTimeout)
-	q.agenda.schedule(q)
-	q.agenda.setTimer(q)
-}
-
-// Rejects reports whether the queue may refuse a message. It may be asked without any lock.
-func (q *Queue) Rejects() bool { return q.rejects.Load() }
-
-// Rules are what the queue does with its messages.
-func (q *Queue) Rules() Rules { return *q.rules }
-
-// Use says that the queue was declared again or asked for a message (TTL-06).
-func (q *Queue) Use(now int64) {
-	if q.rules.Expires > 0 {
-		q.used = now
-		q.agenda.setTimer(q)
-	}
-}
-
-// nextTime is when the queue wants to be looked at again, 0 for never.
-func (q *Queue) nextTime() int64 {
-	if q.busy {
-		return 1 // at once
-	}
-	if q.stream != nil {
-		return q.stream.nextTime()
-	}
-	at, ok := q.lanes.nextDeadline()
-	if at = q.grace.expiryOf(at); !ok || q.holdsExpiry() || q.letters.waitedFor() {
-		at = 0
-	}
-	if len(q.postponed) > 0 {
-		at = earlier(at, q.postponed.nextTime())
-	}
-	if q.waits.inUse() {
-		at = earlier(at, q.waits.nextTime())
-	}
-	if q.mayExpire() {
-		at = earlier(at, q.used+q.rules.Expires)
-	}
-	return at
-}
-
-// earlier returns the earlier of two times, of which 0 is never.
-func earlier(a, b int64) int64 {
-	if a == 0 || b == 0 {
-		return a + b
-	}
-	return min(a, b)
+	return d.Cause == CauseDeleted
 }

@@ -3,8 +3,6 @@ package queue
 import (
 	"math"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -34,12 +32,6 @@ func (q *Queue) Deduplication() *Deduplication {
 	return &NoRules.Deduplication
 }
 
-// CountDuplicate counts a message that was dropped instead of entering the queue.
-func (st *Stats) CountDuplicate() { st.duplicates++ }
-
-// Deduplicated returns how many duplicates the queue has dropped since the broker started.
-func (st *Stats) Deduplicated() uint64 { return st.duplicates }
-
 // OccupiesKey reports whether a message is in the queue and can still be consumed. One that has expired, or that waits for the
 // dead-letter worker, must not cause another to be dropped.
 func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
@@ -51,62 +43,6 @@ func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
 		return !q.letters.freedKey(lsn)
 	}
 	return state == index.StateParked || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.holdsExpiryOf(&e)
-}
-
-// add hands an entry in flight to the worker, and frees its deduplication key.
-func (l *deadLetters) add(e entry, cause Cause, by *ConsumerRef) {
-	l.waiting.add(deathKind{by, e.level, cause}, e.position)
-	if l.q.rules.Deduplication.WhileQueued() {
-		if l.dying == nil {
-			l.dying = roaring64.New()
-		}
-		l.dying.Add(uint64(e.lsn))
-	}
-	l.q.agenda.many = l.q.agenda.many || l.waiting.count > manyLetters
-	l.notifyWorker()
-}
-
-// addDue has the worker look for delayed messages that are due.
-func (l *deadLetters) addDue() {
-	l.due = true
-	l.notifyWorker()
-}
-
-// addRefused keeps a dead message for the next round.
-func (l *deadLetters) addRefused(d *Death) {
-	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
-	l.refusals++
-	l.retryLater()
-}
-
-// pending reports whether the worker is about to take dead messages. l may be nil.
-func (l *deadLetters) pending() bool { return l != nil && l.waiting.count > 0 && l.listed }
-
-// freedKey reports whether add has freed a message's deduplication key. l may be nil.
-func (l *deadLetters) freedKey(lsn segment.LSN) bool {
-	return l != nil && l.dying != nil && l.dying.Contains(uint64(lsn))
-}
-
-// forget is called for an entry that leaves the queue or is parked. l may be nil.
-func (l *deadLetters) forget(lsn segment.LSN) {
-	if l != nil && l.dying != nil {
-		l.dying.Remove(uint64(lsn))
-	}
-}
-
-// forgetRange forgets the messages within [from, to] that have left the queue. l may be nil.
-func (l *deadLetters) forgetRange(from, to segment.LSN) {
-	if l == nil || l.dying == nil || l.q.deleted {
-		return
-	}
-	var left roaring64.Bitmap
-	it := l.dying.Iterator()
-	for it.AdvanceIfNeeded(uint64(from)); it.HasNext() && it.PeekNext() <= uint64(to); {
-		if lsn := it.Next(); !l.q.Has(segment.LSN(lsn)) {
-			left.Add(lsn)
-		}
-	}
-	l.dying.AndNot(&left)
 }
 
 // KeysFreedBy yields the messages whose keys a call of Settle with these arguments would free. It changes nothing.

@@ -240,3 +240,80 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 	s.hold(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
 	return d
 }
+
+// peekInTurn returns the next message of the lane that front has returned, for a consumer without a selector.
+func (q *Queue) peekInTurn(l *lane) (index.Entry, bool) {
+	if l.due != nil {
+		if e, state := l.firstInTurn(false); state == index.StateReady && q.mayHandOut(l, e.LSN) == nil {
+			return e, true
+		}
+	}
+	return l.Peek()
+}
+
+// Take delivers the next ready message to a basic.get on ch, with what then remains ready (CONS-11). It
+// returns false when the queue is empty.
+func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
+	if q.Quorum && q.rules.SingleActive {
+		return false, ErrSingleActive
+	}
+	if err := q.beginGet(now); err != nil {
+		return false, err
+	}
+	l, e, err := q.nextForGet(now)
+	if l == nil {
+		if err == ErrBusy {
+			q.agenda.schedule(q)
+		} else {
+			q.stats.countEmptyGet(s)
+		}
+		return false, err
+	}
+	d := q.hand(s, nil, l, &e, noAck, now)
+	d.Remaining = uint32(q.Ready())
+	s.outlet.Deliver(d)
+	return true, nil
+}
+
+// beginGet starts the turn of a get.
+func (q *Queue) beginGet(now int64) error {
+	if q.seeking == Frozen {
+		return ErrFrozen
+	}
+	q.Use(now)
+	q.demand.mayChange()
+	q.agenda.turn = turn
+	if q.waits.inUse() {
+		q.waits.endDue(now)
+		q.agenda.schedule(q)
+	}
+	return nil
+}
+
+// dropBeforeGet drops the messages that were replaced or exceed a limit, so that a get does not take them.
+func (q *Queue) dropBeforeGet() error {
+	if q.keys.hasLastValues() {
+		if err := q.keys.dropReplaced(); err != nil {
+			return err
+		}
+	}
+	if q.over && q.rules.limited() && !q.shorten() {
+		return ErrBusy
+	}
+	return nil
+}
+
+// nextForGet is next for a basic.get.
+func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
+	if err := q.dropBeforeGet(); err != nil {
+		return nil, e, err
+	}
+	if q.rules.Groups {
+		head, err := q.keys.grouped().takeHead(now, q.keys.grouped().isFreeForGet)
+		return head.lane, head.entry, err
+	}
+	if l, err = q.front(); l == nil {
+		return nil, e, err
+	}
+	return q.next(l, now)
+}

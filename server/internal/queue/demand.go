@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/segment"
 )
 
 // A consumer is willing while it is active and has room. A message that its group does not hold back goes to a willing consumer that wants
@@ -170,12 +169,4 @@ func (d *demand) crowded() bool {
 	}
 	blocked, _ := d.q.waits.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
 	return ready >= mostHeldBack && blocked == 0 || !d.q.keys.grouped().mayScan()
-}
-
-// mayBounce reports whether a message could go back and forth for ever if it were given to c. A consumer that has declined it is still idle,
-// so a federated queue fetches it back. A link therefore gets it only if it has crossed no link yet, or never if the queue has groups.
-// d may be nil.
-func (d *declines) mayBounce(c *Consumer, lsn segment.LSN) bool {
-	return c.Federates && d != nil && d.q.demand != nil &&
-		slices.ContainsFunc(d.blocks[lsn/blockSize], func(m declineMark) bool { return m.records&bitOf(lsn) != 0 })
 }

@@ -1,7 +1,5 @@
 package queue
 
-import "slices"
-
 // Gate holds back a consumer's deliveries while the broker checks that its user may still receive them. Most consumers have none.
 type Gate interface {
 	// Open reports whether deliveries may be made at now, in ms. It is called with the state lock held and must not block. After it has
@@ -11,15 +9,6 @@ type Gate interface {
 
 // admitted reports whether the consumer's gate is open.
 func (c *Consumer) admitted(now int64) bool { return c.Gate == nil || c.Gate.Open(now) }
-
-// setTurn makes a consumer the next of its priority.
-func (cs *consumerSet) setTurn(c *Consumer) {
-	for i := range cs.levels {
-		if at := slices.Index(cs.levels[i].consumers, c); at >= 0 {
-			cs.levels[i].turn = at
-		}
-	}
-}
 
 // TakeBack requeues the unsettled deliveries of a cancelled consumer without counting a failure. The channel may still settle them, with no
 // effect. It examines up to most deliveries after the given tag, and returns the last one's tag and whether there are more.

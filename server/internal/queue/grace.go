@@ -83,21 +83,3 @@ func (q *Queue) spared() (messages int, bytes int64) {
 	}
 	return messages, bytes
 }
-
-// excess returns by how much the queue exceeds its length limits.
-func (q *Queue) excess() (messages int, bytes int64) {
-	has, hasBytes := q.Length()
-	if limit := q.rules.MaxLength; limit >= 0 {
-		messages = int(max(int64(has)-limit, 0))
-	}
-	if limit := q.rules.MaxBytes; limit >= 0 {
-		bytes = max(hasBytes-limit, 0)
-	}
-	return messages, bytes
-}
-
-// exceedsLimitsBy reports whether the queue's excess is larger than the given one.
-func (q *Queue) exceedsLimitsBy(messages int, bytes int64) bool {
-	overMessages, overBytes := q.excess()
-	return overMessages > messages || overBytes > bytes
-}

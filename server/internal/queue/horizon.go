@@ -117,14 +117,6 @@ func (h *Horizon) openIfEmpty() {
 	}
 }
 
-// reached is the highest LSN handed out.
-func (ls *lanes) reached() (reached segment.LSN) {
-	for l := range ls.each {
-		reached = max(reached, l.reached)
-	}
-	return reached
-}
-
 // coversNext reports whether the next entry of a lane may be handed out; if not, it asks the journal writer for
 // a rise, after which the queue is dispatched again.
 func (h *Horizon) coversNext(l *lane) bool {

@@ -164,3 +164,15 @@ func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Ra
 	j.counts = nil
 	return scratch
 }
+
+// hasLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
+func (j *journal) hasLoss() bool {
+	return slices.ContainsFunc(j.groups, func(g group) bool { return g.what.loses() })
+}
+
+// log notes a settlement for the log. Of a queue that is not durable, the log gets only what an undo needs.
+func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
+	if (q.Durable || what.loses() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
+		q.agenda.note(q)
+	}
+}

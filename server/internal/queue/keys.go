@@ -10,7 +10,7 @@ import (
 )
 
 // Groups and last values both go by the value of one header, of which the index keeps a hash. The queue scans its messages in log order,
-// also those that are not ready yet, and builds what it needs in memory: see groups.go and last_value.go.
+// also those that are not ready yet, and builds what it needs in memory: see keys_groups.go and keys.go.
 // Nothing of that is stored, and rescan discards it at any time.
 //
 // Messages get their keys when they arrive. If the scan meets one without, because a policy has changed or the message was restored, it
@@ -59,14 +59,6 @@ func (q *Queue) PushKeyed(m Message, key Key) {
 }
 
 func (k *keys) of(e entry) Key { return Key(k.q.lanes.of(e.level).Key(e.position, k.rule)) }
-
-// rescan discards what the scans for keys and selectors have found. Call it after changing messages other than by makeReady or removed.
-func (q *Queue) rescan() {
-	q.line.rewind(func(*Consumer) bool { return true })
-	if q.keys = q.keys.reset(q); q.keys != nil {
-		q.agenda.schedule(q)
-	}
-}
 
 // reset restarts the scan under q's current rules, and returns nil if q needs no keys. k may be nil. It resets k and its groups in place,
 // because their methods may be among its callers.
@@ -155,26 +147,6 @@ func (k *keys) scan(from segment.LSN, in index.States) (*lane, index.Entry, inde
 	return l, e, state, key, nil
 }
 
-// makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
-func (q *Queue) makeReady(e entry, seen bool) {
-	lane := q.lanes.of(e.level)
-	if q.waits.retractDue(lane); seen {
-		lane.Requeue(e.position)
-		q.observers.offerReturned(e)
-	} else {
-		lane.PutBack(e.position)
-	}
-	if q.waits.inUse() {
-		q.waits.listIfDue(lane, e.position)
-	}
-	if q.line != nil {
-		q.line.offer(e)
-	}
-	if q.keys != nil {
-		q.keys.ready(e)
-	}
-}
-
 // ready is called for an entry that has become ready or due.
 func (k *keys) ready(e entry) {
 	if k.groups != nil {
@@ -244,4 +216,53 @@ func (r *KeyRequest) Answer(keys []Key) {
 	}
 	q.keys.requested = false
 	q.agenda.schedule(q)
+}
+
+// A queue with a last-value key keeps only the newest ready message of each key. keys.newest has that message for every key, or one that
+// has been delivered since. A scheduled message is as new as its due time.
+
+// dropReplaced drops the messages that newer ones have replaced. Nothing may be delivered after an error, which is that of scan.
+//
+// A message that waits for a sync replaces nothing yet, unless the queue needs the room. Otherwise a key that changes faster than the log
+// is synced would never be delivered.
+func (k *keys) dropReplaced() error {
+	for {
+		l, e, state, key, err := k.scan(k.next, index.StatesAll)
+		if l == nil {
+			return err
+		}
+		if k.q.rules.AfterSync && e.LSN > k.q.agenda.syncing.synced && !k.q.beyondLimits() {
+			k.q.awaitSync(e.LSN)
+			return nil
+		}
+		if k.next = e.LSN + 1; state&(index.StateReady|index.StateDue) != 0 {
+			k.keepNewest(l.entry(&e), key)
+		}
+	}
+}
+
+// keepNewest drops the older of a ready message and the one that was ready with its key before.
+func (k *keys) keepNewest(e entry, key Key) {
+	switch {
+	case key == 0: // the index has lost it
+		k.q.rescan()
+		return
+	case key == NoKey:
+		return
+	case k.newest == nil:
+		k.newest = make(map[Key]segment.LSN)
+	}
+	var older entry
+	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
+		if l, other, state := k.q.lanes.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
+			older = l.entry(&other)
+			if this, _ := k.q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
+				older, e = e, older
+			}
+		}
+	}
+	if k.newest[key] = e.lsn; older.lsn != 0 {
+		k.q.remove(older, segment.RemovedReplaced, nil)
+	}
+	k.peak = max(k.peak, len(k.newest))
 }

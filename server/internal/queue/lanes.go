@@ -234,3 +234,21 @@ func (q *Queue) Levels() iter.Seq[*index.Queue] {
 		}
 	}
 }
+
+// reached is the highest LSN handed out.
+func (ls *lanes) reached() (reached segment.LSN) {
+	for l := range ls.each {
+		reached = max(reached, l.reached)
+	}
+	return reached
+}
+
+// Has reports whether a message is in the queue, ready or not.
+func (q *Queue) Has(lsn segment.LSN) bool {
+	for l := range q.lanes.each {
+		if _, ok := l.Find(lsn); ok {
+			return true
+		}
+	}
+	return false
+}

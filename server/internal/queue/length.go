@@ -56,3 +56,52 @@ func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
 	from.take(e.Position, state)
 	return from, e, true
 }
+
+// shorten gives up ready messages until the queue is within its limits: those that would be delivered next
+// (LEN-02), or the oldest of those that would be delivered last. It reports whether that is done: a turn may be over
+// before.
+func (q *Queue) shorten() bool {
+	for messages, bytes := q.spared(); q.exceedsLimitsBy(messages, bytes); {
+		if !q.mayGoOn() {
+			return false
+		}
+		l, e, ok := q.takeExcess()
+		if !ok {
+			break
+		}
+		q.die(l.entry(&e), CauseMaxLength, nil)
+	}
+	return true
+}
+
+func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
+
+// Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
+// beyond (LEN-03). The messages that it has been promised count too.
+func (q *Queue) Admits(messages int, bytes int64) bool {
+	r := q.rules
+	if !r.Rejects {
+		return true
+	}
+	has, hasBytes := q.Length()
+	promised := q.agenda.promised[q]
+	return r.Allows(has+promised.messages+messages, hasBytes+promised.bytes+bytes)
+}
+
+// excess returns by how much the queue exceeds its length limits.
+func (q *Queue) excess() (messages int, bytes int64) {
+	has, hasBytes := q.Length()
+	if limit := q.rules.MaxLength; limit >= 0 {
+		messages = int(max(int64(has)-limit, 0))
+	}
+	if limit := q.rules.MaxBytes; limit >= 0 {
+		bytes = max(hasBytes-limit, 0)
+	}
+	return messages, bytes
+}
+
+// exceedsLimitsBy reports whether the queue's excess is larger than the given one.
+func (q *Queue) exceedsLimitsBy(messages int, bytes int64) bool {
+	overMessages, overBytes := q.excess()
+	return overMessages > messages || overBytes > bytes
+}

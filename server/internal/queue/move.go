@@ -60,13 +60,6 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 	return c, true
 }
 
-// hold makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
-func (gs *groups) hold(e entry) {
-	if key := gs.keys.of(e); key > NoKey && gs.byKey[key].head == 0 {
-		gs.join(key, e.lsn, true)
-	}
-}
-
 // GroupHolders appends the next messages, from a record on, that hold back their groups: they are unsettled or wait for a retry.
 func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN, error) {
 	if !q.deleted {
@@ -95,14 +88,3 @@ func (c *Claim) Finish() {
 
 // Release returns the message as it was.
 func (c *Claim) Release() { c.queue.putBack(c.entry, false) }
-
-// putBack returns an entry to its place without counting a delivery. seen sets its redelivered flag.
-func (q *Queue) putBack(e entry, seen bool) {
-	if q.deleted {
-		return
-	}
-	q.stats.changing()
-	q.makeReady(e, seen)
-	q.agenda.schedule(q) // it may have expired meanwhile
-	q.wake()
-}

@@ -76,7 +76,7 @@ type Queue struct {
 	agenda *Agenda
 	stream *Stream // nil for all other queues
 
-	observers observers              // see observer.go
+	observers observers              // see observers.go
 	holder    atomic.Pointer[Holder] // written under the state lock
 
 	// replicated: it is of a type that RabbitMQ replicates. Such a queue keeps transient messages, and its consumers share no limit.
@@ -249,73 +249,6 @@ func (q *Queue) deadline(m *Message) int64 {
 	return max(max(m.Time, m.Due)+wait, 1)
 }
 
-// Take delivers the next ready message to a basic.get on ch, with what then remains ready (CONS-11). It
-// returns false when the queue is empty.
-func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
-	if q.Quorum && q.rules.SingleActive {
-		return false, ErrSingleActive
-	}
-	if err := q.beginGet(now); err != nil {
-		return false, err
-	}
-	l, e, err := q.nextForGet(now)
-	if l == nil {
-		if err == ErrBusy {
-			q.agenda.schedule(q)
-		} else {
-			q.stats.countEmptyGet(s)
-		}
-		return false, err
-	}
-	d := q.hand(s, nil, l, &e, noAck, now)
-	d.Remaining = uint32(q.Ready())
-	s.outlet.Deliver(d)
-	return true, nil
-}
-
-// beginGet starts the turn of a get.
-func (q *Queue) beginGet(now int64) error {
-	if q.seeking == Frozen {
-		return ErrFrozen
-	}
-	q.Use(now)
-	q.demand.mayChange()
-	q.agenda.turn = turn
-	if q.waits.inUse() {
-		q.waits.endDue(now)
-		q.agenda.schedule(q)
-	}
-	return nil
-}
-
-// dropBeforeGet drops the messages that were replaced or exceed a limit, so that a get does not take them.
-func (q *Queue) dropBeforeGet() error {
-	if q.keys.hasLastValues() {
-		if err := q.keys.dropReplaced(); err != nil {
-			return err
-		}
-	}
-	if q.over && q.rules.limited() && !q.shorten() {
-		return ErrBusy
-	}
-	return nil
-}
-
-// nextForGet is next for a basic.get.
-func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
-	if err := q.dropBeforeGet(); err != nil {
-		return nil, e, err
-	}
-	if q.rules.Groups {
-		head, err := q.keys.grouped().takeHead(now, q.keys.grouped().isFreeForGet)
-		return head.lane, head.entry, err
-	}
-	if l, err = q.front(); l == nil {
-		return nil, e, err
-	}
-	return q.next(l, now)
-}
-
 // Pause has consumers get nothing until it is called with false. What they hold they may settle, and a basic.get still gets
 // messages.
 func (q *Queue) Pause(paused bool) {
@@ -352,13 +285,6 @@ func (q *Queue) Delete() []*Consumer {
 		q.stream.dropConsumers()
 	}
 	return consumers
-}
-
-// log notes a settlement for the log. Of a queue that is not durable, the log gets only what an undo needs.
-func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
-	if (q.Durable || what.loses() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
-		q.agenda.note(q)
-	}
 }
 
 // exhausted reports whether a return that leaves these counts makes its message die of the delivery limit (QQ-03).
@@ -418,5 +344,111 @@ func (q *Queue) wake() {
 			q.agenda.woken++
 		}
 		q.agenda.schedule(q)
+	}
+}
+
+// makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
+func (q *Queue) makeReady(e entry, seen bool) {
+	lane := q.lanes.of(e.level)
+	if q.waits.retractDue(lane); seen {
+		lane.Requeue(e.position)
+		q.observers.offerReturned(e)
+	} else {
+		lane.PutBack(e.position)
+	}
+	if q.waits.inUse() {
+		q.waits.listIfDue(lane, e.position)
+	}
+	if q.line != nil {
+		q.line.offer(e)
+	}
+	if q.keys != nil {
+		q.keys.ready(e)
+	}
+}
+
+// putBack returns an entry to its place without counting a delivery. seen sets its redelivered flag.
+func (q *Queue) putBack(e entry, seen bool) {
+	if q.deleted {
+		return
+	}
+	q.stats.changing()
+	q.makeReady(e, seen)
+	q.agenda.schedule(q) // it may have expired meanwhile
+	q.wake()
+}
+
+// rescan discards what the scans for keys and selectors have found. Call it after changing messages other than by makeReady or removed.
+func (q *Queue) rescan() {
+	q.line.rewind(func(*Consumer) bool { return true })
+	if q.keys = q.keys.reset(q); q.keys != nil {
+		q.agenda.schedule(q)
+	}
+}
+
+// SetRules changes what the queue does with its messages. now is in milliseconds.
+func (q *Queue) SetRules(r Rules, now int64) {
+	before := q.rules
+	q.rules = q.agenda.share(r)
+	if q.ruled && r.TTL != before.TTL {
+		q.retime(r.TTL < 0 || before.TTL >= 0 && r.TTL > before.TTL)
+	}
+	if r.KeyHeader != before.KeyHeader || r.Groups != before.Groups {
+		q.rescan()
+	}
+	q.ruled = true
+	if q.stream != nil {
+		q.stream.resetRetention()
+	}
+	q.rejects.Store(r.Rejects)
+	q.deduplication.Store(&q.rules.Deduplication)
+	q.used = max(q.used, now)
+	q.stalled = false
+	q.agenda.watch(r.AckTimeout)
+	q.agenda.schedule(q)
+	q.agenda.setTimer(q)
+}
+
+// Rejects reports whether the queue may refuse a message. It may be asked without any lock.
+func (q *Queue) Rejects() bool { return q.rejects.Load() }
+
+// Rules are what the queue does with its messages.
+func (q *Queue) Rules() Rules { return *q.rules }
+
+// Use says that the queue was declared again or asked for a message (TTL-06).
+func (q *Queue) Use(now int64) {
+	if q.rules.Expires > 0 {
+		q.used = now
+		q.agenda.setTimer(q)
+	}
+}
+
+// Remembered returns the messages of a queue that is for history, the oldest first.
+func (q *Queue) Remembered() []segment.LSN {
+	var lsns []segment.LSN
+	var taken []index.Position
+	l := &q.lanes.base // without priorities
+	for e, ok := l.Next(); ok; e, ok = l.Next() {
+		lsns, taken = append(lsns, e.LSN), append(taken, e.Position)
+	}
+	for _, p := range taken {
+		l.Requeue(p)
+	}
+	return lsns
+}
+
+// Reread lets the queue read its index again after it has failed to, which Err tells of, and hands out what it finds.
+func (q *Queue) Reread() {
+	failed := false
+	for lane := range q.lanes.each {
+		failed = lane.Retry() || failed
+	}
+	if failed {
+		if q.stream != nil {
+			q.stream.reread()
+		}
+		q.rescan()
+		q.agenda.schedule(q)
+		q.wake()
 	}
 }

@@ -1,6 +1,10 @@
 package queue
 
-import "github.com/millrace-mq/millrace/segment"
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // Every message leaves its queue through this file, and countRemoved sees each with its cause. A part of the queue that remembers
 // messages must be notified in both removed and removedRange, and checked in checkInvariants.
@@ -160,56 +164,45 @@ func eachRemoved[V any](q *Queue, of map[segment.LSN]V, from, to segment.LSN, fo
 	}
 }
 
-// Removed counts the messages that have left, by cause.
-type Removed [segment.RemovalCauses]uint64
-
-// Add adds the counts of o.
-func (r *Removed) Add(o *Removed) {
-	for cause, n := range o {
-		r[cause] += n
-	}
+// Purge removes every message that is ready or waits, and returns how many there were (QUEUE-14).
+func (q *Queue) Purge() int {
+	q.PreparePurge()
+	before := q.lanes.ready()
+	q.removeReady()
+	n := before - q.lanes.ready()
+	q.stats.changing().Purged += uint64(n)
+	return n
 }
 
-// All yields the name and the count of each cause that a client's message can have.
-func (r *Removed) All(yield func(cause string, messages uint64) bool) {
-	for cause := segment.RemovedAcked; cause < segment.RemovalCauses; cause++ {
-		if !yield(cause.String(), r[cause]) {
-			return
+// heldByOthers returns what is in flight if there are several lanes, in its order: the ranges that a lane's index gives are free of
+// its own messages in flight, but not of those of other lanes. It is false if the index cannot be read.
+func (q *Queue) heldByOthers() (held []segment.LSN, ok bool) {
+	if q.lanes.more == nil || q.lanes.inFlight() == 0 || !q.Durable {
+		return nil, true
+	}
+	for lane := range q.lanes.each {
+		if held, ok = lane.Held(held); !ok {
+			return nil, false
 		}
 	}
+	slices.Sort(held)
+	return held, true
 }
 
-// removals is a compact Removed. Most queues see only acknowledgements, and a broker can have a million queues.
-type removals struct {
-	acked, autoAcked uint64
-	others           *Removed // nil until there is one
-}
-
-func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
-	// A delayed exchange's queue counts only the messages that it loses.
-	if holds := st.q.rules.Holds; messages == 0 || holds != ForConsumers && (holds != ForLater || cause == segment.RemovedDeadLettered) {
+// notePurged notes for the log what a range has of purged messages.
+func (q *Queue) notePurged(from, to segment.LSN, held []segment.LSN) {
+	if !q.Durable {
 		return
 	}
-	n, r := uint64(messages), &st.removals
-	switch st.totals.Removed[cause] += n; cause {
-	case segment.RemovedAcked:
-		r.acked += n
-	case segment.RemovedAutoAcked:
-		r.autoAcked += n
-	default:
-		if r.others == nil {
-			r.others = new(Removed)
+	q.agenda.note(q)
+	i, _ := slices.BinarySearch(held, from)
+	for ; i < len(held) && held[i] <= to; i++ {
+		if from < held[i] {
+			q.journal.addRange(from, held[i]-1, segment.SettlePurge)
 		}
-		r.others[cause] += n
+		from = held[i] + 1
 	}
-}
-
-// Removed returns how many messages have left the queue since the broker started.
-func (st *Stats) Removed() (all Removed) {
-	r := &st.removals
-	if r.others != nil {
-		all = *r.others
+	if from <= to {
+		q.journal.addRange(from, to, segment.SettlePurge)
 	}
-	all[segment.RemovedAcked], all[segment.RemovedAutoAcked] = r.acked, r.autoAcked
-	return all
 }

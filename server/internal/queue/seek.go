@@ -54,15 +54,6 @@ func (q *Queue) Taken() (taken []segment.LSN, err error) {
 	return taken, q.Err()
 }
 
-// LastsUntil reports whether a message is or was due, is to be retried, or was parked at or after a time in ms.
-func (ws *Waits) LastsUntil(lsn segment.LSN, at int64) bool {
-	if !ws.used {
-		return false
-	}
-	_, e, _ := ws.q.lanes.lookup(lsn)
-	return e.Wait.Kind() != segment.WaitNone && e.Wait.Until() >= at
-}
-
 // IsReady reports whether the queue has a message, and could deliver it now.
 func (q *Queue) IsReady(lsn segment.LSN) bool {
 	_, _, state := q.lanes.lookup(lsn)

@@ -57,7 +57,7 @@ const (
 	Untouched                    // back to the queue at once; it counts as a delivery, but never as a failure
 	Closed                       // the client closed in order without settling it; see failure.go
 	Abandoned                    // the client was lost or cut off before it settled it; likewise
-	Declined                     // the client cannot take it, but others may: see decline.go
+	Declined                     // the client cannot take it, but others may: see declines.go
 	Unsent                       // like Declined, but the broker has found that out, and has sent nothing
 	timedOut                     // the client did not settle it in time; likewise
 )
@@ -137,7 +137,7 @@ type unsettled struct {
 	since    int64 // when it was handed out, in ms
 	reserved bool  // settled by a transaction that is not committed yet
 	returned bool  // went back to its queue, which the client may not know: to settle it has no effect
-	late     bool  // returned by a timeout, so that an ack still counts: see late.go
+	late     bool  // returned by a timeout, so that an ack still counts: see timeout.go
 }
 
 // outstanding reports whether the delivery can be settled.

@@ -1,6 +1,10 @@
 package queue
 
-import "container/heap"
+import (
+	"container/heap"
+
+	"github.com/millrace-mq/millrace/index"
+)
 
 // timers is a heap of the queues that want to be looked at at some time, the earliest first.
 type timers []*Queue
@@ -100,4 +104,46 @@ func (a *Agenda) TakeExpired() []*Queue {
 	expired := a.expired
 	a.expired = nil
 	return expired
+}
+
+// nextTime is when the queue wants to be looked at again, 0 for never.
+func (q *Queue) nextTime() int64 {
+	if q.busy {
+		return 1 // at once
+	}
+	if q.stream != nil {
+		return q.stream.nextTime()
+	}
+	at, ok := q.lanes.nextDeadline()
+	if at = q.grace.expiryOf(at); !ok || q.holdsExpiry() || q.letters.waitedFor() {
+		at = 0
+	}
+	if len(q.postponed) > 0 {
+		at = earlier(at, q.postponed.nextTime())
+	}
+	if q.waits.inUse() {
+		at = earlier(at, q.waits.nextTime())
+	}
+	if q.mayExpire() {
+		at = earlier(at, q.used+q.rules.Expires)
+	}
+	return at
+}
+
+// earlier returns the earlier of two times, of which 0 is never.
+func earlier(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
+}
+
+// mayExpire reports whether the time of x-expires is running. It stands still while the queue has messages that no consumer could have
+// taken yet.
+func (q *Queue) mayExpire() bool {
+	if q.rules.Expires <= 0 || !q.Unused() {
+		return false
+	}
+	waiting, _ := q.waits.count(index.StatesWaiting)
+	return waiting == 0
 }

@@ -7,11 +7,11 @@ import (
 
 // In a queue with groups, one message of a group is unsettled or waiting for a retry at a time: the group's head. Handing a consumer
 // several would be faster, but a retry of the first could not hold back the others. The oldest head that is ready is delivered next.
-// kept_groups.go has an exception.
+// keys_groups_kept.go has an exception.
 //
 // The queue scans only as far as it must to find such a message, and notes the messages that it passes in their groups. They stay ready in
 // the index, where they expire, are moved or are dropped like any others. So each is checked again when its turn comes.
-// group_rest.go keeps these lists small.
+// keys_groups_rest.go keeps these lists small.
 
 // groups is the part of keys for a queue with groups.
 type groups struct {
@@ -298,4 +298,47 @@ func (gs *groups) next(now int64) (c *Consumer, l *lane, e index.Entry, err erro
 		return c != nil
 	})
 	return c, head.lane, head.entry, err
+}
+
+// earliestHead is oldestHead in the order of turns.
+func (gs *groups) earliestHead() (groupHead, error) {
+	for {
+		head, err := gs.oldestHead()
+		switch {
+		case err != nil:
+			return head, err
+		case head.lane != nil && wasScheduled(&head.entry) && !gs.dueHeads.full():
+			gs.dueHeads.add(&head.entry, head.key)
+			continue
+		case len(gs.dueHeads) == 0 || head.lane != nil && !gs.dueHeads.precedes(&head.entry):
+			return head, nil
+		case head.lane != nil:
+			gs.putBackHead(&head)
+		}
+		due := gs.dueHeads.pop()
+		if l, e, state := gs.q.lanes.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || gs.byKey[due.key].head == due.lsn) {
+			return groupHead{l, e, due.key}, nil
+		}
+		gs.heads.push(due.lsn, due.key) // popHead deals with outdated heads
+	}
+}
+
+// scanToTurn moves the scan of groups past all messages that may precede a due one. Errors are those of scan.
+func (gs *groups) scanToTurn(due *index.Entry) error {
+	for gs.mayScan() {
+		if l, e, _ := gs.q.lanes.seek(gs.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
+			break
+		}
+		if found, err := gs.scanNext(); !found {
+			return err
+		}
+	}
+	return nil
+}
+
+// hold makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
+func (gs *groups) hold(e entry) {
+	if key := gs.keys.of(e); key > NoKey && gs.byKey[key].head == 0 {
+		gs.join(key, e.lsn, true)
+	}
 }

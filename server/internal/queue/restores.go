@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
@@ -114,17 +113,34 @@ func messageOf(r *segment.Restored) Message {
 	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration, Due: r.Due}
 }
 
-// hasLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
-func (j *journal) hasLoss() bool {
-	return slices.ContainsFunc(j.groups, func(g group) bool { return g.what.loses() })
+// Renewal says that an undo has started the TTL of expired messages again. Their restore record has the new time, but a changed TTL
+// goes by their publish records, and would expire them again. So the queue remembers one span for all its renewals. Other messages
+// within it may then expire late, but none expires early.
+type Renewal struct {
+	segment.Range
+	Time int64 // in ms; 0 if there was no renewal
 }
 
-// Has reports whether a message is in the queue, ready or not.
-func (q *Queue) Has(lsn segment.LSN) bool {
-	for l := range q.lanes.each {
-		if _, ok := l.Find(lsn); ok {
-			return true
-		}
+// Renewal returns the queue's renewal. It may be asked without the state lock.
+func (rs *Restores) Renewal() Renewal {
+	if r := rs.renewal.Load(); r != nil {
+		return *r
 	}
-	return false
+	return Renewal{}
+}
+
+// Renew adds a renewal, under the append lock.
+func (rs *Restores) Renew(r Renewal) {
+	if before := rs.renewal.Load(); before != nil {
+		r.From, r.To, r.Time = min(r.From, before.From), max(r.To, before.To), max(r.Time, before.Time)
+	}
+	rs.renewal.Store(&r)
+}
+
+// start returns the time from which a message's TTL counts, unless it is scheduled for later.
+func (r Renewal) start(e *Entered) int64 {
+	if r.From <= e.LSN && e.LSN <= r.To {
+		return max(e.Time, r.Time)
+	}
+	return e.Time
 }

@@ -223,3 +223,59 @@ func (q *Queue) ResumeDeaths() {
 		}
 	}
 }
+
+// add hands an entry in flight to the worker, and frees its deduplication key.
+func (l *deadLetters) add(e entry, cause Cause, by *ConsumerRef) {
+	l.waiting.add(deathKind{by, e.level, cause}, e.position)
+	if l.q.rules.Deduplication.WhileQueued() {
+		if l.dying == nil {
+			l.dying = roaring64.New()
+		}
+		l.dying.Add(uint64(e.lsn))
+	}
+	l.q.agenda.many = l.q.agenda.many || l.waiting.count > manyLetters
+	l.notifyWorker()
+}
+
+// addDue has the worker look for delayed messages that are due.
+func (l *deadLetters) addDue() {
+	l.due = true
+	l.notifyWorker()
+}
+
+// addRefused keeps a dead message for the next round.
+func (l *deadLetters) addRefused(d *Death) {
+	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
+	l.refusals++
+	l.retryLater()
+}
+
+// pending reports whether the worker is about to take dead messages. l may be nil.
+func (l *deadLetters) pending() bool { return l != nil && l.waiting.count > 0 && l.listed }
+
+// freedKey reports whether add has freed a message's deduplication key. l may be nil.
+func (l *deadLetters) freedKey(lsn segment.LSN) bool {
+	return l != nil && l.dying != nil && l.dying.Contains(uint64(lsn))
+}
+
+// forget is called for an entry that leaves the queue or is parked. l may be nil.
+func (l *deadLetters) forget(lsn segment.LSN) {
+	if l != nil && l.dying != nil {
+		l.dying.Remove(uint64(lsn))
+	}
+}
+
+// forgetRange forgets the messages within [from, to] that have left the queue. l may be nil.
+func (l *deadLetters) forgetRange(from, to segment.LSN) {
+	if l == nil || l.dying == nil || l.q.deleted {
+		return
+	}
+	var left roaring64.Bitmap
+	it := l.dying.Iterator()
+	for it.AdvanceIfNeeded(uint64(from)); it.HasNext() && it.PeekNext() <= uint64(to); {
+		if lsn := it.Next(); !l.q.Has(segment.LSN(lsn)) {
+			left.Add(lsn)
+		}
+	}
+	l.dying.AndNot(&left)
+}

@@ -162,3 +162,44 @@ func (a *Agenda) resumeScans() bool {
 	a.outOfMemory = nil
 	return true
 }
+
+// replaceHead gives a group's turn to a member that precedes its ready head, and reports whether there is one.
+func (gs *groups) replaceHead(key Key, head *index.Entry) bool {
+	g := gs.byKey[key]
+	r := g.rest
+	if r == nil || !wasScheduled(head) && !r.due.precedes(head) {
+		return false
+	}
+	before := r.size
+	if !wasScheduled(head) {
+		g.head = r.popDue()
+		r.add(head.LSN, g.head)
+	} else if r.addDue(head); gs.deferMembers(r) {
+		g.head = r.pop()
+	} else {
+		g.head = r.popDue()
+	}
+	if gs.storeShortened(key, g, before-r.size); g.head != head.LSN {
+		gs.heads.push(g.head, key)
+	}
+	return g.head != head.LSN
+}
+
+// deferMembers defers the due messages at the front of a group's rest, and reports whether the next member precedes them all.
+func (gs *groups) deferMembers(r *groupRest) bool {
+	for !r.onlyDue() && !r.due.full() {
+		_, e, state := gs.q.lanes.lookup(r.front())
+		switch {
+		case gs.q.Err() != nil:
+			return false
+		case state == 0:
+			r.pop()
+		case wasScheduled(&e):
+			r.pop()
+			r.addDue(&e)
+		default:
+			return !r.due.precedes(&e)
+		}
+	}
+	return false
+}

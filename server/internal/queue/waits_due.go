@@ -233,3 +233,44 @@ func (l *lane) firstInTurn(untried bool) (first index.Entry, state index.States)
 	}
 	return first, state
 }
+
+// Groups, selectors and browsers find their messages in log order. Each defers the due messages that it meets, until it finds a message
+// with a later turn or reaches the end.
+
+// deferred has due messages, sorted by their turns.
+type deferred []deferredMessage
+
+type deferredMessage struct {
+	dueTurn
+	key Key // as in the heap that it came from
+}
+
+// mostDeferred bounds each list. Beyond it the earliest listed message goes next, even if an unlisted one was due before.
+const mostDeferred = 16 << 10
+
+// add lists a message, and reports whether it was new.
+func (d *deferred) add(e *index.Entry, key Key) bool {
+	m := deferredMessage{turnOf(e), key}
+	i, found := slices.BinarySearchFunc(*d, m.dueTurn, deferredMessage.compare)
+	if found {
+		(*d)[i] = m
+	} else {
+		*d = slices.Insert(*d, i, m)
+	}
+	return !found
+}
+
+func (d *deferred) pop() deferredMessage {
+	first := (*d)[0]
+	if *d = (*d)[1:]; len(*d) == 0 {
+		*d = nil
+	}
+	return first
+}
+
+func (d deferred) full() bool { return len(d) >= mostDeferred }
+
+// precedes reports whether the list has a message with an earlier turn than e.
+func (d deferred) precedes(e *index.Entry) bool {
+	return len(d) > 0 && precedes(&index.Entry{LSN: d[0].lsn, Wait: segment.NewWait(segment.WaitScheduled, d[0].at)}, e)
+}

@@ -107,22 +107,6 @@ func (gs *groups) resumeOwners() {
 	}
 }
 
-// anyCanTake reports whether pick would find a consumer.
-func (cs *consumerSet) anyCanTake(r *Rules) bool {
-	if r.SingleActive {
-		return cs.pickActive() != nil
-	}
-	for i := range cs.levels {
-		l := &cs.levels[i]
-		for n := range l.consumers {
-			if l.consumers[(l.turn+n)%len(l.consumers)].takesAny() {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // rebalance is called after a consumer has come or gone. It frees the groups of those that are gone, and the slots beyond a fair share.
 // gs may be nil.
 func (gs *groups) rebalance() {
@@ -157,4 +141,24 @@ func (gs *groups) rebalance() {
 		}
 	}
 	gs.q.wake()
+}
+
+// redirect returns the consumer for a group's head that c has declined. That is c if all have declined it. It is nil if the others are busy,
+// and the head then waits for one of them without holding up other groups.
+func (gs *groups) redirect(c *Consumer, key Key, lsn segment.LSN) *Consumer {
+	var busy *Consumer
+	for other := range gs.q.consumers.each {
+		switch {
+		case !other.Active() || gs.q.declines.excludes(other, lsn):
+		case other.canTake():
+			return other
+		case busy == nil || busy.Late():
+			busy = other
+		}
+	}
+	if busy == nil {
+		return c
+	}
+	gs.awaitOwner(busy, key, lsn)
+	return nil
 }

@@ -1,5 +1,11 @@
 package queue
 
+import (
+	"unique"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
 // Stats is the part of a queue that counts its traffic for metrics and charts. Guarded by the state lock.
 type Stats struct {
 	q          *Queue  // only read
@@ -122,3 +128,86 @@ func (st *Stats) Activity(now int64) Activity {
 	a.Lately, a.Grown, a.Span = st.counts.Since(earlier.counts), current.messages-earlier.messages, span
 	return a
 }
+
+// CountDuplicate counts a message that was dropped instead of entering the queue.
+func (st *Stats) CountDuplicate() { st.duplicates++ }
+
+// Deduplicated returns how many duplicates the queue has dropped since the broker started.
+func (st *Stats) Deduplicated() uint64 { return st.duplicates }
+
+// Removed counts the messages that have left, by cause.
+type Removed [segment.RemovalCauses]uint64
+
+// Add adds the counts of o.
+func (r *Removed) Add(o *Removed) {
+	for cause, n := range o {
+		r[cause] += n
+	}
+}
+
+// All yields the name and the count of each cause that a client's message can have.
+func (r *Removed) All(yield func(cause string, messages uint64) bool) {
+	for cause := segment.RemovedAcked; cause < segment.RemovalCauses; cause++ {
+		if !yield(cause.String(), r[cause]) {
+			return
+		}
+	}
+}
+
+// removals is a compact Removed. Most queues see only acknowledgements, and a broker can have a million queues.
+type removals struct {
+	acked, autoAcked uint64
+	others           *Removed // nil until there is one
+}
+
+func (st *Stats) countRemoved(messages int, cause segment.RemovalCause) {
+	// A delayed exchange's queue counts only the messages that it loses.
+	if holds := st.q.rules.Holds; messages == 0 || holds != ForConsumers && (holds != ForLater || cause == segment.RemovedDeadLettered) {
+		return
+	}
+	n, r := uint64(messages), &st.removals
+	switch st.totals.Removed[cause] += n; cause {
+	case segment.RemovedAcked:
+		r.acked += n
+	case segment.RemovedAutoAcked:
+		r.autoAcked += n
+	default:
+		if r.others == nil {
+			r.others = new(Removed)
+		}
+		r.others[cause] += n
+	}
+}
+
+// Removed returns how many messages have left the queue since the broker started.
+func (st *Stats) Removed() (all Removed) {
+	r := &st.removals
+	if r.others != nil {
+		all = *r.others
+	}
+	all[segment.RemovedAcked], all[segment.RemovedAutoAcked] = r.acked, r.autoAcked
+	return all
+}
+
+// Source counts the messages that clients have published to a queue through one exchange.
+type Source struct {
+	Exchange unique.Handle[string]
+	Messages uint64
+}
+
+// maxSources limits how many exchanges a queue counts separately. Any further exchange replaces the last one.
+const maxSources = 32
+
+// CountFrom counts messages that were published through an exchange. The caller holds the state lock.
+func (st *Stats) CountFrom(exchange unique.Handle[string], messages uint64) {
+	for i := range st.sources {
+		if s := &st.sources[i]; s.Exchange == exchange {
+			s.Messages += messages
+			return
+		}
+	}
+	st.sources = append(st.sources[:min(len(st.sources), maxSources-1)], Source{exchange, messages})
+}
+
+// Sources returns the counts by exchange. The slice is valid while the caller holds the state lock.
+func (st *Stats) Sources() []Source { return st.sources }

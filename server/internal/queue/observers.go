@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"slices"
-
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -89,15 +87,6 @@ func (c *Consumer) showNext(now int64) (size uint32, shown bool) {
 	c.Session.outlet.Deliver(d)
 	c.spend(m.LSN, m.Size)
 	return m.Size, true
-}
-
-// Show gives an observer messages that were found for it.
-func (c *Choice) Show(messages []Message) {
-	r := c.Consumer.Reading
-	r.chosen, r.choosing = slices.Clone(messages), false
-	if c.Consumer.queue != nil {
-		c.Consumer.wake()
-	}
 }
 
 // Browsing is the position of one pass through a queue.
@@ -225,4 +214,38 @@ func (c *Consumer) Follow(dst []segment.LSN, most int) (_ []segment.LSN, caughtU
 		q.agenda.schedule(q) // a drain may wait for this
 	}
 	return dst, looked == 0, nil
+}
+
+// Browse appends the next messages of those that were in the queue at its first call, and none at the end. They come in the order of
+// delivery, with unsettled and waiting ones in between. The state lock is held.
+func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+	if !q.waits.inUse() {
+		return b.nextInLogOrder(dst, q)
+	}
+	for before := len(dst); len(dst) == before; {
+		lanes := len(b.lanes)
+		found, err := b.nextInLogOrder(nil, q)
+		for len(b.due) > 0 && (len(found) == 0 || len(b.lanes) != lanes) { // their lane has ended
+			dst = append(dst, b.due.pop().lsn)
+		}
+		if len(found) == 0 || err != nil {
+			return dst, err
+		}
+		for _, lsn := range found {
+			switch _, e, state := q.lanes.lookup(lsn); {
+			case state == index.StateScheduled:
+				dst = append(dst, lsn)
+			case wasScheduled(&e):
+				if b.due.add(&e, 0); b.due.full() {
+					dst = append(dst, b.due.pop().lsn)
+				}
+			default:
+				for b.due.precedes(&e) {
+					dst = append(dst, b.due.pop().lsn)
+				}
+				dst = append(dst, lsn)
+			}
+		}
+	}
+	return dst, nil
 }

@@ -144,26 +144,6 @@ func (q *Queue) OfferAgain(c *Consumer) {
 	}
 }
 
-// redirect returns the consumer for a group's head that c has declined. That is c if all have declined it. It is nil if the others are busy,
-// and the head then waits for one of them without holding up other groups.
-func (gs *groups) redirect(c *Consumer, key Key, lsn segment.LSN) *Consumer {
-	var busy *Consumer
-	for other := range gs.q.consumers.each {
-		switch {
-		case !other.Active() || gs.q.declines.excludes(other, lsn):
-		case other.canTake():
-			return other
-		case busy == nil || busy.Late():
-			busy = other
-		}
-	}
-	if busy == nil {
-		return c
-	}
-	gs.awaitOwner(busy, key, lsn)
-	return nil
-}
-
 func (d *declines) setAside(e entry) { d.aside.add(deathKind{level: e.level}, e.position) }
 
 // restoreAside offers the messages again that were set aside or redirected. d may be nil.
@@ -181,4 +161,12 @@ func (d *declines) restoreAside() {
 	d.q.rescan()
 	d.q.agenda.schedule(d.q)
 	d.q.wake()
+}
+
+// mayBounce reports whether a message could go back and forth for ever if it were given to c. A consumer that has declined it is still idle,
+// so a federated queue fetches it back. A link therefore gets it only if it has crossed no link yet, or never if the queue has groups.
+// d may be nil.
+func (d *declines) mayBounce(c *Consumer, lsn segment.LSN) bool {
+	return c.Federates && d != nil && d.q.demand != nil &&
+		slices.ContainsFunc(d.blocks[lsn/blockSize], func(m declineMark) bool { return m.records&bitOf(lsn) != 0 })
 }

@@ -9,7 +9,7 @@ import (
 // unsettled. Its wait is in the log: in its own record if it is scheduled, and otherwise in a settle record. The end of a wait is not
 // logged, because it follows from the time.
 //
-// A retried message is ready again at its old place. A scheduled one takes its turn by its due time: see due.go.
+// A retried message is ready again at its old place. A scheduled one takes its turn by its due time: see waits_due.go.
 
 // Waits is the part of a queue that starts and ends waits. Guarded by the state lock.
 type Waits struct {
@@ -163,4 +163,97 @@ func (q *Queue) PreparePurge() {
 		}
 	}
 	q.rescan()
+}
+
+// LastsUntil reports whether a message is or was due, is to be retried, or was parked at or after a time in ms.
+func (ws *Waits) LastsUntil(lsn segment.LSN, at int64) bool {
+	if !ws.used {
+		return false
+	}
+	_, e, _ := ws.q.lanes.lookup(lsn)
+	return e.Wait.Kind() != segment.WaitNone && e.Wait.Until() >= at
+}
+
+// Operators list, release and drop messages that wait.
+
+// WaitStates is a set of reasons to wait.
+type WaitStates = index.States
+
+// The reasons to wait.
+const (
+	Scheduled = index.StateScheduled
+	Retrying  = index.StatesRetrying
+	Parked    = index.StateParked
+)
+
+// Waiter is a message that waits.
+type Waiter struct {
+	LSN  segment.LSN
+	Wait segment.Wait
+	ID   Key // for NoteIDs: an IDKey, NoKey if the message has no id, or 0 if it was not read
+
+	state    index.States // set by Candidates
+	released entry        // set by BeginRelease
+}
+
+// List appends up to most messages after a record that wait for one of the given reasons, in log order.
+func (ws *Waits) List(dst []Waiter, in WaitStates, after segment.LSN, most int) ([]Waiter, error) {
+	if !ws.q.deleted {
+		for e := range ws.q.lanes.scan(after+1, in&index.StatesWaiting, most) {
+			dst = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait})
+		}
+	}
+	return dst, ws.q.Err()
+}
+
+// stillWaits returns the entry of a waiter, unless its wait has ended.
+func (ws *Waits) stillWaits(w Waiter) (entry, bool) {
+	if l, e, state := ws.q.lanes.lookup(w.LSN); !ws.q.deleted && state&index.StatesWaiting != 0 && e.Wait == w.Wait {
+		return l.entry(&e), true
+	}
+	return entry{}, false
+}
+
+// Drop removes a message if it still waits, and reports whether it did.
+func (ws *Waits) Drop(w Waiter) bool {
+	e, ok := ws.stillWaits(w)
+	if ok {
+		ws.q.remove(e, segment.RemovedCancelled, nil)
+		ws.q.agenda.schedule(ws.q)
+	}
+	return ok
+}
+
+// BeginRelease puts into the journal that a message's wait ends now, and reports whether it still waited. A parked message starts its
+// retries over. The message is in flight until EndRelease, which should follow once the log has the release. Otherwise a crash could leave a
+// delivered message scheduled, and it would come again without the redelivered flag.
+func (ws *Waits) BeginRelease(w *Waiter, now int64) bool {
+	e, ok := ws.stillWaits(*w)
+	if !ok {
+		return false
+	}
+	wait := w.Wait.Next(w.Wait.Kind(), now, w.Wait.Attempts())
+	if w.Wait.Kind() == segment.WaitParked {
+		wait = w.Wait.Next(segment.WaitRetry, now, 0).Release()
+	} else if w.Wait.Retried() && ws.q.rules.parks() {
+		wait = wait.Release()
+	}
+	l := ws.q.lanes.of(e.level)
+	l.SetWait(e.position, wait)
+	l.Unhold(e.position)
+	ws.q.Use(now)
+	ws.q.stats.changing()
+	ws.q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
+	w.Wait, w.released = wait, e
+	return true
+}
+
+// EndRelease has the next dispatch make a message ready, if BeginRelease has released it.
+func (ws *Waits) EndRelease(w Waiter) {
+	if w.released.lsn == 0 || ws.q.deleted {
+		return
+	}
+	if _, _, state := ws.q.lanes.lookup(w.LSN); state == index.StateTaken || ws.q.Err() != nil {
+		ws.start(w.released, w.Wait)
+	}
 }
