@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -34,9 +35,9 @@ type lane struct {
 }
 
 // connect adds a virtual host. It gets a publisher on each of the nodes, with a consumer on the next. The connections end with ctx.
-func (l *burstLoad) connect(ctx context.Context, vhost string, nodes []*node) error {
+func (l *burstLoad) connect(ctx context.Context, vhost string, nodes []*proc.Node) error {
 	dial := func(i int) (*client.Conn, error) {
-		address := nodes[i%len(nodes)].amqp
+		address := asGuest(nodes[i%len(nodes)].AMQP)
 		address.VHost = vhost
 		return client.Dial(ctx, address, client.Config{Product: "millrace-bench"})
 	}
@@ -124,7 +125,7 @@ func (l *lane) publish(ctx context.Context) error {
 
 // receive checks and acks the messages of one burst.
 func (l *lane) receive() error {
-	l.consumer.SetTimeout(awaitTimeout)
+	l.consumer.SetTimeout(proc.ClusterTimeout)
 	for last := l.received + burstSize; l.received < last; {
 		f, ok, err := l.consumer.Next()
 		switch {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // catchUpResult covers the time from the follower's start until it has caught up.
@@ -23,7 +25,7 @@ func (b *bench) catchUp(ctx context.Context) error {
 	// The history covers the follower's absence, so that it gets the log and not a copy of the folder.
 	flags := []string{"--retain-bytes", fmt.Sprint(2*b.behind+1<<20, "KiB")}
 	for _, rate := range []int{b.catchUpRate, 0} {
-		if err := b.withCluster(ctx, flags, func(c *cluster, leader *node) error {
+		if err := b.withCluster(ctx, flags, func(c *cluster, leader *proc.Node) error {
 			result, err := b.catchUpAt(ctx, c, leader, rate)
 			results = append(results, result)
 			return err
@@ -42,24 +44,24 @@ func (b *bench) catchUp(ctx context.Context) error {
 }
 
 // catchUpAt measures one return beside a load of rate messages per second, or a full load if rate is 0.
-func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *node, rate int) (result catchUpResult, err error) {
+func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *proc.Node, rate int) (result catchUpResult, err error) {
 	follower := c.leaderFirst(leader)[1]
-	left, err := follower.status()
+	left, err := follower.Status(ctx)
 	if err != nil {
 		return result, err
 	}
-	follower.kill()
+	follower.Kill()
 	missed, beside := confirmed(), confirmed()
 	missed.Messages = b.behind
-	if _, err := runLoad(ctx, missed, leader.amqp, nil); err != nil {
+	if _, err := runLoad(ctx, missed, asGuest(leader.AMQP), nil); err != nil {
 		return result, err
 	}
-	beside.Duration, beside.Rate = 2*awaitTimeout, rate
+	beside.Duration, beside.Rate = 2*proc.ClusterTimeout, rate
 	ctx, stop := context.WithCancelCause(ctx)
 	loadEnded := make(chan struct{})
 	go func() {
 		defer close(loadEnded)
-		_, err := runLoad(ctx, beside, leader.amqp, nil)
+		_, err := runLoad(ctx, beside, asGuest(leader.AMQP), nil)
 		stop(errors.Join(errors.New("the load has ended"), err))
 	}()
 	defer func() {
@@ -73,24 +75,24 @@ func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *node, rate in
 }
 
 // timeReturn starts a follower that has the log up to record had, and waits until it has caught up.
-func (c *cluster) timeReturn(ctx context.Context, leader, follower *node, had uint64) (result catchUpResult, err error) {
-	before, err := leader.status()
+func (c *cluster) timeReturn(ctx context.Context, leader, follower *proc.Node, had uint64) (result catchUpResult, err error) {
+	before, err := leader.Status(ctx)
 	if err != nil {
 		return result, err
 	}
 	began := time.Now()
-	if err := c.start(follower); err != nil {
+	if err := follower.Start(); err != nil {
 		return result, err
 	}
-	err = await(ctx, c.processes(), func() error {
-		view, err := leader.status()
+	err = c.nodes.Await(ctx, func() error {
+		view, err := leader.Status(ctx)
 		if err != nil {
 			return err
 		}
-		if !view.caughtUp(follower) {
-			return errors.New("the follower has not caught up")
+		if err := follower.CheckVoter(view.Members); err != nil {
+			return err
 		}
-		own, err := follower.status()
+		own, err := follower.Status(ctx)
 		if err != nil {
 			return err
 		}

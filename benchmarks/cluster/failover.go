@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -21,10 +22,10 @@ const (
 
 func (b *bench) failover(ctx context.Context) error {
 	var times []time.Duration
-	err := b.withCluster(ctx, nil, func(c *cluster, leader *node) error {
+	err := b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
 		fill := confirmed()
 		fill.Mode, fill.QueueName, fill.Messages, fill.Size, fill.Window = load.ModePublish, backlogQueue, b.queued, load.Bytes(smallSize), 10_000
-		if _, err := runLoad(ctx, fill, leader.amqp, nil); err != nil {
+		if _, err := runLoad(ctx, fill, asGuest(leader.AMQP), nil); err != nil {
 			return fmt.Errorf("fill the queue: %w", err)
 		}
 		p := &publisher{nodes: c.nodes, expected: b.queued}
@@ -52,9 +53,9 @@ func (b *bench) failover(ctx context.Context) error {
 // killLeader kills the leader under a publishing client, and returns the time until that client's first confirm on a new connection.
 // It then starts the node again.
 func (c *cluster) killLeader(ctx context.Context, p *publisher) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*awaitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*proc.ClusterTimeout)
 	defer cancel()
-	leader, err := c.awaitReady(ctx)
+	leader, err := c.nodes.AwaitReady(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -67,7 +68,7 @@ func (c *cluster) killLeader(ctx context.Context, p *publisher) (time.Duration, 
 	}
 	defer func() { p.conn.HangUp() }()
 	killed := time.Now()
-	if err := leader.cmd.Process.Kill(); err != nil {
+	if err := leader.Process.Cmd.Process.Kill(); err != nil {
 		return 0, err
 	}
 	for p.publish(ctx) == nil { // until the client notices
@@ -77,13 +78,13 @@ func (c *cluster) killLeader(ctx context.Context, p *publisher) (time.Duration, 
 		return 0, err
 	}
 	took := time.Since(killed)
-	<-leader.exited
-	return took, c.start(leader)
+	<-leader.Process.Exited
+	return took, leader.Start()
 }
 
 // publisher is a client that knows all nodes, and tries them in turn.
 type publisher struct {
-	nodes    []*node
+	nodes    []*proc.Node
 	next     int
 	conn     *client.Publisher
 	expected int // confirmed messages, which the queue must hold
@@ -103,8 +104,8 @@ func (p *publisher) reconnect(ctx context.Context) error {
 	}
 }
 
-func (p *publisher) connect(ctx context.Context, n *node) (err error) {
-	conn, err := client.Dial(ctx, n.amqp, client.Config{})
+func (p *publisher) connect(ctx context.Context, n *proc.Node) (err error) {
+	conn, err := client.Dial(ctx, asGuest(n.AMQP), client.Config{})
 	if err != nil {
 		return err
 	}

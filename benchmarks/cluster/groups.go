@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 const (
@@ -110,64 +112,47 @@ func (c *cluster) addHosts(ctx context.Context) error {
 		return err
 	}
 	for group := 1; group <= busyGroups; group++ {
-		if err := c.nodes[0].put("/api/vhosts/"+hostName(group), fmt.Sprintf(`{"group": %d}`, group)); err != nil {
+		if _, err := c.nodes[0].Request(ctx, http.MethodPut, "/api/vhosts/"+hostName(group), fmt.Sprintf(`{"group": %d}`, group)); err != nil {
 			return err
 		}
-		if err := c.nodes[0].put("/api/permissions/"+hostName(group)+"/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`); err != nil {
+		if _, err := c.nodes[0].Request(ctx, http.MethodPut, "/api/permissions/"+hostName(group)+"/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-func (n *node) put(path, body string) error {
-	request, err := http.NewRequest(http.MethodPut, "http://guest:guest@"+n.http+path, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Content-Type", "application/json")
-	response, err := api.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("PUT %s: %s", path, response.Status)
 	}
 	return nil
 }
 
 // leadership is a group's leader and its term.
 type leadership struct {
-	leader *node
+	leader *proc.Node
 	term   uint64
 }
 
 // awaitSettled waits until each group has three voters and its preferred leader, and both are spread evenly. Nothing moves after that.
 func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leadership, err error) {
-	err = await(ctx, c.processes(), func() error {
+	err = c.nodes.Await(ctx, func() error {
 		leaders = make([]leadership, groups)
 		led, seats := make([]int, len(c.nodes)), make([]int, len(c.nodes))
 		for i, n := range c.nodes {
-			s, err := n.status()
+			s, err := n.Status(ctx)
 			if err != nil {
 				return err
 			}
 			if !s.Ready || len(s.Groups) != len(leaders) {
-				return fmt.Errorf("node %s has %d groups, and waits for: %s", n.name, len(s.Groups), s.Waiting)
+				return fmt.Errorf("node %s has %d groups, and waits for: %s", n.Name, len(s.Groups), s.Waiting)
 			}
 			for group, g := range s.Groups {
-				if g.Leader != n.name {
+				if g.Leader != n.Name {
 					continue
 				}
 				voters := 0
 				for j, voter := range c.nodes {
-					if (status{Members: g.Members}).caughtUp(voter) {
+					if voter.CheckVoter(g.Members) == nil {
 						voters++
 						seats[j]++
 					}
 				}
-				if voters != 3 || g.Preferred != n.name || group > 0 && len(g.Members) != voters {
+				if voters != 3 || g.Preferred != n.Name || group > 0 && len(g.Members) != voters {
 					return fmt.Errorf("group %d has not settled: %+v", group, g)
 				}
 				leaders[group] = leadership{n, g.Term}
@@ -188,13 +173,13 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w wo
 	if err != nil {
 		return w, err
 	}
-	ctx, hangUp := context.WithTimeout(ctx, awaitTimeout+10*b.groupsTime)
+	ctx, hangUp := context.WithTimeout(ctx, proc.ClusterTimeout+10*b.groupsTime)
 	defer hangUp()
 	load := burstLoad{rate: b.groupsRate}
 	for group := 1; group <= busyGroups; group++ {
 		entries := c.nodes
 		if !relayed {
-			entries = []*node{leaders[group].leader}
+			entries = []*proc.Node{leaders[group].leader}
 		}
 		if err := load.connect(ctx, hostName(group), entries); err != nil {
 			return w, fmt.Errorf("connect to %s: %w", hostName(group), err)
@@ -208,7 +193,7 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w wo
 	if err != nil {
 		return w, err
 	}
-	m, began := newMeters(c.processes()), time.Now()
+	m, began := newMeters(c.nodes.Processes()), time.Now()
 	if err := m.Begin(); err != nil {
 		return w, err
 	}
@@ -234,13 +219,13 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w wo
 func (c *cluster) bytesWritten() ([]int64, error) {
 	written := make([]int64, len(c.nodes))
 	for i, n := range c.nodes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.cmd.Process.Pid))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Process.PID()))
 		if err != nil {
 			return nil, err
 		}
 		_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
 		if _, err := fmt.Sscan(rest, &written[i]); err != nil {
-			return nil, fmt.Errorf("bytes written by node %s: %w", n.name, err)
+			return nil, fmt.Errorf("bytes written by node %s: %w", n.Name, err)
 		}
 	}
 	return written, nil

@@ -31,7 +31,7 @@ func (b *bench) idleGroups(ctx context.Context) error {
 	for i, groups := range counts {
 		err := b.withNodes(3, []string{"--cluster-groups", fmt.Sprint(groups), "--cluster-rebalance-after", "2s"}, func(c *cluster) (err error) {
 			if groups == 1 {
-				_, err = c.awaitReady(ctx)
+				_, err = c.nodes.AwaitReady(ctx)
 			} else {
 				_, err = c.awaitSettled(ctx, groups)
 			}
@@ -61,7 +61,7 @@ func (b *bench) measureIdle(ctx context.Context, c *cluster) (cost idleCost, err
 	if err := sleep(ctx, 10*time.Second); err != nil { // for the checkpoints that follow a start
 		return cost, err
 	}
-	m := newMeters(c.processes())
+	m := newMeters(c.nodes.Processes())
 	if err := m.Begin(); err != nil {
 		return cost, err
 	}
@@ -71,8 +71,8 @@ func (b *bench) measureIdle(ctx context.Context, c *cluster) (cost idleCost, err
 	}
 	for i, n := range c.nodes {
 		memory, memoryErr := m.each[i].Resident()
-		disk, diskErr := allocatedBytes(filepath.Join(c.folder.Path, n.name))
-		if err := errors.Join(n.failure(), memoryErr, diskErr); err != nil {
+		disk, diskErr := allocatedBytes(n.Dir)
+		if err := errors.Join(n.Process.CheckRunning(), memoryErr, diskErr); err != nil {
 			return cost, err
 		}
 		cost.percent = append(cost.percent, 100*m.cpu[i].Seconds()/b.idleTime.Seconds())

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // serial measures the share of the work that only one CPU at a time can do.
@@ -21,10 +21,10 @@ func (b *bench) serial(ctx context.Context) error {
 			single, err = runLoad(ctx, w, r.Address, r.Meter)
 			return err
 		}),
-		b.withCluster(ctx, nil, func(c *cluster, leader *node) (err error) {
-			meter := contender.NewMeter(leader.cmd.Process.Pid)
-			meter.Data = filepath.Join(c.folder.Path, leader.name)
-			leading, err = runLoad(ctx, w, leader.amqp, meter)
+		b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) (err error) {
+			meter := contender.NewMeter(leader.Process.PID())
+			meter.Data = leader.Dir
+			leading, err = runLoad(ctx, w, asGuest(leader.AMQP), meter)
 			return err
 		}),
 	); err != nil {

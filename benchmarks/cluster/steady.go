@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // spinVariable holds a duration, for which this program then only keeps a CPU busy.
@@ -21,8 +22,8 @@ func spin(d time.Duration) {
 
 // elections counts the terms that begin under full load, while one other process for each CPU computes.
 func (b *bench) elections(ctx context.Context) error {
-	return b.withCluster(ctx, nil, func(c *cluster, leader *node) error {
-		first, err := leader.status()
+	return b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
+		first, err := leader.Status(ctx)
 		if err != nil {
 			return err
 		}
@@ -33,11 +34,12 @@ func (b *bench) elections(ctx context.Context) error {
 		for range runtime.NumCPU() {
 			cmd := exec.Command(self)
 			cmd.Env = append(os.Environ(), spinVariable+"="+b.loadTime.String())
-			p, err := startProcess(cmd, c.folder, filepath.Join(c.folder.Path, "spin.log"))
+			workIn(c.folder)(cmd)
+			p, err := proc.Start(cmd)
 			if err != nil {
 				return err
 			}
-			defer p.kill()
+			defer p.Kill()
 		}
 		began := time.Now()
 		messages, last, err := b.loadUntil(ctx, c, leader, began.Add(b.loadTime))
@@ -54,15 +56,15 @@ func (b *bench) elections(ctx context.Context) error {
 
 // loadUntil runs the full load until end, and returns the number of confirmed messages and the last term. It works in short runs, each
 // of which ends with an empty queue. That bounds the disk space even if the consumer is slower than the publisher.
-func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *node, end time.Time) (messages, term uint64, err error) {
-	view, err := leader.status()
+func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *proc.Node, end time.Time) (messages, term uint64, err error) {
+	view, err := leader.Status(ctx)
 	for err == nil && time.Now().Before(end) {
 		w, before := confirmed(), view.Term
 		w.Duration = max(min(10*time.Second, time.Until(end)), time.Millisecond)
-		result, loadErr := runLoad(ctx, w, leader.amqp, nil)
+		result, loadErr := runLoad(ctx, w, asGuest(leader.AMQP), nil)
 		messages += result.Published
-		if leader, err = c.awaitReady(ctx); err == nil {
-			view, err = leader.status()
+		if leader, err = c.nodes.AwaitReady(ctx); err == nil {
+			view, err = leader.Status(ctx)
 		}
 		if err != nil || view.Term == before { // only an election excuses a failed run
 			err = errors.Join(err, loadErr)
@@ -74,11 +76,11 @@ func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *node, end tim
 
 // idle measures the CPU time of a cluster without clients.
 func (b *bench) idle(ctx context.Context) error {
-	return b.withCluster(ctx, nil, func(c *cluster, leader *node) error {
+	return b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
 		if err := sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
 			return err
 		}
-		m := newMeters(processesOf(c.leaderFirst(leader)))
+		m := newMeters(c.leaderFirst(leader).Processes())
 		if err := m.Begin(); err != nil {
 			return err
 		}

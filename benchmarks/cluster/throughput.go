@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -76,7 +77,7 @@ func (b *bench) throughput(ctx context.Context) (err error) {
 		default:
 			defer func() { err = errors.Join(err, r.stop()) }()
 			// A quorum queue's leader is the node at which it was declared.
-			rabbit = &setup{name: r.version + ", clients at the leader", measure: func() (sample, error) { return b.sampleNodes(ctx, r.amqp[0], r.nodes) }}
+			rabbit = &setup{name: r.version + ", clients at the leader", measure: func() (sample, error) { return b.sampleNodes(ctx, r.Nodes[0].AMQP, r.processes()) }}
 			setups = append(setups, rabbit)
 		}
 	}
@@ -145,16 +146,16 @@ func (b *bench) withSingle(ctx context.Context, use func(*contender.Running) err
 
 // sampleCluster measures a new cluster. The clients connect to the leader if entry is 0, and to a follower if it is 1.
 func (b *bench) sampleCluster(ctx context.Context, entry int) (s sample, err error) {
-	err = b.withCluster(ctx, nil, func(c *cluster, leader *node) (err error) {
+	err = b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) (err error) {
 		nodes := c.leaderFirst(leader)
-		s, err = b.sampleNodes(ctx, nodes[entry].amqp, processesOf(nodes))
+		s, err = b.sampleNodes(ctx, nodes[entry].AMQP, nodes.Processes())
 		return err
 	})
 	return s, err
 }
 
-func (b *bench) sampleNodes(ctx context.Context, address client.Address, nodes []*process) (sample, error) {
-	return b.sample(ctx, address, newMeters(nodes))
+func (b *bench) sampleNodes(ctx context.Context, host string, nodes []*proc.Process) (sample, error) {
+	return b.sample(ctx, asGuest(host), newMeters(nodes))
 }
 
 // sample measures a publisher that waits for each confirm, and then one with a full window.

@@ -66,7 +66,7 @@ func (l *load) openChannel(conn net.Conn, queue string) (*amqp.Channel, error) {
 
 // declareQueues declares the durable queues through a node.
 func (l *load) declareQueues(via *node) error {
-	conn, err := net.DialTimeout("tcp", via.amqp, loginTimeout)
+	conn, err := net.DialTimeout("tcp", via.AMQP, loginTimeout)
 	if err != nil {
 		return err
 	}

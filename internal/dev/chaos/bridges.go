@@ -19,13 +19,13 @@ const (
 func (l *load) createShovels(ctx context.Context, via *node) error {
 	remote, vhost := "", url.PathEscape(l.vhost)
 	for _, n := range l.nodes {
-		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%s?heartbeat=2&connection_timeout=2000"`, user, password, n.amqp, vhost)
+		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%s?heartbeat=2&connection_timeout=2000"`, user, password, n.AMQP, vhost)
 	}
 	local := `"amqp:///` + vhost + `"` // without a name it would be the virtual host "/", not that of the shovel
 	for name, to := range map[string]string{localShovel: local, remoteShovel: "[" + remote[1:] + "]"} {
 		value := fmt.Sprintf(`{"value": {"src-uri": %s, "src-queue": %q, "dest-uri": %s, "dest-queue": %q, "reconnect-delay": 1}}`,
 			local, name, to, name+shovelled)
-		if _, err := via.request(ctx, http.MethodPut, "/api/parameters/shovel/"+vhost+"/"+name, value); err != nil {
+		if _, err := via.Request(ctx, http.MethodPut, "/api/parameters/shovel/"+vhost+"/"+name, value); err != nil {
 			return err
 		}
 	}

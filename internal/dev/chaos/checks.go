@@ -96,7 +96,7 @@ func (r *run) verify(n *node) error {
 		if !slices.Contains(p.replicas(), n) {
 			continue
 		}
-		args := []string{"log", "verify", "--data", groupdir.Path(n.data, group)}
+		args := []string{"log", "verify", "--data", groupdir.Path(n.Dir, group)}
 		if out, err := exec.CommandContext(ctx, r.program, args...).CombinedOutput(); err != nil {
 			return fmt.Errorf("log verify of group %d on node %s: %w\n%s", group, n, err, out)
 		}
@@ -106,7 +106,7 @@ func (r *run) verify(n *node) error {
 
 // checkNoLeftovers fails if a node keeps the log of a replica that has moved away.
 func (r *run) checkNoLeftovers(n *node) error {
-	groups, err := groupdir.List(n.data)
+	groups, err := groupdir.List(n.Dir)
 	for _, group := range groups {
 		if _, err := os.Stat(n.folder(group, "log")); err == nil && !slices.Contains(r.placed[group].replicas(), n) {
 			return fmt.Errorf("node %s still has a log of group %d", n, group)

@@ -2,16 +2,15 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 )
 
@@ -27,8 +26,9 @@ const (
 type cluster struct {
 	work, program string
 	all           []*node
-	members       []*node  // all but the removed nodes
-	network       *network // nil on loopback
+	members       []*node    // all but the removed nodes
+	network       *network   // nil on loopback
+	ports         proc.Ports // only on loopback
 	has           feature
 }
 
@@ -66,47 +66,33 @@ func (c *cluster) setUp(o options, isolated bool) (err error) {
 	if !o.loopback {
 		c.has |= disks
 	}
-	var peers []string
+	var peers proc.Cluster
 	for i := range o.nodes {
 		name := string(rune('a' + i))
 		base := filepath.Join(c.work, name)
-		n := &node{name: name, host: fmt.Sprintf("127.0.77.%d", i+1), data: base + ".data", clock: base + ".clock", log: &logFile{path: base + ".log"}}
+		n := &node{host: fmt.Sprintf("127.0.77.%d", i+1), clock: base + ".clock", log: &logFile{path: base + ".log"}}
+		n.Name, n.Binary, n.Dir = name, c.program, base+".data"
+		n.Flags = append(strings.Fields(profiles[i%len(profiles)].flags), "--default-user", user, "--default-pass", password)
+		if o.groups > 1 {
+			n.Flags = append(n.Flags, "--cluster-groups", fmt.Sprint(o.groups), "--cluster-rebalance-after", rebalanceAfter.String())
+		}
 		c.all, c.members = append(c.all, n), append(c.members, n)
 		if err := errors.Join(c.connect(n), c.mount(n, profiles[i%len(profiles)].disk)); err != nil {
 			return err
 		}
-		peers = append(peers, n.name+"="+n.peer)
+		peers = append(peers, &n.Node)
 	}
-	secret := filepath.Join(c.work, "secret")
-	for i, n := range c.all {
-		n.command = append([]string{
-			c.program, "serve", "--data", n.data, "--listen", n.amqp, "--mqtt", n.mqtt, "--http", "none",
-			"--cluster-peers", strings.Join(peers, ","), "--node-name", n.name, "--cluster-secret-file", secret,
-			"--default-user", user, "--default-pass", password,
-		}, strings.Fields(profiles[i%len(profiles)].flags)...)
-		if o.groups > 1 {
-			n.command = append(n.command, "--cluster-groups", fmt.Sprint(o.groups), "--cluster-rebalance-after", rebalanceAfter.String())
-		}
-	}
-	return os.WriteFile(secret, []byte(rand.Text()+rand.Text()+"\n"), 0o600)
+	return peers.SetPeers(c.work)
 }
 
 // connect gives a node its addresses.
 func (c *cluster) connect(n *node) error {
 	if c.network != nil {
 		err := c.network.attach(n)
-		n.amqp, n.mqtt, n.peer = n.host+":5672", n.host+":1883", n.host+":5680"
+		n.AMQP, n.MQTT, n.Peer = n.host+":5672", n.host+":1883", n.host+":5680"
 		return err
 	}
-	for _, address := range []*string{&n.amqp, &n.mqtt, &n.peer} {
-		free, err := net.Listen("tcp", n.host+":0")
-		if err != nil {
-			return err
-		}
-		defer free.Close()
-		*address = free.Addr().String()
-	}
-	return nil
+	return c.ports.Assign(n.host, &n.AMQP, &n.MQTT, &n.Peer)
 }
 
 // mount gives a node a disk of the kind, or else of ext4. If the machine can do neither, the run goes on without disk faults.
@@ -114,12 +100,12 @@ func (c *cluster) mount(n *node, kind smalldisk.Kind) error {
 	if c.has&disks == 0 {
 		return nil
 	}
-	dir, err := os.MkdirTemp(c.work, n.name+".disk-")
+	dir, err := os.MkdirTemp(c.work, n.Name+".disk-")
 	if err != nil {
 		return err
 	}
 	if n.disk, err = smalldisk.Mount(dir, kind); err == nil {
-		n.data = filepath.Join(n.disk.Folder, "data")
+		n.Dir = filepath.Join(n.disk.Folder, "data")
 		return nil
 	}
 	if !errors.Is(err, smalldisk.ErrUnavailable) {
@@ -144,10 +130,9 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 		}
 	}
 	for _, n := range c.all {
-		if p := n.process; p != nil {
-			kill := time.AfterFunc(10*time.Second, func() { _ = p.cmd.Process.Kill() })
+		if n.watcher != nil {
+			n.Process.Wait(10 * time.Second)
 			_, _ = n.wait(context.Background()) // it fails only with its context
-			kill.Stop()
 		}
 	}
 	return err
@@ -155,6 +140,7 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 
 func (c *cluster) close() error {
 	err := c.halt(syscall.SIGKILL)
+	c.ports.Release()
 	for _, n := range c.all {
 		if n.disk != nil {
 			err = errors.Join(err, n.disk.Close(), os.RemoveAll(filepath.Dir(n.disk.Folder)))

@@ -32,14 +32,14 @@ func (r *run) checkConservation() error {
 	}
 	via := r.leader(0)
 	b := conservation.Broker{
-		Request: func(method, path, body string) ([]byte, error) { return via.request(r.ctx, method, "/api/"+path, body) },
+		Request: func(method, path, body string) ([]byte, error) { return via.Request(r.ctx, method, "/api/"+path, body) },
 		Dial: func(vhost string) (*amqp.Connection, error) {
-			return amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", user, password, via.amqp, url.PathEscape(vhost)))
+			return amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", user, password, via.AMQP, url.PathEscape(vhost)))
 		},
 		Timeout: r.timeout,
 	}
 	for _, p := range r.placed {
-		b.Dirs = append(b.Dirs, p.leader.data)
+		b.Dirs = append(b.Dirs, p.leader.Dir)
 	}
 	if _, err := ledger.Check(r.ctx, b); err != nil {
 		return err

@@ -132,7 +132,7 @@ var faults = []fault{
 	{name: "emptied disk", inject: func(r *run, n roles) {
 		victim := r.victim(n)
 		r.kill(victim)
-		r.erase(victim, victim.data)
+		r.erase(victim, victim.Dir)
 		if r.rand.IntN(2) == 0 { // interrupt its joining
 			r.start(victim)
 			r.pause(0, time.Second)
@@ -204,7 +204,7 @@ var faults = []fault{
 func failDisk(r *run, n roles) {
 	victim := r.victim(n)
 	r.each("fail the disk", []*node{victim}, func(n *node) error {
-		n.process.expected.Store(true)
+		n.watcher.expected.Store(true)
 		return n.disk.Shutdown()
 	})
 	r.awaitService()
@@ -232,7 +232,7 @@ func damageLog(r *run, n roles) {
 	// Damage that nobody has read may still be there. With the next fault it would make two lost disks, so do what an operator does.
 	r.terminate(victim)
 	if r.ok() && r.verify(victim) != nil {
-		r.erase(victim, victim.data)
+		r.erase(victim, victim.Dir)
 	}
 	r.erase(victim, victim.folder(r.target, damagedFolder))
 	r.heal()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // The two hosts have a flow of the same name that has sent the same numbers, so only the tag in the body differs.
@@ -34,7 +36,8 @@ func TestOnlyAGroupWithoutMajorityMustNotConfirm(t *testing.T) {
 }
 
 func TestANodeWithTwoMoreVotersThanAnotherIsUneven(t *testing.T) {
-	a, b, c, d := &node{name: "a"}, &node{name: "b"}, &node{name: "c"}, &node{name: "d"}
+	named := func(name string) *node { return &node{Node: proc.Node{Name: name}} }
+	a, b, c, d := named("a"), named("b"), named("c"), named("d")
 	members, abc, dab := []*node{a, b, c, d}, placement{leader: a, followers: []*node{b, c}}, placement{leader: d, followers: []*node{a, b}}
 	wantError(t, checkEven(members, []placement{abc, dab}, placement.voters), "")
 	wantError(t, checkEven(members, []placement{abc, abc}, placement.voters), "have [2 2 2 0]")

@@ -48,10 +48,10 @@ func (r *run) addHost(name string, group int) {
 
 // createHost creates the virtual host, checks its group, and lets the clients' user in.
 func (l *load) createHost(ctx context.Context, via *node) error {
-	if _, err := via.request(ctx, http.MethodPut, "/api/vhosts/"+l.vhost, fmt.Sprintf(`{"group": %d}`, l.group)); err != nil {
+	if _, err := via.Request(ctx, http.MethodPut, "/api/vhosts/"+l.vhost, fmt.Sprintf(`{"group": %d}`, l.group)); err != nil {
 		return err
 	}
-	body, err := via.request(ctx, http.MethodGet, "/api/vhosts/"+l.vhost, "")
+	body, err := via.Request(ctx, http.MethodGet, "/api/vhosts/"+l.vhost, "")
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (l *load) createHost(ctx context.Context, via *node) error {
 	if err := json.Unmarshal(body, &host); err != nil || host.Group != l.group {
 		return fmt.Errorf("want group %d, got %s", l.group, body)
 	}
-	_, err = via.request(ctx, http.MethodPut, "/api/permissions/"+l.vhost+"/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	_, err = via.Request(ctx, http.MethodPut, "/api/permissions/"+l.vhost+"/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
 	return err
 }
 
@@ -69,7 +69,7 @@ func (r *run) recreateHost() {
 	r.note("delete %s through node %s", former.tag, via)
 	former.deleted.Store(true)
 	r.await("virtual host "+roamingHost+" to be deleted", func(ctx context.Context) error {
-		_, err := via.request(ctx, http.MethodDelete, "/api/vhosts/"+roamingHost, "")
+		_, err := via.Request(ctx, http.MethodDelete, "/api/vhosts/"+roamingHost, "")
 		if err != nil && strings.Contains(err.Error(), "404 Not Found") { // an earlier attempt has succeeded without an answer
 			return nil
 		}

@@ -53,11 +53,11 @@ func (l *load) start(ctx context.Context, rate float64) {
 	client := func(name string, address func(*node) string, nodes []*node, s session) {
 		clients = append(clients, func() { l.reconnect(ctx, name, address, nodes, s) })
 	}
-	amqp, mqtt := func(n *node) string { return n.amqp }, func(n *node) string { return n.mqtt }
+	amqp, mqtt := func(n *node) string { return n.AMQP }, func(n *node) string { return n.MQTT }
 
 	// These publishers stay with their nodes, so the leader and each relay always have one.
 	for _, n := range l.nodes {
-		f := add("classic-via-"+n.name, false)
+		f := add("classic-via-"+n.Name, false)
 		client(f.name, amqp, []*node{n}, l.publisher(f, "classic"))
 	}
 	client("transient", amqp, l.nodes, l.publisher(add("transient", true), "classic"))

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // The steps by which nodes leave and join.
@@ -15,21 +17,21 @@ func (r *run) removeNode(victim *node) {
 		return
 	}
 	r.note("remove node %s", victim)
-	running, via := victim.process != nil, r.anyOf(r.others(victim)...)
+	running, via := victim.watcher != nil, r.anyOf(r.others(victim)...)
 	if running {
-		victim.process.expected.Store(true)
+		victim.watcher.expected.Store(true)
 	}
-	r.await("node "+victim.name+" to be removed", func(ctx context.Context) error {
-		_, err := via.request(ctx, http.MethodDelete, "/api/cluster/members/"+victim.name, "")
+	r.await("node "+victim.Name+" to be removed", func(ctx context.Context) error {
+		_, err := via.Request(ctx, http.MethodDelete, "/api/cluster/members/"+victim.Name, "")
 		if err == nil {
 			return nil
 		}
-		s, statusErr := via.status(ctx)
+		s, statusErr := via.Status(ctx)
 		switch {
 		case statusErr != nil || s.Leader == "":
-		case s.Leader == victim.name: // the leader of group 0 cannot be removed
-			_, statusErr = via.request(ctx, http.MethodPost, "/api/cluster/transfer", "")
-		case !slices.ContainsFunc(s.Members, func(m memberStatus) bool { return m.Name == victim.name && m.Role != "joining" }):
+		case s.Leader == victim.Name: // the leader of group 0 cannot be removed
+			_, statusErr = via.Request(ctx, http.MethodPost, "/api/cluster/transfer", "")
+		case !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == victim.Name && m.Role != api.RoleJoining }):
 			return nil // an earlier attempt has succeeded without an answer
 		}
 		return errors.Join(err, statusErr)
@@ -39,7 +41,7 @@ func (r *run) removeNode(victim *node) {
 	}
 	victim.removed.Store(true)
 	r.members = r.others(victim)
-	r.erase(victim, victim.data)
+	r.erase(victim, victim.Dir)
 	r.awaitService()
 }
 
@@ -63,7 +65,7 @@ func (r *run) keepSpareNode() {
 
 // runningNode picks a member that runs.
 func (r *run) runningNode() *node {
-	running := slices.DeleteFunc(slices.Clone(r.members), func(n *node) bool { return n.process == nil })
+	running := slices.DeleteFunc(slices.Clone(r.members), func(n *node) bool { return n.watcher == nil })
 	if len(running) == 0 { // the run has failed, so no step will use the node
 		return r.members[0]
 	}

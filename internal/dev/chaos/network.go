@@ -70,13 +70,13 @@ func (w *network) attach(n *node) error {
 	w.holders = append(w.holders, holder{cmd, input})
 
 	pid, subnet := strconv.Itoa(cmd.Process.Pid), fmt.Sprintf("10.77.%d", len(w.holders))
-	device, router := "to-"+n.name, subnet+".1"
-	n.host, n.enter = subnet+".2", []string{"nsenter", "--net=/proc/" + pid + "/ns/net"}
+	device, router := "to-"+n.Name, subnet+".1"
+	n.host, n.Wrapper = subnet+".2", []string{"nsenter", "--net=/proc/" + pid + "/ns/net"}
 	err = ip(nil, "link add "+device+" type veth peer name eth0 netns "+pid, "address add "+router+"/24 dev "+device, "link set "+device+" up")
 	if err != nil {
 		return err
 	}
-	return ip(n.enter, "link set lo up", "address add "+n.host+"/24 dev eth0", "link set eth0 up", "route add default via "+router)
+	return ip(n.Wrapper, "link set lo up", "address add "+n.host+"/24 dev eth0", "link set eth0 up", "route add default via "+router)
 }
 
 // cut drops all packets on these links.

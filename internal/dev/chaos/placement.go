@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // placement says where the replicas of a healthy group are.
@@ -22,7 +24,7 @@ func (p placement) replicas() []*node { return append(p.voters(), p.learners...)
 // String lists the voters, the leader first.
 func (p placement) String() (names string) {
 	for _, n := range p.voters() {
-		names += n.name
+		names += n.Name
 	}
 	return names
 }
@@ -39,9 +41,9 @@ func (r *run) awaitHealthy() {
 	began := time.Now()
 	marks := make([]mark, r.groups)
 	r.await("all replicas to catch up", func(ctx context.Context) error {
-		views := map[*node]status{}
+		views := map[*node]api.ClusterStatus{}
 		for _, n := range r.members {
-			s, err := n.status(ctx)
+			s, err := n.view(ctx)
 			switch {
 			case err != nil:
 				return fmt.Errorf("node %s: %w", n, err)
@@ -71,8 +73,8 @@ func (r *run) awaitHealthy() {
 }
 
 // locate returns a group's placement, or the reason why the group is not healthy.
-func locate(members []*node, views map[*node]status, group int, first *mark) (p placement, err error) {
-	named := func(name string) int { return slices.IndexFunc(members, func(n *node) bool { return n.name == name }) }
+func locate(members []*node, views map[*node]api.ClusterStatus, group int, first *mark) (p placement, err error) {
+	named := func(name string) int { return slices.IndexFunc(members, func(n *node) bool { return n.Name == name }) }
 	leader := named(views[members[0]].Groups[group].Leader)
 	if leader < 0 {
 		return p, fmt.Errorf("node %s knows no leader among the members", members[0])
@@ -86,18 +88,18 @@ func locate(members []*node, views map[*node]status, group int, first *mark) (p 
 		*first = mark{lead.Term, lead.Committed}
 	}
 	for _, n := range members {
-		if s := views[n].Groups[group]; s.Leader != p.leader.name {
+		if s := views[n].Groups[group]; s.Leader != p.leader.Name {
 			return p, fmt.Errorf("node %s takes %q for the leader, and node %s takes %q", members[0], p.leader, n, s.Leader)
 		}
 	}
 	for _, m := range lead.Members {
 		switch i := named(m.Name); {
-		case i < 0 && m.Role == "joining": // a removed node is still in the list of peers
-		case i < 0 || !m.Up || !m.CaughtUp || m.Role == "joining" || m.Role == "learner" && group > 0:
+		case i < 0 && m.Role == api.RoleJoining: // a removed node is still in the list of peers
+		case i < 0 || !m.Up || !m.CaughtUp || m.Role == api.RoleJoining || m.Role == api.RoleLearner && group > 0:
 			return p, fmt.Errorf("the leader reports %+v", m)
-		case m.Role == "follower":
+		case m.Role == api.RoleFollower:
 			p.followers = append(p.followers, members[i])
-		case m.Role == "learner":
+		case m.Role == api.RoleLearner:
 			p.learners = append(p.learners, members[i])
 		}
 	}

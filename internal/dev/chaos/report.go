@@ -41,7 +41,7 @@ func (t *totals) begin(fault string) {
 
 func (t *totals) measure(n *node) {
 	var size int64
-	_ = filepath.Walk(n.data, func(_ string, info fs.FileInfo, err error) error {
+	_ = filepath.Walk(n.Dir, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil { // files come and go
 			size += info.Size()
 		}
@@ -124,7 +124,7 @@ func (r *run) conclude(failure error, interrupted bool) error {
 		if n.disk != nil {
 			// A disk that was made to fail can be read only after it has been mounted again.
 			if err = errors.Join(err, n.disk.Remount()); !n.removed.Load() {
-				err = errors.Join(err, exec.Command("cp", "-a", n.data, filepath.Join(r.work, n.name+".data")).Run())
+				err = errors.Join(err, exec.Command("cp", "-a", n.Dir, filepath.Join(r.work, n.Name+".data")).Run())
 			}
 		}
 	}

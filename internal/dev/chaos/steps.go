@@ -63,7 +63,7 @@ func (r *run) suspend(nodes ...*node) {
 	r.signal(syscall.SIGSTOP, nodes...)
 	r.each("wait until it has stopped", nodes, func(n *node) error {
 		var info unix.Siginfo
-		return unix.Waitid(unix.P_PID, n.process.cmd.Process.Pid, &info, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+		return unix.Waitid(unix.P_PID, n.Process.PID(), &info, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
 	})
 }
 
@@ -78,7 +78,7 @@ func (r *run) terminate(nodes ...*node) {
 // transfer makes a node the leader of the round's group.
 func (r *run) transfer(to *node) {
 	r.note("transfer to node %s", to)
-	r.await("node "+to.name+" to take over", func(ctx context.Context) error {
+	r.await("node "+to.Name+" to take over", func(ctx context.Context) error {
 		if r.awaitHealthy(); r.leader(r.target) == to {
 			return nil
 		}
@@ -86,7 +86,7 @@ func (r *run) transfer(to *node) {
 		if r.target > 0 {
 			body = fmt.Sprintf(`{"node": %q, "group": %d}`, to, r.target)
 		}
-		_, err := r.leader(r.target).request(ctx, http.MethodPost, "/api/cluster/transfer", body)
+		_, err := r.leader(r.target).Request(ctx, http.MethodPost, "/api/cluster/transfer", body)
 		return err
 	})
 }
@@ -96,7 +96,7 @@ func (r *run) cut(links ...link) {
 	r.do(func() error { return r.network.cut(links...) })
 }
 
-func (l link) String() string { return l.from.name + ">" + l.to.name }
+func (l link) String() string { return l.from.Name + ">" + l.to.Name }
 
 // isolate cuts a node off from all others.
 func (r *run) isolate(n *node) {
@@ -198,7 +198,7 @@ func (r *run) heal() {
 			n.frozen = false
 			r.do(n.disk.Thaw)
 		}
-		if n.process == nil {
+		if n.watcher == nil {
 			r.start(n)
 		}
 		n.signal(syscall.SIGCONT)
