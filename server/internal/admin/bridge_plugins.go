@@ -19,13 +19,6 @@ func extensions(*request) (any, error) {
 	return []object{{"javascript": "federation.js"}, {"javascript": "shovel.js"}}, nil
 }
 
-var (
-	shovelFields = strings.Fields(`name vhost node timestamp type state reason forwarded pending remaining remaining_unacked blocked_status
-		src_uri src_protocol src_queue src_exchange src_exchange_key src_address
-		dest_uri dest_protocol dest_queue dest_exchange dest_exchange_key dest_address`)
-	federationLinkFields = strings.Fields(`id node vhost upstream uri timestamp status error type exchange upstream_exchange queue upstream_queue`)
-)
-
 // setTexts adds the fields that are not empty, with a prefix before their names.
 func setTexts(o object, prefix string, fields map[string]string) {
 	for name, text := range fields {
@@ -74,7 +67,7 @@ func listShovels(r *request) (any, error) {
 			all = append(all, r.shovelObject(&b))
 		}
 	}
-	return small(all, "name", shovelFields...), nil
+	return listingOf(all, "name"), nil
 }
 
 func (r *request) isShovel(b *monitor.Bridge) bool {
@@ -120,7 +113,7 @@ func listFederationLinks(r *request) (any, error) {
 		setTexts(o, "", map[string]string{"error": b.Cause})
 		all = append(all, o)
 	}
-	return small(all, "upstream", federationLinkFields...), nil
+	return listingOf(all, "upstream"), nil
 }
 
 func restartFederationLink(r *request) (any, error) {

@@ -83,17 +83,10 @@ func traffic(name string) func(*request, *monitor.Connection) any {
 var connectionColumns = columns[monitor.Connection]{
 	"name": func(_ *request, c *monitor.Connection) any { return c.Name },
 	"user_provided_name": func(_ *request, c *monitor.Connection) any {
-		if name, ok := c.Properties["connection_name"].(string); ok {
-			return strings.ToValidUTF8(name, "�")
-		}
-		return absent{}
+		name, ok := c.Properties["connection_name"].(string)
+		return orAbsent(strings.ToValidUTF8(name, "�"), ok)
 	},
-	"container_id": func(_ *request, c *monitor.Connection) any {
-		if id, ok := c.ContainerID(); ok {
-			return id
-		}
-		return absent{}
-	},
+	"container_id":              func(_ *request, c *monitor.Connection) any { return orAbsent(c.ContainerID()) },
 	"node":                      func(r *request, _ *monitor.Connection) any { return r.nodeName() },
 	"vhost":                     func(_ *request, c *monitor.Connection) any { return c.VHost },
 	"user":                      func(_ *request, c *monitor.Connection) any { return c.User },
@@ -108,10 +101,8 @@ var connectionColumns = columns[monitor.Connection]{
 		return "running"
 	},
 	"millrace_held_back_by": func(r *request, c *monitor.Connection) any {
-		if by := r.heldBackBy(c); by != "" {
-			return by
-		}
-		return absent{}
+		by := r.heldBackBy(c)
+		return orAbsent(by, by != "")
 	},
 	"protocol":           func(_ *request, c *monitor.Connection) any { return c.Protocol },
 	"type":               func(*request, *monitor.Connection) any { return "network" },

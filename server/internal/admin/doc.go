@@ -18,6 +18,7 @@
 //
 // For the web console, session.go handles logins, live.go streams updates and log.go reads the log.
 //
-// Objects are JSON with RabbitMQ's field names. A response without a body has status 201 if it created something,
+// Objects are JSON with RabbitMQ's field names; package api declares Millrace's own answers.
+// A response without a body has status 201 if it created something,
 // otherwise 204. An error response has the fields "error" and "reason".
 package admin

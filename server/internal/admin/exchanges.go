@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"net/url"
@@ -123,13 +124,10 @@ func declareExchange(r *request) (any, error) {
 	}
 	c, err := r.caller(r.names["vhost"])
 	if err != nil || b.fault != nil {
-		return nil, firstOf(b.fault, err)
+		return nil, cmp.Or(b.fault, err)
 	}
 	_, missing := r.exchange()
-	if err := c.DeclareExchange(d); err != nil {
-		return nil, err
-	}
-	return done{created: missing != nil}, nil
+	return done{created: missing != nil}, c.DeclareExchange(d)
 }
 
 func deleteExchange(r *request) (any, error) {
@@ -262,7 +260,7 @@ func bind(r *request) (any, error) {
 	if ends.DestinationKind == router.ToExchange {
 		destination = access.Exchange(ends.Destination)
 	}
-	if err := firstOf(r.mayUse(access.Write, destination), r.mayUse(access.Read, access.Exchange(ends.Source))); err != nil {
+	if err := cmp.Or(r.mayUse(access.Write, destination), r.mayUse(access.Read, access.Exchange(ends.Source))); err != nil {
 		return nil, err
 	}
 	b, err := r.body()
@@ -272,7 +270,7 @@ func bind(r *request) (any, error) {
 	ends.Key, ends.Arguments = b.text("routing_key"), b.table("arguments")
 	c, err := r.caller(r.names["vhost"])
 	if err != nil || b.fault != nil {
-		return nil, firstOf(b.fault, err)
+		return nil, cmp.Or(b.fault, err)
 	}
 	err = r.addBinding(c, ends)
 	at := url.PathEscape(r.names["destination"]) + "/" + url.PathEscape(propertiesKey(&ends))

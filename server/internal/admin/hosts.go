@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -72,21 +73,16 @@ var hostColumns = columns[virtualHost]{
 	"name":                    func(_ *request, v *virtualHost) any { return v.Name },
 	"description":             func(_ *request, v *virtualHost) any { return v.Description },
 	"tags":                    func(_ *request, v *virtualHost) any { return listOf(v.Tags) },
-	"default_queue_type":      func(r *request, v *virtualHost) any { return defaultType(r.withDefaultType(v.VHost)) },
+	"default_queue_type":      func(r *request, v *virtualHost) any { return r.withDefaultType(v.VHost).DefaultQueueType },
 	"metadata":                func(r *request, v *virtualHost) any { return metadata(r.withDefaultType(v.VHost)) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
 	"ignore_transaction_id":   func(_ *request, v *virtualHost) any { return v.Ignores.TransactionID },
 	"ignore_sequence":         func(_ *request, v *virtualHost) any { return v.Ignores.Sequence },
 	"cluster_state":           func(r *request, v *virtualHost) any { return r.nodeStates(&v.VHost) },
-	"group": func(r *request, v *virtualHost) any {
-		if !r.api.hasGroups() {
-			return absent{}
-		}
-		return v.Group
-	},
-	"message_stats": func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
-	"messages":      total("messages"), "messages_details": total("messages_details"),
+	"group":                   func(r *request, v *virtualHost) any { return orAbsent(v.Group, r.api.hasGroups()) },
+	"message_stats":           func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
+	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
 	"messages_unacknowledged": total("messages_unacknowledged"), "messages_unacknowledged_details": total("messages_unacknowledged_details"),
 	"messages_delayed": total("messages_delayed"), "messages_scheduled": total("messages_scheduled"), "messages_retrying": total("messages_retrying"),
@@ -123,15 +119,8 @@ func (r *request) withDefaultType(v access.VHost) access.VHost {
 	return v
 }
 
-func defaultType(v access.VHost) string {
-	if v.DefaultQueueType == "" {
-		return "classic"
-	}
-	return v.DefaultQueueType
-}
-
 func metadata(v access.VHost) object {
-	return object{"description": v.Description, "tags": listOf(v.Tags), "default_queue_type": defaultType(v)}
+	return object{"description": v.Description, "tags": listOf(v.Tags), "default_queue_type": v.DefaultQueueType}
 }
 
 func listHosts(r *request) (any, error) {
@@ -179,16 +168,13 @@ func putHost(r *request) (any, error) {
 	v.Ignores.TransactionID = b.flag("ignore_transaction_id", v.Ignores.TransactionID)
 	v.Ignores.Sequence = b.flag("ignore_sequence", v.Ignores.Sequence)
 	if v.Group, err = r.groupOfHost(b, v, existed); b.fault != nil || err != nil {
-		return nil, firstOf(b.fault, err)
+		return nil, cmp.Or(b.fault, err)
 	}
 	changes := []access.Change{access.PutVHost{VHost: v}}
 	if _, known := r.api.Broker.Access().UserOf(r.user.Identity()); known && !existed { // as in RabbitMQ, its creator may use it
 		changes = append(changes, access.SetPermission{Permission: access.Permission{User: r.user.Name, VHost: v.Name, Configure: ".*", Write: ".*", Read: ".*"}})
 	}
-	if _, err := r.api.Broker.Access().ValidWith(changes...); err != nil {
-		return nil, badRequest(r.inWords(err))
-	}
-	return done{created: !existed}, r.change(changes...)
+	return done{created: !existed}, r.changeChecked(changes...)
 }
 
 // groupOfHost returns the group that a request gives a virtual host.

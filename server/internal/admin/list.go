@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -21,6 +20,14 @@ type columns[T any] map[string]func(*request, *T) any
 
 // absent is the value of a field that is left out.
 type absent struct{}
+
+// orAbsent returns v if the field is present.
+func orAbsent[T any](v T, present bool) any {
+	if !present {
+		return absent{}
+	}
+	return v
+}
 
 // object returns the fields of an object, all or those that are named, each by a path with dots.
 func (c columns[T]) object(r *request, of *T, wanted []string) object {
@@ -109,6 +116,27 @@ type listing[T any] struct {
 	all     []T
 	columns columns[T]
 	name    func(*T) string
+}
+
+// listingOf lists objects that are already built. key is the field that names them.
+func listingOf(all []object, key string) listing[object] {
+	return listing[object]{all, columnsIn(all...), func(o *object) string { return fmt.Sprint((*o)[key]) }}
+}
+
+// columnsIn returns a column for each field that any of the objects has.
+func columnsIn(all ...object) columns[object] {
+	c := columns[object]{}
+	for _, o := range all {
+		for name := range o {
+			if c[name] == nil {
+				c[name] = func(_ *request, o *object) any {
+					v, ok := (*o)[name]
+					return orAbsent(v, ok)
+				}
+			}
+		}
+	}
+	return c
 }
 
 const (
@@ -214,16 +242,10 @@ func (r *request) narrow(answer any) (any, error) {
 		if wanted == nil {
 			return answer, err
 		}
-		return fixed(slices.Collect(maps.Keys(answer))...).object(r, &answer, wanted), nil
+		return columnsIn(answer).object(r, &answer, wanted), nil
 	case []object:
 		if query.Has("columns") || query.Has("sort") {
-			names := make(map[string]bool)
-			for _, o := range answer {
-				for name := range o {
-					names[name] = true
-				}
-			}
-			return small(answer, "name", slices.Collect(maps.Keys(names))...), nil
+			return listingOf(answer, "name"), nil
 		}
 	}
 	return answer, nil

@@ -75,11 +75,7 @@ func listLoginSources(r *request) (any, error) {
 		o["remote_address"], o["username"] = from.Peer, from.User
 		all = append(all, o)
 	}
-	return loginSources(all), nil
-}
-
-func loginSources(all []object) listing[object] {
-	return small(all, "remote_address", "remote_address", "username", "protocol", "auth_attempts", "auth_attempts_failed", "auth_attempts_succeeded")
+	return listingOf(all, "remote_address"), nil
 }
 
 func resetLogins(r *request) (any, error) {

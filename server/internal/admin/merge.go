@@ -130,7 +130,7 @@ func mergeLogins(r *request) (any, error) {
 		}
 	}
 	if strings.HasSuffix(r.path, "/source") {
-		return loginSources(rows), nil
+		return listingOf(rows, "remote_address"), nil
 	}
 	return rows, nil
 }
@@ -233,7 +233,7 @@ const cursorBits = 47
 func mergeTransactions(r *request) (any, error) {
 	after, badAfter := wholeNumber(r.URL.Query(), "after", 0)
 	count, badCount := wholeNumber(r.URL.Query(), "count", defaultTransactions)
-	if err := firstOf(badAfter, badCount); err != nil {
+	if err := cmp.Or(badAfter, badCount); err != nil {
 		return nil, err
 	}
 	all, err := gather[api.TransactionList](r, func(group int) url.Values {

@@ -62,7 +62,7 @@ func (l groupRows[T]) write(w http.ResponseWriter, r *request) error {
 		_, _ = out.Write(one)
 		return out.WriteByte('\n')
 	})
-	return firstOf(err, out.Flush())
+	return cmp.Or(err, out.Flush())
 }
 
 // key has the sort field in a form that [compare] orders in the same way after a trip through JSON.

@@ -21,10 +21,7 @@ func pauseQueue(r *request) (any, error)  { return r.pause(true) }
 func resumeQueue(r *request) (any, error) { return r.pause(false) }
 
 func (r *request) pause(paused bool) (any, error) {
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.queueCaller()
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func policyValue(p policy.Policy) object {
 }
 
 func listParameters(r *request) (any, error) {
-	return small(r.parameters(), "name", "vhost", "component", "name", "value"), nil
+	return listingOf(r.parameters(), "name"), nil
 }
 
 func showParameter(r *request) (any, error) {
@@ -189,7 +189,7 @@ func checkGlobalBytes(s *access.State, changed access.Parameter) error {
 }
 
 func listGlobalParameters(r *request) (any, error) {
-	return small(r.globals(r.api.Broker.Access()), "name", "name", "value"), nil
+	return listingOf(r.globals(r.api.Broker.Access()), "name"), nil
 }
 
 func showGlobalParameter(r *request) (any, error) {

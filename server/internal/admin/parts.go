@@ -3,6 +3,7 @@ package admin
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -285,7 +286,7 @@ func gather[T any](r *request, query func(group int) url.Values) (all []answerFr
 		}
 	}
 	if len(all) == 0 {
-		return nil, firstOf(absent, r.errMissing())
+		return nil, cmp.Or(absent, r.errMissing())
 	}
 	return all, nil
 }

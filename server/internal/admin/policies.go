@@ -1,8 +1,6 @@
 package admin
 
-import (
-	"github.com/millrace-mq/millrace/internal/policy"
-)
+import "github.com/millrace-mq/millrace/internal/policy"
 
 func policyObject(p policy.Policy) object {
 	return object{
@@ -19,7 +17,7 @@ func (r *request) policies(operator bool) (any, error) {
 			}
 		}
 	}
-	return small(all, "name", "vhost", "name", "pattern", "apply-to", "priority", "definition"), nil
+	return listingOf(all, "name"), nil
 }
 
 func listPolicies(r *request) (any, error)         { return r.policies(false) }

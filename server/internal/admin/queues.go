@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"crypto/rand"
 	"net/url"
 	"slices"
@@ -157,12 +158,7 @@ func orNull(text string) any {
 	return text
 }
 
-func ofReplicated(q *monitor.Queue, v any) any {
-	if !q.Quorum && !q.Stream {
-		return absent{}
-	}
-	return v
-}
+func ofReplicated(q *monitor.Queue, v any) any { return orAbsent(v, q.Quorum || q.Stream) }
 
 func listQueues(r *request) (any, error) {
 	return listing[monitor.Queue]{r.api.Monitor.Queues(r.seesVHost), r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
@@ -218,6 +214,14 @@ func (r *request) caller(vhost string) (*topology.Caller, error) {
 	return &topology.Caller{Host: r.api.Broker.In(h), Permits: r.permits(vhost), Owner: nobody{}, Peer: r.peer()}, nil
 }
 
+// queueCaller returns the caller for the path's virtual host, if the path's queue exists.
+func (r *request) queueCaller() (*topology.Caller, error) {
+	if _, err := r.queue(); err != nil {
+		return nil, err
+	}
+	return r.caller(r.names["vhost"])
+}
+
 // peer is the address that the request comes from, empty for the socket in the data folder.
 func (r *request) peer() string { return r.client.Peer }
 
@@ -254,29 +258,15 @@ func declareQueue(r *request) (any, error) {
 	}
 	c, err := r.caller(r.names["vhost"])
 	if err != nil || b.fault != nil {
-		return nil, firstOf(b.fault, err)
+		return nil, cmp.Or(b.fault, err)
 	}
 	_, existed := r.api.Monitor.Queue(r.names["vhost"], d.Name)
-	if _, err := c.DeclareQueue(d); err != nil {
-		return nil, err
-	}
-	return done{created: !existed}, nil
-}
-
-func firstOf(faults ...error) error {
-	for _, err := range faults {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err = c.DeclareQueue(d)
+	return done{created: !existed}, err
 }
 
 func deleteQueue(r *request) (any, error) {
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.queueCaller()
 	if err != nil {
 		return nil, err
 	}
@@ -303,10 +293,7 @@ func matchQueues(r *request) (any, error) {
 func isTrue(query url.Values, name string) bool { return query.Get(name) == "true" }
 
 func purgeQueue(r *request) (any, error) {
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.queueCaller()
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -55,7 +56,7 @@ func listTransactions(r *request) (any, error) {
 	query, err := r.transactionQuery(given)
 	after, badAfter := wholeNumber(given, "after", 0)
 	count, badCount := wholeNumber(given, "count", defaultTransactions)
-	if err := firstOf(err, badAfter, badCount); err != nil {
+	if err := cmp.Or(err, badAfter, badCount); err != nil {
 		return nil, err
 	}
 	if count < 1 || count > api.MaxTransactions {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -49,7 +50,7 @@ func transferLeadership(r *request) (any, error) {
 	case r.api.Cluster == nil:
 		return nil, errSingleNode
 	case group != int64(r.api.Group):
-		return nil, firstOf(r.api.checkGroup(group), errOtherGroup)
+		return nil, cmp.Or[error](r.api.checkGroup(group), errOtherGroup)
 	}
 	return transfer{strings.TrimPrefix(to, monitor.NodePrefix)}, nil
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -12,10 +13,7 @@ import (
 
 // userObject describes a user. An event stream never carries the password hash.
 func (r *request) userObject(s *access.State, u access.User) object {
-	hashing := u.Hashing
-	if hashing == "" {
-		hashing = access.SHA256
-	}
+	hashing := cmp.Or(u.Hashing, access.SHA256)
 	o := object{"name": u.Name, "hashing_algorithm": string(hashing), "tags": listOf(u.Tags), "limits": limitsObject(s.UserLimits(u.Name))}
 	if !r.live {
 		o["password_hash"] = u.PasswordHash
@@ -31,24 +29,6 @@ func limitsObject(l access.Limits) object {
 	return o
 }
 
-// fixed makes the columns of objects that are small and made as a whole.
-func fixed(names ...string) columns[object] {
-	c := columns[object]{}
-	for _, name := range names {
-		c[name] = func(_ *request, o *object) any {
-			if v, ok := (*o)[name]; ok {
-				return v
-			}
-			return absent{}
-		}
-	}
-	return c
-}
-
-func small(all []object, key string, names ...string) listing[object] {
-	return listing[object]{all, fixed(names...), func(o *object) string { return fmt.Sprint((*o)[key]) }}
-}
-
 func listUsers(r *request) (any, error) {
 	s := r.api.Broker.Access()
 	permitted := make(map[string]bool)
@@ -62,7 +42,7 @@ func listUsers(r *request) (any, error) {
 			all = append(all, r.userObject(s, u))
 		}
 	}
-	return small(all, "name", "name", "password_hash", "hashing_algorithm", "tags", "limits"), nil
+	return listingOf(all, "name"), nil
 }
 
 func showUser(r *request) (any, error) {
@@ -122,7 +102,7 @@ func grantsOf(b *body, user string) (changes []access.Change, err error) {
 	for _, vhost := range slices.Sorted(maps.Keys(permissions.fields)) {
 		one := permissions.nested(vhost)
 		p := permissionOf(one, user, vhost)
-		if err := firstOf(permissions.fault, one.fault); err != nil {
+		if err := cmp.Or(permissions.fault, one.fault); err != nil {
 			return nil, err
 		}
 		changes = append(changes, access.SetPermission{Permission: p})
@@ -134,7 +114,7 @@ func grantsOf(b *body, user string) (changes []access.Change, err error) {
 	if len(given.fields) > 0 {
 		changes = append(changes, access.SetUserLimits{User: user, Limits: limits})
 	}
-	return changes, firstOf(b.fault, given.fault)
+	return changes, cmp.Or(b.fault, given.fault)
 }
 
 func permissionOf(b *body, user, vhost string) access.Permission {
@@ -215,7 +195,7 @@ func listPermissions(r *request) (any, error) {
 			all = append(all, permissionObject(p))
 		}
 	}
-	return small(all, "user", "user", "vhost", "configure", "write", "read"), nil
+	return listingOf(all, "user"), nil
 }
 
 // subjectsExist checks that the path's user and virtual host exist.
@@ -295,7 +275,7 @@ func listTopicPermissions(r *request) (any, error) {
 	if _, one := r.names["user"]; one && len(all) == 0 && r.names["name"] != "" {
 		return nil, notFound
 	}
-	return small(all, "user", "user", "vhost", "exchange", "write", "read"), nil
+	return listingOf(all, "user"), nil
 }
 
 func putTopicPermission(r *request) (any, error) {
@@ -360,18 +340,13 @@ func (r *request) limitValue() (int64, error) {
 	}
 	b.need("value")
 	n := b.number("value", 0)
-	if b.fault != nil {
-		return 0, b.fault
-	}
-	return n, nil
+	return n, b.fault
 }
 
 // with returns a copy of the limits with one changed. A negative number removes it.
 func with(l access.Limits, name string, n int64) access.Limits {
 	next := access.Limits{}
-	for k, v := range l {
-		next[k] = v
-	}
+	maps.Copy(next, l)
 	next[access.Limit(name)] = n
 	if n < 0 {
 		delete(next, access.Limit(name))

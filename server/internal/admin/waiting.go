@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -76,7 +77,7 @@ func listWaiting(r *request) (any, error) {
 	after, badAfter := wholeNumber(given, "after", 0)
 	count, badCount := wholeNumber(given, "count", defaultWaiting)
 	truncate, badTruncate := wholeNumber(given, "truncate", -1)
-	if err := firstOf(err, badAfter, badCount, badTruncate); err != nil {
+	if err := cmp.Or(err, badAfter, badCount, badTruncate); err != nil {
 		return nil, err
 	}
 	if count < 1 || count > maxGot {
@@ -147,7 +148,7 @@ func (r *request) changeWaiting(outcome string, change func(*broker.Connection, 
 	}
 	ids, records, all := b.list("message_ids"), b.list("records"), b.flag("all", false)
 	query, err := waitingQuery(b.text("state"), ids, records)
-	if err := firstOf(b.fault, err); err != nil {
+	if err := cmp.Or(b.fault, err); err != nil {
 		return nil, err
 	}
 	if all == (len(ids)+len(records) > 0) {
