@@ -71,7 +71,7 @@ func (l *auditLog) advance() {
 }
 
 func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
-	groups, err := readGroups(c.Context(), data)
+	groups, err := readGroups(c, data)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
 	var logs []*auditLog
 	for _, n := range groups.present {
 		l := &auditLog{}
-		if l.past, err = openPast(c.Context(), groupdir.Path(data, n)); err != nil {
+		if l.past, err = openPast(c, groupdir.Path(data, n)); err != nil {
 			return err
 		}
 		defer l.close()
@@ -118,16 +118,16 @@ func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
 		oldest.advance()
 	}
 	for _, l := range logs {
-		failure = cmp.Or(failure, l.end(c))
+		failure = cmp.Or(failure, l.end())
 	}
 	return failure
 }
 
 // deed describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
-func (p *past) deed() deed {
-	r := p.record()
+func (l *auditLog) deed() deed {
+	r := l.record()
 	if r.Kind() != segment.KindTopology {
-		return p.decision()
+		return l.decision()
 	}
 	table, err := amqp.RawTable(r.Payload()).Decode()
 	if err != nil {
@@ -136,20 +136,20 @@ func (p *past) deed() deed {
 	host, _ := amqp.Int(table["vhost"])
 	d := deedOf(table)
 	d.By, _ = table["by"].(string)
-	if name, ok := p.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Did, "vhost.") {
+	if name, ok := l.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Did, "vhost.") {
 		d.VHost = name
 	}
 	return d
 }
 
 // decision describes an operator's commit or rollback. It trusts only a known queue: a client's message may look like a decision.
-func (p *past) decision() deed {
-	b, err := history.ReadBranchRecord(p.record())
-	if err != nil || !b.IsOutcome() || p.topology.Queue(p.queues[0]) == nil {
+func (l *auditLog) decision() deed {
+	b, err := history.ReadBranchRecord(l.record())
+	if err != nil || !b.IsOutcome() || l.topology.Queue(l.queues[0]) == nil {
 		return deed{}
 	}
 	d := deed{By: b.Operator, From: b.Peer, Did: "transaction." + b.Kind.String(), What: b.ID.Text()}
-	d.VHost, _ = p.VHostName(p.record().VHost())
+	d.VHost, _ = l.VHostName(l.record().VHost())
 	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, counted(b.Messages, "message"))
 	if b.Acks > 0 {
 		d.Detail += ", " + counted(b.Acks, "ack")
@@ -196,7 +196,7 @@ func (d *deed) line() string {
 	if d.From != "" {
 		where = " from " + d.From
 	}
-	text := fmt.Sprintf("%s  %s%s: %s %s", d.Time.UTC().Format(render.TimeFormat), d.By, where, d.Did, d.What)
+	text := fmt.Sprintf("%s  %s%s: %s %s", timeText(d.Time.Time), d.By, where, d.Did, d.What)
 	if d.VHost != "" {
 		text += " in vhost " + d.VHost
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -40,18 +39,18 @@ The backup is complete when ` + manifestName + " exists.",
 	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		b := backup{data: *data, to: args[0], partial: *partial, offline: offline, command: c}
-		make := b.run
+		run := b.run
 		if *force {
-			make = b.replace
+			run = b.replace
 		}
-		m, err := make(c.Context())
+		m, err := run(c.Context())
 		if err != nil {
 			return err
 		}
 		m.tellMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
-			return render.NewEncoder(out).Encode(m)
+			return printJSON(out, m)
 		}
 		err = showf(out, "%s: records %d to %d in %d files, %d bytes\n", args[0], m.First, m.Last, len(m.Files), m.bytes())
 		return errors.Join(err, m.showGroups(out))

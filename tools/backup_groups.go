@@ -15,7 +15,7 @@ import (
 
 // noteGroups lists the groups of the copy in its manifest. Without --partial, it fails unless a restore would bring all of them back.
 func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backup, to string) error {
-	source, err := readGroups(ctx, b.data)
+	source, err := readGroups(b.command, b.data)
 	if err != nil || done.Groups == 0 && !source.several() {
 		return err
 	}
@@ -40,7 +40,7 @@ func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backu
 		tell(b.command, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", done.Leaderless)
 	}
 	for _, n := range m.Groups[1:] {
-		if t := lastTopology(ctx, groupdir.Path(to, n)); t != nil && uint64(t.Directory()) > m.Last {
+		if t := lastTopology(b.command, groupdir.Path(to, n)); t != nil && uint64(t.Directory()) > m.Last {
 			why := fmt.Sprintf("the copy of group 0 is older than that of group %d, so a restore may delete new virtual hosts", n)
 			if !b.partial {
 				return fmt.Errorf("%s; back up a running node, or use --partial to accept that", why)

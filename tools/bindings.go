@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -55,12 +53,9 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
 	command.Values(c, "exchange", func() []string { return exchangeNames(c) })
 	command.Values(c, "queue", func() []string { return queueNames(c, a.host) })
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		m := moment{}
-		if *at != "" {
-			var err error
-			if m.lsn, m.time, err = selection.PlaceAt("--at", *at, time.Now()); err != nil {
-				return command.Usage(err)
-			}
+		m, err := parseMoment(*at, time.Now())
+		if err != nil {
+			return err
 		}
 		if a.hasKey = f.Changed("key"); a.hasKey && !f.Changed("exchange") {
 			return command.Usagef("--key needs --exchange")
@@ -93,7 +88,7 @@ type boundThen struct {
 }
 
 func showBindings(c *cobra.Command, data string, a bindingsAsked, at moment, asJSON bool) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -111,47 +106,14 @@ func showBindings(c *cobra.Command, data string, a bindingsAsked, at moment, asJ
 		found = found[:a.limit]
 	}
 	if asJSON {
-		encoder := render.NewEncoder(c.OutOrStdout())
-		err = encoder.Encode(state)
-		for i := 0; i < len(found) && err == nil; i++ {
-			err = encoder.Encode(found[i])
-		}
+		err = cmp.Or(printJSON(c.OutOrStdout(), state), printJSON(c.OutOrStdout(), found...))
 	} else {
 		err = state.print(c.OutOrStdout(), found)
 	}
 	if err != nil {
 		return unlessClosed(err)
 	}
-	return p.end(c)
-}
-
-// goTo reads as much of the log as tells what existed at a moment, and returns the last record of that.
-func (p *past) goTo(at moment) (last history.Moment, err error) {
-	from := p.reader.Last()
-	switch {
-	case at.lsn != 0:
-		from = min(from, at.lsn)
-	case !at.time.IsZero():
-		from = max(p.reader.Find(at.time), 2) - 1 // the one before: its file tells what there was
-	}
-	p.begin(from)
-	for p.until = at; p.next(); {
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
-	}
-	return last, p.reached(last)
-}
-
-// reached returns why a moment could not be reached, if no record is the last before it.
-func (p *past) reached(last history.Moment) error {
-	switch {
-	case p.ctx.Err() != nil:
-		return p.ctx.Err()
-	case p.reader.Last() == 0:
-		return errEmpty
-	case last.LSN == 0:
-		return fmt.Errorf("the log no longer goes back to that time: its first record is %d", p.reader.First())
-	}
-	return nil
+	return p.end()
 }
 
 // find returns the bindings that are asked for.
@@ -186,7 +148,7 @@ func (a *bindingsAsked) find(t *history.Topology, at history.Moment) (found []bo
 			})
 		}
 	}
-	as := fmt.Sprintf("existed as of record %d, %s", at.LSN, at.Time.UTC().Format(render.TimeFormat))
+	as := fmt.Sprintf("existed as of record %d, %s", at.LSN, timeText(at.Time))
 	switch {
 	case hosts == 0:
 		return nil, fmt.Errorf("no virtual host %q %s", a.host, as)
@@ -223,8 +185,7 @@ func (s *bindingsState) print(out io.Writer, found []boundThen) error {
 	if len(found) == 0 {
 		return nil
 	}
-	var table strings.Builder
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	w := new(strings.Builder)
 	fmt.Fprintln(w, "vhost\texchange\ttype\tkey\tto")
 	for _, b := range found {
 		key := shownName(b.Key)
@@ -233,8 +194,5 @@ func (s *bindingsState) print(out io.Writer, found []boundThen) error {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s %s\n", shownName(b.VHost), shownName(named(b.Source)), cmp.Or(b.Type, "–"), key, b.DestinationKind, shownName(b.Destination))
 	}
-	w.Flush()
-	before, _, _ := strings.Cut(table.String(), "to\n")
-	_, err := io.WriteString(out, terminal.FoldTable(table.String(), t.Width(), len(before)))
-	return err
+	return printTable(out, w.String())
 }

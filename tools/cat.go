@@ -2,12 +2,12 @@ package tools
 
 import (
 	"bufio"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -20,7 +20,7 @@ func catCommand() *cobra.Command {
 		Long: `Print log records, oldest first: messages, acks and changes to queues. Without filters, all records are printed. A
 record's time is when it was written to the log.
 
---where takes an expression over these fields: ` + fieldList() + ".",
+--where takes an expression over these fields: ` + strings.Join(selection.Fields(), ", ") + ".",
 		Example: `
   millrace log cat --data /var/lib/millrace --since 10m --queue orders
   millrace log cat --data /var/lib/millrace --from 2026-01-02T15:04:05.123Z --to 2026-01-02T15:05:00Z --kind publish,ack
@@ -35,7 +35,7 @@ record's time is when it was written to the log.
 
 // cat shows what was asked for.
 func cat(c *cobra.Command, data string, asked *selection.Selection, o *output) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -47,20 +47,14 @@ func cat(c *cobra.Command, data string, asked *selection.Selection, o *output) e
 	from := s.filter.Start(p.reader.Find)
 	p.begin(from)
 	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // where the records show how far it is
-		p.show(c, "read", from)
+		p.show("read", from)
 	}
 	for !s.filter.Done() && p.next() && !s.filter.Past(p.lsn(), p.when) {
 		if err := s.see(); err != nil {
 			return unlessClosed(err)
 		}
 	}
-	if err := s.out.Flush(); err != nil {
-		return unlessClosed(err)
-	}
-	if err := tellFailed(c, s.filter); err != nil {
-		return err
-	}
-	return p.end(c)
+	return s.end(c, p.end)
 }
 
 // shown is what a command shows of a past.
@@ -74,14 +68,13 @@ type shown struct {
 func newShown(c *cobra.Command, p *past, asked *selection.Selection, o *output) (*shown, error) {
 	s := &shown{past: p, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10)}
 	var err error
-	if s.filter, err = asked.Compile(time.Now(), p); err != nil {
-		return nil, command.Usage(err)
+	if s.filter, err = p.filter(asked, time.Now()); err != nil {
+		return nil, err
 	}
-	s.filter.StopOn(c.Context().Done())
 	if s.renderer, err = o.renderer(s.out, p); err != nil {
 		return nil, err
 	}
-	return s, p.checkNames(c, asked)
+	return s, p.checkNames(asked)
 }
 
 // see shows the present record if it was asked for.
@@ -92,7 +85,7 @@ func (s *shown) see() error {
 			return err
 		}
 	}
-	if p.records%between == 0 {
+	if p.checkDue() {
 		return s.out.Flush()
 	}
 	return nil
@@ -105,18 +98,13 @@ func (s *shown) show(r segment.Record, when time.Time, queues []segment.QueueID)
 	})
 }
 
-// IsBranchRecord lets a filter recognize the records of prepared transactions.
-func (p *past) IsBranchRecord(r segment.Record, queues []segment.QueueID) bool {
-	return p.topology.IsBranchRecord(r, queues)
-}
-
-// QueueName and VHostName know what things were called at the present record.
-func (p *past) QueueName(id segment.QueueID) (string, bool) { return p.topology.QueueName(id) }
-
-// VHostName is the name of a virtual host.
-func (p *past) VHostName(id uint32) (string, bool) {
-	if p.mayPrecedeHost(id) {
-		return "", false
+// end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.
+func (s *shown) end(c *cobra.Command, finish func() error) error {
+	if err := s.out.Flush(); err != nil {
+		return unlessClosed(err)
 	}
-	return p.topology.VHostName(id)
+	if err := tellFailed(c, s.filter); err != nil {
+		return err
+	}
+	return finish()
 }

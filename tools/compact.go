@@ -1,10 +1,6 @@
 package tools
 
-import (
-	"github.com/spf13/cobra"
-
-	"github.com/millrace-mq/millrace/tools/render"
-)
+import "github.com/spf13/cobra"
 
 func compactCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
@@ -26,15 +22,14 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 		}
 		out := c.OutOrStdout()
 		if *asJSON {
-			return render.NewEncoder(out).Encode(map[string]any{
+			return printJSON(out, map[string]any{
 				"kind":         "compacted",
 				"files_before": done.FilesBefore, "bytes_before": done.BytesBefore, "files": done.FilesAfter, "bytes": done.BytesAfter,
 				"records_read": done.Records, "records_kept": done.Survivors,
 			})
 		}
-		err = showf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
+		return showf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
 			logOf(*data), done.BytesBefore, done.FilesBefore, done.BytesAfter, done.FilesAfter, done.Records, done.Survivors)
-		return err
 	}
 	return c
 }

@@ -5,25 +5,20 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
-
-// How a queue that was deleted comes back as it was: the log and archives of what queues held tell how it was declared, and
-// what was bound to it.
 
 // declarationOf is how a queue is declared, or was when it was deleted.
 func declarationOf(t *history.Topology, q *history.Queue) archive.Declaration {
 	arguments := amqp.Table{}
-	for name, value := range q.Arguments {
-		arguments[name] = value
-	}
+	maps.Copy(arguments, q.Arguments)
 	switch { // the virtual host may have said so
 	case q.Quorum:
 		arguments["x-queue-type"] = "quorum"
@@ -33,9 +28,7 @@ func declarationOf(t *history.Topology, q *history.Queue) archive.Declaration {
 	d := archive.Declaration{VHost: q.Host, Queue: q.Name, Arguments: arguments.Raw()}
 	bound, exchanges := q.Bound, t.Router(q.VHost)
 	if q.Exists() && exchanges != nil {
-		for b := range exchanges.BindingsTo(router.ToQueue, q.Name) {
-			bound = append(bound, b)
-		}
+		bound = slices.AppendSeq(bound, exchanges.BindingsTo(router.ToQueue, q.Name))
 	}
 	for _, b := range bound {
 		made := archive.Binding{Exchange: b.Source, Key: b.Key, Arguments: amqp.Table(b.Arguments).Raw()}
@@ -50,28 +43,23 @@ func declarationOf(t *history.Topology, q *history.Queue) archive.Declaration {
 
 // declaration finds the newest queue of a name, in the virtual host that messages are of.
 func (s *logSource) declaration(queue string) (archive.Declaration, bool) {
-	for _, d := range s.declared {
-		if d.Queue == queue {
-			return d, true
-		}
-	}
 	if s.held || s.p == nil {
-		return archive.Declaration{}, false
+		return findDeclaration(s.declared, queue)
 	}
-	var found *history.Queue
 	for _, host := range s.p.topology.VHosts() {
 		if queues := s.p.topology.Find(host, queue); host == s.host && len(queues) > 0 {
-			found = queues[len(queues)-1]
+			return declarationOf(s.p.topology, queues[len(queues)-1]), true
 		}
 	}
-	if found == nil {
-		return archive.Declaration{}, false
-	}
-	return declarationOf(s.p.topology, found), true
+	return archive.Declaration{}, false
 }
 
 func (s *archiveSource) declaration(queue string) (archive.Declaration, bool) {
-	for _, d := range s.head.Declared {
+	return findDeclaration(s.head.Declared, queue)
+}
+
+func findDeclaration(all []archive.Declaration, queue string) (archive.Declaration, bool) {
+	for _, d := range all {
 		if d.Queue == queue {
 			return d, true
 		}
@@ -86,20 +74,16 @@ func (s *logSource) unbound() (missing []republish.Unbound) {
 	if s.moment == (moment{}) || len(s.declared) == 0 {
 		return nil
 	}
-	p, err := openPast(s.command.Context(), s.data)
-	if err != nil {
-		return nil // it was told when the log was read
-	}
-	defer p.close()
-	p.begin(p.reader.Last())
-	for p.next() {
+	t := lastTopology(s.command, s.data)
+	if t == nil {
+		return nil // the first read of the log has reported why
 	}
 	for _, then := range s.declared {
-		queues := p.topology.Find(then.VHost, then.Queue)
+		queues := t.Find(then.VHost, then.Queue)
 		if len(queues) == 0 || !queues[len(queues)-1].Exists() {
 			continue
 		}
-		now := declarationOf(p.topology, queues[len(queues)-1])
+		now := declarationOf(t, queues[len(queues)-1])
 		for _, b := range then.Bindings {
 			if !slices.ContainsFunc(now.Bindings, func(other archive.Binding) bool {
 				return other.Exchange == b.Exchange && other.Key == b.Key && bytes.Equal(other.Arguments, b.Arguments)
@@ -143,7 +127,7 @@ func tellUnbound(out io.Writer, missing []republish.Unbound, host string) error 
 			fmt.Fprintln(out, "  Declare the exchange, then bind the queue from a client or add these bindings to a definitions file:")
 		}
 		var line, spaced bytes.Buffer
-		if err := render.NewEncoder(&line).Encode(b); err != nil {
+		if err := printJSON(&line, b); err != nil {
 			return err
 		}
 		if err := json.Indent(&spaced, line.Bytes(), "", ""); err != nil {

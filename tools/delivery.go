@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,12 +12,12 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -33,7 +34,6 @@ type delivery struct {
 	trust     client.TLS
 	exchange  string
 	key       string
-	queue     string
 	published bool
 	config    republish.Config
 	asJSON    bool
@@ -52,7 +52,7 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
 	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
-	f.StringVar(&d.queue, "to-queue", "", "send all messages directly to the queue with this `name`")
+	f.StringVar(&d.config.Route.Queue, "to-queue", "", "send all messages directly to the queue with this `name`")
 	f.StringVar(&d.exchange, "to-exchange", "", "send all messages to the exchange with this `name`, with their routing keys; '' is the default exchange")
 	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")
 	f.BoolVar(&d.config.Declare, "declare", false, "when sending directly to queues, create missing ones with their known arguments and bindings")
@@ -73,18 +73,12 @@ func tlsFlags(c *cobra.Command, trust *client.TLS) {
 
 // check looks at the flags.
 func (d *delivery) check() error {
-	flags, given := d.command.Flags(), 0
-	for _, name := range []string{"as-published", "to-queues", "to-queue", "to-exchange"} {
-		if flags.Changed(name) {
-			given++
-		}
-	}
+	flags := d.command.Flags()
 	r := &d.config.Route
-	r.Queue = d.queue
 	switch {
-	case given > 1:
+	case countGiven(flags, "as-published", "to-queues", "to-queue", "to-exchange") > 1:
 		return command.Usagef("use only one of --as-published, --to-queues, --to-queue and --to-exchange")
-	case flags.Changed("to-queue") && d.queue == "":
+	case flags.Changed("to-queue") && r.Queue == "":
 		return command.Usagef("--to-queue needs the name of a queue")
 	case flags.Changed("to-key") && (r.Queues || r.Queue != ""):
 		return command.Usagef("--to-key has no effect with --to-queue or --to-queues: messages go directly to queues")
@@ -128,22 +122,9 @@ func (d *delivery) target() string {
 	return d.config.Address.String() + where
 }
 
-// named is what people call an exchange.
-func named(exchange string) string {
-	if exchange == "" {
-		return "(default)"
-	}
-	return exchange
-}
-
 // run sends all messages of the source and tells what came of it.
 func (d *delivery) run(ctx context.Context, what string) error {
-	total := d.total
-	if total == 0 {
-		total = -1
-	}
-	errOut := d.command.ErrOrStderr()
-	progress := terminal.NewProgress(errOut, what, total, terminal.Messages)
+	progress := terminal.NewProgress(d.command.ErrOrStderr(), what, cmp.Or(d.total, -1), terminal.Messages)
 	defer progress.Close()
 	d.config.Confirmed = progress.Add
 	d.config.Known = d.source.declaration
@@ -185,10 +166,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	if err == nil && result.Lost() > 0 && !d.config.AllowUnrouted {
 		faults = command.ErrFaults
 	}
-	if err != nil {
-		return err
-	}
-	return faults
+	return cmp.Or(err, faults)
 }
 
 // sentMessages is what came of messages, as --json tells it.
@@ -209,7 +187,7 @@ type sentMessages struct {
 
 func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error {
 	if d.asJSON {
-		return render.NewEncoder(out).Encode(sentMessages{
+		return printJSON(out, sentMessages{
 			"sent",
 			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, unboundQueues(r.Unbound),
 		})
@@ -229,8 +207,7 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 	if err := tellUnbound(&text, r.Unbound, d.config.Address.VHost); err != nil {
 		return err
 	}
-	err := show(out, text.String())
-	return err
+	return show(out, text.String())
 }
 
 // tellSkipped counts the dead letters and moved copies that are left out.
@@ -243,4 +220,9 @@ func (d *delivery) tellSkipped(out io.Writer, letters uint64) (err error) {
 		err = showf(out, line, "moved copies", d.movedCopies)
 	}
 	return err
+}
+
+// countGiven returns how many of the flags are on the command line.
+func countGiven(flags *pflag.FlagSet, names ...string) int {
+	return len(slices.DeleteFunc(names, func(name string) bool { return !flags.Changed(name) }))
 }

@@ -78,13 +78,7 @@ func (d *depths) queue(t *history.Topology, next segment.LSN) *history.Queue {
 
 func (d *depths) print(out io.Writer, t terminal.Terminal, format render.Format) error {
 	if format == render.JSON {
-		encoder := render.NewEncoder(out)
-		for _, one := range d.found {
-			if err := encoder.Encode(one); err != nil {
-				return err
-			}
-		}
-		return nil
+		return printJSON(out, d.found...)
 	}
 	if format == render.Raw {
 		return nil

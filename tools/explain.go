@@ -3,6 +3,7 @@ package tools
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 func explainCommand() *cobra.Command {
@@ -67,14 +67,14 @@ const (
 
 // explain explains messages one after the other.
 func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, asJSON bool) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
 	defer p.close()
 	todo := []segment.LSN{lsn}
 	if id != "" {
-		if todo, err = p.findID(c, id); err != nil {
+		if todo, err = findID(p, id); err != nil {
 			return err
 		}
 	}
@@ -83,10 +83,10 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 	restored := p.topology.Restored()
 	var ways ways
 	for i := 0; i < len(todo) && i < mostExplained; i++ {
-		e, err := explainOne(c, p, todo[i], restored)
-		for again := 0; again < mostAgain && err == nil && !e.story.Ended() && e.old != p.isOld(todo[i]); again++ {
+		e, err := explainOne(p, todo[i], restored)
+		for again := 0; again < mostAgain && err == nil && !e.story.Ended() && e.old != p.file(todo[i]).Old; again++ {
 			// Its file was relocated while the log was read, and what told of its end may be gone.
-			e, err = explainOne(c, p, todo[i], restored)
+			e, err = explainOne(p, todo[i], restored)
 		}
 		if err != nil {
 			return err
@@ -119,14 +119,17 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 	if len(todo) > mostExplained {
 		tell(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", mostExplained, todo[mostExplained], groupOption(c))
 	}
-	return p.end(c)
+	return p.end()
 }
 
+// errNoSuchMessage marks a failure that counts only if all groups have it.
+var errNoSuchMessage = errors.New("not found in the log")
+
 // findID finds the first messages that have an id.
-func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err error) {
+func findID(p *past, id string) (found []segment.LSN, err error) {
 	first := p.reader.First()
 	p.begin(first)
-	p.show(c, "search", first)
+	p.show("search", first)
 	held := make(map[segment.LSN]bool)
 	for len(found) < mostOfID && p.next() {
 		r := p.record()
@@ -149,8 +152,8 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 			found, held[r.LSN()] = append(found, r.LSN()), p.IsBranchRecord(r, p.queues)
 		}
 	}
-	p.progress.Close()
-	if err := p.ctx.Err(); err != nil {
+	p.hideProgress()
+	if err := p.interrupted(); err != nil {
 		return nil, err
 	}
 	if len(found) == 0 {
@@ -194,7 +197,7 @@ type origin struct {
 }
 
 // explainOne reads the log from the message's file on, until nothing more can happen to it. restored is the last restore.
-func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanation, error) {
+func explainOne(p *past, lsn, restored segment.LSN) (*explanation, error) {
 	if p.reader.Last() == 0 {
 		return nil, errEmpty
 	}
@@ -202,7 +205,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 		return nil, fmt.Errorf("record %d is not in the log, which has records %d to %d", lsn, first, last)
 	}
 	p.begin(p.base(lsn) - 1) // a settlement may name a consumer of the file before its own
-	p.show(c, "follow", lsn)
+	p.show("follow", lsn)
 	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
 	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && p.next() {
 		r := p.record()
@@ -215,8 +218,8 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 				return nil, errNoMessage(lsn, history.KindOf(r))
 			}
 			if p.IsBranchRecord(r, p.queues) {
-				defer p.progress.Close()
-				return e, cmp.Or(e.explainBranchRecord(p), p.ctx.Err())
+				defer p.hideProgress()
+				return e, cmp.Or(e.explainBranchRecord(p), p.interrupted())
 			}
 			e.begin(p)
 		} else if e.record == nil {
@@ -229,12 +232,12 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 		e.noteDuplicate(p)
 		e.last, e.end = r.LSN(), p.when
 	}
-	p.progress.Close()
-	if err := p.ctx.Err(); err != nil {
+	p.hideProgress()
+	if err := p.interrupted(); err != nil {
 		return nil, err
 	}
 	if e.record == nil {
-		if err := p.end(c); err != nil {
+		if err := p.end(); err != nil {
 			return nil, err
 		}
 		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted", lsn)
@@ -243,7 +246,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 	e.died(p)
 	e.findHoldUps(p)
 	e.findTransaction(p)
-	return e, p.ctx.Err()
+	return e, p.interrupted()
 }
 
 func errNoMessage(lsn segment.LSN, kind string) error {
@@ -257,15 +260,8 @@ func (e *explanation) begin(p *past) {
 	e.host, _ = p.VHostName(e.record.VHost())
 	e.group = groupOf(e.record)
 	e.route, e.fault = p.topology.Explain(e.record)
-	e.old, e.stated = p.isOld(p.lsn()), p.stated
+	e.old, e.stated = p.file(p.lsn()).Old, p.stated
 	e.beginDuplicates(p)
-}
-
-// isOld reports whether a record is in a file of the old generation.
-func (p *past) isOld(lsn segment.LSN) bool {
-	return slices.ContainsFunc(p.reader.Files(), func(info wal.SegmentInfo) bool {
-		return info.Old && info.Base <= lsn && lsn <= info.Last
-	})
 }
 
 // cameFrom looks for the settlement that says what the message was before. It stands in the batch of the message, behind

@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -52,9 +51,6 @@ func runs(events []history.Event, id segment.QueueID) (cut [][]history.Event) {
 	flush()
 	return cut
 }
-
-// manyQueues are shown each by itself.
-const manyQueues = 20
 
 // examples are the queues whose story is told. Of many queues those in which the same happened have one example, which
 // counts the others.
@@ -100,7 +96,7 @@ func returns(events []history.Event, id segment.QueueID) (n int) {
 // returnsText counts how often a message came back, and from whom.
 func returnsText(run []history.Event, out terminal.Terminal) string {
 	last := run[len(run)-1]
-	text := fmt.Sprintf("%s %d times, last at %s, record %d", out.Paint(terminal.Yellow, "requeued"), len(run), last.Time.UTC().Format(render.TimeFormat), last.LSN)
+	text := fmt.Sprintf("%s %d times, last at %s, record %d", out.Paint(terminal.Yellow, "requeued"), len(run), timeText(last.Time), last.LSN)
 	var names []string // in their order
 	times := map[string]int{}
 	for _, event := range run {

@@ -57,7 +57,7 @@ func (e *explanation) duplicateNotes() (notes []string) {
 	}
 	if found.later > 0 {
 		notes = append(notes, fmt.Sprintf("the broker dropped %s of it; the last is record %d, %s.",
-			counted(uint64(found.later), "duplicate"), found.last, found.lastAt.UTC().Format(render.TimeFormat)))
+			counted(uint64(found.later), "duplicate"), found.last, timeText(found.lastAt)))
 	}
 	return notes
 }
@@ -88,9 +88,9 @@ func (e *explanation) printDuplicate(to io.Writer, asJSON bool) error {
 	}
 	why := fmt.Sprintf("not stored in %s: a message with %s had arrived before", e.queueList(d.Queues), strings.Join(key, " and "))
 	if asJSON {
-		return render.NewEncoder(to).Encode(explainNote{"note", "note", e.record.LSN(), "a duplicate, " + why + "."})
+		return printJSON(to, explainNote{"note", "note", e.record.LSN(), "a duplicate, " + why + "."})
 	}
 	out := terminal.Of(to)
 	return showf(out, "%s, %s, in vhost %s: %s\n",
-		out.Paint(terminal.Bold, fmt.Sprintf("Duplicate %d", e.record.LSN())), e.when.UTC().Format(render.TimeFormat), shownName(e.host), why)
+		out.Paint(terminal.Bold, fmt.Sprintf("Duplicate %d", e.record.LSN())), timeText(e.when), shownName(e.host), why)
 }

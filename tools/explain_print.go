@@ -115,8 +115,7 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 	for _, note := range e.notes() {
 		fmt.Fprintf(&b, "\n%s %s\n", out.Paint(terminal.Yellow, "Note:"), note)
 	}
-	err := show(out, b.String())
-	return err
+	return show(out, b.String())
 }
 
 func (e *explanation) message() explainMessage {
@@ -278,10 +277,10 @@ func (e *explanation) became(b *strings.Builder, out terminal.Terminal) {
 			} else if len(run) > 1 {
 				text = returnsText(run, out)
 			}
-			fmt.Fprintf(b, "    %s  %s  %s\n", event.Time.UTC().Format(render.TimeFormat), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
+			fmt.Fprintf(b, "    %s  %s  %s\n", timeText(event.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
 		}
 		if slices.Contains(e.story.Holding(), id) {
-			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, e.end.UTC().Format(render.TimeFormat))))
+			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, timeText(e.end))))
 		}
 		if n := more[id]; n > 0 {
 			fmt.Fprintf(b, "  the same happened in %s\n", counted(uint64(n), "queue")+" more")
@@ -433,19 +432,13 @@ func (e *explanation) notes() (notes []string) {
 }
 
 func (e *explanation) printJSON(out io.Writer) error {
-	encoder := render.NewEncoder(out)
 	m := e.message()
-	var err error
-	line := func(v any) {
-		if err == nil {
-			err = encoder.Encode(v)
-		}
-	}
+	var lines []any
 	if !e.onlyTransaction {
-		line(m)
+		lines = append(lines, m)
 	}
 	if e.fault != nil {
-		line(explainNote{"note", "note", m.LSN, "the routing is unknown: " + e.fault.Error()})
+		lines = append(lines, explainNote{"note", "note", m.LSN, "the routing is unknown: " + e.fault.Error()})
 	}
 	for _, s := range e.route.Steps {
 		step := explainStep{
@@ -461,10 +454,10 @@ func (e *explanation) printJSON(out io.Writer) error {
 		for _, b := range s.Matched {
 			step.Matched = append(step.Matched, explainBinding{b.Key, b.Destination, b.DestinationKind.String()})
 		}
-		line(step)
+		lines = append(lines, step)
 	}
 	for _, step := range e.transactionSteps() {
-		line(step)
+		lines = append(lines, step)
 	}
 	for _, event := range e.story.Events() {
 		shown := explainEvent{
@@ -481,15 +474,15 @@ func (e *explanation) printJSON(out io.Writer) error {
 			peer, _ := by.Fields["peer"].(string)
 			shown.Consumer = &explainConsumer{by.Tag, by.User, by.Connection, peer, by.Channel, by.Started.LSN}
 		}
-		line(shown)
+		lines = append(lines, shown)
 	}
 	for _, id := range e.queues {
 		if !e.held {
-			line(explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), returns(e.story.Events(), id)})
+			lines = append(lines, explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), returns(e.story.Events(), id)})
 		}
 	}
 	for _, note := range e.notes() {
-		line(explainNote{"note", "note", m.LSN, note})
+		lines = append(lines, explainNote{"note", "note", m.LSN, note})
 	}
-	return err
+	return printJSON(out, lines...)
 }

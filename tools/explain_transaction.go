@@ -130,7 +130,7 @@ func (e *explanation) followTransaction(p *past, id schema.BranchID, start, held
 		}
 	}
 	if t.first == 0 && t.unknown == "" {
-		t.unknown = fmt.Sprintf("no outcome at the end of the log, record %d, %s", p.last, p.when.UTC().Format(render.TimeFormat))
+		t.unknown = fmt.Sprintf("no outcome at the end of the log, record %d, %s", p.lastRead(), timeText(p.when))
 	}
 	return t
 }
@@ -226,7 +226,7 @@ func (e *explanation) describeTransaction(b *strings.Builder, out terminal.Termi
 	}
 	b.WriteByte('\n')
 	for _, s := range e.transactionSteps() {
-		fmt.Fprintf(b, "  %s  %s  %s\n", s.Time.UTC().Format(render.TimeFormat), out.Paint(terminal.Dim, fmt.Sprintf("record %d", s.At)), s.text(out))
+		fmt.Fprintf(b, "  %s  %s  %s\n", timeText(s.Time.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", s.At)), s.text(out))
 	}
 	if t.unknown != "" {
 		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Yellow, t.unknown))

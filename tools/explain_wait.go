@@ -97,7 +97,7 @@ func (e *explanation) findHoldUps(p *past) {
 	}
 	slices.SortFunc(candidates, func(a, b retried) int { return cmp.Or(cmp.Compare(a.lsn, b.lsn), cmp.Compare(a.queue, b.queue)) })
 	for _, key := range candidates {
-		if len(e.holdUps) == maxHoldUps || p.ctx.Err() != nil {
+		if len(e.holdUps) == maxHoldUps || p.interrupted() != nil {
 			return
 		}
 		cursor := p.reader.Cursor(key.lsn)

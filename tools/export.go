@@ -93,7 +93,7 @@ func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) err
 
 func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s *logSource) (archive.Totals, error) {
 	if s.held {
-		if err := s.open(ctx); err != nil {
+		if err := s.open(); err != nil {
 			return archive.Totals{}, err
 		}
 		head.Declared = s.declared
@@ -114,10 +114,9 @@ func told(failed error, out io.Writer, path string, t archive.Totals, asJSON boo
 		return nil
 	}
 	if asJSON {
-		return render.NewEncoder(out).Encode(summarised(path, t))
+		return printJSON(out, summarised(path, t))
 	}
-	err := showf(out, "%s: %s\n", path, totalled(t))
-	return err
+	return showf(out, "%s: %s\n", path, totalled(t))
 }
 
 // contained is what an archive holds, as --json tells it.
@@ -147,7 +146,7 @@ func totalled(t archive.Totals) string {
 		text += fmt.Sprintf(", records %d to %d", t.First, t.Last)
 	}
 	if !t.From.IsZero() {
-		text += fmt.Sprintf(", %s to %s", t.From.UTC().Format(render.TimeFormat), t.To.UTC().Format(render.TimeFormat))
+		text += fmt.Sprintf(", %s to %s", timeText(t.From), timeText(t.To))
 	}
 	return text
 }

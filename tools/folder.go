@@ -13,6 +13,12 @@ import (
 // errInUse says that a broker runs on a folder.
 var errInUse = errors.New("a broker is using the folder")
 
+// logOf is the folder of a data folder's log.
+func logOf(data string) string { return filepath.Join(data, "log") }
+
+// hasLog reports whether a data folder has a log.
+func hasLog(data string) bool { return exists(logOf(data)) }
+
 // lockPath is the file of a data folder that a broker holds while it runs.
 func lockPath(data string) string { return filepath.Join(data, "LOCK") }
 

@@ -64,6 +64,12 @@ func (f *formerHosts) count(r segment.Record, host string) bool {
 	return true
 }
 
+// currentID returns the id that a virtual host's name has at the end of the log.
+func (f *formerHosts) currentID(name string) (id uint32, ok bool) {
+	id, ok = f.present[name]
+	return id, ok
+}
+
 // tell warns of the records that were counted.
 func (f *formerHosts) tell(c *cobra.Command) {
 	for _, host := range slices.Sorted(maps.Keys(f.found)) {

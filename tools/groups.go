@@ -2,99 +2,19 @@ package tools
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
-
-// folderGroups describes the raft groups of a data folder.
-type folderGroups struct {
-	present []int          // have a log in the folder; ascending
-	missing []int          // have virtual hosts, but no log in the folder
-	ofHost  map[string]int // according to group 0
-}
-
-// readGroups finds the groups of a folder. Only a cluster node's folder, or one with the subfolder groups, can be part of several.
-func readGroups(ctx context.Context, data string) (g folderGroups, err error) {
-	if !exists(groupsOf(data)) && !exists(filepath.Join(data, "member")) {
-		return folderGroups{present: []int{0}}, nil
-	}
-	if g.present, err = groupdir.List(data); err != nil {
-		return g, err
-	}
-	g.present = slices.DeleteFunc(g.present, func(n int) bool { return n > 0 && !hasSegments(groupdir.Path(data, n)) })
-	if t := lastTopology(ctx, data); t != nil { // otherwise the command reports what is wrong with group 0
-		g.ofHost = t.HostGroups()
-	}
-	for _, n := range g.ofHost {
-		if !slices.Contains(g.present, n) && !slices.Contains(g.missing, n) {
-			g.missing = append(g.missing, n)
-		}
-	}
-	slices.Sort(g.missing)
-	return g, ctx.Err()
-}
-
-func (g *folderGroups) several() bool { return len(g.present)+len(g.missing) > 1 }
-
-func (g *folderGroups) tellMissing(c *cobra.Command) {
-	if len(g.missing) > 0 {
-		tell(c, "not in this data folder, and left out: %s; see 'millrace cluster status'", groupNames(g.missing))
-	}
-}
-
-// groupsOf is the folder that holds the groups above 0.
-func groupsOf(data string) string { return filepath.Dir(groupdir.Path(data, 1)) }
-
-// hasSegments reports whether a folder's log has files. That of a replica has none until its first copy is complete.
-func hasSegments(data string) bool {
-	names, _ := fs.Glob(os.DirFS(logOf(data)), "[0-9]*") // the pattern is valid
-	return len(names) > 0
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
-// lastTopology returns the topology at the end of a log, or nil if the log cannot be opened.
-func lastTopology(ctx context.Context, data string) *history.Topology {
-	p, err := openPast(ctx, data)
-	if err != nil {
-		return nil
-	}
-	defer p.close()
-	p.begin(p.reader.Last())
-	for p.next() {
-	}
-	return p.topology
-}
-
-// groupNames returns "group 1" or "groups 1, 3".
-func groupNames(groups []int) string {
-	if len(groups) == 1 {
-		return fmt.Sprint("group ", groups[0])
-	}
-	return "groups " + strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", ")
-}
-
-// errNoSuchMessage marks a failure that counts only if all groups have it.
-var errNoSuchMessage = errors.New("not found in the log")
 
 // acrossGroups gives a command --group, and runs it for each group that its flags select, with --data set to that group's folder.
 func acrossGroups(c *cobra.Command) *cobra.Command {
@@ -111,19 +31,19 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 			return run(c, args)
 		}
 		if given(c, "group") {
-			if *chosen != 0 && !exists(logOf(groupdir.Path(data, *chosen))) {
+			if *chosen != 0 && !hasLog(groupdir.Path(data, *chosen)) {
 				return fmt.Errorf("group %d is not in %s; see 'millrace cluster status'", *chosen, data)
 			}
 			return in(*chosen)
 		}
-		g, err := readGroups(c.Context(), data)
+		g, err := readGroups(c, data)
 		if err != nil {
 			return err
 		}
 		if !g.several() {
 			return run(c, args)
 		}
-		groups, err := g.selected(c, data, args)
+		groups, err := selected(c, &g, data, args)
 		if err != nil {
 			return err
 		}
@@ -137,14 +57,6 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 		return eachGroup(c, groups, in)
 	}
 	return c
-}
-
-// groupOption returns what a suggested command needs to read the same group as c: " --group N", or "" if there is only one.
-func groupOption(c *cobra.Command) string {
-	if !given(c, "group") {
-		return ""
-	}
-	return " --group " + c.Flag("group").Value.String()
 }
 
 func given(c *cobra.Command, flag string) bool { return c.Flags().Changed(flag) }
@@ -176,7 +88,7 @@ func whyOneGroup(c *cobra.Command, args []string) string {
 }
 
 // selected returns the groups that have the names which a command asks for. There is at least one.
-func (g *folderGroups) selected(c *cobra.Command, data string, args []string) (groups []int, _ error) {
+func selected(c *cobra.Command, g *folderGroups, data string, args []string) (groups []int, _ error) {
 	names := selection.Selection{VHosts: flagValues(c, "vhost"), Queues: flagValues(c, "queue"), Exchange: flagValues(c, "exchange")}
 	if c.Name() == "queue" {
 		names.Queues = args
@@ -201,11 +113,11 @@ func (g *folderGroups) selected(c *cobra.Command, data string, args []string) (g
 	}
 	var unknown error
 	for _, n := range g.present {
-		p, err := openPast(c.Context(), groupdir.Path(data, n))
+		p, err := openPast(c, groupdir.Path(data, n))
 		if err != nil {
 			return nil, err
 		}
-		if err := p.checkNames(c, &names); err == nil {
+		if err := p.checkNames(&names); err == nil {
 			groups = append(groups, n)
 		} else if unknown == nil {
 			unknown = err

@@ -42,21 +42,28 @@ The exit code is 1 if any message was unroutable.`,
 		if err := d.check(); err != nil {
 			return err
 		}
-		if err := s.check(); err != nil {
+		if err := d.fromArchive(s); err != nil {
 			return err
 		}
-		if err := s.open(); err != nil {
-			return err
-		}
-		d.throughQueues(&s.head)
-		d.archive = s
-		d.source = s
 		if err := d.rehearse(c.Context(), func(*archive.Message) {}); err != nil {
 			return err
 		}
 		return d.run(c.Context(), "import")
 	}
 	return c
+}
+
+// fromArchive checks the selection, opens the archive and makes it the source.
+func (d *delivery) fromArchive(s *archiveSource) error {
+	if _, err := s.asked.Compile(s.now, &s.names); err != nil {
+		return command.Usage(err)
+	}
+	if err := s.open(); err != nil {
+		return err
+	}
+	d.source, d.archive = s, s
+	d.throughQueues(&s.head)
+	return nil
 }
 
 // throughQueues sends an archive of what queues held to queues, unless the flags say otherwise.

@@ -37,6 +37,19 @@ type indexReport struct {
 	Faults   []indexFault
 }
 
+// summary returns a line about the index, or "" if its faults or a warning already describe it.
+func (report *indexReport) summary() string {
+	switch {
+	case report.State == indexLooked && len(report.Faults) == 0:
+		return fmt.Sprintf("index: %d queues, %d messages, same as in the log\n", report.Queues, report.Messages)
+	case report.State == indexInUse:
+		return "index: not checked, because a broker is running\n"
+	case report.State == indexMissing:
+		return "index: missing; the next start rebuilds it from the log\n"
+	}
+	return ""
+}
+
 // indexFault is something that the index says otherwise than the log.
 type indexFault struct {
 	Path   string          // the folder of the index
@@ -206,7 +219,7 @@ func (v *view) restart(at segment.LSN, fleeting iter.Seq2[segment.QueueID, segme
 
 // compare reads the log, and tells in what the view differs from it.
 func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -218,7 +231,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 		return nil
 	}
 	p.begin(first)
-	p.show(c, "index", first)
+	p.show("index", first)
 	contents := p.newContents()
 	for p.next() {
 		if p.topology.Started().LSN == p.lsn() {
@@ -229,7 +242,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 		}
 		v.apply(p.record(), p.queues, p.topology, contents)
 	}
-	if err := errors.Join(c.Context().Err(), p.cursor.Err()); err != nil {
+	if err := errors.Join(c.Context().Err(), p.err()); err != nil {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(v.queues)) {

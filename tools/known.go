@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -114,35 +111,19 @@ func unknown(text, name string, names []string) error {
 	return errors.New(text + command.Suggestion(name, names))
 }
 
-func shownNames(names []string) string {
-	shown := make([]string, len(names))
-	for i := range names {
-		shown[i] = shownName(names[i])
-	}
-	return strings.Join(shown, ", ")
-}
-
 // checkNames looks whether the log has the names of a selection. Most are at its end; for others it is read from its
 // beginning, first what its files begin with.
-func (p *past) checkNames(c *cobra.Command, s *selection.Selection) error {
+func (p *past) checkNames(s *selection.Selection) error {
 	if len(s.VHosts)+len(s.Queues)+len(s.Exchange) == 0 {
 		return nil
 	}
 	p.goToEnd()
 	p.former = newFormerHosts(p.topology, p.last, s.VHosts)
-	return p.checkNamesFromEnd(c, s)
-}
-
-// goToEnd reads the newest topology. It ignores faults, which the caller meets again if it reads those records.
-func (p *past) goToEnd() {
-	faults := p.faults
-	for p.begin(p.reader.Last()); p.next(); {
-	}
-	p.faults = faults
+	return p.checkNamesFromEnd(s)
 }
 
 // checkNamesFromEnd is checkNames after goToEnd.
-func (p *past) checkNamesFromEnd(c *cobra.Command, s *selection.Selection) error {
+func (p *past) checkNamesFromEnd(s *selection.Selection) error {
 	faults := p.faults
 	defer func() { p.faults = faults }() // as in goToEnd
 	k := newKnown()
@@ -163,8 +144,8 @@ func (p *past) checkNamesFromEnd(c *cobra.Command, s *selection.Selection) error
 	}
 	first := p.reader.First()
 	p.begin(first)
-	p.show(c, "finding names", first)
-	defer p.progress.Close()
+	p.show("finding names", first)
+	defer p.hideProgress()
 	for n := 1; p.next(); n++ {
 		k.hear(p)
 		if n%(between*between) == 0 {
@@ -174,7 +155,7 @@ func (p *past) checkNamesFromEnd(c *cobra.Command, s *selection.Selection) error
 		}
 	}
 	k.learn(p.topology)
-	if err := p.ctx.Err(); err != nil {
+	if err := p.interrupted(); err != nil {
 		return err
 	}
 	if err := k.check(s); err != nil {

@@ -1,8 +1,6 @@
 package tools
 
 import (
-	"path/filepath"
-
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
@@ -25,21 +23,3 @@ except for compact, rebuild-index and verify --repair, which need a stopped brok
 	c.AddCommand(acrossGroups(compactCommand(offline)), acrossGroups(rebuildCommand(offline)), acrossGroups(exportCommand()), importCommand())
 	return c
 }
-
-// dataFlag gives a command --data and returns where its value will be.
-func dataFlag(c *cobra.Command) *string {
-	return command.DataFlag(c, "data `folder`")
-}
-
-// jsonFlag gives a command --json and returns where its value will be.
-func jsonFlag(c *cobra.Command) *bool {
-	return c.Flags().Bool("json", false, "print JSON, one object per line")
-}
-
-// forceFlag gives a command --force, without which it overwrites nothing, and returns where its value will be.
-func forceFlag(c *cobra.Command, what string) *bool {
-	return c.Flags().BoolP("force", "f", false, what)
-}
-
-// logOf is the folder of a data folder's log.
-func logOf(data string) string { return filepath.Join(data, "log") }

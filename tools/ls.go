@@ -89,7 +89,7 @@ once; --quick skips it.`,
 
 // list prints a line for each file of the log, oldest first.
 func list(c *cobra.Command, data string, asJSON, quick bool) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func list(c *cobra.Command, data string, asJSON, quick bool) error {
 			}
 			return queues, nil
 		}
-		if contents, _, _, err = p.contentsOf(c, data, moment{}, false, every); err != nil {
+		if contents, _, _, err = p.contentsOf(moment{}, every); err != nil {
 			return err
 		}
 	}
@@ -113,24 +113,22 @@ func list(c *cobra.Command, data string, asJSON, quick bool) error {
 		files = append(files, describe(info))
 	}
 	if contents != nil {
-		p.uses(files, contents)
+		uses(files, contents, p.topology)
 	}
 	out := c.OutOrStdout()
 	if asJSON {
-		encoder := render.NewEncoder(out)
-		for _, f := range files {
-			if err := encoder.Encode(f); err != nil {
-				return err
-			}
-		}
-	} else if err := show(out, table(files, contents != nil, terminal.Of(out))); err != nil {
+		err = printJSON(out, files...)
+	} else {
+		err = show(out, table(files, contents != nil, terminal.Of(out)))
+	}
+	if err != nil {
 		return err
 	}
-	return p.end(c)
+	return p.end()
 }
 
 // uses finds out what queues hold of files, which are in order.
-func (p *past) uses(files []file, contents *history.Contents) {
+func uses(files []file, contents *history.Contents, t *history.Topology) {
 	spans := make([]history.Span, len(files))
 	for i, f := range files {
 		spans[i] = history.Span{First: segment.LSN(f.First), Last: segment.LSN(f.Last)}
@@ -144,7 +142,7 @@ func (p *past) uses(files []file, contents *history.Contents) {
 		}
 		for _, by := range held.Pins {
 			made := pin{Queue: fmt.Sprintf("#%d", by.Queue), ID: by.Queue, Records: by.Records}
-			if q := p.topology.Queue(by.Queue); q != nil {
+			if q := t.Queue(by.Queue); q != nil {
 				made.VHost, made.Queue, made.AtMost = q.Host, q.String(), !q.Durable
 			}
 			u.Pins = append(u.Pins, made)
@@ -184,7 +182,7 @@ func table(files []file, used bool, t terminal.Terminal) string {
 	}
 	for _, f := range files {
 		line(f.Generation, f.First, f.Last, f.Records, f.Bytes, f.Raw, fmt.Sprintf("%.1f", f.Ratio), f.use,
-			f.From.UTC().Format(render.TimeFormat), f.To.UTC().Format(render.TimeFormat), f.use.pins())
+			timeText(f.From.Time), timeText(f.To.Time), f.use.pins())
 		total.Records += f.Records
 		total.Bytes += f.Bytes
 		total.Raw += f.Raw
@@ -199,7 +197,7 @@ func table(files []file, used bool, t terminal.Terminal) string {
 	w.Flush()
 	rows := withoutEnds(text.String())
 	if width := t.Width(); width > 0 && widest(rows) > width {
-		rows = narrowTable(files, width)
+		rows = narrowTable(files, total, width)
 	}
 	var out strings.Builder
 	writeTable(&out, t, rows)

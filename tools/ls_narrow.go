@@ -11,7 +11,7 @@ import (
 
 // narrowTable lists files for a terminal on which the whole table has no room: the first record, rounded sizes, times to
 // the minute, and who holds something.
-func narrowTable(files []file, width int) string {
+func narrowTable(files []file, total file, width int) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(w, "generation\tfirst\tbytes\tlive\tdead\tretained\tfrom\t  held by\n")
@@ -22,18 +22,8 @@ func narrowTable(files []file, width int) string {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, rounded(bytes), live, dead, retained, from, u.pins())
 	}
-	total := file{}
-	if len(files) > 0 && files[0].use != nil {
-		total.use = &use{}
-	}
 	for _, f := range files {
 		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.use, f.From.UTC().Format("01-02 15:04"))
-		total.Bytes += f.Bytes
-		if f.use != nil {
-			total.Live += f.Live
-			total.Dead += f.Dead
-			total.Retained += f.Retained
-		}
 	}
 	line(fmt.Sprintf("files: %d", len(files)), "", total.Bytes, total.use, "")
 	w.Flush()

@@ -137,7 +137,7 @@ func copyFile(ctx context.Context, to io.Writer, path string, progress *terminal
 			return crc, n, err
 		}
 		got, err := file.Read(buffer)
-		crc = crc32.Update(crc, castagnoli(), buffer[:got])
+		crc = crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), buffer[:got])
 		n += int64(got)
 		progress.Add(int64(got))
 		if _, err := to.Write(buffer[:got]); err != nil {
@@ -151,8 +151,6 @@ func copyFile(ctx context.Context, to io.Writer, path string, progress *terminal
 		}
 	}
 }
-
-func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 func syncFolder(path string) error {
 	dir, err := os.Open(path)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -115,25 +114,19 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 	var all []vhostMove
 	for _, vhost := range slices.Sorted(maps.Keys(found)) {
 		b := vhostMove{from, to, found[vhost]}
-		if namesVHost(m.fromURL) && vhost != from.VHost {
+		if namesHost(m.fromURL) && vhost != from.VHost {
 			continue
 		}
 		b.from.VHost = vhost
-		if !namesVHost(m.toURL) {
+		if !namesHost(m.toURL) {
 			b.to.VHost = vhost
 		}
 		all = append(all, b)
 	}
-	if len(all) > 1 && namesVHost(m.toURL) {
+	if len(all) > 1 && namesHost(m.toURL) {
 		return nil, command.Usagef("--to-url names a virtual host, but %s has queues in %d; name one in --from-url too", m.definitions, len(all))
 	}
 	return all, nil
-}
-
-// namesVHost reports whether a URL has a virtual host; / alone is none.
-func namesVHost(text string) bool {
-	u, err := url.Parse(text)
-	return err == nil && strings.TrimPrefix(u.Path, "/") != ""
 }
 
 // queuesOf reads the queues of a definitions file, by virtual host. Files of a single virtual host do not name it.

@@ -1,18 +1,13 @@
 package tools
 
 import (
-	"errors"
-	"fmt"
 	"io"
 	"strconv"
-	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -71,35 +66,10 @@ func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, 
 	}), nil
 }
 
-// show prints text, wrapped to the terminal's width.
-func show(out io.Writer, text string) error {
-	_, err := io.WriteString(out, terminal.Of(out).Fold(text))
-	return err
-}
-
-// showf is show with a format.
-func showf(out io.Writer, format string, args ...any) error {
-	return show(out, fmt.Sprintf(format, args...))
-}
-
-// tell prints a warning on stderr.
-func tell(c *cobra.Command, format string, args ...any) {
-	_ = showf(c.ErrOrStderr(), "%s: %s\n", c.CommandPath(), terminal.Safe(fmt.Sprintf(format, args...))) // there is nowhere to report that
-}
-
-// tellFailed warns of records for which --where failed, and returns the error that ended the selection early, if any.
-func tellFailed(c *cobra.Command, filter *selection.Filter) error {
-	if n, err := filter.Failed(); n > 0 {
-		first, _, _ := strings.Cut(err.Error(), "\n") // behind it the expression is repeated
-		tell(c, "--where failed for %d records, which were skipped; first error: %s", n, first)
+// groupOption returns what a suggested command needs to read the same group as c: " --group N", or "" if there is only one.
+func groupOption(c *cobra.Command) string {
+	if !c.Flags().Changed("group") {
+		return ""
 	}
-	return filter.Err()
-}
-
-// unlessClosed drops the error of a closed pipe, as after '| head'.
-func unlessClosed(err error) error {
-	if errors.Is(err, syscall.EPIPE) {
-		return nil
-	}
-	return err
+	return " --group " + c.Flag("group").Value.String()
 }

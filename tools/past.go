@@ -1,9 +1,9 @@
 package tools
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -14,32 +14,36 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // past reads a log and tracks the topology as of each record. One goroutine uses it.
 type past struct {
-	reader   *wal.Reader
-	topology *history.Topology
-	cursor   *wal.Cursor
-	last     segment.LSN        // the record read last
-	progress *terminal.Progress // nil: none is shown
-	ctx      context.Context
-	until    moment  // later records are not read
-	depths   *depths // nil unless a queue's depth is charted
+	reader *wal.Reader
+	former formerHosts // counts records for the warning of [Reader.Finish]
+	held   bool        // the caller looks only at messages that known queues hold
 
-	when      time.Time         // when the current record was written
-	queues    []segment.QueueID // of the current record, a publish
-	read      int64             // bytes of records since the last progress update
-	records   int               // read
-	lost      uint64            // records that the cursor has skipped
-	silent    int               // files without topology records that it has entered
-	stated    segment.LSN       // the current record is in such a file: the snapshot that supplies its topology; 0 = it is not
-	reusedIDs bool              // the current record is in such a file, written by a version that reused the ids of virtual hosts
-	held      bool              // the reader looks only at messages that known queues hold
-	faults    []string          // found in records
-	former    formerHosts
+	// Next sets these for the current record.
+	topology *history.Topology
+	when     time.Time         // when it was written
+	queues   []segment.QueueID // of a publish
+	stated   segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
+
+	command  *cobra.Command // supplies the context, and takes progress and warnings
+	data     string
+	cursor   *wal.Cursor
+	progress *terminal.Progress
+	until    moment // later records are not read
+
+	last      segment.LSN // the record read last
+	read      int64       // bytes of records since the last progress update
+	records   int         // read so far
+	lost      uint64      // records that the cursor has skipped
+	silent    int         // files without topology records that the cursor has entered
+	reusedIDs bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
+	faults    []string    // found in records
 }
 
 // between is how many records are read between two checks for Ctrl-C.
@@ -52,21 +56,19 @@ var errEmpty = errors.New("the log is empty")
 const mostFaults = 100
 
 // openPast opens a data folder's log. Call begin, then next.
-func openPast(ctx context.Context, data string) (*past, error) {
+func openPast(c *cobra.Command, data string) (*past, error) {
 	reader, err := wal.OpenReader(logOf(data))
 	if err != nil {
 		return nil, err
 	}
-	return &past{reader: reader, topology: history.NewTopology(), ctx: ctx}, nil
+	return &past{reader: reader, topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress)}, nil
 }
 
 func (p *past) close() {
 	if p.cursor != nil {
 		p.cursor.Close()
 	}
-	if p.progress != nil {
-		p.progress.Close()
-	}
+	p.hideProgress()
 	_ = p.reader.Close() // nothing was written
 }
 
@@ -101,8 +103,8 @@ func (p *past) base(at segment.LSN) segment.LSN {
 
 // next moves to the next record. It returns false at the end of the log, after until, after Ctrl-C, and on a read error: see end.
 func (p *past) next() bool {
-	if p.records%between == 0 {
-		if p.ctx.Err() != nil {
+	if p.checkDue() {
+		if p.interrupted() != nil {
 			return false
 		}
 		p.tell()
@@ -129,7 +131,7 @@ func (p *past) next() bool {
 	if silent := p.cursor.FilesWithoutTopology(); silent != p.silent {
 		p.silent = silent
 		p.foresee()
-	} else if p.stated != 0 && !p.isSilent(p.lsn()) {
+	} else if p.stated != 0 && !p.file(p.lsn()).MessagesOnly {
 		p.stated = 0
 	}
 	if err := p.topology.Apply(r, p.when); err != nil {
@@ -164,12 +166,10 @@ func (p *past) foresee() {
 		}
 	}
 	p.topology.Missed()
-	if !p.isSilent(p.lsn()) { // such a file has no record left, and this is behind it
+	if !p.file(p.lsn()).MessagesOnly { // such a file has no record left, and this is behind it
 		p.stated = 0
 	}
-	p.reusedIDs = slices.ContainsFunc(p.reader.Files(), func(info wal.SegmentInfo) bool {
-		return info.ReusedIDs && info.Base <= p.lsn() && p.lsn() <= info.Last
-	})
+	p.reusedIDs = p.file(p.lsn()).ReusedIDs
 }
 
 // mayPrecedeHost reports whether the current record may belong to a deleted virtual host whose id a newer one has. Only an older queue
@@ -178,19 +178,109 @@ func (p *past) mayPrecedeHost(id uint32) bool {
 	return p.stated != 0 && p.reusedIDs && !p.held && !p.topology.HadQueue(id, p.lsn())
 }
 
-// isSilent reports whether the file of a record has no topology records.
-func (p *past) isSilent(lsn segment.LSN) bool {
-	return slices.ContainsFunc(p.reader.Files(), func(info wal.SegmentInfo) bool {
-		return info.MessagesOnly && info.Base <= lsn && lsn <= info.Last
-	})
-}
-
 // record is the current record, lsn its number.
 func (p *past) record() segment.Record { return p.cursor.Record() }
-func (p *past) lsn() segment.LSN       { return p.cursor.LSN() }
+
+// lsn returns the number of the current record.
+func (p *past) lsn() segment.LSN { return p.cursor.LSN() }
+
+// lastRead returns the last record for which Next was true since Begin, or 0.
+func (p *past) lastRead() segment.LSN { return p.last }
+
+// checkDue reports true once in [CheckEvery] records.
+func (p *past) checkDue() bool { return p.records%between == 0 }
+
+// interrupted returns the error of the command's context.
+func (p *past) interrupted() error { return p.command.Context().Err() }
+
+// err returns the read error that has stopped Next, if any.
+func (p *past) err() error {
+	if p.cursor == nil {
+		return nil
+	}
+	return p.cursor.Err()
+}
+
+// missed returns how many records the broker removed before Next reached them.
+func (p *past) missed() uint64 {
+	if p.cursor == nil {
+		return 0
+	}
+	return p.cursor.Missed()
+}
+
+// file describes the file that has a record. The result is zero if there is none.
+func (p *past) file(lsn segment.LSN) wal.SegmentInfo {
+	for _, info := range p.reader.Files() {
+		if info.Base <= lsn && lsn <= info.Last {
+			return info
+		}
+	}
+	return wal.SegmentInfo{}
+}
+
+// lookup yields a cursor at each of the records, and whether the log still has that record. The reader stays where it is.
+func (p *past) lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
+	return func(yield func(*wal.Cursor, bool) bool) {
+		var cursor *wal.Cursor
+		for lsn := range lsns {
+			if cursor == nil || cursor.LSN()+1 != lsn {
+				if cursor != nil {
+					cursor.Close()
+				}
+				cursor = p.reader.Cursor(lsn)
+			}
+			if !yield(cursor, cursor.Next() && cursor.LSN() == lsn) {
+				break
+			}
+		}
+		if cursor != nil {
+			cursor.Close()
+		}
+	}
+}
+
+// filter compiles a selection with the log's names. The filter stops at Ctrl-C.
+func (p *past) filter(s *selection.Selection, now time.Time) (*selection.Filter, error) {
+	filter, err := s.Compile(now, p)
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	filter.StopOn(p.command.Context().Done())
+	return filter, nil
+}
+
+// IsBranchRecord lets a filter recognize the records of prepared transactions.
+func (p *past) IsBranchRecord(r segment.Record, queues []segment.QueueID) bool {
+	return p.topology.IsBranchRecord(r, queues)
+}
+
+// QueueName and VHostName know what things were called at the present record.
+func (p *past) QueueName(id segment.QueueID) (string, bool) { return p.topology.QueueName(id) }
+
+// VHostName is the name of a virtual host.
+func (p *past) VHostName(id uint32) (string, bool) {
+	if p.mayPrecedeHost(id) {
+		return "", false
+	}
+	return p.topology.VHostName(id)
+}
+
+// isInternal reports whether the present record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
+// keys or a step of a prepared transaction. A retained message does not.
+func (p *past) isInternal() bool {
+	if publish, _ := p.record().Publish(); history.IsSecret(&publish) {
+		return true
+	}
+	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
+		return false
+	}
+	q := p.topology.Queue(p.queues[0])
+	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || p.IsBranchRecord(p.record(), p.queues)
+}
 
 func (p *past) tell() {
-	if p.progress != nil && p.read > 0 {
+	if p.read > 0 {
 		p.progress.Add(p.read)
 	}
 	p.read = 0
@@ -204,44 +294,51 @@ func (p *past) fault(err error) {
 }
 
 // show starts a progress bar, on a terminal, for reading from a record to the end of the log.
-func (p *past) show(c *cobra.Command, what string, from segment.LSN) {
+func (p *past) show(what string, from segment.LSN) {
 	total := int64(0)
 	for _, info := range p.reader.Files() {
 		if info.Last >= from {
 			total += recordBytes(info)
 		}
 	}
-	p.progress = terminal.NewProgress(c.ErrOrStderr(), what, total, terminal.Bytes)
+	p.progress = terminal.NewProgress(p.command.ErrOrStderr(), what, total, terminal.Bytes)
+}
+
+// hideProgress erases the progress bar, if there is one.
+func (p *past) hideProgress() { p.progress.Close() }
+
+// recordBytes is about the size of a file's records, before compression.
+func recordBytes(file wal.SegmentInfo) int64 {
+	if file.Old {
+		return file.Bytes
+	}
+	return file.End
 }
 
 // end reports the log's faults and returns the command's error, including an interruption.
-func (p *past) end(c *cobra.Command) error {
-	if p.progress != nil {
-		p.progress.Close()
-	}
-	if err := p.ctx.Err(); err != nil {
+func (p *past) end() error {
+	p.hideProgress()
+	if err := p.interrupted(); err != nil {
 		return err
 	}
-	return p.finish(c)
+	return p.finish()
 }
 
 // finish is end for a command that normally ends with Ctrl-C.
-func (p *past) finish(c *cobra.Command) error {
-	if p.cursor != nil {
-		if err := p.cursor.Err(); err != nil {
-			return err
-		}
+func (p *past) finish() error {
+	if err := p.err(); err != nil {
+		return err
 	}
 	if unknown := p.topology.Unknown(); len(unknown) > 0 {
-		tell(c, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+		tell(p.command, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 	}
-	p.former.tell(c)
+	p.former.tell(p.command)
 	faults := p.reader.Faults()
 	for _, fault := range faults {
-		tell(c, "%s", fault)
+		tell(p.command, "%s", fault)
 	}
 	for _, fault := range p.faults {
-		tell(c, "%s", fault)
+		tell(p.command, "%s", fault)
 	}
 	if len(faults)+len(p.faults) > 0 {
 		return command.ErrFaults

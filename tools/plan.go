@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -27,16 +26,11 @@ type plan struct {
 // group is messages of one virtual host and exchange that go to the same queues, whose names have a NUL between.
 type group struct{ host, exchange, queues string }
 
-// shown names the queues.
-func (g *group) shown() string {
+func (g *group) queueNames() []string {
 	if g.queues == "" {
-		return ""
+		return []string{}
 	}
-	names := strings.Split(g.queues, "\x00")
-	for i := range names {
-		names[i] = shownName(names[i])
-	}
-	return strings.Join(names, ", ")
+	return strings.Split(g.queues, "\x00")
 }
 
 type planned struct {
@@ -104,10 +98,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 	if d.asJSON {
 		encoder := render.NewEncoder(out)
 		for _, g := range p.sorted() {
-			line := plannedGroup{Kind: "group", VHost: g.host, Exchange: g.exchange, Queues: []string{}, Messages: g.messages, BodyBytes: g.bytes}
-			if g.queues != "" {
-				line.Queues = strings.Split(g.queues, "\x00")
-			}
+			line := plannedGroup{Kind: "group", VHost: g.host, Exchange: g.exchange, Queues: g.queueNames(), Messages: g.messages, BodyBytes: g.bytes}
 			if err := encoder.Encode(line); err != nil {
 				return err
 			}
@@ -118,15 +109,12 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 		}
 		return encoder.Encode(total)
 	}
-	var table strings.Builder
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	w := new(strings.Builder)
 	fmt.Fprintln(w, "messages\tbytes\tvhost\texchange\tqueues")
 	for _, g := range p.sorted() {
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\n", g.messages, g.bytes, shownName(g.host), shownName(named(g.exchange)), g.shown())
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\n", g.messages, g.bytes, shownName(g.host), shownName(named(g.exchange)), shownNames(g.queueNames()))
 	}
-	w.Flush()
-	before, _, _ := strings.Cut(table.String(), "queues")
-	if _, err := io.WriteString(out, terminal.FoldTable(table.String(), terminal.Of(out).Width(), len(before))); err != nil {
+	if err := printTable(out, w.String()); err != nil {
 		return err
 	}
 	if err := showf(out, "%s\nto %s\n", totalled(p.totals), terminal.Safe(d.target())); err != nil {
@@ -135,8 +123,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 	if err := d.tellSkipped(out, p.letters); err != nil || !known {
 		return err
 	}
-	err := showf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
-	return err
+	return showf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
 }
 
 // takes is how long a replay takes at a pace, if it does not depend on the broker.

@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,9 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/render"
-	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 func queueCommand() *cobra.Command {
@@ -51,27 +47,13 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 	var over length
 	c.Flags().Var(&over, "depth", "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		m := moment{}
-		if *at != "" {
-			var err error
-			if m.lsn, m.time, err = selection.PlaceAt("--at", *at, time.Now()); err != nil {
-				return command.Usage(err)
-			}
+		m, err := parseMoment(*at, time.Now())
+		if err != nil {
+			return err
 		}
 		return showQueue(c, *data, args[0], *host, m, o, *limit, *counts, time.Duration(over))
 	}
 	return c
-}
-
-// moment is a record or a time, or neither: the end of the log.
-type moment struct {
-	lsn  segment.LSN
-	time time.Time
-}
-
-// before reports whether the moment is before a record.
-func (m moment) before(lsn segment.LSN, when time.Time) bool {
-	return m.lsn != 0 && lsn > m.lsn || !m.time.IsZero() && when.After(m.time)
 }
 
 // queueState is the first line of 'millrace log queue --json'; messages follow as log cat has them.
@@ -102,7 +84,7 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	if err != nil {
 		return err
 	}
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -112,13 +94,20 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	if err != nil {
 		return err
 	}
+	var chart *depths
 	if over > 0 {
-		counts, p.depths = true, newDepths(p, name, host, at, over)
+		counts, chart = true, newDepths(p, name, host, at, over)
 	}
-	contents, last, counted, err := p.contentsOf(c, data, at, counts, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
-		q, err := findQueue(t, name, host, last)
-		return []*history.Queue{q}, err
-	})
+	var contents *history.Contents
+	var last history.Moment
+	if counts {
+		contents, last, err = p.contents(at, func(contents *history.Contents) { chart.look(p.when, p.lsn(), contents, p.topology) })
+	} else {
+		contents, last, counts, err = p.contentsOf(at, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
+			q, err := findQueue(t, name, host, last)
+			return []*history.Queue{q}, err
+		})
+	}
 	if err != nil {
 		return err
 	}
@@ -131,7 +120,7 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	}
 	held := contents.Queue(q.ID)
 	state := stateOf(q, held, last)
-	if !counted {
+	if !counts {
 		state.Published, state.Left = nil, nil
 	}
 	if at != (moment{}) {
@@ -139,17 +128,17 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	}
 	switch format {
 	case render.JSON:
-		err = render.NewEncoder(out).Encode(state)
+		err = printJSON(out, state)
 	case render.Raw:
 	default:
 		err = state.print(out, terminal.Of(c.OutOrStdout()), q)
 	}
-	if p.depths != nil && err == nil {
-		p.depths.look(p.depths.end.Add(1), 0, contents, p.topology)
-		err = p.depths.print(out, terminal.Of(c.OutOrStdout()), format)
+	if chart != nil && err == nil {
+		chart.look(chart.end.Add(1), 0, contents, p.topology)
+		err = chart.print(out, terminal.Of(c.OutOrStdout()), format)
 	}
 	if err == nil {
-		err = p.showHeld(c, renderer, out, held, limit, format)
+		err = showHeld(c, p, renderer, out, held, limit, format)
 	}
 	if err == nil {
 		err = out.Flush()
@@ -157,134 +146,7 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	if err != nil {
 		return unlessClosed(err)
 	}
-	return p.end(c)
-}
-
-// contents folds the log from its beginning up to a moment, and tells the last record of that.
-func (p *past) contents(c *cobra.Command, at moment) (contents *history.Contents, last history.Moment, err error) {
-	first := p.reader.First()
-	p.begin(first)
-	p.show(c, "read", first)
-	contents = p.newContents()
-	old := p.oldFiles()
-	for p.until = at; p.next(); {
-		p.depths.look(p.when, p.lsn(), contents, p.topology)
-		if err := contents.Apply(p.record(), p.queues, p.topology); err != nil {
-			p.fault(err)
-		}
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
-	}
-	p.correct(contents, old)
-	p.progress.Close()
-	return contents, last, p.reached(last)
-}
-
-func (p *past) newContents() *history.Contents {
-	contents := history.NewContents()
-	contents.InLog = p.reader.HasAny
-	return contents
-}
-
-// oldFiles are the files of the old generation, by path.
-func (p *past) oldFiles() map[string]wal.SegmentInfo {
-	files := make(map[string]wal.SegmentInfo)
-	for _, info := range p.reader.Files() {
-		if info.Old {
-			files[info.Path] = info
-		}
-	}
-	return files
-}
-
-// correct drops from the contents what a running broker has given up while they were read: the settlements that would
-// have told may have gone with it.
-func (p *past) correct(contents *history.Contents, known map[string]wal.SegmentInfo) {
-	const rounds = 10 // a broker relocates more slowly than this looks for it
-	for range rounds {
-		if first := p.reader.First(); first > 1 {
-			contents.Keep(history.NewSurvivors(history.Span{First: 1, Last: first - 1}))
-		}
-		fresh := false
-		for path, info := range p.oldFiles() {
-			if _, ok := known[path]; ok || p.ctx.Err() != nil {
-				continue
-			}
-			fresh, known[path] = true, info
-			p.survivors(contents, history.Span{First: info.Base, Last: info.Last})
-		}
-		if !fresh {
-			return
-		}
-	}
-}
-
-// survivors corrects the contents by what a file of the old generation has.
-func (p *past) survivors(contents *history.Contents, span history.Span) {
-	s := history.NewSurvivors(span)
-	cursor := p.reader.Cursor(span.First)
-	defer cursor.Close()
-	var queues []segment.QueueID
-	for cursor.Next() && cursor.LSN() <= span.Last {
-		if cursor.Record().Kind() != segment.KindPublish {
-			continue
-		}
-		if queues, _ = cursor.Queues(queues[:0]); len(queues) > 0 { // what cannot be read was told when it was read first
-			s.Add(cursor.LSN(), queues)
-		}
-	}
-	contents.Keep(s)
-}
-
-// complete is the first record from which on the log tells of everything that was in queues at any time: what was before
-// and has left its queue may be gone.
-func (p *past) complete() segment.LSN {
-	from := max(p.reader.First(), 1)
-	for _, info := range p.reader.Files() {
-		if info.Old {
-			from = info.Last + 1
-		}
-	}
-	return from
-}
-
-// findQueue finds the queue of a name, in the one virtual host that has it if none is given.
-func findQueue(t *history.Topology, name, host string, at history.Moment) (*history.Queue, error) {
-	var found []*history.Queue
-	var gone *history.Queue
-	for q := range t.Queues() {
-		if q.Name != name || q.Keeps != "" || host != "" && q.Host != host || segment.LSN(q.ID) > at.LSN {
-			continue
-		}
-		if q.Exists() {
-			found = append(found, q)
-		} else {
-			gone = q
-		}
-	}
-	as := fmt.Sprintf("as of record %d, %s", at.LSN, at.Time.UTC().Format(render.TimeFormat))
-	switch {
-	case len(found) == 1:
-		return found[0], nil
-	case len(found) > 1:
-		var hosts []string
-		for _, q := range found {
-			hosts = append(hosts, shownName(q.Host))
-		}
-		return nil, command.Usagef("several virtual hosts have a queue %q: %s; choose one with --vhost", name, strings.Join(hosts, ", "))
-	case gone != nil:
-		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; use --at to see its earlier contents", name, as, gone.Deleted.LSN, gone.Deleted.Time.UTC().Format(render.TimeFormat))
-	}
-	var names []string
-	for q := range t.Queues() {
-		if q.Exists() && q.Keeps == "" && (host == "" || q.Host == host) {
-			names = append(names, q.Name)
-		}
-	}
-	hosts := slices.Collect(maps.Values(maps.Collect(t.VHosts())))
-	if host != "" && !slices.Contains(hosts, host) {
-		return nil, fmt.Errorf("no virtual host %q exists %s%s", host, as, command.Suggestion(host, hosts))
-	}
-	return nil, fmt.Errorf("no queue %q exists %s%s", name, as, command.Suggestion(name, names))
+	return p.end()
 }
 
 func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueState {
@@ -355,40 +217,21 @@ func (s *queueState) delivered() string {
 }
 
 // showHeld shows messages, the oldest first.
-func (p *past) showHeld(c *cobra.Command, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
-	var queues []segment.QueueID
-	var cursor *wal.Cursor
+func showHeld(c *cobra.Command, p *past, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
 	n, gone := 0, 0
-	for lsn := range held.LSNs() {
-		if limit > 0 && n == limit {
-			break
-		}
-		if n++; n%between == 0 && p.ctx.Err() != nil {
-			break
-		}
-		if cursor == nil || cursor.LSN()+1 != lsn {
-			if cursor != nil {
-				cursor.Close()
-			}
-			cursor = p.reader.Cursor(lsn)
-		}
-		if !cursor.Next() || cursor.LSN() != lsn {
+	for cursor, found := range p.lookup(held.LSNs()) {
+		if !found {
 			gone++
-			continue
-		}
-		var err error
-		if queues, err = cursor.Queues(queues[:0]); err == nil {
-			err = renderer.Write(render.Entry{Record: cursor.Record(), Time: cursor.Time(), Queues: queues})
-		}
-		if err != nil {
-			cursor.Close()
+		} else if queues, err := cursor.Queues(nil); err != nil {
+			return err
+		} else if err := renderer.Write(render.Entry{Record: cursor.Record(), Time: cursor.Time(), Queues: queues}); err != nil {
 			return err
 		}
+		if n++; n == limit || n%between == 0 && p.interrupted() != nil {
+			break
+		}
 	}
-	if cursor != nil {
-		cursor.Close()
-	}
-	if left := held.Count() - uint64(n); left > 0 && p.ctx.Err() == nil && format == render.Human {
+	if left := held.Count() - uint64(n); left > 0 && p.interrupted() == nil && format == render.Human {
 		_ = showf(out, "… %s more; --limit 0 shows all\n", counted(left, "message"))
 	}
 	if gone > 0 {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,37 +17,10 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/history"
-	"github.com/millrace-mq/millrace/wal"
 )
 
-// What a queue holds now stands in the index as of the last checkpoint, and in the log since. So a long log need not be
-// read from its beginning.
-
-// soonRead is how large a log may be for reading all of it to be no matter: some tenths of a second.
-const soonRead = 64 << 20
-
-// choice finds the queues that somebody wants to know of, at the end of the log.
-type choice func(*history.Topology, history.Moment) ([]*history.Queue, error)
-
-// contentsOf finds out what queues hold. counted says that all was counted that the log has of them; other queues may be
-// missing if not.
-func (p *past) contentsOf(c *cobra.Command, data string, at moment, counts bool, chosen choice) (contents *history.Contents, last history.Moment, counted bool, err error) {
-	size := int64(0)
-	for _, info := range p.reader.Files() {
-		size += info.Size
-	}
-	if at == (moment{}) && !counts && size > soonRead {
-		contents, last, err = p.contentsNow(c, data, chosen)
-		if err == nil || c.Context().Err() != nil {
-			return contents, last, false, err
-		}
-	}
-	contents, last, err = p.contents(c, at) // it tells whatever was wrong, too
-	return contents, last, true, err
-}
-
 // contentsNow is what queues hold at the end of the log, by the index. Any error means that the log is to be asked.
-func (p *past) contentsNow(c *cobra.Command, data string, chosen choice) (*history.Contents, history.Moment, error) {
+func (p *past) contentsNow(chosen choice) (*history.Contents, history.Moment, error) {
 	var last history.Moment
 	p.begin(p.reader.Last())
 	for p.next() {
@@ -57,7 +31,7 @@ func (p *past) contentsNow(c *cobra.Command, data string, chosen choice) (*histo
 		return nil, last, err
 	}
 	contents := p.newContents()
-	mark, err := p.restore(c, data, queues, contents)
+	mark, err := p.restore(queues, contents)
 	if err != nil {
 		return nil, last, err
 	}
@@ -66,7 +40,7 @@ func (p *past) contentsNow(c *cobra.Command, data string, chosen choice) (*histo
 	}
 	old := p.oldFiles()
 	p.begin(mark + 1)
-	p.show(c, "read", mark+1)
+	p.show("read", mark+1)
 	for p.next() {
 		last = history.Moment{LSN: p.lsn(), Time: p.when}
 		if p.lsn() <= mark {
@@ -77,13 +51,13 @@ func (p *past) contentsNow(c *cobra.Command, data string, chosen choice) (*histo
 		}
 	}
 	p.correct(contents, old)
-	p.progress.Close()
-	return contents, last, errors.Join(p.ctx.Err(), p.cursor.Err())
+	p.hideProgress()
+	return contents, last, errors.Join(p.interrupted(), p.err())
 }
 
 // restore puts into contents what the index has of queues, and returns as of which record.
-func (p *past) restore(c *cobra.Command, data string, queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
-	store, release, err := openIndex(c, data)
+func (p *past) restore(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
+	store, release, err := openIndex(p.command, p.data)
 	if err != nil {
 		return 0, err
 	}
@@ -93,7 +67,7 @@ func (p *past) restore(c *cobra.Command, data string, queues []*history.Queue, c
 			return 0, err
 		}
 	}
-	return store.Mark(), p.ctx.Err()
+	return store.Mark(), p.interrupted()
 }
 
 func (p *past) restoreQueue(store *index.Store, id segment.QueueID, contents *history.Contents) error {
@@ -107,36 +81,21 @@ func (p *past) restoreQueue(store *index.Store, id segment.QueueID, contents *hi
 	var some []segment.LSN
 	for _, level := range levels {
 		contents.Restore(id, level.Last(), level.Horizon())
-		for from := segment.LSN(0); p.ctx.Err() == nil; from = some[len(some)-1] + 1 {
+		for from := segment.LSN(0); p.interrupted() == nil; from = some[len(some)-1] + 1 {
 			if some, err = level.LiveIn(some[:0], from, ^segment.LSN(0)); err != nil {
 				return err
 			}
 			if len(some) == 0 {
 				break
 			}
-			p.hold(contents, id, some)
+			for cursor, found := range p.lookup(slices.Values(some)) {
+				if found { // otherwise it has left the queue since the checkpoint
+					contents.Hold(id, cursor.LSN(), len(cursor.Record()), isTransient(cursor.Record()))
+				}
+			}
 		}
 	}
 	return nil
-}
-
-// hold adds messages to a queue. Those that are not in the log any more have left it since, and the log tells so.
-func (p *past) hold(contents *history.Contents, id segment.QueueID, lsns []segment.LSN) {
-	var cursor *wal.Cursor
-	for _, lsn := range lsns {
-		if cursor == nil || cursor.LSN()+1 != lsn {
-			if cursor != nil {
-				cursor.Close()
-			}
-			cursor = p.reader.Cursor(lsn)
-		}
-		if cursor.Next() && cursor.LSN() == lsn {
-			contents.Hold(id, lsn, len(cursor.Record()), isTransient(cursor.Record()))
-		}
-	}
-	if cursor != nil {
-		cursor.Close()
-	}
 }
 
 // isTransient reports whether a message need not survive a restart.
@@ -173,7 +132,7 @@ func openIndex(c *cobra.Command, data string) (store *index.Store, release func(
 
 func copiedIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
 	root := data // has the socket
-	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == groupsOf(above) && exists(logOf(above)) {
+	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == groupsOf(above) && hasLog(above) {
 		root = above
 	}
 	client, err := control.Dial(root)

@@ -1,12 +1,6 @@
 package tools
 
-import (
-	"io"
-
-	"github.com/spf13/cobra"
-
-	"github.com/millrace-mq/millrace/tools/render"
-)
+import "github.com/spf13/cobra"
 
 func rebuildCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
@@ -27,20 +21,15 @@ a restart, this deletes queues that do not survive one.`,
 		}
 		out := c.OutOrStdout()
 		if *asJSON {
-			return render.NewEncoder(out).Encode(map[string]any{
+			return printJSON(out, map[string]any{
 				"kind":  "rebuilt",
 				"aside": done.Aside, "records_replayed": done.Replayed, "queues": done.Queues, "messages": done.Messages,
 			})
 		}
-		return printRebuilt(out, done)
+		if done.Aside != "" {
+			_ = showf(out, "old index kept as %s\n", done.Aside)
+		}
+		return showf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
 	}
 	return c
-}
-
-func printRebuilt(out io.Writer, done Rebuilt) error {
-	if done.Aside != "" {
-		_ = showf(out, "old index kept as %s\n", done.Aside)
-	}
-	err := showf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
-	return err
 }

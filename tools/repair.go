@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -141,8 +140,7 @@ func (v *verification) did(aside string, r repaired) error {
 // say prints a line, or its object.
 func (v *verification) say(object any, text string) error {
 	if v.asJSON {
-		return render.NewEncoder(v.command.OutOrStdout()).Encode(object)
+		return printJSON(v.command.OutOrStdout(), object)
 	}
-	err := show(v.command.OutOrStdout(), text+"\n")
-	return err
+	return show(v.command.OutOrStdout(), text+"\n")
 }

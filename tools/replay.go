@@ -99,13 +99,8 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 
 // check looks at the flags, and chooses the source.
 func (r *replay) check(c *cobra.Command) error {
-	flags, given := c.Flags(), 0
-	for _, name := range []string{"data", "archive", "from-url"} {
-		if flags.Changed(name) {
-			given++
-		}
-	}
-	if given > 1 {
+	flags := c.Flags()
+	if countGiven(flags, "data", "archive", "from-url") > 1 {
 		return command.Usagef("use only one of --data, --archive and --from-url")
 	}
 	if err := r.delivery.check(); err != nil {
@@ -117,15 +112,7 @@ func (r *replay) check(c *cobra.Command) error {
 	r.delivery.config.Stamp = !r.noHeaders
 	switch {
 	case flags.Changed("archive"):
-		r.delivery.source = &r.archive
-		if err := r.archive.check(); err != nil {
-			return err
-		}
-		if err := r.archive.open(); err != nil {
-			return err
-		}
-		r.delivery.throughQueues(&r.archive.head)
-		r.delivery.archive = &r.archive
+		return r.delivery.fromArchive(&r.archive)
 	case flags.Changed("from-url") || flags.Changed("from-queue"):
 		return r.fromBroker(c)
 	default:
@@ -280,9 +267,7 @@ func (r *replay) checkFormerHost(c *cobra.Command) error {
 	if p == nil {
 		return nil
 	}
-	if p.progress != nil {
-		p.progress.Close()
-	}
+	p.hideProgress()
 	former := p.former
 	p.former, r.log.former = formerHosts{}, formerHosts{} // so that the warning is not repeated
 	if !namesHost(r.delivery.url) {

@@ -76,7 +76,7 @@ func (f *forecast) host(m *archive.Message) (id uint32, ok bool) {
 	if f.named {
 		name = f.delivery.config.Address.VHost
 	}
-	id, ok = f.log.former.present[name]
+	id, ok = f.log.former.currentID(name)
 	return id, ok && f.log.current.Router(id) != nil
 }
 

@@ -50,7 +50,7 @@ on the data folder.`,
 		m.tellMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
-			err = render.NewEncoder(out).Encode(m)
+			err = printJSON(out, m)
 		} else {
 			err = showf(out, "%s: records %d to %d as of %s, %d bytes\n", *data, m.First, m.Last,
 				m.Time.Format(render.TimeFormat), m.bytes())

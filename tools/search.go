@@ -66,16 +66,15 @@ func runSearch(c *cobra.Command, data, text string, selected selection.Selection
 	if s.term, err = search.Compile(text, search.Options{Partial: f.partial, SkipBlindCopies: s.only != nil}); err != nil {
 		return command.Usage(err)
 	}
-	if s.past, err = openPast(c.Context(), data); err != nil {
+	if s.past, err = openPast(c, data); err != nil {
 		return err
 	}
 	defer s.past.close()
 	selected.Limit = 0 // the filter would count from the oldest message of a file
-	if s.filter, err = selected.Compile(time.Now(), s.past); err != nil {
-		return command.Usage(err)
+	if s.filter, err = s.past.filter(&selected, time.Now()); err != nil {
+		return err
 	}
-	s.filter.StopOn(c.Context().Done())
-	if err := s.past.checkNames(c, &selected); err != nil {
+	if err := s.past.checkNames(&selected); err != nil {
 		return err
 	}
 	s.out = &searchOutput{command: c, flags: f}
@@ -90,7 +89,7 @@ func runSearch(c *cobra.Command, data, text string, selected selection.Selection
 	if err := s.out.end(searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next}); err != nil {
 		return unlessClosed(err)
 	}
-	return s.past.end(c)
+	return s.past.end()
 }
 
 // parseQueueIDs reads lists of ids such as "5,2,1", which means 5, 7 and 8: each number is the difference to the previous id, so that

@@ -113,17 +113,13 @@ type searchOutput struct {
 	reported time.Time
 }
 
-func (o *searchOutput) encode(line any) error {
-	return render.NewEncoder(o.command.OutOrStdout()).Encode(line)
-}
-
 func (o *searchOutput) progress(s *searcher) error {
 	if time.Since(o.reported) < progressEvery {
 		return nil
 	}
 	o.reported = time.Now()
 	if o.flags.progress {
-		return o.encode(searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
+		return printJSON(o.command.OutOrStdout(), searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
 	}
 	if o.bar == nil {
 		o.bar, o.barBytes = terminal.NewProgress(o.command.ErrOrStderr(), "searching", s.total, terminal.Bytes), 0
@@ -147,11 +143,11 @@ func (o *searchOutput) message(m *searchLine) error {
 		o.newest = m.LSN
 	}
 	if o.flags.asJSON {
-		return o.encode(m)
+		return printJSON(o.command.OutOrStdout(), m)
 	}
 	out := terminal.Of(o.command.OutOrStdout())
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, m.Time.UTC().Format(render.TimeFormat), shownName(m.VHost))
+	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, timeText(m.Time.Time), shownName(m.VHost))
 	if m.VHostDeleted {
 		b.WriteString(" (deleted)")
 	}
@@ -175,7 +171,7 @@ func (o *searchOutput) message(m *searchLine) error {
 
 func (o *searchOutput) end(e searchEnd) error {
 	if o.flags.asJSON {
-		return o.encode(e)
+		return printJSON(o.command.OutOrStdout(), e)
 	}
 	out := o.command.OutOrStdout()
 	if e.Found == 0 {

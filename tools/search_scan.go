@@ -72,17 +72,9 @@ func (s *searcher) run() error {
 	return nil
 }
 
-// recordBytes is about the size of a file's records, before compression.
-func recordBytes(file wal.SegmentInfo) int64 {
-	if file.Old {
-		return file.Bytes
-	}
-	return file.End
-}
-
 // report passes on the progress, and returns an error if the search must stop.
 func (s *searcher) report() error {
-	return cmp.Or(s.past.ctx.Err(), s.out.progress(s))
+	return cmp.Or(s.past.interrupted(), s.out.progress(s))
 }
 
 // scan returns the messages in a range that contain the term. Progress does not go beyond doneAfter.
@@ -138,7 +130,7 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 	}
 	oldest := 0 // once hits is full, it is a ring
 	for !s.filter.Done() && p.next() && p.lsn() <= last {
-		if p.records%between == 0 {
+		if p.checkDue() {
 			if err := s.report(); err != nil {
 				return nil, false, err
 			}
@@ -155,9 +147,9 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 		oldest, more = (oldest+1)%len(hits), true
 	}
 	if s.filter.Done() { // newer matches of this file are unknown
-		return nil, false, p.ctx.Err()
+		return nil, false, p.interrupted()
 	}
-	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(p.ctx.Err(), p.cursor.Err())
+	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(p.interrupted(), p.err())
 }
 
 // describe notes the position and names of the current record.
@@ -196,5 +188,5 @@ func (s *searcher) show(hit searchHit) error {
 	}
 	line.VHostDeleted = s.past.former.count(cursor.Record(), hit.vhost)
 	s.found, s.next = s.found+1, hit.lsn-1
-	return cmp.Or(s.past.ctx.Err(), s.out.message(line))
+	return cmp.Or(s.past.interrupted(), s.out.message(line))
 }

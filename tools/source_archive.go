@@ -58,12 +58,6 @@ func (s *archiveSource) open() (err error) {
 	return nil
 }
 
-// check looks at the flags.
-func (s *archiveSource) check() error {
-	_, err := s.asked.Compile(s.now, &s.names)
-	return command.Usage(err)
-}
-
 // String is where the archive is.
 func (s *archiveSource) String() string {
 	if s.path == "-" {

@@ -60,10 +60,9 @@ func (s *logSource) check() error {
 
 // asOf says from when ages and times of today count.
 func (s *logSource) asOf(now time.Time) (err error) {
-	if s.now = now; s.at != "" {
-		s.moment.lsn, s.moment.time, err = selection.PlaceAt("--at", s.at, now)
-	}
-	return command.Usage(err)
+	s.now = now
+	s.moment, err = parseMoment(s.at, now)
+	return err
 }
 
 // String is where the data folder is.
@@ -80,25 +79,24 @@ func (s *logSource) skip(to segment.LSN, messages uint64) {
 }
 
 // open opens the log and looks whether it has what is asked for. Of queues that are to have held something it finds out what.
-func (s *logSource) open(ctx context.Context) (err error) {
+func (s *logSource) open() (err error) {
 	if s.p != nil {
 		s.p.close()
 	}
-	if s.p, err = openPast(ctx, s.data); err != nil {
+	if s.p, err = openPast(s.command, s.data); err != nil {
 		return err
 	}
-	if s.filter, err = s.asked.Compile(s.now, s.p); err != nil {
-		return command.Usage(err)
+	if s.filter, err = s.p.filter(&s.asked, s.now); err != nil {
+		return err
 	}
-	s.filter.StopOn(ctx.Done())
 	names := s.asked
 	if s.held { // queues are looked for as of then
 		names.Queues = nil
 	}
 	if !s.checked {
 		s.p.goToEnd()
-		s.current, s.former = s.p.topology, allFormerHosts(s.p.topology, s.p.last)
-		if err := s.p.checkNamesFromEnd(s.command, &names); err != nil {
+		s.current, s.former = s.p.topology, allFormerHosts(s.p.topology, s.p.lastRead())
+		if err := s.p.checkNamesFromEnd(&names); err != nil {
 			return err
 		}
 		s.checked = true
@@ -115,7 +113,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 		return nil
 	}
 	if s.found == nil {
-		if err := s.open(ctx); err != nil {
+		if err := s.open(); err != nil {
 			return err
 		}
 	}
@@ -126,7 +124,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	}
 	from := s.filter.Start(s.p.reader.Find)
 	if s.shown != "" {
-		s.p.show(s.command, s.shown, from)
+		s.p.show(s.shown, from)
 	}
 	s.p.begin(from)
 	for !s.filter.Done() && s.p.next() && !s.filter.Past(s.p.lsn(), s.p.when) {
@@ -140,19 +138,6 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// isInternal reports whether the present record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
-// keys or a step of a prepared transaction. A retained message does not.
-func (p *past) isInternal() bool {
-	if publish, _ := p.record().Publish(); history.IsSecret(&publish) {
-		return true
-	}
-	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
-		return false
-	}
-	q := p.topology.Queue(p.queues[0])
-	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || p.IsBranchRecord(p.record(), p.queues)
-}
-
 // eachHeld reads what the queues hold.
 func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*archive.Message) error) error {
 	all := found.all
@@ -160,7 +145,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 		return nil
 	}
 	if s.shown != "" {
-		s.p.show(s.command, s.shown, segment.LSN(all.Minimum()))
+		s.p.show(s.shown, segment.LSN(all.Minimum()))
 	}
 	s.p.begin(segment.LSN(all.Minimum()))
 	s.p.held = true
@@ -188,7 +173,7 @@ type heldMessages struct {
 
 // contents reads the log up to the moment, and returns what the queues that are asked for held.
 func (s *logSource) contents() (*heldMessages, error) {
-	contents, last, _, err := s.p.contentsOf(s.command, s.data, s.moment, false, s.chosen)
+	contents, last, _, err := s.p.contentsOf(s.moment, s.chosen)
 	if err != nil {
 		return nil, err
 	}
@@ -270,12 +255,12 @@ func (s *logSource) finish() error {
 		return nil
 	}
 	defer s.p.close()
-	if s.p.cursor == nil {
+	if s.filter == nil {
 		return nil
 	}
 	_ = tellFailed(s.command, s.filter) // each has returned it
-	if missed := s.p.cursor.Missed(); missed > 0 {
+	if missed := s.p.missed(); missed > 0 {
 		tell(s.command, "%d records were skipped because the broker removed them in the meantime", missed)
 	}
-	return s.p.finish(s.command)
+	return s.p.finish()
 }

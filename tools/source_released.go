@@ -34,7 +34,7 @@ func (h *heldMessages) findReleases(p *past, from segment.LSN) {
 	}
 	cursor := p.reader.Cursor(from)
 	defer cursor.Close()
-	for p.ctx.Err() == nil && cursor.Next() && cursor.LSN() <= h.last {
+	for p.interrupted() == nil && cursor.Next() && cursor.LSN() <= h.last {
 		r := cursor.Record()
 		if r.Kind() != segment.KindSettle {
 			continue

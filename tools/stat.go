@@ -93,22 +93,21 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 	if err := f.check(); err != nil {
 		return err
 	}
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	filter, err := asked.Compile(time.Now(), p)
+	filter, err := p.filter(asked, time.Now())
 	if err != nil {
-		return command.Usage(err)
-	}
-	if err := p.checkNames(c, asked); err != nil {
 		return err
 	}
-	filter.StopOn(c.Context().Done())
+	if err := p.checkNames(asked); err != nil {
+		return err
+	}
 	from := filter.Start(p.reader.Find)
 	p.begin(from)
-	p.show(c, "count", from)
+	p.show("count", from)
 	t := newTotals(f)
 	for !filter.Done() && p.next() && !filter.Past(p.lsn(), p.when) {
 		if filter.Match(p.record(), p.when, p.queues) {
@@ -117,9 +116,7 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 			t.add(p, host)
 		}
 	}
-	if p.progress != nil {
-		p.progress.Close()
-	}
+	p.hideProgress()
 	if err := c.Context().Err(); err != nil {
 		return err
 	}
@@ -130,7 +127,7 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 	if err := t.print(c, f); err != nil {
 		return err
 	}
-	return p.end(c)
+	return p.end()
 }
 
 // count is a line of the totals.
@@ -142,6 +139,16 @@ type count struct {
 func (n *count) add(bytes int) {
 	n.Messages++
 	n.Bytes += uint64(bytes)
+}
+
+// counter returns the count for a key, which it adds if necessary.
+func counter[K comparable](counts map[K]*count, key K) *count {
+	n := counts[key]
+	if n == nil {
+		n = new(count)
+		counts[key] = n
+	}
+	return n
 }
 
 // totals counts records. To count over a million per second, it caches the previous record's counters: most records have the same
@@ -198,9 +205,7 @@ func (g *groups) find(host string, name []byte) *count {
 		return &g.others
 	}
 	g.n++
-	made := new(count)
-	names[string(name)] = made
-	return made
+	return counter(names, string(name))
 }
 
 func newTotals(f statFlags) *totals {
@@ -232,11 +237,7 @@ func (t *totals) add(log *past, host string) {
 	t.times.add(when.UnixMilli(), size)
 	for _, id := range queues {
 		if t.queue != id || t.ofQueue == nil {
-			t.queue, t.ofQueue = id, t.queues[id]
-			if t.ofQueue == nil {
-				t.ofQueue = new(count)
-				t.queues[id] = t.ofQueue
-			}
+			t.queue, t.ofQueue = id, counter(t.queues, id)
 		}
 		t.ofQueue.add(size)
 	}
@@ -252,12 +253,7 @@ func (t *totals) ofKind(r segment.Record, isBranch bool) *count {
 	} else if !t.flags.asJSON {
 		name = history.KindOf(r)
 	}
-	found := t.kinds[name]
-	if found == nil {
-		found = new(count)
-		t.kinds[name] = found
-	}
-	return found
+	return counter(t.kinds, name)
 }
 
 // prefixOf is the first words of a routing key.

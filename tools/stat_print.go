@@ -3,7 +3,7 @@ package tools
 import (
 	"fmt"
 	"io"
-	"strconv"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -63,7 +63,7 @@ func (t *totals) print(c *cobra.Command, f statFlags) error {
 	if t.records.Messages == 0 {
 		b.WriteString("no records\n")
 	} else {
-		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, t.from.UTC().Format(render.TimeFormat), t.to.UTC().Format(render.TimeFormat))
+		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, timeText(t.from), timeText(t.to))
 		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", counted(t.records.Messages, "record"), t.records.Bytes, counted(t.all.Messages, "message"), t.all.Bytes)
 	}
 	for _, by := range f.by {
@@ -73,8 +73,7 @@ func (t *totals) print(c *cobra.Command, f statFlags) error {
 			t.printTable(&b, out, by, f)
 		}
 	}
-	err := show(out, b.String())
-	return err
+	return show(out, b.String())
 }
 
 func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string, f statFlags) {
@@ -88,10 +87,7 @@ func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string
 	case by == "key":
 		head = fmt.Sprintf("first %d words of the routing key", f.words)
 	}
-	hosts := false // more than one
-	for _, l := range lines {
-		hosts = hosts || l.host != lines[0].host
-	}
+	severalHosts := slices.ContainsFunc(lines, func(l line) bool { return l.host != lines[0].host })
 	left := 0
 	if f.top > 0 && len(lines) > f.top {
 		left, lines = len(lines)-f.top, lines[:f.top]
@@ -101,7 +97,7 @@ func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string
 	fmt.Fprintf(w, "%s\tbytes\t  %s\n", counted, head)
 	for _, l := range lines {
 		name := shownName(l.name)
-		if hosts && l.host != "" {
+		if severalHosts && l.host != "" {
 			name += " in " + shownName(l.host)
 		}
 		fmt.Fprintf(w, "%d\t%d\t  %s\n", l.Messages, l.Bytes, name)
@@ -131,18 +127,13 @@ func (t *totals) printChart(b *strings.Builder, out terminal.Terminal) {
 		fmt.Fprintf(w, "%d\t%s\t  %s\n", p.Messages, perSecond(p), p.from.Format(render.TimeFormat))
 	}
 	w.Flush()
-	lines := strings.SplitAfter(strings.TrimSuffix(table.String(), "\n"), "\n")
-	widest := 0
-	for _, l := range lines {
-		widest = max(widest, len(strings.TrimSuffix(l, "\n")))
-	}
+	lines, widest := strings.Split(strings.TrimSuffix(table.String(), "\n"), "\n"), widest(table.String())
 	room := 40
 	if width := out.Width(); width > 0 {
 		room = max(10, width-widest-3)
 	}
 	b.WriteByte('\n')
 	for i, l := range lines {
-		l = strings.TrimSuffix(l, "\n")
 		if i == 0 {
 			fmt.Fprintf(b, "%s\n", out.Paint(terminal.Dim, l))
 			continue
@@ -194,48 +185,25 @@ func writeTable(b *strings.Builder, out terminal.Terminal, table string) {
 	fmt.Fprintf(b, "%s\n%s", out.Paint(terminal.Dim, head), rest)
 }
 
-// counted is a number of things.
-func counted(n uint64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
-// shownName is a name for people: nothing that a terminal would obey, and nothing that is not seen.
-func shownName(name string) string {
-	quoted := strconv.Quote(name)
-	if name == "" || quoted[1:len(quoted)-1] != name {
-		return quoted
-	}
-	return name
-}
-
 func (t *totals) printJSON(out io.Writer, f statFlags) error {
-	encoder := render.NewEncoder(out)
-	err := encoder.Encode(statTotal{
+	lines := []any{statTotal{
 		Kind: "total", By: "total", Records: t.records.Messages, RecordBytes: t.records.Bytes, Messages: t.all.Messages, Bytes: t.all.Bytes,
 		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to},
-	})
-	encode := func(line any) {
-		if err == nil {
-			err = encoder.Encode(line)
-		}
-	}
+	}}
 	for _, by := range f.by {
 		for _, l := range t.named[by] {
 			if by == "kind" {
-				encode(statKind{by, by, l.name, l.Messages, l.Bytes})
+				lines = append(lines, statKind{by, by, l.name, l.Messages, l.Bytes})
 			} else {
-				encode(statLine{by, by, l.host, l.name, l.count})
+				lines = append(lines, statLine{by, by, l.host, l.name, l.count})
 			}
 		}
 		if by != "time" {
 			continue
 		}
 		for _, p := range t.times.chart() {
-			encode(statPeriod{by, by, render.Time{Time: p.from}, p.width.Seconds(), float64(p.Messages) / p.width.Seconds(), p.count})
+			lines = append(lines, statPeriod{by, by, render.Time{Time: p.from}, p.width.Seconds(), float64(p.Messages) / p.width.Seconds(), p.count})
 		}
 	}
-	return err
+	return printJSON(out, lines...)
 }

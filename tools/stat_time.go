@@ -29,25 +29,18 @@ type buckets struct {
 }
 
 func newBuckets(chosen time.Duration) buckets {
-	b := buckets{width: max(chosen.Milliseconds(), 1), chosen: chosen > 0, counts: make(map[int64]*count)}
-	return b
+	return buckets{width: max(chosen.Milliseconds(), 1), chosen: chosen > 0, counts: make(map[int64]*count)}
 }
 
 func (b *buckets) add(ms int64, bytes int) {
 	if at := ms / b.width; b.present == nil || at != b.at {
-		b.at, b.present = at, b.counts[at]
-		if b.present == nil {
-			b.present = new(count)
-			b.counts[at] = b.present
-		}
-		if len(b.counts) > mostBuckets {
-			b.present.add(bytes)
-			b.widen()
-			b.present = nil
-			return
-		}
+		b.at, b.present = at, counter(b.counts, at)
 	}
 	b.present.add(bytes)
+	if len(b.counts) > mostBuckets {
+		b.widen()
+		b.present = nil
+	}
 }
 
 // widen makes the buckets as wide as the next width.
@@ -62,11 +55,7 @@ func (b *buckets) widen() {
 	}
 	merged := make(map[int64]*count, len(b.counts)/2)
 	for at, n := range b.counts {
-		into := merged[at*b.width/width]
-		if into == nil {
-			into = new(count)
-			merged[at*b.width/width] = into
-		}
+		into := counter(merged, at*b.width/width)
 		into.Messages += n.Messages
 		into.Bytes += n.Bytes
 	}

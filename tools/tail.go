@@ -27,9 +27,7 @@ filters are those of log cat.`,
 	data, asked, o := dataFlag(c), selectionFlags(c), outputFlags(c)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
 	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
-	if err := c.Flags().MarkHidden("limit"); err != nil {
-		panic(err) // it is not there: our own mistake, and every start would show it
-	}
+	c.Flag("limit").Hidden = true
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if asked.Limit > 0 {
 			return command.Usagef("--limit cannot be used here; use --lines")
@@ -48,7 +46,7 @@ type kept struct {
 
 // tail shows the last n records, and with follow those that come.
 func tail(c *cobra.Command, data string, asked *selection.Selection, o *output, n uint64, follow bool) error {
-	p, err := openPast(c.Context(), data)
+	p, err := openPast(c, data)
 	if err != nil {
 		return err
 	}
@@ -67,10 +65,7 @@ func tail(c *cobra.Command, data string, asked *selection.Selection, o *output, 
 	if follow && !past && !s.filter.Done() && c.Context().Err() == nil {
 		return s.follow(c)
 	}
-	if err := tellFailed(c, s.filter); err != nil {
-		return err
-	}
-	return p.end(c)
+	return s.end(c, p.end)
 }
 
 // last shows the last n records; past says that the selection ends before the log does. It looks for them in the last
@@ -84,7 +79,7 @@ func (s *shown) last(n uint64) (past bool, err error) {
 		if i := len(files) - back; i > 0 {
 			from = max(from, files[i].Base)
 		}
-		if last, past = s.gather(from, n); uint64(len(last)) >= n || from == first || p.ctx.Err() != nil {
+		if last, past = s.gather(from, n); uint64(len(last)) >= n || from == first || p.interrupted() != nil {
 			break
 		}
 	}
@@ -131,24 +126,24 @@ func (s *shown) follow(c *cobra.Command) error {
 	for {
 		for p.next() {
 			if s.filter.Past(p.lsn(), p.when) {
-				return s.followed(c)
+				return s.end(c, p.finish)
 			}
 			if err := s.see(); err != nil {
 				return unlessClosed(err)
 			}
 			if s.filter.Done() {
-				return s.followed(c)
+				return s.end(c, p.finish)
 			}
 		}
 		if err := s.out.Flush(); err != nil {
 			return unlessClosed(err)
 		}
-		if p.cursor.Err() != nil {
-			return p.end(c)
+		if p.err() != nil {
+			return p.end()
 		}
 		select {
 		case <-c.Context().Done():
-			return s.followed(c)
+			return s.end(c, p.finish)
 		case <-again.C:
 		}
 		if terminal.Of(c.OutOrStdout()).Broken() {
@@ -158,15 +153,4 @@ func (s *shown) follow(c *cobra.Command) error {
 			return err
 		}
 	}
-}
-
-// followed ends what was followed. That somebody has had enough is no interruption.
-func (s *shown) followed(c *cobra.Command) error {
-	if err := s.out.Flush(); err != nil {
-		return unlessClosed(err)
-	}
-	if err := tellFailed(c, s.filter); err != nil {
-		return err
-	}
-	return s.past.finish(c)
 }

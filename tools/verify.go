@@ -1,12 +1,12 @@
 package tools
 
 import (
-	"io"
+	"cmp"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -112,78 +112,36 @@ func (v *verification) log() (wal.Report, error) {
 	})
 }
 
-// tell prints a line for each fault and a last line that counts.
-func (v *verification) tell(report wal.Report, checked indexReport) error {
-	out := v.command.OutOrStdout()
-	faults := len(report.Faults) + len(checked.Faults)
-	if v.asJSON {
-		if err := tellJSON(out, report, checked, faults); err != nil {
-			return err
+// tell prints the findings and a summary.
+func (v *verification) tell(report wal.Report, checked indexReport) (err error) {
+	line := func(object verified, format string, args ...any) {
+		err = cmp.Or(err, v.say(object, fmt.Sprintf(format, args...)))
+	}
+	for _, f := range report.Faults {
+		line(faultOfLog(&f), "%s", f)
+	}
+	for _, f := range checked.Faults {
+		line(faultOfIndex(&f), "%s", f)
+	}
+	for _, f := range report.Segments {
+		if ratio := float64(f.Bytes) / float64(f.Size); f.Old {
+			line(verified{Kind: "old", File: f.Path, Raw: f.Bytes, Bytes: f.Size, Ratio: ratio},
+				"%s: compacted, %d of records %d to %d, %d bytes stored in %d, %.1f : 1", f.Path, f.Records, f.Base, f.Last, f.Bytes, f.Size, ratio)
 		}
-	} else {
-		tellLines(out, report, checked, faults)
+	}
+	for _, path := range report.Superseded {
+		line(verified{Kind: "superseded", File: path}, "%s: no longer needed; the next start removes it", path)
+	}
+	segments, faults := len(report.Segments), len(report.Faults)+len(checked.Faults)
+	line(verified{
+		Kind: "summary", Segments: &segments, Records: &report.Records, Faults: &faults,
+		Index: checked.State, Queues: checked.Queues, Messages: checked.Messages,
+	}, "%s%d segments, %d records, %d faults", checked.summary(), segments, report.Records, faults)
+	if err != nil && v.asJSON { // with text, the exit code only says whether there are faults
+		return err
 	}
 	if faults > 0 {
 		return command.ErrFaults
-	}
-	return nil
-}
-
-func tellLines(out io.Writer, report wal.Report, checked indexReport, faults int) {
-	for _, fault := range report.Faults {
-		_ = showf(out, "%s\n", fault)
-	}
-	for _, fault := range checked.Faults {
-		_ = showf(out, "%s\n", fault)
-	}
-	for _, info := range report.Segments {
-		if info.Old {
-			f := describe(info)
-			_ = showf(out, "%s: compacted, %d of records %d to %d, %d bytes stored in %d, %.1f : 1\n",
-				info.Path, f.Records, f.First, f.Last, f.Raw, f.Bytes, f.Ratio)
-		}
-	}
-	for _, path := range report.Superseded {
-		_ = showf(out, "%s: no longer needed; the next start removes it\n", path)
-	}
-	switch {
-	case checked.State == indexLooked && len(checked.Faults) == 0:
-		_ = showf(out, "index: %d queues, %d messages, same as in the log\n", checked.Queues, checked.Messages)
-	case checked.State == indexInUse:
-		_ = show(out, "index: not checked, because a broker is running\n")
-	case checked.State == indexMissing:
-		_ = show(out, "index: missing; the next start rebuilds it from the log\n")
-	}
-	_ = showf(out, "%d segments, %d records, %d faults\n", len(report.Segments), report.Records, faults)
-}
-
-func tellJSON(out io.Writer, report wal.Report, checked indexReport, faults int) error {
-	var lines []verified
-	for _, f := range report.Faults {
-		lines = append(lines, faultOfLog(&f))
-	}
-	for _, f := range checked.Faults {
-		lines = append(lines, faultOfIndex(&f))
-	}
-	for _, info := range report.Segments {
-		if info.Old {
-			f := describe(info)
-			lines = append(lines, verified{Kind: "old", File: info.Path, Raw: f.Raw, Bytes: f.Bytes, Ratio: f.Ratio})
-		}
-	}
-	for _, path := range report.Superseded {
-		lines = append(lines, verified{Kind: "superseded", File: path})
-	}
-	segments := len(report.Segments)
-	lines = append(lines, verified{
-		Kind: "summary", Segments: &segments, Records: &report.Records, Faults: &faults,
-		Index: checked.State, Queues: checked.Queues, Messages: checked.Messages,
-	})
-	encoder := render.NewEncoder(out)
-	for _, line := range lines {
-		if err := encoder.Encode(line); err != nil {
-			return err
-		}
 	}
 	return nil
 }

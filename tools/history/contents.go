@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -250,12 +251,7 @@ func (c *Contents) Queues() iter.Seq[*Held] {
 }
 
 func (c *Contents) sorted() []*Held {
-	all := make([]*Held, 0, len(c.queues))
-	for _, h := range c.queues {
-		all = append(all, h)
-	}
-	slices.SortFunc(all, func(a, b *Held) int { return cmp.Compare(a.ID, b.ID) })
-	return all
+	return slices.SortedFunc(maps.Values(c.queues), func(a, b *Held) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // Count is how many messages the queue holds.
