@@ -32,65 +32,65 @@ can be running.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
 	command.OnlyLooks(c)
 	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *data, *since, *asJSON) }
 	return c
 }
 
-// deed is a line of 'millrace audit --json'.
-type deed struct {
-	Group  *int        `json:"group,omitempty"` // whose record it is, if there are several
-	LSN    uint64      `json:"lsn"`
-	Time   render.Time `json:"time"`
-	By     string      `json:"by"`
-	From   string      `json:"from,omitempty"` // an address; without one it was on the broker's machine
-	Did    string      `json:"did"`            // the operation, as the log names it
-	What   string      `json:"what"`
-	VHost  string      `json:"vhost,omitempty"`
-	Detail string      `json:"detail,omitempty"`
+// auditEntry is a line of 'millrace audit --json'.
+type auditEntry struct {
+	Group     *int        `json:"group,omitempty"` // the record's raft group, if there are several
+	LSN       uint64      `json:"lsn"`
+	Time      render.Time `json:"time"`
+	By        string      `json:"by"`
+	From      string      `json:"from,omitempty"` // an address; without one it was on the broker's machine
+	Operation string      `json:"did"`            // the operation, as the log names it
+	Object    string      `json:"what"`
+	VHost     string      `json:"vhost,omitempty"`
+	Detail    string      `json:"detail,omitempty"`
 }
 
-// auditLog is the log of one group, with its next deed.
+// auditLog is the log of one group, with its next entry.
 type auditLog struct {
-	*past
+	*Reader
 	filter *selection.Filter
-	group  *int // nil unless there are several
-	head   deed // By is empty at the end
+	group  *int       // nil unless there are several
+	head   auditEntry // By is empty at the end
 }
 
-// advance finds the next deed. The copies of access changes in groups above 0 have no author, so each change is listed once.
+// advance finds the next entry. The copies of access changes in groups above 0 have no author, so each change is listed once.
 func (l *auditLog) advance() {
-	for l.head = (deed{}); l.head.By == "" && l.next(); {
-		if l.filter.Match(l.record(), l.when, l.queues) {
-			l.head = l.deed()
-			l.head.Group, l.head.LSN, l.head.Time = l.group, uint64(l.lsn()), render.Time{Time: l.when}
+	for l.head = (auditEntry{}); l.head.By == "" && l.Next(); {
+		if l.filter.Match(l.Record(), l.Time, l.Queues) {
+			l.head = l.entry()
+			l.head.Group, l.head.LSN, l.head.Time = l.group, uint64(l.LSN()), render.Time{Time: l.Time}
 		}
 	}
 }
 
 func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
-	groups, err := readGroups(c, data)
+	groups, err := ReadGroups(c, data)
 	if err != nil {
 		return err
 	}
-	groups.tellMissing(c)
-	asked, now := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now()
+	groups.WarnMissing(c)
+	selected, now := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now()
 	var logs []*auditLog
-	for _, n := range groups.present {
+	for _, n := range groups.Present {
 		l := &auditLog{}
-		if l.past, err = openPast(c, groupdir.Path(data, n)); err != nil {
+		if l.Reader, err = Open(c, groupdir.Path(data, n)); err != nil {
 			return err
 		}
-		defer l.close()
-		if l.filter, err = asked.Compile(now, l.past); err != nil {
+		defer l.Close()
+		if l.filter, err = selected.Compile(now, l.Reader); err != nil {
 			return command.Usage(err)
 		}
-		if groups.several() {
+		if groups.Several() {
 			l.group = &n
 		}
-		l.begin(l.filter.Start(l.reader.Find))
+		l.Begin(l.filter.Start(l.Log.Find))
 		l.advance()
 		logs = append(logs, l)
 	}
@@ -100,7 +100,7 @@ func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
 	for {
 		var oldest *auditLog
 		for _, l := range logs {
-			if l.head.By != "" && (oldest == nil || l.when.Before(oldest.when)) {
+			if l.head.By != "" && (oldest == nil || l.Time.Before(oldest.Time)) {
 				oldest = l
 			}
 		}
@@ -113,71 +113,71 @@ func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
 			_, err = fmt.Fprintln(out, oldest.head.line())
 		}
 		if err != nil {
-			return unlessClosed(err)
+			return IgnoreClosedPipe(err)
 		}
 		oldest.advance()
 	}
 	for _, l := range logs {
-		failure = cmp.Or(failure, l.end())
+		failure = cmp.Or(failure, l.End())
 	}
 	return failure
 }
 
-// deed describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
-func (l *auditLog) deed() deed {
-	r := l.record()
+// entry describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
+func (l *auditLog) entry() auditEntry {
+	r := l.Record()
 	if r.Kind() != segment.KindTopology {
 		return l.decision()
 	}
 	table, err := amqp.RawTable(r.Payload()).Decode()
 	if err != nil {
-		return deed{}
+		return auditEntry{}
 	}
 	host, _ := amqp.Int(table["vhost"])
-	d := deedOf(table)
+	d := entryOf(table)
 	d.By, _ = table["by"].(string)
-	if name, ok := l.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Did, "vhost.") {
+	if name, ok := l.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Operation, "vhost.") {
 		d.VHost = name
 	}
 	return d
 }
 
 // decision describes an operator's commit or rollback. It trusts only a known queue: a client's message may look like a decision.
-func (l *auditLog) decision() deed {
-	b, err := history.ReadBranchRecord(l.record())
-	if err != nil || !b.IsOutcome() || l.topology.Queue(l.queues[0]) == nil {
-		return deed{}
+func (l *auditLog) decision() auditEntry {
+	b, err := history.ReadBranchRecord(l.Record())
+	if err != nil || !b.IsOutcome() || l.Topology.Queue(l.Queues[0]) == nil {
+		return auditEntry{}
 	}
-	d := deed{By: b.Operator, From: b.Peer, Did: "transaction." + b.Kind.String(), What: b.ID.Text()}
-	d.VHost, _ = l.VHostName(l.record().VHost())
-	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, counted(b.Messages, "message"))
+	d := auditEntry{By: b.Operator, From: b.Peer, Operation: "transaction." + b.Kind.String(), Object: b.ID.Text()}
+	d.VHost, _ = l.VHostName(l.Record().VHost())
+	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, Count(b.Messages, "message"))
 	if b.Acks > 0 {
-		d.Detail += ", " + counted(b.Acks, "ack")
+		d.Detail += ", " + Count(b.Acks, "ack")
 	}
 	return d
 }
 
-// deedOf says what a change was about.
-func deedOf(t amqp.Table) deed {
+// entryOf describes a change of the topology.
+func entryOf(t amqp.Table) auditEntry {
 	text := func(name string) string { s, _ := t[name].(string); return s }
-	d := deed{Did: text("op"), What: text("name"), From: text("from"), VHost: text("vhost_name")}
+	d := auditEntry{Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}
 	if user := text("user"); user != "" {
-		d.What = user
+		d.Object = user
 	}
 	if p, ok := t["policy"].(amqp.Table); ok {
-		d.What, _ = p["name"].(string)
+		d.Object, _ = p["name"].(string)
 		pattern, _ := p["pattern"].(string)
 		d.Detail = "pattern " + pattern
 	}
-	switch d.Did {
+	switch d.Operation {
 	case schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		n, _ := amqp.Int(t["messages"])
-		d.Detail = counted(uint64(n), "message")
+		d.Detail = Count(uint64(n), "message")
 	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
-		d.Detail = text("cause") + ", " + counted(uint64(n), "message")
+		d.Detail = text("cause") + ", " + Count(uint64(n), "message")
 		if removed, ok := amqp.Int(t["messages_removed"]); ok {
-			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), counted(uint64(n), "message"), removed)
+			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), Count(uint64(n), "message"), removed)
 		}
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
@@ -190,13 +190,13 @@ func deedOf(t amqp.Table) deed {
 	return d
 }
 
-// line is for people.
-func (d *deed) line() string {
+// line formats the entry as text.
+func (d *auditEntry) line() string {
 	where := ""
 	if d.From != "" {
 		where = " from " + d.From
 	}
-	text := fmt.Sprintf("%s  %s%s: %s %s", timeText(d.Time.Time), d.By, where, d.Did, d.What)
+	text := fmt.Sprintf("%s  %s%s: %s %s", Time(d.Time.Time), d.By, where, d.Operation, d.Object)
 	if d.VHost != "" {
 		text += " in vhost " + d.VHost
 	}

@@ -34,8 +34,8 @@ The backup is complete when ` + manifestName + " exists.",
 		GroupID: command.GroupHistory,
 		Args:    command.Args("DEST"),
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
-	force := forceFlag(c, "replace an earlier backup in DEST once the new one is finished")
+	data, asJSON := DataFlag(c), JSONFlag(c)
+	force := ForceFlag(c, "replace an earlier backup in DEST once the new one is finished")
 	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		b := backup{data: *data, to: args[0], partial: *partial, offline: offline, command: c}
@@ -47,12 +47,12 @@ The backup is complete when ` + manifestName + " exists.",
 		if err != nil {
 			return err
 		}
-		m.tellMissing(c)
+		m.warnMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
-			return printJSON(out, m)
+			return JSON(out, m)
 		}
-		err = showf(out, "%s: records %d to %d in %d files, %d bytes\n", args[0], m.First, m.Last, len(m.Files), m.bytes())
+		err = Printf(out, "%s: records %d to %d in %d files, %d bytes\n", args[0], m.First, m.Last, len(m.Files), m.bytes())
 		return errors.Join(err, m.showGroups(out))
 	}
 	return c
@@ -75,7 +75,7 @@ func (b *backup) run(ctx context.Context) (m manifest, err error) {
 		return m, err
 	}
 	if real, err := filepath.EvalSymlinks(to); err == nil {
-		to = real // the broker sees whether that lies in its folder, and what is there is listed
+		to = real // so that the broker can check whether it is inside the data folder
 	}
 	entries, err := os.ReadDir(to)
 	existed := err == nil
@@ -87,7 +87,7 @@ func (b *backup) run(ctx context.Context) (m manifest, err error) {
 	}
 	copied := false
 	defer func() {
-		// A broker tidies up by itself. But it may have been killed.
+		// A broker removes its own incomplete copy, unless it was killed.
 		if err != nil && !errors.Is(err, control.ErrRefused) && (copied || ctx.Err() == nil) {
 			err = errors.Join(err, removeBackup(to, existed))
 		}
@@ -125,10 +125,9 @@ func (b *backup) hint(to string) string {
 	return "; use --force to replace that backup"
 }
 
-// replace makes the backup beside the one that is there, and gives it its name when it is finished. What is no backup is
-// not replaced.
+// replace makes the new backup beside the old one, and renames it when it is complete. It replaces nothing but a backup.
 func (b *backup) replace(ctx context.Context) (m manifest, err error) {
-	if _, err := readManifest(b.to); err != nil { // run tells what is in the way, if anything is
+	if _, err := readManifest(b.to); err != nil { // run refuses a folder that is not empty
 		return b.run(ctx)
 	}
 	to, err := filepath.EvalSymlinks(b.to)
@@ -147,7 +146,7 @@ func (b *backup) replace(ctx context.Context) (m manifest, err error) {
 	return m, errors.Join(os.Rename(fresh.to, to), os.RemoveAll(beside+"old"))
 }
 
-// copy has the broker make the copy, or makes it where none runs.
+// copy asks the running broker for the copy, or copies the folder itself if there is none.
 func (b *backup) copy(ctx context.Context, to string) (control.Backup, error) {
 	client, err := control.Dial(b.data)
 	if err == nil {
@@ -156,16 +155,16 @@ func (b *backup) copy(ctx context.Context, to string) (control.Backup, error) {
 	if !errors.Is(err, control.ErrNoBroker) {
 		return control.Backup{}, err
 	}
-	return b.offline.Backup(ctx, b.data, to, warnings(b.command))
+	return b.offline.Backup(ctx, b.data, to, warningLogger(b.command))
 }
 
-// removeBackup takes a copy away that does not become a backup.
+// removeBackup removes an incomplete backup.
 func removeBackup(to string, existed bool) error {
 	if !existed {
 		return os.RemoveAll(to)
 	}
 	var errs []error
-	for _, name := range []string{"log", "index", groupsOf(""), manifestName + ".tmp", manifestName} {
+	for _, name := range []string{"log", "index", GroupsDir(""), manifestName + ".tmp", manifestName} {
 		errs = append(errs, os.RemoveAll(filepath.Join(to, name)))
 	}
 	return errors.Join(errs...)

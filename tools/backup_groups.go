@@ -15,8 +15,8 @@ import (
 
 // noteGroups lists the groups of the copy in its manifest. Without --partial, it fails unless a restore would bring all of them back.
 func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backup, to string) error {
-	source, err := readGroups(b.command, b.data)
-	if err != nil || done.Groups == 0 && !source.several() {
+	source, err := ReadGroups(b.command, b.data)
+	if err != nil || done.Groups == 0 && !source.Several() {
 		return err
 	}
 	if m.Groups, err = groupdir.List(to); err != nil {
@@ -24,7 +24,7 @@ func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backu
 	}
 	m.Format = manifestFormat
 	count := done.Groups
-	for _, n := range source.missing {
+	for _, n := range source.Missing {
 		count = max(count, n+1)
 	}
 	for n := range count {
@@ -33,27 +33,27 @@ func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backu
 		}
 	}
 	if len(m.Missing) > 0 && !b.partial {
-		return fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", groupNames(m.Missing),
+		return fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", GroupList(m.Missing),
 			cmp.Or(done.Problems, "not in this folder; a running node fetches them from the others"))
 	}
 	if done.Leaderless != "" {
-		tell(b.command, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", done.Leaderless)
+		Warn(b.command, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", done.Leaderless)
 	}
 	for _, n := range m.Groups[1:] {
-		if t := lastTopology(b.command, groupdir.Path(to, n)); t != nil && uint64(t.Directory()) > m.Last {
+		if t := LastTopology(b.command, groupdir.Path(to, n)); t != nil && uint64(t.Directory()) > m.Last {
 			why := fmt.Sprintf("the copy of group 0 is older than that of group %d, so a restore may delete new virtual hosts", n)
 			if !b.partial {
 				return fmt.Errorf("%s; back up a running node, or use --partial to accept that", why)
 			}
-			tell(b.command, "%s", why)
+			Warn(b.command, "%s", why)
 		}
 	}
 	return ctx.Err()
 }
 
-func (m *manifest) tellMissing(c *cobra.Command) {
+func (m *manifest) warnMissing(c *cobra.Command) {
 	if len(m.Missing) > 0 {
-		tell(c, "the backup lacks %s; the virtual hosts of a missing group start empty", groupNames(m.Missing))
+		Warn(c, "the backup lacks %s; the virtual hosts of a missing group start empty", GroupList(m.Missing))
 	}
 }
 
@@ -61,5 +61,5 @@ func (m *manifest) showGroups(out io.Writer) error {
 	if len(m.Groups) == 0 {
 		return nil
 	}
-	return showf(out, "it has %s; the record numbers are those of group 0\n", groupNames(m.Groups))
+	return Printf(out, "it has %s; the record numbers are those of group 0\n", GroupList(m.Groups))
 }

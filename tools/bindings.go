@@ -20,15 +20,16 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// bindingsAsked is what 'millrace log bindings' is asked for.
-type bindingsAsked struct {
+// bindingsQuery holds the flags of 'millrace log bindings'.
+type bindingsQuery struct {
 	host, exchange, queue string
 	key                   string
 	hasKey                bool // an empty one is a key, too
 	limit                 int
 }
 
-func bindingsCommand() *cobra.Command {
+// BindingsCommand is 'millrace log bindings'.
+func BindingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bindings",
 		Short: "list bindings, now or at an earlier time",
@@ -41,7 +42,7 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
   millrace log bindings --data /var/lib/millrace --at 4711 --queue billing
   millrace log bindings --data /var/lib/millrace --at 'yesterday 15:04' --exchange orders --key order.created.eu`,
 	}
-	data, asJSON, a := dataFlag(c), jsonFlag(c), bindingsAsked{}
+	data, asJSON, a := DataFlag(c), JSONFlag(c), bindingsQuery{}
 	f := c.Flags()
 	at := f.String("at", "", "list the bindings as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
 	f.StringVar(&a.host, "vhost", "", "only bindings in this virtual host")
@@ -49,11 +50,11 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
 	f.StringVar(&a.queue, "queue", "", "only bindings to this queue")
 	f.StringVar(&a.key, "key", "", "only bindings that match this routing `key`; needs --exchange")
 	f.IntVar(&a.limit, "limit", 0, "show at most this many bindings; 0 shows all")
-	command.Values(c, "vhost", func() []string { return vhostNames(c) })
-	command.Values(c, "exchange", func() []string { return exchangeNames(c) })
-	command.Values(c, "queue", func() []string { return queueNames(c, a.host) })
+	command.Values(c, "vhost", func() []string { return VHostNames(c) })
+	command.Values(c, "exchange", func() []string { return ExchangeNames(c) })
+	command.Values(c, "queue", func() []string { return QueueNames(c, a.host) })
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		m, err := parseMoment(*at, time.Now())
+		m, err := ParsePosition(*at, time.Now())
 		if err != nil {
 			return err
 		}
@@ -68,15 +69,15 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
 // bindingsState is the first line of 'millrace log bindings --json'; a line for each binding follows.
 type bindingsState struct {
 	Kind     string      `json:"kind"` // bindings
-	LSN      segment.LSN `json:"lsn"`  // the last record that was reckoned with
+	LSN      segment.LSN `json:"lsn"`  // the last record applied
 	Time     render.Time `json:"time"`
 	Bindings int         `json:"bindings"` // all, also those beyond --limit
-	// Stated is a later record, if compaction has removed what changed before it: the bindings are as of that one.
-	Stated segment.LSN `json:"stated_by,omitempty"`
+	// LaterSnapshot is the record that supplies the bindings, if compaction has removed the changes before it.
+	LaterSnapshot segment.LSN `json:"stated_by,omitempty"`
 }
 
-// boundThen is a binding, with the fields that it has in a definitions file.
-type boundThen struct {
+// bindingLine is a binding, with the fields that it has in a definitions file.
+type bindingLine struct {
 	Kind            string          `json:"kind"` // binding
 	VHost           string          `json:"vhost"`
 	Source          string          `json:"source"`
@@ -87,37 +88,37 @@ type boundThen struct {
 	Arguments       json.RawMessage `json:"arguments"`
 }
 
-func showBindings(c *cobra.Command, data string, a bindingsAsked, at moment, asJSON bool) error {
-	p, err := openPast(c, data)
+func showBindings(c *cobra.Command, data string, a bindingsQuery, at Position, asJSON bool) error {
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	last, err := p.goTo(at)
+	defer reader.Close()
+	last, err := reader.GoTo(at)
 	if err != nil {
 		return err
 	}
-	found, err := a.find(p.topology, last)
+	found, err := a.find(reader.Topology, last)
 	if err != nil {
 		return err
 	}
-	state := bindingsState{Kind: "bindings", LSN: last.LSN, Time: render.Time{Time: last.Time.UTC()}, Bindings: len(found), Stated: p.stated}
+	state := bindingsState{Kind: "bindings", LSN: last.LSN, Time: render.Time{Time: last.Time.UTC()}, Bindings: len(found), LaterSnapshot: reader.LaterSnapshot}
 	if a.limit > 0 && len(found) > a.limit {
 		found = found[:a.limit]
 	}
 	if asJSON {
-		err = cmp.Or(printJSON(c.OutOrStdout(), state), printJSON(c.OutOrStdout(), found...))
+		err = cmp.Or(JSON(c.OutOrStdout(), state), JSON(c.OutOrStdout(), found...))
 	} else {
 		err = state.print(c.OutOrStdout(), found)
 	}
 	if err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	return p.end()
+	return reader.End()
 }
 
-// find returns the bindings that are asked for.
-func (a *bindingsAsked) find(t *history.Topology, at history.Moment) (found []boundThen, err error) {
+// find returns the bindings that match the query.
+func (a *bindingsQuery) find(t *history.Topology, at history.Moment) (found []bindingLine, err error) {
 	known, hosts := false, 0
 	for id, host := range t.VHosts() {
 		if a.host != "" && a.host != host {
@@ -133,7 +134,7 @@ func (a *bindingsAsked) find(t *history.Topology, at history.Moment) (found []bo
 		known = true
 		bindings := slices.Collect(exchanges.Bindings())
 		if a.hasKey {
-			if bindings, err = taken(t, id, a.exchange, a.key); err != nil {
+			if bindings, err = matchingBindings(t, id, a.exchange, a.key); err != nil {
 				return nil, err
 			}
 		}
@@ -142,13 +143,13 @@ func (a *bindingsAsked) find(t *history.Topology, at history.Moment) (found []bo
 				continue
 			}
 			x, _ := exchanges.Exchange(b.Source)
-			found = append(found, boundThen{
+			found = append(found, bindingLine{
 				Kind: "binding", VHost: host, Source: b.Source, Type: x.Type, Destination: b.Destination, DestinationKind: b.DestinationKind.String(),
 				Key: b.Key, Arguments: json.RawMessage(render.Text(amqp.Table(b.Arguments))),
 			})
 		}
 	}
-	as := fmt.Sprintf("existed as of record %d, %s", at.LSN, timeText(at.Time))
+	as := fmt.Sprintf("existed as of record %d, %s", at.LSN, Time(at.Time))
 	switch {
 	case hosts == 0:
 		return nil, fmt.Errorf("no virtual host %q %s", a.host, as)
@@ -158,8 +159,8 @@ func (a *bindingsAsked) find(t *history.Topology, at history.Moment) (found []bo
 	return found, nil
 }
 
-// taken are the bindings that a message without headers takes.
-func taken(t *history.Topology, host uint32, exchange, key string) (all []router.Binding, err error) {
+// matchingBindings returns the bindings that match a message without headers.
+func matchingBindings(t *history.Topology, host uint32, exchange, key string) (all []router.Binding, err error) {
 	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, 0, &amqp.Properties{}))
 	if err != nil {
 		return nil, err
@@ -172,13 +173,13 @@ func taken(t *history.Topology, host uint32, exchange, key string) (all []router
 }
 
 // print prints the bindings for people.
-func (s *bindingsState) print(out io.Writer, found []boundThen) error {
+func (s *bindingsState) print(out io.Writer, found []bindingLine) error {
 	t := terminal.Of(out)
-	if err := showf(out, "%s after record %d, %s\n", counted(uint64(s.Bindings), "binding"), s.LSN, s.Time.Format(render.TimeFormat)); err != nil {
+	if err := Printf(out, "%s after record %d, %s\n", Count(uint64(s.Bindings), "binding"), s.LSN, s.Time.Format(render.TimeFormat)); err != nil {
 		return err
 	}
-	if s.Stated != 0 {
-		if err := showf(out, "%s changes before record %d are no longer in the log; showing the bindings as of that record\n", t.Paint(terminal.Yellow, "Note:"), s.Stated); err != nil {
+	if s.LaterSnapshot != 0 {
+		if err := Printf(out, "%s changes before record %d are no longer in the log; showing the bindings as of that record\n", t.Paint(terminal.Yellow, "Note:"), s.LaterSnapshot); err != nil {
 			return err
 		}
 	}
@@ -188,11 +189,11 @@ func (s *bindingsState) print(out io.Writer, found []boundThen) error {
 	w := new(strings.Builder)
 	fmt.Fprintln(w, "vhost\texchange\ttype\tkey\tto")
 	for _, b := range found {
-		key := shownName(b.Key)
+		key := Name(b.Key)
 		if string(b.Arguments) != "{}" {
 			key += " " + string(b.Arguments)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s %s\n", shownName(b.VHost), shownName(named(b.Source)), cmp.Or(b.Type, "–"), key, b.DestinationKind, shownName(b.Destination))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s %s\n", Name(b.VHost), Name(Exchange(b.Source)), cmp.Or(b.Type, "–"), key, b.DestinationKind, Name(b.Destination))
 	}
-	return printTable(out, w.String())
+	return Table(out, w.String())
 }

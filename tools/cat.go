@@ -13,7 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-func catCommand() *cobra.Command {
+// CatCommand is 'millrace log cat'.
+func CatCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cat",
 		Short: "print log records",
@@ -28,82 +29,82 @@ record's time is when it was written to the log.
   millrace log cat --data /var/lib/millrace --where 'size > 1000 && headers["attempt"] > 3' --json | jq .properties
   millrace log cat --data /var/lib/millrace --body-regexp '"total":\s*-' --output raw`,
 	}
-	data, asked, o := dataFlag(c), selectionFlags(c), outputFlags(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return cat(c, *data, asked, o) }
+	data, selected, o := DataFlag(c), SelectionFlags(c), outputFlags(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return cat(c, *data, selected, o) }
 	return c
 }
 
-// cat shows what was asked for.
-func cat(c *cobra.Command, data string, asked *selection.Selection, o *output) error {
-	p, err := openPast(c, data)
+// cat prints the selected records.
+func cat(c *cobra.Command, data string, selected *selection.Selection, o *output) error {
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	s, err := newShown(c, p, asked, o)
+	defer reader.Close()
+	s, err := newRecordPrinter(c, reader, selected, o)
 	if err != nil {
 		return err
 	}
-	from := s.filter.Start(p.reader.Find)
-	p.begin(from)
-	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // where the records show how far it is
-		p.show("read", from)
+	from := s.filter.Start(reader.Log.Find)
+	reader.Begin(from)
+	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
+		reader.ShowProgress("read", from)
 	}
-	for !s.filter.Done() && p.next() && !s.filter.Past(p.lsn(), p.when) {
-		if err := s.see(); err != nil {
-			return unlessClosed(err)
+	for !s.filter.Done() && reader.Next() && !s.filter.Past(reader.LSN(), reader.Time) {
+		if err := s.printIfSelected(); err != nil {
+			return IgnoreClosedPipe(err)
 		}
 	}
-	return s.end(c, p.end)
+	return s.end(c, reader.End)
 }
 
-// shown is what a command shows of a past.
-type shown struct {
-	past     *past
+// recordPrinter prints the records that match a filter.
+type recordPrinter struct {
+	log      *Reader
 	filter   *selection.Filter
 	out      *bufio.Writer
 	renderer *render.Renderer
 }
 
-func newShown(c *cobra.Command, p *past, asked *selection.Selection, o *output) (*shown, error) {
-	s := &shown{past: p, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10)}
+func newRecordPrinter(c *cobra.Command, reader *Reader, selected *selection.Selection, o *output) (*recordPrinter, error) {
+	s := &recordPrinter{log: reader, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10)}
 	var err error
-	if s.filter, err = p.filter(asked, time.Now()); err != nil {
+	if s.filter, err = reader.Filter(selected, time.Now()); err != nil {
 		return nil, err
 	}
-	if s.renderer, err = o.renderer(s.out, p); err != nil {
+	if s.renderer, err = o.renderer(s.out, reader); err != nil {
 		return nil, err
 	}
-	return s, p.checkNames(asked)
+	return s, reader.CheckNames(selected)
 }
 
-// see shows the present record if it was asked for.
-func (s *shown) see() error {
-	p := s.past
-	if s.filter.Match(p.record(), p.when, p.queues) {
-		if err := s.show(p.record(), p.when, p.queues); err != nil {
+// printIfSelected prints the current record if it matches the filter.
+func (s *recordPrinter) printIfSelected() error {
+	reader := s.log
+	if s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
+		if err := s.print(reader.Record(), reader.Time, reader.Queues); err != nil {
 			return err
 		}
 	}
-	if p.checkDue() {
+	if reader.CheckDue() {
 		return s.out.Flush()
 	}
 	return nil
 }
 
-func (s *shown) show(r segment.Record, when time.Time, queues []segment.QueueID) error {
-	host, _ := s.past.VHostName(r.VHost())
+func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment.QueueID) error {
+	host, _ := s.log.VHostName(r.VHost())
 	return s.renderer.Write(render.Entry{
-		Record: r, Time: when, Queues: queues, VHostDeleted: s.past.former.count(r, host), Branch: s.past.IsBranchRecord(r, queues),
+		Record: r, Time: when, Queues: queues, VHostDeleted: s.log.Former.Count(r, host), Branch: s.log.IsBranchRecord(r, queues),
 	})
 }
 
 // end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.
-func (s *shown) end(c *cobra.Command, finish func() error) error {
+func (s *recordPrinter) end(c *cobra.Command, finish func() error) error {
 	if err := s.out.Flush(); err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	if err := tellFailed(c, s.filter); err != nil {
+	if err := ReportFilter(c, s.filter); err != nil {
 		return err
 	}
 	return finish()

@@ -2,7 +2,8 @@ package tools
 
 import "github.com/spf13/cobra"
 
-func compactCommand(offline Offline) *cobra.Command {
+// CompactCommand is 'millrace log compact'.
+func CompactCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "compact",
 		Short: "remove consumed messages from the log; the broker must be stopped",
@@ -14,22 +15,22 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 		Example: `
   millrace log compact --data /var/lib/millrace`,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		done, err := offline.Compact(c.Context(), *data, warnings(c))
+		done, err := offline.Compact(c.Context(), *data, warningLogger(c))
 		if err != nil {
 			return err
 		}
 		out := c.OutOrStdout()
 		if *asJSON {
-			return printJSON(out, map[string]any{
+			return JSON(out, map[string]any{
 				"kind":         "compacted",
 				"files_before": done.FilesBefore, "bytes_before": done.BytesBefore, "files": done.FilesAfter, "bytes": done.BytesAfter,
 				"records_read": done.Records, "records_kept": done.Survivors,
 			})
 		}
-		return showf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
-			logOf(*data), done.BytesBefore, done.FilesBefore, done.BytesAfter, done.FilesAfter, done.Records, done.Survivors)
+		return Printf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
+			LogDir(*data), done.BytesBefore, done.FilesBefore, done.BytesAfter, done.FilesAfter, done.Records, done.Survivors)
 	}
 	return c
 }

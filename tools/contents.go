@@ -12,60 +12,62 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// soonRead is how large a log may be for reading all of it to be no matter: some tenths of a second.
-const soonRead = 64 << 20
+// smallLogBytes is the size up to which the index is not used: replaying such a log takes a few tenths of a second.
+const smallLogBytes = 64 << 20
 
-// choice finds the queues that somebody wants to know of, at the end of the log.
-type choice func(*history.Topology, history.Moment) ([]*history.Queue, error)
+// QueueChooser picks the queues of interest from the topology at the end of the log.
+type QueueChooser func(*history.Topology, history.Moment) ([]*history.Queue, error)
 
-// contentsOf finds out what queues hold. counted says that all was counted that the log has of them; other queues may be
-// missing if not.
-func (p *past) contentsOf(at moment, chosen choice) (contents *history.Contents, last history.Moment, counted bool, err error) {
+// Contents returns the messages in queues at a position. If counted is false, they come from the index: only the chosen queues are
+// complete, and the counts of published and removed messages are not.
+func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.Contents, last history.Moment, counted bool, err error) {
 	size := int64(0)
-	for _, info := range p.reader.Files() {
+	for _, info := range r.Log.Files() {
 		size += info.Size
 	}
-	if at == (moment{}) && size > soonRead {
-		contents, last, err = p.contentsNow(chosen)
-		if err == nil || p.interrupted() != nil {
+	if at == (Position{}) && size > smallLogBytes {
+		contents, last, err = r.contentsFromIndex(chosen)
+		if err == nil || r.Interrupted() != nil {
 			return contents, last, false, err
 		}
 	}
-	contents, last, err = p.contents(at, nil) // it also reports any fault
+	contents, last, err = r.Replay(at, nil) // it also reports any fault
 	return contents, last, true, err
 }
 
-// contents folds the log from its beginning up to a moment, and tells the last record of that.
-func (p *past) contents(at moment, before func(*history.Contents)) (contents *history.Contents, last history.Moment, err error) {
-	first := p.reader.First()
-	p.begin(first)
-	p.show("read", first)
-	contents = p.newContents()
-	old := p.oldFiles()
-	for p.until = at; p.next(); {
+// Replay applies the log from its start up to a position, and returns the queues' messages and the last record. Unless before is nil, it is
+// called before each record is applied.
+func (r *Reader) Replay(at Position, before func(*history.Contents)) (contents *history.Contents, last history.Moment, err error) {
+	first := r.Log.First()
+	r.Begin(first)
+	r.ShowProgress("read", first)
+	contents = r.NewContents()
+	old := r.compactedFiles()
+	for r.until = at; r.Next(); {
 		if before != nil {
 			before(contents)
 		}
-		if err := contents.Apply(p.record(), p.queues, p.topology); err != nil {
-			p.fault(err)
+		if err := contents.Apply(r.Record(), r.Queues, r.Topology); err != nil {
+			r.Fault(err)
 		}
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
 	}
-	p.correct(contents, old)
-	p.hideProgress()
-	return contents, last, p.reached(last)
+	r.dropCompacted(contents, old)
+	r.HideProgress()
+	return contents, last, r.checkReached(last)
 }
 
-func (p *past) newContents() *history.Contents {
+// NewContents returns empty contents to which this log's records can be applied.
+func (r *Reader) NewContents() *history.Contents {
 	contents := history.NewContents()
-	contents.InLog = p.reader.HasAny
+	contents.InLog = r.Log.HasAny
 	return contents
 }
 
-// oldFiles are the files of the old generation, by path.
-func (p *past) oldFiles() map[string]wal.SegmentInfo {
+// compactedFiles returns the compacted files by path.
+func (r *Reader) compactedFiles() map[string]wal.SegmentInfo {
 	files := make(map[string]wal.SegmentInfo)
-	for _, info := range p.reader.Files() {
+	for _, info := range r.Log.Files() {
 		if info.Old {
 			files[info.Path] = info
 		}
@@ -73,21 +75,20 @@ func (p *past) oldFiles() map[string]wal.SegmentInfo {
 	return files
 }
 
-// correct drops from the contents what a running broker has given up while they were read: the settlements that would
-// have told may have gone with it.
-func (p *past) correct(contents *history.Contents, known map[string]wal.SegmentInfo) {
-	const rounds = 10 // a broker relocates more slowly than this looks for it
+// dropCompacted removes the messages that a running broker compacted away during the read. Their settle records may be gone too.
+func (r *Reader) dropCompacted(contents *history.Contents, known map[string]wal.SegmentInfo) {
+	const rounds = 10 // a round is faster than a compaction
 	for range rounds {
-		if first := p.reader.First(); first > 1 {
+		if first := r.Log.First(); first > 1 {
 			contents.Keep(history.NewSurvivors(history.Span{First: 1, Last: first - 1}))
 		}
 		fresh := false
-		for path, info := range p.oldFiles() {
-			if _, ok := known[path]; ok || p.interrupted() != nil {
+		for path, info := range r.compactedFiles() {
+			if _, ok := known[path]; ok || r.Interrupted() != nil {
 				continue
 			}
 			fresh, known[path] = true, info
-			p.survivors(contents, history.Span{First: info.Base, Last: info.Last})
+			r.keepLive(contents, history.Span{First: info.Base, Last: info.Last})
 		}
 		if !fresh {
 			return
@@ -95,28 +96,27 @@ func (p *past) correct(contents *history.Contents, known map[string]wal.SegmentI
 	}
 }
 
-// survivors corrects the contents by what a file of the old generation has.
-func (p *past) survivors(contents *history.Contents, span history.Span) {
+// keepLive removes the messages of a span that its compacted file no longer has.
+func (r *Reader) keepLive(contents *history.Contents, span history.Span) {
 	s := history.NewSurvivors(span)
-	cursor := p.reader.Cursor(span.First)
+	cursor := r.Log.Cursor(span.First)
 	defer cursor.Close()
 	var queues []segment.QueueID
 	for cursor.Next() && cursor.LSN() <= span.Last {
 		if cursor.Record().Kind() != segment.KindPublish {
 			continue
 		}
-		if queues, _ = cursor.Queues(queues[:0]); len(queues) > 0 { // what cannot be read was told when it was read first
+		if queues, _ = cursor.Queues(queues[:0]); len(queues) > 0 { // the first read has reported faults
 			s.Add(cursor.LSN(), queues)
 		}
 	}
 	contents.Keep(s)
 }
 
-// complete is the first record from which on the log tells of everything that was in queues at any time: what was before
-// and has left its queue may be gone.
-func (p *past) complete() segment.LSN {
-	from := max(p.reader.First(), 1)
-	for _, info := range p.reader.Files() {
+// CompleteFrom returns the first record of the uncompacted log. Earlier messages may be gone if they have left their queues.
+func (r *Reader) CompleteFrom() segment.LSN {
+	from := max(r.Log.First(), 1)
+	for _, info := range r.Log.Files() {
 		if info.Old {
 			from = info.Last + 1
 		}
@@ -124,8 +124,8 @@ func (p *past) complete() segment.LSN {
 	return from
 }
 
-// findQueue finds the queue of a name, in the one virtual host that has it if none is given.
-func findQueue(t *history.Topology, name, host string, at history.Moment) (*history.Queue, error) {
+// FindQueue returns the queue with a name. If host is empty, only one virtual host may have such a queue.
+func FindQueue(t *history.Topology, name, host string, at history.Moment) (*history.Queue, error) {
 	var found []*history.Queue
 	var gone *history.Queue
 	for q := range t.Queues() {
@@ -138,18 +138,18 @@ func findQueue(t *history.Topology, name, host string, at history.Moment) (*hist
 			gone = q
 		}
 	}
-	as := fmt.Sprintf("as of record %d, %s", at.LSN, timeText(at.Time))
+	as := fmt.Sprintf("as of record %d, %s", at.LSN, Time(at.Time))
 	switch {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
 		var hosts []string
 		for _, q := range found {
-			hosts = append(hosts, shownName(q.Host))
+			hosts = append(hosts, Name(q.Host))
 		}
 		return nil, command.Usagef("several virtual hosts have a queue %q: %s; choose one with --vhost", name, strings.Join(hosts, ", "))
 	case gone != nil:
-		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; use --at to see its earlier contents", name, as, gone.Deleted.LSN, timeText(gone.Deleted.Time))
+		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; use --at to see its earlier contents", name, as, gone.Deleted.LSN, Time(gone.Deleted.Time))
 	}
 	hosts := slices.Collect(maps.Values(maps.Collect(t.VHosts())))
 	if host != "" && !slices.Contains(hosts, host) {

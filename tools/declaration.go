@@ -15,11 +15,12 @@ import (
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
-// declarationOf is how a queue is declared, or was when it was deleted.
+// declarationOf returns a queue's arguments and bindings, so that it can be declared again. For a deleted queue they are as of the
+// deletion.
 func declarationOf(t *history.Topology, q *history.Queue) archive.Declaration {
 	arguments := amqp.Table{}
 	maps.Copy(arguments, q.Arguments)
-	switch { // the virtual host may have said so
+	switch { // the type may have been the virtual host's default
 	case q.Quorum:
 		arguments["x-queue-type"] = "quorum"
 	case q.Stream:
@@ -41,14 +42,14 @@ func declarationOf(t *history.Topology, q *history.Queue) archive.Declaration {
 	return d
 }
 
-// declaration finds the newest queue of a name, in the virtual host that messages are of.
+// declaration finds the newest queue with a name in the messages' virtual host.
 func (s *logSource) declaration(queue string) (archive.Declaration, bool) {
-	if s.held || s.p == nil {
+	if s.held || s.reader == nil {
 		return findDeclaration(s.declared, queue)
 	}
-	for _, host := range s.p.topology.VHosts() {
-		if queues := s.p.topology.Find(host, queue); host == s.host && len(queues) > 0 {
-			return declarationOf(s.p.topology, queues[len(queues)-1]), true
+	for _, host := range s.reader.Topology.VHosts() {
+		if queues := s.reader.Topology.Find(host, queue); host == s.host && len(queues) > 0 {
+			return declarationOf(s.reader.Topology, queues[len(queues)-1]), true
 		}
 	}
 	return archive.Declaration{}, false
@@ -67,14 +68,14 @@ func findDeclaration(all []archive.Declaration, queue string) (archive.Declarati
 	return archive.Declaration{}, false
 }
 
-func (s *archiveSource) unbound() []republish.Unbound { return nil } // it does not know what is there now
+func (s *archiveSource) unbound() []republish.Unbound { return nil } // an archive does not know the current bindings
 
 // unbound compares the queues as of --at with those of the same names at the end of the log.
 func (s *logSource) unbound() (missing []republish.Unbound) {
-	if s.moment == (moment{}) || len(s.declared) == 0 {
+	if s.position == (Position{}) || len(s.declared) == 0 {
 		return nil
 	}
-	t := lastTopology(s.command, s.data)
+	t := LastTopology(s.command, s.data)
 	if t == nil {
 		return nil // the first read of the log has reported why
 	}
@@ -95,8 +96,8 @@ func (s *logSource) unbound() (missing []republish.Unbound) {
 	return missing
 }
 
-// unboundQueue is a binding that is missing, with the fields that it has in a definitions file.
-type unboundQueue struct {
+// missingBinding is a binding that is missing, with the fields that it has in a definitions file.
+type missingBinding struct {
 	VHost       string `json:"vhost"`
 	Source      string `json:"source"`
 	Destination string `json:"destination"`
@@ -106,34 +107,34 @@ type unboundQueue struct {
 	Reason      string `json:"reason,omitempty"`
 }
 
-func unboundQueues(missing []republish.Unbound) (told []unboundQueue) {
+func missingBindings(missing []republish.Unbound) (lines []missingBinding) {
 	for _, b := range missing {
 		arguments, _ := amqp.RawTable(b.Arguments).Decode() // they have been sent
 		if arguments == nil {
 			arguments = amqp.Table{}
 		}
-		told = append(told, unboundQueue{Source: b.Exchange, Destination: b.Queue, Kind: "queue", Key: b.Key, Arguments: arguments, Reason: b.Reason})
+		lines = append(lines, missingBinding{Source: b.Exchange, Destination: b.Queue, Kind: "queue", Key: b.Key, Arguments: arguments, Reason: b.Reason})
 	}
-	return told
+	return lines
 }
 
-// tellUnbound names the bindings that are missing, and how to make each.
-func tellUnbound(out io.Writer, missing []republish.Unbound, host string) error {
-	for i, b := range unboundQueues(missing) {
+// printMissingBindings lists missing bindings, and says how to create them.
+func printMissingBindings(out io.Writer, missing []republish.Unbound, host string) error {
+	for i, b := range missingBindings(missing) {
 		b.VHost, b.Reason = host, ""
-		fmt.Fprintf(out, "binding missing: queue %s was bound to exchange %s (%s) with key %s: %s\n", shownName(b.Destination),
-			shownName(b.Source), missing[i].ExchangeType, shownName(b.Key), missing[i].Reason)
+		fmt.Fprintf(out, "binding missing: queue %s was bound to exchange %s (%s) with key %s: %s\n", Name(b.Destination),
+			Name(b.Source), missing[i].ExchangeType, Name(b.Key), missing[i].Reason)
 		if i == 0 {
 			fmt.Fprintln(out, "  Declare the exchange, then bind the queue from a client or add these bindings to a definitions file:")
 		}
 		var line, spaced bytes.Buffer
-		if err := printJSON(&line, b); err != nil {
+		if err := JSON(&line, b); err != nil {
 			return err
 		}
 		if err := json.Indent(&spaced, line.Bytes(), "", ""); err != nil {
 			return err
 		}
-		// With blanks between its words it may be folded, and stays JSON.
+		// Spaces let the line wrap and remain valid JSON.
 		fmt.Fprintf(out, "    %s\n", bytes.ReplaceAll(bytes.TrimSpace(spaced.Bytes()), []byte("\n"), []byte(" ")))
 	}
 	return nil

@@ -29,7 +29,7 @@ const localBroker = "amqp://guest:guest@127.0.0.1:5672/"
 type delivery struct {
 	command   *cobra.Command
 	source    source
-	archive   *archiveSource // the same, if it is one
+	archive   *archiveSource // the source, if it is an archive
 	url       string
 	trust     client.TLS
 	exchange  string
@@ -44,7 +44,7 @@ type delivery struct {
 	movedCopies uint64      // that the last call of each has skipped
 }
 
-// deliveryFlags gives a command the flags that say where messages go; the one for the broker has a name of its own.
+// deliveryFlags gives a command the flags for the destination. broker is the name of the flag for its URL.
 func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	d := &delivery{command: c}
 	f := c.Flags()
@@ -65,13 +65,13 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	return d
 }
 
-// tlsFlags gives a command the flags that say whom to trust.
+// tlsFlags gives a command the flags for verifying certificates.
 func tlsFlags(c *cobra.Command, trust *client.TLS) {
 	c.Flags().StringVar(&trust.CA, "tls-ca", "", "trust the certificates in this `file` for amqps://")
 	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps://")
 }
 
-// check looks at the flags.
+// check validates the flags and completes the configuration.
 func (d *delivery) check() error {
 	flags := d.command.Flags()
 	r := &d.config.Route
@@ -93,19 +93,19 @@ func (d *delivery) check() error {
 	}
 	var err error
 	d.config.Address, err = client.ParseURL(d.url, d.trust)
-	d.config.Product, d.config.Blocked = product, d.tellBlocked
+	d.config.Product, d.config.Blocked = product, d.warnBlocked
 	return command.Usage(err)
 }
 
-func (d *delivery) tellBlocked(reason string) {
+func (d *delivery) warnBlocked(reason string) {
 	if reason != "" {
-		tell(d.command, "the broker is blocking publishers (%s); waiting", reason)
+		Warn(d.command, "the broker is blocking publishers (%s); waiting", reason)
 	} else {
-		tell(d.command, "the broker has unblocked publishers")
+		Warn(d.command, "the broker has unblocked publishers")
 	}
 }
 
-// target words where messages go.
+// target describes the destination.
 func (d *delivery) target() string {
 	r, where := &d.config.Route, ", as they were published"
 	switch {
@@ -114,7 +114,7 @@ func (d *delivery) target() string {
 	case r.Queue != "":
 		where = ", to queue " + r.Queue
 	case r.Exchange != nil:
-		where = ", to exchange " + named(*r.Exchange)
+		where = ", to exchange " + Exchange(*r.Exchange)
 	}
 	if r.Key != nil {
 		where += ", with key " + strconv.Quote(*r.Key)
@@ -122,18 +122,18 @@ func (d *delivery) target() string {
 	return d.config.Address.String() + where
 }
 
-// run sends all messages of the source and tells what came of it.
+// run sends all messages of the source and prints the result.
 func (d *delivery) run(ctx context.Context, what string) error {
 	progress := terminal.NewProgress(d.command.ErrOrStderr(), what, cmp.Or(d.total, -1), terminal.Messages)
 	defer progress.Close()
 	d.config.Confirmed = progress.Add
 	d.config.Known = d.source.declaration
-	var unbound []republish.Unbound // of queues that are there before anything is sent
+	var unbound []republish.Unbound // of queues that exist before the first message is sent
 	sender, err := republish.Open(ctx, d.config)
 	if err != nil {
 		return err
 	}
-	looked := false
+	compared := false
 	err = d.each(ctx, func(m *archive.Message) error {
 		if m.LSN > d.checkedUpTo {
 			return nil
@@ -141,8 +141,8 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		if err := d.takeHost(m.VHost); err != nil {
 			return err
 		}
-		if !looked {
-			looked, unbound = true, d.source.unbound()
+		if !compared {
+			compared, unbound = true, d.source.unbound()
 		}
 		sender.ToQueues(d.config.Route.Queues)
 		return sender.Send(ctx, m)
@@ -159,8 +159,8 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	}
 	faults := d.source.finish()
 	if err == nil || result.Publishes > 0 {
-		if told := d.tell(d.command.OutOrStdout(), &result, err); err == nil {
-			err = told
+		if printErr := d.printResult(d.command.OutOrStdout(), &result, err); err == nil {
+			err = printErr
 		}
 	}
 	if err == nil && result.Lost() > 0 && !d.config.AllowUnrouted {
@@ -169,7 +169,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	return cmp.Or(err, faults)
 }
 
-// sentMessages is what came of messages, as --json tells it.
+// sentMessages is the result that --json prints.
 type sentMessages struct {
 	Kind      string            `json:"kind"` // sent
 	Target    string            `json:"target"`
@@ -182,14 +182,14 @@ type sentMessages struct {
 	Letters   uint64            `json:"dead_letters_left_out,omitempty"`
 	Moved     uint64            `json:"moved_copies_left_out,omitempty"`
 	Complete  bool              `json:"complete"`
-	Unbound   []unboundQueue    `json:"unbound,omitempty"` // bindings that queues had and have not any more
+	Unbound   []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
 }
 
-func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error {
+func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error) error {
 	if d.asJSON {
-		return printJSON(out, sentMessages{
+		return JSON(out, sentMessages{
 			"sent",
-			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, unboundQueues(r.Unbound),
+			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, missingBindings(r.Unbound),
 		})
 	}
 	var text strings.Builder
@@ -203,21 +203,21 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 	if r.Nowhere > 0 {
 		fmt.Fprintf(&text, "%d messages not sent: they were not routed to any named queue\n", r.Nowhere)
 	}
-	_ = d.tellSkipped(&text, r.Letters)
-	if err := tellUnbound(&text, r.Unbound, d.config.Address.VHost); err != nil {
+	_ = d.printSkipped(&text, r.Letters)
+	if err := printMissingBindings(&text, r.Unbound, d.config.Address.VHost); err != nil {
 		return err
 	}
-	return show(out, text.String())
+	return Print(out, text.String())
 }
 
-// tellSkipped counts the dead letters and moved copies that are left out.
-func (d *delivery) tellSkipped(out io.Writer, letters uint64) (err error) {
+// printSkipped counts the dead letters and moved copies that are left out.
+func (d *delivery) printSkipped(out io.Writer, letters uint64) (err error) {
 	const line = "%s skipped: %d; use --dead-letters to include them\n"
 	if letters > 0 {
-		err = showf(out, line, "dead letters", letters)
+		err = Printf(out, line, "dead letters", letters)
 	}
 	if d.movedCopies > 0 && err == nil {
-		err = showf(out, line, "moved copies", d.movedCopies)
+		err = Printf(out, line, "moved copies", d.movedCopies)
 	}
 	return err
 }

@@ -44,9 +44,9 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 	d.movedCopies = 0
 	return d.source.each(ctx, func(m *archive.Message) error {
 		if d.archive != nil {
-			d.throughQueues(&d.archive.head)
-			if part != d.archive.present { // it may come from another log
-				part = d.archive.present
+			d.setDefaultRoute(&d.archive.head)
+			if part != d.archive.part { // it may come from another log
+				part = d.archive.part
 				covered.Clear()
 			}
 		}

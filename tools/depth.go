@@ -12,15 +12,15 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// manyDepths is how often a queue is looked at in the time that is asked for.
-const manyDepths = 60
+// depthSamples is the number of intervals in the time of --depth.
+const depthSamples = 60
 
-// depths are how many messages a queue of a name held, at equal distances. Nil are those that nobody asks for.
-type depths struct {
+// depthChart samples the depth of a queue at equal intervals. A nil chart takes no samples.
+type depthChart struct {
 	name, host string
 	every      time.Duration
-	next, end  time.Time // the first moment that has not been reached, and the last
-	found      []depth
+	next, end  time.Time // of the next sample and of the last
+	samples    []depth
 }
 
 // depth is a line of 'millrace log queue --json --depth 1h'.
@@ -30,25 +30,25 @@ type depth struct {
 	Messages uint64      `json:"messages"`
 }
 
-// newDepths looks at a queue over some time until a moment.
-func newDepths(p *past, name, host string, at moment, over time.Duration) *depths {
-	end := at.time
+// newDepthChart returns a chart of the given duration that ends at a position.
+func newDepthChart(reader *Reader, name, host string, at Position, over time.Duration) *depthChart {
+	end := at.Time
 	if end.IsZero() {
-		lsn := p.reader.Last()
-		if at.lsn != 0 {
-			lsn = min(lsn, at.lsn)
+		lsn := reader.Log.Last()
+		if at.LSN != 0 {
+			lsn = min(lsn, at.LSN)
 		}
-		cursor := p.reader.Cursor(lsn)
-		cursor.Next() // an empty log has no time, and is an error soon
+		cursor := reader.Log.Cursor(lsn)
+		cursor.Next() // an empty log is reported later
 		end = cursor.Time()
 		cursor.Close()
 	}
-	return &depths{name: name, host: host, every: over / manyDepths, next: end.Add(-over), end: end}
+	return &depthChart{name: name, host: host, every: over / depthSamples, next: end.Add(-over), end: end}
 }
 
-// look notes what the queue held at the moments up to a time. It is called before the contents take notice of the next record, which came
-// then, and of which the topology knows already.
-func (d *depths) look(when time.Time, next segment.LSN, contents *history.Contents, t *history.Topology) {
+// sample records the depth for all sample times before when. The record next was written then, and has been applied to the topology but not
+// yet to the contents.
+func (d *depthChart) sample(when time.Time, next segment.LSN, contents *history.Contents, t *history.Topology) {
 	if d == nil || !when.After(d.next) {
 		return
 	}
@@ -57,12 +57,12 @@ func (d *depths) look(when time.Time, next segment.LSN, contents *history.Conten
 		held = contents.Queue(q.ID).Count()
 	}
 	for ; when.After(d.next) && !d.next.After(d.end); d.next = d.next.Add(d.every) {
-		d.found = append(d.found, depth{"depth", render.Time{Time: d.next.UTC()}, held})
+		d.samples = append(d.samples, depth{"depth", render.Time{Time: d.next.UTC()}, held})
 	}
 }
 
-// queue is the one of the name that existed before a record, nil if there was none.
-func (d *depths) queue(t *history.Topology, next segment.LSN) *history.Queue {
+// queue returns the charted queue as it existed before a record, or nil.
+func (d *depthChart) queue(t *history.Topology, next segment.LSN) *history.Queue {
 	for _, host := range t.VHosts() {
 		if d.host != "" && d.host != host {
 			continue
@@ -76,20 +76,20 @@ func (d *depths) queue(t *history.Topology, next segment.LSN) *history.Queue {
 	return nil
 }
 
-func (d *depths) print(out io.Writer, t terminal.Terminal, format render.Format) error {
+func (d *depthChart) print(out io.Writer, t terminal.Terminal, format render.Format) error {
 	if format == render.JSON {
-		return printJSON(out, d.found...)
+		return JSON(out, d.samples...)
 	}
 	if format == render.Raw {
 		return nil
 	}
 	most := uint64(1)
-	for _, one := range d.found {
+	for _, one := range d.samples {
 		most = max(most, one.Messages)
 	}
 	var b strings.Builder
-	for i := 0; i < len(d.found); i += 4 { // fewer lines than a chart has columns
-		one := d.found[i]
+	for i := 0; i < len(d.samples); i += 4 { // fewer lines than a chart has columns
+		one := d.samples[i]
 		line := fmt.Sprintf("  %s  %*d  %s", one.Time.Format(render.TimeFormat), len(fmt.Sprint(most)), one.Messages, t.Paint(terminal.Cyan, bar(one.Messages, most, 40)))
 		b.WriteString(strings.TrimRight(line, " ") + "\n")
 	}

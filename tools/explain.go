@@ -20,7 +20,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 )
 
-func explainCommand() *cobra.Command {
+// ExplainCommand is 'millrace log explain'.
+func ExplainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain [LSN]",
 		Short: "show how a message was routed and what happened to it",
@@ -38,7 +39,7 @@ Give the message's record number, which log search and log cat print, or its --m
 		Args:              command.Args("[LSN]"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -58,42 +59,42 @@ Give the message's record number, which log search and log cat print, or its --m
 	return c
 }
 
-// mostExplained bounds how many messages are explained: each is a pass over the log.
+// maxExplained bounds how many messages are explained: each is a pass over the log.
 const (
-	mostExplained = 100
-	mostOfID      = 10
-	mostAgain     = 3
+	maxExplained = 100
+	maxPerID     = 10
+	maxRereads   = 3
 )
 
 // explain explains messages one after the other.
 func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, asJSON bool) error {
-	p, err := openPast(c, data)
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
+	defer reader.Close()
 	todo := []segment.LSN{lsn}
 	if id != "" {
-		if todo, err = findID(p, id); err != nil {
+		if todo, err = findID(reader, id); err != nil {
 			return err
 		}
 	}
-	for p.begin(p.reader.Last()); p.next(); { // the newest topology tells whether messages may have come back
+	for reader.Begin(reader.Log.Last()); reader.Next(); { // the newest topology has the last restore
 	}
-	restored := p.topology.Restored()
-	var ways ways
-	for i := 0; i < len(todo) && i < mostExplained; i++ {
-		e, err := explainOne(p, todo[i], restored)
-		for again := 0; again < mostAgain && err == nil && !e.story.Ended() && e.old != p.file(todo[i]).Old; again++ {
-			// Its file was relocated while the log was read, and what told of its end may be gone.
-			e, err = explainOne(p, todo[i], restored)
+	restored := reader.Topology.Restored()
+	var routes routeCounts
+	for i := 0; i < len(todo) && i < maxExplained; i++ {
+		e, err := explainOne(reader, todo[i], restored)
+		for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != reader.File(todo[i]).Old; again++ {
+			// Its file was compacted during the read, so the record of its removal may be gone.
+			e, err = explainOne(reader, todo[i], restored)
 		}
 		if err != nil {
 			return err
 		}
-		if asJSON || e.duplicates.note != nil || e.onlyTransaction || ways.isNew(e) {
+		if asJSON || e.duplicates.note != nil || e.onlyTransaction || routes.isNew(e) {
 			if i > 0 && !asJSON {
-				_, _ = io.WriteString(c.OutOrStdout(), "\n") // the next write tells
+				_, _ = io.WriteString(c.OutOrStdout(), "\n") // the next write reports a failure
 			}
 			if err := e.print(c, asJSON); err != nil {
 				return err
@@ -114,30 +115,30 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		}
 	}
 	if !asJSON {
-		ways.tell(c.OutOrStdout())
+		routes.printOmitted(c.OutOrStdout())
 	}
-	if len(todo) > mostExplained {
-		tell(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", mostExplained, todo[mostExplained], groupOption(c))
+	if len(todo) > maxExplained {
+		Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained], groupOption(c))
 	}
-	return p.end()
+	return reader.End()
 }
 
-// errNoSuchMessage marks a failure that counts only if all groups have it.
-var errNoSuchMessage = errors.New("not found in the log")
+// ErrNoSuchMessage marks a search for a message id that found nothing. With several groups, it counts only if all return it.
+var ErrNoSuchMessage = errors.New("not found in the log")
 
 // findID finds the first messages that have an id.
-func findID(p *past, id string) (found []segment.LSN, err error) {
-	first := p.reader.First()
-	p.begin(first)
-	p.show("search", first)
+func findID(reader *Reader, id string) (found []segment.LSN, err error) {
+	first := reader.Log.First()
+	reader.Begin(first)
+	reader.ShowProgress("search", first)
 	held := make(map[segment.LSN]bool)
-	for len(found) < mostOfID && p.next() {
-		r := p.record()
+	for len(found) < maxPerID && reader.Next() {
+		r := reader.Record()
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
 		publish, err := r.Publish()
-		if p.IsBranchRecord(r, p.queues) {
+		if reader.IsBranchRecord(r, reader.Queues) {
 			b, _ := history.ReadBranchRecord(r) // a malformed one has no message
 			publish, _, _ = b.Message()
 		}
@@ -149,37 +150,37 @@ func findID(p *past, id string) (found []segment.LSN, err error) {
 			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
 				found = slices.DeleteFunc(found, func(lsn segment.LSN) bool { return lsn == link.Original })
 			}
-			found, held[r.LSN()] = append(found, r.LSN()), p.IsBranchRecord(r, p.queues)
+			found, held[r.LSN()] = append(found, r.LSN()), reader.IsBranchRecord(r, reader.Queues)
 		}
 	}
-	p.hideProgress()
-	if err := p.interrupted(); err != nil {
+	reader.HideProgress()
+	if err := reader.Interrupted(); err != nil {
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, errNoSuchMessage)
+		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, ErrNoSuchMessage)
 	}
 	return found, nil
 }
 
-// explanation is what is known of a message.
+// explanation is the information that the log has about a message.
 type explanation struct {
-	record     segment.Record
-	publish    segment.Publish // of the record, or the message that it holds
-	when       time.Time
-	host       string            // as of the record, because older versions reused ids
-	names      *history.Topology // as of the end
-	queues     []segment.QueueID // that the record names
-	old        bool              // its file was relocated
-	stated     segment.LSN       // the exchanges and bindings are those of this record, a later one; 0 = of its own time
-	route      router.Explanation[*history.Queue]
-	fault      error // why there is no route
-	story      *history.Story
-	origin     origin
-	duplicates duplicates
-	deaths     map[segment.LSN]string // why it died, by successor
-	last       segment.LSN            // how far the log was read
-	end        time.Time
+	record        segment.Record
+	publish       segment.Publish // of the record, or the message that it holds
+	when          time.Time
+	host          string            // as of the record, because older versions reused ids
+	names         *history.Topology // as of the end
+	queues        []segment.QueueID // that the record names
+	compacted     bool              // its file was compacted
+	laterSnapshot segment.LSN       // the exchanges and bindings are those of this record, a later one; 0 = of its own time
+	route         router.Explanation[*history.Queue]
+	fault         error // why there is no route
+	story         *history.Story
+	origin        origin
+	duplicates    duplicates
+	deaths        map[segment.LSN]string // why it died, by successor
+	last          segment.LSN            // how far the log was read
+	end           time.Time
 
 	group   string // its x-group-id
 	retries groupRetries
@@ -190,25 +191,25 @@ type explanation struct {
 	onlyTransaction bool         // the record is a step of a transaction that holds no message
 }
 
-// origin is what a message was before it was dead-lettered, or held back; zero if it is not told.
+// origin is the message from which a dead letter or a delayed message was made. It is zero if unknown.
 type origin struct {
 	lsn   segment.LSN
 	queue segment.QueueID
 }
 
 // explainOne reads the log from the message's file on, until nothing more can happen to it. restored is the last restore.
-func explainOne(p *past, lsn, restored segment.LSN) (*explanation, error) {
-	if p.reader.Last() == 0 {
-		return nil, errEmpty
+func explainOne(reader *Reader, lsn, restored segment.LSN) (*explanation, error) {
+	if reader.Log.Last() == 0 {
+		return nil, ErrEmpty
 	}
-	if first, last := p.reader.First(), p.reader.Last(); lsn < first || lsn > last {
+	if first, last := reader.Log.First(), reader.Log.Last(); lsn < first || lsn > last {
 		return nil, fmt.Errorf("record %d is not in the log, which has records %d to %d", lsn, first, last)
 	}
-	p.begin(p.base(lsn) - 1) // a settlement may name a consumer of the file before its own
-	p.show("follow", lsn)
+	reader.Begin(reader.SnapshotBefore(lsn) - 1) // a settlement may name a consumer of the file before its own
+	reader.ShowProgress("follow", lsn)
 	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
-	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && p.next() {
-		r := p.record()
+	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && reader.Next() {
+		r := reader.Record()
 		e.noteGroupRetry(r)
 		if r.LSN() < lsn {
 			continue
@@ -217,36 +218,36 @@ func explainOne(p *past, lsn, restored segment.LSN) (*explanation, error) {
 			if r.Kind() != segment.KindPublish {
 				return nil, errNoMessage(lsn, history.KindOf(r))
 			}
-			if p.IsBranchRecord(r, p.queues) {
-				defer p.hideProgress()
-				return e, cmp.Or(e.explainBranchRecord(p), p.interrupted())
+			if reader.IsBranchRecord(r, reader.Queues) {
+				defer reader.HideProgress()
+				return e, cmp.Or(e.explainBranchRecord(reader), reader.Interrupted())
 			}
-			e.begin(p)
+			e.begin(reader)
 		} else if e.record == nil {
 			break
 		}
-		if err := e.story.Apply(r, p.when, p.queues, p.topology); err != nil {
-			p.fault(err)
+		if err := e.story.Apply(r, reader.Time, reader.Queues, reader.Topology); err != nil {
+			reader.Fault(err)
 		}
-		e.cameFrom(r, lsn)
-		e.noteDuplicate(p)
-		e.last, e.end = r.LSN(), p.when
+		e.noteOrigin(r, lsn)
+		e.noteDuplicate(reader)
+		e.last, e.end = r.LSN(), reader.Time
 	}
-	p.hideProgress()
-	if err := p.interrupted(); err != nil {
+	reader.HideProgress()
+	if err := reader.Interrupted(); err != nil {
 		return nil, err
 	}
 	if e.record == nil {
-		if err := p.end(); err != nil {
+		if err := reader.End(); err != nil {
 			return nil, err
 		}
 		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted", lsn)
 	}
-	e.names = p.topology
-	e.died(p)
-	e.findHoldUps(p)
-	e.findTransaction(p)
-	return e, p.interrupted()
+	e.names = reader.Topology
+	e.findDeathReasons(reader)
+	e.findHoldUps(reader)
+	e.findTransaction(reader)
+	return e, reader.Interrupted()
 }
 
 func errNoMessage(lsn segment.LSN, kind string) error {
@@ -254,19 +255,18 @@ func errNoMessage(lsn segment.LSN, kind string) error {
 }
 
 // begin is called with the message.
-func (e *explanation) begin(p *past) {
-	e.record, e.when, e.queues = bytes.Clone(p.record()), p.when, slices.Clone(p.queues)
-	e.publish, _ = e.record.Publish() // it is one
-	e.host, _ = p.VHostName(e.record.VHost())
+func (e *explanation) begin(reader *Reader) {
+	e.record, e.when, e.queues = bytes.Clone(reader.Record()), reader.Time, slices.Clone(reader.Queues)
+	e.publish, _ = e.record.Publish() // the caller has checked the kind
+	e.host, _ = reader.VHostName(e.record.VHost())
 	e.group = groupOf(e.record)
-	e.route, e.fault = p.topology.Explain(e.record)
-	e.old, e.stated = p.file(p.lsn()).Old, p.stated
-	e.beginDuplicates(p)
+	e.route, e.fault = reader.Topology.Explain(e.record)
+	e.compacted, e.laterSnapshot = reader.File(reader.LSN()).Old, reader.LaterSnapshot
+	e.beginDuplicates(reader)
 }
 
-// cameFrom looks for the settlement that says what the message was before. It stands in the batch of the message, behind
-// it.
-func (e *explanation) cameFrom(r segment.Record, lsn segment.LSN) {
+// noteOrigin looks for the settle record that names the message's origin. That record follows the message in its batch.
+func (e *explanation) noteOrigin(r segment.Record, lsn segment.LSN) {
 	if r.Flags()&segment.FlagSuccessor == 0 || e.origin.lsn != 0 {
 		return
 	}
@@ -280,13 +280,13 @@ func (e *explanation) cameFrom(r segment.Record, lsn segment.LSN) {
 	}
 }
 
-// died finds out from its successors why a message died.
-func (e *explanation) died(p *past) {
+// findDeathReasons reads from a message's successors why it was dead-lettered.
+func (e *explanation) findDeathReasons(reader *Reader) {
 	for _, event := range e.story.Events() {
 		if event.Successor == 0 {
 			continue
 		}
-		cursor := p.reader.Cursor(event.Successor)
+		cursor := reader.Log.Cursor(event.Successor)
 		if cursor.Next() && cursor.LSN() == event.Successor {
 			letter, _ := message.Stored(cursor.Record()) // a malformed one has no headers
 			e.deaths[event.Successor] = message.DeathReason(&letter.Header)

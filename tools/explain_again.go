@@ -11,10 +11,10 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// What happens to a message again and again is counted, and not told each time: a poison message comes back thousands of
-// times, or goes round by way of a dead-letter exchange.
+// Repeated events are counted instead of listed. A poison message can be requeued thousands of
+// times, or cycle through a dead-letter exchange.
 
-// fewReturns are told one by one, and fewConsumers are named.
+// Up to fewReturns requeues are listed one by one, and up to fewConsumers consumers are named.
 const (
 	fewReturns   = 3
 	fewConsumers = 3
@@ -52,8 +52,7 @@ func runs(events []history.Event, id segment.QueueID) (cut [][]history.Event) {
 	return cut
 }
 
-// examples are the queues whose story is told. Of many queues those in which the same happened have one example, which
-// counts the others.
+// examples returns the queues to show. If there are many, one queue stands for all that have the same events, and more counts the others.
 func (e *explanation) examples() (shown []segment.QueueID, more map[segment.QueueID]int) {
 	queues := slices.Clip(e.queues)
 	for _, event := range e.story.Events() {
@@ -61,7 +60,7 @@ func (e *explanation) examples() (shown []segment.QueueID, more map[segment.Queu
 			queues = append(queues, event.Queue)
 		}
 	}
-	if len(queues) <= manyQueues {
+	if len(queues) <= MaxQueues {
 		return queues, nil
 	}
 	happened := map[segment.QueueID]string{}
@@ -83,8 +82,8 @@ func (e *explanation) examples() (shown []segment.QueueID, more map[segment.Queu
 	return shown, more
 }
 
-// returns is how often a message came back to a queue.
-func returns(events []history.Event, id segment.QueueID) (n int) {
+// countRequeues returns how often a message was requeued in a queue.
+func countRequeues(events []history.Event, id segment.QueueID) (n int) {
 	for _, event := range events {
 		if event.Queue == id && event.What == history.Returned {
 			n++
@@ -93,10 +92,10 @@ func returns(events []history.Event, id segment.QueueID) (n int) {
 	return n
 }
 
-// returnsText counts how often a message came back, and from whom.
-func returnsText(run []history.Event, out terminal.Terminal) string {
+// requeuesText summarizes a run of requeues and their consumers.
+func requeuesText(run []history.Event, out terminal.Terminal) string {
 	last := run[len(run)-1]
-	text := fmt.Sprintf("%s %d times, last at %s, record %d", out.Paint(terminal.Yellow, "requeued"), len(run), timeText(last.Time), last.LSN)
+	text := fmt.Sprintf("%s %d times, last at %s, record %d", out.Paint(terminal.Yellow, "requeued"), len(run), Time(last.Time), last.LSN)
 	var names []string // in their order
 	times := map[string]int{}
 	for _, event := range run {
@@ -122,15 +121,15 @@ func returnsText(run []history.Event, out terminal.Terminal) string {
 	return text + ": " + strings.Join(names, ", ")
 }
 
-// ways are those that messages took which went on as each other.
-type ways struct {
-	times map[string]int
-	again int         // messages that took one of them once more
-	last  segment.LSN // the last of these
+// routeCounts counts the routes of a chain of dead letters, so that a cycle is printed only a few times.
+type routeCounts struct {
+	times   map[string]int
+	omitted int         // messages that were not printed
+	last    segment.LSN // the last of these
 }
 
-// isNew reports whether a message took a way that few have taken before.
-func (w *ways) isNew(e *explanation) bool {
+// isNew counts a message's route, and reports whether it is still rare enough to print.
+func (w *routeCounts) isNew(e *explanation) bool {
 	var way strings.Builder
 	m := e.message()
 	fmt.Fprintf(&way, "%q %q %q", m.Exchange, m.RoutingKey, m.Queues)
@@ -149,13 +148,13 @@ func (w *ways) isNew(e *explanation) bool {
 	if w.times[way.String()]++; w.times[way.String()] <= fewReturns {
 		return true
 	}
-	w.again, w.last = w.again+1, m.LSN
+	w.omitted, w.last = w.omitted+1, m.LSN
 	return false
 }
 
-// tell counts the messages that were not shown.
-func (w *ways) tell(out io.Writer) {
-	if w.again > 0 {
-		_ = showf(out, "\n%s more took the same routes; the last is message %d\n", counted(uint64(w.again), "message"), w.last)
+// printOmitted prints how many messages were not shown.
+func (w *routeCounts) printOmitted(out io.Writer) {
+	if w.omitted > 0 {
+		_ = Printf(out, "\n%s more took the same routes; the last is message %d\n", Count(uint64(w.omitted), "message"), w.last)
 	}
 }

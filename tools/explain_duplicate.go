@@ -26,26 +26,26 @@ type duplicates struct {
 }
 
 // beginDuplicates is called with the message.
-func (e *explanation) beginDuplicates(p *past) {
-	if d, ok := p.topology.DuplicateOf(e.record, e.queues); ok {
+func (e *explanation) beginDuplicates(reader *Reader) {
+	if d, ok := reader.Topology.DuplicateOf(e.record, e.queues); ok {
 		e.duplicates.note = &d
-	} else if p.topology.Deduplicates(e.record.VHost()) {
+	} else if reader.Topology.Deduplicates(e.record.VHost()) {
 		e.duplicates.match = history.DuplicatesOf(e.record)
 	}
 }
 
 // noteDuplicate is called with each later record.
-func (e *explanation) noteDuplicate(p *past) {
+func (e *explanation) noteDuplicate(reader *Reader) {
 	found := &e.duplicates
 	if found.match == nil {
 		return
 	}
-	d, ok := p.topology.DuplicateOf(p.record(), p.queues)
+	d, ok := reader.Topology.DuplicateOf(reader.Record(), reader.Queues)
 	switch {
 	case !ok || !found.match(&d):
 	case slices.ContainsFunc(d.Queues, func(id segment.QueueID) bool { return slices.Contains(e.queues, id) }):
-		found.later, found.last, found.lastAt = found.later+1, p.lsn(), p.when
-	case p.when.Equal(e.when): // in the message's own batch
+		found.later, found.last, found.lastAt = found.later+1, reader.LSN(), reader.Time
+	case reader.Time.Equal(e.when): // in the message's own batch
 		found.missed = append(found.missed, d.Queues...)
 	}
 }
@@ -57,15 +57,15 @@ func (e *explanation) duplicateNotes() (notes []string) {
 	}
 	if found.later > 0 {
 		notes = append(notes, fmt.Sprintf("the broker dropped %s of it; the last is record %d, %s.",
-			counted(uint64(found.later), "duplicate"), found.last, timeText(found.lastAt)))
+			Count(uint64(found.later), "duplicate"), found.last, Time(found.lastAt)))
 	}
 	return notes
 }
 
 func (e *explanation) queueList(ids []segment.QueueID) string {
 	var names []string
-	for _, id := range ids[:min(len(ids), manyQueues)] {
-		names = append(names, shownName(e.queueName(id)))
+	for _, id := range ids[:min(len(ids), MaxQueues)] {
+		names = append(names, Name(e.queueName(id)))
 	}
 	if more := len(ids) - len(names); more > 0 {
 		names = append(names, fmt.Sprintf("%d more", more))
@@ -83,14 +83,14 @@ func (e *explanation) printDuplicate(to io.Writer, asJSON bool) error {
 	if len(d.Headers) > 0 {
 		key = nil
 		for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
-			key = append(key, shownName(name)+" "+render.Text(d.Headers[name]))
+			key = append(key, Name(name)+" "+render.Text(d.Headers[name]))
 		}
 	}
 	why := fmt.Sprintf("not stored in %s: a message with %s had arrived before", e.queueList(d.Queues), strings.Join(key, " and "))
 	if asJSON {
-		return printJSON(to, explainNote{"note", "note", e.record.LSN(), "a duplicate, " + why + "."})
+		return JSON(to, explainNote{"note", "note", e.record.LSN(), "a duplicate, " + why + "."})
 	}
 	out := terminal.Of(to)
-	return showf(out, "%s, %s, in vhost %s: %s\n",
-		out.Paint(terminal.Bold, fmt.Sprintf("Duplicate %d", e.record.LSN())), timeText(e.when), shownName(e.host), why)
+	return Printf(out, "%s, %s, in vhost %s: %s\n",
+		out.Paint(terminal.Bold, fmt.Sprintf("Duplicate %d", e.record.LSN())), Time(e.when), Name(e.host), why)
 }

@@ -22,7 +22,7 @@ import (
 type (
 	explainMessage struct {
 		Kind       string      `json:"kind"` // message
-		What       string      `json:"what"` // the same, as it was called at first
+		What       string      `json:"what"` // the older name of Kind
 		LSN        segment.LSN `json:"lsn"`
 		Time       render.Time `json:"time"`
 		VHost      string      `json:"vhost"`
@@ -32,13 +32,13 @@ type (
 		Group      string      `json:"group,omitempty"`
 		Size       int         `json:"size"`
 		Queues     []string    `json:"queues"`
-		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // what it was before
+		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // the original message
 		FromQueue  string      `json:"from_queue,omitempty"`
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 	}
 	explainStep struct {
 		Kind      string           `json:"kind"` // step
-		What      string           `json:"what"` // the same, as it was called at first
+		What      string           `json:"what"` // the older name of Kind
 		LSN       segment.LSN      `json:"lsn"`
 		Exchange  string           `json:"exchange"`
 		Type      string           `json:"type"`
@@ -56,11 +56,11 @@ type (
 	}
 	explainEvent struct {
 		Kind      string           `json:"kind"` // event
-		What      string           `json:"what"` // the same, as it was called at first
+		What      string           `json:"what"` // the older name of Kind
 		LSN       segment.LSN      `json:"lsn"`
 		Queue     string           `json:"queue"`
 		Event     string           `json:"event"`
-		At        segment.LSN      `json:"at"` // the record that tells
+		At        segment.LSN      `json:"at"` // the event's record
 		Time      render.Time      `json:"time"`
 		Successor segment.LSN      `json:"successor,omitempty"`
 		Reason    string           `json:"reason,omitempty"` // of a death
@@ -82,15 +82,15 @@ type (
 	}
 	explainState struct {
 		Kind    string      `json:"kind"` // state
-		What    string      `json:"what"` // the same, as it was called at first
+		What    string      `json:"what"` // the older name of Kind
 		LSN     segment.LSN `json:"lsn"`
 		Queue   string      `json:"queue"`
 		Holds   bool        `json:"holds"`   // at the end of the log
-		Returns int         `json:"returns"` // how often it came back
+		Returns int         `json:"returns"` // how often it was requeued
 	}
 	explainNote struct {
 		Kind string      `json:"kind"` // note
-		What string      `json:"what"` // the same, as it was called at first
+		What string      `json:"what"` // the older name of Kind
 		LSN  segment.LSN `json:"lsn"`
 		Note string      `json:"note"`
 	}
@@ -106,16 +106,16 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 	out := terminal.Of(c.OutOrStdout())
 	var b strings.Builder
 	if !e.onlyTransaction {
-		e.head(&b, out)
-		e.way(&b, out)
+		e.describeMessage(&b, out)
+		e.describeRouting(&b, out)
 	}
 	if e.describeTransaction(&b, out); !e.held && !e.onlyTransaction {
-		e.became(&b, out)
+		e.describeEvents(&b, out)
 	}
 	for _, note := range e.notes() {
 		fmt.Fprintf(&b, "\n%s %s\n", out.Paint(terminal.Yellow, "Note:"), note)
 	}
-	return show(out, b.String())
+	return Print(out, b.String())
 }
 
 func (e *explanation) message() explainMessage {
@@ -145,14 +145,14 @@ func (e *explanation) queueName(id segment.QueueID) string {
 	return name
 }
 
-// head tells what the message is.
-func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
+// describeMessage writes the heading.
+func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal) {
 	m, title := e.message(), "Message"
 	if m.Held {
 		title = "Held message"
 	}
 	fmt.Fprintf(b, "%s, %s: to exchange %q with key %q in vhost %s, %d bytes", out.Paint(terminal.Bold, fmt.Sprintf("%s %d", title, m.LSN)),
-		m.Time.Format(render.TimeFormat), m.Exchange, m.RoutingKey, shownName(m.VHost), m.Size)
+		m.Time.Format(render.TimeFormat), m.Exchange, m.RoutingKey, Name(m.VHost), m.Size)
 	if m.MessageID != "" {
 		fmt.Fprintf(b, ", message-id %q", m.MessageID)
 	}
@@ -161,7 +161,7 @@ func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
 	}
 	b.WriteByte('\n')
 	if m.FromLSN != 0 {
-		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, shownName(m.FromQueue))
+		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, Name(m.FromQueue))
 	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
 		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
@@ -169,8 +169,8 @@ func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
 	}
 }
 
-// way tells why it went where it went.
-func (e *explanation) way(b *strings.Builder, out terminal.Terminal) {
+// describeRouting writes the exchanges, bindings and queues of the message.
+func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal) {
 	fmt.Fprintf(b, "\n%s\n", out.Paint(terminal.Bold, "Routing"))
 	if e.fault != nil {
 		fmt.Fprintf(b, "  unknown: %s\n", terminal.Safe(e.fault.Error()))
@@ -186,26 +186,26 @@ func (e *explanation) way(b *strings.Builder, out terminal.Terminal) {
 			widest = max(widest, len(bindingText(s, m)))
 		}
 		for i, m := range s.Matched {
-			if i == manyQueues {
-				fmt.Fprintf(b, "    and %s more\n", counted(uint64(len(s.Matched)-i), "binding"))
+			if i == MaxQueues {
+				fmt.Fprintf(b, "    and %s more\n", Count(uint64(len(s.Matched)-i), "binding"))
 				break
 			}
-			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, shownName(m.Destination)))
+			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, Name(m.Destination)))
 		}
 		for _, text := range stepTexts(s) {
 			fmt.Fprintf(b, "    %s\n", text)
 		}
 	}
 	names := e.message().Queues
-	more := len(names) - manyQueues
+	more := len(names) - MaxQueues
 	if more > 0 {
-		names = names[:manyQueues]
+		names = names[:MaxQueues]
 	}
 	for i := range names {
-		names[i] = out.Paint(terminal.Cyan, shownName(names[i]))
+		names[i] = out.Paint(terminal.Cyan, Name(names[i]))
 	}
 	if more > 0 {
-		names = append(names, counted(uint64(more), "queue")+" more")
+		names = append(names, Count(uint64(more), "queue")+" more")
 	}
 	if len(names) == 0 {
 		names = []string{"no queue"}
@@ -213,9 +213,9 @@ func (e *explanation) way(b *strings.Builder, out terminal.Terminal) {
 	fmt.Fprintf(b, "  Routed to %s\n", strings.Join(names, ", "))
 }
 
-// stepLine names an exchange and what led there.
+// stepLine names an exchange and how the message reached it.
 func (e *explanation) stepLine(s *router.Step, out terminal.Terminal) string {
-	name := shownName(s.Exchange.Name)
+	name := Name(s.Exchange.Name)
 	if s.Exchange.Name == "" {
 		name = "the default exchange"
 	} else {
@@ -225,17 +225,17 @@ func (e *explanation) stepLine(s *router.Step, out terminal.Terminal) string {
 	case s.From < 0:
 		return name
 	case s.Through == nil:
-		return fmt.Sprintf("%s, the alternate exchange of %s", name, shownName(e.route.Steps[s.From].Exchange.Name))
+		return fmt.Sprintf("%s, the alternate exchange of %s", name, Name(e.route.Steps[s.From].Exchange.Name))
 	}
-	return fmt.Sprintf("%s, through binding %s of %s", name, shownName(s.Through.Key), shownName(e.route.Steps[s.From].Exchange.Name))
+	return fmt.Sprintf("%s, through binding %s of %s", name, Name(s.Through.Key), Name(e.route.Steps[s.From].Exchange.Name))
 }
 
-// bindingText is what a binding asks for.
+// bindingText returns a binding's key and arguments.
 func bindingText(s *router.Step, b router.Binding) string {
 	if s.Exchange.Name == "" {
 		return "by its name"
 	}
-	text := shownName(b.Key)
+	text := Name(b.Key)
 	if len(b.Arguments) > 0 {
 		text += " " + render.Text(amqp.Table(b.Arguments))
 	}
@@ -254,41 +254,41 @@ func stepTexts(s *router.Step) (texts []string) {
 	}
 	switch {
 	case s.Missing:
-		texts = append(texts, fmt.Sprintf("no binding matched, and the alternate exchange %s did not exist", shownName(s.Alternate)))
+		texts = append(texts, fmt.Sprintf("no binding matched, and the alternate exchange %s did not exist", Name(s.Alternate)))
 	case s.Alternate != "":
-		texts = append(texts, "no binding matched, so it went to the alternate exchange "+shownName(s.Alternate))
+		texts = append(texts, "no binding matched, so it went to the alternate exchange "+Name(s.Alternate))
 	case len(s.Matched) == 0 && !s.Held:
 		texts = append(texts, "no binding matched")
 	}
 	return texts
 }
 
-// became tells what became of the message in each queue.
-func (e *explanation) became(b *strings.Builder, out terminal.Terminal) {
+// describeEvents writes the message's events in each queue.
+func (e *explanation) describeEvents(b *strings.Builder, out terminal.Terminal) {
 	fmt.Fprintf(b, "\n%s\n", out.Paint(terminal.Bold, "What happened to it"))
 	shown, more := e.examples()
 	for _, id := range shown {
-		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Cyan, shownName(e.queueName(id))))
+		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Cyan, Name(e.queueName(id))))
 		for _, run := range runs(e.story.Events(), id) {
 			event := run[0]
 			text := e.eventText(event, out)
 			if len(run) > 1 && event.What == history.Retrying {
 				text = retriesText(run, out)
 			} else if len(run) > 1 {
-				text = returnsText(run, out)
+				text = requeuesText(run, out)
 			}
-			fmt.Fprintf(b, "    %s  %s  %s\n", timeText(event.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
+			fmt.Fprintf(b, "    %s  %s  %s\n", Time(event.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
 		}
 		if slices.Contains(e.story.Holding(), id) {
-			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, timeText(e.end))))
+			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, Time(e.end))))
 		}
 		if n := more[id]; n > 0 {
-			fmt.Fprintf(b, "  the same happened in %s\n", counted(uint64(n), "queue")+" more")
+			fmt.Fprintf(b, "  the same happened in %s\n", Count(uint64(n), "queue")+" more")
 		}
 	}
 }
 
-// eventText words an event.
+// eventText describes an event.
 func (e *explanation) eventText(event history.Event, out terminal.Terminal) string {
 	by := ""
 	if event.Consumer != nil {
@@ -338,7 +338,7 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	return string(event.What) + by
 }
 
-// transferText tells as what a message went on, and why.
+// transferText names the message's successor, and the reason for it.
 func (e *explanation) transferText(event history.Event, by string, out terminal.Terminal) string {
 	reason := e.deaths[event.Successor]
 	what, why := "republished", ""
@@ -356,7 +356,7 @@ func bySeek(s *history.Seek) string {
 	if s == nil {
 		return ""
 	}
-	return fmt.Sprintf(" by the %s (user %s, record %d)", seekText(s.Undo, terminal.Safe(s.To)), shownName(s.By), s.LSN)
+	return fmt.Sprintf(" by the %s (user %s, record %d)", seekText(s.Undo, terminal.Safe(s.To)), Name(s.By), s.LSN)
 }
 
 func seekText(undo bool, to string) string {
@@ -378,22 +378,22 @@ func consumerText(c *history.Consumer) string {
 		from = strings.TrimSpace(from + " " + peer)
 	}
 	if from != "" {
-		from = ", connection " + shownName(from)
+		from = ", connection " + Name(from)
 	}
-	return fmt.Sprintf("%s (user %s%s, channel %d)", who, shownName(c.User), from, c.Channel)
+	return fmt.Sprintf("%s (user %s%s, channel %d)", who, Name(c.User), from, c.Channel)
 }
 
-// notes say what the log does not tell.
+// notes returns remarks, mostly on gaps in the log.
 func (e *explanation) notes() (notes []string) {
 	if notes = e.transactionNotes(); e.onlyTransaction {
 		return notes
 	}
 	notes = append(notes, e.holdUps...)
-	if e.old {
+	if e.compacted {
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
 	}
-	if e.stated != 0 {
-		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.stated))
+	if e.laterSnapshot != 0 {
+		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.laterSnapshot))
 	}
 	if e.story.Transient() {
 		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
@@ -402,31 +402,31 @@ func (e *explanation) notes() (notes []string) {
 	var expected []string // that the bindings lead to
 	for _, q := range e.route.Queues {
 		if !slices.Contains(e.queues, q.ID) && !slices.Contains(e.duplicates.missed, q.ID) {
-			expected = append(expected, shownName(q.Name))
+			expected = append(expected, Name(q.Name))
 		}
 	}
 	chance := slices.ContainsFunc(e.route.Steps, func(s router.Step) bool { return s.Chance })
-	if len(expected) > 0 && !e.old && !chance {
+	if len(expected) > 0 && !e.compacted && !chance {
 		notes = append(notes, "the bindings also match "+strings.Join(expected, ", ")+", but the message was not routed there: the queue was full, or this was a dead-letter cycle.")
 	}
 	const few = 5
-	told := 0
+	noted := 0
 	for _, id := range e.queues {
 		q := e.names.Queue(id)
 		if q != nil && q.Durable {
 			continue
 		}
-		if told++; told > few {
+		if noted++; noted > few {
 			continue
 		}
 		if q == nil {
 			notes = append(notes, fmt.Sprintf("the name of queue %d is no longer in the log.", id))
 		} else {
-			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages are consumed from it.", shownName(q.Name)))
+			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages are consumed from it.", Name(q.Name)))
 		}
 	}
-	if told > few {
-		notes = append(notes, fmt.Sprintf("%d more queues have no name in the log or do not survive a restart.", told-few))
+	if noted > few {
+		notes = append(notes, fmt.Sprintf("%d more queues have no name in the log or do not survive a restart.", noted-few))
 	}
 	return notes
 }
@@ -478,11 +478,11 @@ func (e *explanation) printJSON(out io.Writer) error {
 	}
 	for _, id := range e.queues {
 		if !e.held {
-			lines = append(lines, explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), returns(e.story.Events(), id)})
+			lines = append(lines, explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), countRequeues(e.story.Events(), id)})
 		}
 	}
 	for _, note := range e.notes() {
 		lines = append(lines, explainNote{"note", "note", m.LSN, note})
 	}
-	return printJSON(out, lines...)
+	return JSON(out, lines...)
 }

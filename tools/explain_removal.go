@@ -14,7 +14,7 @@ func (e *explanation) causeText(event history.Event, by string, out terminal.Ter
 	switch event.Cause {
 	case segment.RemovedMoved:
 		if event.Consumer != nil {
-			by = " by user " + shownName(event.Consumer.User)
+			by = " by user " + Name(event.Consumer.User)
 		}
 		return out.Paint(terminal.Green, "moved") + " to another queue" + by
 	case segment.RemovedFiltered:
@@ -67,7 +67,7 @@ func deletionText(q *history.Queue) string {
 		return ""
 	}
 	if q.DeletedBy != "" {
-		return " by user " + shownName(q.DeletedBy)
+		return " by user " + Name(q.DeletedBy)
 	}
 	switch {
 	case q.Exclusive:
@@ -77,7 +77,7 @@ func deletionText(q *history.Queue) string {
 	case q.Arguments["x-expires"] != nil:
 		return ", which had x-expires"
 	case q.ExpiryPolicy != "":
-		return ", which had an expiry from policy " + shownName(q.ExpiryPolicy)
+		return ", which had an expiry from policy " + Name(q.ExpiryPolicy)
 	case !q.Durable:
 		return ", which was not durable"
 	}

@@ -58,31 +58,31 @@ type possibleCopy struct {
 }
 
 // explainBranchRecord explains the current record, which belongs to a prepared transaction.
-func (e *explanation) explainBranchRecord(p *past) error {
-	e.begin(p)
+func (e *explanation) explainBranchRecord(reader *Reader) error {
+	e.begin(reader)
 	b, err := history.ReadBranchRecord(e.record)
 	if err != nil {
-		return fmt.Errorf("record %d: %w", p.lsn(), err)
+		return fmt.Errorf("record %d: %w", reader.LSN(), err)
 	}
 	if b.Kind == 0 || b.Kind == schema.BranchForgotten {
-		return errNoMessage(p.lsn(), history.TransactionKind)
+		return errNoMessage(reader.LSN(), history.TransactionKind)
 	}
 	e.held, e.onlyTransaction, e.duplicates = b.IsHeld(), !b.IsHeld(), duplicates{}
 	e.publish, _, e.queues = b.Message()
 	e.group, e.route, e.fault = "", router.Explanation[*history.Queue]{}, nil
-	e.transaction = e.followTransaction(p, b.ID, cmp.Or(segment.LSN(b.First), p.lsn()), p.lsn())
-	e.names = p.topology
+	e.transaction = e.followTransaction(reader, b.ID, cmp.Or(segment.LSN(b.First), reader.LSN()), reader.LSN())
+	e.names = reader.Topology
 	return nil
 }
 
 // findTransaction checks whether the message is the copy that a commit has published.
-func (e *explanation) findTransaction(p *past) {
+func (e *explanation) findTransaction(reader *Reader) {
 	if e.record.Flags()&(segment.FlagDeadLettered|segment.FlagForwarded|segment.FlagMoved) != 0 {
 		return
 	}
 	lsn := e.record.LSN()
 	link, _ := e.publish.Link()
-	cursor := p.reader.Cursor(lsn + 1)
+	cursor := reader.Log.Cursor(lsn + 1)
 	defer cursor.Close()
 	for cursor.Next() && cursor.Time().Equal(e.when) {
 		r := cursor.Record()
@@ -96,7 +96,7 @@ func (e *explanation) findTransaction(p *past) {
 		if err != nil || b.Kind != schema.BranchCommitted {
 			return
 		}
-		t := e.followTransaction(p, b.ID, segment.LSN(b.First), link.Original)
+		t := e.followTransaction(reader, b.ID, segment.LSN(b.First), link.Original)
 		originalGone := t.first != 0 && link.Original >= t.first && t.steps[0].At != t.first
 		if originalGone || slices.ContainsFunc(t.steps, func(s explainTransaction) bool { return s.Successor == lsn }) {
 			e.transaction = t
@@ -107,30 +107,30 @@ func (e *explanation) findTransaction(p *past) {
 
 // followTransaction reads the steps of the transaction that has a record at start. It takes the message's routing from the record held,
 // because the bindings of the commit do not matter.
-func (e *explanation) followTransaction(p *past, id schema.BranchID, start, held segment.LSN) *transaction {
+func (e *explanation) followTransaction(reader *Reader, id schema.BranchID, start, held segment.LSN) *transaction {
 	host, t := e.record.VHost(), &transaction{id: id}
 	var holder *history.Queue
-	for p.begin(start); t.first == 0 && t.unknown == "" && p.next(); {
-		r := p.record()
+	for reader.Begin(start); t.first == 0 && t.unknown == "" && reader.Next(); {
+		r := reader.Record()
 		switch {
 		case holder != nil && !holder.Exists():
 			t.unknown = "deleted with its virtual host"
 		case r.Kind() != segment.KindPublish || r.VHost() != host:
-		case !p.IsBranchRecord(r, p.queues):
-			t.notePublish(r, p.when)
+		case !reader.IsBranchRecord(r, reader.Queues):
+			t.notePublish(r, reader.Time)
 		default:
 			if b, err := history.ReadBranchRecord(r); err == nil && b.ID == id {
-				if p.lsn() == held && b.IsHeld() {
-					e.route, e.fault = p.topology.ExplainHeld(r, &b)
+				if reader.LSN() == held && b.IsHeld() {
+					e.route, e.fault = reader.Topology.ExplainHeld(r, &b)
 				}
-				holder = p.topology.Queue(p.queues[0])
-				t.add(&b, p.lsn(), p.when, start)
+				holder = reader.Topology.Queue(reader.Queues[0])
+				t.add(&b, reader.LSN(), reader.Time, start)
 			}
 			t.copies = t.copies[:0]
 		}
 	}
 	if t.first == 0 && t.unknown == "" {
-		t.unknown = fmt.Sprintf("no outcome at the end of the log, record %d, %s", p.lastRead(), timeText(p.when))
+		t.unknown = fmt.Sprintf("no outcome at the end of the log, record %d, %s", reader.LastRead(), Time(reader.Time))
 	}
 	return t
 }
@@ -219,14 +219,14 @@ func (e *explanation) describeTransaction(b *strings.Builder, out terminal.Termi
 	}
 	b.WriteString(out.Paint(terminal.Bold, "Transaction "+t.id.Text()))
 	if t.user != "" {
-		b.WriteString(" of user " + shownName(t.user))
+		b.WriteString(" of user " + Name(t.user))
 	}
 	if e.onlyTransaction {
-		b.WriteString(" in vhost " + shownName(e.host))
+		b.WriteString(" in vhost " + Name(e.host))
 	}
 	b.WriteByte('\n')
 	for _, s := range e.transactionSteps() {
-		fmt.Fprintf(b, "  %s  %s  %s\n", timeText(s.Time.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", s.At)), s.text(out))
+		fmt.Fprintf(b, "  %s  %s  %s\n", Time(s.Time.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", s.At)), s.text(out))
 	}
 	if t.unknown != "" {
 		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Yellow, t.unknown))
@@ -236,14 +236,14 @@ func (e *explanation) describeTransaction(b *strings.Builder, out terminal.Termi
 func (s *explainTransaction) text(out terminal.Terminal) string {
 	by := " by its owner"
 	if s.By != "" {
-		by = " by hand, by " + shownName(s.By)
+		by = " by hand, by " + Name(s.By)
 	}
 	if s.From != "" {
-		by += " from " + shownName(s.From)
+		by += " from " + Name(s.From)
 	}
 	switch {
 	case s.kind == schema.BranchPrepared:
-		return "prepared, with " + counted(uint64(s.Acks), "ack")
+		return "prepared, with " + Count(uint64(s.Acks), "ack")
 	case s.kind == schema.BranchHeld && s.Successor != 0:
 		return fmt.Sprintf("prepared: message held, and published by the commit as message %d", s.Successor)
 	case s.kind == schema.BranchHeld:
@@ -256,7 +256,7 @@ func (s *explainTransaction) text(out terminal.Terminal) string {
 	return out.Paint(terminal.Red, "rolled back") + by
 }
 
-// transactionNotes says what the log does not tell about the transaction.
+// transactionNotes returns remarks on the transaction's missing records.
 func (e *explanation) transactionNotes() (notes []string) {
 	t := e.transaction
 	if t == nil || t.first == 0 {

@@ -85,7 +85,7 @@ func (e *explanation) noteGroupRetry(r segment.Record) {
 }
 
 // findHoldUps notes which messages of the group waited for a retry while the explained one was in their queue.
-func (e *explanation) findHoldUps(p *past) {
+func (e *explanation) findHoldUps(reader *Reader) {
 	if e.group == "" {
 		return
 	}
@@ -97,13 +97,13 @@ func (e *explanation) findHoldUps(p *past) {
 	}
 	slices.SortFunc(candidates, func(a, b retried) int { return cmp.Or(cmp.Compare(a.lsn, b.lsn), cmp.Compare(a.queue, b.queue)) })
 	for _, key := range candidates {
-		if len(e.holdUps) == maxHoldUps || p.interrupted() != nil {
+		if len(e.holdUps) == maxHoldUps || reader.Interrupted() != nil {
 			return
 		}
-		cursor := p.reader.Cursor(key.lsn)
+		cursor := reader.Log.Cursor(key.lsn)
 		if cursor.Next() && cursor.LSN() == key.lsn && groupOf(cursor.Record()) == e.group {
 			e.holdUps = append(e.holdUps, fmt.Sprintf("in queue %s, its group was blocked by message %d, which had a retry due at %s.",
-				shownName(e.queueName(key.queue)), key.lsn, e.retries[key].Until.Format(render.TimeFormat)))
+				Name(e.queueName(key.queue)), key.lsn, e.retries[key].Until.Format(render.TimeFormat)))
 		}
 		cursor.Close()
 	}

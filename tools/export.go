@@ -18,10 +18,11 @@ import (
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
-// product is what archives and brokers are told.
+// product identifies this program in archives and to brokers.
 const product = "millrace"
 
-func exportCommand() *cobra.Command {
+// ExportCommand is 'millrace log export'.
+func ExportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "export",
 		Short: "export messages to an archive file",
@@ -36,15 +37,15 @@ Without --held, the archive contains every matching message that is still in the
   millrace log export --queue shipping --held -o shipping.archive --force
   millrace log export --queue shipping --at 2026-01-02T15:04:05Z -o - | ssh host millrace log import - --declare`,
 	}
-	s := &logSource{command: c, shown: "export"}
-	data := dataFlag(c)
-	selected := selectionFlags(c)
+	s := &logSource{command: c, progressLabel: "export"}
+	data := DataFlag(c)
+	selected := SelectionFlags(c)
 	heldFlags(c, s)
 	out := c.Flags().StringP("output", "o", "", "write the archive to this `file`; - is standard output")
-	force := forceFlag(c, "overwrite an existing file")
-	asJSON := jsonFlag(c)
+	force := ForceFlag(c, "overwrite an existing file")
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		s.data, s.asked, s.now = *data, *selected, time.Now()
+		s.data, s.selected, s.now = *data, *selected, time.Now()
 		if *out == "" {
 			return command.Usagef("-o is missing; use -o FILE, or -o - for standard output")
 		}
@@ -56,24 +57,24 @@ Without --held, the archive contains every matching message that is still in the
 	return c
 }
 
-// export writes an archive, and then what is in it.
+// export writes an archive and prints its totals.
 func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) error {
 	head := archive.Head{
-		Writer: product + " " + c.Root().Version, Source: s.String(), Selection: asked(c.Flags(), "held", "at"), Created: s.now,
+		Writer: product + " " + c.Root().Version, Source: s.String(), Selection: selectionText(c.Flags(), "held", "at"), Created: s.now,
 	}
 	if s.held {
-		head.Content, head.Queues = archive.Held, s.asked.Queues
-		head.At = s.moment.time
+		head.Content, head.Queues = archive.Held, s.selected.Queues
+		head.At = s.position.Time
 	}
 	if path == "-" {
 		if terminal.Of(c.OutOrStdout()).IsTerminal() {
 			return command.Usagef("an archive cannot be written to a terminal: use a file or a pipe")
 		}
 		totals, err := writeArchive(c.Context(), c.OutOrStdout(), head, s)
-		return errors.Join(err, s.finish(), told(err, c.ErrOrStderr(), "standard output", totals, asJSON))
+		return errors.Join(err, s.finish(), printExported(err, c.ErrOrStderr(), "standard output", totals, asJSON))
 	}
 	out := c.OutOrStdout()
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // it may be where standard output goes
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // the path may be standard output
 		out = c.ErrOrStderr()
 	}
 	var totals archive.Totals
@@ -88,7 +89,7 @@ func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) err
 	if errors.Is(err, fs.ErrExist) {
 		err = fmt.Errorf("%s already exists; use --force to overwrite it", path)
 	}
-	return errors.Join(err, s.finish(), told(err, out, path, totals, asJSON))
+	return errors.Join(err, s.finish(), printExported(err, out, path, totals, asJSON))
 }
 
 func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s *logSource) (archive.Totals, error) {
@@ -108,19 +109,19 @@ func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s *logS
 	return w.Totals(), w.Close()
 }
 
-// told tells what an archive holds that was written.
-func told(failed error, out io.Writer, path string, t archive.Totals, asJSON bool) error {
+// printExported prints an archive's totals, unless the export has failed.
+func printExported(failed error, out io.Writer, path string, t archive.Totals, asJSON bool) error {
 	if failed != nil {
 		return nil
 	}
 	if asJSON {
-		return printJSON(out, summarised(path, t))
+		return JSON(out, newArchiveTotals(path, t))
 	}
-	return showf(out, "%s: %s\n", path, totalled(t))
+	return Printf(out, "%s: %s\n", path, totalsText(t))
 }
 
-// contained is what an archive holds, as --json tells it.
-type contained struct {
+// archiveTotals is the summary of an archive that --json prints.
+type archiveTotals struct {
 	Kind      string       `json:"kind"` // archive
 	Archive   string       `json:"archive,omitempty"`
 	Messages  uint64       `json:"messages"`
@@ -131,22 +132,22 @@ type contained struct {
 	To        *render.Time `json:"to,omitempty"`
 }
 
-func summarised(path string, t archive.Totals) contained {
-	s := contained{Kind: "archive", Archive: path, Messages: t.Messages, BodyBytes: t.BodyBytes, First: uint64(t.First), Last: uint64(t.Last)}
+func newArchiveTotals(path string, t archive.Totals) archiveTotals {
+	s := archiveTotals{Kind: "archive", Archive: path, Messages: t.Messages, BodyBytes: t.BodyBytes, First: uint64(t.First), Last: uint64(t.Last)}
 	if !t.From.IsZero() {
 		s.From, s.To = &render.Time{Time: t.From}, &render.Time{Time: t.To}
 	}
 	return s
 }
 
-// totalled words how many messages there are, and of when.
-func totalled(t archive.Totals) string {
+// totalsText describes the number, records and times of messages.
+func totalsText(t archive.Totals) string {
 	text := fmt.Sprintf("%d messages, %d payload bytes", t.Messages, t.BodyBytes)
 	if t.First != 0 {
 		text += fmt.Sprintf(", records %d to %d", t.First, t.Last)
 	}
 	if !t.From.IsZero() {
-		text += fmt.Sprintf(", %s to %s", timeText(t.From), timeText(t.To))
+		text += fmt.Sprintf(", %s to %s", Time(t.From), Time(t.To))
 	}
 	return text
 }

@@ -31,26 +31,26 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 			return run(c, args)
 		}
 		if given(c, "group") {
-			if *chosen != 0 && !hasLog(groupdir.Path(data, *chosen)) {
+			if *chosen != 0 && !HasLog(groupdir.Path(data, *chosen)) {
 				return fmt.Errorf("group %d is not in %s; see 'millrace cluster status'", *chosen, data)
 			}
 			return in(*chosen)
 		}
-		g, err := readGroups(c, data)
+		g, err := ReadGroups(c, data)
 		if err != nil {
 			return err
 		}
-		if !g.several() {
+		if !g.Several() {
 			return run(c, args)
 		}
-		groups, err := selected(c, &g, data, args)
+		groups, err := selectGroups(c, &g, data, args)
 		if err != nil {
 			return err
 		}
 		if why := whyOneGroup(c, args); why != "" {
 			// A record number must not be taken for one of the only group that happens to be here.
-			if len(groups) > 1 || len(g.missing) > 0 && c.Name() == "explain" {
-				return command.Usagef("%s; choose one with --group (this folder has %s)", why, groupNames(groups))
+			if len(groups) > 1 || len(g.Missing) > 0 && c.Name() == "explain" {
+				return command.Usagef("%s; choose one with --group (this folder has %s)", why, GroupList(groups))
 			}
 			return in(groups[0])
 		}
@@ -87,42 +87,42 @@ func whyOneGroup(c *cobra.Command, args []string) string {
 	return ""
 }
 
-// selected returns the groups that have the names which a command asks for. There is at least one.
-func selected(c *cobra.Command, g *folderGroups, data string, args []string) (groups []int, _ error) {
+// selectGroups returns the groups that have the names which a command asks for. There is at least one.
+func selectGroups(c *cobra.Command, g *Groups, data string, args []string) (groups []int, _ error) {
 	names := selection.Selection{VHosts: flagValues(c, "vhost"), Queues: flagValues(c, "queue"), Exchange: flagValues(c, "exchange")}
 	if c.Name() == "queue" {
 		names.Queues = args
 	}
 	for _, host := range names.VHosts {
-		if n, ok := g.ofHost[host]; ok && !slices.Contains(groups, n) {
-			if slices.Contains(g.missing, n) {
-				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", shownName(host), n, data)
+		if n, ok := g.OfHost[host]; ok && !slices.Contains(groups, n) {
+			if slices.Contains(g.Missing, n) {
+				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", Name(host), n, data)
 			}
 			groups = append(groups, n)
 		}
 	}
 	switch {
 	case len(groups) > 1:
-		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", groupNames(groups))
+		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", GroupList(groups))
 	case len(groups) == 1:
 		return groups, nil
 	}
-	g.tellMissing(c)
+	g.WarnMissing(c)
 	if len(names.VHosts)+len(names.Queues)+len(names.Exchange) == 0 {
-		return g.present, nil
+		return g.Present, nil
 	}
 	var unknown error
-	for _, n := range g.present {
-		p, err := openPast(c, groupdir.Path(data, n))
+	for _, n := range g.Present {
+		reader, err := Open(c, groupdir.Path(data, n))
 		if err != nil {
 			return nil, err
 		}
-		if err := p.checkNames(&names); err == nil {
+		if err := reader.CheckNames(&names); err == nil {
 			groups = append(groups, n)
 		} else if unknown == nil {
 			unknown = err
 		}
-		p.close()
+		reader.Close()
 	}
 	if len(groups) == 0 {
 		return nil, fmt.Errorf("no group in this folder has all these names; in group 0, %w", unknown)
@@ -140,21 +140,21 @@ func eachGroup(c *cobra.Command, groups []int, run func(group int) error) (failu
 		if asJSON {
 			c.SetOut(&groupLines{out: out, start: fmt.Appendf(nil, `{"group":%d,`, n)})
 		} else if !slices.Contains(format, "raw") {
-			if err := showf(out, "== group %d ==\n", n); err != nil {
-				return unlessClosed(err)
+			if err := Printf(out, "== group %d ==\n", n); err != nil {
+				return IgnoreClosedPipe(err)
 			}
 		}
 		switch err := run(n); {
 		case err == nil:
 		case c.Context().Err() != nil, command.IsUsage(err):
 			return err
-		case errors.Is(err, errNoSuchMessage):
+		case errors.Is(err, ErrNoSuchMessage):
 			if absent++; absent == len(groups) {
 				return err
 			}
 		default:
 			if failure = command.ErrFaults; err != command.ErrFaults {
-				tell(c, "group %d: %s", n, command.Line(err))
+				Warn(c, "group %d: %s", n, command.Line(err))
 			}
 		}
 	}

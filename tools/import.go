@@ -10,7 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-func importCommand() *cobra.Command {
+// ImportCommand is 'millrace log import'.
+func ImportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import FILE",
 		Short: "publish the messages of an archive",
@@ -35,10 +36,10 @@ The exit code is 1 if any message was unroutable.`,
 	s := &archiveSource{command: c}
 	d := deliveryFlags(c, "url")
 	selected := selection.Flags(c.Flags())
-	c.Flags().BoolVar(&s.damaged, "skip-damaged", false, "skip damaged parts of the archive")
+	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		s.path, s.asked, s.now = args[0], *selected, time.Now()
-		s.chosen = asked(c.Flags()) != ""
+		s.path, s.selected, s.now = args[0], *selected, time.Now()
+		s.filtered = selectionText(c.Flags()) != ""
 		if err := d.check(); err != nil {
 			return err
 		}
@@ -55,26 +56,26 @@ The exit code is 1 if any message was unroutable.`,
 
 // fromArchive checks the selection, opens the archive and makes it the source.
 func (d *delivery) fromArchive(s *archiveSource) error {
-	if _, err := s.asked.Compile(s.now, &s.names); err != nil {
+	if _, err := s.selected.Compile(s.now, &s.names); err != nil {
 		return command.Usage(err)
 	}
 	if err := s.open(); err != nil {
 		return err
 	}
 	d.source, d.archive = s, s
-	d.throughQueues(&s.head)
+	d.setDefaultRoute(&s.head)
 	return nil
 }
 
-// throughQueues sends an archive of what queues held to queues, unless the flags say otherwise.
-func (d *delivery) throughQueues(head *archive.Head) {
-	if d.free() {
+// setDefaultRoute sends an archive of queue contents directly to queues, unless a flag sets the route.
+func (d *delivery) setDefaultRoute(head *archive.Head) {
+	if d.routeUnset() {
 		d.config.Route.Queues = head.Content == archive.Held
 	}
 }
 
-// free reports whether no flag says where messages go.
-func (d *delivery) free() bool {
+// routeUnset reports whether no flag sets the route.
+func (d *delivery) routeUnset() bool {
 	r := &d.config.Route
 	return !d.command.Flags().Changed("to-queues") && !d.published && r.Exchange == nil && r.Queue == "" && r.Key == nil
 }

@@ -12,7 +12,7 @@ import (
 // incoming reads the messages that a broker sends: answers to basic.get, and deliveries to consumers.
 type incoming struct {
 	conn      *client.Conn
-	cancelled int  // consumers that get nothing any more
+	cancelled int  // consumers whose cancellation the broker has confirmed
 	ended     int  // consumers that the broker has cancelled
 	closed    bool // the broker has closed the channel, and answers nothing on it
 }
@@ -32,7 +32,7 @@ func (in *incoming) next(m *forward.Message) (bool, error) {
 			if assembler.Begun() {
 				in.conn.SetReadTimeout(client.CallTimeout)
 			}
-			if err := in.conn.Fill(); err != nil && assembler.Begun() { // not to be taken for a broker that has nothing to say
+			if err := in.conn.Fill(); err != nil && assembler.Begun() { // not wrapped, so that it does not look like an idle timeout
 				return false, fmt.Errorf("in the middle of a message: %v", err)
 			} else if err != nil {
 				return false, err
@@ -48,7 +48,7 @@ func (in *incoming) next(m *forward.Message) (bool, error) {
 	}
 }
 
-// other takes a method that no message follows.
+// other handles a method without content.
 func (in *incoming) other(f amqp.Frame) error {
 	switch amqp.PeekMethod(f.Payload) {
 	case amqp.BasicCancelOkID:

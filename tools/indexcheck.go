@@ -25,10 +25,10 @@ type indexState string
 const (
 	indexInUse   indexState = "not looked at, for a broker runs"
 	indexMissing indexState = "there is none; a start makes it from the log"
-	indexLooked  indexState = "looked at"
+	indexChecked indexState = "looked at"
 )
 
-// indexReport is what is wrong with an index, held against the log.
+// indexReport is the result of comparing an index with the log.
 type indexReport struct {
 	State    indexState
 	Mark     segment.LSN // up to which record it is complete
@@ -40,7 +40,7 @@ type indexReport struct {
 // summary returns a line about the index, or "" if its faults or a warning already describe it.
 func (report *indexReport) summary() string {
 	switch {
-	case report.State == indexLooked && len(report.Faults) == 0:
+	case report.State == indexChecked && len(report.Faults) == 0:
 		return fmt.Sprintf("index: %d queues, %d messages, same as in the log\n", report.Queues, report.Messages)
 	case report.State == indexInUse:
 		return "index: not checked, because a broker is running\n"
@@ -50,11 +50,11 @@ func (report *indexReport) summary() string {
 	return ""
 }
 
-// indexFault is something that the index says otherwise than the log.
+// indexFault is damage in the index, or a difference from the log.
 type indexFault struct {
 	Path   string          // the folder of the index
-	Queue  segment.QueueID // 0: it concerns no single one
-	Name   string          // of the queue, if the log tells it
+	Queue  segment.QueueID // 0 if the fault concerns the whole index
+	Name   string          // of the queue, if the log has it
 	Reason string
 }
 
@@ -68,11 +68,11 @@ func (f indexFault) String() string {
 	return fmt.Sprintf("%s: queue %s (%d): %s", f.Path, terminal.Safe(f.Name), f.Queue, f.Reason)
 }
 
-// checkIndex holds a folder's index against its log: do both give the same queues the same messages? It changes
-// nothing, and looks at nothing while a broker runs.
+// checkIndex checks that the index and the log give each queue the same messages. It changes nothing, and skips the check while a broker
+// runs.
 func checkIndex(c *cobra.Command, data string) (report indexReport, err error) {
-	release, err := shareFolder(data)
-	if errors.Is(err, errInUse) {
+	release, err := LockShared(data)
+	if errors.Is(err, ErrInUse) {
 		return indexReport{State: indexInUse}, nil
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ func checkIndex(c *cobra.Command, data string) (report indexReport, err error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return indexReport{State: indexMissing}, nil
 	}
-	report.State = indexLooked
+	report.State = indexChecked
 	fault := func(reason string) { report.Faults = append(report.Faults, indexFault{Path: dir, Reason: reason}) }
 	if why, err := os.ReadFile(index.RebuildMarker(dir)); err == nil {
 		fault("the broker found it damaged: " + string(why))
@@ -113,21 +113,21 @@ func checkIndex(c *cobra.Command, data string) (report indexReport, err error) {
 	return report, report.compare(c, data, dir, view)
 }
 
-// view is what an index says that queues hold.
-type view struct {
+// indexView holds the messages of each queue according to the index.
+type indexView struct {
 	mark   segment.LSN
-	queues map[segment.QueueID]*viewed
+	queues map[segment.QueueID]*indexedQueue
 }
 
-type viewed struct {
+type indexedQueue struct {
 	last      segment.LSN // pushed
 	lsns      *roaring64.Bitmap
 	transient roaring64.Bitmap // the stored entries that a start drops
-	stored    bool             // the index has it; else it is what the log has of a queue since
+	stored    bool             // the index has the queue; otherwise it appeared after the checkpoint
 }
 
-func loadView(store *index.Store) (*view, error) {
-	v := &view{mark: store.Mark(), queues: map[segment.QueueID]*viewed{}}
+func loadView(store *index.Store) (*indexView, error) {
+	v := &indexView{mark: store.Mark(), queues: map[segment.QueueID]*indexedQueue{}}
 	var some []segment.LSN
 	for id, err := range store.QueueIDs() {
 		if err != nil {
@@ -137,7 +137,7 @@ func loadView(store *index.Store) (*view, error) {
 		if err != nil {
 			return nil, err
 		}
-		q := &viewed{lsns: roaring64.New(), stored: true}
+		q := &indexedQueue{lsns: roaring64.New(), stored: true}
 		v.queues[id] = q
 		for _, level := range levels {
 			q.last = max(q.last, level.Last())
@@ -164,7 +164,7 @@ func loadView(store *index.Store) (*view, error) {
 }
 
 // apply brings the view up to date, as a start of the broker does.
-func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topology, contents *history.Contents) {
+func (v *indexView) apply(r segment.Record, queues []segment.QueueID, t *history.Topology, contents *history.Contents) {
 	if r.LSN() <= v.mark {
 		return
 	}
@@ -179,7 +179,7 @@ func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topo
 	case segment.KindRestore:
 		restore, _ := r.Restore()
 		for m := range restore.Messages.All {
-			if contents.Queue(restore.Queue).Contains(m.LSN) { // else the log has given it up
+			if contents.Queue(restore.Queue).Contains(m.LSN) { // otherwise the log no longer has it
 				v.queue(restore.Queue).lsns.Add(uint64(m.LSN))
 			}
 		}
@@ -198,62 +198,62 @@ func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topo
 	}
 }
 
-func (v *view) queue(id segment.QueueID) *viewed {
+func (v *indexView) queue(id segment.QueueID) *indexedQueue {
 	if v.queues[id] == nil {
-		v.queues[id] = &viewed{lsns: roaring64.New()}
+		v.queues[id] = &indexedQueue{lsns: roaring64.New()}
 	}
 	return v.queues[id]
 }
 
-// restart drops what a start drops, which the index does not say before the next checkpoint.
-func (v *view) restart(at segment.LSN, fleeting iter.Seq2[segment.QueueID, segment.LSN]) {
+// restart drops the transient messages that a start of the broker drops. The index has them until the next checkpoint.
+func (v *indexView) restart(at segment.LSN, transient iter.Seq2[segment.QueueID, segment.LSN]) {
 	if at <= v.mark {
 		return
 	}
-	for id, lsn := range fleeting {
+	for id, lsn := range transient {
 		if q := v.queues[id]; q != nil {
 			q.lsns.Remove(uint64(lsn))
 		}
 	}
 }
 
-// compare reads the log, and tells in what the view differs from it.
-func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) error {
-	p, err := openPast(c, data)
+// compare reads the log, and adds a fault for each difference from the view.
+func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexView) error {
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	first := p.reader.First()
-	if last := p.reader.Last(); v.mark > last || v.mark > 0 && first > v.mark+1 {
+	defer reader.Close()
+	first := reader.Log.First()
+	if last := reader.Log.Last(); v.mark > last || v.mark > 0 && first > v.mark+1 {
 		report.Faults = append(report.Faults, indexFault{Path: dir, Reason: fmt.Sprintf(
 			"it covers records up to %d, but the log has records %d to %d: log files are missing or damaged", v.mark, first, last)})
 		return nil
 	}
-	p.begin(first)
-	p.show("index", first)
-	contents := p.newContents()
-	for p.next() {
-		if p.topology.Started().LSN == p.lsn() {
-			v.restart(p.lsn(), contents.Fleeting(p.topology))
+	reader.Begin(first)
+	reader.ShowProgress("index", first)
+	contents := reader.NewContents()
+	for reader.Next() {
+		if reader.Topology.Started().LSN == reader.LSN() {
+			v.restart(reader.LSN(), contents.Fleeting(reader.Topology))
 		}
-		if err := contents.Apply(p.record(), p.queues, p.topology); err != nil {
-			continue // told by what reads the log
+		if err := contents.Apply(reader.Record(), reader.Queues, reader.Topology); err != nil {
+			continue // the check of the log reports damage
 		}
-		v.apply(p.record(), p.queues, p.topology, contents)
+		v.apply(reader.Record(), reader.Queues, reader.Topology, contents)
 	}
-	if err := errors.Join(c.Context().Err(), p.err()); err != nil {
+	if err := errors.Join(c.Context().Err(), reader.Err()); err != nil {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(v.queues)) {
-		q, seen := p.topology.Queue(id), v.queues[id]
+		q, seen := reader.Topology.Queue(id), v.queues[id]
 		if n := seen.lsns.GetCardinality(); (q == nil || !q.Exists()) && seen.stored && n > 0 {
 			report.Faults = append(report.Faults, indexFault{
 				Path: dir, Queue: id, Reason: fmt.Sprintf("the index has %d messages for it, but the log has no such queue", n),
 			})
 		}
 	}
-	for q := range p.topology.Queues() {
+	for q := range reader.Topology.Queues() {
 		if !q.Exists() {
 			continue
 		}
@@ -269,14 +269,14 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 
 // differences compares the messages of a queue that survive a start. The others leave without a record: the log may still have them
 // after a checkpoint, and the index after a compaction.
-func differences(q *history.Queue, held *history.Held, seen *viewed) (reasons []string) {
+func differences(q *history.Queue, held *history.Held, seen *indexedQueue) (reasons []string) {
 	if !q.Durable {
 		return nil
 	}
-	said := roaring64.New()
+	logged := roaring64.New()
 	kept := roaring64.New()
 	for lsn := range held.LSNs() {
-		said.Add(uint64(lsn))
+		logged.Add(uint64(lsn))
 		if q.Quorum || q.Stream || !held.IsTransient(lsn) {
 			kept.Add(uint64(lsn))
 		}
@@ -284,7 +284,7 @@ func differences(q *history.Queue, held *history.Held, seen *viewed) (reasons []
 	if missing := roaring64.AndNot(kept, seen.lsns); !missing.IsEmpty() {
 		reasons = append(reasons, fmt.Sprintf("%d messages are in the log but not in the index: %s", missing.GetCardinality(), recordsOf(missing)))
 	}
-	if extra := roaring64.AndNot(seen.lsns, roaring64.Or(said, &seen.transient)); !extra.IsEmpty() {
+	if extra := roaring64.AndNot(seen.lsns, roaring64.Or(logged, &seen.transient)); !extra.IsEmpty() {
 		reasons = append(reasons, fmt.Sprintf("%d messages are in the index but not in the log: %s", extra.GetCardinality(), recordsOf(extra)))
 	}
 	return reasons

@@ -15,30 +15,30 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// known are the names that a log or an archive has, of what was deleted too: a selection by any other name finds nothing
-// and is a mistake.
-type known struct {
+// Names holds the names in a log or an archive, including those of deleted objects. Selecting any other name is an error.
+type Names struct {
 	hosts     map[string]bool
-	queues    places
-	exchanges places
+	queues    hostsByName
+	exchanges hostsByName
 }
 
-// places are the virtual hosts that have a name.
-type places map[string]map[string]bool
+// hostsByName maps a name to the virtual hosts that have it.
+type hostsByName map[string]map[string]bool
 
-func newKnown() *known {
-	return &known{hosts: map[string]bool{}, queues: places{}, exchanges: places{}}
+// NewNames returns an empty set of names.
+func NewNames() *Names {
+	return &Names{hosts: map[string]bool{}, queues: hostsByName{}, exchanges: hostsByName{}}
 }
 
-func (p places) add(name, host string) {
+func (p hostsByName) add(name, host string) {
 	if p[name] == nil {
 		p[name] = map[string]bool{}
 	}
 	p[name][host] = true
 }
 
-// learn adds what a topology knows.
-func (k *known) learn(t *history.Topology) {
+// addTopology adds the names in a topology.
+func (k *Names) addTopology(t *history.Topology) {
 	for q := range t.Queues() {
 		k.queues.add(q.String(), q.Host)
 		k.hosts[q.Host] = true
@@ -51,8 +51,8 @@ func (k *known) learn(t *history.Topology) {
 	}
 }
 
-// add adds what a message names. There may be nothing to add to.
-func (k *known) add(m *archive.Message) {
+// AddMessage adds the names in a message. It does nothing if k is nil.
+func (k *Names) AddMessage(m *archive.Message) {
 	if k == nil {
 		return
 	}
@@ -67,11 +67,11 @@ func (k *known) add(m *archive.Message) {
 	}
 }
 
-// check returns an error for the first name of a selection that is not known.
-func (k *known) check(s *selection.Selection) error {
+// Check returns an error for the first name of a selection that is not known.
+func (k *Names) Check(s *selection.Selection) error {
 	for _, host := range s.VHosts {
 		if !k.hosts[host] {
-			return unknown(fmt.Sprintf("no virtual host %q", host), host, slices.Collect(maps.Keys(k.hosts)))
+			return errUnknownName(fmt.Sprintf("no virtual host %q", host), host, slices.Collect(maps.Keys(k.hosts)))
 		}
 	}
 	for _, name := range s.Queues {
@@ -90,84 +90,84 @@ func (k *known) check(s *selection.Selection) error {
 	return nil
 }
 
-// check looks for a name in any of some virtual hosts, none for all. others are the names of the other kind.
-func (p places) check(what, name string, hosts []string, others places) error {
+// check looks for a name in the given virtual hosts, or in all if there are none. others holds the names of the other kind.
+func (p hostsByName) check(what, name string, hosts []string, others hostsByName) error {
 	have := p[name]
 	if len(have) == 0 {
 		text := fmt.Sprintf("no %s %q", what, name)
 		if other := map[string]string{"queue": "exchange", "exchange": "queue"}[what]; len(others[name]) > 0 {
-			return unknown(fmt.Sprintf("%s, but --%s has that name", text, other), name, nil)
+			return errUnknownName(fmt.Sprintf("%s, but --%s has that name", text, other), name, nil)
 		}
-		return unknown(text, name, slices.Collect(maps.Keys(p)))
+		return errUnknownName(text, name, slices.Collect(maps.Keys(p)))
 	}
 	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(host string) bool { return have[host] }) {
 		return nil
 	}
-	return unknown(fmt.Sprintf("no %s %q in virtual host %s; there is one in %s", what, name, shownNames(hosts), shownNames(slices.Sorted(maps.Keys(have)))), name, nil)
+	return errUnknownName(fmt.Sprintf("no %s %q in virtual host %s; there is one in %s", what, name, NameList(hosts), NameList(slices.Sorted(maps.Keys(have)))), name, nil)
 }
 
-// unknown words the error for a name, with those that are like it.
-func unknown(text, name string, names []string) error {
+// errUnknownName returns an error that suggests similar names.
+func errUnknownName(text, name string, names []string) error {
 	return errors.New(text + command.Suggestion(name, names))
 }
 
-// checkNames looks whether the log has the names of a selection. Most are at its end; for others it is read from its
-// beginning, first what its files begin with.
-func (p *past) checkNames(s *selection.Selection) error {
+// CheckNames returns an error if the log has never had a name in the selection. It tries the newest topology, then each file's snapshot,
+// and only then reads all records.
+func (r *Reader) CheckNames(s *selection.Selection) error {
 	if len(s.VHosts)+len(s.Queues)+len(s.Exchange) == 0 {
 		return nil
 	}
-	p.goToEnd()
-	p.former = newFormerHosts(p.topology, p.last, s.VHosts)
-	return p.checkNamesFromEnd(s)
+	r.GoToEnd()
+	r.Former = newFormerHosts(r.Topology, r.last, s.VHosts)
+	return r.CheckNamesFromEnd(s)
 }
 
-// checkNamesFromEnd is checkNames after goToEnd.
-func (p *past) checkNamesFromEnd(s *selection.Selection) error {
-	faults := p.faults
-	defer func() { p.faults = faults }() // as in goToEnd
-	k := newKnown()
-	k.learn(p.topology)
-	if k.check(s) == nil {
+// CheckNamesFromEnd is CheckNames after GoToEnd.
+func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
+	faults := r.faults
+	defer func() { r.faults = faults }() // as in GoToEnd
+	k := NewNames()
+	k.addTopology(r.Topology)
+	if k.Check(s) == nil {
 		return nil
 	}
-	for _, file := range p.reader.Files() {
-		t, cursor := history.NewTopology(), p.reader.Cursor(file.Base)
+	for _, file := range r.Log.Files() {
+		t, cursor := history.NewTopology(), r.Log.Cursor(file.Base)
 		for cursor.Next() && cursor.Record().Kind() == segment.KindTopologySnapshot {
-			_ = t.Apply(cursor.Record(), cursor.Time()) // what cannot be read is told by who reads on
+			_ = t.Apply(cursor.Record(), cursor.Time()) // the command's own read reports faults
 		}
 		cursor.Close()
-		k.learn(t)
+		k.addTopology(t)
 	}
-	if k.check(s) == nil {
+	if k.Check(s) == nil {
 		return nil
 	}
-	first := p.reader.First()
-	p.begin(first)
-	p.show("finding names", first)
-	defer p.hideProgress()
-	for n := 1; p.next(); n++ {
-		k.hear(p)
-		if n%(between*between) == 0 {
-			if k.learn(p.topology); k.check(s) == nil {
+	first := r.Log.First()
+	r.Begin(first)
+	r.ShowProgress("finding names", first)
+	defer r.HideProgress()
+	for n := 1; r.Next(); n++ {
+		k.addRecord(r)
+		if n%(CheckEvery*CheckEvery) == 0 {
+			if k.addTopology(r.Topology); k.Check(s) == nil {
 				return nil
 			}
 		}
 	}
-	k.learn(p.topology)
-	if err := p.interrupted(); err != nil {
+	k.addTopology(r.Topology)
+	if err := r.Interrupted(); err != nil {
 		return err
 	}
-	if err := k.check(s); err != nil {
+	if err := k.Check(s); err != nil {
 		return fmt.Errorf("the log has %w", err)
 	}
 	return nil
 }
 
-// hear adds what the present record names and a topology forgets: exchanges that were deleted.
-func (k *known) hear(p *past) {
-	r := p.record()
-	host, _ := p.VHostName(r.VHost())
+// addRecord adds the current record's exchange or virtual host, which a topology forgets after a deletion.
+func (k *Names) addRecord(reader *Reader) {
+	r := reader.Record()
+	host, _ := reader.VHostName(r.VHost())
 	switch r.Kind() {
 	case segment.KindPublish:
 		if publish, err := r.Publish(); err == nil {

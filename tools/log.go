@@ -15,11 +15,11 @@ func LogCommand(offline Offline) *cobra.Command {
 except for compact, rebuild-index and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
-	for _, looks := range []*cobra.Command{searchCommand(), lsCommand(), statCommand(), catCommand(), tailCommand(), explainCommand(), queueCommand(), bindingsCommand()} {
+	for _, looks := range []*cobra.Command{SearchCommand(), LsCommand(), StatCommand(), CatCommand(), TailCommand(), ExplainCommand(), QueueCommand(), BindingsCommand()} {
 		command.OnlyLooks(looks)
 		c.AddCommand(acrossGroups(looks))
 	}
-	c.AddCommand(acrossGroups(verifyCommand(offline)))
-	c.AddCommand(acrossGroups(compactCommand(offline)), acrossGroups(rebuildCommand(offline)), acrossGroups(exportCommand()), importCommand())
+	c.AddCommand(acrossGroups(VerifyCommand(offline)))
+	c.AddCommand(acrossGroups(CompactCommand(offline)), acrossGroups(RebuildCommand(offline)), acrossGroups(ExportCommand()), ImportCommand())
 	return c
 }

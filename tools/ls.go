@@ -17,8 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// file is a line of 'millrace log ls --json'.
-type file struct {
+// fileLine is a line of 'millrace log ls --json'.
+type fileLine struct {
 	Kind       string      `json:"kind"` // file
 	Name       string      `json:"name"`
 	Generation string      `json:"generation"` // active, sealed or old
@@ -26,20 +26,20 @@ type file struct {
 	Last       uint64      `json:"last"`       // its last
 	Records    int64       `json:"records"`    // that it holds
 	Bytes      int64       `json:"bytes"`      // of the file
-	Raw        int64       `json:"raw_bytes"`  // of what it holds, before compression
+	Raw        int64       `json:"raw_bytes"`  // of its records, before compression
 	Ratio      float64     `json:"ratio"`      // of raw bytes to the file's; 1 where nothing is compressed
 	From       render.Time `json:"from"`
 	To         render.Time `json:"to"`
-	*use                   // nil with --quick
+	*fileUse               // nil with --quick
 }
 
-// use is what queues still hold of a file.
-type use struct {
+// fileUse says how much of a file queues still need.
+type fileUse struct {
 	LiveRecords uint64 `json:"live_records"`
 	Live        int64  `json:"live_bytes"`     // of records that queues hold
-	Dead        int64  `json:"dead_bytes"`     // of all else, in a file that holds such records or is written to
-	Retained    int64  `json:"retained_bytes"` // of a file that queues hold nothing of: it is kept as history
-	Pins        []pin  `json:"pins"`           // who holds, the queue with the most records first
+	Dead        int64  `json:"dead_bytes"`     // of all other records, in a file that is active or has live ones
+	Retained    int64  `json:"retained_bytes"` // of a file without live records, which is kept as history
+	Pins        []pin  `json:"pins"`           // the queue with the most records comes first
 }
 
 // pin is a queue that holds records of a file.
@@ -48,11 +48,11 @@ type pin struct {
 	Queue   string          `json:"queue"`
 	ID      segment.QueueID `json:"queue_id"`
 	Records uint64          `json:"records"`
-	AtMost  bool            `json:"at_most,omitempty"` // what left it has no record
+	AtMost  bool            `json:"at_most,omitempty"` // removals from the queue are not logged
 }
 
-func describe(info wal.SegmentInfo) file {
-	f := file{
+func describeFile(info wal.SegmentInfo) fileLine {
+	f := fileLine{
 		Kind: "file", Name: filepath.Base(info.Path), Generation: "active", First: uint64(info.Base), Last: uint64(info.Last),
 		Records: int64(info.Last) - int64(info.Base) + 1, Bytes: info.Size, Raw: info.End, Ratio: 1,
 		From: render.Time{Time: info.MinTime}, To: render.Time{Time: info.MaxTime},
@@ -67,7 +67,8 @@ func describe(info wal.SegmentInfo) file {
 	return f
 }
 
-func lsCommand() *cobra.Command {
+// LsCommand is 'millrace log ls'.
+func LsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls",
 		Short: "list log files and the queues that need them",
@@ -81,7 +82,7 @@ once; --quick skips it.`,
   millrace log ls --data /var/lib/millrace --quick
   millrace log ls --data /var/lib/millrace --json | jq 'select(.live_bytes > 0) | .pins[0].queue'`,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	quick := c.Flags().Bool("quick", false, "skip reading the log; omit the messages per queue")
 	c.RunE = func(c *cobra.Command, _ []string) error { return list(c, *data, *asJSON, *quick) }
 	return c
@@ -89,13 +90,13 @@ once; --quick skips it.`,
 
 // list prints a line for each file of the log, oldest first.
 func list(c *cobra.Command, data string, asJSON, quick bool) error {
-	p, err := openPast(c, data)
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
+	defer reader.Close()
 	var contents *history.Contents
-	if !quick && len(p.reader.Files()) > 0 {
+	if !quick && len(reader.Log.Files()) > 0 {
 		every := func(t *history.Topology, _ history.Moment) (queues []*history.Queue, _ error) {
 			for q := range t.Queues() {
 				if q.Exists() {
@@ -104,37 +105,37 @@ func list(c *cobra.Command, data string, asJSON, quick bool) error {
 			}
 			return queues, nil
 		}
-		if contents, _, _, err = p.contentsOf(moment{}, every); err != nil {
+		if contents, _, _, err = reader.Contents(Position{}, every); err != nil {
 			return err
 		}
 	}
-	files := make([]file, 0, len(p.reader.Files()))
-	for _, info := range p.reader.Files() {
-		files = append(files, describe(info))
+	files := make([]fileLine, 0, len(reader.Log.Files()))
+	for _, info := range reader.Log.Files() {
+		files = append(files, describeFile(info))
 	}
 	if contents != nil {
-		uses(files, contents, p.topology)
+		addUse(files, contents, reader.Topology)
 	}
 	out := c.OutOrStdout()
 	if asJSON {
-		err = printJSON(out, files...)
+		err = JSON(out, files...)
 	} else {
-		err = show(out, table(files, contents != nil, terminal.Of(out)))
+		err = Print(out, fileTable(files, contents != nil, terminal.Of(out)))
 	}
 	if err != nil {
 		return err
 	}
-	return p.end()
+	return reader.End()
 }
 
-// uses finds out what queues hold of files, which are in order.
-func uses(files []file, contents *history.Contents, t *history.Topology) {
+// addUse sets the use of files, which must be in log order.
+func addUse(files []fileLine, contents *history.Contents, t *history.Topology) {
 	spans := make([]history.Span, len(files))
 	for i, f := range files {
 		spans[i] = history.Span{First: segment.LSN(f.First), Last: segment.LSN(f.Last)}
 	}
 	for i, held := range contents.Use(spans) {
-		u := &use{LiveRecords: held.Records, Live: min(int64(held.Bytes), files[i].Raw), Pins: []pin{}}
+		u := &fileUse{LiveRecords: held.Records, Live: min(int64(held.Bytes), files[i].Raw), Pins: []pin{}}
 		if rest := files[i].Raw - u.Live; u.LiveRecords > 0 || files[i].Generation == "active" {
 			u.Dead = rest
 		} else {
@@ -148,15 +149,15 @@ func uses(files []file, contents *history.Contents, t *history.Topology) {
 			u.Pins = append(u.Pins, made)
 		}
 		slices.SortStableFunc(u.Pins, func(a, b pin) int { return cmp.Compare(b.Records, a.Records) })
-		files[i].use = u
+		files[i].fileUse = u
 	}
 }
 
-// table lists files for people; with their use if that is known.
-func table(files []file, used bool, t terminal.Terminal) string {
+// fileTable formats files as text. used says that their use is known.
+func fileTable(files []fileLine, used bool, t terminal.Terminal) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
-	line := func(generation, first, last, records, bytes, raw, ratio any, u *use, from, to, pins string) {
+	line := func(generation, first, last, records, bytes, raw, ratio any, u *fileUse, from, to, pins string) {
 		fmt.Fprintf(w, "%v\t%v\t%v\t%v\t%v\t%v\t%v\t", generation, first, last, records, bytes, raw, ratio)
 		if u != nil {
 			fmt.Fprintf(w, "%d\t%d\t%d\t", u.Live, u.Dead, u.Retained)
@@ -176,26 +177,26 @@ func table(files []file, used bool, t terminal.Terminal) string {
 		fmt.Fprint(w, "  held by")
 	}
 	fmt.Fprintln(w)
-	total, most := file{}, false
+	total, most := fileLine{}, false
 	if used {
-		total.use = &use{}
+		total.fileUse = &fileUse{}
 	}
 	for _, f := range files {
-		line(f.Generation, f.First, f.Last, f.Records, f.Bytes, f.Raw, fmt.Sprintf("%.1f", f.Ratio), f.use,
-			timeText(f.From.Time), timeText(f.To.Time), f.use.pins())
+		line(f.Generation, f.First, f.Last, f.Records, f.Bytes, f.Raw, fmt.Sprintf("%.1f", f.Ratio), f.fileUse,
+			Time(f.From.Time), Time(f.To.Time), f.fileUse.pins())
 		total.Records += f.Records
 		total.Bytes += f.Bytes
 		total.Raw += f.Raw
-		if f.use != nil {
+		if f.fileUse != nil {
 			total.Live += f.Live
 			total.Dead += f.Dead
 			total.Retained += f.Retained
 			most = most || slices.ContainsFunc(f.Pins, func(by pin) bool { return by.AtMost })
 		}
 	}
-	line(fmt.Sprintf("files: %d", len(files)), "", "", total.Records, total.Bytes, total.Raw, "", total.use, "", "", "")
+	line(fmt.Sprintf("files: %d", len(files)), "", "", total.Records, total.Bytes, total.Raw, "", total.fileUse, "", "", "")
 	w.Flush()
-	rows := withoutEnds(text.String())
+	rows := trimLines(text.String())
 	if width := t.Width(); width > 0 && widest(rows) > width {
 		rows = narrowTable(files, total, width)
 	}
@@ -208,7 +209,7 @@ func table(files []file, used bool, t terminal.Terminal) string {
 }
 
 // pins names the queues that hold most of a file.
-func (u *use) pins() string {
+func (u *fileUse) pins() string {
 	if u == nil {
 		return ""
 	}
@@ -219,7 +220,7 @@ func (u *use) pins() string {
 		if by.AtMost {
 			mark = "*"
 		}
-		texts = append(texts, fmt.Sprintf("%s %d%s", shownName(by.Queue), by.Records, mark))
+		texts = append(texts, fmt.Sprintf("%s %d%s", Name(by.Queue), by.Records, mark))
 	}
 	if left := len(u.Pins) - few; left > 0 {
 		texts = append(texts, fmt.Sprintf("%d more", left))

@@ -9,13 +9,12 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// narrowTable lists files for a terminal on which the whole table has no room: the first record, rounded sizes, times to
-// the minute, and who holds something.
-func narrowTable(files []file, total file, width int) string {
+// narrowTable formats files for a narrow terminal, with fewer columns, rounded sizes and times to the minute.
+func narrowTable(files []fileLine, total fileLine, width int) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(w, "generation\tfirst\tbytes\tlive\tdead\tretained\tfrom\t  held by\n")
-	line := func(generation, first string, bytes int64, u *use, from string) {
+	line := func(generation, first string, bytes int64, u *fileUse, from string) {
 		live, dead, retained := "", "", "" // as with --quick
 		if u != nil {
 			live, dead, retained = rounded(u.Live), rounded(u.Dead), rounded(u.Retained)
@@ -23,16 +22,16 @@ func narrowTable(files []file, total file, width int) string {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, rounded(bytes), live, dead, retained, from, u.pins())
 	}
 	for _, f := range files {
-		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.use, f.From.UTC().Format("01-02 15:04"))
+		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.fileUse, f.From.UTC().Format("01-02 15:04"))
 	}
-	line(fmt.Sprintf("files: %d", len(files)), "", total.Bytes, total.use, "")
+	line(fmt.Sprintf("files: %d", len(files)), "", total.Bytes, total.fileUse, "")
 	w.Flush()
-	rows := withoutEnds(text.String())
+	rows := trimLines(text.String())
 	last, _, _ := strings.Cut(rows, "held by")
 	return terminal.FoldTable(rows, width, len(last))
 }
 
-// rounded is a number of bytes that is short.
+// rounded formats a size with at most five digits.
 func rounded(bytes int64) string {
 	const step = 1024
 	if bytes < 10*step {
@@ -45,8 +44,8 @@ func rounded(bytes int64) string {
 	return fmt.Sprintf("%d%ciB", bytes, units[at])
 }
 
-// withoutEnds is a table without the blanks at the ends of its lines.
-func withoutEnds(table string) string {
+// trimLines removes the spaces at the end of each line.
+func trimLines(table string) string {
 	var b strings.Builder
 	for line := range strings.Lines(table) {
 		b.WriteString(strings.TrimRight(line, " \n") + "\n")

@@ -20,28 +20,27 @@ import (
 // manifestName is the file that makes a folder a finished backup: it is written last.
 const manifestName = "millrace-backup.json"
 
-// manifestFormat is the newest version of what is written there. Only backups of several groups have it, so that older versions
-// refuse those.
+// manifestFormat is the newest version of the manifest. Only backups of several groups have it, so that older versions refuse those.
 const manifestFormat = 2
 
-// manifest is what a finished backup says of itself.
+// manifest describes a finished backup.
 type manifest struct {
 	Kind    string      `json:"kind"` // backup
 	Format  int         `json:"format"`
 	Version string      `json:"millrace"` // that made it
 	Time    render.Time `json:"time"`     // everything that was confirmed before is in it
-	Data    string      `json:"data"`     // the folder that it was made of
+	Data    string      `json:"data"`     // the source folder
 	First   uint64      `json:"first"`    // record of the log
 	Last    uint64      `json:"last"`
 	Mark    uint64      `json:"index_mark"` // up to which record the index is complete; 0: there is none
 	// With several groups, the records above are those of group 0.
-	Groups  []int    `json:"groups,omitempty"`
-	Missing []int    `json:"missing_groups,omitempty"`
-	Files   []backed `json:"files"`
+	Groups  []int        `json:"groups,omitempty"`
+	Missing []int        `json:"missing_groups,omitempty"`
+	Files   []backupFile `json:"files"`
 }
 
-// backed is a file of a backup.
-type backed struct {
+// backupFile is a file of a backup.
+type backupFile struct {
 	Name  string `json:"name"` // with slashes, below the backup's folder
 	Bytes int64  `json:"bytes"`
 	CRC   string `json:"crc32c"` // 8 hexadecimal digits
@@ -54,7 +53,7 @@ func manifestOf(b control.Backup, data string) manifest {
 	}
 }
 
-// readManifest reads the one of a backup.
+// readManifest reads and validates a backup's manifest.
 func readManifest(dir string) (m manifest, err error) {
 	path := filepath.Join(dir, manifestName)
 	text, err := os.ReadFile(path)
@@ -80,7 +79,7 @@ func readManifest(dir string) (m manifest, err error) {
 	return m, nil
 }
 
-// write writes it where a crash leaves all of it or nothing.
+// write writes the manifest atomically.
 func (m *manifest) write(dir string) error {
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -119,12 +118,12 @@ func (m *manifest) sum(ctx context.Context, dir string, progress *terminal.Progr
 			return err
 		}
 		crc, n, err := copyFile(ctx, io.Discard, path, progress)
-		m.Files = append(m.Files, backed{Name: filepath.ToSlash(name), Bytes: n, CRC: fmt.Sprintf("%08x", crc)})
+		m.Files = append(m.Files, backupFile{Name: filepath.ToSlash(name), Bytes: n, CRC: fmt.Sprintf("%08x", crc)})
 		return err
 	})
 }
 
-// copyFile writes what a file holds, and returns its checksum and length.
+// copyFile copies a file to a writer, and returns its checksum and length.
 func copyFile(ctx context.Context, to io.Writer, path string, progress *terminal.Progress) (crc uint32, n int64, err error) {
 	file, err := os.Open(path)
 	if err != nil {

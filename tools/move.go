@@ -21,7 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// move is what the flags of 'millrace move' say.
+// move holds the flags of 'millrace move'.
 type move struct {
 	command       *cobra.Command
 	fromURL       string
@@ -82,7 +82,7 @@ impersonator tag.`,
 	return c
 }
 
-// vhostMove is what is moved from one virtual host to one of the other broker.
+// vhostMove is the part of a move that concerns one virtual host.
 type vhostMove struct {
 	from, to client.Address
 	queues   []string
@@ -152,9 +152,9 @@ func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
 		}
 		switch {
 		case q.Arguments["x-queue-type"] == "stream":
-			tell(m.command, "queue %s in vhost %s is not moved: it is a stream", q.Name, vhost)
+			Warn(m.command, "queue %s in vhost %s is not moved: it is a stream", q.Name, vhost)
 		case strings.HasPrefix(q.Name, "amq."):
-			tell(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
+			Warn(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
 		default:
 			found[vhost] = append(found[vhost], q.Name)
 		}
@@ -162,8 +162,8 @@ func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
 	return found, nil
 }
 
-// lastBatch is how long an interrupted move waits for the confirms of what is under way.
-const lastBatch = 10 * time.Second
+// confirmTimeout is how long an interrupted move waits for outstanding confirms.
+const confirmTimeout = 10 * time.Second
 
 // run moves the queues of all virtual hosts at the same time, once all of them have been checked. An error in one ends all.
 func (m *move) run(ctx context.Context, all []vhostMove) error {
@@ -173,11 +173,11 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	moved, errs := make([]int64, len(all)), make([]error, len(all))
-	// What is under way when the context ends is finished: else it would be at both brokers.
+	// A batch in flight is finished after the context ends. Otherwise its messages would be at both brokers.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
 	defer context.AfterFunc(ctx, func() {
-		time.AfterFunc(lastBatch, func() { end(context.Cause(ctx)) })
+		time.AfterFunc(confirmTimeout, func() { end(context.Cause(ctx)) })
 	})()
 	var running, checking sync.WaitGroup
 	checking.Add(len(all))
@@ -200,12 +200,12 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	running.Wait()
 	progress.Close()
 	for i, b := range all {
-		if err := showf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
+		if err := Printf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
 			terminal.Safe(b.from.String()), moved[i], len(b.queues), terminal.Safe(b.to.String())); err != nil {
 			return err
 		}
 	}
-	if m.follow && interrupted.Err() != nil { // that is how it is to end
+	if m.follow && interrupted.Err() != nil { // the normal end of --follow
 		return errors.Join(errs...)
 	}
 	return context.Cause(ctx)
@@ -216,7 +216,7 @@ func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.
 		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
 		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
 			if reason != "" {
-				tell(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)
+				Warn(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)
 			}
 		},
 	}

@@ -23,13 +23,14 @@ type mover struct {
 	follow bool // goes on when all queues are empty
 	force  bool // does not check the destination
 
-	sender *republish.Sender
-	conn   *client.Conn // on which messages come
-	asks   *client.Conn // of the same broker, on which it is asked what is left
-	moved  int64
+	sender  *republish.Sender
+	conn    *client.Conn // receives the messages
+	queries *client.Conn // asks the same broker for the queues' lengths
+	moved   int64
 }
 
-// batchSize is how many messages are sent before their confirms are awaited. Meanwhile the next come, as prefetch is twice that.
+// batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
+// meanwhile.
 const batchSize = 500
 
 // open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
@@ -38,7 +39,7 @@ func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
 		return err
 	}
 	config := client.Config{Product: product, Name: product + " move"}
-	if m.asks, err = client.Dial(ctx, m.from, config); err != nil {
+	if m.queries, err = client.Dial(ctx, m.from, config); err != nil {
 		return err
 	}
 	if m.conn, err = client.Dial(ctx, m.from, config); err != nil {
@@ -50,7 +51,7 @@ func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
 
 // close ends all connections, and returns the move's error if it has one.
 func (m *mover) close(ctx context.Context, err error) error {
-	for _, conn := range []*client.Conn{m.conn, m.asks} {
+	for _, conn := range []*client.Conn{m.conn, m.queries} {
 		if conn != nil {
 			err = cmp.Or(err, conn.Close()) // the broker has then handled all acks; what has come since goes back to its queue
 		}
@@ -86,7 +87,7 @@ func (m *mover) run(ctx, work context.Context) error {
 
 // ackStored acks the messages of a failed batch that the new broker has. Otherwise each attempt would send them again.
 func (m *mover) ackStored(ctx context.Context, batch []unacked) {
-	ctx, cancel := context.WithTimeout(ctx, lastBatch)
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	stored := m.sender.Stored(ctx)
 	var out []byte
@@ -103,16 +104,16 @@ func (m *mover) ackStored(ctx context.Context, batch []unacked) {
 	}
 }
 
-// left returns which of the queues are there, and how many messages they can deliver together. It fails if a paused queue has some,
-// and at the end of a move also if only messages that wait are left.
-func (m *mover) left(atEnd bool) (there []*amqp.QueueDeclareOk, messages uint64, err error) {
+// remaining returns the queues that still exist, and their total of ready messages. It fails if a paused queue has some, and at the end of
+// a move also if only waiting messages are left.
+func (m *mover) remaining(atEnd bool) (there []*amqp.QueueDeclareOk, messages uint64, err error) {
 	var arguments amqp.Table
-	if m.asks.Transfers() {
+	if m.queries.Transfers() {
 		arguments = amqp.Table{amqp.TransferSourceArgument: true, amqp.TransferEndArgument: atEnd}
 	}
 	for _, queue := range m.queues {
-		m.asks.SetTimeout(client.CallTimeout)
-		answer, err := m.asks.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
+		m.queries.SetTimeout(client.CallTimeout)
+		answer, err := m.queries.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
 		switch {
 		case client.ClosedWith(err, amqp.NotFound): // deleted since the list was made
 		case err != nil:

@@ -24,7 +24,7 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 	if m.conn.Transfers() || m.force {
 		return nil
 	}
-	there, _, err := m.left(false)
+	there, _, err := m.remaining(false)
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.from, err)
 	}
@@ -46,11 +46,11 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 // mayRead refuses a queue of the old broker from which the user may not consume. RabbitMQ checks the permission before the arguments, so
 // a subscription with an invalid one finds that out and gets no message.
 func (m *mover) mayRead(queue string) error {
-	if m.asks.Server()["product"] != "RabbitMQ" {
+	if m.queries.Server()["product"] != "RabbitMQ" {
 		return nil
 	}
-	m.asks.SetTimeout(client.CallTimeout)
-	_, err := m.asks.Ask(&amqp.BasicConsume{Queue: queue, Arguments: amqp.Table{"x-priority": "none"}}, amqp.BasicConsumeOkID)
+	m.queries.SetTimeout(client.CallTimeout)
+	_, err := m.queries.Ask(&amqp.BasicConsume{Queue: queue, Arguments: amqp.Table{"x-priority": "none"}}, amqp.BasicConsumeOkID)
 	if client.ClosedWith(err, amqp.PreconditionFailed) || client.ClosedWith(err, amqp.NotFound) {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (m *mover) sameVHost(ctx context.Context, config client.Config) (bool, erro
 		return false, err
 	}
 	defer to.Close()
-	if to.Identity() != m.asks.Identity() {
+	if to.Identity() != m.queries.Identity() {
 		return false, nil
 	}
 	to.SetTimeout(client.CallTimeout)
@@ -76,7 +76,7 @@ func (m *mover) sameVHost(ctx context.Context, config client.Config) (bool, erro
 	if err != nil {
 		return false, nil
 	}
-	m.asks.SetTimeout(client.CallTimeout)
-	_, err = m.asks.Ask(&amqp.QueueDeclare{Queue: answer.(*amqp.QueueDeclareOk).Queue, Passive: true}, amqp.QueueDeclareOkID)
+	m.queries.SetTimeout(client.CallTimeout)
+	_, err = m.queries.Ask(&amqp.QueueDeclare{Queue: answer.(*amqp.QueueDeclareOk).Queue, Passive: true}, amqp.QueueDeclareOkID)
 	return client.ClosedWith(err, amqp.ResourceLocked), nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 )
 
-// idleAfter is how long nothing must come before a mover asks whether anything is left.
+// idleAfter is how long a mover waits for a message before it checks whether the queues are empty.
 const idleAfter = 200 * time.Millisecond
 
 // moveSource is the queues of the old broker, as a [forward.Source]. The tag of each consumer is the name of its queue.
@@ -34,7 +34,7 @@ type moveSource struct {
 
 func (s *moveSource) open(context.Context) (forward.Source, error) {
 	s.conn.SetTimeout(0) // acks are written at any time, until the move's context ends the connection
-	there, _, err := s.left(false)
+	there, _, err := s.remaining(false)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +54,8 @@ func (s *moveSource) Receive(m *forward.Message) error {
 	return forward.ErrDone
 }
 
-// step reads a message, or does what is due if none comes. While there are consumers, a message may be on its way and in no queue's
-// count: so they are cancelled before the count that decides.
+// step reads a message, or advances the end of the move if none arrives. A message in flight is in no queue's count, so the consumers are
+// cancelled before the final count.
 func (s *moveSource) step(m *forward.Message) (got bool, err error) {
 	stopping := s.ctx.Err() != nil
 	mayEnd := !s.follow && s.acked.Load() == s.received // an unacked message may hold back others of its group
@@ -79,15 +79,15 @@ func (s *moveSource) step(m *forward.Message) (got bool, err error) {
 	if !mayEnd {
 		return false, nil
 	}
-	if _, left, err := s.left(true); left > 0 || err != nil {
+	if _, left, err := s.remaining(true); left > 0 || err != nil {
 		return false, err
 	}
 	return false, s.cancel()
 }
 
-// finishOrResume makes the count that decides, and consumes again if messages are left.
+// finishOrResume makes the final count, and consumes again if messages are left.
 func (s *moveSource) finishOrResume() error {
-	there, left, err := s.left(true)
+	there, left, err := s.remaining(true)
 	if err != nil {
 		return err
 	}

@@ -12,59 +12,58 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// dataFlag gives a command --data and returns where its value will be.
-func dataFlag(c *cobra.Command) *string {
+// DataFlag gives a command --data and returns where its value will be.
+func DataFlag(c *cobra.Command) *string {
 	return command.DataFlag(c, "data `folder`")
 }
 
-// jsonFlag gives a command --json and returns where its value will be.
-func jsonFlag(c *cobra.Command) *bool {
+// JSONFlag gives a command --json and returns where its value will be.
+func JSONFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("json", false, "print JSON, one object per line")
 }
 
-// forceFlag gives a command --force, without which it overwrites nothing, and returns where its value will be.
-func forceFlag(c *cobra.Command, what string) *bool {
+// ForceFlag gives a command --force, without which it overwrites nothing, and returns where its value will be.
+func ForceFlag(c *cobra.Command, what string) *bool {
 	return c.Flags().BoolP("force", "f", false, what)
 }
 
-// selectionFlags gives a command the flags that select records, with what shells complete them with: names come from the
-// log that --data says.
-func selectionFlags(c *cobra.Command) *selection.Selection {
+// SelectionFlags gives a command the flags that select records. Shell completion takes names from the log in --data.
+func SelectionFlags(c *cobra.Command) *selection.Selection {
 	s := selection.Flags(c.Flags())
 	command.List(c, "kind", selection.Kinds()...)
-	command.Values(c, "queue", func() []string { return queueNames(c, "") })
-	command.Values(c, "exchange", func() []string { return exchangeNames(c) })
-	command.Values(c, "vhost", func() []string { return vhostNames(c) })
+	command.Values(c, "queue", func() []string { return QueueNames(c, "") })
+	command.Values(c, "exchange", func() []string { return ExchangeNames(c) })
+	command.Values(c, "vhost", func() []string { return VHostNames(c) })
 	return s
 }
 
-// tellFailed warns of records for which --where failed, and returns the error that ended the selection early, if any.
-func tellFailed(c *cobra.Command, filter *selection.Filter) error {
+// ReportFilter warns of records for which --where failed, and returns the error that ended the selection early, if any.
+func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
 	if n, err := filter.Failed(); n > 0 {
-		first, _, _ := strings.Cut(err.Error(), "\n") // behind it the expression is repeated
-		tell(c, "--where failed for %d records, which were skipped; first error: %s", n, first)
+		first, _, _ := strings.Cut(err.Error(), "\n") // the other lines repeat the expression
+		Warn(c, "--where failed for %d records, which were skipped; first error: %s", n, first)
 	}
 	return filter.Err()
 }
 
-// newest returns what exists in each group of the folder that the command's --data names. It skips logs that cannot be read.
-func newest(c *cobra.Command) (all []*history.Topology) {
+// lastTopologies returns the current topology of each group in --data. It skips logs that cannot be read.
+func lastTopologies(c *cobra.Command) (all []*history.Topology) {
 	data := c.Flag("data").Value.String()
 	groups, _ := groupdir.List(data) // completion reports no errors
 	for _, n := range groups {
-		if t := lastTopology(c, groupdir.Path(data, n)); t != nil {
+		if t := LastTopology(c, groupdir.Path(data, n)); t != nil {
 			all = append(all, t)
 		}
 	}
 	return all
 }
 
-// queueNames are the names of the queues that exist, in one virtual host or in all of them.
-func queueNames(c *cobra.Command, host string) (names []string) {
-	for _, t := range newest(c) {
+// QueueNames returns the queues in --data for shell completion: those of one virtual host, or of all if host is empty.
+func QueueNames(c *cobra.Command, host string) (names []string) {
+	for _, t := range lastTopologies(c) {
 		names = append(names, queuesIn(t, host)...)
 	}
-	return sorted(names)
+	return sortedUnique(names)
 }
 
 func queuesIn(t *history.Topology, host string) (names []string) {
@@ -76,8 +75,9 @@ func queuesIn(t *history.Topology, host string) (names []string) {
 	return names
 }
 
-func exchangeNames(c *cobra.Command) (names []string) {
-	for _, t := range newest(c) {
+// ExchangeNames returns the exchanges in --data for shell completion.
+func ExchangeNames(c *cobra.Command) (names []string) {
+	for _, t := range lastTopologies(c) {
 		for id := range t.VHosts() {
 			for x := range t.Router(id).Exchanges() {
 				if x.Name != "" {
@@ -86,19 +86,20 @@ func exchangeNames(c *cobra.Command) (names []string) {
 			}
 		}
 	}
-	return sorted(names)
+	return sortedUnique(names)
 }
 
-func vhostNames(c *cobra.Command) (names []string) {
-	for _, t := range newest(c) {
+// VHostNames returns the virtual hosts in --data for shell completion.
+func VHostNames(c *cobra.Command) (names []string) {
+	for _, t := range lastTopologies(c) {
 		for _, name := range t.VHosts() {
 			names = append(names, name)
 		}
 	}
-	return sorted(names)
+	return sortedUnique(names)
 }
 
-func sorted(names []string) []string {
+func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -9,15 +9,14 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 )
 
-// Offline is what only the server knows how to do to a data folder, on which no broker may run meanwhile; an error says
-// so if one does. The command line gives it to the commands that need it.
+// Offline holds the server's operations on a data folder. They fail if a broker is running on it.
 type Offline struct {
 	// Backup makes an empty or missing folder, given by its absolute path, a copy of the data folder.
 	Backup func(ctx context.Context, data, to string, logger *slog.Logger) (control.Backup, error)
-	// Compact takes out of the log what nobody needs. After the end of ctx everything is in its place.
+	// Compact removes the records that no queue needs. Cancelling ctx leaves the folder consistent.
 	Compact func(ctx context.Context, data string, logger *slog.Logger) (Compacted, error)
-	// RebuildIndex sets the index aside and makes it anew from the log. If repair is set it goes on without messages
-	// whose queues damaged records have told of.
+	// RebuildIndex renames the index and rebuilds it from the log. With repair, it skips messages
+	// whose queues were named in damaged records.
 	RebuildIndex func(data string, repair bool, logger *slog.Logger) (Rebuilt, error)
 	// RestateIndex writes into the log what only the index may still know after a repair has removed records. It may be nil.
 	RestateIndex func(data string, logger *slog.Logger) error
@@ -25,22 +24,22 @@ type Offline struct {
 	CheckRepair func(data string) error
 }
 
-// Compacted tells what was done to a log.
+// Compacted is the result of compacting a log.
 type Compacted struct {
 	FilesBefore, FilesAfter int
 	BytesBefore, BytesAfter int64
-	Records, Survivors      int // of the files that were written anew
+	Records, Survivors      int // read from and kept in the rewritten files
 }
 
-// Rebuilt tells of an index that was made anew.
+// Rebuilt is the result of rebuilding an index.
 type Rebuilt struct {
-	Aside    string // where the old one is; empty: there was none
+	Aside    string // the path of the old index; empty if there was none
 	Replayed int    // records
 	Queues   int
 	Messages int
 }
 
-// warnings are what the server's parts have to say while they work for a command.
-func warnings(c *cobra.Command) *slog.Logger {
+// warningLogger returns a logger that prints the server's warnings on a command's stderr.
+func warningLogger(c *cobra.Command) *slog.Logger {
 	return slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 }

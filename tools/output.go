@@ -17,7 +17,7 @@ type output struct {
 	format    string
 	asJSON    bool
 	decode    bool
-	most      int
+	maxBody   int
 	separator string
 }
 
@@ -29,7 +29,7 @@ func outputFlags(c *cobra.Command) *output {
 	command.Choices(c, "output", "human\treadable text", "json\tone object per line", "raw\tmessage bodies only", "hex\thex dump of bodies")
 	f.BoolVar(&o.asJSON, "json", false, "same as --output json")
 	f.BoolVar(&o.decode, "decode", false, "decompress bodies (gzip, zstd, deflate) and format JSON; always on for human, unless --decode=false")
-	f.IntVar(&o.most, "max-body", 4096, "show at most this many `bytes` of a body (human and hex); 0 shows all")
+	f.IntVar(&o.maxBody, "max-body", 4096, "show at most this many `bytes` of a body (human and hex); 0 shows all")
 	f.StringVar(&o.separator, "separator", `\n`, "write this `text` after each body (raw), with escapes such as \\n")
 	return o
 }
@@ -61,7 +61,7 @@ func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, 
 		decode = format == render.Human
 	}
 	return render.New(out, render.Config{
-		Format: format, Color: terminal.Of(o.command.OutOrStdout()).HasColours(), Names: names, Decode: decode, MaxShown: max(o.most, 0),
+		Format: format, Color: terminal.Of(o.command.OutOrStdout()).HasColours(), Names: names, Decode: decode, MaxShown: max(o.maxBody, 0),
 		Separator: separator, Width: terminal.Of(o.command.OutOrStdout()).Width(), Terminal: terminal.Of(o.command.OutOrStdout()).IsTerminal(),
 	}), nil
 }

@@ -19,79 +19,80 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// past reads a log and tracks the topology as of each record. One goroutine uses it.
-type past struct {
-	reader *wal.Reader
-	former formerHosts // counts records for the warning of [Reader.Finish]
-	held   bool        // the caller looks only at messages that known queues hold
+// Reader reads a log and tracks the topology as of each record. One goroutine uses it.
+type Reader struct {
+	Log      *wal.Reader
+	Former   FormerHosts // counts records for the warning of [Reader.Finish]
+	OnlyHeld bool        // the caller looks only at messages that known queues hold
 
 	// Next sets these for the current record.
-	topology *history.Topology
-	when     time.Time         // when it was written
-	queues   []segment.QueueID // of a publish
-	stated   segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
+	Topology      *history.Topology
+	Time          time.Time         // when it was written
+	Queues        []segment.QueueID // of a publish
+	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
 
 	command  *cobra.Command // supplies the context, and takes progress and warnings
 	data     string
 	cursor   *wal.Cursor
 	progress *terminal.Progress
-	until    moment // later records are not read
+	until    Position // later records are not read
 
-	last      segment.LSN // the record read last
-	read      int64       // bytes of records since the last progress update
-	records   int         // read so far
-	lost      uint64      // records that the cursor has skipped
-	silent    int         // files without topology records that the cursor has entered
-	reusedIDs bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
-	faults    []string    // found in records
+	last             segment.LSN // the record read last
+	unreported       int64       // bytes of records since the last progress update
+	records          int         // read so far
+	lost             uint64      // records that the cursor has skipped
+	messageOnlyFiles int         // files without topology records that the cursor has entered
+	reusedIDs        bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
+	faults           []string    // found in records
 }
 
-// between is how many records are read between two checks for Ctrl-C.
-const between = 1024
+// CheckEvery is how many records are read between two checks for Ctrl-C.
+const CheckEvery = 1024
 
-// errEmpty says that a log has no record yet.
-var errEmpty = errors.New("the log is empty")
+// ErrEmpty says that a log has no record yet.
+var ErrEmpty = errors.New("the log is empty")
 
-// mostFaults limits how many faults are reported.
-const mostFaults = 100
+// maxFaults limits how many faults are reported.
+const maxFaults = 100
 
-// openPast opens a data folder's log. Call begin, then next.
-func openPast(c *cobra.Command, data string) (*past, error) {
-	reader, err := wal.OpenReader(logOf(data))
+// Open opens a data folder's log for a command. Call Begin, then Next.
+func Open(c *cobra.Command, data string) (*Reader, error) {
+	reader, err := wal.OpenReader(LogDir(data))
 	if err != nil {
 		return nil, err
 	}
-	return &past{reader: reader, topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress)}, nil
+	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress)}, nil
 }
 
-func (p *past) close() {
-	if p.cursor != nil {
-		p.cursor.Close()
+// Close releases the log and erases the progress bar.
+func (r *Reader) Close() {
+	if r.cursor != nil {
+		r.cursor.Close()
 	}
-	p.hideProgress()
-	_ = p.reader.Close() // nothing was written
+	r.HideProgress()
+	_ = r.Log.Close() // nothing was written
 }
 
-// begin moves to the last topology snapshot at or before a record. The caller skips the records in between.
-func (p *past) begin(at segment.LSN) { p.beginAt(p.base(at)) }
+// Begin moves to the last topology snapshot at or before a record. The caller skips the records in between.
+func (r *Reader) Begin(at segment.LSN) { r.BeginAt(r.SnapshotBefore(at)) }
 
-// beginAt goes to exactly this record, and forgets the topology.
-func (p *past) beginAt(lsn segment.LSN) {
-	if p.cursor != nil {
-		p.cursor.Close()
+// BeginAt goes to exactly this record, and forgets the topology.
+func (r *Reader) BeginAt(lsn segment.LSN) {
+	if r.cursor != nil {
+		r.cursor.Close()
 	}
-	p.topology, p.lost, p.silent, p.stated = history.NewTopology(), 0, 0, 0
-	p.cursor, p.last = p.reader.Cursor(lsn), 0
+	r.Topology, r.lost, r.messageOnlyFiles, r.LaterSnapshot = history.NewTopology(), 0, 0, 0
+	r.cursor, r.last = r.Log.Cursor(lsn), 0
 }
 
-// base returns the first record of the last file, up to that of at, that begins with a topology snapshot.
-func (p *past) base(at segment.LSN) segment.LSN {
-	files := p.reader.Files()
+// SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
+func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
+	files := r.Log.Files()
 	for i, file := range slices.Backward(files) {
 		if file.Base > at && i > 0 {
 			continue
 		}
-		first := p.reader.Cursor(file.Base)
+		first := r.Log.Cursor(file.Base)
 		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
 		first.Close()
 		if found || i == 0 {
@@ -101,117 +102,118 @@ func (p *past) base(at segment.LSN) segment.LSN {
 	return at
 }
 
-// next moves to the next record. It returns false at the end of the log, after until, after Ctrl-C, and on a read error: see end.
-func (p *past) next() bool {
-	if p.checkDue() {
-		if p.interrupted() != nil {
+// Next moves to the next record. It returns false at the end of the log, past the position given to GoTo or Replay, after Ctrl-C, and on a
+// read error: see [Reader.End].
+func (r *Reader) Next() bool {
+	if r.CheckDue() {
+		if r.Interrupted() != nil {
 			return false
 		}
-		p.tell()
+		r.updateProgress()
 	}
-	if !p.cursor.Next() {
-		p.tell()
+	if !r.cursor.Next() {
+		r.updateProgress()
 		return false
 	}
-	r := p.cursor.Record()
-	p.records++
-	p.read += int64(len(r))
-	p.when = p.cursor.Time()
-	if p.until.before(p.lsn(), p.when) { // what it says of the topology does not count yet
+	record := r.cursor.Record()
+	r.records++
+	r.unreported += int64(len(record))
+	r.Time = r.cursor.Time()
+	if r.until.before(r.LSN(), r.Time) { // the record must not change the topology
 		return false
 	}
-	if lost := uint64(p.cursor.Skipped()) + p.cursor.Missed(); lost != p.lost {
-		p.lost = lost
-		p.topology.Missed()
+	if lost := uint64(r.cursor.Skipped()) + r.cursor.Missed(); lost != r.lost {
+		r.lost = lost
+		r.Topology.Missed()
 	}
-	if p.last != 0 && r.LSN() != p.last+1 { // compacted away, or removed by a repair
-		p.topology.Missed()
+	if r.last != 0 && record.LSN() != r.last+1 { // compacted away, or removed by a repair
+		r.Topology.Missed()
 	}
-	p.last = r.LSN()
-	if silent := p.cursor.FilesWithoutTopology(); silent != p.silent {
-		p.silent = silent
-		p.foresee()
-	} else if p.stated != 0 && !p.file(p.lsn()).MessagesOnly {
-		p.stated = 0
+	r.last = record.LSN()
+	if silent := r.cursor.FilesWithoutTopology(); silent != r.messageOnlyFiles {
+		r.messageOnlyFiles = silent
+		r.applyLaterSnapshot()
+	} else if r.LaterSnapshot != 0 && !r.File(r.LSN()).MessagesOnly {
+		r.LaterSnapshot = 0
 	}
-	if err := p.topology.Apply(r, p.when); err != nil {
-		p.fault(err)
+	if err := r.Topology.Apply(record, r.Time); err != nil {
+		r.Fault(err)
 	}
-	p.queues = p.queues[:0]
-	if r.Kind() == segment.KindPublish {
-		queues, err := p.cursor.Queues(p.queues)
-		if p.queues = queues; err != nil {
-			p.fault(err)
+	r.Queues = r.Queues[:0]
+	if record.Kind() == segment.KindPublish {
+		queues, err := r.cursor.Queues(r.Queues)
+		if r.Queues = queues; err != nil {
+			r.Fault(err)
 		}
 	}
 	return true
 }
 
-// foresee is called on entering a compacted file without topology records. It applies the next snapshot early, which is correct for the
+// applyLaterSnapshot is called on entering a compacted file without topology records. It applies the next snapshot early, which is correct for the
 // queues that hold the file's messages. The snapshot is applied again when the cursor reaches it.
-func (p *past) foresee() {
-	for _, info := range p.reader.Files() {
-		if info.Base <= p.lsn() || info.MessagesOnly || info.Continues {
+func (r *Reader) applyLaterSnapshot() {
+	for _, info := range r.Log.Files() {
+		if info.Base <= r.LSN() || info.MessagesOnly || info.Continues {
 			continue
 		}
-		next := p.reader.Cursor(info.Base)
-		p.topology.Missed()
+		next := r.Log.Cursor(info.Base)
+		r.Topology.Missed()
 		for next.Next() && next.Record().Kind() == segment.KindTopologySnapshot {
-			_ = p.topology.Apply(next.Record(), p.when) // a fault is reported when the cursor gets there
-			p.stated = info.Base
+			_ = r.Topology.Apply(next.Record(), r.Time) // a fault is reported when the cursor gets there
+			r.LaterSnapshot = info.Base
 		}
 		next.Close()
-		if p.stated == info.Base {
+		if r.LaterSnapshot == info.Base {
 			break
 		}
 	}
-	p.topology.Missed()
-	if !p.file(p.lsn()).MessagesOnly { // such a file has no record left, and this is behind it
-		p.stated = 0
+	r.Topology.Missed()
+	if !r.File(r.LSN()).MessagesOnly { // the file was empty, and the cursor has passed it
+		r.LaterSnapshot = 0
 	}
-	p.reusedIDs = p.file(p.lsn()).ReusedIDs
+	r.reusedIDs = r.File(r.LSN()).ReusedIDs
 }
 
 // mayPrecedeHost reports whether the current record may belong to a deleted virtual host whose id a newer one has. Only an older queue
 // proves that the host of a later snapshot existed at the record.
-func (p *past) mayPrecedeHost(id uint32) bool {
-	return p.stated != 0 && p.reusedIDs && !p.held && !p.topology.HadQueue(id, p.lsn())
+func (r *Reader) mayPrecedeHost(id uint32) bool {
+	return r.LaterSnapshot != 0 && r.reusedIDs && !r.OnlyHeld && !r.Topology.HadQueue(id, r.LSN())
 }
 
-// record is the current record, lsn its number.
-func (p *past) record() segment.Record { return p.cursor.Record() }
+// Record returns the current record, which is valid until the reader moves.
+func (r *Reader) Record() segment.Record { return r.cursor.Record() }
 
-// lsn returns the number of the current record.
-func (p *past) lsn() segment.LSN { return p.cursor.LSN() }
+// LSN returns the number of the current record.
+func (r *Reader) LSN() segment.LSN { return r.cursor.LSN() }
 
-// lastRead returns the last record for which Next was true since Begin, or 0.
-func (p *past) lastRead() segment.LSN { return p.last }
+// LastRead returns the last record for which Next was true since Begin, or 0.
+func (r *Reader) LastRead() segment.LSN { return r.last }
 
-// checkDue reports true once in [CheckEvery] records.
-func (p *past) checkDue() bool { return p.records%between == 0 }
+// CheckDue reports true once in [CheckEvery] records.
+func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 }
 
-// interrupted returns the error of the command's context.
-func (p *past) interrupted() error { return p.command.Context().Err() }
+// Interrupted returns the error of the command's context.
+func (r *Reader) Interrupted() error { return r.command.Context().Err() }
 
-// err returns the read error that has stopped Next, if any.
-func (p *past) err() error {
-	if p.cursor == nil {
+// Err returns the read error that has stopped Next, if any.
+func (r *Reader) Err() error {
+	if r.cursor == nil {
 		return nil
 	}
-	return p.cursor.Err()
+	return r.cursor.Err()
 }
 
-// missed returns how many records the broker removed before Next reached them.
-func (p *past) missed() uint64 {
-	if p.cursor == nil {
+// Missed returns how many records the broker removed before Next reached them.
+func (r *Reader) Missed() uint64 {
+	if r.cursor == nil {
 		return 0
 	}
-	return p.cursor.Missed()
+	return r.cursor.Missed()
 }
 
-// file describes the file that has a record. The result is zero if there is none.
-func (p *past) file(lsn segment.LSN) wal.SegmentInfo {
-	for _, info := range p.reader.Files() {
+// File describes the file that has a record. The result is zero if there is none.
+func (r *Reader) File(lsn segment.LSN) wal.SegmentInfo {
+	for _, info := range r.Log.Files() {
 		if info.Base <= lsn && lsn <= info.Last {
 			return info
 		}
@@ -219,8 +221,8 @@ func (p *past) file(lsn segment.LSN) wal.SegmentInfo {
 	return wal.SegmentInfo{}
 }
 
-// lookup yields a cursor at each of the records, and whether the log still has that record. The reader stays where it is.
-func (p *past) lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
+// Lookup yields a cursor at each of the records, and whether the log still has that record. The reader stays where it is.
+func (r *Reader) Lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
 	return func(yield func(*wal.Cursor, bool) bool) {
 		var cursor *wal.Cursor
 		for lsn := range lsns {
@@ -228,7 +230,7 @@ func (p *past) lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
 				if cursor != nil {
 					cursor.Close()
 				}
-				cursor = p.reader.Cursor(lsn)
+				cursor = r.Log.Cursor(lsn)
 			}
 			if !yield(cursor, cursor.Next() && cursor.LSN() == lsn) {
 				break
@@ -240,107 +242,107 @@ func (p *past) lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
 	}
 }
 
-// filter compiles a selection with the log's names. The filter stops at Ctrl-C.
-func (p *past) filter(s *selection.Selection, now time.Time) (*selection.Filter, error) {
-	filter, err := s.Compile(now, p)
+// Filter compiles a selection with the log's names. The filter stops at Ctrl-C.
+func (r *Reader) Filter(s *selection.Selection, now time.Time) (*selection.Filter, error) {
+	filter, err := s.Compile(now, r)
 	if err != nil {
 		return nil, command.Usage(err)
 	}
-	filter.StopOn(p.command.Context().Done())
+	filter.StopOn(r.command.Context().Done())
 	return filter, nil
 }
 
 // IsBranchRecord lets a filter recognize the records of prepared transactions.
-func (p *past) IsBranchRecord(r segment.Record, queues []segment.QueueID) bool {
-	return p.topology.IsBranchRecord(r, queues)
+func (r *Reader) IsBranchRecord(record segment.Record, queues []segment.QueueID) bool {
+	return r.Topology.IsBranchRecord(record, queues)
 }
 
-// QueueName and VHostName know what things were called at the present record.
-func (p *past) QueueName(id segment.QueueID) (string, bool) { return p.topology.QueueName(id) }
+// QueueName returns a queue's name as of the current record.
+func (r *Reader) QueueName(id segment.QueueID) (string, bool) { return r.Topology.QueueName(id) }
 
-// VHostName is the name of a virtual host.
-func (p *past) VHostName(id uint32) (string, bool) {
-	if p.mayPrecedeHost(id) {
+// VHostName returns a virtual host's name as of the current record.
+func (r *Reader) VHostName(id uint32) (string, bool) {
+	if r.mayPrecedeHost(id) {
 		return "", false
 	}
-	return p.topology.VHostName(id)
+	return r.Topology.VHostName(id)
 }
 
-// isInternal reports whether the present record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
+// IsInternal reports whether the current record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
 // keys or a step of a prepared transaction. A retained message does not.
-func (p *past) isInternal() bool {
-	if publish, _ := p.record().Publish(); history.IsSecret(&publish) {
+func (r *Reader) IsInternal() bool {
+	if publish, _ := r.Record().Publish(); history.IsSecret(&publish) {
 		return true
 	}
-	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
+	if len(r.Queues) != 1 || r.Record().Flags()&segment.FlagNative != 0 {
 		return false
 	}
-	q := p.topology.Queue(p.queues[0])
-	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || p.IsBranchRecord(p.record(), p.queues)
+	q := r.Topology.Queue(r.Queues[0])
+	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || r.IsBranchRecord(r.Record(), r.Queues)
 }
 
-func (p *past) tell() {
-	if p.read > 0 {
-		p.progress.Add(p.read)
+func (r *Reader) updateProgress() {
+	if r.unreported > 0 {
+		r.progress.Add(r.unreported)
 	}
-	p.read = 0
+	r.unreported = 0
 }
 
-// fault records a fault of the current record.
-func (p *past) fault(err error) {
-	if len(p.faults) < mostFaults {
-		p.faults = append(p.faults, fmt.Sprintf("record %d: %s", p.lsn(), command.Line(err)))
+// Fault records a fault of the current record.
+func (r *Reader) Fault(err error) {
+	if len(r.faults) < maxFaults {
+		r.faults = append(r.faults, fmt.Sprintf("record %d: %s", r.LSN(), command.Line(err)))
 	}
 }
 
-// show starts a progress bar, on a terminal, for reading from a record to the end of the log.
-func (p *past) show(what string, from segment.LSN) {
+// ShowProgress starts a progress bar, on a terminal, for reading from a record to the end of the log.
+func (r *Reader) ShowProgress(what string, from segment.LSN) {
 	total := int64(0)
-	for _, info := range p.reader.Files() {
+	for _, info := range r.Log.Files() {
 		if info.Last >= from {
-			total += recordBytes(info)
+			total += RecordBytes(info)
 		}
 	}
-	p.progress = terminal.NewProgress(p.command.ErrOrStderr(), what, total, terminal.Bytes)
+	r.progress = terminal.NewProgress(r.command.ErrOrStderr(), what, total, terminal.Bytes)
 }
 
-// hideProgress erases the progress bar, if there is one.
-func (p *past) hideProgress() { p.progress.Close() }
+// HideProgress erases the progress bar, if there is one.
+func (r *Reader) HideProgress() { r.progress.Close() }
 
-// recordBytes is about the size of a file's records, before compression.
-func recordBytes(file wal.SegmentInfo) int64 {
+// RecordBytes is about the size of a file's records, before compression.
+func RecordBytes(file wal.SegmentInfo) int64 {
 	if file.Old {
 		return file.Bytes
 	}
 	return file.End
 }
 
-// end reports the log's faults and returns the command's error, including an interruption.
-func (p *past) end() error {
-	p.hideProgress()
-	if err := p.interrupted(); err != nil {
+// End reports the log's faults and returns the command's error, including an interruption.
+func (r *Reader) End() error {
+	r.HideProgress()
+	if err := r.Interrupted(); err != nil {
 		return err
 	}
-	return p.finish()
+	return r.Finish()
 }
 
-// finish is end for a command that normally ends with Ctrl-C.
-func (p *past) finish() error {
-	if err := p.err(); err != nil {
+// Finish is End for a command that normally ends with Ctrl-C.
+func (r *Reader) Finish() error {
+	if err := r.Err(); err != nil {
 		return err
 	}
-	if unknown := p.topology.Unknown(); len(unknown) > 0 {
-		tell(p.command, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+	if unknown := r.Topology.Unknown(); len(unknown) > 0 {
+		Warn(r.command, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 	}
-	p.former.tell(p.command)
-	faults := p.reader.Faults()
+	r.Former.Warn(r.command)
+	faults := r.Log.Faults()
 	for _, fault := range faults {
-		tell(p.command, "%s", fault)
+		Warn(r.command, "%s", fault)
 	}
-	for _, fault := range p.faults {
-		tell(p.command, "%s", fault)
+	for _, fault := range r.faults {
+		Warn(r.command, "%s", fault)
 	}
-	if len(faults)+len(p.faults) > 0 {
+	if len(faults)+len(r.faults) > 0 {
 		return command.ErrFaults
 	}
 	return nil

@@ -15,33 +15,33 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// plan is what a replay would send.
+// plan counts the messages that a replay would send.
 type plan struct {
 	config  *republish.Config
 	totals  archive.Totals
-	groups  map[group]*planned
+	groups  map[planKey]*planRow
 	letters uint64 // that are left out
 }
 
-// group is messages of one virtual host and exchange that go to the same queues, whose names have a NUL between.
-type group struct{ host, exchange, queues string }
+// planKey identifies the messages with the same virtual host, exchange and queues. NUL separates the queues' names.
+type planKey struct{ host, exchange, queues string }
 
-func (g *group) queueNames() []string {
+func (g *planKey) queueNames() []string {
 	if g.queues == "" {
 		return []string{}
 	}
 	return strings.Split(g.queues, "\x00")
 }
 
-type planned struct {
-	group
+type planRow struct {
+	planKey
 	messages, bytes uint64
 }
 
-// manyGroups bounds the lines of a plan.
-const manyGroups = 1000
+// maxPlanRows bounds the lines of a plan.
+const maxPlanRows = 1000
 
-func newPlan(c *republish.Config) *plan { return &plan{config: c, groups: map[group]*planned{}} }
+func newPlan(c *republish.Config) *plan { return &plan{config: c, groups: map[planKey]*planRow{}} }
 
 // add counts a message under the given queues.
 func (p *plan) add(m *archive.Message, queues []string) {
@@ -50,15 +50,15 @@ func (p *plan) add(m *archive.Message, queues []string) {
 		return
 	}
 	p.totals.Add(m)
-	name := group{m.VHost, m.Exchange, strings.Join(queues, "\x00")}
+	name := planKey{m.VHost, m.Exchange, strings.Join(queues, "\x00")}
 	g := p.groups[name]
 	if g == nil {
-		if len(p.groups) >= manyGroups {
+		if len(p.groups) >= maxPlanRows {
 			name.queues = "…"
 			g = p.groups[name]
 		}
 		if g == nil {
-			g = &planned{group: name}
+			g = &planRow{planKey: name}
 			p.groups[name] = g
 		}
 	}
@@ -67,8 +67,8 @@ func (p *plan) add(m *archive.Message, queues []string) {
 }
 
 // sorted is the groups, the largest first.
-func (p *plan) sorted() []*planned {
-	return slices.SortedFunc(maps.Values(p.groups), func(a, b *planned) int {
+func (p *plan) sorted() []*planRow {
+	return slices.SortedFunc(maps.Values(p.groups), func(a, b *planRow) int {
 		return cmp.Or(cmp.Compare(b.messages, a.messages), strings.Compare(a.host, b.host),
 			strings.Compare(a.exchange, b.exchange), strings.Compare(a.queues, b.queues))
 	})
@@ -89,12 +89,12 @@ type plannedTotal struct {
 	Target  string `json:"target"`
 	Letters uint64 `json:"dead_letters_left_out,omitempty"`
 	Moved   uint64 `json:"moved_copies_left_out,omitempty"`
-	contained
-	Seconds *float64 `json:"seconds,omitempty"` // that it would take; absent: that depends on the broker
+	archiveTotals
+	Seconds *float64 `json:"seconds,omitempty"` // the duration; absent if it depends on the broker
 }
 
-func (p *plan) tell(out io.Writer, d *delivery) error {
-	takes, known := p.takes(d.config.Pace)
+func (p *plan) print(out io.Writer, d *delivery) error {
+	takes, known := p.duration(d.config.Pace)
 	if d.asJSON {
 		encoder := render.NewEncoder(out)
 		for _, g := range p.sorted() {
@@ -103,7 +103,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 				return err
 			}
 		}
-		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, Moved: d.movedCopies, contained: summarised("", p.totals)}
+		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, Moved: d.movedCopies, archiveTotals: newArchiveTotals("", p.totals)}
 		if seconds := takes.Seconds(); known {
 			total.Seconds = &seconds
 		}
@@ -112,22 +112,22 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 	w := new(strings.Builder)
 	fmt.Fprintln(w, "messages\tbytes\tvhost\texchange\tqueues")
 	for _, g := range p.sorted() {
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\n", g.messages, g.bytes, shownName(g.host), shownName(named(g.exchange)), shownNames(g.queueNames()))
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\n", g.messages, g.bytes, Name(g.host), Name(Exchange(g.exchange)), NameList(g.queueNames()))
 	}
-	if err := printTable(out, w.String()); err != nil {
+	if err := Table(out, w.String()); err != nil {
 		return err
 	}
-	if err := showf(out, "%s\nto %s\n", totalled(p.totals), terminal.Safe(d.target())); err != nil {
+	if err := Printf(out, "%s\nto %s\n", totalsText(p.totals), terminal.Safe(d.target())); err != nil {
 		return err
 	}
-	if err := d.tellSkipped(out, p.letters); err != nil || !known {
+	if err := d.printSkipped(out, p.letters); err != nil || !known {
 		return err
 	}
-	return showf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
+	return Printf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
 }
 
-// takes is how long a replay takes at a pace, if it does not depend on the broker.
-func (p *plan) takes(pace republish.Pace) (time.Duration, bool) {
+// duration returns how long a replay takes at a pace, unless that depends on the broker.
+func (p *plan) duration(pace republish.Pace) (time.Duration, bool) {
 	n := p.totals.Messages
 	switch {
 	case pace.Rate > 0 && n > 0:

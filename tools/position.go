@@ -10,58 +10,58 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// moment is a record or a time, or neither: the end of the log.
-type moment struct {
-	lsn  segment.LSN
-	time time.Time
+// Position is a record or a time. The zero value is the end of the log.
+type Position struct {
+	LSN  segment.LSN
+	Time time.Time
 }
 
-// parseMoment reads the value of --at. Relative times count from now.
-func parseMoment(text string, now time.Time) (at moment, err error) {
+// ParsePosition reads the value of --at. Relative times count from now.
+func ParsePosition(text string, now time.Time) (at Position, err error) {
 	if text != "" {
-		at.lsn, at.time, err = selection.PlaceAt("--at", text, now)
+		at.LSN, at.Time, err = selection.PlaceAt("--at", text, now)
 	}
 	return at, command.Usage(err)
 }
 
-// before reports whether the moment is before a record.
-func (m moment) before(lsn segment.LSN, when time.Time) bool {
-	return m.lsn != 0 && lsn > m.lsn || !m.time.IsZero() && when.After(m.time)
+// before reports whether the position is before a record.
+func (m Position) before(lsn segment.LSN, when time.Time) bool {
+	return m.LSN != 0 && lsn > m.LSN || !m.Time.IsZero() && when.After(m.Time)
 }
 
-// goTo reads as much of the log as tells what existed at a moment, and returns the last record of that.
-func (p *past) goTo(at moment) (last history.Moment, err error) {
-	from := p.reader.Last()
+// GoTo reads the topology as of a position, and returns the last record before it.
+func (r *Reader) GoTo(at Position) (last history.Moment, err error) {
+	from := r.Log.Last()
 	switch {
-	case at.lsn != 0:
-		from = min(from, at.lsn)
-	case !at.time.IsZero():
-		from = max(p.reader.Find(at.time), 2) - 1 // the one before: its file tells what there was
+	case at.LSN != 0:
+		from = min(from, at.LSN)
+	case !at.Time.IsZero():
+		from = max(r.Log.Find(at.Time), 2) - 1 // the previous record, whose file has the topology of that time
 	}
-	p.begin(from)
-	for p.until = at; p.next(); {
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
+	r.Begin(from)
+	for r.until = at; r.Next(); {
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
 	}
-	return last, p.reached(last)
+	return last, r.checkReached(last)
 }
 
-// reached returns why a moment could not be reached, if no record is the last before it.
-func (p *past) reached(last history.Moment) error {
+// checkReached returns an error if the read was interrupted or found no record.
+func (r *Reader) checkReached(last history.Moment) error {
 	switch {
-	case p.interrupted() != nil:
-		return p.interrupted()
-	case p.reader.Last() == 0:
-		return errEmpty
+	case r.Interrupted() != nil:
+		return r.Interrupted()
+	case r.Log.Last() == 0:
+		return ErrEmpty
 	case last.LSN == 0:
-		return fmt.Errorf("the log no longer goes back to that time: its first record is %d", p.reader.First())
+		return fmt.Errorf("the log no longer goes back to that time: its first record is %d", r.Log.First())
 	}
 	return nil
 }
 
-// goToEnd reads the newest topology. It ignores faults, which the caller meets again if it reads those records.
-func (p *past) goToEnd() {
-	faults := p.faults
-	for p.begin(p.reader.Last()); p.next(); {
+// GoToEnd reads the newest topology. It ignores faults, which the caller meets again if it reads those records.
+func (r *Reader) GoToEnd() {
+	faults := r.faults
+	for r.Begin(r.Log.Last()); r.Next(); {
 	}
-	p.faults = faults
+	r.faults = faults
 }

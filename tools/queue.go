@@ -16,7 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-func queueCommand() *cobra.Command {
+// QueueCommand is 'millrace log queue'.
+func QueueCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "queue NAME",
 		Short: "show a queue's messages, now or at an earlier time",
@@ -36,18 +37,18 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return queueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
+		return QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
-	data, o := dataFlag(c), outputFlags(c)
+	data, o := DataFlag(c), outputFlags(c)
 	host := c.Flags().String("vhost", "", "virtual host of the queue; needed only if the name exists in several")
-	command.Values(c, "vhost", func() []string { return vhostNames(c) })
+	command.Values(c, "vhost", func() []string { return VHostNames(c) })
 	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
 	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
 	limit := c.Flags().Int("limit", 10, "show at most this many messages, oldest first; 0 shows all")
-	var over length
+	var over durationFlag
 	c.Flags().Var(&over, "depth", "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		m, err := parseMoment(*at, time.Now())
+		m, err := ParsePosition(*at, time.Now())
 		if err != nil {
 			return err
 		}
@@ -62,7 +63,7 @@ type queueState struct {
 	VHost     string            `json:"vhost"`
 	Name      string            `json:"name"`
 	ID        segment.QueueID   `json:"id"`
-	LSN       segment.LSN       `json:"lsn"` // the last record that was reckoned with
+	LSN       segment.LSN       `json:"lsn"` // the last record applied
 	Time      render.Time       `json:"time"`
 	Durable   bool              `json:"durable"`
 	Messages  uint64            `json:"messages"`
@@ -73,47 +74,47 @@ type queueState struct {
 	Newest    segment.LSN       `json:"newest,omitempty"`
 	Published *uint64           `json:"published,omitempty"` // in the log; absent if that was not read
 	Left      map[string]uint64 `json:"left,omitzero"`       // in the log, by reason; absent with it
-	// Complete is the first record from which on nothing is missing, with --at: of what was published before, the log
-	// may have given up what has left the queue since.
+	// Complete is set with --at. Messages before this record
+	// may be missing if they have since left the queue.
 	Complete segment.LSN `json:"complete_from,omitempty"`
 }
 
-// showQueue shows what a queue held.
-func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, limit int, counts bool, over time.Duration) error {
+// showQueue prints a queue's state and messages at a position.
+func showQueue(c *cobra.Command, data, name, host string, at Position, o *output, limit int, counts bool, over time.Duration) error {
 	format, err := o.parse()
 	if err != nil {
 		return err
 	}
-	p, err := openPast(c, data)
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
+	defer reader.Close()
 	out := bufio.NewWriter(c.OutOrStdout())
-	renderer, err := o.renderer(out, p)
+	renderer, err := o.renderer(out, reader)
 	if err != nil {
 		return err
 	}
-	var chart *depths
+	var chart *depthChart
 	if over > 0 {
-		counts, chart = true, newDepths(p, name, host, at, over)
+		counts, chart = true, newDepthChart(reader, name, host, at, over)
 	}
 	var contents *history.Contents
 	var last history.Moment
 	if counts {
-		contents, last, err = p.contents(at, func(contents *history.Contents) { chart.look(p.when, p.lsn(), contents, p.topology) })
+		contents, last, err = reader.Replay(at, func(contents *history.Contents) { chart.sample(reader.Time, reader.LSN(), contents, reader.Topology) })
 	} else {
-		contents, last, counts, err = p.contentsOf(at, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
-			q, err := findQueue(t, name, host, last)
+		contents, last, counts, err = reader.Contents(at, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
+			q, err := FindQueue(t, name, host, last)
 			return []*history.Queue{q}, err
 		})
 	}
 	if err != nil {
 		return err
 	}
-	q, err := findQueue(p.topology, name, host, last)
-	if err != nil && p.stated != 0 {
-		err = fmt.Errorf("%w. For that time, the log only covers queues that still existed at record %d", err, p.stated)
+	q, err := FindQueue(reader.Topology, name, host, last)
+	if err != nil && reader.LaterSnapshot != 0 {
+		err = fmt.Errorf("%w. For that time, the log only covers queues that still existed at record %d", err, reader.LaterSnapshot)
 	}
 	if err != nil {
 		return err
@@ -123,30 +124,30 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	if !counts {
 		state.Published, state.Left = nil, nil
 	}
-	if at != (moment{}) {
-		state.Complete = p.complete()
+	if at != (Position{}) {
+		state.Complete = reader.CompleteFrom()
 	}
 	switch format {
 	case render.JSON:
-		err = printJSON(out, state)
+		err = JSON(out, state)
 	case render.Raw:
 	default:
 		err = state.print(out, terminal.Of(c.OutOrStdout()), q)
 	}
 	if chart != nil && err == nil {
-		chart.look(chart.end.Add(1), 0, contents, p.topology)
+		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
 		err = chart.print(out, terminal.Of(c.OutOrStdout()), format)
 	}
 	if err == nil {
-		err = showHeld(c, p, renderer, out, held, limit, format)
+		err = showHeld(c, reader, renderer, out, held, limit, format)
 	}
 	if err == nil {
 		err = out.Flush()
 	}
 	if err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	return p.end()
+	return reader.End()
 }
 
 func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueState {
@@ -167,14 +168,14 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 // print prints the state for people.
 func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, shownName(s.Name)), shownName(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
-	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, counted(s.Messages, "message")))
+	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, Name(s.Name)), Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
+	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, Count(s.Messages, "message")))
 	if s.Messages > 0 {
 		fmt.Fprintf(&b, ", %d bytes in the log, oldest record %d, newest %d", s.Bytes, s.Oldest, s.Newest)
 		fmt.Fprintf(&b, "\n  %s", s.delivered())
 	}
 	if s.Published != nil {
-		fmt.Fprintf(&b, "\n  in the log: %s published%s", counted(*s.Published, "message"), s.left())
+		fmt.Fprintf(&b, "\n  in the log: %s published%s", Count(*s.Published, "message"), s.left())
 	}
 	b.WriteByte('\n')
 	if s.Complete > 1 {
@@ -205,7 +206,7 @@ func (s *queueState) left() string {
 	return text.String()
 }
 
-// delivered says how many may be with consumers, which the log knows no better.
+// delivered says how many messages may be unacked. The log has only an upper bound.
 func (s *queueState) delivered() string {
 	switch s.Delivered {
 	case 0:
@@ -217,9 +218,9 @@ func (s *queueState) delivered() string {
 }
 
 // showHeld shows messages, the oldest first.
-func showHeld(c *cobra.Command, p *past, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
+func showHeld(c *cobra.Command, reader *Reader, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
 	n, gone := 0, 0
-	for cursor, found := range p.lookup(held.LSNs()) {
+	for cursor, found := range reader.Lookup(held.LSNs()) {
 		if !found {
 			gone++
 		} else if queues, err := cursor.Queues(nil); err != nil {
@@ -227,15 +228,15 @@ func showHeld(c *cobra.Command, p *past, renderer *render.Renderer, out io.Write
 		} else if err := renderer.Write(render.Entry{Record: cursor.Record(), Time: cursor.Time(), Queues: queues}); err != nil {
 			return err
 		}
-		if n++; n == limit || n%between == 0 && p.interrupted() != nil {
+		if n++; n == limit || n%CheckEvery == 0 && reader.Interrupted() != nil {
 			break
 		}
 	}
-	if left := held.Count() - uint64(n); left > 0 && p.interrupted() == nil && format == render.Human {
-		_ = showf(out, "… %s more; --limit 0 shows all\n", counted(left, "message"))
+	if left := held.Count() - uint64(n); left > 0 && reader.Interrupted() == nil && format == render.Human {
+		_ = Printf(out, "… %s more; --limit 0 shows all\n", Count(left, "message"))
 	}
 	if gone > 0 {
-		tell(c, "%d messages could not be shown: they were removed in the meantime, or are damaged", gone)
+		Warn(c, "%d messages could not be shown: they were removed in the meantime, or are damaged", gone)
 	}
 	return nil
 }

@@ -19,60 +19,60 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 )
 
-// contentsNow is what queues hold at the end of the log, by the index. Any error means that the log is to be asked.
-func (p *past) contentsNow(chosen choice) (*history.Contents, history.Moment, error) {
+// contentsFromIndex loads the last checkpoint and applies the records after it. After an error, the caller replays the whole log.
+func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, history.Moment, error) {
 	var last history.Moment
-	p.begin(p.reader.Last())
-	for p.next() {
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
+	r.Begin(r.Log.Last())
+	for r.Next() {
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
 	}
-	queues, err := chosen(p.topology, last)
+	queues, err := chosen(r.Topology, last)
 	if err != nil {
 		return nil, last, err
 	}
-	contents := p.newContents()
-	mark, err := p.restore(queues, contents)
+	contents := r.NewContents()
+	mark, err := r.loadIndex(queues, contents)
 	if err != nil {
 		return nil, last, err
 	}
-	if err := p.reader.Refresh(); err != nil {
+	if err := r.Log.Refresh(); err != nil {
 		return nil, last, err
 	}
-	old := p.oldFiles()
-	p.begin(mark + 1)
-	p.show("read", mark+1)
-	for p.next() {
-		last = history.Moment{LSN: p.lsn(), Time: p.when}
-		if p.lsn() <= mark {
+	old := r.compactedFiles()
+	r.Begin(mark + 1)
+	r.ShowProgress("read", mark+1)
+	for r.Next() {
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
+		if r.LSN() <= mark {
 			continue
 		}
-		if err := contents.Apply(p.record(), p.queues, p.topology); err != nil {
-			p.fault(err)
+		if err := contents.Apply(r.Record(), r.Queues, r.Topology); err != nil {
+			r.Fault(err)
 		}
 	}
-	p.correct(contents, old)
-	p.hideProgress()
-	return contents, last, errors.Join(p.interrupted(), p.err())
+	r.dropCompacted(contents, old)
+	r.HideProgress()
+	return contents, last, errors.Join(r.Interrupted(), r.Err())
 }
 
-// restore puts into contents what the index has of queues, and returns as of which record.
-func (p *past) restore(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
-	store, release, err := openIndex(p.command, p.data)
+// loadIndex adds the queues' indexed messages to contents, and returns the last record that the index covers.
+func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
+	store, release, err := openIndex(r.command, r.data)
 	if err != nil {
 		return 0, err
 	}
 	defer release()
 	for _, q := range queues {
-		if err := p.restoreQueue(store, q.ID, contents); err != nil {
+		if err := r.loadQueue(store, q.ID, contents); err != nil {
 			return 0, err
 		}
 	}
-	return store.Mark(), p.interrupted()
+	return store.Mark(), r.Interrupted()
 }
 
-func (p *past) restoreQueue(store *index.Store, id segment.QueueID, contents *history.Contents) error {
+func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *history.Contents) error {
 	levels, err := store.LoadLevels(id)
-	if errors.Is(err, index.ErrNoQueue) { // nothing had come to it
+	if errors.Is(err, index.ErrNoQueue) { // the queue had no messages yet
 		return nil
 	}
 	if err != nil {
@@ -81,14 +81,14 @@ func (p *past) restoreQueue(store *index.Store, id segment.QueueID, contents *hi
 	var some []segment.LSN
 	for _, level := range levels {
 		contents.Restore(id, level.Last(), level.Horizon())
-		for from := segment.LSN(0); p.interrupted() == nil; from = some[len(some)-1] + 1 {
+		for from := segment.LSN(0); r.Interrupted() == nil; from = some[len(some)-1] + 1 {
 			if some, err = level.LiveIn(some[:0], from, ^segment.LSN(0)); err != nil {
 				return err
 			}
 			if len(some) == 0 {
 				break
 			}
-			for cursor, found := range p.lookup(slices.Values(some)) {
+			for cursor, found := range r.Lookup(slices.Values(some)) {
 				if found { // otherwise it has left the queue since the checkpoint
 					contents.Hold(id, cursor.LSN(), len(cursor.Record()), isTransient(cursor.Record()))
 				}
@@ -110,8 +110,8 @@ func isTransient(r segment.Record) bool {
 
 // openIndex opens a data folder's index, or a copy of it that the running broker makes.
 func openIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
-	unlock, err := shareFolder(data)
-	if errors.Is(err, errInUse) {
+	unlock, err := LockShared(data)
+	if errors.Is(err, ErrInUse) {
 		return copiedIndex(c, data)
 	}
 	if err != nil {
@@ -132,7 +132,7 @@ func openIndex(c *cobra.Command, data string) (store *index.Store, release func(
 
 func copiedIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
 	root := data // has the socket
-	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == groupsOf(above) && hasLog(above) {
+	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == GroupsDir(above) && HasLog(above) {
 		root = above
 	}
 	client, err := control.Dial(root)
@@ -152,7 +152,7 @@ func copiedIndex(c *cobra.Command, data string) (store *index.Store, release fun
 		return nil, nil, err
 	}
 	if err := client.CopyIndex(c.Context(), name); err != nil {
-		if !errors.Is(err, control.ErrRefused) { // then nothing was made
+		if !errors.Is(err, control.ErrRefused) { // a refusal creates no folder
 			remove()
 		}
 		return nil, nil, err

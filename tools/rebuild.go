@@ -2,7 +2,8 @@ package tools
 
 import "github.com/spf13/cobra"
 
-func rebuildCommand(offline Offline) *cobra.Command {
+// RebuildCommand is 'millrace log rebuild-index'.
+func RebuildCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rebuild-index",
 		Short: "rebuild the index from the log; the broker must be stopped",
@@ -13,23 +14,23 @@ a restart, this deletes queues that do not survive one.`,
 		Example: `
   millrace log rebuild-index --data /var/lib/millrace`,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		done, err := offline.RebuildIndex(*data, false, warnings(c))
+		done, err := offline.RebuildIndex(*data, false, warningLogger(c))
 		if err != nil {
 			return err
 		}
 		out := c.OutOrStdout()
 		if *asJSON {
-			return printJSON(out, map[string]any{
+			return JSON(out, map[string]any{
 				"kind":  "rebuilt",
 				"aside": done.Aside, "records_replayed": done.Replayed, "queues": done.Queues, "messages": done.Messages,
 			})
 		}
 		if done.Aside != "" {
-			_ = showf(out, "old index kept as %s\n", done.Aside)
+			_ = Printf(out, "old index kept as %s\n", done.Aside)
 		}
-		return showf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
+		return Printf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
 	}
 	return c
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// repaired is a line of 'millrace log verify --repair --json' about what was done; verified has the others.
-type repaired struct {
+// repairLine is a line of 'millrace log verify --repair --json' that describes a change.
+type repairLine struct {
 	Kind    string `json:"kind"` // replaced or index
 	File    string `json:"file,omitempty"`
 	Aside   string `json:"aside,omitempty"`
@@ -21,40 +21,40 @@ type repaired struct {
 	From    uint64 `json:"from,omitempty"`
 	To      uint64 `json:"to,omitempty"`
 	Kept    int    `json:"kept"`
-	Lost    int    `json:"lost"` // -1: nobody knows
+	Lost    int    `json:"lost"` // -1 if unknown
 	text    string
 }
 
-// repair replaces what is damaged, log first, then tells how things stand.
+// repair repairs the log, then the index, and verifies the result.
 func (v *verification) repair() error {
 	if check := v.offline.CheckRepair; check != nil {
 		if err := check(v.data); err != nil {
 			return err
 		}
 	}
-	release, err := ownFolder(v.data)
+	release, err := LockExclusive(v.data)
 	if err != nil {
 		return err
 	}
 	release = sync.OnceFunc(release)
 	defer release()
-	before, err := v.log()
+	before, err := v.checkLog()
 	if err != nil {
 		return err
 	}
 	for _, fault := range before.Faults {
-		if err := v.say(faultOfLog(&fault), fault.Error()); err != nil {
+		if err := v.print(faultOfLog(&fault), fault.Error()); err != nil {
 			return err
 		}
 	}
 	aside := filepath.Join(v.data, "quarantine-"+time.Now().UTC().Format("20060102T150405.000"))
-	// What the log would tell of damage has been told.
-	if err := wal.Repair(v.command.Context(), logOf(v.data), aside, slog.New(slog.DiscardHandler), func(m wal.Repaired) error {
-		return v.did(aside, replaced(m))
+	// The faults have been printed, so the log's own warnings are discarded.
+	if err := wal.Repair(v.command.Context(), LogDir(v.data), aside, slog.New(slog.DiscardHandler), func(m wal.Repaired) error {
+		return v.recordRepair(aside, describeRepair(m))
 	}); err != nil {
 		return err
 	}
-	release() // what makes the index anew takes the lock itself, and what looks at it shares it
+	release() // checking and rebuilding the index take the lock themselves
 	checked, err := checkIndex(v.command, v.data)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (v *verification) repair() error {
 	if len(checked.Faults) > 0 {
 		// Only an index that is sound in itself has a mark. It may differ from the log just by the records that were lost.
 		if len(before.Faults) > 0 && checked.Mark > 0 && v.offline.RestateIndex != nil {
-			if err := v.offline.RestateIndex(v.data, warnings(v.command)); err != nil {
+			if err := v.offline.RestateIndex(v.data, warningLogger(v.command)); err != nil {
 				return err
 			}
 		}
@@ -73,18 +73,18 @@ func (v *verification) repair() error {
 	return v.run()
 }
 
-// rebuild makes the index anew, and puts the old one to what was replaced.
+// rebuild rebuilds the index, and moves the old one to the quarantine folder.
 func (v *verification) rebuild(aside string, checked indexReport) error {
 	for _, f := range checked.Faults {
-		if err := v.say(faultOfIndex(&f), f.String()); err != nil {
+		if err := v.print(faultOfIndex(&f), f.String()); err != nil {
 			return err
 		}
 	}
-	done, err := v.offline.RebuildIndex(v.data, true, warnings(v.command))
+	done, err := v.offline.RebuildIndex(v.data, true, warningLogger(v.command))
 	if err != nil {
 		return err
 	}
-	r := repaired{
+	r := repairLine{
 		Kind: "index", File: filepath.Join(v.data, "index"), Kept: done.Messages,
 		text: fmt.Sprintf("%s: rebuilt: %d queues, %d messages", filepath.Join(v.data, "index"), done.Queues, done.Messages),
 	}
@@ -98,12 +98,12 @@ func (v *verification) rebuild(aside string, checked indexReport) error {
 		}
 		r.text += "; the damaged one was moved to " + r.Aside
 	}
-	return v.did(aside, r)
+	return v.recordRepair(aside, r)
 }
 
-// replaced words what was done to a file of the log.
-func replaced(m wal.Repaired) repaired {
-	r := repaired{
+// describeRepair describes the repair of a log file.
+func describeRepair(m wal.Repaired) repairLine {
+	r := repairLine{
 		Kind: "replaced", File: m.Path, Aside: m.Aside, Instead: m.Instead, From: uint64(m.From), To: uint64(m.To),
 		Kept: m.Kept, Lost: m.Lost,
 	}
@@ -121,8 +121,8 @@ func replaced(m wal.Repaired) repaired {
 	return r
 }
 
-// did tells what was done, and notes it in the report beside what was replaced.
-func (v *verification) did(aside string, r repaired) error {
+// recordRepair prints a change, and appends it to the report in the quarantine folder.
+func (v *verification) recordRepair(aside string, r repairLine) error {
 	if err := os.MkdirAll(aside, 0o750); err != nil {
 		return err
 	}
@@ -134,13 +134,13 @@ func (v *verification) did(aside string, r repaired) error {
 	if err := errors.Join(err, report.Sync(), report.Close()); err != nil {
 		return err
 	}
-	return v.say(r, r.text)
+	return v.print(r, r.text)
 }
 
-// say prints a line, or its object.
-func (v *verification) say(object any, text string) error {
+// print prints the text, or with --json the object.
+func (v *verification) print(object any, text string) error {
 	if v.asJSON {
-		return printJSON(v.command.OutOrStdout(), object)
+		return JSON(v.command.OutOrStdout(), object)
 	}
-	return show(v.command.OutOrStdout(), text+"\n")
+	return Print(v.command.OutOrStdout(), text+"\n")
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// replay is what the flags of 'millrace replay' say.
+// replay holds the flags of 'millrace replay'.
 type replay struct {
 	delivery  *delivery
 	log       logSource
 	archive   archiveSource
 	broker    brokerSource
-	asked     *selection.Selection
+	selected  *selection.Selection
 	fromURL   string
 	speed     string
 	rate      float64
@@ -69,7 +69,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	}
 	r := &replay{}
 	f := c.Flags()
-	data := dataFlag(c)
+	data := DataFlag(c)
 	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export'; - is standard input")
 	f.StringVar(&r.fromURL, "from-url", "", "copy messages from the running broker at this `URL`, with --from-queue")
 	f.StringVar(&r.broker.queue, "from-queue", "", "copy the messages of this `queue`, with --from-url")
@@ -81,14 +81,14 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
 	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation at a terminal")
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
-	f.BoolVar(&r.archive.damaged, "skip-damaged", false, "skip damaged parts of the archive")
-	r.asked = selectionFlags(c)
+	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
+	r.selected = SelectionFlags(c)
 	heldFlags(c, &r.log)
 	r.log.command, r.archive.command, r.delivery.command = c, c, c
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		now := time.Now()
-		r.log.data, r.log.asked, r.log.now = *data, *r.asked, now
-		r.archive.asked, r.archive.now, r.archive.chosen = *r.asked, now, asked(f) != ""
+		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
+		r.archive.selected, r.archive.now, r.archive.filtered = *r.selected, now, selectionText(f) != ""
 		if err := r.check(c); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	return acrossGroups(c)
 }
 
-// check looks at the flags, and chooses the source.
+// check validates the flags and chooses the source.
 func (r *replay) check(c *cobra.Command) error {
 	flags := c.Flags()
 	if countGiven(flags, "data", "archive", "from-url") > 1 {
@@ -121,7 +121,7 @@ func (r *replay) check(c *cobra.Command) error {
 			return err
 		}
 		if r.log.held {
-			r.delivery.throughQueues(&archive.Head{Content: archive.Held})
+			r.delivery.setDefaultRoute(&archive.Head{Content: archive.Held})
 		}
 	}
 	return nil
@@ -131,7 +131,7 @@ func (r *replay) fromBroker(c *cobra.Command) (err error) {
 	if r.fromURL == "" || r.broker.queue == "" {
 		return command.Usagef("--from-url and --from-queue must be used together")
 	}
-	if words := asked(c.Flags(), "held", "at"); words != "" {
+	if words := selectionText(c.Flags(), "held", "at"); words != "" {
 		return command.Usagef("%s cannot be used with --from-url: it copies the whole queue; to filter messages, use --data", words)
 	}
 	if r.delivery.config.Progress != "" {
@@ -142,7 +142,7 @@ func (r *replay) fromBroker(c *cobra.Command) (err error) {
 	return command.Usage(err)
 }
 
-// pace reads the flags that say how fast.
+// pace reads --speed, --rate and --flat-out.
 func (r *replay) pace(rated bool) error {
 	given := 0
 	for _, is := range []bool{r.speed != "", rated, r.flatOut} {
@@ -174,7 +174,7 @@ func (r *replay) pace(rated bool) error {
 func (r *replay) run(c *cobra.Command) error {
 	d, ctx := r.delivery, c.Context()
 	if d.config.Progress != "" {
-		begin := republish.Progress{Source: d.source.String(), Selection: asked(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
+		begin := republish.Progress{Source: d.source.String(), Selection: selectionText(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
 		var err error
 		if d.config.Begin, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
 			return err
@@ -197,16 +197,16 @@ func (r *replay) run(c *cobra.Command) error {
 			d.source = &spooledSource{source: d.source}
 		}
 	}
-	if hosts := r.asked.VHosts; len(hosts) == 1 && !namesHost(d.url) { // also if no message matches
+	if hosts := r.selected.VHosts; len(hosts) == 1 && !namesHost(d.url) { // also if no message matches
 		d.config.Address.VHost = hosts[0]
 	}
-	if r.log.shown = "check"; r.dryRun {
+	if r.log.progressLabel = "check"; r.dryRun {
 		return r.showPlan(c)
 	}
 	if err := r.prepare(c); err != nil {
 		return err
 	}
-	r.log.shown = ""
+	r.log.progressLabel = ""
 	return d.run(ctx, "replay")
 }
 
@@ -228,16 +228,16 @@ func (r *replay) showPlan(c *cobra.Command) error {
 		return nil
 	})
 	if err == nil {
-		err = plan.tell(c.OutOrStdout(), d)
+		err = plan.print(c.OutOrStdout(), d)
 	}
 	for _, warning := range f.warnings(!connects) {
-		tell(c, "%s", warning)
+		Warn(c, "%s", warning)
 	}
 	if refusal = checks.finish(ctx, refusal); refusal == nil {
 		refusal = r.checkFormerHost(c)
 	}
 	if refusal != nil {
-		tell(c, "this replay would be refused: %v", refusal)
+		Warn(c, "this replay would be refused: %v", refusal)
 	}
 	return errors.Join(err, d.source.finish())
 }
@@ -263,16 +263,16 @@ func (r *replay) prepare(c *cobra.Command) error {
 // checkFormerHost refuses the messages of a deleted virtual host whose name is in use again, or only warns if the user has named the
 // destination. All messages have been read.
 func (r *replay) checkFormerHost(c *cobra.Command) error {
-	p := r.log.p
-	if p == nil {
+	reader := r.log.reader
+	if reader == nil {
 		return nil
 	}
-	p.hideProgress()
-	former := p.former
-	p.former, r.log.former = formerHosts{}, formerHosts{} // so that the warning is not repeated
+	reader.HideProgress()
+	former := reader.Former
+	reader.Former, r.log.former = FormerHosts{}, FormerHosts{} // so that the warning is not repeated
 	if !namesHost(r.delivery.url) {
-		return former.refuse(r.delivery.config.Address.VHost)
+		return former.Refuse(r.delivery.config.Address.VHost)
 	}
-	former.tell(c)
+	former.Warn(c)
 	return nil
 }

@@ -53,12 +53,12 @@ func (f *forecast) add(m *archive.Message) []string {
 	queues, exchange, known := f.route(m)
 	switch {
 	case !known:
-		f.messages["the queues behind exchange "+shownName(exchange)]++
+		f.messages["the queues behind exchange "+Name(exchange)]++
 	case len(queues) == 0:
 		f.messages["no queue"]++
 	}
 	for _, name := range queues {
-		f.messages["queue "+shownName(name)]++
+		f.messages["queue "+Name(name)]++
 	}
 	route := f.delivery.config.Route
 	if !known || route.Queue != "" {
@@ -76,7 +76,7 @@ func (f *forecast) host(m *archive.Message) (id uint32, ok bool) {
 	if f.named {
 		name = f.delivery.config.Address.VHost
 	}
-	id, ok = f.log.former.currentID(name)
+	id, ok = f.log.former.CurrentID(name)
 	return id, ok && f.log.current.Router(id) != nil
 }
 
@@ -92,7 +92,7 @@ func (f *forecast) checkQueues(m *archive.Message, queues []string) {
 		if inFolder {
 			q, exists := f.log.current.Router(host).Queue(name)
 			if !exists {
-				f.missing["queue "+shownName(name)] = true
+				f.missing["queue "+Name(name)] = true
 				continue
 			}
 			mayDrop = f.log.current.MayDeduplicate(q, m.Exchange, &header)
@@ -107,11 +107,11 @@ func (f *forecast) checkQueues(m *archive.Message, queues []string) {
 func (f *forecast) warnings(unchecked bool) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.duplicates)) {
 		lines = append(lines, fmt.Sprintf("queue %s may drop %s as already received; --to-queue bypasses deduplication",
-			shownName(name), counted(f.duplicates[name], "message")))
+			Name(name), Count(f.duplicates[name], "message")))
 	}
 	if missing := slices.Sorted(maps.Keys(f.missing)); unchecked && len(missing) > 0 {
-		if len(missing) > manyQueues {
-			missing = append(missing[:manyQueues], "…")
+		if len(missing) > MaxQueues {
+			missing = append(missing[:MaxQueues], "…")
 		}
 		lines = append(lines, "the data folder no longer has "+strings.Join(missing, ", ")+"; add --to-url to check the destination")
 	}
@@ -139,7 +139,7 @@ func (f *forecast) route(m *archive.Message) (queues []string, exchange string, 
 	}
 	if host, ok := f.host(m); ok {
 		if _, exists := f.log.current.Router(host).Exchange(exchange); !exists {
-			f.missing["exchange "+shownName(exchange)] = true
+			f.missing["exchange "+Name(exchange)] = true
 		}
 		way, err := f.log.current.RouteMessage(host, amqp.MakeKeys(exchange, key), m.Header, m.Body, flags)
 		if err != nil || slices.ContainsFunc(way.Steps, func(s router.Step) bool { return s.Chance || s.Held }) {
@@ -166,9 +166,9 @@ func (f *forecast) confirm(c *cobra.Command) error {
 		return nil
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "Replay into virtual host %s of %s:\n", shownName(f.delivery.config.Address.VHost), terminal.Safe(f.delivery.target()))
+	fmt.Fprintf(&text, "Replay into virtual host %s of %s:\n", Name(f.delivery.config.Address.VHost), terminal.Safe(f.delivery.target()))
 	for _, receiver := range slices.Sorted(maps.Keys(f.messages)) {
-		fmt.Fprintf(&text, "  %s to %s\n", counted(uint64(f.messages[receiver]), "message"), receiver)
+		fmt.Fprintf(&text, "  %s to %s\n", Count(uint64(f.messages[receiver]), "message"), receiver)
 	}
 	for _, warning := range f.warnings(false) {
 		fmt.Fprintf(&text, "Note: %s.\n", warning)
@@ -177,7 +177,7 @@ func (f *forecast) confirm(c *cobra.Command) error {
 		text.WriteString("Use --to-queue to reach only one queue.\n")
 	}
 	fmt.Fprint(c.ErrOrStderr(), text.String(), "A replay cannot be undone. Send the messages? [y/N] ")
-	answer, _ := bufio.NewReader(&patientReader{ctx: c.Context(), from: c.InOrStdin()}).ReadString('\n') // no answer means no
+	answer, _ := bufio.NewReader(&cancelableReader{ctx: c.Context(), from: c.InOrStdin()}).ReadString('\n') // no answer means no
 	if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" || c.Context().Err() != nil {
 		return c.Context().Err()
 	}

@@ -35,8 +35,8 @@ on the data folder.`,
 		GroupID: command.GroupHistory,
 		Args:    command.Args("SRC"),
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
-	force := forceFlag(c, "rename a non-empty data folder to DIR.before-TIME; nothing is deleted")
+	data, asJSON := DataFlag(c), JSONFlag(c)
+	force := ForceFlag(c, "rename a non-empty data folder to DIR.before-TIME; nothing is deleted")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		r := restore{from: args[0], data: *data, command: c}
 		run := r.run
@@ -47,12 +47,12 @@ on the data folder.`,
 		if err != nil {
 			return err
 		}
-		m.tellMissing(c)
+		m.warnMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
-			err = printJSON(out, m)
+			err = JSON(out, m)
 		} else {
-			err = showf(out, "%s: records %d to %d as of %s, %d bytes\n", *data, m.First, m.Last,
+			err = Printf(out, "%s: records %d to %d as of %s, %d bytes\n", *data, m.First, m.Last,
 				m.Time.Format(render.TimeFormat), m.bytes())
 			err = errors.Join(err, m.showGroups(out))
 		}
@@ -76,10 +76,10 @@ type restore struct {
 	command    *cobra.Command
 }
 
-// unfinished is behind the names of folders that are not whole yet: a broker does not take them for a log.
+// unfinished is the suffix of folders that are still being restored, so that a broker ignores them.
 const unfinished = ".unfinished"
 
-// run copies. The log gets its name before the index: what is started in between makes the index from the log.
+// run copies the backup. The log is renamed before the index, so a broker that starts in between rebuilds the index.
 func (r *restore) run(ctx context.Context) (m manifest, err error) {
 	m, err = readManifest(r.from)
 	if err != nil {
@@ -121,7 +121,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 		}
 	}
 	if len(m.Groups) > 0 {
-		parent := groupsOf(r.data) + unfinished
+		parent := GroupsDir(r.data) + unfinished
 		if err := os.MkdirAll(parent, 0o750); err != nil {
 			return m, err
 		}
@@ -145,7 +145,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 		}
 	}
 	if len(m.Groups) > 0 { // first, so that group 0 is never there without the others
-		if err := errors.Join(os.Rename(groupsOf(r.data)+unfinished, groupsOf(r.data)), syncFolder(r.data)); err != nil {
+		if err := errors.Join(os.Rename(GroupsDir(r.data)+unfinished, GroupsDir(r.data)), syncFolder(r.data)); err != nil {
 			return m, err
 		}
 	}
@@ -158,7 +158,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 	return m, errors.Join(syncFolder(r.data), syncFolder(filepath.Dir(r.data)))
 }
 
-// replace sets aside what is in the data folder, and brings it back if the backup cannot be restored.
+// replace renames the data folder, and renames it back if the restore fails.
 func (r *restore) replace(ctx context.Context) (m manifest, err error) {
 	if entries, err := os.ReadDir(r.data); err != nil || len(entries) == 0 {
 		return r.run(ctx)
@@ -166,7 +166,7 @@ func (r *restore) replace(ctx context.Context) (m manifest, err error) {
 	if _, err := readManifest(r.from); err != nil {
 		return m, err
 	}
-	release, err := ownFolder(r.data)
+	release, err := LockExclusive(r.data)
 	if err != nil {
 		return m, fmt.Errorf("%w; stop the broker before restoring", err)
 	}
@@ -178,11 +178,11 @@ func (r *restore) replace(ctx context.Context) (m manifest, err error) {
 	if m, err = r.run(ctx); err != nil {
 		return m, errors.Join(err, os.Rename(aside, r.data))
 	}
-	tell(r.command, "moved the old contents of %s to %s", r.data, aside)
+	Warn(r.command, "moved the old contents of %s to %s", r.data, aside)
 	return m, nil
 }
 
-// makeFolder makes the folder, or finds it empty.
+// makeFolder creates a folder, or checks that it is empty.
 func makeFolder(dir string) (made bool, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -194,8 +194,8 @@ func makeFolder(dir string) (made bool, err error) {
 	return false, err
 }
 
-// file copies one file and compares it with what the backup says of it.
-func (r *restore) file(ctx context.Context, f backed, path string, progress *terminal.Progress) (err error) {
+// file copies one file and checks it against the manifest.
+func (r *restore) file(ctx context.Context, f backupFile, path string, progress *terminal.Progress) (err error) {
 	to, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {
 		return err
@@ -214,14 +214,14 @@ func (r *restore) file(ctx context.Context, f backed, path string, progress *ter
 	return to.Sync()
 }
 
-// verify tells what was wrong with the log already when the backup was made.
+// verify reports the faults that the log already had at the time of the backup.
 func (r *restore) verify(group int) error {
-	report, err := wal.Verify(logOf(groupdir.Path(r.data, group)))
+	report, err := wal.Verify(LogDir(groupdir.Path(r.data, group)))
 	if err != nil {
 		return err
 	}
 	for _, fault := range report.Faults {
-		_ = showf(r.command.OutOrStdout(), "%s\n", fault)
+		_ = Printf(r.command.OutOrStdout(), "%s\n", fault)
 	}
 	if len(report.Faults) > 0 {
 		return command.ErrFaults

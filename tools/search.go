@@ -22,7 +22,8 @@ type searchFlags struct {
 	queueIDs                  []string
 }
 
-func searchCommand() *cobra.Command {
+// SearchCommand is 'millrace log search'.
+func SearchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "search TEXT…",
 		Short: "find messages by id, correlation id, header value or body text",
@@ -39,7 +40,7 @@ properties are searched too. The filters of log cat narrow the search.`,
 		Args:              command.Args("TEXT…"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	data, selected, f := dataFlag(c), selectionFlags(c), searchFlags{}
+	data, selected, f := DataFlag(c), SelectionFlags(c), searchFlags{}
 	flags := c.Flags()
 	flags.BoolVar(&f.partial, "partial", false, "also match inside longer numbers")
 	flags.BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
@@ -66,30 +67,30 @@ func runSearch(c *cobra.Command, data, text string, selected selection.Selection
 	if s.term, err = search.Compile(text, search.Options{Partial: f.partial, SkipBlindCopies: s.only != nil}); err != nil {
 		return command.Usage(err)
 	}
-	if s.past, err = openPast(c, data); err != nil {
+	if s.log, err = Open(c, data); err != nil {
 		return err
 	}
-	defer s.past.close()
+	defer s.log.Close()
 	selected.Limit = 0 // the filter would count from the oldest message of a file
-	if s.filter, err = s.past.filter(&selected, time.Now()); err != nil {
+	if s.filter, err = s.log.Filter(&selected, time.Now()); err != nil {
 		return err
 	}
-	if err := s.past.checkNames(&selected); err != nil {
+	if err := s.log.CheckNames(&selected); err != nil {
 		return err
 	}
 	s.out = &searchOutput{command: c, flags: f}
 	err = s.run()
 	s.out.closeBar()
 	if err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	if err := tellFailed(c, s.filter); err != nil {
+	if err := ReportFilter(c, s.filter); err != nil {
 		return err
 	}
 	if err := s.out.end(searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next}); err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	return s.past.end()
+	return s.log.End()
 }
 
 // parseQueueIDs reads lists of ids such as "5,2,1", which means 5, 7 and 8: each number is the difference to the previous id, so that

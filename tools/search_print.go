@@ -119,7 +119,7 @@ func (o *searchOutput) progress(s *searcher) error {
 	}
 	o.reported = time.Now()
 	if o.flags.progress {
-		return printJSON(o.command.OutOrStdout(), searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
+		return JSON(o.command.OutOrStdout(), searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
 	}
 	if o.bar == nil {
 		o.bar, o.barBytes = terminal.NewProgress(o.command.ErrOrStderr(), "searching", s.total, terminal.Bytes), 0
@@ -143,19 +143,19 @@ func (o *searchOutput) message(m *searchLine) error {
 		o.newest = m.LSN
 	}
 	if o.flags.asJSON {
-		return printJSON(o.command.OutOrStdout(), m)
+		return JSON(o.command.OutOrStdout(), m)
 	}
 	out := terminal.Of(o.command.OutOrStdout())
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, timeText(m.Time.Time), shownName(m.VHost))
+	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, Time(m.Time.Time), Name(m.VHost))
 	if m.VHostDeleted {
 		b.WriteString(" (deleted)")
 	}
 	queues := "no queue"
 	if len(m.Queues) > 0 {
-		queues = shownNames(m.Queues)
+		queues = NameList(m.Queues)
 	}
-	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, counted(uint64(m.Size), "byte"))
+	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, Count(uint64(m.Size), "byte"))
 	if m.Retained {
 		b.WriteString(", retained")
 	}
@@ -166,20 +166,20 @@ func (o *searchOutput) message(m *searchLine) error {
 		fmt.Fprintf(&b, "\n    %s: %s%s%s", terminal.Safe(strings.TrimSpace(match.Field+" "+match.Name)),
 			terminal.Safe(match.Before), out.Paint(terminal.Cyan, terminal.Safe(match.Text)), terminal.Safe(match.After))
 	}
-	return show(o.command.OutOrStdout(), b.String()+"\n")
+	return Print(o.command.OutOrStdout(), b.String()+"\n")
 }
 
 func (o *searchOutput) end(e searchEnd) error {
 	if o.flags.asJSON {
-		return printJSON(o.command.OutOrStdout(), e)
+		return JSON(o.command.OutOrStdout(), e)
 	}
 	out := o.command.OutOrStdout()
 	if e.Found == 0 {
-		return showf(out, "No match in %s.\n", counted(e.Searched, "message"))
+		return Printf(out, "No match in %s.\n", Count(e.Searched, "message"))
 	}
 	more, group := "", groupOption(o.command)
 	if e.Next != 0 {
 		more = fmt.Sprintf(" For older ones, add --to %d%s.", e.Next, group)
 	}
-	return showf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n", counted(e.Found, "message"), more, o.newest, group)
+	return Printf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n", Count(e.Found, "message"), more, o.newest, group)
 }

@@ -20,7 +20,7 @@ import (
 //   - choose reads a file with matches again, with the topology, to apply the filter and find names.
 //   - show reads the chosen messages, newest first. Until then only their record numbers and names are held in memory.
 type searcher struct {
-	past   *past
+	log    *Reader
 	term   *search.Term
 	filter *selection.Filter
 	only   map[segment.QueueID]bool // messages that went to none of these queues are not examined at all; nil is all messages
@@ -37,16 +37,16 @@ type searcher struct {
 const progressBytes = 64 << 10
 
 func (s *searcher) run() error {
-	from := s.filter.Start(s.past.reader.Find)
-	files := slices.DeleteFunc(s.past.reader.Files(), func(f wal.SegmentInfo) bool {
+	from := s.filter.Start(s.log.Log.Find)
+	files := slices.DeleteFunc(s.log.Log.Files(), func(f wal.SegmentInfo) bool {
 		return f.Last < from || s.filter.Past(f.Base, f.MinTime)
 	})
 	for _, file := range files {
-		s.total += recordBytes(file)
+		s.total += RecordBytes(file)
 	}
 	for i, file := range slices.Backward(files) {
 		s.next, s.reached = file.Last, file.MaxTime
-		doneAfter := s.done + recordBytes(file)
+		doneAfter := s.done + RecordBytes(file)
 		candidates, err := s.scan(max(from, file.Base), file.Last, doneAfter)
 		if err != nil {
 			return err
@@ -74,13 +74,13 @@ func (s *searcher) run() error {
 
 // report passes on the progress, and returns an error if the search must stop.
 func (s *searcher) report() error {
-	return cmp.Or(s.past.interrupted(), s.out.progress(s))
+	return cmp.Or(s.log.Interrupted(), s.out.progress(s))
 }
 
 // scan returns the messages in a range that contain the term. Progress does not go beyond doneAfter.
 func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitmap, error) {
 	candidates := roaring64.New()
-	cursor := s.past.reader.Cursor(from)
+	cursor := s.log.Log.Cursor(from)
 	defer cursor.Close()
 	var queues []segment.QueueID
 	unreported := int64(0)
@@ -122,20 +122,20 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 	if candidates.IsEmpty() {
 		return nil, false, nil
 	}
-	p, last := s.past, segment.LSN(candidates.Maximum())
+	reader, last := s.log, segment.LSN(candidates.Maximum())
 	if file.MessagesOnly { // its names come from a later file
-		p.beginAt(file.Base)
+		reader.BeginAt(file.Base)
 	} else {
-		p.begin(file.Base)
+		reader.Begin(file.Base)
 	}
 	oldest := 0 // once hits is full, it is a ring
-	for !s.filter.Done() && p.next() && p.lsn() <= last {
-		if p.checkDue() {
+	for !s.filter.Done() && reader.Next() && reader.LSN() <= last {
+		if reader.CheckDue() {
 			if err := s.report(); err != nil {
 				return nil, false, err
 			}
 		}
-		if !candidates.Contains(uint64(p.lsn())) || p.isInternal() || !s.filter.Match(p.record(), p.when, p.queues) {
+		if !candidates.Contains(uint64(reader.LSN())) || reader.IsInternal() || !s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
 			continue
 		}
 		if s.limit == 0 || uint64(len(hits)) < s.limit-s.found {
@@ -147,26 +147,26 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 		oldest, more = (oldest+1)%len(hits), true
 	}
 	if s.filter.Done() { // newer matches of this file are unknown
-		return nil, false, p.interrupted()
+		return nil, false, reader.Interrupted()
 	}
-	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(p.interrupted(), p.err())
+	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(reader.Interrupted(), reader.Err())
 }
 
 // describe notes the position and names of the current record.
 func (s *searcher) describe(hit *searchHit) {
-	p := s.past
-	hit.lsn, hit.when, hit.queues, hit.queueIDs = p.lsn(), p.when, hit.queues[:0], hit.queueIDs[:0]
-	hit.vhost, _ = p.VHostName(p.record().VHost())
+	reader := s.log
+	hit.lsn, hit.when, hit.queues, hit.queueIDs = reader.LSN(), reader.Time, hit.queues[:0], hit.queueIDs[:0]
+	hit.vhost, _ = reader.VHostName(reader.Record().VHost())
 	hit.retained = false
-	for _, id := range p.queues {
+	for _, id := range reader.Queues {
 		if !s.isSearched(id) {
 			continue
 		}
-		if q := p.topology.Queue(id); q != nil && q.HoldsClientState() {
+		if q := reader.Topology.Queue(id); q != nil && q.HoldsClientState() {
 			hit.retained = true
 			continue
 		}
-		name, known := p.QueueName(id)
+		name, known := reader.QueueName(id)
 		if !known {
 			name = "#" + name
 		}
@@ -176,17 +176,17 @@ func (s *searcher) describe(hit *searchHit) {
 
 // show prints a message, unless the broker has removed it from the log in the meantime.
 func (s *searcher) show(hit searchHit) error {
-	cursor := s.past.reader.Cursor(hit.lsn)
+	cursor := s.log.Log.Cursor(hit.lsn)
 	defer cursor.Close()
 	if !cursor.Next() || cursor.LSN() != hit.lsn {
 		return cursor.Err()
 	}
 	line, err := newSearchLine(hit, cursor.Record(), s.term, s.only != nil)
 	if err != nil {
-		s.past.fault(err)
+		s.log.Fault(err)
 		return nil
 	}
-	line.VHostDeleted = s.past.former.count(cursor.Record(), hit.vhost)
+	line.VHostDeleted = s.log.Former.Count(cursor.Record(), hit.vhost)
 	s.found, s.next = s.found+1, hit.lsn-1
-	return cmp.Or(s.past.interrupted(), s.out.message(line))
+	return cmp.Or(s.log.Interrupted(), s.out.message(line))
 }

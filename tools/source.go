@@ -14,25 +14,25 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// source is where messages come from that are sent or stored elsewhere.
+// source supplies the messages to send or export.
 type source interface {
-	// each calls fn for each message that is asked for, in order, until it returns an error; what fn is given holds until
-	// it returns. It may be called several times, and begins anew each time.
+	// each calls fn for each selected message, in order, until fn fails. The message is valid only
+	// during the call. Every call of each starts from the beginning.
 	each(ctx context.Context, fn func(*archive.Message) error) error
-	// skip leaves out messages up to a record, of which so many were asked for: they have been dealt with.
+	// skip resumes after a record. messages is the number of selected messages up to it.
 	skip(to segment.LSN, messages uint64)
 	// String says where messages come from.
 	String() string
-	// declaration is how a queue was declared that messages come from, and what was bound to it, as far as that is known yet.
+	// declaration returns the arguments and bindings of a source queue, if they are known yet.
 	declaration(queue string) (archive.Declaration, bool)
-	// unbound are bindings that queues had then, and have not now though they are there: they were declared anew.
+	// unbound returns the bindings that existing queues have lost since --at, for example by being declared again.
 	unbound() []republish.Unbound
-	// finish tells what was wrong with the source, and returns what the command has to.
+	// finish reports the source's faults, and returns the command's error.
 	finish() error
 }
 
-// asked words a selection: the flags that were given, as they would be typed.
-func asked(flags *pflag.FlagSet, also ...string) string {
+// selectionText returns the selection flags that were given, as they would be typed.
+func selectionText(flags *pflag.FlagSet, also ...string) string {
 	known := pflag.NewFlagSet("", pflag.ContinueOnError)
 	selection.Flags(known)
 	var words []string
@@ -42,20 +42,20 @@ func asked(flags *pflag.FlagSet, also ...string) string {
 		}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			for _, value := range list.GetSlice() {
-				words = append(words, "--"+f.Name, quoted(value))
+				words = append(words, "--"+f.Name, shellQuote(value))
 			}
 			return
 		}
 		words = append(words, "--"+f.Name)
 		if f.Value.Type() != "bool" {
-			words = append(words, quoted(f.Value.String()))
+			words = append(words, shellQuote(f.Value.String()))
 		}
 	})
 	return strings.Join(words, " ")
 }
 
-// quoted is a word as a shell wants it.
-func quoted(word string) string {
+// shellQuote quotes a word for a shell, if necessary.
+func shellQuote(word string) string {
 	plain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:,@%+=", r)
 	}
@@ -65,15 +65,15 @@ func quoted(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// remaining is a selection without what has been dealt with.
-func remaining(s selection.Selection, to segment.LSN, messages uint64) (rest selection.Selection, nothing bool) {
+// remaining narrows a selection to the records after to. messages is the number already handled, which counts towards the limit.
+func remaining(s selection.Selection, to segment.LSN, messages uint64) (rest selection.Selection, exhausted bool) {
 	if to == 0 {
 		return s, false
 	}
 	if last, err := strconv.ParseUint(s.To, 10, 64); err == nil && last <= uint64(to) {
 		return s, true
 	}
-	// Where --since begins was another place when it was asked for; now the place is known.
+	// The start of --since moves with time, so the record number replaces it.
 	s.Since, s.From = "", strconv.FormatUint(uint64(to)+1, 10)
 	if s.Limit > 0 {
 		if messages >= s.Limit {

@@ -19,26 +19,26 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// archiveSource is the messages of an archive.
+// archiveSource reads messages from an archive.
 type archiveSource struct {
-	command *cobra.Command
-	path    string // "-" is standard input
-	asked   selection.Selection
-	chosen  bool // not all are asked for
-	after   segment.LSN
-	nothing bool
-	damaged bool // goes on behind damage
-	ordered bool // the numbers of records must ascend: they tell where to go on
-	now     time.Time
+	command     *cobra.Command
+	path        string // "-" is standard input
+	selected    selection.Selection
+	filtered    bool // a selection flag was given
+	after       segment.LSN
+	exhausted   bool
+	skipDamaged bool // --skip-damaged
+	ordered     bool // record numbers must ascend, because a resume relies on them
+	now         time.Time
 
 	file    *os.File
 	reader  *archive.Reader
-	head    archive.Head // of the archive that the present message comes from
-	present int          // its number in the file, from 1
-	opened  bool         // and nothing read of it
+	head    archive.Head // of the archive that the current message comes from
+	part    int          // its number in the file, from 1
+	atStart bool         // the reader has read only the head
 	faults  []error
 	names   archiveNames
-	known   *known // names that were seen; nil: all is asked for
+	seen    *Names // nil unless filtered
 	filter  *selection.Filter
 	batch   segment.Batch
 	queues  []segment.QueueID
@@ -54,11 +54,11 @@ func (s *archiveSource) open() (err error) {
 	if s.reader, err = archive.NewReader(fromStart(s.file)); err != nil {
 		return fmt.Errorf("%s: %w", s.path, err)
 	}
-	s.head, s.present, s.opened = s.reader.Head(), 1, true
+	s.head, s.part, s.atStart = s.reader.Head(), 1, true
 	return nil
 }
 
-// String is where the archive is.
+// String returns the archive's path.
 func (s *archiveSource) String() string {
 	if s.path == "-" {
 		return "standard input"
@@ -70,44 +70,44 @@ func (s *archiveSource) String() string {
 }
 
 func (s *archiveSource) skip(to segment.LSN, messages uint64) {
-	s.asked, s.nothing = remaining(s.asked, to, messages)
+	s.selected, s.exhausted = remaining(s.selected, to, messages)
 	s.after = to
 }
 
 func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) error) error {
-	if s.nothing {
+	if s.exhausted {
 		return nil
 	}
-	if !s.opened {
+	if !s.atStart {
 		if err := s.open(); err != nil {
 			return err
 		}
 	}
-	s.opened, s.faults = false, nil
+	s.atStart, s.faults = false, nil
 	var err error
-	if s.filter, err = s.asked.Compile(s.now, &s.names); err != nil {
+	if s.filter, err = s.selected.Compile(s.now, &s.names); err != nil {
 		return command.Usage(err)
 	}
 	s.filter.StopOn(ctx.Done())
-	if s.known = nil; s.chosen {
-		s.known = newKnown()
+	if s.seen = nil; s.filtered {
+		s.seen = NewNames()
 	}
 	last := segment.LSN(0)
 	for n := 0; ; n++ {
-		if n%between == 0 && ctx.Err() != nil {
+		if n%CheckEvery == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 		m, err := s.reader.Next()
 		var damage *archive.Damage
 		switch {
-		case err == io.EOF && s.known != nil && n > 0: // one without messages has no names
-			if err := s.known.check(&s.asked); err != nil {
+		case err == io.EOF && s.seen != nil && n > 0: // one without messages has no names
+			if err := s.seen.Check(&s.selected); err != nil {
 				return fmt.Errorf("%s has %w", s.path, err)
 			}
 			return nil
 		case err == io.EOF:
 			return nil
-		case s.damaged && errors.As(err, &damage), s.damaged && errors.Is(err, archive.ErrCutOff):
+		case s.skipDamaged && errors.As(err, &damage), s.skipDamaged && errors.Is(err, archive.ErrCutOff):
 			s.faults = append(s.faults, err)
 			if damage == nil {
 				return nil
@@ -118,10 +118,10 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		case err != nil:
 			return fmt.Errorf("%s: %w", s.path, err)
 		}
-		if now := s.reader.Archives(); now != s.present {
-			s.present, s.head = now, s.reader.Head()
+		if now := s.reader.Archives(); now != s.part {
+			s.part, s.head = now, s.reader.Head()
 		}
-		s.known.add(m)
+		s.seen.AddMessage(m)
 		if s.ordered && m.LSN <= last && m.LSN != 0 {
 			return fmt.Errorf("%s: record %d follows record %d: archives that were joined out of order, or come from different logs, "+
 				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last)
@@ -129,7 +129,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		if last = m.LSN; m.LSN <= s.after && m.LSN != 0 {
 			continue
 		}
-		if s.chosen && !s.match(m) {
+		if s.filtered && !s.match(m) {
 			if err := cmp.Or(s.filter.Err(), ctx.Err()); err != nil {
 				return err
 			}
@@ -141,7 +141,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 	}
 }
 
-// match asks the filter, which knows records: it is shown the one that the message came from.
+// match applies the filter, for which it rebuilds the message's record.
 func (s *archiveSource) match(m *archive.Message) bool {
 	s.queues = s.queues[:0]
 	for _, name := range m.Queues {
@@ -157,21 +157,21 @@ func (s *archiveSource) match(m *archive.Message) bool {
 	if s.batch.Err() != nil {
 		return false
 	}
-	octets := s.batch.Seal(max(m.LSN, 1), 0, m.Time.UnixMilli(), 0)
-	record, err := segment.RecordAt(octets, segment.BatchHeaderSize)
+	sealed := s.batch.Seal(max(m.LSN, 1), 0, m.Time.UnixMilli(), 0)
+	record, err := segment.RecordAt(sealed, segment.BatchHeaderSize)
 	return err == nil && s.filter.Match(record, m.Time, s.queues)
 }
 
-// finish tells of damage that was passed over.
+// finish reports the damage that was skipped.
 func (s *archiveSource) finish() error {
 	if s.file != nil {
 		_ = s.file.Close() // it was only read
 	}
 	if s.filter != nil {
-		_ = tellFailed(s.command, s.filter) // each has returned it
+		_ = ReportFilter(s.command, s.filter) // each has returned it
 	}
 	for _, fault := range s.faults {
-		tell(s.command, "%s: %s", s.path, fault)
+		Warn(s.command, "%s: %s", s.path, fault)
 	}
 	if len(s.faults) > 0 {
 		return command.ErrFaults
@@ -179,7 +179,7 @@ func (s *archiveSource) finish() error {
 	return nil
 }
 
-// archiveNames gives names numbers, as they have in records.
+// archiveNames assigns ids to names, because records have only ids.
 type archiveNames struct {
 	names   []string
 	numbers map[string]int
@@ -204,8 +204,8 @@ func (a *archiveNames) name(n uint64) (string, bool) {
 	return a.names[n-1], true
 }
 
-// QueueName and VHostName find names by their numbers.
+// QueueName implements [selection.Names].
 func (a *archiveNames) QueueName(id segment.QueueID) (string, bool) { return a.name(uint64(id)) }
 
-// VHostName is the name of a virtual host.
+// VHostName implements [selection.Names].
 func (a *archiveNames) VHostName(id uint32) (string, bool) { return a.name(uint64(id)) }

@@ -24,10 +24,10 @@ type brokerSource struct {
 	ready   int // messages in the queue at the start; later ones may be the copies
 }
 
-// fetched is how many messages are asked for at the same time.
-const fetched = 64
+// fetchBatch is how many messages are requested at once.
+const fetchBatch = 64
 
-// String is where the queue is.
+// String names the broker and the queue.
 func (s *brokerSource) String() string { return s.address.String() + ", queue " + s.queue }
 
 func (s *brokerSource) skip(segment.LSN, uint64) {}
@@ -41,7 +41,7 @@ func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	s.in = incoming{conn: s.conn}
 	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
 		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+
-			"use --force if the queue has no delivery limit, or its messages are well below it", s, counted(uint64(s.ready), "message"))
+			"use --force if the queue has no delivery limit, or its messages are well below it", s, Count(uint64(s.ready), "message"))
 	}
 	if err != nil {
 		s.conn.HangUp()
@@ -87,9 +87,9 @@ func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error
 	return s.conn.Close()
 }
 
-// browse reads copies of the messages, until the broker says that they are all.
+// browse reads copies of the messages, until the broker ends the consumer.
 func (s *brokerSource) browse(fn func(*forward.Message) error) error {
-	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * fetched})
+	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * fetchBatch})
 	out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicConsume{
 		Queue: s.queue, ConsumerTag: s.queue, NoWait: true, Arguments: amqp.Table{"x-browse": true, amqp.TransferArgument: true},
 	})
@@ -101,7 +101,7 @@ func (s *brokerSource) browse(fn func(*forward.Message) error) error {
 		s.conn.SetTimeout(client.CallTimeout)
 		m := new(forward.Message)
 		got, err := s.in.next(m)
-		if got && m.Tag%fetched == 0 {
+		if got && m.Tag%fetchBatch == 0 {
 			err = s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: m.Tag, Multiple: true}) // only makes room for more
 		}
 		if err != nil {
@@ -120,8 +120,8 @@ func (s *brokerSource) browse(fn func(*forward.Message) error) error {
 // fetchAll takes the messages and requeues them. Where brokers make a difference, a nack is not a failed delivery, but the end of the
 // connection is.
 func (s *brokerSource) fetchAll(fn func(*forward.Message) error) (err error) {
-	for left, empty := s.ready, false; left > 0 && !empty && err == nil; left -= fetched {
-		empty, err = s.fetch(min(left, fetched), fn)
+	for left, empty := s.ready, false; left > 0 && !empty && err == nil; left -= fetchBatch {
+		empty, err = s.fetch(min(left, fetchBatch), fn)
 	}
 	if s.ready == 0 {
 		return nil

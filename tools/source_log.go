@@ -16,56 +16,56 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// logSource is the messages of a data folder's log: those that were published, or those that queues hold.
+// logSource reads messages from a data folder's log: all that were published, or the contents of queues.
 type logSource struct {
-	command *cobra.Command
-	data    string
-	asked   selection.Selection
-	held    bool   // what the queues that are asked for hold
-	at      string // then: when; "" is now
-	moment  moment // the same
-	now     time.Time
-	nothing bool // all has been dealt with
-	checked bool // the names that are asked for are known
+	command   *cobra.Command
+	data      string
+	selected  selection.Selection
+	held      bool     // select the contents of queues
+	at        string   // --at; empty for now
+	position  Position // at, parsed
+	now       time.Time
+	exhausted bool // an earlier run has sent all messages
+	checked   bool // the selected names exist
 
-	found    *heldMessages         // that each is to give; nil: it is to look
+	found    *heldMessages         // for the next call of each; nil if that must open the log
 	declared []archive.Declaration // the queues that held them
 	host     string                // of the last message
 
 	current *history.Topology // at the end of the log, once it has been opened
-	former  formerHosts
+	former  FormerHosts
 
-	p      *past
-	filter *selection.Filter
-	shown  string // what a progress line says; "" is none
+	reader        *Reader
+	filter        *selection.Filter
+	progressLabel string // empty for no progress bar
 }
 
-// heldFlags gives a command the flags that ask for what queues hold.
+// heldFlags gives a command the flags that select the contents of queues.
 func heldFlags(c *cobra.Command, s *logSource) {
 	c.Flags().BoolVar(&s.held, "held", false, "select only the messages that are in --queue now, or were at the time of --at")
 	c.Flags().StringVar(&s.at, "at", "", "select the messages that were in --queue at this `time` or record number; implies --held")
 }
 
-// check looks at the flags.
+// check validates the flags.
 func (s *logSource) check() error {
 	s.held = s.held || s.at != ""
-	if s.held && len(s.asked.Queues) == 0 {
+	if s.held && len(s.selected.Queues) == 0 {
 		return command.Usagef("--held and --at need --queue")
 	}
-	if _, err := s.asked.Compile(s.now, (*past)(nil)); err != nil {
+	if _, err := s.selected.Compile(s.now, (*Reader)(nil)); err != nil {
 		return command.Usage(err)
 	}
 	return s.asOf(s.now)
 }
 
-// asOf says from when ages and times of today count.
+// asOf sets the time from which relative times count.
 func (s *logSource) asOf(now time.Time) (err error) {
 	s.now = now
-	s.moment, err = parseMoment(s.at, now)
+	s.position, err = ParsePosition(s.at, now)
 	return err
 }
 
-// String is where the data folder is.
+// String returns the data folder's path.
 func (s *logSource) String() string {
 	path, err := filepath.Abs(s.data)
 	if err != nil {
@@ -75,33 +75,33 @@ func (s *logSource) String() string {
 }
 
 func (s *logSource) skip(to segment.LSN, messages uint64) {
-	s.asked, s.nothing = remaining(s.asked, to, messages)
+	s.selected, s.exhausted = remaining(s.selected, to, messages)
 }
 
-// open opens the log and looks whether it has what is asked for. Of queues that are to have held something it finds out what.
+// open opens the log and checks the selected names. With --held, it also finds the queues' contents.
 func (s *logSource) open() (err error) {
-	if s.p != nil {
-		s.p.close()
+	if s.reader != nil {
+		s.reader.Close()
 	}
-	if s.p, err = openPast(s.command, s.data); err != nil {
+	if s.reader, err = Open(s.command, s.data); err != nil {
 		return err
 	}
-	if s.filter, err = s.p.filter(&s.asked, s.now); err != nil {
+	if s.filter, err = s.reader.Filter(&s.selected, s.now); err != nil {
 		return err
 	}
-	names := s.asked
-	if s.held { // queues are looked for as of then
+	names := s.selected
+	if s.held { // contents checks them as of the position
 		names.Queues = nil
 	}
 	if !s.checked {
-		s.p.goToEnd()
-		s.current, s.former = s.p.topology, allFormerHosts(s.p.topology, s.p.lastRead())
-		if err := s.p.checkNamesFromEnd(&names); err != nil {
+		s.reader.GoToEnd()
+		s.current, s.former = s.reader.Topology, AllFormerHosts(s.reader.Topology, s.reader.LastRead())
+		if err := s.reader.CheckNamesFromEnd(&names); err != nil {
 			return err
 		}
 		s.checked = true
 	}
-	s.p.former = s.former.withoutCounts()
+	s.reader.Former = s.former.WithoutCounts()
 	if s.held {
 		s.found, err = s.contents()
 	}
@@ -109,7 +109,7 @@ func (s *logSource) open() (err error) {
 }
 
 func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) error {
-	if s.nothing {
+	if s.exhausted {
 		return nil
 	}
 	if s.found == nil {
@@ -122,47 +122,47 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 		s.found = nil
 		return s.eachHeld(ctx, found, fn)
 	}
-	from := s.filter.Start(s.p.reader.Find)
-	if s.shown != "" {
-		s.p.show(s.shown, from)
+	from := s.filter.Start(s.reader.Log.Find)
+	if s.progressLabel != "" {
+		s.reader.ShowProgress(s.progressLabel, from)
 	}
-	s.p.begin(from)
-	for !s.filter.Done() && s.p.next() && !s.filter.Past(s.p.lsn(), s.p.when) {
-		if s.p.record().Kind() != segment.KindPublish || s.p.isInternal() || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
+	s.reader.Begin(from)
+	for !s.filter.Done() && s.reader.Next() && !s.filter.Past(s.reader.LSN(), s.reader.Time) {
+		if s.reader.Record().Kind() != segment.KindPublish || s.reader.IsInternal() || !s.filter.Match(s.reader.Record(), s.reader.Time, s.reader.Queues) {
 			continue
 		}
-		if err := s.give(fn, nil); err != nil {
+		if err := s.emit(fn, nil); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// eachHeld reads what the queues hold.
+// eachHeld is each for the contents of queues.
 func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*archive.Message) error) error {
 	all := found.all
 	if all.IsEmpty() {
 		return nil
 	}
-	if s.shown != "" {
-		s.p.show(s.shown, segment.LSN(all.Minimum()))
+	if s.progressLabel != "" {
+		s.reader.ShowProgress(s.progressLabel, segment.LSN(all.Minimum()))
 	}
-	s.p.begin(segment.LSN(all.Minimum()))
-	s.p.held = true
+	s.reader.Begin(segment.LSN(all.Minimum()))
+	s.reader.OnlyHeld = true
 	last := segment.LSN(all.Maximum())
-	for !s.filter.Done() && s.p.next() && s.p.lsn() <= last {
-		lsn := s.p.lsn()
-		if !all.Contains(uint64(lsn)) || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
+	for !s.filter.Done() && s.reader.Next() && s.reader.LSN() <= last {
+		lsn := s.reader.LSN()
+		if !all.Contains(uint64(lsn)) || !s.filter.Match(s.reader.Record(), s.reader.Time, s.reader.Queues) {
 			continue
 		}
-		if err := s.give(fn, found); err != nil {
+		if err := s.emit(fn, found); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// heldMessages are what queues held at a moment, by queue and together.
+// heldMessages are the contents of queues at a position, by queue and together.
 type heldMessages struct {
 	queues map[segment.QueueID]*history.Held
 	all    *roaring64.Bitmap
@@ -171,20 +171,20 @@ type heldMessages struct {
 	released map[segment.QueueID]*roaring64.Bitmap // nil until isReleased needs it
 }
 
-// contents reads the log up to the moment, and returns what the queues that are asked for held.
+// contents returns the messages in the selected queues at the position.
 func (s *logSource) contents() (*heldMessages, error) {
-	contents, last, _, err := s.p.contentsOf(s.moment, s.chosen)
+	contents, last, _, err := s.reader.Contents(s.position, s.selectedQueues)
 	if err != nil {
 		return nil, err
 	}
-	queues, err := s.chosen(s.p.topology, last)
+	queues, err := s.selectedQueues(s.reader.Topology, last)
 	if err != nil {
 		return nil, err
 	}
 	s.declared = nil
 	found := &heldMessages{queues: map[segment.QueueID]*history.Held{}, all: roaring64.New(), last: last.LSN}
 	for _, q := range queues {
-		s.declared = append(s.declared, declarationOf(s.p.topology, q))
+		s.declared = append(s.declared, declarationOf(s.reader.Topology, q))
 		found.queues[q.ID] = contents.Queue(q.ID)
 		for lsn := range found.queues[q.ID].LSNs() {
 			found.all.Add(uint64(lsn))
@@ -193,15 +193,15 @@ func (s *logSource) contents() (*heldMessages, error) {
 	return found, nil
 }
 
-// chosen are the queues that are asked for.
-func (s *logSource) chosen(t *history.Topology, last history.Moment) (queues []*history.Queue, err error) {
-	hosts := s.asked.VHosts
+// selectedQueues finds the selected queues in a topology.
+func (s *logSource) selectedQueues(t *history.Topology, last history.Moment) (queues []*history.Queue, err error) {
+	hosts := s.selected.VHosts
 	if len(hosts) == 0 {
 		hosts = []string{""} // the only one that has such a queue
 	}
-	for _, name := range s.asked.Queues {
+	for _, name := range s.selected.Queues {
 		for _, host := range hosts {
-			q, err := findQueue(t, name, host, last)
+			q, err := FindQueue(t, name, host, last)
 			if err != nil {
 				return nil, err
 			}
@@ -211,35 +211,35 @@ func (s *logSource) chosen(t *history.Topology, last history.Moment) (queues []*
 	return queues, nil
 }
 
-// give makes a message of the present record. Of its queues it names those that held it, or all if held is nil.
-func (s *logSource) give(fn func(*archive.Message) error, held *heldMessages) error {
-	r := history.MaskBody(s.p.record())
+// emit passes the current record to fn as a message. It names the queues that held it, or all its queues if held is nil.
+func (s *logSource) emit(fn func(*archive.Message) error, held *heldMessages) error {
+	r := history.MaskBody(s.reader.Record())
 	publish, err := r.Publish()
 	if err != nil {
-		s.p.fault(err)
+		s.reader.Fault(err)
 		return nil
 	}
 	exchange, key, err := publish.Names()
 	if err != nil {
-		s.p.fault(err)
+		s.reader.Fault(err)
 		return nil
 	}
 	m := archive.Message{
-		LSN: r.LSN(), Time: s.p.when, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
+		LSN: r.LSN(), Time: s.reader.Time, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
 		Header: publish.Header, Body: publish.Body,
 	}
 	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 && held == nil { // in a queue's contents, each copy counts
 		link, _ := publish.Link()
 		m.Original = link.Original
 	}
-	m.VHost, _ = s.p.VHostName(r.VHost())
+	m.VHost, _ = s.reader.VHostName(r.VHost())
 	s.host = m.VHost
-	s.p.former.count(r, m.VHost)
-	for _, id := range s.p.queues {
+	s.reader.Former.Count(r, m.VHost)
+	for _, id := range s.reader.Queues {
 		if held != nil && (held.queues[id] == nil || !held.queues[id].Contains(m.LSN)) {
 			continue
 		}
-		if q := s.p.topology.Queue(id); q != nil && q.Keeps == "" { // an exchange's own queue has no name
+		if q := s.reader.Topology.Queue(id); q != nil && q.Keeps == "" { // an exchange's own queue has no name
 			m.Queues = append(m.Queues, q.Name)
 			if s.isReleased(&m, publish.Due(), id, held) {
 				m.Released = append(m.Released, q.Name)
@@ -249,18 +249,18 @@ func (s *logSource) give(fn func(*archive.Message) error, held *heldMessages) er
 	return fn(&m)
 }
 
-// finish tells what was wrong with the log.
+// finish reports the log's faults and closes it.
 func (s *logSource) finish() error {
-	if s.p == nil {
+	if s.reader == nil {
 		return nil
 	}
-	defer s.p.close()
+	defer s.reader.Close()
 	if s.filter == nil {
 		return nil
 	}
-	_ = tellFailed(s.command, s.filter) // each has returned it
-	if missed := s.p.missed(); missed > 0 {
-		tell(s.command, "%d records were skipped because the broker removed them in the meantime", missed)
+	_ = ReportFilter(s.command, s.filter) // each has returned it
+	if missed := s.reader.Missed(); missed > 0 {
+		Warn(s.command, "%d records were skipped because the broker removed them in the meantime", missed)
 	}
-	return s.p.finish()
+	return s.reader.Finish()
 }

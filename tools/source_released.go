@@ -21,20 +21,20 @@ func (s *logSource) isReleased(m *archive.Message, due int64, queue segment.Queu
 		return false
 	}
 	if held.released == nil {
-		held.findReleases(s.p, m.LSN)
+		held.findReleases(s.reader, m.LSN)
 	}
 	return held.released[queue].Contains(uint64(m.LSN))
 }
 
 // findReleases reads the log from the first scheduled message on. A retry counts as a release, whose record compaction may have dropped.
-func (h *heldMessages) findReleases(p *past, from segment.LSN) {
+func (h *heldMessages) findReleases(reader *Reader, from segment.LSN) {
 	h.released = make(map[segment.QueueID]*roaring64.Bitmap)
 	for id := range h.queues {
 		h.released[id] = roaring64.New()
 	}
-	cursor := p.reader.Cursor(from)
+	cursor := reader.Log.Cursor(from)
 	defer cursor.Close()
-	for p.interrupted() == nil && cursor.Next() && cursor.LSN() <= h.last {
+	for reader.Interrupted() == nil && cursor.Next() && cursor.LSN() <= h.last {
 		r := cursor.Record()
 		if r.Kind() != segment.KindSettle {
 			continue

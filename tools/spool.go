@@ -41,7 +41,7 @@ func openSeekable(c *cobra.Command, path string) (*os.File, error) {
 		defer file.Close()
 		in = file
 	}
-	in = &patientReader{ctx: c.Context(), from: in}
+	in = &cancelableReader{ctx: c.Context(), from: in}
 	var head bytes.Buffer
 	if _, err := archive.NewReader(io.TeeReader(in, &head)); err != nil { // other input may never end
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -56,30 +56,29 @@ func openSeekable(c *cobra.Command, path string) (*os.File, error) {
 	return spool, nil
 }
 
-// patientReader reads from what may be silent for ever, as a terminal or another command's output: the end of a context
-// ends the waiting. What reads then is left to itself, for nothing stops it but the end of the process; so it has memory of
-// its own.
-type patientReader struct {
+// cancelableReader reads from a terminal or a pipe until its context ends. A blocked read cannot be stopped and is abandoned, so it uses a
+// buffer of its own.
+type cancelableReader struct {
 	ctx    context.Context
 	from   io.Reader
 	buffer []byte
 	rest   []byte // of buffer
 }
 
-type received struct {
+type readResult struct {
 	n   int
 	err error
 }
 
-func (r *patientReader) Read(p []byte) (int, error) {
+func (r *cancelableReader) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.buffer == nil {
 			r.buffer = make([]byte, 256<<10)
 		}
-		got := make(chan received, 1)
+		got := make(chan readResult, 1)
 		go func() {
 			n, err := r.from.Read(r.buffer)
-			got <- received{n, err}
+			got <- readResult{n, err}
 		}()
 		select {
 		case <-r.ctx.Done():

@@ -30,7 +30,8 @@ type statFlags struct {
 	asJSON bool
 }
 
-func statCommand() *cobra.Command {
+// StatCommand is 'millrace log stat'.
+func StatCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat",
 		Short: "count messages and bytes by queue, exchange, routing key and time",
@@ -42,31 +43,31 @@ those of log cat.`,
   millrace log stat --data /var/lib/millrace --since 1h --by key,time --words 2 --bucket 1m
   millrace log stat --data /var/lib/millrace --json | jq 'select(.kind == "queue") | [.name, .messages]'`,
 	}
-	data, asked, f := dataFlag(c), selectionFlags(c), statFlags{}
+	data, selected, f := DataFlag(c), SelectionFlags(c), statFlags{}
 	c.Flags().StringSliceVar(&f.by, "by", groupings, "count by these `groups`")
 	command.List(c, "by", groupings...)
 	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
 	c.Flags().IntVar(&f.top, "top", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
-	c.Flags().Var((*length)(&f.bucket), "bucket", "`time` covered by one line of the chart (default: about twenty lines in total)")
+	c.Flags().Var((*durationFlag)(&f.bucket), "bucket", "`time` covered by one line of the chart (default: about twenty lines in total)")
 	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
-	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, asked, f) }
+	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, selected, f) }
 	return c
 }
 
-// length is a duration flag that also accepts days.
-type length time.Duration
+// durationFlag is a duration flag that also accepts days.
+type durationFlag time.Duration
 
 // Set implements pflag.Value.
-func (l *length) Set(text string) error {
+func (l *durationFlag) Set(text string) error {
 	d, err := timeflag.Duration(text)
-	*l = length(d)
+	*l = durationFlag(d)
 	return err
 }
 
 // Type implements pflag.Value.
-func (l *length) Type() string { return "duration" }
+func (l *durationFlag) Type() string { return "duration" }
 
-func (l *length) String() string {
+func (l *durationFlag) String() string {
 	if *l == 0 {
 		return ""
 	}
@@ -89,45 +90,45 @@ func (f *statFlags) check() error {
 }
 
 // stat counts and prints the totals.
-func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags) error {
+func stat(c *cobra.Command, data string, selected *selection.Selection, f statFlags) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	p, err := openPast(c, data)
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	filter, err := p.filter(asked, time.Now())
+	defer reader.Close()
+	filter, err := reader.Filter(selected, time.Now())
 	if err != nil {
 		return err
 	}
-	if err := p.checkNames(asked); err != nil {
+	if err := reader.CheckNames(selected); err != nil {
 		return err
 	}
-	from := filter.Start(p.reader.Find)
-	p.begin(from)
-	p.show("count", from)
+	from := filter.Start(reader.Log.Find)
+	reader.Begin(from)
+	reader.ShowProgress("count", from)
 	t := newTotals(f)
-	for !filter.Done() && p.next() && !filter.Past(p.lsn(), p.when) {
-		if filter.Match(p.record(), p.when, p.queues) {
-			host, _ := p.VHostName(p.record().VHost()) // now, because older versions reused ids
-			p.former.count(p.record(), host)
-			t.add(p, host)
+	for !filter.Done() && reader.Next() && !filter.Past(reader.LSN(), reader.Time) {
+		if filter.Match(reader.Record(), reader.Time, reader.Queues) {
+			host, _ := reader.VHostName(reader.Record().VHost()) // now, because older versions reused ids
+			reader.Former.Count(reader.Record(), host)
+			t.add(reader, host)
 		}
 	}
-	p.hideProgress()
+	reader.HideProgress()
 	if err := c.Context().Err(); err != nil {
 		return err
 	}
-	if err := tellFailed(c, filter); err != nil {
+	if err := ReportFilter(c, filter); err != nil {
 		return err
 	}
-	t.name(p.topology)
+	t.buildRows(reader.Topology)
 	if err := t.print(c, f); err != nil {
 		return err
 	}
-	return p.end()
+	return reader.End()
 }
 
 // count is a line of the totals.
@@ -159,40 +160,40 @@ type totals struct {
 	records   count             // of all kinds; the bytes are those of the records
 	kinds     map[string]*count // JSON has the log's names of kinds, people get theirs
 	queues    map[segment.QueueID]*count
-	exchanges groups
-	keys      groups
+	exchanges nameCounts
+	keys      nameCounts
 	times     buckets
 
 	first, last segment.LSN
 	from, to    time.Time
 	queue       segment.QueueID // that ofQueue counts
 	ofQueue     *count
-	named       map[string][]line // by grouping
+	rows        map[string][]tableRow // by grouping
 }
 
-// mostGroups limits the number of distinct key prefixes.
-const mostGroups = 1 << 18
+// maxNames limits the number of distinct key prefixes.
+const maxNames = 1 << 18
 
-// groups counts by a virtual host and a name.
-type groups struct {
+// nameCounts counts by a virtual host and a name.
+type nameCounts struct {
 	hosts  map[string]map[string]*count
-	others count // beyond mostGroups
+	others count // beyond maxNames
 	n      int
 
-	host    string
-	name    []byte
-	present *count // that of host and name; nil = none yet
+	host   string
+	name   []byte
+	cached *count // that of host and name; nil = none yet
 }
 
-func (g *groups) add(host string, name []byte, bytesOf int) {
-	if g.present == nil || g.host != host || !bytes.Equal(g.name, name) {
-		g.present = g.find(host, name)
+func (g *nameCounts) add(host string, name []byte, bytesOf int) {
+	if g.cached == nil || g.host != host || !bytes.Equal(g.name, name) {
+		g.cached = g.find(host, name)
 		g.host, g.name = host, append(g.name[:0], name...)
 	}
-	g.present.add(bytesOf)
+	g.cached.add(bytesOf)
 }
 
-func (g *groups) find(host string, name []byte) *count {
+func (g *nameCounts) find(host string, name []byte) *count {
 	names := g.hosts[host]
 	if names == nil {
 		names = make(map[string]*count)
@@ -201,7 +202,7 @@ func (g *groups) find(host string, name []byte) *count {
 	if found := names[string(name)]; found != nil {
 		return found
 	}
-	if g.n == mostGroups {
+	if g.n == maxNames {
 		return &g.others
 	}
 	g.n++
@@ -211,21 +212,21 @@ func (g *groups) find(host string, name []byte) *count {
 func newTotals(f statFlags) *totals {
 	return &totals{
 		flags: f, kinds: make(map[string]*count), queues: make(map[segment.QueueID]*count),
-		exchanges: groups{hosts: make(map[string]map[string]*count)}, keys: groups{hosts: make(map[string]map[string]*count)},
+		exchanges: nameCounts{hosts: make(map[string]map[string]*count)}, keys: nameCounts{hosts: make(map[string]map[string]*count)},
 		times: newBuckets(f.bucket),
 	}
 }
 
 // add counts the current record. MQTT session state and prepared transactions are stored as publishes, but do not count as messages.
-func (t *totals) add(log *past, host string) {
-	r, when, queues := log.record(), log.when, log.queues
+func (t *totals) add(log *Reader, host string) {
+	r, when, queues := log.Record(), log.Time, log.Queues
 	t.records.add(len(r))
 	t.ofKind(r, log.IsBranchRecord(r, queues)).add(len(r))
 	if t.first == 0 {
 		t.first, t.from = r.LSN(), when
 	}
 	t.last, t.to = r.LSN(), when
-	if r.Kind() != segment.KindPublish || log.isInternal() {
+	if r.Kind() != segment.KindPublish || log.IsInternal() {
 		return
 	}
 	p, err := r.Publish()
@@ -269,37 +270,37 @@ func prefixOf(key []byte, words int) []byte {
 	return key[:at-1]
 }
 
-// line is a line of a table.
-type line struct {
+// tableRow is a row of a table.
+type tableRow struct {
 	host, name string
 	count
 }
 
-// name finds the names, biggest first.
-func (t *totals) name(names *history.Topology) {
-	t.named = make(map[string][]line)
+// buildRows fills the tables, largest rows first.
+func (t *totals) buildRows(names *history.Topology) {
+	t.rows = make(map[string][]tableRow)
 	for name, n := range t.kinds {
-		t.named["kind"] = append(t.named["kind"], line{name: name, count: *n})
+		t.rows["kind"] = append(t.rows["kind"], tableRow{name: name, count: *n})
 	}
 	for id, n := range t.queues {
-		l := line{name: fmt.Sprintf("#%d", id), count: *n}
+		l := tableRow{name: fmt.Sprintf("#%d", id), count: *n}
 		if q := names.Queue(id); q != nil {
 			l.host, l.name = q.Host, q.String()
 		}
-		t.named["queue"] = append(t.named["queue"], l)
+		t.rows["queue"] = append(t.rows["queue"], l)
 	}
-	for by, g := range map[string]*groups{"exchange": &t.exchanges, "key": &t.keys} {
+	for by, g := range map[string]*nameCounts{"exchange": &t.exchanges, "key": &t.keys} {
 		for host, of := range g.hosts {
 			for name, n := range of {
-				t.named[by] = append(t.named[by], line{host: host, name: name, count: *n})
+				t.rows[by] = append(t.rows[by], tableRow{host: host, name: name, count: *n})
 			}
 		}
 		if g.others.Messages > 0 {
-			t.named[by] = append(t.named[by], line{name: "(others)", count: g.others})
+			t.rows[by] = append(t.rows[by], tableRow{name: "(others)", count: g.others})
 		}
 	}
-	for _, lines := range t.named {
-		slices.SortFunc(lines, func(a, b line) int {
+	for _, lines := range t.rows {
+		slices.SortFunc(lines, func(a, b tableRow) int {
 			return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.host, b.host), cmp.Compare(a.name, b.name))
 		})
 	}

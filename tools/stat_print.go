@@ -18,7 +18,7 @@ import (
 // statTotal, statLine and statPeriod are the lines of 'millrace log stat --json'.
 type statTotal struct {
 	Kind        string      `json:"kind"` // total
-	By          string      `json:"by"`   // the same, as it was called at first
+	By          string      `json:"by"`   // the older name of Kind
 	Records     uint64      `json:"records"`
 	RecordBytes uint64      `json:"record_bytes"`
 	Messages    uint64      `json:"messages"`
@@ -31,7 +31,7 @@ type statTotal struct {
 
 type statLine struct {
 	Kind  string `json:"kind"` // queue, exchange or key
-	By    string `json:"by"`   // the same, as it was called at first
+	By    string `json:"by"`   // the older name of Kind
 	VHost string `json:"vhost,omitempty"`
 	Name  string `json:"name"`
 	count
@@ -39,7 +39,7 @@ type statLine struct {
 
 type statKind struct {
 	Kind    string `json:"kind"` // kind
-	By      string `json:"by"`   // the same, as it was called at first
+	By      string `json:"by"`   // the older name of Kind
 	Name    string `json:"name"`
 	Records uint64 `json:"records"`
 	Bytes   uint64 `json:"bytes"`
@@ -47,7 +47,7 @@ type statKind struct {
 
 type statPeriod struct {
 	Kind      string      `json:"kind"` // time
-	By        string      `json:"by"`   // the same, as it was called at first
+	By        string      `json:"by"`   // the older name of Kind
 	From      render.Time `json:"from"`
 	Seconds   float64     `json:"seconds"`
 	PerSecond float64     `json:"per_second"`
@@ -63,21 +63,21 @@ func (t *totals) print(c *cobra.Command, f statFlags) error {
 	if t.records.Messages == 0 {
 		b.WriteString("no records\n")
 	} else {
-		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, timeText(t.from), timeText(t.to))
-		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", counted(t.records.Messages, "record"), t.records.Bytes, counted(t.all.Messages, "message"), t.all.Bytes)
+		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, Time(t.from), Time(t.to))
+		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", Count(t.records.Messages, "record"), t.records.Bytes, Count(t.all.Messages, "message"), t.all.Bytes)
 	}
 	for _, by := range f.by {
 		if by == "time" {
 			t.printChart(&b, out)
-		} else if len(t.named[by]) > 0 {
+		} else if len(t.rows[by]) > 0 {
 			t.printTable(&b, out, by, f)
 		}
 	}
-	return show(out, b.String())
+	return Print(out, b.String())
 }
 
 func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string, f statFlags) {
-	lines := t.named[by]
+	lines := t.rows[by]
 	head, counted := by, "messages"
 	switch {
 	case by == "kind":
@@ -87,7 +87,7 @@ func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string
 	case by == "key":
 		head = fmt.Sprintf("first %d words of the routing key", f.words)
 	}
-	severalHosts := slices.ContainsFunc(lines, func(l line) bool { return l.host != lines[0].host })
+	severalHosts := slices.ContainsFunc(lines, func(l tableRow) bool { return l.host != lines[0].host })
 	left := 0
 	if f.top > 0 && len(lines) > f.top {
 		left, lines = len(lines)-f.top, lines[:f.top]
@@ -96,9 +96,9 @@ func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(w, "%s\tbytes\t  %s\n", counted, head)
 	for _, l := range lines {
-		name := shownName(l.name)
+		name := Name(l.name)
 		if severalHosts && l.host != "" {
-			name += " in " + shownName(l.host)
+			name += " in " + Name(l.host)
 		}
 		fmt.Fprintf(w, "%d\t%d\t  %s\n", l.Messages, l.Bytes, name)
 	}
@@ -110,7 +110,7 @@ func (t *totals) printTable(b *strings.Builder, out terminal.Terminal, by string
 	}
 }
 
-// printChart prints a line for each bucket: how many came, how fast, and a bar.
+// printChart prints a line for each bucket, with its count, its rate and a bar.
 func (t *totals) printChart(b *strings.Builder, out terminal.Terminal) {
 	periods := t.times.chart()
 	if len(periods) == 0 {
@@ -146,7 +146,7 @@ func (t *totals) printChart(b *strings.Builder, out terminal.Terminal) {
 	}
 }
 
-// bar draws n of most in so many columns, with eighths of one; what is there at all can be seen.
+// bar draws n out of most in the given width, to an eighth of a column. Any n above 0 is visible.
 func bar(n, most uint64, columns int) string {
 	if n == 0 {
 		return ""
@@ -179,7 +179,7 @@ func shortDuration(d time.Duration) string {
 	return text
 }
 
-// writeTable writes lines of which the first is the head.
+// writeTable writes a table and dims its heading.
 func writeTable(b *strings.Builder, out terminal.Terminal, table string) {
 	head, rest, _ := strings.Cut(table, "\n")
 	fmt.Fprintf(b, "%s\n%s", out.Paint(terminal.Dim, head), rest)
@@ -191,7 +191,7 @@ func (t *totals) printJSON(out io.Writer, f statFlags) error {
 		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to},
 	}}
 	for _, by := range f.by {
-		for _, l := range t.named[by] {
+		for _, l := range t.rows[by] {
 			if by == "kind" {
 				lines = append(lines, statKind{by, by, l.name, l.Messages, l.Bytes})
 			} else {
@@ -205,5 +205,5 @@ func (t *totals) printJSON(out io.Writer, f statFlags) error {
 			lines = append(lines, statPeriod{by, by, render.Time{Time: p.from}, p.width.Seconds(), float64(p.Messages) / p.width.Seconds(), p.count})
 		}
 	}
-	return printJSON(out, lines...)
+	return JSON(out, lines...)
 }

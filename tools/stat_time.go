@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// widths are those of buckets that nobody has chosen, each a multiple of the one before. Behind the last they double.
+// widths are the automatic widths of buckets, each a multiple of the one before. After the last, the width doubles.
 var widths = []time.Duration{
 	time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond,
 	time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute,
@@ -14,39 +14,39 @@ var widths = []time.Duration{
 }
 
 const (
-	mostBuckets = 1 << 16 // while counting; then they are made wider
-	fewBuckets  = 24      // of a chart whose buckets nobody has chosen
+	maxBuckets   = 1 << 16 // while counting; then they are made wider
+	chartBuckets = 24      // without --bucket
 )
 
-// buckets counts over time, in buckets as wide as it takes for them to be few.
+// buckets counts messages over time. It widens its buckets to limit their number.
 type buckets struct {
-	width  int64 // ms
-	chosen bool
-	counts map[int64]*count // by time over width
+	width      int64 // ms
+	fixedWidth bool
+	counts     map[int64]*count // by time over width
 
-	at      int64
-	present *count // of at; nil = none yet
+	at     int64
+	cached *count // of at; nil = none yet
 }
 
 func newBuckets(chosen time.Duration) buckets {
-	return buckets{width: max(chosen.Milliseconds(), 1), chosen: chosen > 0, counts: make(map[int64]*count)}
+	return buckets{width: max(chosen.Milliseconds(), 1), fixedWidth: chosen > 0, counts: make(map[int64]*count)}
 }
 
 func (b *buckets) add(ms int64, bytes int) {
-	if at := ms / b.width; b.present == nil || at != b.at {
-		b.at, b.present = at, counter(b.counts, at)
+	if at := ms / b.width; b.cached == nil || at != b.at {
+		b.at, b.cached = at, counter(b.counts, at)
 	}
-	b.present.add(bytes)
-	if len(b.counts) > mostBuckets {
+	b.cached.add(bytes)
+	if len(b.counts) > maxBuckets {
 		b.widen()
-		b.present = nil
+		b.cached = nil
 	}
 }
 
 // widen makes the buckets as wide as the next width.
 func (b *buckets) widen() {
 	width := 2 * b.width
-	if !b.chosen {
+	if !b.fixedWidth {
 		for _, w := range slices.Backward(widths) {
 			if w.Milliseconds() > b.width {
 				width = w.Milliseconds()
@@ -69,14 +69,14 @@ type period struct {
 	count
 }
 
-// chart returns the buckets in their order, with those in which nothing came, unless these are very many.
+// chart returns the buckets in order. It includes empty ones, except in very long gaps.
 func (b *buckets) chart() (periods []period) {
 	if len(b.counts) == 0 {
 		return nil
 	}
 	numbers := func() []int64 { return slices.Sorted(maps.Keys(b.counts)) }
 	sorted := numbers()
-	for !b.chosen && sorted[len(sorted)-1]-sorted[0] >= fewBuckets {
+	for !b.fixedWidth && sorted[len(sorted)-1]-sorted[0] >= chartBuckets {
 		b.widen()
 		sorted = numbers()
 	}
@@ -84,7 +84,7 @@ func (b *buckets) chart() (periods []period) {
 		periods = append(periods, period{time.UnixMilli(at * b.width).UTC(), time.Duration(b.width) * time.Millisecond, n})
 	}
 	for i, at := range sorted {
-		if i > 0 && at-sorted[i-1] < mostBuckets {
+		if i > 0 && at-sorted[i-1] < maxBuckets {
 			for empty := sorted[i-1] + 1; empty < at; empty++ {
 				add(empty, count{})
 			}

@@ -13,7 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-func tailCommand() *cobra.Command {
+// TailCommand is 'millrace log tail'.
+func TailCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tail",
 		Short: "print the last log records, and optionally follow the log",
@@ -24,87 +25,87 @@ filters are those of log cat.`,
   millrace log tail --data /var/lib/millrace -f --queue orders --kind publish
   millrace log tail --data /var/lib/millrace -n 0 -f --json | jq -c 'select(.size > 100000) | .lsn'`,
 	}
-	data, asked, o := dataFlag(c), selectionFlags(c), outputFlags(c)
+	data, selected, o := DataFlag(c), SelectionFlags(c), outputFlags(c)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
 	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
 	c.Flag("limit").Hidden = true
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if asked.Limit > 0 {
+		if selected.Limit > 0 {
 			return command.Usagef("--limit cannot be used here; use --lines")
 		}
-		return tail(c, *data, asked, o, *n, *follow)
+		return tail(c, *data, selected, o, *n, *follow)
 	}
 	return c
 }
 
-// kept is a record that may be one of the last.
-type kept struct {
+// tailRecord is a copy of a record that may be among the last.
+type tailRecord struct {
 	record segment.Record
 	when   time.Time
 	queues []segment.QueueID
 }
 
-// tail shows the last n records, and with follow those that come.
-func tail(c *cobra.Command, data string, asked *selection.Selection, o *output, n uint64, follow bool) error {
-	p, err := openPast(c, data)
+// tail prints the last n records, and with follow all new ones.
+func tail(c *cobra.Command, data string, selected *selection.Selection, o *output, n uint64, follow bool) error {
+	reader, err := Open(c, data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	s, err := newShown(c, p, asked, o)
+	defer reader.Close()
+	s, err := newRecordPrinter(c, reader, selected, o)
 	if err != nil {
 		return err
 	}
-	past, err := s.last(n)
+	ended, err := s.printLast(n)
 	if err == nil {
 		err = s.out.Flush()
 	}
 	if err != nil {
-		return unlessClosed(err)
+		return IgnoreClosedPipe(err)
 	}
-	if follow && !past && !s.filter.Done() && c.Context().Err() == nil {
+	if follow && !ended && !s.filter.Done() && c.Context().Err() == nil {
 		return s.follow(c)
 	}
-	return s.end(c, p.end)
+	return s.end(c, reader.End)
 }
 
-// last shows the last n records; past says that the selection ends before the log does. It looks for them in the last
-// file, and in twice as many while these are not enough.
-func (s *shown) last(n uint64) (past bool, err error) {
-	p := s.past
-	first, files := s.filter.Start(p.reader.Find), p.reader.Files()
-	var last []kept
+// printLast prints the last n selected records. It searches the last file, then twice as many files until it has enough. ended reports
+// whether the selection ends before the log does.
+func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
+	reader := s.log
+	first, files := s.filter.Start(reader.Log.Find), reader.Log.Files()
+	var last []tailRecord
 	for back := 1; ; back *= 2 {
 		from := first
 		if i := len(files) - back; i > 0 {
 			from = max(from, files[i].Base)
 		}
-		if last, past = s.gather(from, n); uint64(len(last)) >= n || from == first || p.interrupted() != nil {
+		if last, ended = s.gather(from, n); uint64(len(last)) >= n || from == first || reader.Interrupted() != nil {
 			break
 		}
 	}
 	for _, k := range last {
-		if err := s.show(k.record, k.when, k.queues); err != nil {
-			return past, err
+		if err := s.print(k.record, k.when, k.queues); err != nil {
+			return ended, err
 		}
 	}
-	return past, nil
+	return ended, nil
 }
 
-// gather keeps the last n records from one on.
-func (s *shown) gather(from segment.LSN, n uint64) (last []kept, past bool) {
-	p := s.past
-	p.begin(from)
+// gather returns the last n selected records at or after from.
+func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, ended bool) {
+	reader := s.log
+	reader.Begin(from)
 	next := 0 // the oldest, once there are n
-	for !s.filter.Done() && p.next() {
-		if s.filter.Past(p.lsn(), p.when) {
-			past = true
+	for !s.filter.Done() && reader.Next() {
+		if s.filter.Past(reader.LSN(), reader.Time) {
+			ended = true
 			break
 		}
-		if n == 0 || p.lsn() < from || !s.filter.Match(p.record(), p.when, p.queues) {
+		if n == 0 || reader.LSN() < from || !s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
 			continue
 		}
-		k := kept{bytes.Clone(p.record()), p.when, slices.Clone(p.queues)}
+		k := tailRecord{bytes.Clone(reader.Record()), reader.Time, slices.Clone(reader.Queues)}
 		if uint64(len(last)) < n {
 			last = append(last, k)
 			continue
@@ -112,44 +113,44 @@ func (s *shown) gather(from segment.LSN, n uint64) (last []kept, past bool) {
 		last[next] = k
 		next = (next + 1) % len(last)
 	}
-	return slices.Concat(last[next:], last[:next]), past
+	return slices.Concat(last[next:], last[:next]), ended
 }
 
-// lookEvery is how often a log that is followed is looked at; nothing tells of writes to a mapping.
-const lookEvery = 50 * time.Millisecond
+// pollInterval is how often --follow checks the log. Writes to a mapped file cause no notification.
+const pollInterval = 50 * time.Millisecond
 
-// follow shows what comes, until Ctrl-C.
-func (s *shown) follow(c *cobra.Command) error {
-	p := s.past
-	again := time.NewTicker(lookEvery)
+// follow prints new records until Ctrl-C, which is its normal end.
+func (s *recordPrinter) follow(c *cobra.Command) error {
+	reader := s.log
+	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for {
-		for p.next() {
-			if s.filter.Past(p.lsn(), p.when) {
-				return s.end(c, p.finish)
+		for reader.Next() {
+			if s.filter.Past(reader.LSN(), reader.Time) {
+				return s.end(c, reader.Finish)
 			}
-			if err := s.see(); err != nil {
-				return unlessClosed(err)
+			if err := s.printIfSelected(); err != nil {
+				return IgnoreClosedPipe(err)
 			}
 			if s.filter.Done() {
-				return s.end(c, p.finish)
+				return s.end(c, reader.Finish)
 			}
 		}
 		if err := s.out.Flush(); err != nil {
-			return unlessClosed(err)
+			return IgnoreClosedPipe(err)
 		}
-		if p.err() != nil {
-			return p.end()
+		if reader.Err() != nil {
+			return reader.End()
 		}
 		select {
 		case <-c.Context().Done():
-			return s.end(c, p.finish)
+			return s.end(c, reader.Finish)
 		case <-again.C:
 		}
 		if terminal.Of(c.OutOrStdout()).Broken() {
 			return nil
 		}
-		if err := p.reader.Refresh(); err != nil {
+		if err := reader.Log.Refresh(); err != nil {
 			return err
 		}
 	}

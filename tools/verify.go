@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-func verifyCommand(offline Offline) *cobra.Command {
+// VerifyCommand is 'millrace log verify'.
+func VerifyCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify",
 		Short: "check the log and the index for damage",
@@ -27,7 +28,7 @@ quarantine-TIME in the data folder, with a report. An interrupted repair can be 
   millrace log verify --data /var/lib/millrace --json | jq 'select(.kind == "fault")'
   millrace log verify --data /var/lib/millrace --repair`,
 	}
-	data, asJSON := dataFlag(c), jsonFlag(c)
+	data, asJSON := DataFlag(c), JSONFlag(c)
 	repair := c.Flags().Bool("repair", false, "replace damaged files, and move the originals to quarantine-TIME")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		v := &verification{command: c, data: *data, offline: offline, asJSON: *asJSON}
@@ -47,8 +48,8 @@ type verification struct {
 	asJSON  bool
 }
 
-// verified is a line of 'millrace log verify --json'.
-type verified struct {
+// verifyLine is a line of 'millrace log verify --json'.
+type verifyLine struct {
 	Kind   string  `json:"kind"` // fault, old, superseded or summary
 	File   string  `json:"file,omitempty"`
 	Offset *int64  `json:"offset,omitempty"`
@@ -68,17 +69,17 @@ type verified struct {
 	Messages uint64     `json:"messages,omitempty"`
 }
 
-func faultOfLog(f *wal.Fault) verified {
-	return verified{Kind: "fault", File: f.Path, Offset: &f.Offset, Record: uint64(f.LSN), Reason: f.Reason}
+func faultOfLog(f *wal.Fault) verifyLine {
+	return verifyLine{Kind: "fault", File: f.Path, Offset: &f.Offset, Record: uint64(f.LSN), Reason: f.Reason}
 }
 
-func faultOfIndex(f *indexFault) verified {
-	return verified{Kind: "fault", File: f.Path, Queue: f.Name, ID: uint64(f.Queue), Reason: f.Reason}
+func faultOfIndex(f *indexFault) verifyLine {
+	return verifyLine{Kind: "fault", File: f.Path, Queue: f.Name, ID: uint64(f.Queue), Reason: f.Reason}
 }
 
-// run reads log and index and tells what is wrong with them.
+// run checks the log and the index, and prints their faults.
 func (v *verification) run() error {
-	report, err := v.log()
+	report, err := v.checkLog()
 	if err != nil {
 		return err
 	}
@@ -86,16 +87,16 @@ func (v *verification) run() error {
 	if err != nil && v.command.Context().Err() != nil {
 		return err
 	}
-	if err != nil { // it is no fault that it cannot be looked at
-		tell(v.command, "the index was not checked: %s", command.Line(err))
+	if err != nil { // a failure to check is not a fault of the index
+		Warn(v.command, "the index was not checked: %s", command.Line(err))
 		checked.State = ""
 	}
-	return v.tell(report, checked)
+	return v.printReport(report, checked)
 }
 
-// log checks the log.
-func (v *verification) log() (wal.Report, error) {
-	reader, err := wal.OpenReader(logOf(v.data))
+// checkLog verifies the log, with a progress bar.
+func (v *verification) checkLog() (wal.Report, error) {
+	reader, err := wal.OpenReader(LogDir(v.data))
 	total := int64(-1)
 	if err == nil {
 		total = 0
@@ -106,16 +107,16 @@ func (v *verification) log() (wal.Report, error) {
 	}
 	progress := terminal.NewProgress(v.command.ErrOrStderr(), "verify", total, terminal.Bytes)
 	defer progress.Close()
-	return wal.VerifyWatched(logOf(v.data), func(bytes int64) error {
+	return wal.VerifyWatched(LogDir(v.data), func(bytes int64) error {
 		progress.Add(bytes)
 		return v.command.Context().Err()
 	})
 }
 
-// tell prints the findings and a summary.
-func (v *verification) tell(report wal.Report, checked indexReport) (err error) {
-	line := func(object verified, format string, args ...any) {
-		err = cmp.Or(err, v.say(object, fmt.Sprintf(format, args...)))
+// printReport prints the findings and a summary.
+func (v *verification) printReport(report wal.Report, checked indexReport) (err error) {
+	line := func(object verifyLine, format string, args ...any) {
+		err = cmp.Or(err, v.print(object, fmt.Sprintf(format, args...)))
 	}
 	for _, f := range report.Faults {
 		line(faultOfLog(&f), "%s", f)
@@ -125,15 +126,15 @@ func (v *verification) tell(report wal.Report, checked indexReport) (err error) 
 	}
 	for _, f := range report.Segments {
 		if ratio := float64(f.Bytes) / float64(f.Size); f.Old {
-			line(verified{Kind: "old", File: f.Path, Raw: f.Bytes, Bytes: f.Size, Ratio: ratio},
+			line(verifyLine{Kind: "old", File: f.Path, Raw: f.Bytes, Bytes: f.Size, Ratio: ratio},
 				"%s: compacted, %d of records %d to %d, %d bytes stored in %d, %.1f : 1", f.Path, f.Records, f.Base, f.Last, f.Bytes, f.Size, ratio)
 		}
 	}
 	for _, path := range report.Superseded {
-		line(verified{Kind: "superseded", File: path}, "%s: no longer needed; the next start removes it", path)
+		line(verifyLine{Kind: "superseded", File: path}, "%s: no longer needed; the next start removes it", path)
 	}
 	segments, faults := len(report.Segments), len(report.Faults)+len(checked.Faults)
-	line(verified{
+	line(verifyLine{
 		Kind: "summary", Segments: &segments, Records: &report.Records, Faults: &faults,
 		Index: checked.State, Queues: checked.Queues, Messages: checked.Messages,
 	}, "%s%d segments, %d records, %d faults", checked.summary(), segments, report.Records, faults)

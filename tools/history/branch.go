@@ -80,13 +80,13 @@ func (s *Story) branch(e Event, r segment.Record) error {
 		if id := segment.QueueID(a.Queue); segment.LSN(a.Record) == s.lsn && s.holds(id) {
 			s.accepted = append(s.accepted, acceptance{b.ID, id})
 			e.Transaction = b.ID.Text()
-			s.tell(e, PreparedAck, id)
+			s.addEvent(e, PreparedAck, id)
 		}
 	}
 	for i := range s.accepted {
 		if a := &s.accepted[i]; b.IsOutcome() && a.by == b.ID && s.holds(a.queue) {
 			if a.by, e.Transaction = (schema.BranchID{}), b.ID.Text(); b.Kind == schema.BranchRolledBack {
-				s.tell(e, AckRolledBack, a.queue)
+				s.addEvent(e, AckRolledBack, a.queue)
 			}
 		}
 	}

@@ -9,9 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Entries yields what a catalogue record states, in its order: each a change of the topology, a field table as a
-// topology record has it. What is damaged ends it with an error that matches segment.ErrCorrupt. Tables are borrowed
-// from the payload.
+// Entries yields the entries of a topology snapshot, each a field table as in a topology record. Damage ends it with an error that matches
+// segment.ErrCorrupt. The tables borrow from the payload.
 func Entries(payload []byte) iter.Seq2[amqp.RawTable, error] {
 	return func(yield func(amqp.RawTable, error) bool) {
 		for rest := payload; len(rest) > 0; {

@@ -45,14 +45,13 @@ func NewContents() *Contents {
 	return &Contents{queues: make(map[segment.QueueID]*Held), sizes: sizes{chunks: make(map[uint64]*chunk)}}
 }
 
-// Apply takes notice of the next record of the log: publishes, with the queues that they went to, settlements, horizons,
-// the deletion of queues and starts of the broker. The topology has taken notice of it before. An error says that
-// the record cannot be decoded; nothing of it holds then.
+// Apply applies the next record, with the queues of a publish. The topology must have applied it first. An error means that the record is
+// malformed and had no effect.
 func (c *Contents) Apply(r segment.Record, queues []segment.QueueID, t *Topology) error {
-	for _, q := range t.Deleted() { // a catalogue behind missed records tells of deletions with the record behind it
+	for _, q := range t.Deleted() { // a snapshot's deletions appear with the record after it
 		c.forget(q.ID)
 	}
-	if t.settled {
+	if t.snapshotEnded {
 		for id := range c.queues {
 			if !t.has(id) {
 				c.forget(id)
@@ -181,15 +180,14 @@ func (h *Held) between(from, to segment.LSN) uint64 {
 	return n
 }
 
-// restart drops what does not survive a restart: queues that do not have been deleted by records of their own.
+// restart drops transient messages. Transient queues are deleted by records of their own.
 func (c *Contents) restart(t *Topology) {
 	for id, lsn := range c.Fleeting(t) {
 		c.queues[id].lsns.Remove(uint64(lsn))
 	}
 }
 
-// Fleeting yields the messages that a start of the broker drops, by the queues that hold them: the transient ones, but
-// for queues that keep these too.
+// Fleeting yields the transient messages that a start of the broker drops, with their queues.
 func (c *Contents) Fleeting(t *Topology) iter.Seq2[segment.QueueID, segment.LSN] {
 	return func(yield func(segment.QueueID, segment.LSN) bool) {
 		for id, h := range c.queues {

@@ -69,21 +69,21 @@ type Story struct {
 	found     bool
 	accepted  []acceptance
 
-	// What the dead are carried on as stands in the log right before the settlements that say so, in their order.
-	carried  []carried
-	settling bool // the last record was a settlement
+	// Successors directly precede the settle records of their originals, in the same order.
+	republished []republished
+	settling    bool // the last record was a settlement
 }
 
-// carried is a publish that may be another message's successor.
-type carried struct {
+// republished is a publish that may be another message's successor.
+type republished struct {
 	lsn   segment.LSN
 	host  uint32
 	queue string // that the message has left; empty for one whose delay is over
 	taken bool
 }
 
-// mostCarried is more than the broker carries in one batch.
-const mostCarried = 1 << 15
+// maxRepublished is more than the broker republishes in one batch.
+const maxRepublished = 1 << 15
 
 // NewStory makes a story of the message of a record.
 func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
@@ -103,14 +103,14 @@ func (s *Story) Transient() bool { return s.transient }
 // Events are what happened, in the order of the log.
 func (s *Story) Events() []Event { return s.events }
 
-// Apply takes notice of the next record, which the log took in at a time, with the queues of a publish. The
-// topology has taken notice of it before. An error says that the record cannot be decoded.
+// Apply applies the next record, with its time and the queues of a publish. The topology must have applied it first. An error means that
+// the record is malformed.
 func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID, t *Topology) error {
 	if r.LSN() < s.lsn {
 		return nil
 	}
 	e := Event{LSN: r.LSN(), Time: when, Seek: t.seekOf(r)}
-	if t.settled { // the record of the deletion is gone
+	if t.snapshotEnded { // the record of the deletion is gone
 		for _, id := range slices.Clone(s.holding) {
 			if !t.has(id) {
 				s.leave(e, QueueDeleted, id)
@@ -134,7 +134,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 		for m := range restore.Messages.All {
 			if m.LSN == s.lsn && !s.holds(restore.Queue) {
 				s.holding = append(s.holding, restore.Queue)
-				s.tell(e, Restored, restore.Queue)
+				s.addEvent(e, Restored, restore.Queue)
 				s.schedule(e, m.Due, restore.Queue, t)
 			}
 		}
@@ -160,11 +160,11 @@ func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID, t *
 	if err != nil {
 		return err
 	}
-	if s.settling || len(s.carried) == mostCarried {
-		s.carried, s.settling = s.carried[:0], false
+	if s.settling || len(s.republished) == maxRepublished {
+		s.republished, s.settling = s.republished[:0], false
 	}
-	if from, ok := carriedFrom(r, &header); ok {
-		s.carried = append(s.carried, carried{lsn: r.LSN(), host: r.VHost(), queue: from})
+	if from, ok := republishedFrom(r, &header); ok {
+		s.republished = append(s.republished, republished{lsn: r.LSN(), host: r.VHost(), queue: from})
 	}
 	if r.LSN() != s.lsn {
 		return nil
@@ -177,14 +177,14 @@ func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID, t *
 			s.leave(e, QueueDeleted, id)
 			continue
 		}
-		s.tell(e, Published, id)
+		s.addEvent(e, Published, id)
 		s.schedule(e, p.Due(), id, t)
 	}
 	return nil
 }
 
-// carriedFrom returns the queue that a message has left that the broker published again: the newest of its deaths tells.
-func carriedFrom(r segment.Record, header *amqp.Header) (queue string, ok bool) {
+// republishedFrom reports whether the broker has republished a message, and for a dead letter the queue that it left.
+func republishedFrom(r segment.Record, header *amqp.Header) (queue string, ok bool) {
 	table, _ := header.Headers()
 	if r.Flags()&segment.FlagDeadLettered == 0 {
 		delay, _, err := table.Lookup("x-delay")
@@ -199,7 +199,7 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	s.settling = true
 	e.Consumer = t.Consumer(settled.Consumer)
 	successor := settled.Successor
-	if settled.Reason == segment.SettleTransfer && successor == 0 { // of before settles named it
+	if settled.Reason == segment.SettleTransfer && successor == 0 { // older versions did not log it
 		successor = s.successor(r.VHost(), settled.Queue, t)
 	}
 	if !s.holds(settled.Queue) || settled.Reason == segment.SettleDead { // its transfer follows
@@ -209,15 +209,15 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 		if at.From <= s.lsn && s.lsn <= at.To {
 			if settled.Reason == segment.SettleWait {
 				if settled.Mark != 0 { // a requeue with x-delayed-retry-type, or at the delivery limit
-					s.tell(e, Returned, settled.Queue)
+					s.addEvent(e, Returned, settled.Queue)
 				}
 				w := WaitOf(r, settled)
 				e.Until, e.Retries = w.Until, w.Retries
-				s.tell(e, w.What, settled.Queue)
+				s.addEvent(e, w.What, settled.Queue)
 				return
 			}
 			if !settled.Reason.Removes() {
-				s.tell(e, Returned, settled.Queue)
+				s.addEvent(e, Returned, settled.Queue)
 				return
 			}
 			e.Successor, e.Cause = successor, settled.Cause()
@@ -227,7 +227,7 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	}
 }
 
-// successor takes the first message that was carried from a queue: settlements stand in the order of what they carry.
+// successor takes the first message that was republished from a queue. Settle records are in the same order.
 func (s *Story) successor(host uint32, id segment.QueueID, t *Topology) segment.LSN {
 	q := t.Queue(id)
 	if q == nil {
@@ -237,8 +237,8 @@ func (s *Story) successor(host uint32, id segment.QueueID, t *Topology) segment.
 	if q.Keeps != "" {
 		name = ""
 	}
-	for i := range s.carried {
-		if c := &s.carried[i]; !c.taken && c.host == host && c.queue == name {
+	for i := range s.republished {
+		if c := &s.republished[i]; !c.taken && c.host == host && c.queue == name {
 			c.taken = true
 			return c.lsn
 		}
@@ -256,7 +256,7 @@ func (s *Story) horizon(e Event, h segment.Horizon) {
 		return
 	}
 	if !slices.ContainsFunc(s.events, told) && !s.isScheduled(h.Queue, e.Time) {
-		s.tell(e, HandedOut, h.Queue)
+		s.addEvent(e, HandedOut, h.Queue)
 	}
 }
 
@@ -278,7 +278,7 @@ func (s *Story) topology(e Event, r segment.Record, t *Topology) {
 
 func (s *Story) holds(id segment.QueueID) bool { return slices.Contains(s.holding, id) }
 
-func (s *Story) tell(e Event, what Happening, id segment.QueueID) {
+func (s *Story) addEvent(e Event, what Happening, id segment.QueueID) {
 	e.What, e.Queue = what, id
 	s.events = append(s.events, e)
 }
@@ -287,6 +287,6 @@ func (s *Story) leave(e Event, what Happening, id segment.QueueID) {
 	if what == QueueDeleted {
 		e.Cause = segment.RemovedWithQueue
 	}
-	s.tell(e, what, id)
+	s.addEvent(e, what, id)
 	s.holding = slices.DeleteFunc(s.holding, func(have segment.QueueID) bool { return have == id })
 }

@@ -2,8 +2,8 @@ package history
 
 import "github.com/millrace-mq/millrace/segment"
 
-// Survivors are the messages of a file that was relocated while the log was read, with the queues that it has left them
-// for. Settlements of the others may have gone before they were applied. Make it with NewSurvivors.
+// Survivors are the messages, with their queues, in a file that was compacted while the log was read. The settle records of its other
+// messages may be gone. Make it with NewSurvivors.
 type Survivors struct {
 	span  Span
 	holds map[entry]struct{}
@@ -24,7 +24,7 @@ func (s *Survivors) Add(lsn segment.LSN, queues []segment.QueueID) {
 	}
 }
 
-// Keep drops what queues were thought to hold of a file that was relocated and is not among what survived.
+// Keep removes the messages of a compacted file's span that are not among its survivors.
 func (c *Contents) Keep(s *Survivors) {
 	for id, h := range c.queues {
 		var gone []segment.LSN

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Topology is what existed at a place of the log, and what its queues were called that are no more. Make it with
+// Topology is the virtual hosts, exchanges, queues and bindings at a point in the log. It also remembers deleted queues. Make it with
 // NewTopology. One goroutine uses it.
 type Topology struct {
 	restored  segment.LSN
@@ -33,13 +33,13 @@ type Topology struct {
 	directory segment.LSN
 	snapshot  segment.LSN // the last one that was applied
 
-	at        Moment
-	deleted   []*Queue // by the last record
-	settled   bool     // with the last record all is known that exists
-	missed    bool     // records are missing: the next catalogue counts
-	reading   bool     // a catalogue that counts
-	untouched bool     // no record but catalogues has come
-	unclaimed map[*Queue]struct{}
+	at            Moment
+	deleted       []*Queue // by the last record
+	snapshotEnded bool     // the last record ended a snapshot, so unknown queues do not exist
+	missed        bool     // records are missing, so the next snapshot is applied
+	inSnapshot    bool     // a snapshot is being applied
+	untouched     bool     // all records so far were snapshots
+	unclaimed     map[*Queue]struct{}
 }
 
 type queueName struct{ host, name string }
@@ -53,24 +53,23 @@ func NewTopology() *Topology {
 	}
 }
 
-// Apply takes notice of the next record of the log, which the log took in at t. Records that say nothing of the
-// topology cost next to nothing. An error, of a record that cannot be decoded, matches segment.ErrCorrupt or is an
-// *amqp.Error; what else the record said holds, and the next may be applied.
+// Apply applies the next record, which was written at the given time. An error matches segment.ErrCorrupt or is an *amqp.Error. The rest of
+// a malformed record is still applied, and the caller may continue.
 func (t *Topology) Apply(r segment.Record, when time.Time) error {
-	t.deleted, t.settled = t.deleted[:0], false
+	t.deleted, t.snapshotEnded = t.deleted[:0], false
 	switch kind := r.Kind(); kind {
 	case segment.KindTopologySnapshot:
 		t.at = Moment{r.LSN(), when}
-		return t.catalogue(r)
+		return t.applySnapshot(r)
 	case segment.KindTopology:
 		t.at = Moment{r.LSN(), when}
-		t.endCatalogue()
+		t.endSnapshot()
 		return t.entry(r.Payload(), r.LSN())
 	default:
 		t.followSeek(r)
-		if t.reading || t.untouched {
+		if t.inSnapshot || t.untouched {
 			t.at = Moment{r.LSN(), when}
-			t.endCatalogue()
+			t.endSnapshot()
 		}
 		if name := kind.String(); name == "consumer" || name == "start" { // tables as well
 			t.at = Moment{r.LSN(), when}
@@ -80,22 +79,21 @@ func (t *Topology) Apply(r segment.Record, when time.Time) error {
 	return nil
 }
 
-// Missed says that records were passed over. The next catalogue then tells what is, and what it does not tell of is
-// gone.
+// Missed notes that records were skipped. The next snapshot then replaces the topology.
 func (t *Topology) Missed() {
-	if t.reading {
-		t.endCatalogue()
+	if t.inSnapshot {
+		t.endSnapshot()
 	}
 	t.missed = true
 }
 
-// catalogue applies the first catalogue, or one behind missed records; others repeat what is known.
-func (t *Topology) catalogue(r segment.Record) error {
+// applySnapshot applies the first topology snapshot, or one after missed records. All others repeat the current state.
+func (t *Topology) applySnapshot(r segment.Record) error {
 	if !t.missed {
 		return nil
 	}
-	if !t.reading {
-		t.reading, t.snapshot = true, r.LSN()
+	if !t.inSnapshot {
+		t.inSnapshot, t.snapshot = true, r.LSN()
 		t.unclaimed = make(map[*Queue]struct{})
 		for _, q := range t.queues {
 			if q.Exists() {
@@ -117,22 +115,22 @@ func (t *Topology) catalogue(r segment.Record) error {
 	return errors.Join(faults...)
 }
 
-// endCatalogue is called with the first record behind a catalogue: what it did not name is gone.
-func (t *Topology) endCatalogue() {
+// endSnapshot is called with the first record after a snapshot. It deletes the queues that the snapshot did not name.
+func (t *Topology) endSnapshot() {
 	if t.untouched {
-		t.untouched, t.missed = false, t.missed && t.reading // a log that begins with another record has had nothing before
+		t.untouched, t.missed = false, t.missed && t.inSnapshot // a log that begins with another record has had nothing before
 	}
-	if !t.reading {
+	if !t.inSnapshot {
 		return
 	}
-	t.reading, t.missed, t.settled = false, false, true
+	t.inSnapshot, t.missed, t.snapshotEnded = false, false, true
 	for q := range t.unclaimed {
 		t.retire(q)
 	}
 	t.unclaimed = nil
 }
 
-// entry applies a change. lsn is the record's, 0 in a catalogue.
+// entry applies a change. lsn is the record's, or 0 in a snapshot.
 func (t *Topology) entry(raw amqp.RawTable, lsn segment.LSN) error {
 	table, err := raw.Decode()
 	if err != nil {
@@ -207,8 +205,8 @@ func (t *Topology) deleteHost(name string) {
 	}
 }
 
-// learn makes a queue known, or finds it if it is.
-func (t *Topology) learn(q Queue) *Queue {
+// addQueue adds a queue, or returns the existing one with its id.
+func (t *Topology) addQueue(q Queue) *Queue {
 	if host := t.hosts[q.VHost]; host != nil && (host.oldest == 0 || q.ID < host.oldest) {
 		host.oldest = q.ID
 	}
@@ -234,7 +232,7 @@ func (t *Topology) retire(q *Queue) {
 	}
 }
 
-// Queue finds a queue by its id, one that was deleted too; nil if the log has not told of it.
+// Queue returns the queue with an id, even if it was deleted, or nil if it is unknown.
 func (t *Topology) Queue(id segment.QueueID) *Queue { return t.queues[id] }
 
 // Find returns the queues of a name in a virtual host, given by its name, those that were deleted too, the oldest
@@ -258,13 +256,12 @@ func (t *Topology) Queues() iter.Seq[*Queue] {
 // Deleted returns the queues that the last record deleted; it holds until the next.
 func (t *Topology) Deleted() []*Queue { return t.deleted }
 
-// has reports whether a queue exists, or may: only a catalogue behind missed records tells that one which nothing has told
-// of is gone.
+// has reports whether a queue may exist. Only a snapshot proves that an unknown queue does not.
 func (t *Topology) has(id segment.QueueID) bool {
 	if q := t.queues[id]; q != nil {
 		return q.Exists()
 	}
-	return !t.settled
+	return !t.snapshotEnded
 }
 
 // deletedBefore reports whether a queue that the current record names is known to have been deleted earlier.
@@ -275,7 +272,7 @@ func (t *Topology) deletedBefore(r segment.Record, id segment.QueueID) bool {
 	return !t.missed && segment.LSN(id) < t.snapshot
 }
 
-// Consumer finds a consumer by the number of the record that told of it; nil if the log has not.
+// Consumer returns the consumer that a record started, or nil if it is unknown.
 func (t *Topology) Consumer(lsn segment.LSN) *Consumer { return t.consumers[lsn] }
 
 // Restored is the record of the last restore that the log tells of, 0 if there is none. The messages follow it, in the same batch.
@@ -284,7 +281,7 @@ func (t *Topology) Restored() segment.LSN { return t.restored }
 // Started is the last start of the broker that the log tells of.
 func (t *Topology) Started() Moment { return t.started }
 
-// Unknown are the operations that a newer millrace wrote, and how often. What they say is not known here.
+// Unknown counts the operations of newer versions, which were ignored.
 func (t *Topology) Unknown() map[string]int { return maps.Clone(t.unknown) }
 
 // VHosts yields the virtual hosts that exist, by number and name, in the order of their numbers.

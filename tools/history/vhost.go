@@ -18,12 +18,12 @@ type vhost struct {
 	name     string
 	router   *router.Router[*Queue]
 	policies policy.Set
-	keepers  map[*Queue]struct{} // exchanges' own queues
+	holding  map[*Queue]struct{} // exchanges' own queues
 	oldest   segment.QueueID     // of all its queues that were seen; 0 is none
 }
 
 func newVHost(t *Topology, id uint32, name string) *vhost {
-	v := &vhost{topology: t, id: id, name: name, router: router.New[*Queue](), keepers: make(map[*Queue]struct{})}
+	v := &vhost{topology: t, id: id, name: name, router: router.New[*Queue](), holding: make(map[*Queue]struct{})}
 	for _, x := range router.PredeclaredIn(name) {
 		_, _ = v.router.Declare(x) // they are equivalent to themselves
 	}
@@ -36,7 +36,7 @@ func (v *vhost) all() []*Queue {
 	for _, q := range v.router.Queues() {
 		all = append(all, q)
 	}
-	for q := range v.keepers {
+	for q := range v.holding {
 		all = append(all, q)
 	}
 	return all
@@ -51,7 +51,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		if name := f.Text("name"); f.Err == nil {
 			_, err = v.router.Delete(name)
 		}
-		v.dropKeepers()
+		v.dropHolding()
 	case schema.DeclareQueue, schema.DeclareStream:
 		err = v.declareQueue(f, lsn)
 	case schema.DeleteQueue:
@@ -67,7 +67,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 			q.Declared = v.topology.at
 		}
 		if f.Err == nil {
-			v.keepers[v.topology.learn(q)] = struct{}{}
+			v.holding[v.topology.addQueue(q)] = struct{}{}
 		}
 	case schema.Bind:
 		if b := f.Binding(); f.Err == nil {
@@ -77,7 +77,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		if b := f.Binding(); f.Err == nil {
 			_, err = v.router.Unbind(b)
 		}
-		v.dropKeepers()
+		v.dropHolding()
 	case schema.PutPolicy:
 		if table := schema.Field[amqp.Table](f, "policy"); f.Err == nil {
 			err = v.putPolicy(table)
@@ -124,7 +124,7 @@ func (v *vhost) declareQueue(f *schema.Fields, lsn segment.LSN) error {
 		v.router.RemoveQueue(q.Name) // its deletion is missing
 		v.topology.retire(before)
 	}
-	return v.router.AddQueue(q.Name, v.topology.learn(q))
+	return v.router.AddQueue(q.Name, v.topology.addQueue(q))
 }
 
 func (v *vhost) deleteQueue(name string, id segment.QueueID) {
@@ -134,15 +134,15 @@ func (v *vhost) deleteQueue(name string, id segment.QueueID) {
 	if q, ok := v.router.Queue(name); ok && q.ID == id {
 		q.Bound = slices.Collect(v.router.BindingsTo(router.ToQueue, name))
 		v.router.RemoveQueue(name)
-		v.dropKeepers()
+		v.dropHolding()
 	}
 }
 
-// dropKeepers forgets the queues of exchanges that are gone.
-func (v *vhost) dropKeepers() {
-	for q := range v.keepers {
+// dropHolding deletes the holding queues of deleted exchanges.
+func (v *vhost) dropHolding() {
+	for q := range v.holding {
 		if _, ok := v.router.Exchange(q.Name); !ok {
-			delete(v.keepers, q)
+			delete(v.holding, q)
 			v.topology.retire(q)
 		}
 	}

@@ -39,7 +39,7 @@ func (s *Story) schedule(e Event, due int64, id segment.QueueID, t *Topology) {
 		return
 	}
 	e.Until = time.UnixMilli(due).UTC()
-	s.tell(e, Scheduled, id)
+	s.addEvent(e, Scheduled, id)
 }
 
 // isScheduled reports whether the message is not yet due in a queue at the given time.
