@@ -13,6 +13,9 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/inspect"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
@@ -31,12 +34,12 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 			return run(c, args)
 		}
 		if given(c, "group") {
-			if *chosen != 0 && !HasLog(groupdir.Path(data, *chosen)) {
+			if *chosen != 0 && !logscan.HasLog(groupdir.Path(data, *chosen)) {
 				return fmt.Errorf("group %d is not in %s; see 'millrace cluster status'", *chosen, data)
 			}
 			return in(*chosen)
 		}
-		g, err := ReadGroups(c, data)
+		g, err := logscan.ReadGroups(c, data)
 		if err != nil {
 			return err
 		}
@@ -50,7 +53,7 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 		if why := whyOneGroup(c, args); why != "" {
 			// A record number must not be taken for one of the only group that happens to be here.
 			if len(groups) > 1 || len(g.Missing) > 0 && c.Name() == "explain" {
-				return command.Usagef("%s; choose one with --group (this folder has %s)", why, GroupList(groups))
+				return command.Usagef("%s; choose one with --group (this folder has %s)", why, display.Groups(groups))
 			}
 			return in(groups[0])
 		}
@@ -88,7 +91,7 @@ func whyOneGroup(c *cobra.Command, args []string) string {
 }
 
 // selectGroups returns the groups that have the names which a command asks for. There is at least one.
-func selectGroups(c *cobra.Command, g *Groups, data string, args []string) (groups []int, _ error) {
+func selectGroups(c *cobra.Command, g *logscan.Groups, data string, args []string) (groups []int, _ error) {
 	names := selection.Selection{VHosts: flagValues(c, "vhost"), Queues: flagValues(c, "queue"), Exchange: flagValues(c, "exchange")}
 	if c.Name() == "queue" {
 		names.Queues = args
@@ -96,14 +99,14 @@ func selectGroups(c *cobra.Command, g *Groups, data string, args []string) (grou
 	for _, host := range names.VHosts {
 		if n, ok := g.OfHost[host]; ok && !slices.Contains(groups, n) {
 			if slices.Contains(g.Missing, n) {
-				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", Name(host), n, data)
+				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", display.Name(host), n, data)
 			}
 			groups = append(groups, n)
 		}
 	}
 	switch {
 	case len(groups) > 1:
-		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", GroupList(groups))
+		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", display.Groups(groups))
 	case len(groups) == 1:
 		return groups, nil
 	}
@@ -113,7 +116,7 @@ func selectGroups(c *cobra.Command, g *Groups, data string, args []string) (grou
 	}
 	var unknown error
 	for _, n := range g.Present {
-		reader, err := Open(c, groupdir.Path(data, n))
+		reader, err := logscan.Open(c, groupdir.Path(data, n))
 		if err != nil {
 			return nil, err
 		}
@@ -140,21 +143,21 @@ func eachGroup(c *cobra.Command, groups []int, run func(group int) error) (failu
 		if asJSON {
 			c.SetOut(&groupLines{out: out, start: fmt.Appendf(nil, `{"group":%d,`, n)})
 		} else if !slices.Contains(format, "raw") {
-			if err := Printf(out, "== group %d ==\n", n); err != nil {
-				return IgnoreClosedPipe(err)
+			if err := display.Printf(out, "== group %d ==\n", n); err != nil {
+				return display.IgnoreClosedPipe(err)
 			}
 		}
 		switch err := run(n); {
 		case err == nil:
 		case c.Context().Err() != nil, command.IsUsage(err):
 			return err
-		case errors.Is(err, ErrNoSuchMessage):
+		case errors.Is(err, inspect.ErrNoSuchMessage):
 			if absent++; absent == len(groups) {
 				return err
 			}
 		default:
 			if failure = command.ErrFaults; err != command.ErrFaults {
-				Warn(c, "group %d: %s", n, command.Line(err))
+				display.Warn(c, "group %d: %s", n, command.Line(err))
 			}
 		}
 	}

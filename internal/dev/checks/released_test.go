@@ -48,11 +48,15 @@ func TestReleasedGoNamesStay(t *testing.T) {
 	}
 }
 
-// movedTypes maps the old path of an internal type that has an exported alias to its new path. Other modules can name only the alias,
-// so the move cannot break them, but apidiff reports it.
+// movedTypes maps the old name of a type, as apidiff prints it, to the internal type that its exported alias now names. Other modules can
+// name only the alias, so the move cannot break them, but apidiff reports it.
 var movedTypes = map[string]string{
 	"server/internal/httpauth.Config": "server/internal/access/httpauth.Config",
 	"server/internal/oauth2.Config":   "server/internal/access/oauth2.Config",
+
+	"Offline":   "tools/internal/maintain.Offline",
+	"Compacted": "tools/internal/maintain.Compacted",
+	"Rebuilt":   "tools/internal/maintain.Rebuilt",
 }
 
 // movedRig matches the removal of a test rig that is now in internal/dev. These were commands, or exported no name.
@@ -64,8 +68,13 @@ func withoutMovedTypes(found string) (rest string) {
 		if movedRig.MatchString(line) {
 			continue
 		}
-		_, change, _ := strings.Cut(strings.TrimSpace(line), ": changed from "+module+"/")
-		if from, to, ok := strings.Cut(change, " to "+module+"/"); !ok || movedTypes[from] != to {
+		_, change, _ := strings.Cut(strings.ReplaceAll(strings.TrimSpace(line), module+"/", ""), ": changed from ")
+		from, to, _ := strings.Cut(change, " to ")
+		moved := false
+		for old, now := range movedTypes {
+			moved = moved || strings.Contains(from, old) && from == strings.ReplaceAll(to, now, old)
+		}
+		if !moved {
 			rest += line
 		}
 	}

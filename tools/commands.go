@@ -1,0 +1,55 @@
+package tools
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/inspect"
+	"github.com/millrace-mq/millrace/tools/internal/maintain"
+	"github.com/millrace-mq/millrace/tools/internal/transfer"
+)
+
+type (
+	// Offline holds the server's operations on a data folder, for the commands that need a stopped broker.
+	Offline = maintain.Offline
+	// Compacted is the result of compacting a log.
+	Compacted = maintain.Compacted
+	// Rebuilt is the result of rebuilding an index.
+	Rebuilt = maintain.Rebuilt
+)
+
+// LogCommand is 'millrace log'. offline serves the commands that change a data folder.
+func LogCommand(offline Offline) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "log",
+		Short: "search and inspect the log in a data folder",
+		Long: `Search and inspect the log in a data folder. These commands are read-only and work while the broker is running,
+except for compact, rebuild-index and verify --repair, which need a stopped broker.`,
+		GroupID: command.GroupHistory,
+	}
+	for _, readOnly := range []*cobra.Command{
+		inspect.SearchCommand(), inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
+		inspect.TailCommand(), inspect.ExplainCommand(), inspect.QueueCommand(), inspect.BindingsCommand(),
+	} {
+		command.OnlyLooks(readOnly)
+		c.AddCommand(acrossGroups(readOnly))
+	}
+	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
+	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand())
+	return c
+}
+
+// AuditCommand is 'millrace audit'.
+func AuditCommand() *cobra.Command { return inspect.AuditCommand() }
+
+// BackupCommand is 'millrace backup'.
+func BackupCommand(offline Offline) *cobra.Command { return maintain.BackupCommand(offline) }
+
+// RestoreCommand is 'millrace restore'.
+func RestoreCommand() *cobra.Command { return maintain.RestoreCommand() }
+
+// ReplayCommand is 'millrace replay'.
+func ReplayCommand() *cobra.Command { return acrossGroups(transfer.ReplayCommand()) }
+
+// MoveCommand is 'millrace move'.
+func MoveCommand() *cobra.Command { return transfer.MoveCommand() }

@@ -1,0 +1,209 @@
+package inspect
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// AuditCommand is 'millrace audit'.
+func AuditCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "audit",
+		Short: "list purges, deletions and changes to users, permissions and policies",
+		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
+that made each one. Waiting messages that were released or cancelled are listed too, and transactions that were decided by
+hand. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age. The broker
+can be running.`,
+		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
+		GroupID: command.GroupHistory,
+	}
+	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
+	command.OnlyLooks(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *data, *since, *asJSON) }
+	return c
+}
+
+// auditEntry is a line of 'millrace audit --json'.
+type auditEntry struct {
+	Group     *int        `json:"group,omitempty"` // the record's raft group, if there are several
+	LSN       uint64      `json:"lsn"`
+	Time      render.Time `json:"time"`
+	By        string      `json:"by"`
+	From      string      `json:"from,omitempty"` // an address; without one it was on the broker's machine
+	Operation string      `json:"did"`            // the operation, as the log names it
+	Object    string      `json:"what"`
+	VHost     string      `json:"vhost,omitempty"`
+	Detail    string      `json:"detail,omitempty"`
+}
+
+// auditLog is the log of one group, with its next entry.
+type auditLog struct {
+	*logscan.Reader
+	filter *selection.Filter
+	group  *int       // nil unless there are several
+	head   auditEntry // By is empty at the end
+}
+
+// advance finds the next entry. The copies of access changes in groups above 0 have no author, so each change is listed once.
+func (l *auditLog) advance() {
+	for l.head = (auditEntry{}); l.head.By == "" && l.Next(); {
+		if l.filter.Match(l.Record(), l.Time, l.Queues) {
+			l.head = l.entry()
+			l.head.Group, l.head.LSN, l.head.Time = l.group, uint64(l.LSN()), render.Time{Time: l.Time}
+		}
+	}
+}
+
+func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
+	groups, err := logscan.ReadGroups(c, data)
+	if err != nil {
+		return err
+	}
+	groups.WarnMissing(c)
+	selected, now := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now()
+	var logs []*auditLog
+	for _, n := range groups.Present {
+		l := &auditLog{}
+		if l.Reader, err = logscan.Open(c, groupdir.Path(data, n)); err != nil {
+			return err
+		}
+		defer l.Close()
+		if l.filter, err = selected.Compile(now, l.Reader); err != nil {
+			return command.Usage(err)
+		}
+		if groups.Several() {
+			l.group = &n
+		}
+		l.Begin(l.filter.Start(l.Log.Find))
+		l.advance()
+		logs = append(logs, l)
+	}
+	out := c.OutOrStdout()
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	for {
+		var oldest *auditLog
+		for _, l := range logs {
+			if l.head.By != "" && (oldest == nil || l.Time.Before(oldest.Time)) {
+				oldest = l
+			}
+		}
+		if oldest == nil {
+			break
+		}
+		if asJSON {
+			err = encoder.Encode(oldest.head)
+		} else {
+			_, err = fmt.Fprintln(out, oldest.head.line())
+		}
+		if err != nil {
+			return display.IgnoreClosedPipe(err)
+		}
+		oldest.advance()
+	}
+	for _, l := range logs {
+		failure = cmp.Or(failure, l.End())
+	}
+	return failure
+}
+
+// entry describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
+func (l *auditLog) entry() auditEntry {
+	r := l.Record()
+	if r.Kind() != segment.KindTopology {
+		return l.decision()
+	}
+	table, err := amqp.RawTable(r.Payload()).Decode()
+	if err != nil {
+		return auditEntry{}
+	}
+	host, _ := amqp.Int(table["vhost"])
+	d := entryOf(table)
+	d.By, _ = table["by"].(string)
+	if name, ok := l.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Operation, "vhost.") {
+		d.VHost = name
+	}
+	return d
+}
+
+// decision describes an operator's commit or rollback. It trusts only a known queue: a client's message may look like a decision.
+func (l *auditLog) decision() auditEntry {
+	b, err := history.ReadBranchRecord(l.Record())
+	if err != nil || !b.IsOutcome() || l.Topology.Queue(l.Queues[0]) == nil {
+		return auditEntry{}
+	}
+	d := auditEntry{By: b.Operator, From: b.Peer, Operation: "transaction." + b.Kind.String(), Object: b.ID.Text()}
+	d.VHost, _ = l.VHostName(l.Record().VHost())
+	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, display.Count(b.Messages, "message"))
+	if b.Acks > 0 {
+		d.Detail += ", " + display.Count(b.Acks, "ack")
+	}
+	return d
+}
+
+// entryOf describes a change of the topology.
+func entryOf(t amqp.Table) auditEntry {
+	text := func(name string) string { s, _ := t[name].(string); return s }
+	d := auditEntry{Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}
+	if user := text("user"); user != "" {
+		d.Object = user
+	}
+	if p, ok := t["policy"].(amqp.Table); ok {
+		d.Object, _ = p["name"].(string)
+		pattern, _ := p["pattern"].(string)
+		d.Detail = "pattern " + pattern
+	}
+	switch d.Operation {
+	case schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
+		n, _ := amqp.Int(t["messages"])
+		d.Detail = display.Count(uint64(n), "message")
+	case schema.RestoreQueue:
+		n, _ := amqp.Int(t["messages"])
+		d.Detail = text("cause") + ", " + display.Count(uint64(n), "message")
+		if removed, ok := amqp.Int(t["messages_removed"]); ok {
+			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), display.Count(uint64(n), "message"), removed)
+		}
+	case schema.SetPermission:
+		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
+	case schema.SetVHostParameter, schema.ClearVHostParameter:
+		d.Detail = text("component")
+	case schema.PutUser:
+		tags, _ := t["tags"].([]any)
+		d.Detail = "tags " + strings.Trim(fmt.Sprint(tags...), "[]")
+	}
+	return d
+}
+
+// line formats the entry as text.
+func (d *auditEntry) line() string {
+	where := ""
+	if d.From != "" {
+		where = " from " + d.From
+	}
+	text := fmt.Sprintf("%s  %s%s: %s %s", display.Time(d.Time.Time), d.By, where, d.Operation, d.Object)
+	if d.VHost != "" {
+		text += " in vhost " + d.VHost
+	}
+	if d.Detail != "" {
+		text += ", " + d.Detail
+	}
+	return terminal.Safe(text)
+}

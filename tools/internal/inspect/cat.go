@@ -1,0 +1,113 @@
+package inspect
+
+import (
+	"bufio"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// CatCommand is 'millrace log cat'.
+func CatCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "cat",
+		Short: "print log records",
+		Long: `Print log records, oldest first: messages, acks and changes to queues. Without filters, all records are printed. A
+record's time is when it was written to the log.
+
+--where takes an expression over these fields: ` + strings.Join(selection.Fields(), ", ") + ".",
+		Example: `
+  millrace log cat --data /var/lib/millrace --since 10m --queue orders
+  millrace log cat --data /var/lib/millrace --from 2026-01-02T15:04:05.123Z --to 2026-01-02T15:05:00Z --kind publish,ack
+  millrace log cat --data /var/lib/millrace --exchange shop --key 'order.*.eu' --header tenant=acme --limit 5
+  millrace log cat --data /var/lib/millrace --where 'size > 1000 && headers["attempt"] > 3' --json | jq .properties
+  millrace log cat --data /var/lib/millrace --body-regexp '"total":\s*-' --output raw`,
+	}
+	data, selected, o := logscan.DataFlag(c), logscan.SelectionFlags(c), outputFlags(c)
+	c.RunE = func(c *cobra.Command, _ []string) error { return cat(c, *data, selected, o) }
+	return c
+}
+
+// cat prints the selected records.
+func cat(c *cobra.Command, data string, selected *selection.Selection, o *output) error {
+	reader, err := logscan.Open(c, data)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	s, err := newRecordPrinter(c, reader, selected, o)
+	if err != nil {
+		return err
+	}
+	from := s.filter.Start(reader.Log.Find)
+	reader.Begin(from)
+	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
+		reader.ShowProgress("read", from)
+	}
+	for !s.filter.Done() && reader.Next() && !s.filter.Past(reader.LSN(), reader.Time) {
+		if err := s.printIfSelected(); err != nil {
+			return display.IgnoreClosedPipe(err)
+		}
+	}
+	return s.end(c, reader.End)
+}
+
+// recordPrinter prints the records that match a filter.
+type recordPrinter struct {
+	log      *logscan.Reader
+	filter   *selection.Filter
+	out      *bufio.Writer
+	renderer *render.Renderer
+}
+
+func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *selection.Selection, o *output) (*recordPrinter, error) {
+	s := &recordPrinter{log: reader, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10)}
+	var err error
+	if s.filter, err = reader.Filter(selected, time.Now()); err != nil {
+		return nil, err
+	}
+	if s.renderer, err = o.renderer(s.out, reader); err != nil {
+		return nil, err
+	}
+	return s, reader.CheckNames(selected)
+}
+
+// printIfSelected prints the current record if it matches the filter.
+func (s *recordPrinter) printIfSelected() error {
+	reader := s.log
+	if s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
+		if err := s.print(reader.Record(), reader.Time, reader.Queues); err != nil {
+			return err
+		}
+	}
+	if reader.CheckDue() {
+		return s.out.Flush()
+	}
+	return nil
+}
+
+func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment.QueueID) error {
+	host, _ := s.log.VHostName(r.VHost())
+	return s.renderer.Write(render.Entry{
+		Record: r, Time: when, Queues: queues, VHostDeleted: s.log.Former.Count(r, host), Branch: s.log.IsBranchRecord(r, queues),
+	})
+}
+
+// end flushes the output and reports the filter's failures. Unless that fails, it returns the result of finish.
+func (s *recordPrinter) end(c *cobra.Command, finish func() error) error {
+	if err := s.out.Flush(); err != nil {
+		return display.IgnoreClosedPipe(err)
+	}
+	if err := logscan.ReportFilter(c, s.filter); err != nil {
+		return err
+	}
+	return finish()
+}

@@ -1,0 +1,489 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// The lines of 'millrace log explain --json': a message, the steps of its way, and for each queue what happened in it, in
+// order, and how it ended.
+type (
+	explainMessage struct {
+		Kind       string      `json:"kind"` // message
+		What       string      `json:"what"` // the older name of Kind
+		LSN        segment.LSN `json:"lsn"`
+		Time       render.Time `json:"time"`
+		VHost      string      `json:"vhost"`
+		Exchange   string      `json:"exchange"`
+		RoutingKey string      `json:"routing_key"`
+		MessageID  string      `json:"message_id,omitempty"`
+		Group      string      `json:"group,omitempty"`
+		Size       int         `json:"size"`
+		Queues     []string    `json:"queues"`
+		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // the original message
+		FromQueue  string      `json:"from_queue,omitempty"`
+		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
+	}
+	explainStep struct {
+		Kind      string           `json:"kind"` // step
+		What      string           `json:"what"` // the older name of Kind
+		LSN       segment.LSN      `json:"lsn"`
+		Exchange  string           `json:"exchange"`
+		Type      string           `json:"type"`
+		From      string           `json:"from,omitempty"` // the exchange that led there
+		Through   string           `json:"through,omitempty"`
+		Matched   []explainBinding `json:"matched"`
+		Alternate string           `json:"alternate,omitempty"`
+		Chance    bool             `json:"chance,omitempty"`
+		Held      bool             `json:"held,omitempty"`
+	}
+	explainBinding struct {
+		Key         string `json:"key"`
+		Destination string `json:"destination"`
+		Kind        string `json:"kind"`
+	}
+	explainEvent struct {
+		Kind      string           `json:"kind"` // event
+		What      string           `json:"what"` // the older name of Kind
+		LSN       segment.LSN      `json:"lsn"`
+		Queue     string           `json:"queue"`
+		Event     string           `json:"event"`
+		At        segment.LSN      `json:"at"` // the event's record
+		Time      render.Time      `json:"time"`
+		Successor segment.LSN      `json:"successor,omitempty"`
+		Reason    string           `json:"reason,omitempty"` // of a death
+		Cause     string           `json:"cause,omitempty"`  // of a removal
+		Until     *render.Time     `json:"until,omitempty"`  // of a wait
+		Retries   int              `json:"retries,omitempty"`
+		Consumer  *explainConsumer `json:"consumer,omitempty"`
+		Seek      *history.Seek    `json:"seek,omitempty"`
+
+		Transaction string `json:"transaction,omitempty"`
+	}
+	explainConsumer struct {
+		Tag        string      `json:"tag"`
+		User       string      `json:"user"`
+		Connection string      `json:"connection,omitempty"`
+		Peer       string      `json:"peer,omitempty"`
+		Channel    uint16      `json:"channel"`
+		LSN        segment.LSN `json:"lsn"`
+	}
+	explainState struct {
+		Kind    string      `json:"kind"` // state
+		What    string      `json:"what"` // the older name of Kind
+		LSN     segment.LSN `json:"lsn"`
+		Queue   string      `json:"queue"`
+		Holds   bool        `json:"holds"`   // at the end of the log
+		Returns int         `json:"returns"` // how often it was requeued
+	}
+	explainNote struct {
+		Kind string      `json:"kind"` // note
+		What string      `json:"what"` // the older name of Kind
+		LSN  segment.LSN `json:"lsn"`
+		Note string      `json:"note"`
+	}
+)
+
+func (e *explanation) print(c *cobra.Command, asJSON bool) error {
+	if e.duplicates.note != nil {
+		return e.printDuplicate(c.OutOrStdout(), asJSON)
+	}
+	if asJSON {
+		return e.printJSON(c.OutOrStdout())
+	}
+	out := terminal.Of(c.OutOrStdout())
+	var b strings.Builder
+	if !e.onlyTransaction {
+		e.describeMessage(&b, out)
+		e.describeRouting(&b, out)
+	}
+	if e.describeTransaction(&b, out); !e.held && !e.onlyTransaction {
+		e.describeEvents(&b, out)
+	}
+	for _, note := range e.notes() {
+		fmt.Fprintf(&b, "\n%s %s\n", out.Paint(terminal.Yellow, "Note:"), note)
+	}
+	return display.Print(out, b.String())
+}
+
+func (e *explanation) message() explainMessage {
+	p := &e.publish
+	exchange, key := amqp.Keys(p.Keys).Split()
+	m := explainMessage{
+		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held,
+	}
+	if header, err := amqp.ParseHeader(p.Header); err == nil {
+		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
+	}
+	for _, id := range e.queues {
+		m.Queues = append(m.Queues, e.queueName(id))
+	}
+	if e.origin.lsn != 0 {
+		m.FromQueue = e.queueName(e.origin.queue)
+	}
+	return m
+}
+
+func (e *explanation) queueName(id segment.QueueID) string {
+	name, ok := e.names.QueueName(id)
+	if !ok {
+		return "#" + name
+	}
+	return name
+}
+
+// describeMessage writes the heading.
+func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal) {
+	m, title := e.message(), "Message"
+	if m.Held {
+		title = "Held message"
+	}
+	fmt.Fprintf(b, "%s, %s: to exchange %q with key %q in vhost %s, %d bytes", out.Paint(terminal.Bold, fmt.Sprintf("%s %d", title, m.LSN)),
+		m.Time.Format(render.TimeFormat), m.Exchange, m.RoutingKey, display.Name(m.VHost), m.Size)
+	if m.MessageID != "" {
+		fmt.Fprintf(b, ", message-id %q", m.MessageID)
+	}
+	if m.Group != "" {
+		fmt.Fprintf(b, ", group %q", m.Group)
+	}
+	b.WriteByte('\n')
+	if m.FromLSN != 0 {
+		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, display.Name(m.FromQueue))
+	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
+		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
+	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
+		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")
+	}
+}
+
+// describeRouting writes the exchanges, bindings and queues of the message.
+func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal) {
+	fmt.Fprintf(b, "\n%s\n", out.Paint(terminal.Bold, "Routing"))
+	if e.fault != nil {
+		fmt.Fprintf(b, "  unknown: %s\n", terminal.Safe(e.fault.Error()))
+	}
+	if history.MovedDirectly(e.record) {
+		b.WriteString("  none: it was moved or replayed directly to its queue\n")
+	}
+	for i := range e.route.Steps {
+		s := &e.route.Steps[i]
+		fmt.Fprintf(b, "  %s\n", e.stepLine(s, out))
+		widest := 0
+		for _, m := range s.Matched {
+			widest = max(widest, len(bindingText(s, m)))
+		}
+		for i, m := range s.Matched {
+			if i == display.MaxQueues {
+				fmt.Fprintf(b, "    and %s more\n", display.Count(uint64(len(s.Matched)-i), "binding"))
+				break
+			}
+			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, display.Name(m.Destination)))
+		}
+		for _, text := range stepTexts(s) {
+			fmt.Fprintf(b, "    %s\n", text)
+		}
+	}
+	names := e.message().Queues
+	more := len(names) - display.MaxQueues
+	if more > 0 {
+		names = names[:display.MaxQueues]
+	}
+	for i := range names {
+		names[i] = out.Paint(terminal.Cyan, display.Name(names[i]))
+	}
+	if more > 0 {
+		names = append(names, display.Count(uint64(more), "queue")+" more")
+	}
+	if len(names) == 0 {
+		names = []string{"no queue"}
+	}
+	fmt.Fprintf(b, "  Routed to %s\n", strings.Join(names, ", "))
+}
+
+// stepLine names an exchange and how the message reached it.
+func (e *explanation) stepLine(s *router.Step, out terminal.Terminal) string {
+	name := display.Name(s.Exchange.Name)
+	if s.Exchange.Name == "" {
+		name = "the default exchange"
+	} else {
+		name = fmt.Sprintf("exchange %s (%s)", out.Paint(terminal.Cyan, name), s.Exchange.Type)
+	}
+	switch {
+	case s.From < 0:
+		return name
+	case s.Through == nil:
+		return fmt.Sprintf("%s, the alternate exchange of %s", name, display.Name(e.route.Steps[s.From].Exchange.Name))
+	}
+	return fmt.Sprintf("%s, through binding %s of %s", name, display.Name(s.Through.Key), display.Name(e.route.Steps[s.From].Exchange.Name))
+}
+
+// bindingText returns a binding's key and arguments.
+func bindingText(s *router.Step, b router.Binding) string {
+	if s.Exchange.Name == "" {
+		return "by its name"
+	}
+	text := display.Name(b.Key)
+	if len(b.Arguments) > 0 {
+		text += " " + render.Text(amqp.Table(b.Arguments))
+	}
+	return text
+}
+
+func stepTexts(s *router.Step) (texts []string) {
+	if s.Held {
+		texts = append(texts, "holds it until its delay expires")
+	}
+	if s.Remembered {
+		texts = append(texts, "also keeps it for queues that are bound later")
+	}
+	if s.Chance {
+		texts = append(texts, "uses only one of these bindings, chosen at random")
+	}
+	switch {
+	case s.Missing:
+		texts = append(texts, fmt.Sprintf("no binding matched, and the alternate exchange %s did not exist", display.Name(s.Alternate)))
+	case s.Alternate != "":
+		texts = append(texts, "no binding matched, so it went to the alternate exchange "+display.Name(s.Alternate))
+	case len(s.Matched) == 0 && !s.Held:
+		texts = append(texts, "no binding matched")
+	}
+	return texts
+}
+
+// describeEvents writes the message's events in each queue.
+func (e *explanation) describeEvents(b *strings.Builder, out terminal.Terminal) {
+	fmt.Fprintf(b, "\n%s\n", out.Paint(terminal.Bold, "What happened to it"))
+	shown, more := e.examples()
+	for _, id := range shown {
+		fmt.Fprintf(b, "  %s\n", out.Paint(terminal.Cyan, display.Name(e.queueName(id))))
+		for _, run := range runs(e.story.Events(), id) {
+			event := run[0]
+			text := e.eventText(event, out)
+			if len(run) > 1 && event.What == history.Retrying {
+				text = retriesText(run, out)
+			} else if len(run) > 1 {
+				text = requeuesText(run, out)
+			}
+			fmt.Fprintf(b, "    %s  %s  %s\n", display.Time(event.Time), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
+		}
+		if slices.Contains(e.story.Holding(), id) {
+			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, display.Time(e.end))))
+		}
+		if n := more[id]; n > 0 {
+			fmt.Fprintf(b, "  the same happened in %s\n", display.Count(uint64(n), "queue")+" more")
+		}
+	}
+}
+
+// eventText describes an event.
+func (e *explanation) eventText(event history.Event, out terminal.Terminal) string {
+	by := ""
+	if event.Consumer != nil {
+		by = " by " + consumerText(event.Consumer)
+	}
+	if text := e.causeText(event, by, out); text != "" {
+		return text
+	}
+	switch event.What {
+	case history.Published:
+		return "published to the queue"
+	case history.HandedOut:
+		return "may have been delivered from here on"
+	case history.Returned:
+		return out.Paint(terminal.Yellow, "requeued") + strings.Replace(by, " by ", " from ", 1)
+	case history.Scheduled, history.Retrying, history.Parked, history.Released:
+		return waitText(event, by, out)
+	case history.PreparedAck:
+		return out.Paint(terminal.Yellow, "acked in prepared transaction") + " " + event.Transaction
+	case history.AckRolledBack:
+		return out.Paint(terminal.Yellow, "requeued") + " by the rollback of transaction " + event.Transaction
+	case history.Cancelled:
+		return out.Paint(terminal.Red, "cancelled") + " by an operator"
+	case history.Replaced:
+		return out.Paint(terminal.Red, "replaced") + " by a newer message with the same last-value key"
+	case history.Acked:
+		return out.Paint(terminal.Green, "acked") + by
+	case history.NoAcked:
+		return out.Paint(terminal.Green, "delivered") + strings.Replace(by, " by ", " to ", 1) + ", with automatic ack"
+	case history.Rejected:
+		return out.Paint(terminal.Red, "rejected") + by
+	case history.Expired:
+		return out.Paint(terminal.Red, "expired")
+	case history.Restored:
+		return "restored to the queue" + bySeek(event.Seek)
+	case history.Skipped:
+		return out.Paint(terminal.Red, "removed") + cmp.Or(bySeek(event.Seek), " by a seek")
+	case history.Purged:
+		return out.Paint(terminal.Red, "purged")
+	case history.Dropped: // by a version that did not log the cause
+		return out.Paint(terminal.Red, "dropped") + ": the queue was full, the dead letter was unroutable, or its rejection was undone"
+	case history.Transferred:
+		return e.transferText(event, by, out)
+	case history.Restarted:
+		return out.Paint(terminal.Red, "lost") + " in a broker restart because it was transient"
+	}
+	return string(event.What) + by
+}
+
+// transferText names the message's successor, and the reason for it.
+func (e *explanation) transferText(event history.Event, by string, out terminal.Terminal) string {
+	reason := e.deaths[event.Successor]
+	what, why := "republished", ""
+	if reason != "" {
+		what, why = "dead-lettered", ": "+reason+by
+	}
+	if what = out.Paint(terminal.Yellow, what); event.Successor == 0 {
+		return what + why + " (the new message is not in the log)"
+	}
+	return fmt.Sprintf("%s as message %d%s", what, event.Successor, why)
+}
+
+// bySeek names the seek that caused an event, if there is one.
+func bySeek(s *history.Seek) string {
+	if s == nil {
+		return ""
+	}
+	return fmt.Sprintf(" by the %s (user %s, record %d)", seekText(s.Undo, terminal.Safe(s.To)), display.Name(s.By), s.LSN)
+}
+
+func seekText(undo bool, to string) string {
+	if undo {
+		return "undo of the seek to " + to
+	}
+	return "seek to " + to
+}
+
+func consumerText(c *history.Consumer) string {
+	who := "basic.get"
+	if c.Tag != "" {
+		who = fmt.Sprintf("consumer %q", c.Tag)
+	} else if _, subscribed := c.Fields["tag"]; subscribed { // MQTT has no consumer tags
+		who = "a subscriber"
+	}
+	from := c.Connection
+	if peer, _ := c.Fields["peer"].(string); peer != "" {
+		from = strings.TrimSpace(from + " " + peer)
+	}
+	if from != "" {
+		from = ", connection " + display.Name(from)
+	}
+	return fmt.Sprintf("%s (user %s%s, channel %d)", who, display.Name(c.User), from, c.Channel)
+}
+
+// notes returns remarks, mostly on gaps in the log.
+func (e *explanation) notes() (notes []string) {
+	if notes = e.transactionNotes(); e.onlyTransaction {
+		return notes
+	}
+	notes = append(notes, e.holdUps...)
+	if e.compacted {
+		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
+	}
+	if e.laterSnapshot != 0 {
+		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.laterSnapshot))
+	}
+	if e.story.Transient() {
+		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
+	}
+	notes = append(notes, e.duplicateNotes()...)
+	var expected []string // that the bindings lead to
+	for _, q := range e.route.Queues {
+		if !slices.Contains(e.queues, q.ID) && !slices.Contains(e.duplicates.missed, q.ID) {
+			expected = append(expected, display.Name(q.Name))
+		}
+	}
+	chance := slices.ContainsFunc(e.route.Steps, func(s router.Step) bool { return s.Chance })
+	if len(expected) > 0 && !e.compacted && !chance {
+		notes = append(notes, "the bindings also match "+strings.Join(expected, ", ")+", but the message was not routed there: the queue was full, or this was a dead-letter cycle.")
+	}
+	const few = 5
+	noted := 0
+	for _, id := range e.queues {
+		q := e.names.Queue(id)
+		if q != nil && q.Durable {
+			continue
+		}
+		if noted++; noted > few {
+			continue
+		}
+		if q == nil {
+			notes = append(notes, fmt.Sprintf("the name of queue %d is no longer in the log.", id))
+		} else {
+			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages are consumed from it.", display.Name(q.Name)))
+		}
+	}
+	if noted > few {
+		notes = append(notes, fmt.Sprintf("%d more queues have no name in the log or do not survive a restart.", noted-few))
+	}
+	return notes
+}
+
+func (e *explanation) printJSON(out io.Writer) error {
+	m := e.message()
+	var lines []any
+	if !e.onlyTransaction {
+		lines = append(lines, m)
+	}
+	if e.fault != nil {
+		lines = append(lines, explainNote{"note", "note", m.LSN, "the routing is unknown: " + e.fault.Error()})
+	}
+	for _, s := range e.route.Steps {
+		step := explainStep{
+			Kind: "step", What: "step", LSN: m.LSN, Exchange: s.Exchange.Name, Type: s.Exchange.Type, Alternate: s.Alternate, Chance: s.Chance, Held: s.Held,
+			Matched: []explainBinding{},
+		}
+		if s.From >= 0 {
+			step.From = e.route.Steps[s.From].Exchange.Name
+		}
+		if s.Through != nil {
+			step.Through = s.Through.Key
+		}
+		for _, b := range s.Matched {
+			step.Matched = append(step.Matched, explainBinding{b.Key, b.Destination, b.DestinationKind.String()})
+		}
+		lines = append(lines, step)
+	}
+	for _, step := range e.transactionSteps() {
+		lines = append(lines, step)
+	}
+	for _, event := range e.story.Events() {
+		shown := explainEvent{
+			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
+			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek, Transaction: event.Transaction,
+		}
+		if event.Cause != segment.RemovedOther {
+			shown.Cause = event.Cause.String()
+		}
+		if !event.Until.IsZero() {
+			shown.Until = &render.Time{Time: event.Until}
+		}
+		if by := event.Consumer; by != nil {
+			peer, _ := by.Fields["peer"].(string)
+			shown.Consumer = &explainConsumer{by.Tag, by.User, by.Connection, peer, by.Channel, by.Started.LSN}
+		}
+		lines = append(lines, shown)
+	}
+	for _, id := range e.queues {
+		if !e.held {
+			lines = append(lines, explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), countRequeues(e.story.Events(), id)})
+		}
+	}
+	for _, note := range e.notes() {
+		lines = append(lines, explainNote{"note", "note", m.LSN, note})
+	}
+	return display.JSON(out, lines...)
+}

@@ -1,0 +1,244 @@
+package inspect
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// QueueCommand is 'millrace log queue'.
+func QueueCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "queue NAME",
+		Short: "show a queue's messages, now or at an earlier time",
+		Long: `Show a queue's ready and unacked messages, oldest first, without consuming them. --at shows the queue at an earlier
+time or record.
+
+The current contents come from the index or the running broker. --at and --counts read the whole log. --retain-bytes
+and --retain-time of millrace serve decide how far back --at can go.`,
+		Example: `
+  millrace log queue orders --data /var/lib/millrace
+  millrace log queue orders --data /var/lib/millrace --at 2026-01-02T15:04:05.123Z --limit 0
+  millrace log queue orders --data /var/lib/millrace --vhost shop --at 4711 --json
+  millrace log queue orders --data /var/lib/millrace --limit 0 --output raw`,
+		Args: command.Args("NAME"),
+	}
+	c.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return logscan.QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
+	}
+	data, o := logscan.DataFlag(c), outputFlags(c)
+	host := c.Flags().String("vhost", "", "virtual host of the queue; needed only if the name exists in several")
+	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
+	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
+	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
+	limit := c.Flags().Int("limit", 10, "show at most this many messages, oldest first; 0 shows all")
+	var over durationFlag
+	c.Flags().Var(&over, "depth", "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		m, err := logscan.ParsePosition(*at, time.Now())
+		if err != nil {
+			return err
+		}
+		return showQueue(c, *data, args[0], *host, m, o, *limit, *counts, time.Duration(over))
+	}
+	return c
+}
+
+// queueState is the first line of 'millrace log queue --json'; messages follow as log cat has them.
+type queueState struct {
+	Kind      string            `json:"kind"` // queue
+	VHost     string            `json:"vhost"`
+	Name      string            `json:"name"`
+	ID        segment.QueueID   `json:"id"`
+	LSN       segment.LSN       `json:"lsn"` // the last record applied
+	Time      render.Time       `json:"time"`
+	Durable   bool              `json:"durable"`
+	Messages  uint64            `json:"messages"`
+	Bytes     uint64            `json:"bytes"` // of their records
+	Transient uint64            `json:"transient"`
+	Delivered uint64            `json:"may_have_been_delivered"`
+	Oldest    segment.LSN       `json:"oldest,omitempty"`
+	Newest    segment.LSN       `json:"newest,omitempty"`
+	Published *uint64           `json:"published,omitempty"` // in the log; absent if that was not read
+	Left      map[string]uint64 `json:"left,omitzero"`       // in the log, by reason; absent with it
+	// Complete is set with --at. Messages before this record
+	// may be missing if they have since left the queue.
+	Complete segment.LSN `json:"complete_from,omitempty"`
+}
+
+// showQueue prints a queue's state and messages at a position.
+func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o *output, limit int, counts bool, over time.Duration) error {
+	format, err := o.parse()
+	if err != nil {
+		return err
+	}
+	reader, err := logscan.Open(c, data)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	out := bufio.NewWriter(c.OutOrStdout())
+	renderer, err := o.renderer(out, reader)
+	if err != nil {
+		return err
+	}
+	var chart *depthChart
+	if over > 0 {
+		counts, chart = true, newDepthChart(reader, name, host, at, over)
+	}
+	var contents *history.Contents
+	var last history.Moment
+	if counts {
+		contents, last, err = reader.Replay(at, func(contents *history.Contents) { chart.sample(reader.Time, reader.LSN(), contents, reader.Topology) })
+	} else {
+		contents, last, counts, err = reader.Contents(at, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
+			q, err := logscan.FindQueue(t, name, host, last)
+			return []*history.Queue{q}, err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	q, err := logscan.FindQueue(reader.Topology, name, host, last)
+	if err != nil && reader.LaterSnapshot != 0 {
+		err = fmt.Errorf("%w. For that time, the log only covers queues that still existed at record %d", err, reader.LaterSnapshot)
+	}
+	if err != nil {
+		return err
+	}
+	held := contents.Queue(q.ID)
+	state := stateOf(q, held, last)
+	if !counts {
+		state.Published, state.Left = nil, nil
+	}
+	if at != (logscan.Position{}) {
+		state.Complete = reader.CompleteFrom()
+	}
+	switch format {
+	case render.JSON:
+		err = display.JSON(out, state)
+	case render.Raw:
+	default:
+		err = state.print(out, terminal.Of(c.OutOrStdout()), q)
+	}
+	if chart != nil && err == nil {
+		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
+		err = chart.print(out, terminal.Of(c.OutOrStdout()), format)
+	}
+	if err == nil {
+		err = showHeld(c, reader, renderer, out, held, limit, format)
+	}
+	if err == nil {
+		err = out.Flush()
+	}
+	if err != nil {
+		return display.IgnoreClosedPipe(err)
+	}
+	return reader.End()
+}
+
+func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueState {
+	s := queueState{
+		Kind: "queue", VHost: q.Host, Name: q.Name, ID: q.ID, LSN: last.LSN, Time: render.Time{Time: last.Time.UTC()}, Durable: q.Durable,
+		Messages: held.Count(), Bytes: held.Bytes(), Transient: held.Transient(), Delivered: held.Delivered(), Published: &held.Published,
+		Left: make(map[string]uint64),
+	}
+	s.Oldest, s.Newest = held.Ends()
+	for reason, n := range held.AllLeft() {
+		if n > 0 {
+			s.Left[segment.SettleReason(reason).String()] = n
+		}
+	}
+	return s
+}
+
+// print prints the state for people.
+func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, display.Name(s.Name)), display.Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
+	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, display.Count(s.Messages, "message")))
+	if s.Messages > 0 {
+		fmt.Fprintf(&b, ", %d bytes in the log, oldest record %d, newest %d", s.Bytes, s.Oldest, s.Newest)
+		fmt.Fprintf(&b, "\n  %s", s.delivered())
+	}
+	if s.Published != nil {
+		fmt.Fprintf(&b, "\n  in the log: %s published%s", display.Count(*s.Published, "message"), s.left())
+	}
+	b.WriteByte('\n')
+	if s.Complete > 1 {
+		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue\n", t.Paint(terminal.Yellow, "Note:"), s.Complete)
+	}
+	if !q.Durable {
+		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))
+	} else if s.Transient > 0 {
+		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), s.Transient)
+	}
+	b.WriteByte('\n')
+	_, err := io.WriteString(out, t.Fold(b.String()))
+	return err
+}
+
+// left counts the messages that left the queue, with the names that --kind has.
+func (s *queueState) left() string {
+	var text strings.Builder
+	for _, kind := range history.Kinds {
+		n := uint64(0)
+		for _, reason := range kind.Reasons {
+			n += s.Left[reason.String()]
+		}
+		if n > 0 {
+			fmt.Fprintf(&text, ", %d %s", n, kind.Name)
+		}
+	}
+	return text.String()
+}
+
+// delivered says how many messages may be unacked. The log has only an upper bound.
+func (s *queueState) delivered() string {
+	switch s.Delivered {
+	case 0:
+		return "none of them has been delivered"
+	case s.Messages:
+		return "some may be unacked or already delivered; the log does not record deliveries"
+	}
+	return fmt.Sprintf("some of the first %d may be unacked or already delivered; the others were never delivered", s.Delivered)
+}
+
+// showHeld shows messages, the oldest first.
+func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
+	n, gone := 0, 0
+	for cursor, found := range reader.Lookup(held.LSNs()) {
+		if !found {
+			gone++
+		} else if queues, err := cursor.Queues(nil); err != nil {
+			return err
+		} else if err := renderer.Write(render.Entry{Record: cursor.Record(), Time: cursor.Time(), Queues: queues}); err != nil {
+			return err
+		}
+		if n++; n == limit || n%logscan.CheckEvery == 0 && reader.Interrupted() != nil {
+			break
+		}
+	}
+	if left := held.Count() - uint64(n); left > 0 && reader.Interrupted() == nil && format == render.Human {
+		_ = display.Printf(out, "… %s more; --limit 0 shows all\n", display.Count(left, "message"))
+	}
+	if gone > 0 {
+		display.Warn(c, "%d messages could not be shown: they were removed in the meantime, or are damaged", gone)
+	}
+	return nil
+}

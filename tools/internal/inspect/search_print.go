@@ -1,0 +1,186 @@
+package inspect
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+const (
+	// hitBodyBytes is how much of a body a search prints in JSON.
+	hitBodyBytes = 4096
+	// progressEvery is the time between two progress lines.
+	progressEvery = 200 * time.Millisecond
+)
+
+// searchHit is a message that a search has found, with the names as of its time.
+type searchHit struct {
+	lsn      segment.LSN
+	when     time.Time
+	vhost    string
+	queues   []string
+	queueIDs []segment.QueueID
+	retained bool
+}
+
+// searchLine, searchProgress and searchEnd are the lines of 'millrace log search --json'. A message has the fields of 'log cat'.
+type searchLine struct {
+	Kind          string            `json:"kind"` // publish
+	LSN           segment.LSN       `json:"lsn"`
+	Time          render.Time       `json:"time"`
+	VHost         string            `json:"vhost"`
+	VHostDeleted  bool              `json:"vhost_deleted,omitempty"`
+	Exchange      string            `json:"exchange"`
+	Key           string            `json:"routing_key"`
+	Queues        []string          `json:"queues"`
+	QueueIDs      []segment.QueueID `json:"queue_ids"`
+	DeadLettered  bool              `json:"dead_lettered,omitempty"`
+	Retained      bool              `json:"retained,omitempty"`
+	Unroutable    bool              `json:"unroutable,omitempty"`
+	Matches       []search.Match    `json:"matches"`
+	Properties    json.RawMessage   `json:"properties"`
+	Size          int               `json:"size"`
+	Body          *string           `json:"body,omitempty"`
+	BodyBase64    []byte            `json:"body_base64,omitempty"`
+	BodyTruncated bool              `json:"body_truncated,omitempty"`
+}
+
+type searchProgress struct {
+	Kind     string      `json:"kind"` // progress
+	Percent  int64       `json:"percent"`
+	Searched uint64      `json:"searched"`
+	Next     segment.LSN `json:"next"` // for --to, to resume
+	Time     render.Time `json:"time"` // how far back the search is complete
+}
+
+type searchEnd struct {
+	Kind     string      `json:"kind"` // end
+	Found    uint64      `json:"found"`
+	Searched uint64      `json:"searched"`
+	Next     segment.LSN `json:"next,omitempty"` // for --to, if the limit has ended the search
+}
+
+// newSearchLine describes a message. With asDelivered it omits the headers that consumers do not get.
+func newSearchLine(hit searchHit, r segment.Record, term *search.Term, asDelivered bool) (*searchLine, error) {
+	p, err := r.Publish()
+	if err != nil {
+		return nil, err
+	}
+	exchange, key := amqp.Keys(p.Keys).Split()
+	line := &searchLine{
+		Kind: "publish", LSN: hit.lsn, Time: render.Time{Time: hit.when}, VHost: hit.vhost, Exchange: string(exchange), Key: string(key),
+		Queues: append([]string{}, hit.queues...), QueueIDs: append([]segment.QueueID{}, hit.queueIDs...),
+		DeadLettered: r.Flags()&segment.FlagDeadLettered != 0, Unroutable: r.Flags()&segment.FlagUnroutable != 0,
+		Retained: hit.retained, Matches: term.Matches(&p, r.Flags()), Size: len(p.Body),
+	}
+	if line.Properties, err = render.PropertiesJSON(&p, r.Flags(), asDelivered); err != nil {
+		line.Properties = json.RawMessage("{}") // a malformed header must not hide the message
+	}
+	body := term.Body(&p)
+	if line.BodyTruncated = len(body) > hitBodyBytes; line.BodyTruncated {
+		end := hitBodyBytes
+		for end > hitBodyBytes-utf8.UTFMax && !utf8.RuneStart(body[end]) {
+			end--
+		}
+		body = body[:end]
+	}
+	if utf8.Valid(body) {
+		line.Body = new(string(body))
+	} else {
+		line.BodyBase64 = body
+	}
+	return line, nil
+}
+
+// searchOutput prints the results and progress of a search.
+type searchOutput struct {
+	command *cobra.Command
+	flags   searchFlags
+	newest  segment.LSN // the first message printed
+
+	bar      *terminal.Progress // nil while it is not drawn
+	barBytes int64
+	reported time.Time
+}
+
+func (o *searchOutput) progress(s *searcher) error {
+	if time.Since(o.reported) < progressEvery {
+		return nil
+	}
+	o.reported = time.Now()
+	if o.flags.progress {
+		return display.JSON(o.command.OutOrStdout(), searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
+	}
+	if o.bar == nil {
+		o.bar, o.barBytes = terminal.NewProgress(o.command.ErrOrStderr(), "searching", s.total, terminal.Bytes), 0
+	}
+	o.bar.Add(s.done - o.barBytes)
+	o.barBytes = s.done
+	return nil
+}
+
+// closeBar erases the progress bar, so that a result can take its line.
+func (o *searchOutput) closeBar() {
+	if o.bar != nil {
+		o.bar.Close()
+		o.bar = nil
+	}
+}
+
+func (o *searchOutput) message(m *searchLine) error {
+	o.closeBar()
+	if o.newest == 0 {
+		o.newest = m.LSN
+	}
+	if o.flags.asJSON {
+		return display.JSON(o.command.OutOrStdout(), m)
+	}
+	out := terminal.Of(o.command.OutOrStdout())
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, display.Time(m.Time.Time), display.Name(m.VHost))
+	if m.VHostDeleted {
+		b.WriteString(" (deleted)")
+	}
+	queues := "no queue"
+	if len(m.Queues) > 0 {
+		queues = display.Names(m.Queues)
+	}
+	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, display.Count(uint64(m.Size), "byte"))
+	if m.Retained {
+		b.WriteString(", retained")
+	}
+	if m.DeadLettered {
+		b.WriteString(", dead-lettered")
+	}
+	for _, match := range m.Matches {
+		fmt.Fprintf(&b, "\n    %s: %s%s%s", terminal.Safe(strings.TrimSpace(match.Field+" "+match.Name)),
+			terminal.Safe(match.Before), out.Paint(terminal.Cyan, terminal.Safe(match.Text)), terminal.Safe(match.After))
+	}
+	return display.Print(o.command.OutOrStdout(), b.String()+"\n")
+}
+
+func (o *searchOutput) end(e searchEnd) error {
+	if o.flags.asJSON {
+		return display.JSON(o.command.OutOrStdout(), e)
+	}
+	out := o.command.OutOrStdout()
+	if e.Found == 0 {
+		return display.Printf(out, "No match in %s.\n", display.Count(e.Searched, "message"))
+	}
+	more, group := "", groupOption(o.command)
+	if e.Next != 0 {
+		more = fmt.Sprintf(" For older ones, add --to %d%s.", e.Next, group)
+	}
+	return display.Printf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n", display.Count(e.Found, "message"), more, o.newest, group)
+}

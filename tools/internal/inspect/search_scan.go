@@ -1,0 +1,193 @@
+package inspect
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// searcher searches the files of a log from the newest to the oldest. It reads each file forwards, which suits the disk and the
+// compressed blocks of compacted files, in up to three passes:
+//
+//   - scan tests the term on every message. It ignores the topology, which is slow to decode if there are many queues.
+//   - choose reads a file with matches again, with the topology, to apply the filter and find names.
+//   - show reads the chosen messages, newest first. Until then only their record numbers and names are held in memory.
+type searcher struct {
+	log    *logscan.Reader
+	term   *search.Term
+	filter *selection.Filter
+	only   map[segment.QueueID]bool // messages that went to none of these queues are not examined at all; nil is all messages
+	limit  uint64                   // 0 is none
+	out    *searchOutput
+
+	found, searched uint64
+	next            segment.LSN // all newer records are done; 0 if the search is complete
+	reached         time.Time   // about when that record was written
+	done, total     int64       // bytes of records
+}
+
+// progressBytes is how much is scanned between two checks of the clock and of Ctrl-C.
+const progressBytes = 64 << 10
+
+func (s *searcher) run() error {
+	from := s.filter.Start(s.log.Log.Find)
+	files := slices.DeleteFunc(s.log.Log.Files(), func(f wal.SegmentInfo) bool {
+		return f.Last < from || s.filter.Past(f.Base, f.MinTime)
+	})
+	for _, file := range files {
+		s.total += logscan.RecordBytes(file)
+	}
+	for i, file := range slices.Backward(files) {
+		s.next, s.reached = file.Last, file.MaxTime
+		doneAfter := s.done + logscan.RecordBytes(file)
+		candidates, err := s.scan(max(from, file.Base), file.Last, doneAfter)
+		if err != nil {
+			return err
+		}
+		s.done = doneAfter
+		hits, more, err := s.choose(file, candidates)
+		if err != nil {
+			return err
+		}
+		for _, hit := range slices.Backward(hits) {
+			if err := s.show(hit); err != nil {
+				return err
+			}
+		}
+		if more {
+			s.next = hits[0].lsn - 1
+		}
+		if more || s.filter.Done() || s.limit > 0 && s.found == s.limit && i > 0 {
+			return nil
+		}
+	}
+	s.next = 0
+	return nil
+}
+
+// report passes on the progress, and returns an error if the search must stop.
+func (s *searcher) report() error {
+	return cmp.Or(s.log.Interrupted(), s.out.progress(s))
+}
+
+// scan returns the messages in a range that contain the term. Progress does not go beyond doneAfter.
+func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitmap, error) {
+	candidates := roaring64.New()
+	cursor := s.log.Log.Cursor(from)
+	defer cursor.Close()
+	var queues []segment.QueueID
+	unreported := int64(0)
+	if err := s.report(); err != nil {
+		return nil, err
+	}
+	for cursor.Next() && cursor.LSN() <= to && !(s.filter.Bounded() && s.filter.Past(cursor.LSN(), cursor.Time())) {
+		r := cursor.Record()
+		if unreported += int64(len(r)); unreported >= progressBytes {
+			s.done, unreported = min(s.done+unreported, doneAfter), 0
+			if err := s.report(); err != nil {
+				return nil, err
+			}
+		}
+		if r.Kind() != segment.KindPublish {
+			continue
+		}
+		if s.only != nil { // before the term, so that the duration of a search reveals nothing about other messages' content
+			var err error
+			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.isSearched) {
+				continue
+			}
+		}
+		p, err := r.Publish()
+		if err != nil {
+			continue
+		}
+		if s.searched++; s.term.In(&p, r.Flags()) {
+			candidates.Add(uint64(r.LSN()))
+		}
+	}
+	return candidates, cursor.Err()
+}
+
+func (s *searcher) isSearched(id segment.QueueID) bool { return s.only == nil || s.only[id] }
+
+// choose returns the newest candidates that pass the filter, oldest first, and whether the limit has cut off others.
+func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (hits []searchHit, more bool, err error) {
+	if candidates.IsEmpty() {
+		return nil, false, nil
+	}
+	reader, last := s.log, segment.LSN(candidates.Maximum())
+	if file.MessagesOnly { // its names come from a later file
+		reader.BeginAt(file.Base)
+	} else {
+		reader.Begin(file.Base)
+	}
+	oldest := 0 // once hits is full, it is a ring
+	for !s.filter.Done() && reader.Next() && reader.LSN() <= last {
+		if reader.CheckDue() {
+			if err := s.report(); err != nil {
+				return nil, false, err
+			}
+		}
+		if !candidates.Contains(uint64(reader.LSN())) || reader.IsInternal() || !s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
+			continue
+		}
+		if s.limit == 0 || uint64(len(hits)) < s.limit-s.found {
+			hits = append(hits, searchHit{})
+			s.describe(&hits[len(hits)-1])
+			continue
+		}
+		s.describe(&hits[oldest])
+		oldest, more = (oldest+1)%len(hits), true
+	}
+	if s.filter.Done() { // newer matches of this file are unknown
+		return nil, false, reader.Interrupted()
+	}
+	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(reader.Interrupted(), reader.Err())
+}
+
+// describe notes the position and names of the current record.
+func (s *searcher) describe(hit *searchHit) {
+	reader := s.log
+	hit.lsn, hit.when, hit.queues, hit.queueIDs = reader.LSN(), reader.Time, hit.queues[:0], hit.queueIDs[:0]
+	hit.vhost, _ = reader.VHostName(reader.Record().VHost())
+	hit.retained = false
+	for _, id := range reader.Queues {
+		if !s.isSearched(id) {
+			continue
+		}
+		if q := reader.Topology.Queue(id); q != nil && q.HoldsClientState() {
+			hit.retained = true
+			continue
+		}
+		name, known := reader.QueueName(id)
+		if !known {
+			name = "#" + name
+		}
+		hit.queues, hit.queueIDs = append(hit.queues, name), append(hit.queueIDs, id)
+	}
+}
+
+// show prints a message, unless the broker has removed it from the log in the meantime.
+func (s *searcher) show(hit searchHit) error {
+	cursor := s.log.Log.Cursor(hit.lsn)
+	defer cursor.Close()
+	if !cursor.Next() || cursor.LSN() != hit.lsn {
+		return cursor.Err()
+	}
+	line, err := newSearchLine(hit, cursor.Record(), s.term, s.only != nil)
+	if err != nil {
+		s.log.Fault(err)
+		return nil
+	}
+	line.VHostDeleted = s.log.Former.Count(cursor.Record(), hit.vhost)
+	s.found, s.next = s.found+1, hit.lsn-1
+	return cmp.Or(s.log.Interrupted(), s.out.message(line))
+}

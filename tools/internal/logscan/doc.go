@@ -1,0 +1,13 @@
+// Package logscan reads a data folder's log for a command, with the topology as of each record.
+//
+// A [Reader] works beside a running broker, with or without an index, and changes neither. For the current contents of queues in a
+// long log it tries the index first: it locks a stopped broker's folder meanwhile, and asks a running broker for a copy. Damage does
+// not stop a read; End reports it. The flags that choose the folder and the records are here too.
+//
+//	reader, err := logscan.Open(c, data)
+//	defer reader.Close()
+//	for reader.Begin(from); reader.Next(); {
+//		use(reader.Record(), reader.Topology)
+//	}
+//	return reader.End()
+package logscan

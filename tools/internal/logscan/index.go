@@ -1,0 +1,166 @@
+package logscan
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/tools/history"
+)
+
+// contentsFromIndex loads the last checkpoint and applies the records after it. After an error, the caller replays the whole log.
+func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, history.Moment, error) {
+	var last history.Moment
+	r.Begin(r.Log.Last())
+	for r.Next() {
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
+	}
+	queues, err := chosen(r.Topology, last)
+	if err != nil {
+		return nil, last, err
+	}
+	contents := r.NewContents()
+	mark, err := r.loadIndex(queues, contents)
+	if err != nil {
+		return nil, last, err
+	}
+	if err := r.Log.Refresh(); err != nil {
+		return nil, last, err
+	}
+	old := r.compactedFiles()
+	r.Begin(mark + 1)
+	r.ShowProgress("read", mark+1)
+	for r.Next() {
+		last = history.Moment{LSN: r.LSN(), Time: r.Time}
+		if r.LSN() <= mark {
+			continue
+		}
+		if err := contents.Apply(r.Record(), r.Queues, r.Topology); err != nil {
+			r.Fault(err)
+		}
+	}
+	r.dropCompacted(contents, old)
+	r.HideProgress()
+	return contents, last, errors.Join(r.Interrupted(), r.Err())
+}
+
+// loadIndex adds the queues' indexed messages to contents, and returns the last record that the index covers.
+func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
+	store, release, err := openIndex(r.command, r.data)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
+	for _, q := range queues {
+		if err := r.loadQueue(store, q.ID, contents); err != nil {
+			return 0, err
+		}
+	}
+	return store.Mark(), r.Interrupted()
+}
+
+func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *history.Contents) error {
+	levels, err := store.LoadLevels(id)
+	if errors.Is(err, index.ErrNoQueue) { // the queue had no messages yet
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var some []segment.LSN
+	for _, level := range levels {
+		contents.Restore(id, level.Last(), level.Horizon())
+		for from := segment.LSN(0); r.Interrupted() == nil; from = some[len(some)-1] + 1 {
+			if some, err = level.LiveIn(some[:0], from, ^segment.LSN(0)); err != nil {
+				return err
+			}
+			if len(some) == 0 {
+				break
+			}
+			for cursor, found := range r.Lookup(slices.Values(some)) {
+				if found { // otherwise it has left the queue since the checkpoint
+					contents.Hold(id, cursor.LSN(), len(cursor.Record()), isTransient(cursor.Record()))
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// isTransient reports whether a message need not survive a restart.
+func isTransient(r segment.Record) bool {
+	publish, err := r.Publish()
+	if err != nil || r.Flags()&segment.FlagTransient != 0 {
+		return true
+	}
+	header, err := amqp.ParseHeader(publish.Header)
+	return err != nil || header.DeliveryMode != amqp.Persistent
+}
+
+// openIndex opens a data folder's index, or a copy of it that the running broker makes.
+func openIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
+	unlock, err := LockShared(data)
+	if errors.Is(err, ErrInUse) {
+		return copiedIndex(c, data)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	dir := filepath.Join(data, "index")
+	if _, err := os.Stat(index.RebuildMarker(dir)); !errors.Is(err, fs.ErrNotExist) {
+		unlock()
+		return nil, nil, fmt.Errorf("%s cannot be used", dir)
+	}
+	store, err = index.Open(index.Config{Dir: dir, ReadOnly: true})
+	if err != nil {
+		unlock()
+		return nil, nil, err
+	}
+	return store, func() { _ = store.Close(); unlock() }, nil // nothing was written
+}
+
+func copiedIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
+	root := data // has the socket
+	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == GroupsDir(above) && HasLog(above) {
+		root = above
+	}
+	client, err := control.Dial(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	forgotten, _ := filepath.Glob(filepath.Join(data, "look-*")) // by commands that were killed
+	for _, dir := range forgotten {
+		if info, err := os.Stat(dir); err == nil && time.Since(info.ModTime()) > time.Hour {
+			_ = os.RemoveAll(dir)
+		}
+	}
+	name := fmt.Sprintf("look-%08x", rand.Uint32())
+	dir := filepath.Join(data, name)
+	remove := func() { _ = os.RemoveAll(dir) }
+	if name, err = filepath.Rel(root, dir); err != nil {
+		return nil, nil, err
+	}
+	if err := client.CopyIndex(c.Context(), name); err != nil {
+		if !errors.Is(err, control.ErrRefused) { // a refusal creates no folder
+			remove()
+		}
+		return nil, nil, err
+	}
+	store, err = index.Open(index.Config{Dir: dir, ReadOnly: true})
+	if err != nil {
+		remove()
+		return nil, nil, err
+	}
+	return store, func() { _ = store.Close(); remove() }, nil
+}

@@ -1,0 +1,189 @@
+package logscan
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// Names holds the names in a log or an archive, including those of deleted objects. Selecting any other name is an error.
+type Names struct {
+	hosts     map[string]bool
+	queues    hostsByName
+	exchanges hostsByName
+}
+
+// hostsByName maps a name to the virtual hosts that have it.
+type hostsByName map[string]map[string]bool
+
+// NewNames returns an empty set of names.
+func NewNames() *Names {
+	return &Names{hosts: map[string]bool{}, queues: hostsByName{}, exchanges: hostsByName{}}
+}
+
+func (p hostsByName) add(name, host string) {
+	if p[name] == nil {
+		p[name] = map[string]bool{}
+	}
+	p[name][host] = true
+}
+
+// addTopology adds the names in a topology.
+func (k *Names) addTopology(t *history.Topology) {
+	for q := range t.Queues() {
+		k.queues.add(q.String(), q.Host)
+		k.hosts[q.Host] = true
+	}
+	for id, host := range t.VHosts() {
+		k.hosts[host] = true
+		for x := range t.Router(id).Exchanges() {
+			k.exchanges.add(x.Name, host)
+		}
+	}
+}
+
+// AddMessage adds the names in a message. It does nothing if k is nil.
+func (k *Names) AddMessage(m *archive.Message) {
+	if k == nil {
+		return
+	}
+	if !k.exchanges[m.Exchange][m.VHost] {
+		k.exchanges.add(m.Exchange, m.VHost)
+		k.hosts[m.VHost] = true
+	}
+	for _, name := range m.Queues {
+		if !k.queues[name][m.VHost] {
+			k.queues.add(name, m.VHost)
+		}
+	}
+}
+
+// Check returns an error for the first name of a selection that is not known.
+func (k *Names) Check(s *selection.Selection) error {
+	for _, host := range s.VHosts {
+		if !k.hosts[host] {
+			return errUnknownName(fmt.Sprintf("no virtual host %q", host), host, slices.Collect(maps.Keys(k.hosts)))
+		}
+	}
+	for _, name := range s.Queues {
+		if err := k.queues.check("queue", name, s.VHosts, k.exchanges); err != nil {
+			return err
+		}
+	}
+	for _, name := range s.Exchange {
+		if name == "" { // the default exchange is always there
+			continue
+		}
+		if err := k.exchanges.check("exchange", name, s.VHosts, k.queues); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check looks for a name in the given virtual hosts, or in all if there are none. others holds the names of the other kind.
+func (p hostsByName) check(what, name string, hosts []string, others hostsByName) error {
+	have := p[name]
+	if len(have) == 0 {
+		text := fmt.Sprintf("no %s %q", what, name)
+		if other := map[string]string{"queue": "exchange", "exchange": "queue"}[what]; len(others[name]) > 0 {
+			return errUnknownName(fmt.Sprintf("%s, but --%s has that name", text, other), name, nil)
+		}
+		return errUnknownName(text, name, slices.Collect(maps.Keys(p)))
+	}
+	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(host string) bool { return have[host] }) {
+		return nil
+	}
+	return errUnknownName(fmt.Sprintf("no %s %q in virtual host %s; there is one in %s", what, name, display.Names(hosts), display.Names(slices.Sorted(maps.Keys(have)))), name, nil)
+}
+
+// errUnknownName returns an error that suggests similar names.
+func errUnknownName(text, name string, names []string) error {
+	return errors.New(text + command.Suggestion(name, names))
+}
+
+// CheckNames returns an error if the log has never had a name in the selection. It tries the newest topology, then each file's snapshot,
+// and only then reads all records.
+func (r *Reader) CheckNames(s *selection.Selection) error {
+	if len(s.VHosts)+len(s.Queues)+len(s.Exchange) == 0 {
+		return nil
+	}
+	r.GoToEnd()
+	r.Former = newFormerHosts(r.Topology, r.last, s.VHosts)
+	return r.CheckNamesFromEnd(s)
+}
+
+// CheckNamesFromEnd is CheckNames after GoToEnd.
+func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
+	faults := r.faults
+	defer func() { r.faults = faults }() // as in GoToEnd
+	k := NewNames()
+	k.addTopology(r.Topology)
+	if k.Check(s) == nil {
+		return nil
+	}
+	for _, file := range r.Log.Files() {
+		t, cursor := history.NewTopology(), r.Log.Cursor(file.Base)
+		for cursor.Next() && cursor.Record().Kind() == segment.KindTopologySnapshot {
+			_ = t.Apply(cursor.Record(), cursor.Time()) // the command's own read reports faults
+		}
+		cursor.Close()
+		k.addTopology(t)
+	}
+	if k.Check(s) == nil {
+		return nil
+	}
+	first := r.Log.First()
+	r.Begin(first)
+	r.ShowProgress("finding names", first)
+	defer r.HideProgress()
+	for n := 1; r.Next(); n++ {
+		k.addRecord(r)
+		if n%(CheckEvery*CheckEvery) == 0 {
+			if k.addTopology(r.Topology); k.Check(s) == nil {
+				return nil
+			}
+		}
+	}
+	k.addTopology(r.Topology)
+	if err := r.Interrupted(); err != nil {
+		return err
+	}
+	if err := k.Check(s); err != nil {
+		return fmt.Errorf("the log has %w", err)
+	}
+	return nil
+}
+
+// addRecord adds the current record's exchange or virtual host, which a topology forgets after a deletion.
+func (k *Names) addRecord(reader *Reader) {
+	r := reader.Record()
+	host, _ := reader.VHostName(r.VHost())
+	switch r.Kind() {
+	case segment.KindPublish:
+		if publish, err := r.Publish(); err == nil {
+			if exchange, _ := amqp.Keys(publish.Keys).Split(); !k.exchanges[string(exchange)][host] {
+				k.exchanges.add(string(exchange), host)
+				k.hosts[host] = true
+			}
+		}
+	case segment.KindTopology:
+		change, err := amqp.RawTable(r.Payload()).Decode()
+		name, _ := change["name"].(string)
+		if err == nil && change["op"] == schema.DeclareExchange {
+			k.exchanges.add(name, host)
+		} else if err == nil && change["op"] == schema.PutVHost && change["remote"] != true {
+			k.hosts[name] = true
+		}
+	}
+}

@@ -1,0 +1,350 @@
+package logscan
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Reader reads a log and tracks the topology as of each record. One goroutine uses it.
+type Reader struct {
+	Log      *wal.Reader
+	Former   FormerHosts // counts records for the warning of [Reader.Finish]
+	OnlyHeld bool        // the caller looks only at messages that known queues hold
+
+	// Next sets these for the current record.
+	Topology      *history.Topology
+	Time          time.Time         // when it was written
+	Queues        []segment.QueueID // of a publish
+	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
+
+	command  *cobra.Command // supplies the context, and takes progress and warnings
+	data     string
+	cursor   *wal.Cursor
+	progress *terminal.Progress
+	until    Position // later records are not read
+
+	last             segment.LSN // the record read last
+	unreported       int64       // bytes of records since the last progress update
+	records          int         // read so far
+	lost             uint64      // records that the cursor has skipped
+	messageOnlyFiles int         // files without topology records that the cursor has entered
+	reusedIDs        bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
+	faults           []string    // found in records
+}
+
+// CheckEvery is how many records are read between two checks for Ctrl-C.
+const CheckEvery = 1024
+
+// ErrEmpty says that a log has no record yet.
+var ErrEmpty = errors.New("the log is empty")
+
+// maxFaults limits how many faults are reported.
+const maxFaults = 100
+
+// Open opens a data folder's log for a command. Call Begin, then Next.
+func Open(c *cobra.Command, data string) (*Reader, error) {
+	reader, err := wal.OpenReader(LogDir(data))
+	if err != nil {
+		return nil, err
+	}
+	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress)}, nil
+}
+
+// Close releases the log and erases the progress bar.
+func (r *Reader) Close() {
+	if r.cursor != nil {
+		r.cursor.Close()
+	}
+	r.HideProgress()
+	_ = r.Log.Close() // nothing was written
+}
+
+// Begin moves to the last topology snapshot at or before a record. The caller skips the records in between.
+func (r *Reader) Begin(at segment.LSN) { r.BeginAt(r.SnapshotBefore(at)) }
+
+// BeginAt goes to exactly this record, and forgets the topology.
+func (r *Reader) BeginAt(lsn segment.LSN) {
+	if r.cursor != nil {
+		r.cursor.Close()
+	}
+	r.Topology, r.lost, r.messageOnlyFiles, r.LaterSnapshot = history.NewTopology(), 0, 0, 0
+	r.cursor, r.last = r.Log.Cursor(lsn), 0
+}
+
+// SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
+func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
+	files := r.Log.Files()
+	for i, file := range slices.Backward(files) {
+		if file.Base > at && i > 0 {
+			continue
+		}
+		first := r.Log.Cursor(file.Base)
+		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
+		first.Close()
+		if found || i == 0 {
+			return file.Base
+		}
+	}
+	return at
+}
+
+// Next moves to the next record. It returns false at the end of the log, past the position given to GoTo or Replay, after Ctrl-C, and on a
+// read error: see [Reader.End].
+func (r *Reader) Next() bool {
+	if r.CheckDue() {
+		if r.Interrupted() != nil {
+			return false
+		}
+		r.updateProgress()
+	}
+	if !r.cursor.Next() {
+		r.updateProgress()
+		return false
+	}
+	record := r.cursor.Record()
+	r.records++
+	r.unreported += int64(len(record))
+	r.Time = r.cursor.Time()
+	if r.until.before(r.LSN(), r.Time) { // the record must not change the topology
+		return false
+	}
+	if lost := uint64(r.cursor.Skipped()) + r.cursor.Missed(); lost != r.lost {
+		r.lost = lost
+		r.Topology.Missed()
+	}
+	if r.last != 0 && record.LSN() != r.last+1 { // compacted away, or removed by a repair
+		r.Topology.Missed()
+	}
+	r.last = record.LSN()
+	if silent := r.cursor.FilesWithoutTopology(); silent != r.messageOnlyFiles {
+		r.messageOnlyFiles = silent
+		r.applyLaterSnapshot()
+	} else if r.LaterSnapshot != 0 && !r.File(r.LSN()).MessagesOnly {
+		r.LaterSnapshot = 0
+	}
+	if err := r.Topology.Apply(record, r.Time); err != nil {
+		r.Fault(err)
+	}
+	r.Queues = r.Queues[:0]
+	if record.Kind() == segment.KindPublish {
+		queues, err := r.cursor.Queues(r.Queues)
+		if r.Queues = queues; err != nil {
+			r.Fault(err)
+		}
+	}
+	return true
+}
+
+// applyLaterSnapshot is called on entering a compacted file without topology records. It applies the next snapshot early, which is correct for the
+// queues that hold the file's messages. The snapshot is applied again when the cursor reaches it.
+func (r *Reader) applyLaterSnapshot() {
+	for _, info := range r.Log.Files() {
+		if info.Base <= r.LSN() || info.MessagesOnly || info.Continues {
+			continue
+		}
+		next := r.Log.Cursor(info.Base)
+		r.Topology.Missed()
+		for next.Next() && next.Record().Kind() == segment.KindTopologySnapshot {
+			_ = r.Topology.Apply(next.Record(), r.Time) // a fault is reported when the cursor gets there
+			r.LaterSnapshot = info.Base
+		}
+		next.Close()
+		if r.LaterSnapshot == info.Base {
+			break
+		}
+	}
+	r.Topology.Missed()
+	if !r.File(r.LSN()).MessagesOnly { // the file was empty, and the cursor has passed it
+		r.LaterSnapshot = 0
+	}
+	r.reusedIDs = r.File(r.LSN()).ReusedIDs
+}
+
+// mayPrecedeHost reports whether the current record may belong to a deleted virtual host whose id a newer one has. Only an older queue
+// proves that the host of a later snapshot existed at the record.
+func (r *Reader) mayPrecedeHost(id uint32) bool {
+	return r.LaterSnapshot != 0 && r.reusedIDs && !r.OnlyHeld && !r.Topology.HadQueue(id, r.LSN())
+}
+
+// Record returns the current record, which is valid until the reader moves.
+func (r *Reader) Record() segment.Record { return r.cursor.Record() }
+
+// LSN returns the number of the current record.
+func (r *Reader) LSN() segment.LSN { return r.cursor.LSN() }
+
+// LastRead returns the last record for which Next was true since Begin, or 0.
+func (r *Reader) LastRead() segment.LSN { return r.last }
+
+// CheckDue reports true once in [CheckEvery] records.
+func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 }
+
+// Interrupted returns the error of the command's context.
+func (r *Reader) Interrupted() error { return r.command.Context().Err() }
+
+// Err returns the read error that has stopped Next, if any.
+func (r *Reader) Err() error {
+	if r.cursor == nil {
+		return nil
+	}
+	return r.cursor.Err()
+}
+
+// Missed returns how many records the broker removed before Next reached them.
+func (r *Reader) Missed() uint64 {
+	if r.cursor == nil {
+		return 0
+	}
+	return r.cursor.Missed()
+}
+
+// File describes the file that has a record. The result is zero if there is none.
+func (r *Reader) File(lsn segment.LSN) wal.SegmentInfo {
+	for _, info := range r.Log.Files() {
+		if info.Base <= lsn && lsn <= info.Last {
+			return info
+		}
+	}
+	return wal.SegmentInfo{}
+}
+
+// Lookup yields a cursor at each of the records, and whether the log still has that record. The reader stays where it is.
+func (r *Reader) Lookup(lsns iter.Seq[segment.LSN]) iter.Seq2[*wal.Cursor, bool] {
+	return func(yield func(*wal.Cursor, bool) bool) {
+		var cursor *wal.Cursor
+		for lsn := range lsns {
+			if cursor == nil || cursor.LSN()+1 != lsn {
+				if cursor != nil {
+					cursor.Close()
+				}
+				cursor = r.Log.Cursor(lsn)
+			}
+			if !yield(cursor, cursor.Next() && cursor.LSN() == lsn) {
+				break
+			}
+		}
+		if cursor != nil {
+			cursor.Close()
+		}
+	}
+}
+
+// Filter compiles a selection with the log's names. The filter stops at Ctrl-C.
+func (r *Reader) Filter(s *selection.Selection, now time.Time) (*selection.Filter, error) {
+	filter, err := s.Compile(now, r)
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	filter.StopOn(r.command.Context().Done())
+	return filter, nil
+}
+
+// IsBranchRecord lets a filter recognize the records of prepared transactions.
+func (r *Reader) IsBranchRecord(record segment.Record, queues []segment.QueueID) bool {
+	return r.Topology.IsBranchRecord(record, queues)
+}
+
+// QueueName returns a queue's name as of the current record.
+func (r *Reader) QueueName(id segment.QueueID) (string, bool) { return r.Topology.QueueName(id) }
+
+// VHostName returns a virtual host's name as of the current record.
+func (r *Reader) VHostName(id uint32) (string, bool) {
+	if r.mayPrecedeHost(id) {
+		return "", false
+	}
+	return r.Topology.VHostName(id)
+}
+
+// IsInternal reports whether the current record, a publish, stores an MQTT session, a will, the state of a bridge, deduplication
+// keys or a step of a prepared transaction. A retained message does not.
+func (r *Reader) IsInternal() bool {
+	if publish, _ := r.Record().Publish(); history.IsSecret(&publish) {
+		return true
+	}
+	if len(r.Queues) != 1 || r.Record().Flags()&segment.FlagNative != 0 {
+		return false
+	}
+	q := r.Topology.Queue(r.Queues[0])
+	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || r.IsBranchRecord(r.Record(), r.Queues)
+}
+
+func (r *Reader) updateProgress() {
+	if r.unreported > 0 {
+		r.progress.Add(r.unreported)
+	}
+	r.unreported = 0
+}
+
+// Fault records a fault of the current record.
+func (r *Reader) Fault(err error) {
+	if len(r.faults) < maxFaults {
+		r.faults = append(r.faults, fmt.Sprintf("record %d: %s", r.LSN(), command.Line(err)))
+	}
+}
+
+// ShowProgress starts a progress bar, on a terminal, for reading from a record to the end of the log.
+func (r *Reader) ShowProgress(what string, from segment.LSN) {
+	total := int64(0)
+	for _, info := range r.Log.Files() {
+		if info.Last >= from {
+			total += RecordBytes(info)
+		}
+	}
+	r.progress = terminal.NewProgress(r.command.ErrOrStderr(), what, total, terminal.Bytes)
+}
+
+// HideProgress erases the progress bar, if there is one.
+func (r *Reader) HideProgress() { r.progress.Close() }
+
+// RecordBytes is about the size of a file's records, before compression.
+func RecordBytes(file wal.SegmentInfo) int64 {
+	if file.Old {
+		return file.Bytes
+	}
+	return file.End
+}
+
+// End reports the log's faults and returns the command's error, including an interruption.
+func (r *Reader) End() error {
+	r.HideProgress()
+	if err := r.Interrupted(); err != nil {
+		return err
+	}
+	return r.Finish()
+}
+
+// Finish is End for a command that normally ends with Ctrl-C.
+func (r *Reader) Finish() error {
+	if err := r.Err(); err != nil {
+		return err
+	}
+	if unknown := r.Topology.Unknown(); len(unknown) > 0 {
+		display.Warn(r.command, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+	}
+	r.Former.Warn(r.command)
+	faults := r.Log.Faults()
+	for _, fault := range faults {
+		display.Warn(r.command, "%s", fault)
+	}
+	for _, fault := range r.faults {
+		display.Warn(r.command, "%s", fault)
+	}
+	if len(faults)+len(r.faults) > 0 {
+		return command.ErrFaults
+	}
+	return nil
+}

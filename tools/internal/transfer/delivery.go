@@ -1,0 +1,229 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/republish"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// localBroker is where messages go unless another broker is named.
+const localBroker = "amqp://guest:guest@127.0.0.1:5672/"
+
+// delivery sends messages to a broker, as the flags of a command say.
+type delivery struct {
+	command   *cobra.Command
+	source    source
+	archive   *archiveSource // the source, if it is an archive
+	url       string
+	trust     client.TLS
+	exchange  string
+	key       string
+	published bool
+	config    republish.Config
+	asJSON    bool
+	total     int64 // messages that will be sent; 0: not known
+
+	host        *string     // the virtual host of the messages, once one has been read
+	checkedUpTo segment.LSN // the last record of the rehearsal; the log may have grown since
+	movedCopies uint64      // that the last call of each has skipped
+}
+
+// deliveryFlags gives a command the flags for the destination. broker is the name of the flag for its URL.
+func deliveryFlags(c *cobra.Command, broker string) *delivery {
+	d := &delivery{command: c}
+	f := c.Flags()
+	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS; without a vhost, messages stay in their own")
+	tlsFlags(c, &d.trust)
+	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
+	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
+	f.StringVar(&d.config.Route.Queue, "to-queue", "", "send all messages directly to the queue with this `name`")
+	f.StringVar(&d.exchange, "to-exchange", "", "send all messages to the exchange with this `name`, with their routing keys; '' is the default exchange")
+	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")
+	f.BoolVar(&d.config.Declare, "declare", false, "when sending directly to queues, create missing ones with their known arguments and bindings")
+	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
+	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, also send dead letters and moved copies, which would repeat their originals")
+	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
+	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys or apply CC headers again")
+	f.BoolVar(&d.config.AllowUnrouted, "allow-unrouted", false, "continue, and exit with 0, even if messages are unroutable")
+	f.BoolVar(&d.asJSON, "json", false, "print JSON, one object per line")
+	return d
+}
+
+// tlsFlags gives a command the flags for verifying certificates.
+func tlsFlags(c *cobra.Command, trust *client.TLS) {
+	c.Flags().StringVar(&trust.CA, "tls-ca", "", "trust the certificates in this `file` for amqps://")
+	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps://")
+}
+
+// check validates the flags and completes the configuration.
+func (d *delivery) check() error {
+	flags := d.command.Flags()
+	r := &d.config.Route
+	switch {
+	case countGiven(flags, "as-published", "to-queues", "to-queue", "to-exchange") > 1:
+		return command.Usagef("use only one of --as-published, --to-queues, --to-queue and --to-exchange")
+	case flags.Changed("to-queue") && r.Queue == "":
+		return command.Usagef("--to-queue needs the name of a queue")
+	case flags.Changed("to-key") && (r.Queues || r.Queue != ""):
+		return command.Usagef("--to-key has no effect with --to-queue or --to-queues: messages go directly to queues")
+	case d.config.Window < 1:
+		return command.Usagef("--window %d must be at least 1", d.config.Window)
+	}
+	if flags.Changed("to-exchange") {
+		r.Exchange = &d.exchange
+	}
+	if flags.Changed("to-key") {
+		r.Key = &d.key
+	}
+	var err error
+	d.config.Address, err = client.ParseURL(d.url, d.trust)
+	d.config.Product, d.config.Blocked = product, d.warnBlocked
+	return command.Usage(err)
+}
+
+func (d *delivery) warnBlocked(reason string) {
+	if reason != "" {
+		display.Warn(d.command, "the broker is blocking publishers (%s); waiting", reason)
+	} else {
+		display.Warn(d.command, "the broker has unblocked publishers")
+	}
+}
+
+// target describes the destination.
+func (d *delivery) target() string {
+	r, where := &d.config.Route, ", as they were published"
+	switch {
+	case r.Queues:
+		where = ", to their queues"
+	case r.Queue != "":
+		where = ", to queue " + r.Queue
+	case r.Exchange != nil:
+		where = ", to exchange " + display.Exchange(*r.Exchange)
+	}
+	if r.Key != nil {
+		where += ", with key " + strconv.Quote(*r.Key)
+	}
+	return d.config.Address.String() + where
+}
+
+// run sends all messages of the source and prints the result.
+func (d *delivery) run(ctx context.Context, what string) error {
+	progress := terminal.NewProgress(d.command.ErrOrStderr(), what, cmp.Or(d.total, -1), terminal.Messages)
+	defer progress.Close()
+	d.config.Confirmed = progress.Add
+	d.config.Known = d.source.declaration
+	var unbound []republish.Unbound // of queues that exist before the first message is sent
+	sender, err := republish.Open(ctx, d.config)
+	if err != nil {
+		return err
+	}
+	compared := false
+	err = d.each(ctx, func(m *archive.Message) error {
+		if m.LSN > d.checkedUpTo {
+			return nil
+		}
+		if err := d.takeHost(m.VHost); err != nil {
+			return err
+		}
+		if !compared {
+			compared, unbound = true, d.source.unbound()
+		}
+		sender.ToQueues(d.config.Route.Queues)
+		return sender.Send(ctx, m)
+	})
+	result, finished := sender.Finish(ctx)
+	if err == nil || errors.Is(finished, err) {
+		err = finished
+	}
+	progress.Close()
+	for _, b := range unbound {
+		if r := &d.config.Route; r.Queues || r.Queue == b.Queue {
+			result.Unbound = append(result.Unbound, b)
+		}
+	}
+	faults := d.source.finish()
+	if err == nil || result.Publishes > 0 {
+		if printErr := d.printResult(d.command.OutOrStdout(), &result, err); err == nil {
+			err = printErr
+		}
+	}
+	if err == nil && result.Lost() > 0 && !d.config.AllowUnrouted {
+		faults = command.ErrFaults
+	}
+	return cmp.Or(err, faults)
+}
+
+// sentMessages is the result that --json prints.
+type sentMessages struct {
+	Kind      string            `json:"kind"` // sent
+	Target    string            `json:"target"`
+	Messages  uint64            `json:"messages"`  // confirmed
+	Publishes uint64            `json:"publishes"` // made for them
+	BodyBytes uint64            `json:"body_bytes"`
+	Last      uint64            `json:"last"` // all up to this record are confirmed
+	Unrouted  map[string]uint64 `json:"unrouted,omitempty"`
+	Nowhere   uint64            `json:"nowhere,omitempty"`
+	Letters   uint64            `json:"dead_letters_left_out,omitempty"`
+	Moved     uint64            `json:"moved_copies_left_out,omitempty"`
+	Complete  bool              `json:"complete"`
+	Unbound   []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
+}
+
+func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error) error {
+	if d.asJSON {
+		return display.JSON(out, sentMessages{
+			"sent",
+			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, missingBindings(r.Unbound),
+		})
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "%d messages, %d payload bytes: confirmed by %s\n", r.Messages, r.BodyBytes, terminal.Safe(d.target()))
+	if failed != nil && r.Last != 0 {
+		fmt.Fprintf(&text, "confirmed up to record %d\n", r.Last)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Unrouted)) {
+		fmt.Fprintf(&text, "not routed to any queue: %d to %s\n", r.Unrouted[name], name)
+	}
+	if r.Nowhere > 0 {
+		fmt.Fprintf(&text, "%d messages not sent: they were not routed to any named queue\n", r.Nowhere)
+	}
+	_ = d.printSkipped(&text, r.Letters)
+	if err := printMissingBindings(&text, r.Unbound, d.config.Address.VHost); err != nil {
+		return err
+	}
+	return display.Print(out, text.String())
+}
+
+// printSkipped counts the dead letters and moved copies that are left out.
+func (d *delivery) printSkipped(out io.Writer, letters uint64) (err error) {
+	const line = "%s skipped: %d; use --dead-letters to include them\n"
+	if letters > 0 {
+		err = display.Printf(out, line, "dead letters", letters)
+	}
+	if d.movedCopies > 0 && err == nil {
+		err = display.Printf(out, line, "moved copies", d.movedCopies)
+	}
+	return err
+}
+
+// countGiven returns how many of the flags are on the command line.
+func countGiven(flags *pflag.FlagSet, names ...string) int {
+	return len(slices.DeleteFunc(names, func(name string) bool { return !flags.Changed(name) }))
+}

@@ -1,0 +1,122 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/republish"
+)
+
+// namesHost reports whether a broker's URL names a virtual host. A trailing slash does not: "/" is written as %2F.
+func namesHost(brokerURL string) bool {
+	u, err := url.Parse(brokerURL)
+	return err == nil && len(u.Path) > 1
+}
+
+// takeHost notes the virtual host of a message. It is the destination too, unless the user has named one. A second host is an error,
+// because tenants' messages would be mixed.
+func (d *delivery) takeHost(name string) error {
+	switch {
+	case d.host != nil && *d.host != name:
+		return fmt.Errorf("messages belong to several virtual hosts (%q, %q, …): choose one with --vhost", *d.host, name)
+	case d.host != nil || namesHost(d.url):
+	case name == "":
+		return errors.New("the virtual host of these messages is unknown: name the destination's in the URL, with %2F for /")
+	default:
+		d.config.Address.VHost = name
+	}
+	d.host = &name
+	return nil
+}
+
+// each is source.each, with the route set for the archive that a message comes from: each of several joined archives goes where it would
+// go alone. It skips a moved copy whose original is sent, if the route skips copies.
+func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
+	var covered roaring64.Bitmap // the records that are sent, and their copies
+	part := 0
+	d.movedCopies = 0
+	return d.source.each(ctx, func(m *archive.Message) error {
+		if d.archive != nil {
+			d.setDefaultRoute(&d.archive.head)
+			if part != d.archive.part { // it may come from another log
+				part = d.archive.part
+				covered.Clear()
+			}
+		}
+		if !d.config.SkipsCopies() {
+			return fn(m)
+		}
+		repeats, leftOut := m.Original != 0 && covered.Contains(uint64(m.Original)), d.config.LeavesOut(m)
+		if repeats || !leftOut {
+			covered.Add(uint64(m.LSN))
+		}
+		if repeats && !leftOut {
+			d.movedCopies++
+			return nil
+		}
+		return fn(m)
+	})
+}
+
+// rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.
+type rehearsal struct {
+	*delivery
+	sender *republish.Sender
+}
+
+func (r *rehearsal) add(ctx context.Context, m *archive.Message) (err error) {
+	if err := r.takeHost(m.VHost); err != nil {
+		return err
+	}
+	if r.sender == nil {
+		config := r.config
+		config.Known = r.source.declaration
+		if r.sender, err = republish.Open(ctx, config); err != nil {
+			return err
+		}
+	}
+	r.sender.ToQueues(r.config.Route.Queues)
+	return r.sender.Rehearse(ctx, m)
+}
+
+// finish completes the checks unless err has ended them, disconnects, and returns the first error.
+func (r *rehearsal) finish(ctx context.Context, err error) error {
+	if r.sender == nil {
+		return err
+	}
+	if err == nil {
+		err = r.sender.EndRehearsal(ctx)
+	}
+	return cmp.Or(err, r.sender.Close())
+}
+
+// rehearse reads all messages and checks them against the destination, so that a refusal comes before the first is sent. It passes each
+// to seen.
+func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) error {
+	r := rehearsal{delivery: d}
+	err := d.each(ctx, func(m *archive.Message) error {
+		if err := r.add(ctx, m); err != nil {
+			return err
+		}
+		if !d.config.LeavesOut(m) {
+			d.total++
+		}
+		seen(m)
+		d.checkedUpTo = max(d.checkedUpTo, m.LSN)
+		return nil
+	})
+	if err = r.finish(ctx, err); err != nil {
+		_ = d.source.finish() // err says more
+	}
+	if _, refused := errors.AsType[*client.Closed](err); refused && r.sender != nil {
+		return fmt.Errorf("nothing was sent: %w", err)
+	}
+	return err
+}

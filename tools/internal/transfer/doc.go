@@ -1,0 +1,6 @@
+// Package transfer implements the commands that copy or move messages: export, import, replay and move.
+//
+// The first three read a source: a log, an archive or a queue of a running broker. Export writes an archive. Import and replay use a
+// delivery, which checks all messages before package republish sends the first. Move must also ack at its source, so it runs package
+// forward, in one goroutine for each virtual host.
+package transfer

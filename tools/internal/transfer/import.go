@@ -1,0 +1,81 @@
+package transfer
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// ImportCommand is 'millrace log import'.
+func ImportCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "import FILE",
+		Short: "publish the messages of an archive",
+		Long: `Publish the messages of an archive from 'millrace log export' to Millrace or RabbitMQ, at full speed and with
+confirms. They are sent unchanged and in order to their own virtual host, unless --url names another. Their TTL starts
+again. FILE can be - for standard input, or several archives joined with cat. All of it is checked before the first
+message is sent.
+
+An archive made with --held goes directly to the queues of the same names. Any other archive is published to the
+original exchanges with the original routing keys. The --to flags choose another target.
+
+The exchanges must exist. So must the queues, unless you use --declare. For an archive made with --held, --declare
+also restores queue arguments and bindings, and reports each binding whose exchange is missing.
+
+The exit code is 1 if any message was unroutable.`,
+		Example: `
+  millrace log import shipping.archive --url amqp://me:secret@test:5672/ --declare
+  millrace log import orders.archive --to-queue orders.again --declare
+  millrace log import orders.archive --key 'order.*.eu' --to-exchange orders`,
+		Args: command.Args("FILE"),
+	}
+	s := &archiveSource{command: c}
+	d := deliveryFlags(c, "url")
+	selected := selection.Flags(c.Flags())
+	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		s.path, s.selected, s.now = args[0], *selected, time.Now()
+		s.filtered = selectionText(c.Flags()) != ""
+		if err := d.check(); err != nil {
+			return err
+		}
+		if err := d.fromArchive(s); err != nil {
+			return err
+		}
+		if err := d.rehearse(c.Context(), func(*archive.Message) {}); err != nil {
+			return err
+		}
+		return d.run(c.Context(), "import")
+	}
+	return c
+}
+
+// fromArchive checks the selection, opens the archive and makes it the source.
+func (d *delivery) fromArchive(s *archiveSource) error {
+	if _, err := s.selected.Compile(s.now, &s.names); err != nil {
+		return command.Usage(err)
+	}
+	if err := s.open(); err != nil {
+		return err
+	}
+	d.source, d.archive = s, s
+	d.setDefaultRoute(&s.head)
+	return nil
+}
+
+// setDefaultRoute sends an archive of queue contents directly to queues, unless a flag sets the route.
+func (d *delivery) setDefaultRoute(head *archive.Head) {
+	if d.routeUnset() {
+		d.config.Route.Queues = head.Content == archive.Held
+	}
+}
+
+// routeUnset reports whether no flag sets the route.
+func (d *delivery) routeUnset() bool {
+	r := &d.config.Route
+	return !d.command.Flags().Changed("to-queues") && !d.published && r.Exchange == nil && r.Queue == "" && r.Key == nil
+}

@@ -1,0 +1,224 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/republish"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// move holds the flags of 'millrace move'.
+type move struct {
+	command       *cobra.Command
+	fromURL       string
+	toURL         string
+	definitions   string
+	trust         client.TLS
+	follow        bool
+	declare       bool
+	withoutUserID bool
+	force         bool
+}
+
+// MoveCommand is 'millrace move'.
+func MoveCommand() *cobra.Command {
+	m := &move{}
+	c := &cobra.Command{
+		Use:     "move [QUEUE…]",
+		Short:   "move queued messages to another broker",
+		GroupID: command.GroupHistory,
+		Long: `Move messages to the queues of the same names on another broker, Millrace or RabbitMQ. Order, routing keys and
+properties are preserved. The TTL starts again, and CC and BCC headers are not applied a second time.
+
+A message is acked on the source only after the target has confirmed it, so none is lost if the command or a broker
+stops. Run the command again to resume; a few messages may then arrive twice.
+
+A Millrace source requeues unmoved messages unchanged. Other brokers count a delivery, and a quorum queue drops
+messages at its delivery limit. So the command takes nothing from them unless the target is certain to accept it,
+or you use --force.
+
+Name the queues, or pass the source's definitions file with --definitions to move all its queues. A virtual host in
+--from-url limits the move to that host.
+
+The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
+
+The queues must exist on the target. If messages have a user-id property, log in to the target as a user with the
+impersonator tag.`,
+		Example: `
+  millrace move --definitions rabbit.json --from-url amqp://me:secret@rabbit/ --to-url amqp://me:secret@millrace/ --follow
+  millrace move orders invoices --from-url amqp://me:secret@rabbit/shop --to-url amqp://me:secret@millrace/shop`,
+	}
+	m.command, c.Args = c, cobra.ArbitraryArgs
+	f := c.Flags()
+	f.StringVar(&m.fromURL, "from-url", "", "move messages from this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS")
+	f.StringVar(&m.toURL, "to-url", localBroker, "send messages to this broker")
+	f.StringVar(&m.definitions, "definitions", "", "move all queues in this definitions `file`, as written by 'rabbitmqctl export_definitions'")
+	f.BoolVar(&m.follow, "follow", false, "keep moving new messages until interrupted")
+	f.BoolVar(&m.declare, "declare", false, "create missing queues, durable and without arguments")
+	f.BoolVar(&m.withoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
+	f.BoolVar(&m.force, "force", false, "continue even if a broker would count deliveries or change routing keys")
+	tlsFlags(c, &m.trust)
+	c.RunE = func(c *cobra.Command, queues []string) error {
+		all, err := m.plan(queues)
+		if err != nil {
+			return err
+		}
+		return m.run(c.Context(), all)
+	}
+	return c
+}
+
+// vhostMove is the part of a move that concerns one virtual host.
+type vhostMove struct {
+	from, to client.Address
+	queues   []string
+}
+
+// plan reads the flags, and the file that they name.
+func (m *move) plan(queues []string) ([]vhostMove, error) {
+	if m.fromURL == "" {
+		return nil, command.Usagef("--from-url is missing; it names the source broker")
+	}
+	if (m.definitions == "") == (len(queues) == 0) {
+		return nil, command.Usagef("name the queues to move, or use --definitions")
+	}
+	from, err := client.ParseURL(m.fromURL, m.trust)
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	to, err := client.ParseURL(m.toURL, m.trust)
+	if err != nil {
+		return nil, command.Usage(err)
+	}
+	if len(queues) > 0 {
+		return []vhostMove{{from, to, slices.Compact(slices.Sorted(slices.Values(queues)))}}, nil
+	}
+	found, err := m.queuesOf(m.definitions, from.VHost)
+	if err != nil {
+		return nil, err
+	}
+	var all []vhostMove
+	for _, vhost := range slices.Sorted(maps.Keys(found)) {
+		b := vhostMove{from, to, found[vhost]}
+		if namesHost(m.fromURL) && vhost != from.VHost {
+			continue
+		}
+		b.from.VHost = vhost
+		if !namesHost(m.toURL) {
+			b.to.VHost = vhost
+		}
+		all = append(all, b)
+	}
+	if len(all) > 1 && namesHost(m.toURL) {
+		return nil, command.Usagef("--to-url names a virtual host, but %s has queues in %d; name one in --from-url too", m.definitions, len(all))
+	}
+	return all, nil
+}
+
+// queuesOf reads the queues of a definitions file, by virtual host. Files of a single virtual host do not name it.
+func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var file struct {
+		Queues []struct {
+			Name      string
+			VHost     *string
+			Arguments map[string]any
+		}
+	}
+	if err := json.Unmarshal(textfile.Decode(data), &file); err != nil {
+		return nil, fmt.Errorf("definitions file %s: %w", path, err)
+	}
+	found := map[string][]string{}
+	for _, q := range file.Queues {
+		if q.VHost != nil {
+			vhost = *q.VHost
+		}
+		switch {
+		case q.Arguments["x-queue-type"] == "stream":
+			display.Warn(m.command, "queue %s in vhost %s is not moved: it is a stream", q.Name, vhost)
+		case strings.HasPrefix(q.Name, "amq."):
+			display.Warn(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
+		default:
+			found[vhost] = append(found[vhost], q.Name)
+		}
+	}
+	return found, nil
+}
+
+// confirmTimeout is how long an interrupted move waits for outstanding confirms.
+const confirmTimeout = 10 * time.Second
+
+// run moves the queues of all virtual hosts at the same time, once all of them have been checked. An error in one ends all.
+func (m *move) run(ctx context.Context, all []vhostMove) error {
+	progress := terminal.NewProgress(m.command.ErrOrStderr(), "move", -1, terminal.Messages)
+	defer progress.Close()
+	interrupted := ctx
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	moved, errs := make([]int64, len(all)), make([]error, len(all))
+	// A batch in flight is finished after the context ends. Otherwise its messages would be at both brokers.
+	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer end(nil)
+	defer context.AfterFunc(ctx, func() {
+		time.AfterFunc(confirmTimeout, func() { end(context.Cause(ctx)) })
+	})()
+	var running, checking sync.WaitGroup
+	checking.Add(len(all))
+	for i, b := range all {
+		running.Go(func() {
+			mover := mover{vhostMove: b, follow: m.follow, force: m.force}
+			err := mover.open(work, m.senderConfig(b, progress))
+			if err != nil {
+				stop(err)
+			}
+			checking.Done()
+			if checking.Wait(); ctx.Err() == nil {
+				err = mover.run(ctx, work)
+			}
+			if moved[i], errs[i] = mover.moved, mover.close(work, err); errs[i] != nil {
+				stop(errs[i])
+			}
+		})
+	}
+	running.Wait()
+	progress.Close()
+	for i, b := range all {
+		if err := display.Printf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
+			terminal.Safe(b.from.String()), moved[i], len(b.queues), terminal.Safe(b.to.String())); err != nil {
+			return err
+		}
+	}
+	if m.follow && interrupted.Err() != nil { // the normal end of --follow
+		return errors.Join(errs...)
+	}
+	return context.Cause(ctx)
+}
+
+func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.Config {
+	return republish.Config{
+		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
+		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
+			if reason != "" {
+				display.Warn(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)
+			}
+		},
+	}
+}

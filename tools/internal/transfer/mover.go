@@ -1,0 +1,128 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/republish"
+)
+
+// mover moves the messages of queues to queues of the same names at another broker. It runs the engine of bridges, which acks only what
+// is confirmed: whenever it is stopped, each message is at one broker or the other, a few perhaps at both. Unlike a bridge, it gives up at
+// the first failure.
+//
+// Millrace takes back unacked messages as they were. A broker without its transfer extension counts a delivery, so a mover takes
+// nothing from it that is not likely to move: see check.
+type mover struct {
+	vhostMove
+	follow bool // goes on when all queues are empty
+	force  bool // does not check the destination
+
+	sender  *republish.Sender
+	conn    *client.Conn // receives the messages
+	queries *client.Conn // asks the same broker for the queues' lengths
+	moved   int64
+}
+
+// batchSize is how many messages are sent before their confirms are awaited. The prefetch is twice that, so the next batch arrives
+// meanwhile.
+const batchSize = 500
+
+// open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
+func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
+	if m.sender, err = republish.Open(ctx, to); err != nil {
+		return err
+	}
+	config := client.Config{Product: product, Name: product + " move"}
+	if m.queries, err = client.Dial(ctx, m.from, config); err != nil {
+		return err
+	}
+	if m.conn, err = client.Dial(ctx, m.from, config); err != nil {
+		return err
+	}
+	m.conn.AcceptFrames(client.MaxReceivedHeader)
+	return m.check(ctx, config)
+}
+
+// close ends all connections, and returns the move's error if it has one.
+func (m *mover) close(ctx context.Context, err error) error {
+	for _, conn := range []*client.Conn{m.conn, m.queries} {
+		if conn != nil {
+			err = cmp.Or(err, conn.Close()) // the broker has then handled all acks; what has come since goes back to its queue
+		}
+	}
+	if m.sender != nil {
+		_, finished := m.sender.Finish(ctx)
+		err = cmp.Or(err, finished)
+	}
+	return err
+}
+
+// run returns when all queues are empty or, if it follows them, when ctx ends. A batch in progress continues until work ends.
+func (m *mover) run(ctx, work context.Context) error {
+	source := &moveSource{mover: m, ctx: ctx, in: incoming{conn: m.conn}}
+	destination := &moveDestination{mover: m, ctx: work}
+	var meter forward.Meter
+	err := forward.Run(context.WithoutCancel(work), source.open, destination.open, forward.Options{Prefetch: 2 * batchSize, Meter: &meter})
+	m.moved = meter.Status().Forwarded
+	switch {
+	case err == nil && (m.follow || source.empty):
+		return nil
+	case err == nil:
+		return fmt.Errorf("%s: %w", m.from, context.Cause(ctx))
+	}
+	err = cmp.Or(context.Cause(work), errors.Unwrap(err), err) // without the engine's name for the end
+	m.ackStored(work, destination.batch)
+	if m.conn.Transfers() || errors.Is(err, context.Cause(ctx)) {
+		return fmt.Errorf("%s: %w", m.from, err)
+	}
+	source.requeue()
+	return fmt.Errorf("%s: %w; fix the cause before you retry: each attempt may count towards the delivery limit of quorum queues", m.from, err)
+}
+
+// ackStored acks the messages of a failed batch that the new broker has. Otherwise each attempt would send them again.
+func (m *mover) ackStored(ctx context.Context, batch []unacked) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	stored := m.sender.Stored(ctx)
+	var out []byte
+	n := int64(0)
+	for _, u := range batch {
+		if stored(u.publish) {
+			out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicAck{DeliveryTag: u.delivery})
+			n++
+		}
+	}
+	m.conn.SetTimeout(client.CallTimeout)
+	if m.conn.Write(out) == nil {
+		m.moved += n
+	}
+}
+
+// remaining returns the queues that still exist, and their total of ready messages. It fails if a paused queue has some, and at the end of
+// a move also if only waiting messages are left.
+func (m *mover) remaining(atEnd bool) (there []*amqp.QueueDeclareOk, messages uint64, err error) {
+	var arguments amqp.Table
+	if m.queries.Transfers() {
+		arguments = amqp.Table{amqp.TransferSourceArgument: true, amqp.TransferEndArgument: atEnd}
+	}
+	for _, queue := range m.queues {
+		m.queries.SetTimeout(client.CallTimeout)
+		answer, err := m.queries.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
+		switch {
+		case client.ClosedWith(err, amqp.NotFound): // deleted since the list was made
+		case err != nil:
+			return nil, 0, fmt.Errorf("queue %q: %w", queue, err)
+		default:
+			q := answer.(*amqp.QueueDeclareOk)
+			there = append(there, q)
+			messages += uint64(q.MessageCount)
+		}
+	}
+	return there, messages, nil
+}

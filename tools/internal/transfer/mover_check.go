@@ -1,0 +1,82 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// check refuses a move that cannot work. Unless forced, it also refuses one that may fail, if a failure counts as a delivery at the old
+// broker.
+func (m *mover) check(ctx context.Context, config client.Config) error {
+	if same, err := m.sameVHost(ctx, config); err != nil {
+		return err
+	} else if same {
+		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
+	}
+	for _, queue := range m.queues {
+		if err := m.sender.Require(queue); err != nil {
+			return err
+		}
+	}
+	if m.conn.Transfers() || m.force {
+		return nil
+	}
+	there, _, err := m.remaining(false)
+	if err != nil {
+		return fmt.Errorf("%s: %w", m.from, err)
+	}
+	for _, q := range there {
+		if err := m.mayRead(q.Queue); err != nil {
+			return fmt.Errorf("%s: queue %q: %w", m.from, q.Queue, err)
+		}
+		if q.MessageCount == 0 && !m.follow {
+			continue
+		}
+		if err := m.sender.Check(q.Queue, max(q.MessageCount, 1)); err != nil {
+			return fmt.Errorf("%s: %w; nothing was taken from %s, where a failed move counts towards the delivery limit of quorum queues; "+
+				"use --force to move anyway", m.to, err, m.from)
+		}
+	}
+	return nil
+}
+
+// mayRead refuses a queue of the old broker from which the user may not consume. RabbitMQ checks the permission before the arguments, so
+// a subscription with an invalid one finds that out and gets no message.
+func (m *mover) mayRead(queue string) error {
+	if m.queries.Server()["product"] != "RabbitMQ" {
+		return nil
+	}
+	m.queries.SetTimeout(client.CallTimeout)
+	_, err := m.queries.Ask(&amqp.BasicConsume{Queue: queue, Arguments: amqp.Table{"x-priority": "none"}}, amqp.BasicConsumeOkID)
+	if client.ClosedWith(err, amqp.PreconditionFailed) || client.ClosedWith(err, amqp.NotFound) {
+		return nil
+	}
+	return err
+}
+
+// sameVHost reports whether messages would go round for ever. A broker has many addresses, so it looks for a queue at one end that it
+// has declared at the other. A user who may not declare one has only the addresses compared.
+func (m *mover) sameVHost(ctx context.Context, config client.Config) (bool, error) {
+	if m.from.VHost != m.to.VHost || m.from.Host == m.to.Host {
+		return m.from.VHost == m.to.VHost, nil
+	}
+	to, err := client.Dial(ctx, m.to, config)
+	if err != nil {
+		return false, err
+	}
+	defer to.Close()
+	if to.Identity() != m.queries.Identity() {
+		return false, nil
+	}
+	to.SetTimeout(client.CallTimeout)
+	answer, err := to.Ask(&amqp.QueueDeclare{Exclusive: true}, amqp.QueueDeclareOkID)
+	if err != nil {
+		return false, nil
+	}
+	m.queries.SetTimeout(client.CallTimeout)
+	_, err = m.queries.Ask(&amqp.QueueDeclare{Queue: answer.(*amqp.QueueDeclareOk).Queue, Passive: true}, amqp.QueueDeclareOkID)
+	return client.ClosedWith(err, amqp.ResourceLocked), nil
+}

@@ -1,0 +1,280 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/republish"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// replay holds the flags of 'millrace replay'.
+type replay struct {
+	delivery  *delivery
+	log       logSource
+	archive   archiveSource
+	broker    brokerSource
+	selected  *selection.Selection
+	fromURL   string
+	speed     string
+	rate      float64
+	flatOut   bool
+	noHeaders bool
+	dryRun    bool
+	yes       bool
+}
+
+// ReplayCommand is 'millrace replay'.
+func ReplayCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "replay",
+		Short:   "publish past messages again",
+		GroupID: command.GroupHistory,
+		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
+can be running), an archive (--archive), or a queue on a running broker (--from-url and --from-queue). Messages go to
+their original exchanges, to another exchange (--to-exchange), or directly to a queue (--to-queue).
+
+Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
+sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
+
+Messages are sent at their original pace. --speed 10x is ten times faster, --rate sets a fixed publish rate, and
+--flat-out sends at full speed. Copies from a queue have no timestamps and are sent at full speed. After a stall of
+more than a second, the replay does not speed up to catch up. --dry-run counts the messages and checks --to-url.
+
+Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
+Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
+headers; it skips dead letters and the copies made by delayed and recent-history exchanges, because the broker
+creates those again. It also skips moved copies of the messages that it sends.
+
+--progress-file records which messages are confirmed, so that the same command can resume. It may send some messages
+twice, but skips none. Ctrl-C waits for outstanding confirms, saves the file and exits with code 130.
+
+Copying a Millrace queue does not change it. Other brokers must deliver and requeue the messages, which counts
+towards a quorum queue's delivery limit. That needs --force, even with --dry-run.`,
+		Example: `
+  millrace replay --since 1h --exchange orders --to-queue orders.again --declare --flat-out
+  millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
+  millrace replay --archive orders.archive --rate 500 --progress-file orders.progress
+  millrace replay --from-url amqp://production/ --from-queue poison --to-queue poison.copy --declare
+  millrace replay --since 1h --dry-run`,
+	}
+	r := &replay{}
+	f := c.Flags()
+	data := logscan.DataFlag(c)
+	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export'; - is standard input")
+	f.StringVar(&r.fromURL, "from-url", "", "copy messages from the running broker at this `URL`, with --from-queue")
+	f.StringVar(&r.broker.queue, "from-queue", "", "copy the messages of this `queue`, with --from-url")
+	r.delivery = deliveryFlags(c, "to-url")
+	f.StringVar(&r.speed, "speed", "", "replay this many `times` faster than the original, such as 10x (default 1x)")
+	f.Float64Var(&r.rate, "rate", 0, "send this many `messages` per second")
+	f.BoolVar(&r.flatOut, "flat-out", false, "send at full speed")
+	f.BoolVar(&r.noHeaders, "no-headers", false, "do not add the headers x-millrace-lsn and x-millrace-time")
+	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
+	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation at a terminal")
+	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
+	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
+	r.selected = logscan.SelectionFlags(c)
+	heldFlags(c, &r.log)
+	r.log.command, r.archive.command, r.delivery.command = c, c, c
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		now := time.Now()
+		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
+		r.archive.selected, r.archive.now, r.archive.filtered = *r.selected, now, selectionText(f) != ""
+		if err := r.check(c); err != nil {
+			return err
+		}
+		return r.run(c)
+	}
+	return c
+}
+
+// check validates the flags and chooses the source.
+func (r *replay) check(c *cobra.Command) error {
+	flags := c.Flags()
+	if countGiven(flags, "data", "archive", "from-url") > 1 {
+		return command.Usagef("use only one of --data, --archive and --from-url")
+	}
+	if err := r.delivery.check(); err != nil {
+		return err
+	}
+	if err := r.pace(flags.Changed("rate")); err != nil {
+		return err
+	}
+	r.delivery.config.Stamp = !r.noHeaders
+	switch {
+	case flags.Changed("archive"):
+		return r.delivery.fromArchive(&r.archive)
+	case flags.Changed("from-url") || flags.Changed("from-queue"):
+		return r.fromBroker(c)
+	default:
+		r.delivery.source = &r.log
+		if err := r.log.check(); err != nil {
+			return err
+		}
+		if r.log.held {
+			r.delivery.setDefaultRoute(&archive.Head{Content: archive.Held})
+		}
+	}
+	return nil
+}
+
+func (r *replay) fromBroker(c *cobra.Command) (err error) {
+	if r.fromURL == "" || r.broker.queue == "" {
+		return command.Usagef("--from-url and --from-queue must be used together")
+	}
+	if words := selectionText(c.Flags(), "held", "at"); words != "" {
+		return command.Usagef("%s cannot be used with --from-url: it copies the whole queue; to filter messages, use --data", words)
+	}
+	if r.delivery.config.Progress != "" {
+		return command.Usagef("--progress-file cannot be used with --from-url: it needs record numbers")
+	}
+	r.broker.address, err = client.ParseURL(r.fromURL, r.delivery.trust)
+	r.delivery.source = &r.broker
+	return command.Usage(err)
+}
+
+// pace reads --speed, --rate and --flat-out.
+func (r *replay) pace(rated bool) error {
+	given := 0
+	for _, is := range []bool{r.speed != "", rated, r.flatOut} {
+		if is {
+			given++
+		}
+	}
+	pace := &r.delivery.config.Pace
+	switch {
+	case given > 1:
+		return command.Usagef("use only one of --speed, --rate and --flat-out")
+	case rated && !(r.rate > 0):
+		return command.Usagef("--rate %v must be a positive number of messages per second", r.rate)
+	case rated:
+		pace.Rate = r.rate
+	case !r.flatOut:
+		pace.Speed = 1
+	}
+	if r.speed != "" {
+		speed, err := strconv.ParseFloat(strings.TrimSuffix(r.speed, "x"), 64)
+		if err != nil || !(speed > 0) {
+			return command.Usagef("--speed %q must be a factor such as 10x or 0.5x", r.speed)
+		}
+		pace.Speed = speed
+	}
+	return nil
+}
+
+func (r *replay) run(c *cobra.Command) error {
+	d, ctx := r.delivery, c.Context()
+	if d.config.Progress != "" {
+		begin := republish.Progress{Source: d.source.String(), Selection: selectionText(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
+		var err error
+		if d.config.Begin, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
+			return err
+		}
+		if err := r.log.asOf(d.config.Begin.Begun); err != nil {
+			return err
+		}
+		r.archive.now, r.archive.ordered = r.log.now, true
+		d.source.skip(d.config.Begin.LSN, d.config.Begin.Messages)
+	}
+	if d.source == source(&r.broker) {
+		if err := r.broker.open(ctx, d.config.Force); err != nil {
+			return err
+		}
+		defer r.broker.conn.HangUp()
+		if err := d.takeHost(r.broker.address.VHost); err != nil {
+			return err
+		}
+		if !r.dryRun {
+			d.source = &spooledSource{source: d.source}
+		}
+	}
+	if hosts := r.selected.VHosts; len(hosts) == 1 && !namesHost(d.url) { // also if no message matches
+		d.config.Address.VHost = hosts[0]
+	}
+	if r.log.progressLabel = "check"; r.dryRun {
+		return r.showPlan(c)
+	}
+	if err := r.prepare(c); err != nil {
+		return err
+	}
+	r.log.progressLabel = ""
+	return d.run(ctx, "replay")
+}
+
+// showPlan is the dry run. It checks the destination only if the user has named one, and a refusal is only a warning.
+func (r *replay) showPlan(c *cobra.Command) error {
+	d := r.delivery
+	plan, f, refusal := newPlan(&d.config), newForecast(d, &r.log), error(nil)
+	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url")
+	ctx, giveUp := context.WithCancelCause(c.Context())
+	defer giveUp(nil)
+	d.config.Blocked = func(reason string) { giveUp(fmt.Errorf("the broker is blocking publishers (%s)", reason)) }
+	err := d.each(c.Context(), func(m *archive.Message) error {
+		if refusal == nil && connects {
+			refusal = checks.add(ctx, m)
+		} else if refusal == nil {
+			refusal = d.takeHost(m.VHost)
+		}
+		plan.add(m, f.add(m))
+		return nil
+	})
+	if err == nil {
+		err = plan.print(c.OutOrStdout(), d)
+	}
+	for _, warning := range f.warnings(!connects) {
+		display.Warn(c, "%s", warning)
+	}
+	if refusal = checks.finish(ctx, refusal); refusal == nil {
+		refusal = r.checkFormerHost(c)
+	}
+	if refusal != nil {
+		display.Warn(c, "this replay would be refused: %v", refusal)
+	}
+	return errors.Join(err, d.source.finish())
+}
+
+// prepare checks all messages, and asks for confirmation at a terminal.
+func (r *replay) prepare(c *cobra.Command) error {
+	d := r.delivery
+	f, asks := newForecast(d, &r.log), !r.yes && !d.asJSON && interactive(c)
+	err := d.rehearse(c.Context(), func(m *archive.Message) {
+		if asks {
+			f.add(m)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.checkFormerHost(c); err != nil || !asks {
+		return err
+	}
+	return f.confirm(c)
+}
+
+// checkFormerHost refuses the messages of a deleted virtual host whose name is in use again, or only warns if the user has named the
+// destination. All messages have been read.
+func (r *replay) checkFormerHost(c *cobra.Command) error {
+	reader := r.log.reader
+	if reader == nil {
+		return nil
+	}
+	reader.HideProgress()
+	former := reader.Former
+	reader.Former, r.log.former = logscan.FormerHosts{}, logscan.FormerHosts{} // so that the warning is not repeated
+	if !namesHost(r.delivery.url) {
+		return former.Refuse(r.delivery.config.Address.VHost)
+	}
+	former.Warn(c)
+	return nil
+}

@@ -1,0 +1,85 @@
+package transfer
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/republish"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// source supplies the messages to send or export.
+type source interface {
+	// each calls fn for each selected message, in order, until fn fails. The message is valid only
+	// during the call. Every call of each starts from the beginning.
+	each(ctx context.Context, fn func(*archive.Message) error) error
+	// skip resumes after a record. messages is the number of selected messages up to it.
+	skip(to segment.LSN, messages uint64)
+	// String says where messages come from.
+	String() string
+	// declaration returns the arguments and bindings of a source queue, if they are known yet.
+	declaration(queue string) (archive.Declaration, bool)
+	// unbound returns the bindings that existing queues have lost since --at, for example by being declared again.
+	unbound() []republish.Unbound
+	// finish reports the source's faults, and returns the command's error.
+	finish() error
+}
+
+// selectionText returns the selection flags that were given, as they would be typed.
+func selectionText(flags *pflag.FlagSet, also ...string) string {
+	known := pflag.NewFlagSet("", pflag.ContinueOnError)
+	selection.Flags(known)
+	var words []string
+	flags.Visit(func(f *pflag.Flag) {
+		if known.Lookup(f.Name) == nil && !slices.Contains(also, f.Name) {
+			return
+		}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			for _, value := range list.GetSlice() {
+				words = append(words, "--"+f.Name, shellQuote(value))
+			}
+			return
+		}
+		words = append(words, "--"+f.Name)
+		if f.Value.Type() != "bool" {
+			words = append(words, shellQuote(f.Value.String()))
+		}
+	})
+	return strings.Join(words, " ")
+}
+
+// shellQuote quotes a word for a shell, if necessary.
+func shellQuote(word string) string {
+	plain := func(r rune) bool {
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:,@%+=", r)
+	}
+	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !plain(r) }) < 0 {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// remaining narrows a selection to the records after to. messages is the number already handled, which counts towards the limit.
+func remaining(s selection.Selection, to segment.LSN, messages uint64) (rest selection.Selection, exhausted bool) {
+	if to == 0 {
+		return s, false
+	}
+	if last, err := strconv.ParseUint(s.To, 10, 64); err == nil && last <= uint64(to) {
+		return s, true
+	}
+	// The start of --since moves with time, so the record number replaces it.
+	s.Since, s.From = "", strconv.FormatUint(uint64(to)+1, 10)
+	if s.Limit > 0 {
+		if messages >= s.Limit {
+			return s, true
+		}
+		s.Limit -= messages
+	}
+	return s, false
+}

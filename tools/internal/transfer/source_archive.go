@@ -1,0 +1,213 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// archiveSource reads messages from an archive.
+type archiveSource struct {
+	command     *cobra.Command
+	path        string // "-" is standard input
+	selected    selection.Selection
+	filtered    bool // a selection flag was given
+	after       segment.LSN
+	exhausted   bool
+	skipDamaged bool // --skip-damaged
+	ordered     bool // record numbers must ascend, because a resume relies on them
+	now         time.Time
+
+	file    *os.File
+	reader  *archive.Reader
+	head    archive.Head // of the archive that the current message comes from
+	part    int          // its number in the file, from 1
+	atStart bool         // the reader has read only the head
+	faults  []error
+	names   archiveNames
+	seen    *logscan.Names // nil unless filtered
+	filter  *selection.Filter
+	batch   segment.Batch
+	queues  []segment.QueueID
+}
+
+// open reads the archive's head.
+func (s *archiveSource) open() (err error) {
+	if s.file == nil {
+		if s.file, err = openSeekable(s.command, s.path); err != nil {
+			return err
+		}
+	}
+	if s.reader, err = archive.NewReader(fromStart(s.file)); err != nil {
+		return fmt.Errorf("%s: %w", s.path, err)
+	}
+	s.head, s.part, s.atStart = s.reader.Head(), 1, true
+	return nil
+}
+
+// String returns the archive's path.
+func (s *archiveSource) String() string {
+	if s.path == "-" {
+		return "standard input"
+	}
+	if path, err := filepath.Abs(s.path); err == nil {
+		return path
+	}
+	return s.path
+}
+
+func (s *archiveSource) skip(to segment.LSN, messages uint64) {
+	s.selected, s.exhausted = remaining(s.selected, to, messages)
+	s.after = to
+}
+
+func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) error) error {
+	if s.exhausted {
+		return nil
+	}
+	if !s.atStart {
+		if err := s.open(); err != nil {
+			return err
+		}
+	}
+	s.atStart, s.faults = false, nil
+	var err error
+	if s.filter, err = s.selected.Compile(s.now, &s.names); err != nil {
+		return command.Usage(err)
+	}
+	s.filter.StopOn(ctx.Done())
+	if s.seen = nil; s.filtered {
+		s.seen = logscan.NewNames()
+	}
+	last := segment.LSN(0)
+	for n := 0; ; n++ {
+		if n%logscan.CheckEvery == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		m, err := s.reader.Next()
+		var damage *archive.Damage
+		switch {
+		case err == io.EOF && s.seen != nil && n > 0: // one without messages has no names
+			if err := s.seen.Check(&s.selected); err != nil {
+				return fmt.Errorf("%s has %w", s.path, err)
+			}
+			return nil
+		case err == io.EOF:
+			return nil
+		case s.skipDamaged && errors.As(err, &damage), s.skipDamaged && errors.Is(err, archive.ErrCutOff):
+			s.faults = append(s.faults, err)
+			if damage == nil {
+				return nil
+			}
+			continue
+		case errors.As(err, &damage):
+			return fmt.Errorf("%s: %w; use --skip-damaged to skip this part", s.path, err)
+		case err != nil:
+			return fmt.Errorf("%s: %w", s.path, err)
+		}
+		if now := s.reader.Archives(); now != s.part {
+			s.part, s.head = now, s.reader.Head()
+		}
+		s.seen.AddMessage(m)
+		if s.ordered && m.LSN <= last && m.LSN != 0 {
+			return fmt.Errorf("%s: record %d follows record %d: archives that were joined out of order, or come from different logs, "+
+				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last)
+		}
+		if last = m.LSN; m.LSN <= s.after && m.LSN != 0 {
+			continue
+		}
+		if s.filtered && !s.match(m) {
+			if err := cmp.Or(s.filter.Err(), ctx.Err()); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := fn(m); err != nil {
+			return err
+		}
+	}
+}
+
+// match applies the filter, for which it rebuilds the message's record.
+func (s *archiveSource) match(m *archive.Message) bool {
+	s.queues = s.queues[:0]
+	for _, name := range m.Queues {
+		s.queues = append(s.queues, segment.QueueID(s.names.number(name)))
+	}
+	s.batch.Reset()
+	s.batch.BeginPublish(segment.PublishHead{
+		Time: m.Time.UnixMilli(), Flags: m.Flags, VHost: uint32(s.names.number(m.VHost)), Queues: s.queues,
+		Keys: amqp.MakeKeys(m.Exchange, m.Key), Header: m.Header, BodySize: len(m.Body),
+	})
+	s.batch.AppendBody(m.Body)
+	s.batch.EndPublish()
+	if s.batch.Err() != nil {
+		return false
+	}
+	sealed := s.batch.Seal(max(m.LSN, 1), 0, m.Time.UnixMilli(), 0)
+	record, err := segment.RecordAt(sealed, segment.BatchHeaderSize)
+	return err == nil && s.filter.Match(record, m.Time, s.queues)
+}
+
+// finish reports the damage that was skipped.
+func (s *archiveSource) finish() error {
+	if s.file != nil {
+		_ = s.file.Close() // it was only read
+	}
+	if s.filter != nil {
+		_ = logscan.ReportFilter(s.command, s.filter) // each has returned it
+	}
+	for _, fault := range s.faults {
+		display.Warn(s.command, "%s: %s", s.path, fault)
+	}
+	if len(s.faults) > 0 {
+		return command.ErrFaults
+	}
+	return nil
+}
+
+// archiveNames assigns ids to names, because records have only ids.
+type archiveNames struct {
+	names   []string
+	numbers map[string]int
+}
+
+func (a *archiveNames) number(name string) int {
+	if n, ok := a.numbers[name]; ok {
+		return n
+	}
+	if a.numbers == nil {
+		a.numbers = map[string]int{}
+	}
+	a.names = append(a.names, name)
+	a.numbers[name] = len(a.names)
+	return len(a.names)
+}
+
+func (a *archiveNames) name(n uint64) (string, bool) {
+	if n < 1 || n > uint64(len(a.names)) {
+		return "", false
+	}
+	return a.names[n-1], true
+}
+
+// QueueName implements [selection.Names].
+func (a *archiveNames) QueueName(id segment.QueueID) (string, bool) { return a.name(uint64(id)) }
+
+// VHostName implements [selection.Names].
+func (a *archiveNames) VHostName(id uint32) (string, bool) { return a.name(uint64(id)) }
