@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -13,14 +14,14 @@ import (
 
 // writeGroups makes the folder of a node that has groups 0 and 1, but not group 2.
 func writeGroups(t *testing.T) (data string) {
-	data = writeLog(t, func(w *logWriter) {
+	data = logtest.Write(t, func(w *logtest.Writer) {
 		for group, name := range map[int64]string{1: "near", 2: "far"} {
 			host := amqp.Table{"op": "vhost.create", "name": name, "vhost": uint32(group + 1), "group": group, "remote": true}
-			w.add(func(b *segment.Batch) { b.Append(segment.KindTopology, 0, 0, 0, host.Raw()) })
+			w.Add(func(b *segment.Batch) { b.Append(segment.KindTopology, 0, 0, 0, host.Raw()) })
 		}
-		w.publish("", "first", "hay", w.queue("first"))
+		w.Publish("", "first", "hay", w.Queue("first"))
 	})
-	second := writeLog(t, func(w *logWriter) { w.publish("", "second", "needle", w.queue("second")) })
+	second := logtest.Write(t, func(w *logtest.Writer) { w.Publish("", "second", "needle", w.Queue("second")) })
 	if err := os.MkdirAll(filepath.Dir(groupdir.Path(data, 1)), 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func TestLogCommandsChooseTheirGroups(t *testing.T) {
 		{"search needle", 0, "'millrace log explain 3 --follow --group 1'", "hay"},
 		{"explain 3 --follow --group 1", 0, "second", "first"},
 	} {
-		code, out, errOut := log(t, append(strings.Fields(test.command), "--data", data)...)
+		code, out, errOut := logtest.Run(t, append(strings.Fields(test.command), "--data", data)...)
 		if all := out + errOut; code != test.code || !strings.Contains(all, test.has) || strings.Contains(all, test.lacks) {
 			t.Errorf("%s: exit code %d, want %d with %q and without %q:\n%s", test.command, code, test.code, test.has, test.lacks, all)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -14,7 +15,7 @@ import (
 // The first interruption ends a command, whatever it is at: an expression that takes for ever, somebody who does not read
 // what it prints, or an archive that does not come.
 func TestTheFirstInterruptionEndsACommand(t *testing.T) {
-	data := relocatedLog(t)
+	data := logtest.Compressed(t)
 	for name, args := range map[string][]string{
 		"an expression": {"log", "cat", "--data", data, "--where", "all(1..100000, all(1..100000, # > 0))"},
 		"a full pipe":   {"log", "cat", "--data", data},

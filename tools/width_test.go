@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -28,15 +29,15 @@ func onTerminal(t *testing.T, args ...string) string {
 func TestLinesFitOnATerminal(t *testing.T) {
 	name := "a.queue.with.a.name.that.is.quite.long"
 	poison := segment.LSN(0)
-	data := writeLog(t, func(w *logWriter) {
-		w.exchange("shop")
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		w.Exchange("shop")
 		var all []segment.QueueID
 		for i := range 5 {
-			all = append(all, w.queue(fmt.Sprint(name, i)))
+			all = append(all, w.Queue(fmt.Sprint(name, i)))
 		}
-		poison = w.publish("shop", "order.created.in.some.country", strings.Repeat("word and ", 30)+strings.Repeat("x", 100), all...)
-		w.publish("shop", "k", "\x00\x01\xff binary", all[0])
-		w.settle(all[0], segment.SettleReject, poison)
+		poison = w.Publish("shop", "order.created.in.some.country", strings.Repeat("word and ", 30)+strings.Repeat("x", 100), all...)
+		w.Publish("shop", "k", "\x00\x01\xff binary", all[0])
+		w.Settle(all[0], segment.SettleReject, poison)
 	})
 	for _, c := range []string{
 		"log ls", "log ls --quick", "log cat", "log cat -o hex", "log tail", "log stat", "log queue " + name + "1", "log verify", "replay --dry-run",
@@ -56,7 +57,7 @@ func TestLinesFitOnATerminal(t *testing.T) {
 			}
 		}
 	}
-	if _, out, _ := log(t, "cat", "--data", data); !strings.Contains(out, strings.Repeat("word and ", 30)) {
+	if _, out, _ := logtest.Run(t, "cat", "--data", data); !strings.Contains(out, strings.Repeat("word and ", 30)) {
 		t.Errorf("a pipe gets\n%s", out)
 	}
 }

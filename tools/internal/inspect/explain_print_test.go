@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 )
 
-// Whoever may bind chooses what stands there, and an operator's terminal shows it.
+// Clients choose the arguments, and an operator's terminal shows them.
 func TestArgumentsOfBindingsAreShownWithoutControls(t *testing.T) {
 	step := &router.Step{Exchange: router.Exchange{Name: "x", Type: "headers"}}
 	for name, row := range map[string]struct {

@@ -1,4 +1,4 @@
-package tools_test
+package inspect_test
 
 import (
 	"encoding/json"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -22,7 +23,7 @@ type searchLine struct {
 // searchLog returns the messages that a search prints, and its last line.
 func searchLog(t *testing.T, data string, args ...string) (messages []searchLine, end searchLine) {
 	t.Helper()
-	code, out, errOut := log(t, append([]string{"search", "--data", data, "--json", "--progress"}, args...)...)
+	code, out, errOut := logtest.Run(t, append([]string{"search", "--data", data, "--json", "--progress"}, args...)...)
 	if code != 0 || !strings.HasPrefix(out, `{"kind":"progress"`) {
 		t.Fatalf("%q: exit code %d: %s%s", args, code, out, errOut)
 	}
@@ -40,12 +41,12 @@ func searchLog(t *testing.T, data string, args ...string) (messages []searchLine
 
 func TestSearchPagesThroughAllFilesNewestFirst(t *testing.T) {
 	var want []segment.LSN
-	data := writeLog(t, func(w *logWriter) {
-		orders, other := w.queue("orders"), w.queue("other")
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		orders, other := w.Queue("orders"), w.Queue("other")
 		for i := range 300 {
-			if lsn := w.publish("", "k", fmt.Sprintf("%d %1000s", i%10, ""), orders); i%10 == 7 {
+			if lsn := w.Publish("", "k", fmt.Sprintf("%d %1000s", i%10, ""), orders); i%10 == 7 {
 				want = slices.Insert(want, 0, lsn)
-				w.publish("", "k", "7", other)
+				w.Publish("", "k", "7", other)
 			}
 		}
 	})
@@ -65,7 +66,7 @@ func TestSearchPagesThroughAllFilesNewestFirst(t *testing.T) {
 }
 
 func TestSearchReadsCompactedFiles(t *testing.T) {
-	data, kept := compactedLog(t)
+	data, kept := logtest.Compacted(t)
 	messages, _ := searchLog(t, data, "kept", "--to", fmt.Sprint(kept))
 	if len(messages) == 0 || messages[0].LSN != kept || !slices.Equal(messages[0].Queues, []string{"kept"}) {
 		t.Errorf("want record %d in queue kept first, got %.200v", kept, messages)
@@ -73,24 +74,24 @@ func TestSearchReadsCompactedFiles(t *testing.T) {
 }
 
 func TestSearchCutsLongBodiesAndEscapesControls(t *testing.T) {
-	data := writeLog(t, func(w *logWriter) {
-		w.publish("", "k\x1b[2J", "x"+strings.Repeat("é", 5000)+"\x1b[2Jneedle", w.queue("q\x1b[2J"))
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		w.Publish("", "k\x1b[2J", "x"+strings.Repeat("é", 5000)+"\x1b[2Jneedle", w.Queue("q\x1b[2J"))
 	})
 	if messages, _ := searchLog(t, data, "needle"); len(messages) != 1 || len(messages[0].Body) != 4095 || !messages[0].Truncated {
 		t.Errorf("got %.100v", messages)
 	}
-	if _, out, _ := log(t, "search", "--data", data, "needle"); strings.Contains(out, "\x1b") || !strings.Contains(out, "needle") {
+	if _, out, _ := logtest.Run(t, "search", "--data", data, "needle"); strings.Contains(out, "\x1b") || !strings.Contains(out, "needle") {
 		t.Errorf("got %q", out)
 	}
 }
 
 func TestMQTTSessionStateIsNotAMessage(t *testing.T) {
-	data := writeLog(t, func(w *logWriter) {
-		state := w.change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
-		w.publish("", "\x00smeter", "meter", segment.QueueID(state))
-		w.publish("", "orders", "", w.queue("orders"))
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		state := w.Change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
+		w.Publish("", "\x00smeter", "meter", segment.QueueID(state))
+		w.Publish("", "orders", "", w.Queue("orders"))
 	})
-	if _, out, _ := log(t, "stat", "--data", data); strings.Contains(out, "meter") || !strings.Contains(out, "; 1 message,") {
+	if _, out, _ := logtest.Run(t, "stat", "--data", data); strings.Contains(out, "meter") || !strings.Contains(out, "; 1 message,") {
 		t.Errorf("log stat prints\n%s", out)
 	}
 	if messages, _ := searchLog(t, data, "meter"); len(messages) > 0 {

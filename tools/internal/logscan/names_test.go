@@ -1,26 +1,27 @@
-package tools_test
+package logscan_test
 
 import (
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// A name that nothing has is a mistake, and told with those that are like it: not what finds nothing.
-func TestANameThatNothingHasIsAnError(t *testing.T) {
-	data := writeLog(t, func(w *logWriter) {
-		w.exchange("shop")
-		w.exchange("gone")
-		w.change(map[string]any{"op": "exchange.delete", "name": "gone"})
-		orders := w.queue("orders")
-		w.deleteQueue("old", w.queue("old"))
-		w.publish("shop", "k", "m", orders)
+// An unknown name gives an error that suggests similar names, not an empty result.
+func TestUnknownNameIsAnError(t *testing.T) {
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		w.Exchange("shop")
+		w.Exchange("gone")
+		w.Change(map[string]any{"op": "exchange.delete", "name": "gone"})
+		orders := w.Queue("orders")
+		w.DeleteQueue("old", w.Queue("old"))
+		w.Publish("shop", "k", "m", orders)
 	})
 	whole := filepath.Join(t.TempDir(), "archive")
-	if code, _, errOut := log(t, "export", "--data", data, "-o", whole); code != 0 {
+	if code, _, errOut := logtest.Run(t, "export", "--data", data, "-o", whole); code != 0 {
 		t.Fatal(errOut)
 	}
 	for _, c := range []struct {
@@ -40,7 +41,7 @@ func TestANameThatNothingHasIsAnError(t *testing.T) {
 	} {
 		for _, command := range []string{"cat", "stat", "tail", "export|-o|" + filepath.Join(t.TempDir(), "x") + "|--force"} {
 			args := strings.Split(command+"|--data|"+data+"|"+c.args, "|")
-			code, _, errOut := log(t, args...)
+			code, _, errOut := logtest.Run(t, args...)
 			if (c.want != "") != (code == 1) || !strings.Contains(errOut, c.want) || c.want == "" && errOut != "" {
 				t.Errorf("%s: exit code %d: %s", args, code, errOut)
 			}
@@ -54,7 +55,7 @@ func TestANameThatNothingHasIsAnError(t *testing.T) {
 			t.Errorf("replay of an archive: exit code %d: %s", code, &errOut)
 		}
 	}
-	code, _, errOut := log(t, "queue", "order", "--data", data)
+	code, _, errOut := logtest.Run(t, "queue", "order", "--data", data)
 	if code != 1 || !strings.Contains(errOut, `no queue "order" exists as of record`) || !strings.HasSuffix(errOut, "; did you mean \"orders\"?\n") {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}

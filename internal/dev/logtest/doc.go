@@ -1,0 +1,2 @@
+// Package logtest writes logs record by record, without a broker, for the tests of the log tools.
+package logtest

@@ -1,0 +1,23 @@
+package transfer_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/logtest"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+func TestClientStateIsNotExportedAsMessages(t *testing.T) {
+	data := logtest.Write(t, func(w *logtest.Writer) {
+		state := w.Change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
+		w.Publish("", "wdevice", "\x01a will", segment.QueueID(state))
+		w.Publish("", "q", "m", w.Queue("q"))
+	})
+	code, out, errOut := logtest.Run(t, "export", "--output", filepath.Join(t.TempDir(), "archive"), "--data", data)
+	if code != 0 || !strings.Contains(out+errOut, "1 message") {
+		t.Errorf("exit code %d: %s%s", code, out, errOut)
+	}
+}
