@@ -39,6 +39,10 @@ func (e WrongType) Error() string { return fmt.Sprintf("invalid type %q for arg 
 
 // Refused says that an exchange's type does not accept a binding or a declaration. Text is worded
 // for the client, as RabbitMQ words it.
-type Refused struct{ Text string }
+type Refused struct {
+	Text string
+	// Filter names the argument, if the fault is an invalid selector or filter of a binding.
+	Filter string
+}
 
 func (e Refused) Error() string { return e.Text }

@@ -30,7 +30,7 @@ const guardBytes = 48
 func (x *exchange[Q]) guardOf(b *Binding) (*selector.Selector, error) {
 	s, name, err := selector.FromArguments(b.Arguments)
 	if err != nil {
-		return nil, Refused{Text: fmt.Sprintf("invalid arg '%s' for binding from exchange '%s': %v", name, b.Source, err)}
+		return nil, Refused{Filter: name, Text: fmt.Sprintf("invalid arg '%s' for binding from exchange '%s': %v", name, b.Source, err)}
 	}
 	kind := x.declared.RoutesAs()
 	if s != nil && kind != MessageDeduplication && (x.chooses || kind == RecentHistory) {

@@ -33,7 +33,7 @@ func selectorOf(kind string, b *Binding) (*selector.Selector, error) {
 		name, parse = argJMSSelector, selector.ParseErlang
 	}
 	refuse := func(format string, args ...any) error {
-		return Refused{Text: fmt.Sprintf("invalid arg '%s' for binding from exchange '%s': %s", name, b.Source, fmt.Sprintf(format, args...))}
+		return Refused{Filter: name, Text: fmt.Sprintf("invalid arg '%s' for binding from exchange '%s': %s", name, b.Source, fmt.Sprintf(format, args...))}
 	}
 	value, present := b.Arguments[name]
 	if !present && kind == JMSTopic {

@@ -94,7 +94,7 @@ func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, 
 	}
 	array, ok := value.Array()
 	if !ok {
-		return keys, true, refusal.Errorf(refusal.Precondition,
+		return keys, true, refusal.InvalidMessage.Errorf(
 			"invalid message: {unacceptable_type_in_header,%q,%s}", name, value.TypeName())
 	}
 	for array.Next() {

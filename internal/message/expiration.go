@@ -20,7 +20,7 @@ func (m *Message) CheckExpiration() error {
 	text := string(m.Header.Expiration())
 	ms, reason := parseExpiration(text)
 	if reason != "" {
-		return refusal.Errorf(refusal.Precondition, "invalid expiration '%s': %s", text, reason)
+		return refusal.InvalidArgument.Errorf("invalid expiration '%s': %s", text, reason)
 	}
 	m.Expiration = int64(ms)
 	return nil

@@ -71,5 +71,5 @@ func count(value amqp.Value) (int64, bool) {
 }
 
 func invalidHeader(name, expected string) error {
-	return refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s", name, expected)
+	return refusal.InvalidMessage.Errorf("invalid header '%s': expected %s", name, expected)
 }

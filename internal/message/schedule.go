@@ -82,9 +82,9 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 	}
 	switch {
 	case !ok:
-		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, got %s", name, expected, value.TypeName())
+		return 0, refusal.InvalidMessage.Errorf("invalid header '%s': expected %s, got %s", name, expected, value.TypeName())
 	case ms > maxExpiration:
-		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, at most ten years ahead", name, expected)
+		return 0, refusal.InvalidMessage.Errorf("invalid header '%s': expected %s, at most ten years ahead", name, expected)
 	case at.Type == 0 && ms > 0:
 		ms++ // the message's time was cut to milliseconds, and it must not come early
 	}

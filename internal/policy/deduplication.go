@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -160,7 +161,7 @@ func CheckExchange(vhost string, x *router.Exchange) error {
 			reason = d.set(&Settings{}, value)
 		}
 		if reason != "" {
-			return refuse("invalid arg '%s' for exchange '%s' in vhost '%s': %s", d.name, x.Name, vhost, reason)
+			return refusal.InvalidArgument.Errorf("invalid arg '%s' for exchange '%s' in vhost '%s': %s", d.name, x.Name, vhost, reason)
 		}
 	}
 	return nil

@@ -110,7 +110,7 @@ func (q Queue) queueType(args amqp.Table) (Type, error) {
 func (q Queue) parseArguments(s *Settings, args amqp.Table) error {
 	exchange, hasExchange := args[argDeadLetterExchange]
 	if _, ok := exchange.(string); hasExchange && !ok {
-		return refuse("invalid type '%s' for arg '%s' in queue '%s' in vhost '%s'",
+		return refusal.InvalidArgument.Errorf("invalid type '%s' for arg '%s' in queue '%s' in vhost '%s'",
 			amqp.TypeName(exchange), argDeadLetterExchange, q.Name, q.VHost)
 	}
 	for i := range arguments {
@@ -152,7 +152,7 @@ func (q Queue) checkProperties(t Type) error {
 	default:
 		return nil
 	}
-	return refuse("invalid property '%s' for queue '%s' in vhost '%s'", property, q.Name, q.VHost)
+	return refusal.InvalidArgument.Errorf("invalid property '%s' for queue '%s' in vhost '%s'", property, q.Name, q.VHost)
 }
 
 // checkStream refuses sizes that a stream cannot have. RabbitMQ's texts name no queue; the second has a space
@@ -174,7 +174,7 @@ func refuse(format string, args ...any) *refusal.Error {
 
 // invalid is the answer to an argument with a value that it cannot have; the reason is an Erlang term.
 func (q Queue) invalid(arg, reason string) *refusal.Error {
-	return refusal.Errorf(refusal.Precondition, "invalid arg '%s' for queue '%s' in vhost '%s': %s",
+	return refusal.InvalidArgument.Errorf("invalid arg '%s' for queue '%s' in vhost '%s': %s",
 		arg, q.Name, q.VHost, reason)
 }
 
@@ -183,6 +183,6 @@ func (q Queue) wrongType(arg string, t Type) *refusal.Error {
 	if isForWorkQueues(arg) {
 		return q.invalid(arg, "a stream keeps every message in its place; use a classic or quorum queue")
 	}
-	return refusal.Errorf(refusal.Precondition, "invalid arg '%s' for queue '%s' in vhost '%s' of queue type %s",
+	return refusal.InvalidArgument.Errorf("invalid arg '%s' for queue '%s' in vhost '%s' of queue type %s",
 		arg, q.Name, q.VHost, t.module())
 }

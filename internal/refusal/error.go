@@ -10,6 +10,7 @@ type Error struct {
 	Cause Cause
 	Text  string
 	Limit bool // there are too many of something, which some protocols have a code for
+	Kind  Kind `json:",omitempty"`
 }
 
 // Cause is what a program can branch on.
@@ -26,6 +27,25 @@ const (
 	Broken                          // a part of the broker does not work
 	Gone                            // the user or virtual host of the connection has been deleted
 )
+
+// Kind refines a Cause. The causes follow the reply codes of AMQP 0-9-1, and other protocols have finer ones. Most refusals have no kind.
+type Kind uint8
+
+const (
+	InvalidArgument Kind = iota + 1 // of a declaration, binding or consumer; or a message's expiration
+	InvalidMessage                  // a header, key or body that the broker must interpret is not valid
+	WrongUserID                     // a message names another user than its publisher
+	ExclusiveUse                    // a consumer conflicts with an exclusive one
+)
+
+// Errorf makes a refusal of this kind.
+func (k Kind) Errorf(format string, args ...any) *Error {
+	cause := Precondition
+	if k == ExclusiveUse {
+		cause = Forbidden
+	}
+	return &Error{Cause: cause, Text: fmt.Sprintf(format, args...), Kind: k}
+}
 
 // Errorf makes a refusal.
 func Errorf(cause Cause, format string, args ...any) *Error {

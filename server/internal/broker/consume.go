@@ -74,7 +74,7 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 	case errors.Is(err, queue.ErrSharedLimit): // QOS-03
 		return refusal.Errorf(refusal.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vh.Name)
 	case errors.Is(err, queue.ErrExclusiveUse): // CONS-04
-		return refusal.Errorf(refusal.Forbidden, "queue '%s' in vhost '%s' in exclusive use", name, vh.Name)
+		return refusal.ExclusiveUse.Errorf("queue '%s' in vhost '%s' in exclusive use", name, vh.Name)
 	case errors.Is(err, queue.ErrSelectorWithGroups):
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has message groups, whose order x-selector would break; "+
 			"route with an x-selector exchange instead", name, vh.Name)

@@ -83,7 +83,7 @@ func (r *Rights) checkUser(p *message.Message) error {
 	if r.mayImpersonate() {
 		return nil
 	}
-	return refusal.Errorf(refusal.Precondition,
+	return refusal.WrongUserID.Errorf(
 		"user_id property set to '%s' but authenticated user was '%s'", h.UserID(), r.conn.user.Name)
 }
 

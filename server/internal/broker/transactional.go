@@ -81,11 +81,11 @@ func (c *Connection) checkQueueOf(t message.Transaction) (string, error) {
 func (s *Session) publishDecision(id BranchID, p *message.Message) error {
 	key := p.Keys.RoutingKey()
 	if string(key) != keyCommit && string(key) != keyRollback {
-		return refusal.Errorf(refusal.Precondition, "invalid message: the routing key for exchange '%s' must be '%s' or '%s', not '%s'",
+		return refusal.InvalidMessage.Errorf("invalid message: the routing key for exchange '%s' must be '%s' or '%s', not '%s'",
 			router.TransactionExchange, keyCommit, keyRollback, key)
 	}
 	if !p.Empty() { // its sender may expect that the body goes somewhere
-		return refusal.Errorf(refusal.Precondition, "invalid message: a message to exchange '%s' must have an empty body", router.TransactionExchange)
+		return refusal.InvalidMessage.Errorf("invalid message: a message to exchange '%s' must have an empty body", router.TransactionExchange)
 	}
 	if err := s.StageDecision(id, string(key) == keyCommit); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (c *Connection) notADecision() error {
 	if c.vhost.broker.cfg.IgnoreTransactionHeaders {
 		return refusal.Errorf(refusal.Precondition, "transactional messages are disabled by --ignore-transaction-headers")
 	}
-	return refusal.Errorf(refusal.Precondition, "invalid message: exchange '%s' takes only AMQP messages with the header '%s'",
+	return refusal.InvalidMessage.Errorf("invalid message: exchange '%s' takes only AMQP messages with the header '%s'",
 		router.TransactionExchange, message.HeaderTransactionID)
 }
 

@@ -15,7 +15,7 @@ func (h *Host) exchangeError(err error, name string) error {
 	case errors.As(err, &mismatch):
 		return h.inequivalent("exchange", name, mismatch)
 	case errors.As(err, &wrongType): // EXCH-08
-		return refusal.Errorf(refusal.Precondition,
+		return refusal.InvalidArgument.Errorf(
 			"invalid type '%s' for arg '%s' in exchange '%s' in vhost '%s'", wrongType.Type, wrongType.Arg, name, h.Name)
 	}
 	return h.routerError(err)
@@ -47,6 +47,9 @@ func (h *Host) routerError(err error) error {
 	case errors.As(err, &unknownType): // EXCH-02
 		return refusal.Errorf(refusal.Precondition, "unknown exchange type '%s'", unknownType.Type)
 	case errors.As(err, &refused):
+		if refused.Filter != "" {
+			return refusal.InvalidArgument.Errorf("%s", refused.Text)
+		}
 		return refusal.Errorf(refusal.Precondition, "%s", refused.Text)
 	}
 	return err

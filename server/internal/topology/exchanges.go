@@ -166,7 +166,7 @@ func checkSelectorApplies(source *router.Exchange, b *router.Binding) error {
 	if !source.IgnoresSelector(b) {
 		return nil
 	}
-	return refusal.Errorf(refusal.Precondition,
+	return refusal.InvalidArgument.Errorf(
 		"invalid arg '%s' for binding from exchange '%s' of type %s: use an exchange of type %s", router.SelectorArgument, b.Source, source.Type, router.Selector)
 }
 

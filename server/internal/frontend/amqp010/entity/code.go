@@ -2,7 +2,6 @@ package entity
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -35,15 +34,14 @@ func Code(err error) (code amqp010.ErrorCode, text string, ok bool) {
 		return amqp010.InternalError, "", false
 	}
 	code = codes[why.Cause]
-	// The causes follow AMQP 0-9-1's reply codes. Where 0-10 differs, only the text tells the cases apart.
 	switch {
 	case why.Limit:
 		code = amqp010.ResourceLimitExceeded
-	case why == broker.LoginExpired, why.Cause == refusal.Precondition && strings.HasPrefix(why.Text, "user_id property set to"):
+	case why == broker.LoginExpired, why.Kind == refusal.WrongUserID:
 		code = amqp010.UnauthorizedAccess
-	case why.Cause == refusal.Forbidden && strings.HasSuffix(why.Text, "' in exclusive use"):
+	case why.Kind == refusal.ExclusiveUse:
 		code = amqp010.ResourceLocked
-	case why.Cause == refusal.Precondition && strings.HasPrefix(why.Text, "invalid "):
+	case why.Kind == refusal.InvalidArgument, why.Kind == refusal.InvalidMessage:
 		code = amqp010.InvalidArgument
 	}
 	return code, why.Text, true

@@ -36,15 +36,14 @@ func Condition(err error) *wire.Error {
 		return nil
 	}
 	condition := conditions[why.Cause]
-	// The causes follow AMQP 0-9-1's reply codes. Where 1.0 differs, only the text tells the cases apart.
 	switch {
 	case why.Limit:
 		condition = wire.ResourceLimitExceeded
-	case why == broker.LoginExpired, why.Cause == refusal.Precondition && strings.HasPrefix(why.Text, "user_id property set to"): // A1-ERR-01
+	case why == broker.LoginExpired, why.Kind == refusal.WrongUserID: // A1-ERR-01
 		condition = wire.UnauthorizedAccess
-	case why.Cause == refusal.Precondition && (strings.HasPrefix(why.Text, "invalid header") || strings.HasPrefix(why.Text, "invalid message")):
+	case why.Kind == refusal.InvalidMessage:
 		condition = wire.InvalidField // A1-ADDR-09, A1-DELAY-01
-	case why.Cause == refusal.Forbidden && strings.HasSuffix(why.Text, "' in exclusive use"): // A1-ERR-07
+	case why.Kind == refusal.ExclusiveUse: // A1-ERR-07
 		condition = wire.ResourceLocked
 	}
 	return &wire.Error{Condition: condition, Description: oneLine(why.Text)}
