@@ -166,12 +166,10 @@ type logEnd struct {
 	empty    *candidate   // the file behind them, if it holds no whole batch
 	beyond   []*candidate // files behind the end
 	recovery Recovery
+	gaps     []int // the indexes of missing files in recovery.Quarantined
 
 	unreadable []*candidate // in the middle of the log; their records are lost
 }
-
-// missingBefore is the reason of a fault that concerns the gap before the named file, and not the file.
-const missingBefore = "segment missing before this one"
 
 // findEnd applies the tail rule.
 func findEnd(candidates []*candidate) (logEnd, error) {
@@ -193,7 +191,8 @@ func findEnd(candidates []*candidate) (logEnd, error) {
 		}
 		if _, told := candidates[max(i-1, 0)].lastLSN(); c.base > next && told {
 			// The scan of an unsealed segment has reported the missing records already.
-			end.quarantine(c.path, 0, next, c.base-1, missingBefore)
+			end.gaps = append(end.gaps, len(end.recovery.Quarantined))
+			end.quarantine(c.path, 0, next, c.base-1, "segment missing before this one")
 		}
 		if c.old != nil && c.unused {
 			next = c.old.last + 1

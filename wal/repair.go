@@ -47,7 +47,7 @@ func Repair(ctx context.Context, dir, aside string, logger *slog.Logger, did fun
 	defer l.Close()
 	m := repairer{log: l, ctx: ctx, aside: aside, did: did, faulty: map[string]bool{}, maxTime: math.MinInt64}
 	for _, f := range report.Faults {
-		if !m.missesFileBefore(f) {
+		if !f.gap {
 			m.faulty[f.Path] = true
 		}
 	}
@@ -70,13 +70,6 @@ type repairer struct {
 	maxTime int64  // of its last batch, ms
 	queues  []segment.QueueID
 	sets    map[uint64]bool
-}
-
-// missesFileBefore reports whether a fault concerns a missing file before the named one.
-func (m *repairer) missesFileBefore(f Fault) bool {
-	return slices.ContainsFunc(m.log.recovery.Quarantined, func(q Quarantine) bool {
-		return q.Path == f.Path && q.Reason == missingBefore && f.Reason == quarantineReason(q)
-	})
 }
 
 // run goes through the log's files, oldest first.

@@ -20,7 +20,7 @@ type survey struct {
 }
 
 func (v *survey) fault(path string, offset int64, lsn segment.LSN, reason string) {
-	v.faults = append(v.faults, Fault{path, offset, lsn, reason})
+	v.faults = append(v.faults, Fault{Path: path, Offset: offset, LSN: lsn, Reason: reason})
 }
 
 func quarantineReason(q Quarantine) string {
@@ -144,8 +144,8 @@ func (v *survey) end(dir string, candidates []*candidate) (end logEnd) {
 	if err != nil {
 		v.fault(dir, 0, 0, err.Error())
 	}
-	for _, q := range end.recovery.Quarantined {
-		v.fault(q.Path, q.Offset, 0, quarantineReason(q))
+	for i, q := range end.recovery.Quarantined {
+		v.faults = append(v.faults, Fault{Path: q.Path, Offset: q.Offset, Reason: quarantineReason(q), gap: slices.Contains(end.gaps, i)})
 	}
 	return end
 }

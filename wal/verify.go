@@ -25,6 +25,8 @@ type Fault struct {
 	Offset int64
 	LSN    segment.LSN // 0 when it concerns no single record
 	Reason string
+
+	gap bool // a file is missing before Path, which may itself be sound
 }
 
 // Error gives the coordinates and the reason in one line.

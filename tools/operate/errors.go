@@ -14,9 +14,10 @@ import (
 
 // refused is an error response of the API.
 type refused struct {
-	status int
-	reason string
-	names  []string // the segments of the request's path after /api
+	status  int
+	reason  string
+	names   []string // the segments of the request's path after /api
+	unnamed bool     // the API has not said which object is missing
 }
 
 func (e *refused) Error() string { return e.reason }
@@ -37,7 +38,7 @@ func refusalOf(response *http.Response, path string, body []byte) error {
 		e.reason = strings.TrimSpace(fmt.Sprint(answer.Reason))
 	}
 	if e.status == http.StatusNotFound && e.reason == "Not Found" || e.reason == "vhost_or_user_not_found" {
-		e.reason = notFound(e.names)
+		e.reason, e.unnamed = notFound(e.names), true
 	}
 	e.reason = erlangPair.ReplaceAllString(strings.TrimSpace(strings.TrimPrefix(e.reason, "Validation failed")), "$1")
 	return e
@@ -88,7 +89,7 @@ func (a *client) explain(ctx context.Context, err error) error {
 	if !ok || error(e) != err {
 		return err
 	}
-	if vhost, ok := vhostIn(e.names); ok && (e.status == http.StatusNotFound || e.reason == notFound(e.names)) {
+	if vhost, ok := vhostIn(e.names); ok && (e.status == http.StatusNotFound || e.unnamed) {
 		if missing := a.do(ctx, http.MethodGet, path("vhosts", vhost), nil, nil); isMissing(missing) {
 			return missing
 		}
@@ -97,7 +98,7 @@ func (a *client) explain(ctx context.Context, err error) error {
 	if e.status == http.StatusUnauthorized && a.user != nil {
 		reason = fmt.Sprintf("access refused for user %q: %s", a.user.Username(), reason)
 	}
-	return &refused{e.status, reason, e.names}
+	return &refused{status: e.status, reason: reason, names: e.names}
 }
 
 var (

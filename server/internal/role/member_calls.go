@@ -94,11 +94,21 @@ type callResult struct {
 	callReply
 	Error   string         `json:"error,omitempty"`
 	Refusal *refusal.Error `json:"refusal,omitempty"`
-	Matches string         `json:"matches,omitempty"` // the text of the matching entry of knownErrors
+	Matches string         `json:"matches,omitempty"` // a code of knownErrors
 }
 
-// knownErrors still match with errors.Is on the calling node.
-var knownErrors = []error{access.ErrNoUser, access.ErrNoVHost, access.ErrNoParameter, group.ErrNotLeader, directory.ErrNotHeld, directory.ErrMissingGroup}
+// knownErrors keep their identity on the way to another node. The codes are part of the protocol between nodes, and must not change.
+var knownErrors = []struct {
+	code string
+	err  error
+}{
+	{"no such user", access.ErrNoUser},
+	{"no such virtual host", access.ErrNoVHost},
+	{"no such parameter", access.ErrNoParameter},
+	{"this node is no longer the leader", group.ErrNotLeader},
+	{"the change is stored, but is not yet in force in all groups", directory.ErrNotHeld},
+	{"no leader answers", directory.ErrMissingGroup},
+}
 
 // matchingError has a text of its own, and matches another error.
 type matchingError struct {
@@ -117,8 +127,8 @@ func resultOf(reply callReply, err error) callResult {
 	result.Error = err.Error()
 	result.Refusal, _ = errors.AsType[*refusal.Error](err)
 	for _, known := range knownErrors {
-		if errors.Is(err, known) {
-			result.Matches = known.Error()
+		if errors.Is(err, known.err) {
+			result.Matches = known.code
 		}
 	}
 	return result
@@ -132,8 +142,8 @@ func (r *callResult) err() error {
 		return r.Refusal
 	}
 	for _, known := range knownErrors {
-		if r.Matches == known.Error() {
-			return matchingError{r.Error, known}
+		if r.Matches == known.code {
+			return matchingError{r.Error, known.err}
 		}
 	}
 	return errors.New(r.Error)
