@@ -101,7 +101,7 @@ func (s *heldStore) stage(batch *state.Batch, d *state.Decision) error {
 		return ErrNotLeader
 	}
 	vh.broker.logger.Error("a transaction cannot be committed; see 'millrace log verify'", "vhost", vh.Name, "transaction", d.ID, "error", err)
-	return refusal.Errorf(refusal.Broken, "transaction %s cannot be committed, and stays open: %v", d.ID, err)
+	return refusal.Errorf(refusal.Broken, "transaction %s cannot be committed, and stays open: the held message in record %d cannot be read", d.ID, unread.LSN)
 }
 
 // Decide commits a prepared branch or rolls it back, and returns the branch once that is safe. A decision that has been made before is no

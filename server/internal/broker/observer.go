@@ -306,6 +306,11 @@ func (r *streamReader) observe() (more bool) {
 
 // endObserver ends an observer that has seen all, or cannot go on.
 func (vh *VHost) endObserver(c *queue.Consumer, why error) {
+	reason := "its next messages are no longer in the log"
+	if !errors.Is(why, errSeen) && !errors.Is(why, wal.ErrGone) && !errors.Is(why, ErrNotLeader) {
+		reason = "a message cannot be read; the broker's log has the details"
+		vh.broker.logger.Warn("cannot replay or browse a queue", "vhost", vh.Name, "consumer", c.Tag, "error", why)
+	}
 	vh.LockQueues()
 	defer vh.UnlockAndDispatch()
 	if c.Queue() == nil {
@@ -317,7 +322,7 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 		return
 	}
 	if !errors.Is(why, errSeen) {
-		client.sink.CloseSession(c.Session, refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' cannot be replayed any further: %v", c.QueueName(), vh.Name, why))
+		client.sink.CloseSession(c.Session, refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' cannot be replayed any further: %s", c.QueueName(), vh.Name, reason))
 		return
 	}
 	vh.tellCancelled(nil, []*queue.Consumer{c})

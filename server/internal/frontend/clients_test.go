@@ -158,6 +158,12 @@ func (f *fixture) connect(id string) *client {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+	return f.login(id, stream, socket)
+}
+
+// login is connect on an open connection.
+func (f *fixture) login(id string, stream, socket net.Conn) *client {
+	f.t.Helper()
 	const unread = 2000 // more than any scenario is sent, so the reader never waits for the test
 	c := &client{
 		t: f.t, protocol: f.protocol, conn: stream, in: bufio.NewReader(stream),

@@ -1,10 +1,8 @@
 package frontend
 
 import (
-	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"time"
@@ -37,7 +35,7 @@ func (c *Conn) EndingOf(err error) Ending {
 		return Shutdown
 	case readFailed && errors.Is(err, os.ErrDeadlineExceeded):
 		return Idle
-	case readFailed || IsEnd(err):
+	case readFailed, errors.Is(err, ErrEnd), errors.Is(err, ErrNotReading), errors.Is(err, net.ErrClosed):
 		return Gone
 	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
 		return Shutdown
@@ -72,22 +70,15 @@ func (c *AMQPConn) Fail(err error) error {
 	if ending == Gone || ending == Idle && c.Phase == Opening {
 		return err
 	}
-	if ending == Internal {
-		c.Logger().Error("closing connection after an internal error", "error", err)
-	}
 	if why := c.protocol.Explain(ending, err); why != nil {
-		return c.CloseWith(ending, why)
+		return c.CloseWith(ending, err, why)
 	}
 	return err
 }
 
-// CloseWith is Fail for an error that the protocol has already explained.
-func (c *AMQPConn) CloseWith(ending Ending, why error) error {
-	level := slog.LevelWarn
-	if ending == Shutdown {
-		level = slog.LevelInfo
-	}
-	c.Logger().Log(context.Background(), level, "closing connection", "error", why)
+// CloseWith is Fail for an error that the protocol has already explained as why.
+func (c *AMQPConn) CloseWith(ending Ending, err, why error) error {
+	c.LogClose(ending, err, why)
 	wait := c.protocol.SendClose(why)
 	if c.Phase = Closing; wait == 0 || ending == Idle {
 		return ErrEnd
@@ -118,9 +109,16 @@ func (c *AMQPConn) HangUp(err error) {
 	}
 }
 
-// IsEnd reports whether err ends a connection for a reason that is neither a protocol error nor an internal one.
-func IsEnd(err error) bool {
-	return errors.Is(err, ErrEnd) || errors.Is(err, ErrShutdown) || errors.Is(err, ErrNotReading) || errors.Is(err, net.ErrClosed)
+// LogClose logs that the broker closes the connection because of err, and tells the client why.
+func (c *Conn) LogClose(ending Ending, err, why error) {
+	switch ending {
+	case Internal:
+		c.Logger().Error("closing connection after an internal error", "error", err)
+	case Shutdown:
+		c.Logger().Info("closing connection", "error", why)
+	default:
+		c.Logger().Warn("closing connection", "error", why)
+	}
 }
 
 // LogEnd logs why a connection ended that the protocol did not close itself.

@@ -98,7 +98,7 @@ func (c *conn) closeForShutdown(why error) error {
 		}
 		c.SetReadDeadline(time.Now().Add(frontend.LingerTimeout))
 	default:
-		if err := c.CloseWith(frontend.Shutdown, closeError(frontend.Shutdown, why)); err != nil {
+		if err := c.CloseWith(frontend.Shutdown, why, closeError(frontend.Shutdown, why)); err != nil {
 			return err
 		}
 	}

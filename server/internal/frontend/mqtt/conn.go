@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"time"
@@ -64,7 +63,8 @@ type published struct {
 type ending struct {
 	code  mqtt.ReasonCode
 	text  string
-	fresh bool // the session ends too, because the client asked for a new one
+	cause error // if not nil, text is only logged; see textFor
+	fresh bool  // the session ends too, because the client asked for a new one
 }
 
 var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server is shutting down"}
@@ -334,7 +334,7 @@ func (c *conn) finish(why error) {
 	code, told := c.explain(why)
 	var last func(dst []byte) []byte
 	if told && !refused && c.Client != nil && c.version == mqtt.V5 {
-		d := mqtt.Disconnect{Code: code, Properties: c.reasonString(why.Error(), 0)}
+		d := mqtt.Disconnect{Code: code, Properties: c.reasonString(c.textFor(why), 0)}
 		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
 	}
 	if c.out.addLast(c, last); c.Client != nil {
@@ -357,7 +357,7 @@ func (c *conn) finish(why error) {
 func (c *conn) explain(why error) (code mqtt.ReasonCode, told bool) {
 	var fault *mqtt.Error
 	var asked *ending
-	var lost net.Error
+	kind := c.EndingOf(why)
 	switch {
 	case errors.Is(why, errRefused):
 		return 0, true
@@ -369,11 +369,11 @@ func (c *conn) explain(why error) (code mqtt.ReasonCode, told bool) {
 			c.Logger().Info("closing connection", "reason", asked.Error())
 		}
 		return asked.code, true
-	case c.Client == nil, frontend.IsEnd(why), errors.Is(why, io.EOF), errors.Is(why, io.ErrUnexpectedEOF), errors.As(why, &lost):
+	case c.Client == nil, kind == frontend.Gone:
 		c.LogEnd(why)
 		return 0, false
 	}
-	c.Logger().Error("closing connection after an internal error", "error", why)
+	c.LogClose(kind, why, why)
 	return mqtt.UnspecifiedError, true
 }
 

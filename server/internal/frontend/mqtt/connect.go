@@ -69,11 +69,17 @@ func (c *conn) refuseMalformed(err error) error {
 
 // refuse replies to a CONNECT with an error code and ends the connection.
 func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
+	return c.refuseFor(code, refusal.Errorf(refusal.NotAllowed, "%s", text))
+}
+
+// refuseFor is refuse for an error that may be internal.
+func (c *conn) refuseFor(code mqtt.ReasonCode, err error) error {
+	text := c.textFor(err)
 	if s := c.server; s.termEnding() || s.cfg.Clustered && !s.broker.Leads() {
 		// The next leader may decide otherwise, and many clients give up after any other code.
 		code, text = mqtt.ServerUnavailable, "the leader is changing"
 	} else {
-		c.Logger().Warn("connection refused", "code", code.String(), "error", text)
+		c.Logger().Warn("connection refused", "code", code.String(), "error", err)
 	}
 	answer := mqtt.Connack{Code: code}
 	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // a client of an unknown version may misread properties
@@ -121,11 +127,11 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if errors.Is(err, frontend.ErrLoginRefused) {
 		return c.refuse(mqtt.BadUserNameOrPassword, err.Error())
 	} else if err != nil {
-		return c.refuse(mqtt.ServerUnavailable, err.Error())
+		return c.refuseFor(mqtt.ServerUnavailable, err)
 	}
 	facts.Protocol, facts.ChannelMax = unique.Make("MQTT "+strings.ReplaceAll(c.version.String(), ".", "-")).Value(), 1
 	if err := c.Connect(login, id, vhost, c); err != nil {
-		return c.refuse(c.server.vhostErrorCode(vhost, err), err.Error())
+		return c.refuseFor(c.server.vhostErrorCode(vhost, err), err)
 	}
 	return c.open(p, id, made, login.Save())
 }
@@ -154,12 +160,12 @@ func (c *conn) endChannel() {
 }
 
 // refuseRegistered refuses a client that is already registered with the broker.
-func (c *conn) refuseRegistered(code mqtt.ReasonCode, text string) error {
+func (c *conn) refuseRegistered(code mqtt.ReasonCode, err error) error {
 	c.endChannel()
 	c.Client.Close()
 	c.Client.Gone()
 	c.Client = nil
-	return c.refuse(code, text)
+	return c.refuseFor(code, err)
 }
 
 // vhostErrorCode returns the reason code for a failure to access a virtual host.
@@ -180,10 +186,10 @@ func (s *Server) vhostErrorCode(vhost string, err error) mqtt.ReasonCode {
 func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLogin) error {
 	cfg, vh := &c.server.cfg, c.Client.VHost()
 	if err := c.awaitLoad(); err != nil {
-		return c.refuseRegistered(mqtt.ServerUnavailable, "sessions are not loaded yet")
+		return c.refuseRegistered(mqtt.ServerUnavailable, refusal.Errorf(refusal.Precondition, "sessions are not loaded yet"))
 	}
 	if !c.server.hasTopicExchange(vh) {
-		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
+		return c.refuseRegistered(mqtt.ImplementationError, refusal.Errorf(refusal.Precondition, "virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
 	asked, expiry := c.expiry(p)
 	c.stored = expiry > 0
@@ -192,14 +198,14 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		lastWill = newWill(p.Will, login)
 	}
 	if err := c.checkSession(id, expiry, lastWill); err != nil {
-		return c.refuseRegistered(mqtt.QuotaExceeded, err.Error())
+		return c.refuseRegistered(mqtt.QuotaExceeded, err)
 	}
 	one, refused, err := c.enterIfAllowed(id, p.Clean)
 	if refused != nil {
-		return c.refuseRegistered(mqtt.NotAuthorized, refused.Error())
+		return c.refuseRegistered(mqtt.NotAuthorized, refused)
 	}
 	if err != nil {
-		return c.refuseRegistered(mqtt.ServerUnavailable, "the server is shutting down")
+		return c.refuseRegistered(mqtt.ServerUnavailable, frontend.ErrShutdown)
 	}
 	if one.will != nil && one.will.owner.Identity != login.Identity {
 		one.releaseWill() // another user does not count as the client's return
@@ -209,7 +215,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if err != nil {
 		c.server.release(one, err)
 		c.session = nil
-		return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
+		return c.refuseRegistered(mqtt.ServerUnavailable, err)
 	}
 	err = c.storeConnect(expiry, lastWill)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
@@ -224,7 +230,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if err != nil {
 		one.will = nil // the connection is not accepted
 		if c.server.termEnding() {
-			return c.refuse(mqtt.ServerUnavailable, err.Error())
+			return c.refuseFor(mqtt.ServerUnavailable, err)
 		}
 		return err
 	}

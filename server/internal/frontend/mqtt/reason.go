@@ -1,13 +1,32 @@
 package mqtt
 
 import (
+	"errors"
 	"strings"
 
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // maxReasonString limits a reason string, in bytes. Its text may quote names that the client has sent.
 const maxReasonString = 4 << 10
+
+// textFor returns what the client may be told about err. The caller must log err.
+func (c *conn) textFor(err error) string {
+	if fault, ok := errors.AsType[*mqtt.Error](err); ok {
+		return fault.Error()
+	}
+	if asked, ok := errors.AsType[*ending](err); ok {
+		if asked.cause != nil {
+			return asked.code.String() + ": " + c.textFor(asked.cause)
+		}
+		return asked.Error()
+	}
+	if kind := c.EndingOf(err); kind != frontend.Shutdown {
+		return kind.Text(err)
+	}
+	return shuttingDown.text
+}
 
 // reasonString returns properties with a reason string, for a reply with other bytes of reason codes. They are empty if the reply would
 // exceed the client's maximum packet size (MQTT-3.2.2-19).

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -23,7 +24,7 @@ func (c *conn) user() userHash {
 
 var (
 	// errOthersSession does not say whose session it is, or what it subscribes to.
-	errOthersSession = errors.New("the client ID is in use by another user")
+	errOthersSession = refusal.Errorf(refusal.Forbidden, "the client ID is in use by another user")
 	// errUserChanged means that another user has taken a session since mayTakeOver.
 	errUserChanged = errors.New("the session has another user")
 )

@@ -229,7 +229,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
 		if err := w.claim(m, w.terms.Payload, d); err != nil {
-			why := &ending{code: mqtt.ImplementationError, text: err.Error()}
+			why := &ending{code: mqtt.ImplementationError, text: err.Error(), cause: err}
 			if fault := quotaError(err); fault != nil {
 				why.code = fault.Code
 			}
