@@ -33,9 +33,9 @@ func TestBrokersAreCompared(t *testing.T) {
 	args = append(args, "--tls-ca", authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw))
 	needsAMQP1 := *benchSuite == "amqp1"
 	if needsAMQP1 && proc.RabbitMQ4Home() == "" {
-		fmt.Fprintln(t.Output(), "RabbitMQ 4 is not installed (see CONTRIBUTING.md), and is not measured")
+		fmt.Fprintln(t.Output(), "RabbitMQ 4 is not installed (see internal/e2e/doc.go), and is not measured")
 	} else if home := proc.RabbitMQHome(); home == "" {
-		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see CONTRIBUTING.md), and is not measured")
+		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see internal/e2e/doc.go), and is not measured")
 	} else {
 		tlsPort := brokertest.FreePort(t)
 		r := brokertest.StartRabbitMQWith(t, home, fmt.Sprintf(

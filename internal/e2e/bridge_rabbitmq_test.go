@@ -22,7 +22,7 @@ type brokerPair struct {
 func needsRabbitMQ4(t *testing.T) (home string) {
 	t.Helper()
 	if home = proc.RabbitMQ4Home(); home == "" {
-		t.Fatal("RabbitMQ 4 is not on the PATH; CONTRIBUTING.md says how to install it")
+		t.Fatal("RabbitMQ 4 is not on the PATH; internal/e2e/doc.go says how to install it")
 	}
 	t.Log("RabbitMQ", proc.RabbitMQVersion(home))
 	return home

@@ -7,6 +7,7 @@
 //	amqp091_   AMQP 0-9-1 through a stock client
 //	bench_     millrace bench, and measurements beside other brokers
 //	bridge_    shovels and federation
+//	cluster_   several nodes
 //	compat_    the comparison with RabbitMQ
 //	crash_     kills, damaged files, full disks, I/O errors
 //	log_       the tools that read, copy and repair a log
@@ -14,9 +15,50 @@
 //	process_   signals, output, file descriptors, idle CPU
 //	scale_     memory and time at large sizes
 //
-// Tests named TestSmoke… take one path through each protocol; make test runs only those.
+// The tests of flags, configuration, the manual and released names are in cmd/millrace.
+//
+// Give each protocol one test named TestSmoke…. `make test` runs only those, so they must not depend on the machine's speed.
 //
 // Go's test cache cannot see the binary, so pass -count=1:
 //
 //	go test -count=1 ./internal/e2e -run TestDeliveryLimit
+//
+// TestTorture plays broken and hostile clients beside one that must not be affected; -torture.rounds makes it longer.
+// TestConvertedACLNeverAllowsMoreThanMosquitto plays random ACL files on both brokers, from -acl.seed; -v prints how often Millrace allowed
+// less. A test that needs a missing program, such as Mosquitto, is skipped. For the crash tests, see internal/dev/crash.
+//
+// # Comparing with RabbitMQ
+//
+// Run `make compat` if you add a scenario or change what a client sees. It runs the scenarios of this package and of
+// server/internal/frontend/amqp091 on Millrace and on a private RabbitMQ, and prints each difference.
+//
+// Tests and benchmarks use the rabbitmq-server on the PATH, and otherwise Debian's 3.10. To install 4.x:
+//
+//	micromamba create -y -p ~/rabbitmq -c conda-forge rabbitmq-server
+//	export PATH=~/rabbitmq/bin:$PATH
+//
+// An intended difference needs a row in compat_differences_test.go and in docs/conformance.md. Any other difference fails the run. So does
+// a listed one that no longer occurs, unless it is marked "sometimes". `make compat-rabbitmq ARGS=-compat.why` prints how each one fails.
+//
+// Events, the management API and metrics are compared with RabbitMQ 4, or without it with the answers of 4.2.5 in testdata. Their intended
+// differences are listed beside the tests, and in docs/events.md, docs/http-api.md and docs/monitoring.md. To record the answers again:
+//
+//	go test -count=1 -v ./internal/e2e -run 'AreThoseOfRabbitMQ|AnswersAsRabbitMQ' -update
+//
+// Scenarios that need no process of their own also run on any other broker. Those with policies need MILLRACE_TEST_RABBITMQCTL, the
+// command that administers it.
+//
+//	MILLRACE_TEST_URL=amqp://guest:guest@host:port/ go test -count=1 ./internal/e2e ./server/internal/frontend/amqp091
+//
+// # Bridges with RabbitMQ
+//
+// Run `make bridges` if you change shovels or federation. It needs RabbitMQ 4, and CI does not run it. PART picks one of these:
+//
+//	faults             through cuts and kills, no bridge loses a message or reorders first arrivals; -bridges.messages sets the size
+//	requeue            a shovel keeps order although RabbitMQ notices a cut connection late
+//	limit              a destination that is down, full or unroutable does not use up a quorum queue's delivery limit
+//	exchanges, queues  federation works with either broker upstream, plain and over TLS
+//	ring               three federated brokers each deliver every message once
+//	export             RabbitMQ's exported bridges work in Millrace; ARGS=-update saves them in testdata/bridges.json for `make e2e`
+//	manual             the examples of docs/bridges.md work
 package e2e

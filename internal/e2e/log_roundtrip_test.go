@@ -250,7 +250,7 @@ func TestMessagesComeThroughAnArchiveAsTheyAre(t *testing.T) {
 	t.Run("replayed to RabbitMQ", func(t *testing.T) {
 		home := proc.RabbitMQHome()
 		if home == "" {
-			t.Skip("rabbitmq-server is not installed; see CONTRIBUTING.md")
+			t.Skip("rabbitmq-server is not installed; see internal/e2e/doc.go")
 		}
 		r := brokertest.StartRabbitMQ(t, home)
 		run(t, "replay", "--archive", file, "--to-url", r.URL, "--declare", "--flat-out", "--no-headers")

@@ -21,13 +21,16 @@
 //	old.Start(t)
 //	cluster.AwaitReady(t)
 //
-// A test of a bridge starts each end as a [Site], and puts a [Proxy] between them.
+// A busy machine can cause an election at any moment, so never assert that there was none. [NewCluster] lets a test configure the nodes
+// before it starts them.
 //
-// A test that needs no flags and no process of its own uses [Shared]. With -short, tests that start a process are skipped.
+// A test of a bridge starts each end as a [Site], and puts a [Proxy] between them to stall or cut connections.
+//
+// Call t.Parallel, and use [Shared] unless the test needs flags or a process of its own. Wait for an event, or poll with [Eventually].
+// Use [LetRealTimePass] only if the time itself is under test. With -short, tests that start a process are skipped.
 //
 // If MILLRACE_TEST_URL is set, [New] and [Shared] return the broker at that URL, such as a RabbitMQ, and tests that
 // call [NeedsProcess] are skipped.
 //
-// Only tests import this package, and it imports no code of the broker. Each process has one goroutine, which reads its
-// output and waits for it to exit.
+// Only tests import this package. Package proc starts and watches the processes.
 package brokertest

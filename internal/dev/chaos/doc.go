@@ -1,18 +1,42 @@
-// Command chaos checks that a cluster keeps its promises under faults. `make chaos` runs it, and CONTRIBUTING.md lists its faults and checks.
+// Command chaos checks that a cluster keeps its promises under faults. Run it if you change replication, or how a node changes its role.
+//
+//	make chaos CHAOS=1h
+//	make chaos CHAOS=1m ARGS="-nodes 5 -groups 4 -fault 'power cut' -seed 7"
+//
+// ARGS=-help lists the flags. A seed repeats the faults, but timing and elections still vary.
 //
 // It starts several broker processes, each in a network namespace and on a small disk of its own, and keeps them under a steady load. A
 // round injects one fault and heals it. It then waits until all replicas have caught up, and until every publisher's next
 // message has been confirmed and delivered. Queues deliver in order, so an older confirmed message that is still missing then is lost.
 // No check depends on speed, except that each wait ends after -timeout.
 //
-// After the last round the clients leave, and package conservation accounts for the messages that are still queued or parked.
+// The load, in load.go, uses AMQP 0-9-1, AMQP 1.0, MQTT and shovels on all nodes. The faults are the rows of faults.go: signals, partitions,
+// disk failures, clock jumps and changes of members. Each has its turn before any is repeated, and none destroys data on more than one node.
 //
-// With several groups, each has a virtual host with the same queues and clients, and a round aims its fault at the voters of one group.
+// Half of the time goes to three nodes with one group, and half to five nodes with four. There each group has a virtual host with the same
+// queues and clients, and a fifth host moves between groups. A round aims its fault at the voters of one group.
 //
-// The first violation ends the run with exit code 1, and keeps the nodes' logs and data folders.
+// # Checks
+//
+// The first violation ends the run with exit code 1. It keeps the logs, the goroutine stacks and the data folders.
+//
+//   - Always: no client gets a message of another or a deleted virtual host. First deliveries keep each publisher's order, except that a
+//     damaged message waits for the next leader. At most one delivery of a message lacks the redelivered flag. QoS 2 and shovels duplicate
+//     nothing. A stream offset names one message. No node panics or exits unexpectedly.
+//   - During a fault: each group with a majority keeps confirming, and a node without one confirms nothing.
+//   - After each round: each group has three voters, spread evenly. Every client is served. Nothing confirmed is lost or has expired early.
+//     Transactions are atomic. Committed records are equal on all replicas, and no undamaged node has set its log aside.
+//   - At the end: package conservation accounts for every message. Leaders are spread evenly, no node keeps the log of a replica that has
+//     moved away, and `millrace log verify` passes on every replica.
+//
+// `make chaos-control` tests the checks. It builds a broker that confirms after the leader's own sync, and succeeds only if that broker is
+// caught. This change and the shifted clock are a build overlay, in build.go; the ordinary binary has neither.
+//
+// # Isolation
 //
 // The command starts itself again in new network and mount namespaces. These have no names, so the kernel removes them with the last
-// process, and the machine's own network is never touched. Without root the nodes run on loopback, and faults that need more are skipped.
+// process, and the machine's own network and clock are never changed. It needs root, iproute2 and loop devices. Without them the nodes run
+// on loopback or in plain folders, and the skipped faults are named.
 //
-// One goroutine plays the rounds and owns the nodes. Each client has a goroutine, and so has each broker process, which reads its log.
+// One goroutine plays the rounds and owns the nodes. Each client has a goroutine, and others read each broker's log and await its exit.
 package main

@@ -34,7 +34,7 @@ rabbitmq_home() {
 # RabbitMQ with a name, ports, folders and an epmd of its own, as the black-box tests start it.
 start_rabbitmq() {
 	local home port=${address##*:}
-	home=$(rabbitmq_home) || { echo "rabbitmq-server is not installed; see CONTRIBUTING.md" >&2; exit 1; }
+	home=$(rabbitmq_home) || { echo "rabbitmq-server is not installed; see internal/e2e/doc.go" >&2; exit 1; }
 	if [ -z "$port" ]; then
 		echo "RabbitMQ $(basename "$home"/plugins/rabbit-[0-9]* .ez | cut -d- -f2-)"
 		port=$((20000 + RANDOM % 4000 * 3)) # and the two above it

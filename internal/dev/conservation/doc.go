@@ -1,5 +1,5 @@
 // Package conservation checks that no confirmed message has disappeared, and that none loops. The model test and the chaos command
-// end each run with it.
+// end each run with it, because a model agrees with the broker even if their common rule loses messages.
 //
 // A [Ledger] has two accounts of a run. The clients enter which messages were confirmed and consumed, and which removals they asked for.
 // The log says which queues each message entered, and why it left them. Tests keep a short history, so the ledger copies the log as it grows.
@@ -25,4 +25,6 @@
 // A slow machine cannot fail the check before its timeout: it repeats until all rules hold, and counts repeats instead of timing them.
 //
 // Any goroutine may use a ledger. Check runs a goroutine for each consumer, and waits for them.
+//
+// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice five losses and a loop.
 package conservation

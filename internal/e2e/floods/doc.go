@@ -2,4 +2,6 @@
 // with 256 MiB of memory, while a client of another virtual host must keep working.
 //
 // The tests are apart from package e2e because the race detector, which that package runs with, multiplies the memory in use.
+//
+// `make floods` runs them. Only root can create the control group; for other users the broker gets the equivalent --memory-limit.
 package floods

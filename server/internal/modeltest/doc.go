@@ -1,19 +1,39 @@
 // Package modeltest holds the seeded black-box model test. It has only tests.
 //
-// Each seed starts a broker process and plays random operations over AMQP 0-9-1, MQTT, the HTTP API and the command line. Package
-// model predicts the result of each. After every step the test compares the broker's answer and state with the model, and after every
-// kind of restart it compares everything.
+// Each seed starts a broker process and plays random operations over all protocols, the HTTP API and the command line. Package model
+// predicts the result of each, and the test compares the broker's answer and state with it. Restarts are operations too, from a clean stop
+// to kill -9, a restore or a start on a follower's folder. Every run ends with the check of package conservation.
 //
-//	go test -count=1 ./server/internal/modeltest -run 'TestModel$' -model.first 1 -model.seeds 1000
+//	go test -count=1 -timeout 2h ./server/internal/modeltest -run 'TestModel$' -parallel 4 -model.seeds 1000
 //
-// TestModelOnACluster plays the same operations on three nodes. To the model, a change of leader is a restart.
-// TestModelOnSeveralGroups spreads the virtual hosts over three raft groups, and a change of leader restarts only those of its group.
+// `-args -help` lists the -model flags, and -v counts the operations and the skipped steps. A failure prints the steps, the difference and a
+// command that repeats the seed. The steps stay the same until the operations or the model change, but timing varies, so try -count=20.
+// Give each fault that you find a small test of its own. TestModelNoticesABrokenRule shows what failures look like.
 //
-// Every run ends with the check of package conservation. TestFeaturePairs has no model and relies on that check alone: its applications
-// run at once, with timers, bridges, and slow and failing consumers. It begins in pairs_test.go.
+// TestModelOnACluster plays the same operations on three nodes, through the leader and a follower. It also transfers leadership, and
+// kills and empties nodes. To the model, a change of leader is a restart. A seed that fails after an unplanned election begins again,
+// and is skipped after three attempts. A node that logs an error or exits by itself always fails the seed.
 //
-// operations_test.go has the table of operations, and each subject has a file. CONTRIBUTING.md says how to add one.
+// TestModelOnSeveralGroups spreads the virtual hosts over three raft groups. A change of leader restarts only those of its group, and all
+// other clients must stay connected.
 //
-// A seed of the model does one thing at a time. Its random choices depend only on the model, never on the broker's
-// answers or on timing, so the same seed always plays the same steps.
+// # Adding an operation
+//
+// Every feature that clients or operators can see needs one.
+//
+//  1. State its rule in package model. Follow the documentation, not the broker's code.
+//  2. Write the operation in the file of its subject. It chooses, changes the model, calls r.plan, does the same to the broker and compares
+//     the answers. Base every choice on the model and r.rand, never on an answer. Enter publishes, consumptions and removals in r.ledger.
+//  3. Add it to the table in operations_test.go. If the API shows its state, add that to a view in observe_test.go.
+//
+// If the guarantees allow several results, call unspecifiedIf in the model, which skips the step. Never use that to hide a fault.
+// The model has no clock: a TTL is a millisecond or a day, and scheduled and retried messages wait until an operator releases them.
+// It leaves timers, session expiry, damaged files, plug-in exchanges and moves between brokers to other tests.
+//
+// # Feature pairs
+//
+// TestFeaturePairs and TestFeaturePairsOnACluster have no model, and rely on the conservation check alone. They play timers, bridges, and
+// slow and failing consumers around a restart or a cut connection. Each queue combines two or three features, and any 16 consecutive seeds
+// cover all pairs. A new queue feature needs an entry in pairs_features_test.go. A failure lists the records of each lost message, and
+// -model.app then plays only that queue.
 package modeltest
