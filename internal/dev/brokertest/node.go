@@ -74,7 +74,7 @@ func (n *Node) AwaitExit(t testing.TB) Result {
 
 // Stop asks for a clean shutdown and returns the exit code, or -1 if the process had to be killed.
 func (n *Node) Stop() int {
-	n.Resume()
+	n.Signal(syscall.SIGCONT)
 	n.ExpectExit()
 	return n.Broker.Stop()
 }
@@ -94,12 +94,6 @@ func (n *Node) Empty(t testing.TB) {
 	n.Kill()
 	check(t, os.RemoveAll(n.Dir))
 }
-
-// Pause freezes the process with SIGSTOP.
-func (n *Node) Pause() { n.Signal(syscall.SIGSTOP) }
-
-// Resume undoes Pause.
-func (n *Node) Resume() { n.Signal(syscall.SIGCONT) }
 
 // Log returns the stderr of all processes that the node has had.
 func (n *Node) Log() string {

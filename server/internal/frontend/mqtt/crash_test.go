@@ -1,7 +1,6 @@
 package mqtt_test
 
 import (
-	"bufio"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -10,10 +9,11 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -36,51 +36,36 @@ func serveUntilKilled(dir string) {
 
 // process is a server that can be killed.
 type process struct {
+	*proc.Process
 	t       testing.TB
 	dir     string
-	cmd     *exec.Cmd
 	address string
 }
 
 func startProcess(t testing.TB) *process {
-	if testing.Short() {
-		t.Skip("starts a process; skipped with -short")
-	}
+	brokertest.SkipIfShort(t)
 	p := &process{t: t, dir: t.TempDir()}
 	p.start()
-	t.Cleanup(p.kill)
 	return p
 }
 
 func (p *process) start() {
 	p.t.Helper()
-	p.cmd = exec.Command(os.Args[0])
-	p.cmd.Env = append(os.Environ(), serveEnv+"="+p.dir)
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	p.cmd.Stderr = os.Stderr
-	out, err := p.cmd.StdoutPipe()
-	if err == nil {
-		err = p.cmd.Start()
-	}
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	line, err := bufio.NewReader(out).ReadString('\n')
-	address, ok := strings.CutPrefix(strings.TrimSpace(line), "on ")
-	if err != nil || !ok {
-		p.t.Fatalf("the server says %q, %v", line, err)
+	cmd, lines := exec.Command(os.Args[0]), make(chan string, 1) // the server prints one line
+	cmd.Env = append(os.Environ(), serveEnv+"="+p.dir)
+	cmd.Stdout, cmd.Stderr = proc.EachLine(func(line string) { lines <- line }), os.Stderr
+	p.Process = brokertest.StartProcess(p.t, cmd)
+	line := brokertest.Await(p.t, "start of the server", lines).Value
+	address, ok := strings.CutPrefix(line, "on ")
+	if !ok {
+		p.t.Fatalf("the server says %q", line)
 	}
 	p.address = address
 }
 
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
-}
-
 func (p *process) restart() {
 	p.t.Helper()
-	p.kill()
+	p.Kill()
 	p.start()
 }
 

@@ -40,7 +40,7 @@ func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
 			f.fillFiles()
 		}
 		<-time.After(time.Duration(f.random.IntN(400)) * time.Millisecond) // pause: the kill comes at a random time, after up to four checkpoints
-		if f.kill(); f.random.IntN(3) == 0 {
+		if f.Kill(); f.random.IntN(3) == 0 {
 			if err := os.RemoveAll(filepath.Join(f.dir, "index")); err != nil {
 				t.Fatal(err)
 			}
