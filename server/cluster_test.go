@@ -22,6 +22,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -143,23 +144,21 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 
 	run("MQTT behind a proxy", func(t *testing.T, leader, follower *node) error {
 		plain, _, _ := follower.MQTTAddrs()
-		connect := func(from net.IP, packet mqtt.Connect) (code byte, err error) {
-			conn, err := net.Dial("tcp", plain[0].String())
+		connect := func(from net.IP, options ...mqtttest.Option) (mqtt.ReasonCode, error) {
+			c, err := mqtttest.Dial(plain[0].String(), mqtt.V311, eventTimeout)
 			if err != nil {
 				return 0, err
 			}
-			t.Cleanup(func() { conn.Close() })
-			conn.SetDeadline(time.Now().Add(eventTimeout))
+			t.Cleanup(func() { c.Close() })
 			header, _ := proxyproto.HeaderProxyFromAddrs(2, &net.TCPAddr{IP: from, Port: 4711}, plain[0]).Format()
-			packet.Version, packet.Clean = mqtt.V311, true
-			conn.Write(mqtt.AppendConnect(header, &packet))
-			var connack [4]byte
-			_, err = io.ReadFull(conn, connack[:])
-			return connack[3], err
+			c.Write(append(header, mqtttest.ConnectPacket(c.Version, "", options...)...)) // in one write, which the relay must split
+			p, err := c.Read()
+			ack, malformed := mqtt.ParseConnack(p, c.Version)
+			return ack.Code, errors.Join(err, malformed)
 		}
-		ann, annErr := connect(remoteClient, mqtt.Connect{HasUser: true, User: []byte("ann"), HasPassword: true, Password: []byte("secret")})
-		guest, guestErr := connect(net.IPv4(127, 0, 0, 1), mqtt.Connect{})
-		return errors.Join(annErr, guestErr, want("ann's code", ann, 0), want("guest is refused", guest != 0, true),
+		ann, annErr := connect(remoteClient, mqtttest.Login("ann", "secret"))
+		guest, guestErr := connect(net.IPv4(127, 0, 0, 1))
+		return errors.Join(annErr, guestErr, want("ann's code", ann, mqtt.Success), want("guest is refused", guest.Failed(), true),
 			wantListed(leader, listedConnection{Name: fmt.Sprint(remoteClient, ":4711 -> ", plain[0]), User: "ann"}))
 	})
 

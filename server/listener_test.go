@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const freePort = "127.0.0.1:0"
@@ -238,13 +236,9 @@ func TestMQTTWebSocketAcceptsAnyPath(t *testing.T) {
 		if err != nil {
 			t.Fatalf("path %q: %v", path, err)
 		}
-		conn := websocket.NetConn(t.Context(), socket, websocket.MessageBinary)
-		conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true}))
-		var connack [4]byte
-		if _, err := io.ReadFull(conn, connack[:]); err != nil || connack[3] != 0 {
-			t.Errorf("path %q: % X, %v", path, connack, err)
+		if !admitsGuest(t, websocket.NetConn(t.Context(), socket, websocket.MessageBinary)) {
+			t.Errorf("path %q: refused", path)
 		}
-		conn.Close()
 	}
 }
 

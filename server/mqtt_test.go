@@ -2,13 +2,13 @@ package server_test
 
 import (
 	"crypto/tls"
-	"io"
 	"net"
 	"net/http"
 	"testing"
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -26,17 +26,15 @@ func TestACertificateNamesUserVHostAndClientOfMQTT(t *testing.T) {
 	})
 	client := trusted.client(trusted.clientCertificate(t, "meter"))
 	_, secure, _ := s.MQTTAddrs()
-	for id, want := range map[string]byte{"meter": 0, "other": 2} {
+	for id, want := range map[string]mqtt.ReasonCode{"meter": mqtt.Success, "other": mqtt.ClientIDNotValid} {
 		direct, err := tls.Dial("tcp", secure[0].String(), client)
 		must(t, err)
 		socket, _, err := websocket.Dial(t.Context(), "wss://"+s.MQTTSecureWebAddrs()[0].String()+"/ws",
 			&websocket.DialOptions{Subprotocols: []string{"mqtt"}, HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: client}}})
 		must(t, err)
 		for _, conn := range []net.Conn{direct, websocket.NetConn(t.Context(), socket, websocket.MessageBinary)} {
-			conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true, ClientID: []byte(id)}))
-			var connack [4]byte
-			if _, err := io.ReadFull(conn, connack[:]); err != nil || connack[3] != want {
-				t.Errorf("%s over %T: % X, %v; want code %d", id, conn, connack, err, want)
+			if ack, err := mqtttest.New(conn, mqtt.V311, eventTimeout).Handshake(id); err != nil || ack.Code != want {
+				t.Errorf("%s over %T: %v, %v; want %v", id, conn, ack.Code, err, want)
 			}
 			conn.Close()
 		}

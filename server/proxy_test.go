@@ -1,15 +1,14 @@
 package server_test
 
 import (
-	"io"
 	"net"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -18,13 +17,11 @@ import (
 func admitsGuest(t *testing.T, conn net.Conn) bool {
 	t.Helper()
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(eventTimeout))
-	conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true}))
-	var connack [4]byte
-	if _, err := io.ReadFull(conn, connack[:]); err != nil {
+	ack, err := mqtttest.New(conn, mqtt.V311, eventTimeout).Handshake("")
+	if err != nil {
 		t.Fatal(err)
 	}
-	return connack[3] == 0
+	return ack.Code == mqtt.Success
 }
 
 func TestOnlyTrustedProxiesMayConnect(t *testing.T) {

@@ -14,11 +14,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -260,109 +260,17 @@ func (c releasedAMQP) purge(queue string) int {
 
 // releasedMQTT is an MQTT connection that is driven packet by packet, so that a test can stop in the middle of a QoS 2 exchange.
 type releasedMQTT struct {
-	t       *testing.T
-	conn    net.Conn
-	version mqtt.Version
-	unread  []byte
+	*mqtttest.Client
 	resumed bool // the broker had a session for the client
 }
 
 // dialMQTT connects as ann and asks for a session that never expires.
-func (b *releasedBroker) dialMQTT(id string, version mqtt.Version) *releasedMQTT {
+func (b *releasedBroker) dialMQTT(id string, version mqtt.Version) releasedMQTT {
 	b.t.Helper()
-	conn, err := net.Dial("tcp", b.mqttAddr)
-	failOn(b.t, err)
-	b.t.Cleanup(func() { _ = conn.Close() })
-	c := &releasedMQTT{t: b.t, conn: conn, version: version}
-	connect := mqtt.Connect{
-		Version: version, ClientID: []byte(id), HasUser: true, User: []byte("ann"), HasPassword: true, Password: []byte("secret"),
+	c := mqtttest.DialClient(b.t, b.mqttAddr, version, brokertest.Timeout)
+	c.OnOther = func(mqtt.Packet) bool { return false } // no publisher here has a subscription
+	forever := func(p *mqtt.Connect) {
+		p.Clean, p.Properties = false, p.Properties.AppendNumber(mqtt.SessionExpiry, 1<<32-1)
 	}
-	if version == mqtt.V5 {
-		connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, 1<<32-1)
-	}
-	c.write(mqtt.AppendConnect(nil, &connect))
-	ack, err := mqtt.ParseConnack(c.expect(mqtt.CONNACK), version)
-	if err != nil || ack.Code.Failed() {
-		b.t.Fatalf("CONNACK for %s: %v, %v", id, ack.Code, err)
-	}
-	c.resumed = ack.SessionPresent
-	return c
-}
-
-func (c *releasedMQTT) write(packet []byte) {
-	c.t.Helper()
-	_, err := c.conn.Write(packet)
-	failOn(c.t, err)
-}
-
-func (c *releasedMQTT) read() mqtt.Packet {
-	c.t.Helper()
-	failOn(c.t, c.conn.SetReadDeadline(time.Now().Add(brokertest.Timeout)))
-	for {
-		p, n, err := mqtt.ParsePacket(c.unread, c.version, mqtt.MaxPacket)
-		failOn(c.t, err)
-		if n > 0 {
-			c.unread = c.unread[n:]
-			return p
-		}
-		buf := make([]byte, 4096)
-		n, err = c.conn.Read(buf)
-		failOn(c.t, err)
-		c.unread = append(c.unread, buf[:n]...)
-	}
-}
-
-func (c *releasedMQTT) expect(want mqtt.Type) mqtt.Packet {
-	c.t.Helper()
-	p := c.read()
-	if p.Type != want {
-		c.t.Fatalf("got %v, want %v", p.Type, want)
-	}
-	return p
-}
-
-func (c *releasedMQTT) receive() mqtt.Publish {
-	c.t.Helper()
-	m, err := mqtt.ParsePublish(c.expect(mqtt.PUBLISH), c.version)
-	failOn(c.t, err)
-	return m
-}
-
-func (c *releasedMQTT) ack(kind mqtt.Type, id uint16) {
-	c.t.Helper()
-	c.write(mqtt.AppendAck(nil, c.version, mqtt.Ack{Type: kind, ID: id}))
-}
-
-// publish sends a message with QoS 1 or 2 and waits for its PUBACK or PUBREC.
-func (c *releasedMQTT) publish(m mqtt.Publish) {
-	c.t.Helper()
-	c.write(mqtt.AppendPublish(nil, c.version, &m))
-	if m.QoS == 1 {
-		c.expect(mqtt.PUBACK)
-	} else {
-		c.expect(mqtt.PUBREC)
-	}
-}
-
-// release completes a QoS 2 publish and returns the reason code of the PUBCOMP.
-func (c *releasedMQTT) release(id uint16) mqtt.ReasonCode {
-	c.t.Helper()
-	c.ack(mqtt.PUBREL, id)
-	ack, err := mqtt.ParseAck(c.expect(mqtt.PUBCOMP), c.version)
-	failOn(c.t, err)
-	return ack.Code
-}
-
-func (c *releasedMQTT) subscribe(filter string, options mqtt.Options, properties mqtt.Properties) {
-	c.t.Helper()
-	s := mqtt.Subscribe{ID: 1, Properties: properties, Filters: []mqtt.Filter{{Name: []byte(filter), Options: options}}}
-	c.write(mqtt.AppendSubscribe(nil, c.version, mqtt.SUBSCRIBE, &s))
-	c.expect(mqtt.SUBACK)
-}
-
-// disconnect returns when the broker has closed the connection.
-func (c *releasedMQTT) disconnect() {
-	c.t.Helper()
-	c.write(mqtt.AppendDisconnect(nil, c.version, &mqtt.Disconnect{}))
-	_, _ = io.Copy(io.Discard, c.conn) // a reset is as good as EOF
+	return releasedMQTT{c, c.Connect(id, mqtttest.Login("ann", "secret"), forever)}
 }

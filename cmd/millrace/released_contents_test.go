@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -323,40 +324,42 @@ func mqttMessage(topic, payload string, qos uint8, id uint16) mqtt.Publish {
 // createSessions leaves a QoS 2 exchange unfinished at each of its three stages.
 func createSessions(b *releasedBroker) {
 	legacy := b.dialMQTT("legacy", mqtt.V311)
-	legacy.subscribe("plant/+/temperature", mqtt.Options{QoS: 1}, nil)
-	legacy.disconnect()
+	legacy.Subscribe(mqtttest.Filter("plant/+/temperature", 1))
+	legacy.Disconnect()
 	worker := b.dialMQTT("worker", mqtt.V5)
-	worker.subscribe("$share/crew/plant/#", mqtt.Options{QoS: 1}, nil)
-	worker.disconnect()
+	worker.Subscribe(mqtttest.Filter("$share/crew/plant/#", 1))
+	worker.Disconnect()
 
 	display, sensor := b.dialMQTT("display", mqtt.V5), b.dialMQTT("sensor", mqtt.V5)
-	display.subscribe("plant/#", mqtt.Options{QoS: 2, RetainAsPublished: true}, mqtt.Properties{}.AppendNumber(mqtt.SubscriptionID, 42))
-	display.subscribe("dropped", mqtt.Options{QoS: 1}, nil)
-	sensor.publish(mqttMessage("plant/1/valve", "display owes PUBCOMP", 2, 1))
-	sensor.release(1)
-	display.ack(mqtt.PUBREC, display.receive().ID)
-	display.expect(mqtt.PUBREL)
-	sensor.publish(mqttMessage("plant/1/valve", "display owes PUBREC", 2, 2))
-	sensor.release(2)
-	display.receive()
-	display.disconnect()
+	display.SubscribeWith(mqtt.Subscribe{
+		Filters:    []mqtt.Filter{{Name: []byte("plant/#"), Options: mqtt.Options{QoS: 2, RetainAsPublished: true}}},
+		Properties: mqtt.Properties{}.AppendNumber(mqtt.SubscriptionID, 42),
+	})
+	display.Subscribe(mqtttest.Filter("dropped", 1))
+	sensor.BeginPublish(mqttMessage("plant/1/valve", "display owes PUBCOMP", 2, 1))
+	sensor.Release(1)
+	display.Ack(mqtt.PUBREC, display.Message().ID)
+	display.Expect(mqtt.PUBREL)
+	sensor.BeginPublish(mqttMessage("plant/1/valve", "display owes PUBREC", 2, 2))
+	sensor.Release(2)
+	display.Message()
+	display.Disconnect()
 
 	waiting := mqttMessage("plant/1/temperature", "waiting", 1, 3)
 	waiting.Properties = mqtt.Properties{}.AppendText(mqtt.ContentType, []byte("text/plain")).AppendPair([]byte("unit"), []byte("K"))
-	sensor.publish(waiting)
-	sensor.publish(mqttMessage("plant/2/temperature", "sensor owes PUBREL", 2, 7))
-	sensor.disconnect()
+	sensor.BeginPublish(waiting)
+	sensor.BeginPublish(mqttMessage("plant/2/temperature", "sensor owes PUBREL", 2, 7))
+	sensor.Disconnect()
 }
 
 func changeSessions(b *releasedBroker) {
 	late := b.dialMQTT("late", mqtt.V311)
-	late.subscribe("plant/3/#", mqtt.Options{QoS: 2}, nil)
-	late.subscribe("dropped", mqtt.Options{QoS: 1}, nil)
-	late.write(mqtt.AppendSubscribe(nil, late.version, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: 2, Filters: []mqtt.Filter{{Name: []byte("dropped")}}}))
-	late.expect(mqtt.UNSUBACK)
-	late.disconnect()
+	late.Subscribe(mqtttest.Filter("plant/3/#", 2))
+	late.Subscribe(mqtttest.Filter("dropped", 1))
+	late.Unsubscribe("dropped")
+	late.Disconnect()
 	// The sensor is still connected when the broker ends.
-	b.dialMQTT("sensor", mqtt.V5).publish(mqttMessage("plant/3/temperature", "sensor owes another PUBREL", 2, 8))
+	b.dialMQTT("sensor", mqtt.V5).BeginPublish(mqttMessage("plant/3/temperature", "sensor owes another PUBREL", 2, 8))
 }
 
 func describeSessions(b *releasedBroker, printf printLine) {
@@ -367,13 +370,13 @@ func describeSessions(b *releasedBroker, printf printLine) {
 	printf("sensor: session present %v", sensor.resumed)
 	again := mqttMessage("plant/2/temperature", "duplicate that must not be delivered", 2, 7)
 	again.Dup = true
-	sensor.publish(again)
+	sensor.BeginPublish(again)
 	for _, id := range []uint16{2, 7, 8} {
-		printf("  PUBREL %d: reason code %#x", id, uint8(sensor.release(id)))
+		printf("  PUBREL %d: reason code %#x", id, uint8(sensor.Release(id)))
 	}
 	end := mqttMessage("plant/3/temperature", "end", 1, 9) // matches a subscription of each session
 	end.Retain = true
-	sensor.publish(end)
+	sensor.BeginPublish(end)
 
 	for _, session := range []struct {
 		id      string
@@ -382,14 +385,15 @@ func describeSessions(b *releasedBroker, printf printLine) {
 		c := b.dialMQTT(session.id, session.version)
 		printf("%s: session present %v", session.id, c.resumed)
 		for done := !c.resumed; !done; {
-			p := c.read()
+			p, err := c.Read()
+			failOn(b.t, err)
 			if p.Type != mqtt.PUBLISH {
-				ack, err := mqtt.ParseAck(p, c.version)
+				ack, err := mqtt.ParseAck(p, c.Version)
 				failOn(b.t, err)
 				printf("  %v %d", p.Type, ack.ID)
 				continue
 			}
-			m, err := mqtt.ParsePublish(p, c.version)
+			m, err := mqtt.ParsePublish(p, c.Version)
 			failOn(b.t, err)
 			if m.QoS == 2 && m.Dup { // the client recognises a repeated message by its packet identifier
 				printf("  repeated as packet %d: %s", m.ID, describePublish(m))
@@ -400,7 +404,7 @@ func describeSessions(b *releasedBroker, printf printLine) {
 		}
 	}
 	end.Payload = nil // clears the retained message
-	sensor.publish(end)
+	sensor.BeginPublish(end)
 }
 
 func describePublish(m mqtt.Publish) string {
@@ -420,9 +424,9 @@ func retain(b *releasedBroker, messages ...string) {
 		topic, payload, _ := strings.Cut(message, " ")
 		m := mqttMessage(topic, payload, 1, 1)
 		m.Retain, m.Properties = true, mqtt.Properties{}.AppendText(mqtt.ContentType, []byte("text/plain"))
-		c.publish(m)
+		c.BeginPublish(m)
 	}
-	c.disconnect()
+	c.Disconnect()
 }
 
 func createRetained(b *releasedBroker) {
@@ -436,9 +440,9 @@ func changeRetained(b *releasedBroker) {
 func describeRetained(b *releasedBroker, printf printLine) {
 	lines := make([]string, describeList(b, printf, "/api/mqtt-retained", "vhost", "topic", "bytes"))
 	c := b.dialMQTT("newcomer", mqtt.V5)
-	c.subscribe("state/#", mqtt.Options{QoS: 1}, nil)
+	c.Subscribe(mqtttest.Filter("state/#", 1))
 	for i := range lines {
-		lines[i] = describePublish(c.receive())
+		lines[i] = describePublish(c.Message())
 	}
 	slices.Sort(lines)
 	printf("a new subscriber gets:\n  %s", strings.Join(lines, "\n  "))

@@ -216,7 +216,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	deliveries, err := c.Consume("quorum", "busy", false, false, false, false, amqp.Table{"x-priority": int32(1)})
 	failOn(t, err)
 	<-deliveries
-	b.dialMQTT("sensor", mqtt.V5).publish(mqttMessage("plant/1/temperature", "busy", 1, 1))
+	b.dialMQTT("sensor", mqtt.V5).BeginPublish(mqttMessage("plant/1/temperature", "busy", 1, 1))
 	return b
 }
 

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -105,12 +106,13 @@ func TestMQTTIsCountedUnderItsOwnProtocol(t *testing.T) {
 	address, metrics := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	brokertest.Start(t, t.TempDir(), "--mqtt", address, "--metrics", metrics)
 	subscriber, publisher := connectMQTT(t, address, "subscriber"), connectMQTT(t, address, "publisher")
-	subscribe := &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("a")}}}
-	exchangeMQTT(t, subscriber, mqtt.AppendSubscribe(nil, mqtt.V311, mqtt.SUBSCRIBE, subscribe), "\x90\x03\x00\x01\x00") // SUBACK
+	subscriber.Send(subscriber.SubscribePacket(mqtttest.Filter("a", 0)))
+	subscriber.ExpectBytes("\x90\x03\x00\x01\x00") // SUBACK
 	for _, topic := range []string{"a", "unheard"} {
-		exchangeMQTT(t, publisher, mqtt.AppendPublish(nil, mqtt.V311, &mqtt.Publish{QoS: 1, ID: 7, Topic: []byte(topic)}), "\x40\x02\x00\x07") // PUBACK
+		publisher.Send(publisher.PublishPacket(mqtt.Publish{QoS: 1, ID: 7, Topic: []byte(topic)}))
+		publisher.ExpectBytes("\x40\x02\x00\x07") // PUBACK
 	}
-	exchangeMQTT(t, subscriber, nil, "\x30\x03\x00\x01a") // PUBLISH
+	subscriber.ExpectBytes("\x30\x03\x00\x01a") // PUBLISH
 	_, page := readPage(t, "http://"+metrics+"/metrics", "")
 	for _, line := range []string{
 		`messages_received_total{protocol="mqtt311"} 2`, `messages_unroutable_dropped_total{protocol="mqtt311"} 1`,

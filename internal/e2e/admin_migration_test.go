@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -158,19 +158,8 @@ func consumeOrders(c *brokertest.Chan, queue string) <-chan amqp.Delivery {
 // resumeDevice connects an MQTT client with a persistent session, and reports whether the session was present.
 func resumeDevice(t *testing.T, address string) (*mqttPeer, bool) {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", address, brokertest.Timeout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	p := &mqttPeer{t: t, conn: conn}
-	p.send(mqtt.AppendConnect(nil, &mqtt.Connect{
-		Version: mqtt.V5, ClientID: []byte("device"), Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, 3600),
-		HasUser: true, User: []byte("shop:anna"), HasPassword: true, Password: []byte(peerPassword),
-	}))
-	ack, err := mqtt.ParseConnack(p.await(mqtt.CONNACK), mqtt.V5)
-	p.must(err)
-	return p, ack.SessionPresent
+	p := newPeer(t, mqtttest.DialClient(t, address, mqtt.V5, brokertest.Timeout))
+	return p, p.Connect("device", mqtttest.Stored, mqtttest.Login("shop:anna", peerPassword))
 }
 
 func TestMigrationFromARunningRabbitMQ(t *testing.T) {
@@ -225,14 +214,13 @@ func (m *migration) openShop() *brokertest.Client {
 	brokertest.Eventually(t, "requeued orders", func() bool { return producer.Ready("orders") == 90 })
 
 	device, _ := resumeDevice(t, m.from.mqtt)
-	device.send(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("plant/+/set"), Options: mqtt.Options{QoS: 1}}}}))
-	device.await(mqtt.SUBACK)
-	device.leaveWithWill() // it has none
+	device.Subscribe(mqtttest.Filter("plant/+/set", 1))
+	device.DisconnectWithWill() // it has none
 	control := dialPeer(t, m.from.mqtt, "shop:anna", "control", nil)
 	if !control.publish("plant/pump/set", "on", false) || !control.publish("plant/config", "42", true) {
 		t.Fatal("an MQTT message was refused")
 	}
-	control.leaveWithWill()
+	control.DisconnectWithWill()
 	return producer
 }
 
@@ -271,7 +259,7 @@ func (m *migration) play() {
 	if device.next(); !present || !slices.Equal(device.received, []mqttMessage{{"plant/pump/set", "on"}}) {
 		t.Errorf("the MQTT session is present: %v, and has %v", present, device.received)
 	}
-	device.leaveWithWill()
+	device.DisconnectWithWill()
 	m.copyRetained()
 
 	producer.Disconnect()
@@ -310,7 +298,7 @@ func (m *migration) copyRetained() {
 	if got := reader.received[0]; got != (mqttMessage{"plant/config", "42"}) {
 		m.t.Errorf("the retained message is %v", got)
 	}
-	reader.leaveWithWill()
+	reader.DisconnectWithWill()
 }
 
 // goBack moves orders that were published to Millrace back to the source.

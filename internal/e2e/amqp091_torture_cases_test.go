@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
-
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/conformance.md.
@@ -107,8 +107,7 @@ func tortures() []torture {
 func torturesOfHandshake() []torture {
 	tune := func(channelMax uint16, frameMax uint32) func(*rawPeer) {
 		return func(p *rawPeer) {
-			p.raw([]byte(amqp.ProtocolHeader))
-			p.methods(0, p.startOk(), &amqp.ConnectionTuneOk{ChannelMax: channelMax, FrameMax: frameMax}, &amqp.ConnectionOpen{VirtualHost: "/"})
+			p.raw(amqp091test.Handshake(p.startOk(), &amqp.ConnectionTuneOk{ChannelMax: channelMax, FrameMax: frameMax}, "/"))
 		}
 	}
 	begun := func(methods ...amqp.Method) func(*rawPeer) {
@@ -145,8 +144,7 @@ func torturesOfHandshake() []torture {
 		}, want: ending{kind: hangsUp}},
 		{
 			name: "virtual host that is not there", bare: true, do: func(p *rawPeer) {
-				p.raw([]byte(amqp.ProtocolHeader))
-				p.methods(0, p.startOk(), tortureTune, &amqp.ConnectionOpen{VirtualHost: "nope"})
+				p.raw(amqp091test.Handshake(p.startOk(), tortureTune, "nope"))
 			}, want: connection(530, amqp.ConnectionOpenID, "vhost nope not found"),
 		},
 		{name: "open twice", do: sendMethods(0, &amqp.ConnectionOpen{VirtualHost: "/"}), want: connection(504, amqp.ConnectionOpenID, notExpected)},
@@ -264,7 +262,7 @@ func torturesOfMethods() []torture {
 		{name: "channel opened and closed a hundred times", do: func(p *rawPeer) {
 			for range 100 {
 				p.methods(2, &amqp.ChannelOpen{}, &amqp.ChannelClose{ReplyCode: amqp.ReplySuccess})
-				_ = p.until(amqp.ChannelCloseOkID)
+				_ = p.Await(amqp.ChannelCloseOkID)
 			}
 		}, want: ending{kind: goesOn}},
 		{

@@ -22,6 +22,7 @@ import (
 	stock "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -288,9 +289,9 @@ func (w *witness) stop() {
 
 // rawPeer is a connection that can send arbitrary bytes. It is not an error if the broker disconnects during a send.
 type rawPeer struct {
-	nc       *net.TCPConn
-	user     *url.URL
-	received []byte
+	*amqp091test.Conn
+	nc   *net.TCPConn
+	user *url.URL
 }
 
 func dialRaw(b *brokertest.Broker) (*rawPeer, error) {
@@ -303,10 +304,10 @@ func dialRaw(b *brokertest.Broker) (*rawPeer, error) {
 		return nil, err
 	}
 	nc.SetDeadline(time.Now().Add(brokertest.Timeout))
-	return &rawPeer{nc: nc.(*net.TCPConn), user: u}, nil
+	return &rawPeer{Conn: amqp091test.New(nc, 0), nc: nc.(*net.TCPConn), user: u}, nil
 }
 
-func (p *rawPeer) raw(octets []byte) { _, _ = p.nc.Write(octets) }
+func (p *rawPeer) raw(data []byte) { _ = p.Write(data) }
 
 func (p *rawPeer) frames(frames ...amqp.RawFrame) {
 	var out []byte
@@ -318,11 +319,7 @@ func (p *rawPeer) frames(frames ...amqp.RawFrame) {
 
 // methods sends methods on a channel.
 func (p *rawPeer) methods(channel uint16, methods ...amqp.Method) {
-	var out []byte
-	for _, m := range methods {
-		out = amqp.AppendMethod(out, channel, m)
-	}
-	p.raw(out)
+	p.raw(amqp091test.Methods(channel, methods...))
 }
 
 // arguments sends a method with raw arguments.
@@ -332,61 +329,19 @@ func (p *rawPeer) arguments(channel uint16, id amqp.MethodID, arguments ...byte)
 	})
 }
 
-// errHeader means that the broker sent its protocol header instead of a frame.
-var errHeader = errors.New("protocol header")
-
-func (p *rawPeer) frame() (amqp.Frame, error) {
-	for {
-		if got := string(p.received); got == amqp.ProtocolHeader || got == "AMQP\x03\x01\x00\x00" {
-			return amqp.Frame{}, errHeader
-		}
-		f, n, err := amqp.ParseFrame(p.received, 0)
-		if err != nil {
-			return f, err
-		}
-		if n > 0 {
-			p.received = p.received[n:]
-			return f, nil
-		}
-		buffer := make([]byte, 4096)
-		n, err = p.nc.Read(buffer)
-		if n == 0 {
-			return f, err
-		}
-		p.received = append(p.received, buffer[:n]...)
-	}
-}
-
-// until reads frames until the given method arrives.
-func (p *rawPeer) until(id amqp.MethodID) error {
-	for {
-		f, err := p.frame()
-		if err != nil {
-			return fmt.Errorf("no %s: %w", id, err)
-		}
-		if f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == id {
-			return nil
-		}
-	}
-}
-
 func (p *rawPeer) startOk() *amqp.ConnectionStartOk {
 	password, _ := p.user.User.Password()
-	return &amqp.ConnectionStartOk{
-		ClientProperties: amqp.Table{"capabilities": amqp.Table{
-			"authentication_failure_close": true, "consumer_cancel_notify": true, "connection.blocked": true,
-		}},
-		Mechanism: "PLAIN", Response: "\x00" + p.user.User.Username() + "\x00" + password, Locale: "en_US",
-	}
+	return amqp091test.Plain(p.user.User.Username(), password, amqp.Table{"capabilities": amqp.Table{
+		"authentication_failure_close": true, "consumer_cancel_notify": true, "connection.blocked": true,
+	}})
 }
 
 var tortureTune = &amqp.ConnectionTuneOk{ChannelMax: 100, FrameMax: 131072}
 
 func (p *rawPeer) handshake() error {
-	p.raw([]byte(amqp.ProtocolHeader))
-	p.methods(0, p.startOk(), tortureTune, &amqp.ConnectionOpen{VirtualHost: "/"})
+	p.raw(amqp091test.Handshake(p.startOk(), tortureTune, "/"))
 	p.methods(1, &amqp.ChannelOpen{}, &amqp.QueueDeclare{Exclusive: true})
-	return p.until(amqp.QueueDeclareOkID)
+	return p.Await(amqp.QueueDeclareOkID)
 }
 
 // ending reads until the broker closes a channel, the connection or the socket. A caller that expects no close sets
@@ -396,13 +351,9 @@ func (p *rawPeer) ending(ask bool) ending {
 		p.methods(1, &amqp.AccessRequest{Realm: "/data", Active: true})
 	}
 	for {
-		f, err := p.frame()
-		if errors.Is(err, errHeader) {
-			_, err = p.nc.Read(make([]byte, 1))
-			return p.hungUp(headerAndHangsUp, err)
-		}
+		f, err := p.ReadFrame()
 		if err != nil {
-			return p.hungUp(hangsUp, err)
+			return p.hungUp(err)
 		}
 		if f.Type != amqp.FrameMethod {
 			continue
@@ -418,7 +369,7 @@ func (p *rawPeer) ending(ask bool) ending {
 		case *amqp.ChannelClose:
 			p.methods(f.Channel, &amqp.ChannelCloseOk{}, &amqp.ChannelOpen{})
 			got := channelClose(int(m.ReplyCode), m.Method, explanation(m.ReplyText))
-			if err := p.until(amqp.ChannelOpenOkID); err != nil {
+			if err := p.Await(amqp.ChannelOpenOkID); err != nil {
 				got.text += " and then " + err.Error()
 			}
 			return got
@@ -429,11 +380,14 @@ func (p *rawPeer) ending(ask bool) ending {
 }
 
 // hungUp distinguishes a socket that the broker closed from one that is only silent.
-func (p *rawPeer) hungUp(kind endingKind, err error) ending {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return ending{kind: kind}
+func (p *rawPeer) hungUp(err error) ending {
+	if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+		return ending{text: err.Error()}
 	}
-	return ending{text: err.Error()}
+	if rest, _ := p.Buffered(); string(rest) == amqp.ProtocolHeader || string(rest) == "AMQP\x03\x01\x00\x00" {
+		return ending{kind: headerAndHangsUp}
+	}
+	return ending{kind: hangsUp}
 }
 
 // explanation returns a reply text without the name of its code.

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
-	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 )
 
 func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
@@ -52,7 +52,7 @@ func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 				client.Must(err)
 				client.Must(errors.Join(session.Publish(amqp010test.Persistent("", "work", "0-10")), old.Close()))
 
-				device, err := tryMQTTLink(n.MQTT, loginAs(vhost+":guest", "guest"))
+				device, err := tryMQTTLink(n.MQTT, "", mqtttest.Login(vhost+":guest", "guest"))
 				client.Must(err)
 				client.Must(device.Close())
 
@@ -79,7 +79,7 @@ func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 				if closed, ok := errors.AsType[*amqp010test.CloseError](err); !ok || closed.ReplyCode != amqp010.CloseInvalidPath {
 					t.Errorf("0-10 with an unknown virtual host: %v", err)
 				}
-				if _, err := tryMQTTLink(n.MQTT, loginAs("missing:guest", "guest")); !errors.Is(err, errMQTTRefused) {
+				if _, err := tryMQTTLink(n.MQTT, "", mqtttest.Login("missing:guest", "guest")); !errors.Is(err, errMQTTRefused) {
 					t.Errorf("MQTT with an unknown virtual host: %v", err)
 				}
 			})
@@ -89,7 +89,7 @@ func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 				t.Errorf("0-9-1 with a wrong password: %v", err)
 			}
 		}, func() {
-			if _, err := tryMQTTLink(c.Nodes[1].MQTT, loginAs("v2:guest", "wrong")); !errors.Is(err, errMQTTRefused) {
+			if _, err := tryMQTTLink(c.Nodes[1].MQTT, "", mqtttest.Login("v2:guest", "wrong")); !errors.Is(err, errMQTTRefused) {
 				t.Errorf("MQTT with a wrong password: %v", err)
 			}
 		})
@@ -122,10 +122,6 @@ func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the messages", func() bool { return destination.Ready("moved") >= len(bodies) })
 		destination.WantBodies("moved", bodies...)
 	})
-}
-
-func loginAs(user, password string) *mqtt.Connect {
-	return &mqtt.Connect{Version: mqtt.V5, Clean: true, HasUser: true, HasPassword: true, User: []byte(user), Password: []byte(password)}
 }
 
 func dialAMQPPort(t *testing.T, n *brokertest.Node) net.Conn {

@@ -4,65 +4,51 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // mqttLink is an MQTT 5.0 connection to a cluster. Its methods return errors, because an election may close it at any time.
 type mqttLink struct {
-	net.Conn
-	input   []byte
+	*mqtttest.Conn
 	present bool // CONNACK reported a session
 }
 
 // errMQTTRefused is an answer after which a client would give up, or lose a message.
 var errMQTTRefused = errors.New("refused")
 
-// storedSession returns a CONNECT that resumes or begins a stored session.
-func storedSession(id string) *mqtt.Connect {
-	return &mqtt.Connect{Version: mqtt.V5, ClientID: []byte(id), Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, 3600)}
-}
-
-func tryMQTTLink(address string, connect *mqtt.Connect) (*mqttLink, error) {
-	conn, err := net.DialTimeout("tcp", address, brokertest.Timeout)
+func tryMQTTLink(address, id string, options ...mqtttest.Option) (*mqttLink, error) {
+	c, err := mqtttest.Dial(address, mqtt.V5, brokertest.Timeout)
 	if err != nil {
 		return nil, err
 	}
-	l := &mqttLink{Conn: conn}
-	_ = l.SetDeadline(time.Now().Add(brokertest.Timeout))
-	l.send(mqtt.AppendConnect(nil, connect))
-	var ack mqtt.Connack
-	packet, err := l.next()
-	if err == nil {
-		ack, err = mqtt.ParseConnack(packet, mqtt.V5)
-	}
-	switch {
+	ack, err := c.Handshake(id, options...)
+	switch _, malformed := errors.AsType[*mqtt.Error](err); {
+	case malformed:
+		err = fmt.Errorf("%w: %w", errMQTTRefused, err)
 	case err != nil:
-	case packet.Type != mqtt.CONNACK:
-		err = fmt.Errorf("%w: %v before CONNACK", errMQTTRefused, packet.Type)
 	case ack.Code == mqtt.ServerUnavailable:
 		err = errors.New(ack.Code.String())
 	case ack.Code.Failed():
 		err = fmt.Errorf("%w: CONNACK says %v", errMQTTRefused, ack.Code)
 	default:
-		l.present = ack.SessionPresent
-		return l, l.SetDeadline(time.Time{})
+		return &mqttLink{c, ack.SessionPresent}, nil
 	}
-	_ = l.Close()
+	_ = c.Close()
 	return nil, err
 }
 
 // dialMQTTLink connects to a node, and repeats that while the cluster has no leader.
-func dialMQTTLink(t *testing.T, n *brokertest.Node, connect *mqtt.Connect) (l *mqttLink) {
+func dialMQTTLink(t *testing.T, n *brokertest.Node, id string, options ...mqtttest.Option) (l *mqttLink) {
 	t.Helper()
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "CONNACK", func() bool {
 		var err error
-		if l, err = tryMQTTLink(n.MQTT, connect); errors.Is(err, errMQTTRefused) {
+		if l, err = tryMQTTLink(n.MQTT, id, options...); errors.Is(err, errMQTTRefused) {
 			t.Fatal(err)
 		}
 		return err == nil
@@ -72,28 +58,12 @@ func dialMQTTLink(t *testing.T, n *brokertest.Node, connect *mqtt.Connect) (l *m
 }
 
 // send writes a packet. The next read reports a failure.
-func (l *mqttLink) send(packet []byte) { _, _ = l.Write(packet) }
-
-func (l *mqttLink) next() (mqtt.Packet, error) {
-	for {
-		packet, n, err := mqtt.ParsePacket(l.input, mqtt.V5, mqtt.MaxPacket)
-		if n > 0 || err != nil {
-			l.input = l.input[n:]
-			return packet, err
-		}
-		var buf [4096]byte
-		if n, err = l.Read(buf[:]); err != nil {
-			return packet, err
-		}
-		l.input = append(l.input, buf[:n]...)
-	}
-}
+func (l *mqttLink) send(packet []byte) { _ = l.Write(packet) }
 
 // awaitClose returns the code of the broker's DISCONNECT, or Success if the connection ends without one.
 func (l *mqttLink) awaitClose() mqtt.ReasonCode {
 	defer l.Close()
-	_ = l.SetDeadline(time.Now().Add(brokertest.Timeout))
-	for packet, err := l.next(); err == nil; packet, err = l.next() {
+	for packet, err := l.Read(); err == nil; packet, err = l.Read() {
 		if packet.Type == mqtt.DISCONNECT {
 			d, _ := mqtt.ParseDisconnect(packet, mqtt.V5)
 			return d.Code
@@ -112,26 +82,19 @@ type mqttDevice struct {
 	link       *mqttLink // nil between connections
 	stopped    bool
 	hasSession bool
-	resumed    bool            // the first connection found a session
-	filter     string          // to subscribe to; empty after SUBACK
-	outgoing   []mqttExchange  // in the order of their publishes
-	incoming   map[uint16]bool // identifiers that wait for PUBREL
+	resumed    bool   // the first connection found a session
+	filter     string // to subscribe to; empty after SUBACK
+	session    *mqtttest.Session
 	completed  int
 	onComplete func() // called with mu held after each PUBCOMP
 	received   []mqttMessage
 	fault      error
 }
 
-// mqttExchange is a publish that waits for PUBCOMP.
-type mqttExchange struct {
-	mqtt.Publish
-	released bool
-}
-
 // startMQTTDevice returns once the device is connected and has subscribed to the filter, which may be empty.
 func startMQTTDevice(t *testing.T, c *brokertest.Cluster, id, filter string) *mqttDevice {
 	t.Helper()
-	d := &mqttDevice{t: t, filter: filter, incoming: make(map[uint16]bool)}
+	d := &mqttDevice{t: t, filter: filter, session: mqtttest.NewSession(mqtt.V5)}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for attempt := 0; d.serve(c.Nodes[attempt%len(c.Nodes)].MQTT, id); attempt++ {
@@ -166,17 +129,19 @@ func (d *mqttDevice) await(what string, done func() bool) {
 
 // serve uses one connection until it ends, and reports whether the device should connect again.
 func (d *mqttDevice) serve(address, id string) bool {
-	l, err := tryMQTTLink(address, storedSession(id))
+	l, err := tryMQTTLink(address, id, mqtttest.Stored)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
 		defer l.Close()
+		l.Timeout = 0 // a device may be idle for any time
+		_ = l.Socket.SetDeadline(time.Time{})
 		err = d.resumeLocked(l)
 	}
 	for err == nil && !d.stopped {
 		var packet mqtt.Packet
 		d.mu.Unlock()
-		packet, err = l.next()
+		packet, err = l.Read()
 		d.mu.Lock()
 		if err == nil {
 			err = d.handleLocked(packet)
@@ -195,35 +160,15 @@ func (d *mqttDevice) resumeLocked(l *mqttLink) error {
 		return fmt.Errorf("%w: the session is lost", errMQTTRefused)
 	}
 	if d.link = l; d.filter != "" {
-		filter := mqtt.Filter{Name: []byte(d.filter), Options: mqtt.Options{QoS: 2}}
-		l.send(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1<<16 - 1, Filters: []mqtt.Filter{filter}}))
+		l.RequestID = 1<<16 - 1 // publishes use the lowest identifiers
+		l.send(l.SubscribePacket(mqtttest.Filter(d.filter, 2)))
 	}
-	for _, e := range d.outgoing {
-		if e.Dup = true; e.released {
-			d.ackLocked(mqtt.PUBREL, e.ID)
-		} else {
-			l.send(mqtt.AppendPublish(nil, mqtt.V5, &e.Publish))
-		}
-	}
+	l.send(d.session.Resume())
 	return nil
-}
-
-func (d *mqttDevice) ackLocked(kind mqtt.Type, id uint16) {
-	d.link.send(mqtt.AppendAck(nil, mqtt.V5, mqtt.Ack{Type: kind, ID: id}))
 }
 
 func (d *mqttDevice) handleLocked(packet mqtt.Packet) error {
 	switch packet.Type {
-	case mqtt.PUBLISH:
-		m, err := mqtt.ParsePublish(packet, mqtt.V5)
-		if err != nil || m.QoS != 2 {
-			return fmt.Errorf("%w: PUBLISH with QoS %d: %v", errMQTTRefused, m.QoS, err)
-		}
-		if !d.incoming[m.ID] {
-			d.incoming[m.ID], d.received = true, append(d.received, mqttMessage{string(m.Topic), string(m.Payload)})
-		}
-		d.ackLocked(mqtt.PUBREC, m.ID)
-		return nil
 	case mqtt.SUBACK:
 		if ack, err := mqtt.ParseSuback(packet, mqtt.V5); err != nil || ack.Codes[0].Failed() {
 			return fmt.Errorf("%w: SUBACK says %v: %v", errMQTTRefused, ack.Codes, err)
@@ -238,41 +183,31 @@ func (d *mqttDevice) handleLocked(packet mqtt.Packet) error {
 		}
 		return net.ErrClosed
 	}
-	ack, err := mqtt.ParseAck(packet, mqtt.V5)
-	if err != nil {
-		return fmt.Errorf("%w: %v: %w", errMQTTRefused, packet.Type, err)
-	}
-	return d.handleAckLocked(ack)
-}
-
-func (d *mqttDevice) handleAckLocked(ack mqtt.Ack) error {
-	at := slices.IndexFunc(d.outgoing, func(e mqttExchange) bool { return e.ID == ack.ID })
-	switch {
-	case ack.Type == mqtt.PUBREL:
-		delete(d.incoming, ack.ID)
-		d.ackLocked(mqtt.PUBCOMP, ack.ID)
-	case ack.Type == mqtt.PUBREC && at >= 0 && !ack.Code.Failed():
-		d.outgoing[at].released = true
-		d.ackLocked(mqtt.PUBREL, ack.ID)
-	case ack.Type == mqtt.PUBCOMP && at >= 0: // its code is "not found" if the PUBREL was repeated
-		d.outgoing = slices.Delete(d.outgoing, at, at+1)
+	result, err := d.session.Handle(packet)
+	switch m := result.Message; {
+	case err != nil:
+		return fmt.Errorf("%w: %w", errMQTTRefused, err)
+	case m != nil && m.QoS != 2:
+		return fmt.Errorf("%w: PUBLISH with QoS %d", errMQTTRefused, m.QoS)
+	case m != nil:
+		d.received = append(d.received, mqttMessage{string(m.Topic), string(m.Payload)})
+	case packet.Type == mqtt.PUBCOMP:
 		if d.completed++; d.onComplete != nil {
 			d.onComplete()
 		}
-	default:
-		return fmt.Errorf("%w: %v of %d says %v", errMQTTRefused, ack.Type, ack.ID, ack.Code)
 	}
+	d.link.send(result.Reply)
 	return nil
 }
 
 // publishLocked begins an exchange. It takes the lowest free identifier, so that the broker sees each one again and again.
 func (d *mqttDevice) publishLocked(topic, payload string, retain bool) {
 	m := mqtt.Publish{QoS: 2, ID: 1, Retain: retain, Topic: []byte(topic), Payload: []byte(payload)}
-	for slices.ContainsFunc(d.outgoing, func(e mqttExchange) bool { return e.ID == m.ID }) {
+	for d.session.Uses(m.ID) {
 		m.ID++
 	}
-	if d.outgoing = append(d.outgoing, mqttExchange{Publish: m}); d.link != nil {
-		d.link.send(mqtt.AppendPublish(nil, mqtt.V5, &m))
+	if packet := d.session.Publish(m); d.link != nil {
+		d.link.send(packet)
 	}
 }
 
@@ -282,7 +217,7 @@ func (d *mqttDevice) publish(topic, payload string, retain bool) {
 	d.mu.Lock()
 	d.publishLocked(topic, payload, retain)
 	d.mu.Unlock()
-	d.await("PUBCOMP", func() bool { return len(d.outgoing) == 0 })
+	d.await("PUBCOMP", func() bool { return d.session.InFlight() == 0 })
 }
 
 // take waits for at least n messages, and returns all that have come since the last call.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -53,13 +53,10 @@ func TestClusterKeepsMQTTSessionsAndRetainedMessages(t *testing.T) {
 	// A change of leader forgets the retained messages that a new subscription is owed, so each attempt has a connection of its own.
 	var retained []string
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the retained messages", func() bool {
-		l := dialMQTTLink(t, c.Follower(t), &mqtt.Connect{Version: mqtt.V5, Clean: true})
+		l := dialMQTTLink(t, c.Follower(t), "")
 		defer l.Close()
-		l.send(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{
-			{Name: []byte("state/light")}, {Name: []byte("state/door")},
-		}}))
-		_ = l.SetDeadline(time.Now().Add(brokertest.Timeout))
-		for packet, err := l.next(); err == nil; packet, err = l.next() {
+		l.send(l.SubscribePacket(mqtttest.Filter("state/light", 0), mqtttest.Filter("state/door", 0)))
+		for packet, err := l.Read(); err == nil; packet, err = l.Read() {
 			if m, _ := mqtt.ParsePublish(packet, mqtt.V5); packet.Type == mqtt.PUBLISH {
 				retained = []string{string(m.Topic), string(m.Payload)}
 				return true
@@ -75,8 +72,8 @@ func TestClusterKeepsMQTTSessionsAndRetainedMessages(t *testing.T) {
 	nodes := c.Active()
 	for range 2 {
 		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a takeover across nodes", func() bool {
-			first := dialMQTTLink(t, nodes[0], storedSession("meter"))
-			second := dialMQTTLink(t, nodes[1], storedSession("meter"))
+			first := dialMQTTLink(t, nodes[0], "meter", mqtttest.Stored)
+			second := dialMQTTLink(t, nodes[1], "meter", mqtttest.Stored)
 			defer second.Close()
 			if !second.present {
 				t.Fatal("the second connection does not get the session")
@@ -91,14 +88,7 @@ func TestClusterPublishesOnlyTheWillsOfAbsentMQTTClients(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, "--mqtt-will-grace", "1h")
 	watcher := startMQTTDevice(t, c, "watcher", "wills/#")
-	clean := func(id string) *mqtt.Connect {
-		return &mqtt.Connect{Version: mqtt.V5, Clean: true, ClientID: []byte(id)}
-	}
-	withWill := func(id string) *mqtt.Connect {
-		connect := clean(id)
-		connect.Will = &mqtt.Will{QoS: 2, Topic: []byte("wills/" + id)}
-		return connect
-	}
+	withWill := func(p *mqtt.Connect) { p.Will = &mqtt.Will{QoS: 2, Topic: append([]byte("wills/"), p.ClientID...)} }
 	// published returns the wills that have come, once there are at least n.
 	published := func(n int) (topics []string) {
 		all := watcher.take(n)
@@ -117,10 +107,10 @@ func TestClusterPublishesOnlyTheWillsOfAbsentMQTTClients(t *testing.T) {
 
 	for _, change := range mqttLeaderChanges {
 		leader := c.AwaitReady(t)
-		dialMQTTLink(t, leader, withWill("absent/"+change.name))
-		dialMQTTLink(t, leader, withWill("returning/"+change.name))
+		dialMQTTLink(t, leader, "absent/"+change.name, withWill)
+		dialMQTTLink(t, leader, "returning/"+change.name, withWill)
 		change.make(t, c)
-		_ = dialMQTTLink(t, c.Leader(t), clean("returning/"+change.name)).Close()
+		_ = dialMQTTLink(t, c.Leader(t), "returning/"+change.name).Close()
 		c.Start(t)
 	}
 	if got := published(0); len(got) > 0 {
@@ -130,7 +120,7 @@ func TestClusterPublishesOnlyTheWillsOfAbsentMQTTClients(t *testing.T) {
 
 	relay := c.Follower(t)
 	term := relay.Status(t).Term
-	dialMQTTLink(t, relay, withWill("relayed"))
+	dialMQTTLink(t, relay, "relayed", withWill)
 	relay.Kill()
 	held := false // an election has come between, so the will waits like the others
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the will of a client whose relay has died", func() bool {

@@ -122,7 +122,7 @@ func playACL(t *testing.T, c *acltest.Case, address, login string) map[string]ac
 				add(aclEvent{m.payload, client, m.topic})
 			}
 		}
-		p.leaveWithWill()
+		p.DisconnectWithWill()
 	}
 	watcher.publish("end", "", false)
 	for _, m := range watcher.receivedBefore("end") {
@@ -246,7 +246,7 @@ func checkConvertedUsers(t *testing.T, b *brokertest.Broker, address, api string
 	smith := dialPeer(t, address, "ann.smith", "smith", nil)
 	smith.publish("users/ann/smith/mail", "forged", false)
 	smith.publish("users/ann.smith/mail", "own", false)
-	dialPeer(t, address, "ann", "c", &mqtt.Will{Topic: []byte("users/ann.smith/will")}).leaveWithWill()
+	dialPeer(t, address, "ann", "c", &mqtt.Will{Topic: []byte("users/ann.smith/will")}).DisconnectWithWill()
 
 	publish := func(key string, headers amqp.Table) func(*brokertest.Chan) {
 		return func(c *brokertest.Chan) { c.SendMessage("amq.topic", key, amqp.Publishing{Headers: headers}) }

@@ -14,7 +14,9 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/server/mqtt"
 	converter "github.com/millrace-mq/millrace/tools/operate/mosquitto"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto/acltest"
 )
@@ -136,7 +138,9 @@ func TestMigratingFromMosquitto(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if gate := connectPeer(t, conn, "", "gate", nil); gate.publish("up/meter", "x", false) || !gate.publish("up/gate", "open", false) {
+	gate := newPeer(t, mqtttest.NewClient(t, conn, mqtt.V5, brokertest.Timeout))
+	gate.Connect("gate")
+	if gate.publish("up/meter", "x", false) || !gate.publish("up/gate", "open", false) {
 		t.Error("a client with a certificate does not have the ACL's permissions")
 	}
 	there.awaitAll(mqttMessage{"up/gate", "open"})

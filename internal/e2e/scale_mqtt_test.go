@@ -1,10 +1,10 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -88,24 +89,28 @@ func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...strin
 // device connects a client. If stays is set, the client has a persistent
 // session with a subscription. present reports whether the session already
 // existed.
-func (b *mqttBroker) device(n int, stays bool) (conn *net.TCPConn, present bool) {
-	conn, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(b.address)))
+func (b *mqttBroker) device(n int, stays bool) (conn net.Conn, present bool) {
+	c, err := mqtttest.Dial(b.address, mqtt.V311, 0)
 	if err != nil {
 		b.t.Error(err)
 		runtime.Goexit()
 	}
-	_ = conn.SetLinger(0) // so that its port is free at once
-	id := fmt.Appendf(nil, "device-%d", n)
-	packets, answer := mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: !stays, ClientID: id}), make([]byte, 4)
+	_ = c.Socket.(*net.TCPConn).SetLinger(0) // so that its port is free at once
+	id := fmt.Sprint("device-", n)
+	packets := mqtttest.ConnectPacket(c.Version, id, func(p *mqtt.Connect) { p.Clean = !stays })
 	if stays {
-		packets = mqtt.AppendSubscribe(packets, mqtt.V311, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: append([]byte("to/"), id...), Options: mqtt.Options{QoS: 1}}}})
-		answer = make([]byte, 9)
+		packets = append(packets, c.SubscribePacket(mqtttest.Filter("to/"+id, 1))...)
 	}
-	_, _ = conn.Write(packets)
-	if _, err := io.ReadFull(conn, answer); err != nil || answer[3] != 0 {
-		b.t.Errorf("%s: % X, %v", id, answer, err)
+	_ = c.Write(packets)
+	answer, err := c.Read()
+	if err == nil && stays {
+		_, err = c.Read() // SUBACK
 	}
-	return conn, answer[2] == 1
+	ack, malformed := mqtt.ParseConnack(answer, c.Version)
+	if err = errors.Join(err, malformed); err != nil || ack.Code != mqtt.Success {
+		b.t.Errorf("%s: %v, %v", id, ack.Code, err)
+	}
+	return c.Socket, ack.SessionPresent
 }
 
 // settled returns the broker's memory in KiB after it has been idle for a

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	wire "github.com/millrace-mq/millrace/server/amqp"
 )
@@ -35,21 +35,17 @@ func repeatUntilRefused(t *testing.T, least, most int, step func(n int) error) {
 }
 
 // rawAMQP is a connection of the flooder that never reads after it has opened channel 1.
-type rawAMQP struct{ net.Conn }
+type rawAMQP struct{ *amqp091test.Conn }
 
 // openRaw logs in on conn. It returns the broker's refusal, if there is one.
 func (s *site) openRaw(conn net.Conn) (rawAMQP, error) {
 	s.t.Cleanup(func() { _ = conn.Close() })
-	c := rawAMQP{conn}
-	_ = conn.SetDeadline(time.Now().Add(brokertest.Timeout))
-	hello := wire.AppendMethod([]byte(wire.ProtocolHeader), 0,
-		&wire.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00" + flooder + "\x00" + flooder, Locale: "en_US"})
-	hello = wire.AppendMethod(hello, 0, &wire.ConnectionTuneOk{ChannelMax: 2047, FrameMax: 128 << 10})
-	hello = wire.AppendMethod(hello, 0, &wire.ConnectionOpen{VirtualHost: flooder})
-	if _, err := conn.Write(wire.AppendMethod(hello, 1, &wire.ChannelOpen{})); err != nil {
+	c := rawAMQP{amqp091test.New(conn, brokertest.Timeout)}
+	hello := amqp091test.Handshake(amqp091test.Plain(flooder, flooder, nil), &wire.ConnectionTuneOk{ChannelMax: 2047, FrameMax: 128 << 10}, flooder)
+	if err := c.Write(wire.AppendMethod(hello, 1, &wire.ChannelOpen{})); err != nil {
 		return c, err
 	}
-	return c, c.await(wire.ChannelOpenOkID)
+	return c, c.Await(wire.ChannelOpenOkID)
 }
 
 func (s *site) dialRaw() (rawAMQP, error) {
@@ -60,37 +56,15 @@ func (s *site) dialRaw() (rawAMQP, error) {
 	return s.openRaw(conn)
 }
 
-// await reads up to a method, or returns the reason for which the broker closes the connection.
-func (c rawAMQP) await(id wire.MethodID) error {
-	_ = c.SetDeadline(time.Now().Add(brokertest.Timeout))
-	for {
-		frame := make([]byte, 7)
-		if _, err := io.ReadFull(c, frame); err != nil {
-			return err
-		}
-		rest := make([]byte, wire.FrameSize(frame)-7)
-		if _, err := io.ReadFull(c, rest); err != nil {
-			return err
-		}
-		switch {
-		case wire.FrameType(frame[0]) != wire.FrameMethod:
-		case wire.PeekMethod(rest) == id:
-			return nil
-		case wire.PeekMethod(rest) == wire.ConnectionCloseID:
-			return fmt.Errorf("%q", rest)
-		}
-	}
-}
-
 // call sends frames, and returns when the broker has handled them.
 func (c rawAMQP) call(frames []byte) error {
-	_, _ = c.Write(wire.AppendMethod(frames, 1, &wire.BasicQos{})) // a refusal can be read even if this fails
-	return c.await(wire.BasicQosOkID)
+	_ = c.Write(wire.AppendMethod(frames, 1, &wire.BasicQos{})) // a refusal can be read even if this fails
+	return c.Await(wire.BasicQosOkID)
 }
 
 func messageFrames(channel uint16, key string, mandatory bool, size int) []byte {
-	out := wire.AppendMethod(nil, channel, &wire.BasicPublish{Keys: wire.MakeKeys("", key), Mandatory: mandatory})
-	return wire.AppendContent(out, channel, wire.AppendHeader(nil, uint64(size), &wire.Properties{}), make([]byte, size), 128<<10)
+	publish := &wire.BasicPublish{Keys: wire.MakeKeys("", key), Mandatory: mandatory}
+	return amqp091test.Message(channel, publish, wire.Properties{}, make([]byte, size), 128<<10)
 }
 
 // unfinishedMessage returns a message of the given number of full body frames, without the one byte that would complete it.
@@ -236,7 +210,7 @@ func TestReturnsThatAreNeverRead(t *testing.T) {
 	frames := messageFrames(1, "nowhere", true, 8<<20)
 	for n := 0; n < 60 && !strings.Contains(s.Stderr.String(), clientLimit); n++ {
 		if c, err := s.dialRaw(); err == nil {
-			_, _ = c.Write(frames) // the broker may close the connection first
+			_ = c.Write(frames) // the broker may close the connection first
 		}
 	}
 	s.awaitLog(clientLimit)
@@ -259,8 +233,8 @@ func TestDeliveriesThatAreNeverAcked(t *testing.T) {
 	consume = wire.AppendMethod(consume, 1, &wire.BasicConsume{Queue: "s", Arguments: wire.Table{"x-stream-offset": "first"}})
 	for range 200 {
 		if consumer, err := s.dialRaw(); err == nil {
-			_, _ = consumer.Write(consume)
-			go io.Copy(io.Discard, consumer)
+			_ = consumer.Write(consume)
+			go io.Copy(io.Discard, consumer.Socket)
 		}
 	}
 	s.awaitLog("max-client-memory of the virtual host is nearly used up")
@@ -284,8 +258,8 @@ func TestLargeDeliveriesThatAreNeverReadOverTLS(t *testing.T) {
 		}
 		consumer, err := s.openRaw(conn)
 		if err == nil {
-			_, _ = consumer.Write(consume)
-			err = consumer.await(wire.BasicDeliverID)
+			_ = consumer.Write(consume)
+			err = consumer.Await(wire.BasicDeliverID)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -1,53 +1,36 @@
 package floods_test
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 const mqttObjectLimit = "max-object-memory of vhost 'flooder'"
 
 // device is an MQTT 5.0 connection of the flooder. It reads only when a test awaits a packet.
-type device struct {
-	net.Conn
-	in *bufio.Reader
-}
-
-func storedSession(c *mqtt.Connect) {
-	c.Clean, c.Properties = false, c.Properties.AppendNumber(mqtt.SessionExpiry, 3600)
-}
+type device struct{ *mqtttest.Conn }
 
 // dialMQTT connects a device. It returns the broker's refusal, if there is one.
-func (s *site) dialMQTT(id string, options ...func(*mqtt.Connect)) (device, error) {
-	conn, err := net.Dial("tcp", s.mqttAddress)
+func (s *site) dialMQTT(id string, options ...mqtttest.Option) (device, error) {
+	conn, err := mqtttest.Dial(s.mqttAddress, mqtt.V5, brokertest.Timeout)
 	if err != nil {
 		return device{}, err
 	}
 	s.t.Cleanup(func() { conn.Close() })
-	hello := mqtt.Connect{
-		Version: mqtt.V5, Clean: true, ClientID: []byte(id),
-		HasUser: true, User: []byte(flooder + ":" + flooder), HasPassword: true, Password: []byte(flooder),
-	}
-	for _, option := range options {
-		option(&hello)
-	}
-	d := device{conn, bufio.NewReader(conn)}
-	return d, d.call(mqtt.AppendConnect(nil, &hello), mqtt.CONNACK)
+	d, login := device{conn}, mqtttest.Login(flooder+":"+flooder, flooder)
+	return d, d.call(mqtttest.ConnectPacket(mqtt.V5, id, append(options, login)...), mqtt.CONNACK)
 }
 
-func (s *site) device(id string, options ...func(*mqtt.Connect)) device {
+func (s *site) device(id string, options ...mqtttest.Option) device {
 	s.t.Helper()
 	d, err := s.dialMQTT(id, options...)
 	s.noMQTTError(err)
@@ -61,61 +44,26 @@ func (s *site) noMQTTError(err error) {
 	}
 }
 
-func (d device) packet() (mqtt.Packet, error) {
-	d.SetReadDeadline(time.Now().Add(brokertest.Timeout))
-	for n := 2; ; n++ {
-		head, err := d.in.Peek(n)
-		if err != nil {
-			return mqtt.Packet{}, err
-		}
-		if size, err := mqtt.PacketSize(head); err != nil {
-			return mqtt.Packet{}, err
-		} else if size > 0 {
-			wire := make([]byte, size)
-			_, err := io.ReadFull(d.in, wire)
-			p, _, malformed := mqtt.ParsePacket(wire, mqtt.V5, mqtt.MaxPacket)
-			return p, errors.Join(err, malformed)
-		}
-	}
-}
-
 // await skips packets until one of the given type. It returns the reason if that is a refusal, or if a DISCONNECT comes first.
 func (d device) await(want mqtt.Type) error {
 	for {
-		p, err := d.packet()
+		p, err := d.Read()
 		if err != nil {
 			return err
 		}
 		if p.Type != want && p.Type != mqtt.DISCONNECT {
 			continue
 		}
-		var code mqtt.ReasonCode
-		var properties mqtt.Properties
-		switch p.Type {
-		case mqtt.CONNACK:
-			a, _ := mqtt.ParseConnack(p, mqtt.V5)
-			code, properties = a.Code, a.Properties
-		case mqtt.SUBACK:
-			a, _ := mqtt.ParseSuback(p, mqtt.V5)
-			code, properties = slices.Max(a.Codes), a.Properties
-		case mqtt.PUBACK, mqtt.PUBREC:
-			a, _ := mqtt.ParseAck(p, mqtt.V5)
-			code, properties = a.Code, a.Properties
-		case mqtt.DISCONNECT:
-			a, _ := mqtt.ParseDisconnect(p, mqtt.V5)
-			code, properties = a.Code, a.Properties
-		}
+		code, properties, err := d.Reason(p)
 		if reason, _ := properties.Text(mqtt.ReasonString); code.Failed() {
 			return fmt.Errorf("%#x: %s", byte(code), reason)
 		}
-		return nil
+		return err
 	}
 }
 
 func (d device) call(packets []byte, reply mqtt.Type) error {
-	d.SetWriteDeadline(time.Now().Add(brokertest.Timeout))
-	_, err := d.Write(packets)
-	return errors.Join(err, d.await(reply))
+	return errors.Join(d.Write(packets), d.await(reply))
 }
 
 // publishes returns n messages with QoS 0, and then one with QoS 1. format makes the topics from the numbers that follow first.
@@ -135,7 +83,7 @@ var retainedByte = mqtt.Publish{Payload: []byte("x"), Retain: true}
 func subscribePacket(n int, qos uint8, filter func(i int) string) []byte {
 	s := mqtt.Subscribe{ID: 1}
 	for i := range n {
-		s.Filters = append(s.Filters, mqtt.Filter{Name: []byte(filter(i)), Options: mqtt.Options{QoS: qos}})
+		s.Filters = append(s.Filters, mqtttest.Filter(filter(i), qos))
 	}
 	return mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &s)
 }
@@ -203,13 +151,13 @@ func TestMQTTSubscriptions(t *testing.T) {
 func TestMQTTSharedSubscriptions(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "--sync", "os")
-	d := s.device("d", storedSession)
+	d := s.device("d", mqtttest.Stored)
 	untilQuota(t, "1000 shared subscriptions", 10, 11, func(n int) error {
 		return d.call(subscribePacket(100, 1, func(i int) string { return fmt.Sprint("$share/", n*100+i, "/a") }), mqtt.SUBACK)
 	})
 }
 
-func largeWill(delay uint32) func(*mqtt.Connect) {
+func largeWill(delay uint32) mqtttest.Option {
 	return func(c *mqtt.Connect) {
 		c.Will = &mqtt.Will{Topic: []byte("gone"), Payload: make([]byte, 60_000), Properties: mqtt.Properties(nil).AppendNumber(mqtt.WillDelay, delay)}
 	}
@@ -219,7 +167,7 @@ func TestMQTTSessionsWithDelayedWills(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "--sync", "os")
 	untilQuota(t, mqttObjectLimit, 500, 2000, func(n int) error {
-		d, err := s.dialMQTT(fmt.Sprint(n), storedSession, largeWill(3600))
+		d, err := s.dialMQTT(fmt.Sprint(n), mqtttest.Stored, largeWill(3600))
 		if err == nil {
 			d.Close()
 		}
@@ -246,7 +194,7 @@ func TestMQTTPacketIdentifiersThatAreNeverReleased(t *testing.T) {
 		packets = mqtt.AppendPublish(packets, mqtt.V5, &mqtt.Publish{Topic: []byte("a"), QoS: 2, ID: id + 1})
 	}
 	untilQuota(t, mqttObjectLimit, 10, 20, func(n int) error {
-		d, err := s.dialMQTT(fmt.Sprintf("%0230d", n), storedSession)
+		d, err := s.dialMQTT(fmt.Sprintf("%0230d", n), mqtttest.Stored)
 		if err != nil {
 			return err
 		}
@@ -298,10 +246,10 @@ func TestMQTTLargeMessagesThatAreNeverRead(t *testing.T) {
 	var d device
 	for i := range 25 {
 		d = s.device(fmt.Sprint(i))
-		s.noMQTTError(d.Conn.(*net.TCPConn).SetReadBuffer(64 << 10))
+		s.noMQTTError(d.Socket.(*net.TCPConn).SetReadBuffer(64 << 10))
 		s.noMQTTError(d.call(subscribePacket(1, 0, everyTopic), mqtt.SUBACK))
 	}
-	p, err := d.packet()
+	p, err := d.Read()
 	if err != nil || !bytes.HasSuffix(p.Body, payload) {
 		t.Errorf("the last subscriber got %d bytes, %v", len(p.Body), err)
 	}
@@ -327,7 +275,7 @@ func TestMQTTStateIsDeletedDuringAnAlarm(t *testing.T) {
 	t.Parallel()
 	for _, alarm := range [][]string{{"--memory-limit", "1MiB"}, {"--disk-free-limit", "1000000GiB"}} {
 		s := newSite(t)
-		s.noMQTTError(s.device("d", storedSession).call(publishes("r/%d", 0, 9, retainedByte), mqtt.PUBACK))
+		s.noMQTTError(s.device("d", mqtttest.Stored).call(publishes("r/%d", 0, 9, retainedByte), mqtt.PUBACK))
 		s.stopNeighbour()
 		s.Stop()
 		b := brokertest.Start(t, s.Dir, append(s.flags, alarm...)...)

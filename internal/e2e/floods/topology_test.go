@@ -189,11 +189,11 @@ func TestPriorities(t *testing.T) {
 		frames = wire.AppendMethod(frames, 1, &wire.BasicPublish{Keys: wire.MakeKeys("amq.fanout", "")})
 		frames = wire.AppendContent(frames, 1, wire.AppendHeader(nil, 0, &wire.Properties{DeliveryMode: wire.Persistent, Priority: priority}), nil, 128<<10)
 	}
-	if _, err := c.Write(frames); err != nil {
+	if err := c.Write(frames); err != nil {
 		t.Fatal(err)
 	}
 	s.awaitLog("max-object-memory")
-	c.Close()
+	c.Socket.Close()
 	s.restart()
 }
 

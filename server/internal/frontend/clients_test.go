@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -19,7 +17,9 @@ import (
 	"github.com/coder/websocket"
 	"github.com/pires/go-proxyproto"
 
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -127,7 +127,9 @@ type client struct {
 	t          *testing.T
 	protocol   protocol
 	conn       net.Conn
-	in         *bufio.Reader
+	in         *bufio.Reader     // reads conn for AMQP 0-10 and 1.0
+	frames     *amqp091test.Conn // for AMQP 0-9-1
+	packets    *mqtttest.Conn    // for MQTT
 	published  int
 	prefetch   int
 	partial    []byte // of a delivery that has several frames
@@ -170,7 +172,15 @@ func (f *fixture) login(id string, stream, socket net.Conn) *client {
 		replies: make(chan struct{}, unread), deliveries: make(chan delivery, unread), closed: make(chan struct{}),
 		confirms: make(chan struct{}, 1),
 	}
-	_, c.window.closed = f.protocol.(amqp1Protocol) // a link begins without credit
+	switch p := f.protocol.(type) {
+	case amqpProtocol:
+		c.frames = amqp091test.New(stream, 0)
+		c.frames.FrameMax = frameMax
+	case mqttProtocol:
+		c.packets = mqtttest.New(stream, p.version, 0)
+	case amqp1Protocol:
+		c.window.closed = true // a link begins without credit
+	}
 	go func() {
 		defer close(c.closed)
 		defer socket.Close()
@@ -337,6 +347,14 @@ var errUnexpected = errors.New("unexpected input from the server")
 
 func unexpected(what ...any) error { return fmt.Errorf("%w: %+v", errUnexpected, what) }
 
+// readError marks an error as unexpected unless the connection has ended.
+func readError(err error) error {
+	if errors.Is(err, amqp091test.ErrClosed) || errors.Is(err, mqtttest.ErrClosed) {
+		return err
+	}
+	return unexpected(err)
+}
+
 // amqpProtocol is AMQP 0-9-1 on channel 1, in confirm mode.
 type amqpProtocol struct{}
 
@@ -357,7 +375,7 @@ func method(channel uint16, m amqp.Method) []byte { return amqp.AppendMethod(nil
 func (amqpProtocol) login(string) [][]byte {
 	return [][]byte{
 		[]byte(amqp.ProtocolHeader),
-		method(0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US"}),
+		method(0, amqp091test.Plain("guest", "guest", nil)),
 		slices.Concat(method(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax}), method(0, &amqp.ConnectionOpen{VirtualHost: "/"})),
 		method(1, &amqp.ChannelOpen{}),
 		method(1, &amqp.ConfirmSelect{}),
@@ -374,8 +392,7 @@ func (amqpProtocol) subscribe(prefetch int) [][]byte {
 }
 
 func (amqpProtocol) publish(_ int, body string) []byte {
-	header := amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: 2})
-	return amqp.AppendContent(method(1, &amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, topic)}), 1, header, []byte(body), frameMax)
+	return amqp091test.Message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, topic)}, amqp.Properties{DeliveryMode: 2}, []byte(body), frameMax)
 }
 
 func (amqpProtocol) closesWindow() bool { return false }
@@ -383,11 +400,11 @@ func (amqpProtocol) closesWindow() bool { return false }
 func (amqpProtocol) ack(tag uint64, _ int) []byte { return method(1, &amqp.BasicAck{DeliveryTag: tag}) }
 
 func (amqpProtocol) read(c *client) error {
-	payload, err := readFrame(c.in)
+	f, err := c.frames.ReadFrame()
 	if err != nil {
-		return err
+		return readError(err)
 	}
-	m, err := amqp.DecodeMethod(payload)
+	m, err := amqp.DecodeMethod(f.Payload)
 	if err != nil {
 		return unexpected(err)
 	}
@@ -395,11 +412,11 @@ func (amqpProtocol) read(c *client) error {
 	case *amqp.BasicAck:
 		c.confirm(int64(m.DeliveryTag))
 	case *amqp.BasicDeliver:
-		body, err := readContent(c.in)
+		content, err := c.frames.ReadContent(1)
 		if err != nil {
-			return err
+			return readError(err)
 		}
-		c.deliveries <- delivery{m.DeliveryTag, string(body)}
+		c.deliveries <- delivery{m.DeliveryTag, string(content.Body)}
 	case *amqp.ConnectionClose:
 		c.reason = m.ReplyCode.String()
 		c.conn.Write(method(0, &amqp.ConnectionCloseOk{})) // the server need not wait for it
@@ -409,37 +426,6 @@ func (amqpProtocol) read(c *client) error {
 		c.replies <- struct{}{}
 	}
 	return nil
-}
-
-// readFrame returns the payload of the next frame.
-func readFrame(in *bufio.Reader) ([]byte, error) {
-	var head [7]byte // type, channel, size
-	if _, err := io.ReadFull(in, head[:]); err != nil {
-		return nil, err
-	}
-	size := binary.BigEndian.Uint32(head[3:])
-	if size > frameMax {
-		return nil, unexpected(head)
-	}
-	rest := make([]byte, size+1) // with the end byte
-	_, err := io.ReadFull(in, rest)
-	return rest[:size], err
-}
-
-func readContent(in *bufio.Reader) (body []byte, err error) {
-	payload, err := readFrame(in)
-	if err != nil {
-		return nil, err
-	}
-	header, err := amqp.ParseHeader(payload)
-	if err != nil {
-		return nil, unexpected(err)
-	}
-	for err == nil && uint64(len(body)) < header.BodySize {
-		payload, err = readFrame(in)
-		body = append(body, payload...)
-	}
-	return body, err
 }
 
 // mqttProtocol is MQTT with QoS 1 and no keep alive. Only the subscriber's session outlives its connection.
@@ -459,11 +445,10 @@ func (p mqttProtocol) closeReasons() (stalled, shutdown string) {
 }
 
 func (p mqttProtocol) login(id string) [][]byte {
-	connect := mqtt.Connect{Version: p.version, ClientID: []byte(id), Clean: id != subscriberID}
-	if !connect.Clean && p.version == mqtt.V5 {
-		connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, 3600)
+	if id == subscriberID {
+		return [][]byte{mqtttest.ConnectPacket(p.version, id, mqtttest.Stored)}
 	}
-	return [][]byte{mqtt.AppendConnect(nil, &connect)}
+	return [][]byte{mqtttest.ConnectPacket(p.version, id)}
 }
 
 // subscribe ignores the prefetch, which is a setting of the server in MQTT.
@@ -483,9 +468,9 @@ func (p mqttProtocol) ack(tag uint64, _ int) []byte {
 }
 
 func (p mqttProtocol) read(c *client) error {
-	packet, err := p.readPacket(c.in)
+	packet, err := c.packets.Read()
 	if err != nil {
-		return err
+		return readError(err)
 	}
 	switch packet.Type {
 	case mqtt.CONNACK:
@@ -520,21 +505,4 @@ func (p mqttProtocol) read(c *client) error {
 		return unexpected(packet.Type)
 	}
 	return nil
-}
-
-func (p mqttProtocol) readPacket(in *bufio.Reader) (mqtt.Packet, error) {
-	first, err := in.ReadByte()
-	if err != nil {
-		return mqtt.Packet{}, err
-	}
-	size, err := binary.ReadUvarint(in) // MQTT encodes the remaining length the same way
-	if err != nil {
-		return mqtt.Packet{}, err
-	}
-	if size > mqtt.MaxPacket {
-		return mqtt.Packet{}, unexpected(first, size)
-	}
-	packet := mqtt.Packet{Type: mqtt.Type(first >> 4), Flags: first & 0xf, Body: make([]byte, size)}
-	_, err = io.ReadFull(in, packet.Body)
-	return packet, err
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -71,9 +72,9 @@ func (r *run) disconnect(h *model.Host, s *model.Session, lost bool) {
 	name := deviceName{h.Name, s.ID}
 	d := r.devices[name]
 	if !lost {
-		d.send(mqtt.AppendDisconnect(nil, d.version, &mqtt.Disconnect{}))
+		d.Send(mqtt.AppendDisconnect(nil, d.Version, &mqtt.Disconnect{}))
 	}
-	r.must(d.socket.Close())
+	r.must(d.Close())
 	delete(r.devices, name)
 	r.eventually(func() string { return difference("MQTT", collect(r, gotMQTT), collect(r.m, wantMQTT)) }) // its will is out by then
 }
@@ -96,11 +97,7 @@ func subscribe(r *run) {
 	}
 	s.Subscribe(filter, qos)
 	r.plan("%s: %s subscribes to %s with QoS %d", h.Name, s.ID, filter, qos)
-	p := mqtt.Subscribe{ID: controlID, Filters: []mqtt.Filter{{Name: []byte(filter), Options: mqtt.Options{QoS: uint8(qos)}}}}
-	d.send(mqtt.AppendSubscribe(nil, d.version, mqtt.SUBSCRIBE, &p))
-	answer, err := mqtt.ParseSuback(d.await(mqtt.SUBACK), d.version)
-	r.must(err)
-	r.expect("SUBACK", answer.Codes, []mqtt.ReasonCode{mqtt.ReasonCode(qos)})
+	r.expect("SUBACK", d.Subscribe(mqtttest.Filter(filter, uint8(qos))), []mqtt.ReasonCode{mqtt.ReasonCode(qos)})
 }
 
 func unsubscribe(r *run) {
@@ -108,7 +105,7 @@ func unsubscribe(r *run) {
 	filter := pick(r, keys(s.Subscriptions)...)
 	s.Unsubscribe(filter)
 	r.plan("%s: %s unsubscribes from %s", h.Name, s.ID, filter)
-	d.unsubscribe(filter)
+	d.Unsubscribe(filter)
 }
 
 func publishMQTT(r *run) {
@@ -127,15 +124,15 @@ func publishMQTT(r *run) {
 		s.Disconnect(false)
 	}
 	r.plan("%s: %s publishes %q to %s with QoS %d, retain %v, id %d", h.Name, s.ID, label(m.Body), m.Topic, m.QoS, retain, id)
-	d.send(mqtt.AppendPublish(nil, d.version, &mqtt.Publish{QoS: uint8(m.QoS), Retain: retain, Topic: []byte(m.Topic), ID: id, Payload: []byte(m.Body)}))
+	d.Send(d.PublishPacket(mqtt.Publish{QoS: uint8(m.QoS), Retain: retain, Topic: []byte(m.Topic), ID: id, Payload: []byte(m.Body)}))
 	switch {
 	case closes:
 	case m.QoS == 0:
 		d.roundTrip()
 	case m.QoS == 1:
-		d.expectAck(mqtt.PUBACK, mqtt.Ack{ID: id, Code: want})
+		r.expect("PUBACK", d.ExpectAck(mqtt.PUBACK, id).Code, want)
 	default:
-		if d.expectAck(mqtt.PUBREC, mqtt.Ack{ID: id, Code: want}); id == publishID && !want.Failed() {
+		if r.expect("PUBREC", d.ExpectAck(mqtt.PUBREC, id).Code, want); id == publishID && !want.Failed() {
 			d.release(id)
 		}
 	}
@@ -155,15 +152,7 @@ func publishAnswer(outcome model.Outcome, qos int, v5 bool) (code mqtt.ReasonCod
 	return mqtt.Success, false
 }
 
-func (d *device) expectAck(kind mqtt.Type, want mqtt.Ack) {
-	got := d.parseAck(d.await(kind))
-	d.run.expect("id and code of "+kind.String(), []any{got.ID, got.Code}, []any{want.ID, want.Code})
-}
-
-func (d *device) release(id uint16) {
-	d.ack(mqtt.PUBREL, id)
-	d.expectAck(mqtt.PUBCOMP, mqtt.Ack{ID: id})
-}
+func (d *device) release(id uint16) { d.run.expect("PUBCOMP", d.Release(id), mqtt.Success) }
 
 // releaseQoS2 acts like a client that has missed a PUBREC, perhaps several connections or restarts ago. Nobody may get a second copy.
 func releaseQoS2(r *run) {
@@ -171,8 +160,8 @@ func releaseQoS2(r *run) {
 	m := s.Unreleased
 	s.Unreleased = nil
 	r.plan("%s: %s repeats and releases %q", h.Name, s.ID, label(m.Body))
-	d.send(mqtt.AppendPublish(nil, d.version, &mqtt.Publish{Dup: true, QoS: 2, Topic: []byte(m.Topic), ID: unreleasedID, Payload: []byte(m.Body)}))
-	r.expect("PUBREC fails", d.parseAck(d.await(mqtt.PUBREC)).Code.Failed(), false)
+	d.Send(d.PublishPacket(mqtt.Publish{Dup: true, QoS: 2, Topic: []byte(m.Topic), ID: unreleasedID, Payload: []byte(m.Body)}))
+	r.expect("PUBREC fails", d.ExpectAck(mqtt.PUBREC, unreleasedID).Code.Failed(), false)
 	d.release(unreleasedID)
 }
 

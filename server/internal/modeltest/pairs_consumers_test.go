@@ -194,7 +194,7 @@ func (a *app) consumeMQTT() {
 	name := deviceName{nearHost, a.id}
 	a.dialDevice(name, model.Connection{V5: a.oneIn(2), Stored: true, Lazy: a.oneIn(2)})
 	d := a.devices[name]
-	defer d.socket.Close()
+	defer d.Close()
 	a.think()
 	d.roundTrip()
 }

@@ -176,7 +176,7 @@ func (r *run) closeClients(of func(host string) bool) {
 	}
 	for name, d := range r.devices {
 		if of(name.host) {
-			_ = d.socket.Close()
+			_ = d.Close()
 			delete(r.devices, name)
 		}
 	}

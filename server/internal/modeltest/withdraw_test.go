@@ -1,9 +1,7 @@
 package modeltest
 
 import (
-	"net"
-
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -65,17 +63,9 @@ func withdrawFromSubscriber(r *run) {
 	r.plan("%s: %s subscribes and loses the permission", h.Name, user)
 
 	r.putPermission(h.Name, user, allRights)
-	socket, err := net.DialTimeout("tcp", r.entry().mqtt, brokertest.Timeout)
-	r.must(err)
-	d := &device{run: r, socket: socket, version: mqtt.V311}
-	d.send(mqtt.AppendConnect(nil, &mqtt.Connect{
-		Version: d.version, Clean: true, ClientID: []byte(id),
-		HasUser: true, User: []byte(h.Name + ":" + user), HasPassword: true, Password: []byte(r.m.Users[user].Password),
-	}))
-	d.await(mqtt.CONNACK)
-	p := mqtt.Subscribe{ID: controlID, Filters: []mqtt.Filter{{Name: []byte(filter), Options: mqtt.Options{QoS: 1}}}}
-	d.send(mqtt.AppendSubscribe(nil, d.version, mqtt.SUBSCRIBE, &p))
-	d.await(mqtt.SUBACK)
+	d := r.newDevice(mqtt.V311, false)
+	d.Connect(id, mqtttest.Login(h.Name+":"+user, r.m.Users[user].Password))
+	d.Subscribe(mqtttest.Filter(filter, 1))
 	withdraw()
 	d.awaitEnd()
 }

@@ -3,6 +3,8 @@ package permtest
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -11,6 +13,7 @@ const frameMax = 128 << 10
 // amqpClient is an AMQP 0-9-1 connection with one channel.
 type amqpClient struct {
 	socket
+	frames     *amqp091test.Conn
 	confirming bool
 	header     amqp.Header // of the last message received
 }
@@ -28,10 +31,12 @@ func (c *cell) amqpOver(listener string) (conn *amqpClient) {
 
 func (v *tenant) dialAMQP(log *transcript, listener, user, password string, properties amqp.Table) *amqpClient {
 	c := &amqpClient{socket: socket{transcript: log, tenant: v, conn: v.dial(v.t, listener)}}
+	c.frames = amqp091test.New(c.conn, brokertest.Timeout)
+	c.frames.FrameMax = frameMax
 	properties["capabilities"] = amqp.Table{"consumer_cancel_notify": true, "authentication_failure_close": true}
 	c.write([]byte(amqp.ProtocolHeader))
 	c.answer()
-	c.call(&amqp.ConnectionStartOk{ClientProperties: properties, Mechanism: "PLAIN", Response: "\x00" + user + "\x00" + password, Locale: "en_US"})
+	c.call(amqp091test.Plain(user, password, properties))
 	c.send(&amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax})
 	c.call(&amqp.ConnectionOpen{VirtualHost: v.vhost})
 	c.call(&amqp.ChannelOpen{})
@@ -70,12 +75,11 @@ func (c *amqpClient) answer() amqp.Method {
 
 // read reads one frame, and returns its method if it has one.
 func (c *amqpClient) read() amqp.Method {
-	var frame amqp.Frame
-	if c.next(func(buf []byte) (n int, err error) { frame, n, err = amqp.ParseFrame(buf, frameMax); return n, err }) == nil {
+	frame, err := c.frames.ReadFrame()
+	if c.record(frame.Payload, err); c.ended {
 		return nil
 	}
 	var m amqp.Method
-	var err error
 	switch frame.Type {
 	case amqp.FrameHeader:
 		c.header, err = amqp.ParseHeader(frame.Payload)
@@ -111,8 +115,7 @@ func (c *amqpClient) publishWith(m *amqp.BasicPublish, body string, p *amqp.Prop
 		properties = *p
 	}
 	properties.DeliveryMode = 2
-	header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
-	c.write(amqp.AppendContent(amqp.AppendMethod(nil, 1, m), 1, header, []byte(body), frameMax))
+	c.write(amqp091test.Message(1, m, properties, []byte(body), frameMax))
 	if c.confirming {
 		c.answer()
 	} else {

@@ -3,6 +3,8 @@ package permtest
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -12,7 +14,7 @@ const ownClientPrefix = "mine-client-"
 // mqttClient is an MQTT connection. It acknowledges no message unless a row does.
 type mqttClient struct {
 	socket
-	version mqtt.Version
+	packets *mqtttest.Conn
 	id      []byte
 	lastID  uint16 // of the last message received
 }
@@ -33,20 +35,17 @@ func (c *cell) mqttOver(listener string, p mqtt.Connect) (conn *mqttClient) {
 }
 
 func (v *tenant) dialMQTT(log *transcript, listener, user, password string, p mqtt.Connect) *mqttClient {
-	c := &mqttClient{socket: socket{transcript: log, tenant: v, conn: v.dial(v.t, listener)}, version: p.Version, id: p.ClientID}
+	c := &mqttClient{socket: socket{transcript: log, tenant: v, conn: v.dial(v.t, listener)}, id: p.ClientID}
+	c.packets = mqtttest.New(c.conn, p.Version, brokertest.Timeout)
 	if password != "" {
-		p.HasUser, p.User, p.HasPassword, p.Password = true, []byte(v.vhost+":"+user), true, []byte(password)
+		mqtttest.Login(v.vhost+":"+user, password)(&p)
 	}
-	if p.Version == mqtt.V5 && !p.Clean {
-		p.Properties = p.Properties.AppendNumber(mqtt.SessionExpiry, 3600)
+	if !p.Clean {
+		mqtttest.Stored(&p)
 	}
 	c.write(mqtt.AppendConnect(nil, &p))
-	if packet, ok := c.answer(mqtt.CONNACK); ok {
-		ack, err := mqtt.ParseConnack(packet, c.version)
-		check(v.t, err)
-		if ack.Code.Failed() {
-			c.end("CONNACK " + ack.Code.String())
-		}
+	if !c.acknowledged(mqtt.CONNACK) {
+		c.hangUp()
 	}
 	return c
 }
@@ -61,19 +60,15 @@ func (c *mqttClient) answer(want mqtt.Type) (p mqtt.Packet, ok bool) {
 	return p, false
 }
 
-func (c *mqttClient) read() (p mqtt.Packet) {
-	c.next(func(buf []byte) (n int, err error) {
-		p, n, err = mqtt.ParsePacket(buf, c.version, mqtt.MaxPacket)
-		return n, err
-	})
-	switch {
-	case c.ended:
-		return mqtt.Packet{}
-	case p.Type == mqtt.PUBLISH:
-		m, err := mqtt.ParsePublish(p, c.version)
+func (c *mqttClient) read() mqtt.Packet {
+	p, err := c.packets.Read()
+	c.record(p.Body, err)
+	switch p.Type {
+	case mqtt.PUBLISH:
+		m, err := mqtt.ParsePublish(p, c.packets.Version)
 		check(c.tenant.t, err)
 		c.lastID = m.ID
-	case p.Type == mqtt.DISCONNECT:
+	case mqtt.DISCONNECT:
 		c.end(fmt.Sprintf("DISCONNECT %q", p.Body))
 	}
 	return p
@@ -94,15 +89,9 @@ func (c *mqttClient) subscribe(filter string) { c.filter(mqtt.SUBSCRIBE, mqtt.SU
 
 // filter sends a SUBSCRIBE or an UNSUBSCRIBE, and waits for the answer.
 func (c *mqttClient) filter(request, answer mqtt.Type, filter string, qos uint8) {
-	filters := []mqtt.Filter{{Name: []byte(filter), Options: mqtt.Options{QoS: qos}}}
-	c.write(mqtt.AppendSubscribe(nil, c.version, request, &mqtt.Subscribe{ID: 1, Filters: filters}))
-	if p, ok := c.answer(answer); ok {
-		ack, err := mqtt.ParseSuback(p, c.version)
-		check(c.tenant.t, err)
-		if len(ack.Codes) > 0 && ack.Codes[0].Failed() {
-			c.refuse(fmt.Sprint(answer, " ", ack.Codes[0]))
-		}
-	}
+	filters := []mqtt.Filter{mqtttest.Filter(filter, qos)}
+	c.write(mqtt.AppendSubscribe(nil, c.packets.Version, request, &mqtt.Subscribe{ID: 1, Filters: filters}))
+	c.acknowledged(answer)
 }
 
 // publish sends a message, and waits until the broker has handled it.
@@ -110,7 +99,7 @@ func (c *mqttClient) publish(m mqtt.Publish) {
 	if m.QoS > 0 {
 		m.ID = 1
 	}
-	c.write(mqtt.AppendPublish(nil, c.version, &m))
+	c.write(c.packets.PublishPacket(m))
 	switch m.QoS {
 	case 0:
 		c.roundTrip()
@@ -118,29 +107,30 @@ func (c *mqttClient) publish(m mqtt.Publish) {
 		c.acknowledged(mqtt.PUBACK)
 	case 2:
 		if c.acknowledged(mqtt.PUBREC) {
-			c.write(mqtt.AppendAck(nil, c.version, mqtt.Ack{Type: mqtt.PUBREL, ID: m.ID}))
+			c.write(mqtt.AppendAck(nil, c.packets.Version, mqtt.Ack{Type: mqtt.PUBREL, ID: m.ID}))
 			c.acknowledged(mqtt.PUBCOMP)
 		}
 	}
 }
 
+// acknowledged waits for an answer, and records a refusal if its reason code is one.
 func (c *mqttClient) acknowledged(by mqtt.Type) bool {
 	p, ok := c.answer(by)
 	if !ok {
 		return false
 	}
-	ack, err := mqtt.ParseAck(p, c.version)
+	code, _, err := c.packets.Reason(p)
 	check(c.tenant.t, err)
-	if ack.Code.Failed() {
-		c.refuse(fmt.Sprint(by, " ", ack.Code))
+	if code.Failed() {
+		c.refuse(fmt.Sprint(by, " ", code))
 	}
-	return !ack.Code.Failed()
+	return !code.Failed()
 }
 
-// leave says goodbye, and waits until the broker has closed the connection. That is no refusal.
+// leave sends a DISCONNECT, and waits until the broker has closed the connection. That is no refusal.
 func (c *mqttClient) leave(code mqtt.ReasonCode) {
 	refusal := c.refusal
-	c.write(mqtt.AppendDisconnect(nil, c.version, &mqtt.Disconnect{Code: code}))
+	c.write(mqtt.AppendDisconnect(nil, c.packets.Version, &mqtt.Disconnect{Code: code}))
 	c.await("")
 	c.refusal = refusal
 }

@@ -3,20 +3,17 @@ package permtest
 import (
 	"errors"
 	"net"
-	"os"
-	"slices"
-	"time"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 )
 
-// socket is the part of a client that all protocols share. It runs no goroutine, and it records all traffic in a transcript. Once the
+// socket is the part of a client that MQTT and AMQP 0-9-1 share. It runs no goroutine, and it records all traffic in a transcript. Once the
 // broker has refused or disconnected the client, its methods do nothing, so a row needs no error handling.
 type socket struct {
 	*transcript
 	tenant *tenant
 	conn   net.Conn
-	unread []byte
 	ended  bool
 }
 
@@ -28,29 +25,14 @@ func (s *socket) write(data []byte) {
 	_, _ = s.conn.Write(data) // the next read reports a closed connection
 }
 
-// next returns the next frame or packet, or nil after the end. size returns the length of the first whole one in a buffer, or 0.
-func (s *socket) next(size func([]byte) (int, error)) []byte {
-	t := s.tenant.t
-	for !s.ended {
-		n, err := size(s.unread)
-		check(t, err)
-		if n > 0 {
-			whole := s.unread[:n]
-			s.unread, s.received = s.unread[n:], append(s.received, whole...)
-			return whole
-		}
-		_ = s.conn.SetReadDeadline(time.Now().Add(brokertest.Timeout))
-		s.unread = slices.Grow(s.unread, 512)
-		n, err = s.conn.Read(s.unread[len(s.unread):cap(s.unread)])
-		s.unread = s.unread[:len(s.unread)+n]
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("the broker has neither answered nor disconnected; last received: %q", s.received[max(0, len(s.received)-200):])
-		}
-		if n == 0 && err != nil {
-			s.end("disconnected")
-		}
+// record notes the result of a read: the contents of a frame or packet, or the end of the connection.
+func (s *socket) record(contents []byte, err error) {
+	s.received = append(s.received, contents...)
+	if errors.Is(err, mqtttest.ErrClosed) || errors.Is(err, amqp091test.ErrClosed) {
+		s.end("disconnected")
+	} else if err != nil {
+		s.tenant.t.Fatalf("the broker has neither answered nor disconnected: %v; last received: %q", err, s.received[max(0, len(s.received)-200):])
 	}
-	return nil
 }
 
 // end closes the connection after a refusal.

@@ -2,16 +2,14 @@ package federation_test
 
 import (
 	"bytes"
-	"io"
-	"net"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -30,38 +28,26 @@ func topicPair(t *testing.T) (up, down *node, awaitBinding func()) {
 	}
 }
 
-// connectMQTT returns a function that sends a packet, and checks the bytes that arrive next.
-func (n *node) connectMQTT() (exchange func(send []byte, want string)) {
+func (n *node) connectMQTT() *mqtttest.Client {
 	n.T.Helper()
 	plain, _, _ := n.MQTTAddrs()
-	conn, err := net.Dial("tcp", plain[0].String())
-	n.Must(err)
-	n.T.Cleanup(func() { _ = conn.Close() })
-	exchange = func(send []byte, want string) {
-		n.T.Helper()
-		n.Must(conn.SetDeadline(time.Now().Add(brokertest.Timeout)))
-		_, err := conn.Write(send)
-		n.Must(err)
-		got := make([]byte, len(want))
-		if _, err := io.ReadFull(conn, got); err != nil || string(got) != want {
-			n.T.Fatalf("got %q, %v; want %q", got, err, want)
-		}
-	}
-	exchange(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true, ClientID: []byte("c")}), "\x20\x02\x00\x00")
-	return exchange
+	c := mqtttest.DialClient(n.T, plain[0].String(), mqtt.V311, brokertest.Timeout)
+	c.Send(mqtttest.ConnectPacket(mqtt.V311, "c"))
+	c.ExpectBytes("\x20\x02\x00\x00")
+	return c
 }
 
 func TestMQTTSubscriberGetsTopicsOfTheUpstream(t *testing.T) {
 	t.Parallel()
 	up, down, awaitBinding := topicPair(t)
 	subscriber, publisher := down.connectMQTT(), up.connectMQTT()
-	subscribe := &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("room/+/heat")}}}
-	subscriber(mqtt.AppendSubscribe(nil, mqtt.V311, mqtt.SUBSCRIBE, subscribe), "\x90\x03\x00\x01\x00")
+	subscriber.Send(subscriber.SubscribePacket(mqtttest.Filter("room/+/heat", 0)))
+	subscriber.ExpectBytes("\x90\x03\x00\x01\x00")
 	awaitBinding()
 	for _, topic := range []string{"room/1/heat", "room/1.5/heat"} {
 		packet := mqtt.AppendPublish(nil, mqtt.V311, &mqtt.Publish{Topic: []byte(topic), Payload: []byte("21")})
-		publisher(packet, "")
-		subscriber(nil, string(packet))
+		publisher.Send(packet)
+		subscriber.ExpectBytes(string(packet))
 	}
 }
 

@@ -26,7 +26,7 @@ func (s *server) login(t *testing.T, from net.IP, password string) (took time.Du
 	p.send(0, plain("ann", password))
 	m := p.method("answer", 0)
 	took, in = time.Since(start), m.ID() == amqp.ConnectionTuneID
-	p.nc.Close()
+	p.Socket.Close()
 	<-p.ended
 	return took, in
 }

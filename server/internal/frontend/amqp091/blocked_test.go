@@ -45,19 +45,8 @@ func socketPair(t testing.TB) (mine, theirs net.Conn) {
 func (p *peer) silence(while time.Duration) (heartbeats int) {
 	p.t.Helper()
 	<-time.After(while) // pause: the caller is in a bubble
-	p.in.Lock()
-	defer p.in.Unlock()
-	for len(p.in.octets) > 0 {
-		f, n, err := amqp.ParseFrame(p.in.octets, 0)
-		if err != nil || n == 0 || f.Type != amqp.FrameHeartbeat {
-			p.t.Fatalf("server sends % x (%v)", p.in.octets, err)
-		}
-		p.in.octets = p.in.octets[n:]
-		heartbeats++
-	}
-	if p.in.err != nil {
-		p.t.Fatalf("connection ended: %v", p.in.err)
-	}
+	heartbeats, ended := p.takeHeartbeats()
+	p.check("heartbeats", ended)
 	return heartbeats
 }
 
@@ -165,7 +154,7 @@ func TestDeliveriesToABlockedConnectionGoOn(t *testing.T) { // CONN-22
 	}
 	p.send(1, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}) // not read while the connection is blocked
 	other.expectReady(1, "q", 0, 1)
-	p.nc.Close()
+	p.Socket.Close()
 	<-p.ended
 	other.expectReady(1, "q", 2, 0)
 	clear()
@@ -180,7 +169,7 @@ func TestBlockedConnectionEndsWithTheServerAndWithItsPeer(t *testing.T) {
 			}
 			p.expectEnd()
 		},
-		"peer is gone, as a heartbeat shows": func(_ *server, p *peer) { p.nc.Close() },
+		"peer is gone, as a heartbeat shows": func(_ *server, p *peer) { p.Socket.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, s *server) {
@@ -214,7 +203,7 @@ func TestBlockedConnectionEndsWhenItsSocketDoes(t *testing.T) {
 			p.publish(1, "", "nobody", "m")
 			p.expect(0, lowOnDisk)
 			p.send(1, &amqp.AccessRequest{}) // unread input must not hide the disconnect
-			end(p.nc.(*net.TCPConn))
+			end(p.Socket.(*net.TCPConn))
 			select {
 			case <-p.ended:
 			case <-time.After(eventTimeout):

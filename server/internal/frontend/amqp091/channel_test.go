@@ -230,7 +230,7 @@ func TestLostConnectionGivesBackWhatItHeld(t *testing.T) { // ERR-09
 	p.send(1, &amqp.QueueDeclare{Queue: "mine", Exclusive: true}, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c"})
 	p.expect(1, &amqp.QueueDeclareOk{Queue: "mine"}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	p.expectDeliveries(1, "c:1:m")
-	p.nc.Close()
+	p.Socket.Close()
 	<-p.ended
 	watcher.expectReady(1, "q", 1, 0)
 	if m, _, _ := watcher.get(1, "q"); !m.Redelivered {

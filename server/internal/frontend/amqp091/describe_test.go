@@ -2,7 +2,9 @@ package amqp091_test
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -38,7 +40,7 @@ func describeField(name string, value any) string {
 		return fmt.Sprintf("%s=%d", name, value)
 	case amqp.Table:
 		var fields []string
-		for _, key := range sortedKeys(value) {
+		for _, key := range slices.Sorted(maps.Keys(value)) {
 			fields = append(fields, describeField(key, value[key]))
 		}
 		return name + "={" + strings.Join(fields, " ") + "}"

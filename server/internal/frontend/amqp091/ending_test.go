@@ -24,9 +24,8 @@ func (p *peer) goodbye() {
 
 // hasEnded reports whether the server has closed the socket.
 func (p *peer) hasEnded() bool {
-	p.in.Lock()
-	defer p.in.Unlock()
-	return p.in.err != nil
+	_, ended := p.Buffered()
+	return ended != nil
 }
 
 func TestClientHangsUpAfterItsClose(t *testing.T) { // ERR-08
@@ -68,7 +67,7 @@ func TestClientHangsUpAfterItsClose(t *testing.T) { // ERR-08
 				p = test.begin(t, s)
 				p.goodbye()
 				start = time.Now()
-				p.nc.Close()
+				p.Socket.Close()
 				<-p.ended
 				wantAfter(t, "ended with its client", start, 0, 0)
 
@@ -118,18 +117,17 @@ func TestInputBehindACloseIsDropped(t *testing.T) { // ERR-08: a socket closed w
 			p.handshake()
 			p.openChannel(1)
 			p.goodbye()
-			p.nc.SetDeadline(time.Now().Add(eventTimeout))
+			p.Socket.SetDeadline(time.Now().Add(eventTimeout))
 			for range 100 {
-				if _, err := p.nc.Write(make([]byte, 1<<20)); err != nil {
+				if _, err := p.Socket.Write(make([]byte, 1<<20)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := p.nc.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
+			if err := p.Socket.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
-			p.awaitEnd()
-			if !errors.Is(p.in.err, io.EOF) {
-				t.Errorf("connection ended by %v", p.in.err)
+			if err := p.AwaitEnd(); !errors.Is(err, io.EOF) {
+				t.Errorf("connection ended by %v", err)
 			}
 		})
 	}
@@ -210,7 +208,7 @@ func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: its wr
 			tick := time.NewTicker(5 * time.Millisecond)
 			defer tick.Stop()
 			for {
-				if _, err := p.nc.Write(publish); err != nil {
+				if _, err := p.Socket.Write(publish); err != nil {
 					break
 				}
 				if time.Since(start) > 10*time.Second {

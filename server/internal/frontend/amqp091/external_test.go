@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -59,12 +60,8 @@ func (s *server) dialExternal(t testing.TB, from net.Addr) *peer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{t: t, nc: nc, ended: make(chan struct{}), eventTimeout: s.eventTimeout, sent: s.declared.note, external: true}
-	p.in.changed = make(chan struct{})
-	go func() {
-		defer close(p.ended)
-		p.read()
-	}()
+	p := &peer{Conn: amqp091test.New(nc, s.eventTimeout), t: t, sent: s.declared.note, external: true}
+	p.ended = p.ReadAhead()
 	t.Cleanup(func() {
 		nc.Close()
 		<-p.ended

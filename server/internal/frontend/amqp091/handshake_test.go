@@ -2,7 +2,9 @@ package amqp091_test
 
 import (
 	"bytes"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,7 +31,7 @@ func TestServerSaysWhatItIs(t *testing.T) { // CONN-01, CONN-02, CONN-03
 		"authentication_failure_close", "basic.nack", "connection.blocked", "consumer_cancel_notify", "consumer_priorities",
 		"direct_reply_to", "exchange_exchange_bindings", "per_consumer_qos", "publisher_confirms",
 	}
-	if keys := sortedKeys(got); strings.Join(keys, " ") != strings.Join(want, " ") {
+	if keys := slices.Sorted(maps.Keys(got)); strings.Join(keys, " ") != strings.Join(want, " ") {
 		t.Errorf("capabilities %v, want %v", keys, want)
 	}
 	for key, value := range got {
@@ -57,16 +59,7 @@ func TestProtocolHeaders(t *testing.T) { // HDR-01, HDR-02
 				p.method("connection.start", 0)
 				return
 			}
-			p.next("protocol header", func(octets []byte) int {
-				if len(octets) < 8 {
-					return 0
-				}
-				if string(octets) != amqp.ProtocolHeader {
-					t.Errorf("answer %q", octets)
-				}
-				return len(octets)
-			})
-			p.expectEnd()
+			p.expectEndAfter(amqp.ProtocolHeader)
 		})
 	}
 }

@@ -40,10 +40,10 @@ func TestForcedCloseDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
 		p := s.runningWith(t, 0)
 		synctest.Wait()
-		p.nc.SetReadDeadline(time.Unix(1, 0)) // the client stops reading
-		go func() {                           // and requests more replies than the server buffers
+		p.Socket.SetReadDeadline(time.Unix(1, 0)) // the client stops reading
+		go func() {                               // and requests more replies than the server buffers
 			for range 100_000 {
-				if _, err := p.nc.Write(encode(1, &amqp.ChannelOpen{}, &amqp.ChannelClose{})); err != nil {
+				if _, err := p.Socket.Write(encode(1, &amqp.ChannelOpen{}, &amqp.ChannelClose{})); err != nil {
 					return
 				}
 			}
@@ -73,7 +73,7 @@ func TestChannelIsClosedOnRequest(t *testing.T) {
 		p.expectNothing(2)
 
 		start := time.Now() // the heartbeat deadline is unchanged
-		p.awaitEnd()
+		p.AwaitEnd()
 		wantAfter(t, "dropped for silence", start, 20*time.Second, 30*time.Second)
 	})
 }

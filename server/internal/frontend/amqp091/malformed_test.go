@@ -173,7 +173,7 @@ func TestInputThatEndsInTheMiddle(t *testing.T) {
 	for n := range whole {
 		p := s.connect(t)
 		p.raw(whole[:n])
-		p.nc.Close()
+		p.Socket.Close()
 		<-p.ended
 	}
 	other.expectReady(1, "q", 0, 0)

@@ -62,7 +62,7 @@ func TestConnectionGivesAllItsMemoryBack(t *testing.T) {
 	if used := s.clientMemory(); used < 2<<20 {
 		t.Errorf("%d bytes are counted, want at least twice the unfinished message", used)
 	}
-	p.nc.Close()
+	p.Socket.Close()
 	<-p.ended
 	if used := s.clientMemory(); used != 0 {
 		t.Errorf("%d bytes are still counted", used)
@@ -98,7 +98,7 @@ func TestRecordsThatATLSClientDoesNotReadAreCounted(t *testing.T) {
 	publisher.declare(1, "q")
 	publisher.publish(1, "", "q", body)
 	publisher.expectReady(1, "q", 1, 0)
-	publisher.nc.Close()
+	publisher.Socket.Close()
 	<-publisher.ended
 	before := s.clientMemory()
 

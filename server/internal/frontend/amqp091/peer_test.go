@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -23,7 +23,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 )
 
-// eventTimeout is how long a test waits for what must come.
+// eventTimeout is the timeout for an expected event.
 const eventTimeout = 20 * time.Second
 
 // server is a broker with the sessions that a test starts on it, or the one that MILLRACE_TEST_URL names.
@@ -48,7 +48,7 @@ func newServer(t testing.TB) *server {
 	return newServerOn(t, broker.Config{SegmentSize: 1 << 20})
 }
 
-// newOwnServer is newServer for what no other broker can be asked.
+// newOwnServer is newServer for tests that cannot run against an external broker.
 func newOwnServer(t testing.TB) *server {
 	t.Helper()
 	return newServerOn(t, broker.Config{SegmentSize: 1 << 20})
@@ -106,12 +106,12 @@ func serve(front *frontend.Config, cfg amqp091.Config, nc net.Conn) {
 
 // speak serves a connection of which the test has the other end.
 func (s *server) speak(t testing.TB, mine, theirs net.Conn) *peer {
-	p := &peer{t: t, nc: mine, ended: make(chan struct{}), eventTimeout: s.eventTimeout}
-	p.in.changed = make(chan struct{})
-	go p.read()
+	ended := make(chan struct{})
+	p := &peer{Conn: amqp091test.New(mine, s.eventTimeout), t: t, ended: ended}
+	p.ReadAhead()
 	front, cfg := s.front, s.cfg
 	s.running.Go(func() {
-		defer close(p.ended)
+		defer close(ended)
 		serve(&front, cfg, theirs)
 	})
 	t.Cleanup(func() {
@@ -140,58 +140,33 @@ type remoteConn struct {
 
 func (c remoteConn) RemoteAddr() net.Addr { return c.from }
 
-// peer is a client that is scripted frame by frame: it sends what it is told to, and expects.
+// peer is a scripted client that fails its test instead of returning errors, and records a transcript.
 type peer struct {
-	t            testing.TB
-	nc           net.Conn
-	ended        chan struct{} // closed when the session has returned
-	eventTimeout time.Duration
-	sent         func(data []byte) // called with the bytes of each write; may be nil
-	external     bool              // the server is not ours: it may hang up without having read everything
-
-	in struct {
-		sync.Mutex
-		octets  []byte // received and not looked at yet
-		err     error
-		changed chan struct{} // closed at the next change
-	}
-	script strings.Builder // what went to and fro, in words
+	*amqp091test.Conn
+	t        testing.TB
+	ended    <-chan struct{}   // closed when the session has returned
+	sent     func(data []byte) // called with the bytes of each write; may be nil
+	external bool              // the server is not ours: it may hang up without having read everything
+	script   strings.Builder   // the methods in both directions, one a line
 }
 
-// read gathers all that the server sends, so that it is never held up by the script.
-func (p *peer) read() {
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := p.nc.Read(buf)
-		p.in.Lock()
-		p.in.octets = append(p.in.octets, buf[:n]...)
-		p.in.err = err
-		close(p.in.changed)
-		p.in.changed = make(chan struct{})
-		p.in.Unlock()
-		if err != nil {
-			return
-		}
+// check fails the test if waiting for something has failed.
+func (p *peer) check(what string, err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatalf("waiting for %s: %v\n%s", what, err, p.script.String())
 	}
 }
 
-// raw sends bytes as they are. A server that hangs up while we send is no fault of the test.
-func (p *peer) raw(octets []byte) {
+// raw sends bytes as they are. It ignores errors, because the server may hang up during the write.
+func (p *peer) raw(data []byte) {
 	if p.sent != nil {
-		p.sent(octets)
+		p.sent(data)
 	}
-	p.nc.SetWriteDeadline(time.Now().Add(p.eventTimeout))
-	p.nc.Write(octets)
+	p.Write(data)
 }
 
-// encode returns the frames of methods on one channel.
-func encode(channel uint16, methods ...amqp.Method) []byte {
-	var out []byte
-	for _, m := range methods {
-		out = amqp.AppendMethod(out, channel, m)
-	}
-	return out
-}
+var encode = amqp091test.Methods
 
 // send sends methods on a channel in one write.
 func (p *peer) send(channel uint16, methods ...amqp.Method) {
@@ -201,10 +176,9 @@ func (p *peer) send(channel uint16, methods ...amqp.Method) {
 	p.raw(encode(channel, methods...))
 }
 
-// message is content with the method before it.
+// message encodes a publish in frames of the smallest size.
 func message(channel uint16, m *amqp.BasicPublish, p amqp.Properties, body string) []byte {
-	out := amqp.AppendMethod(nil, channel, m)
-	return amqp.AppendContent(out, channel, amqp.AppendHeader(nil, uint64(len(body)), &p), []byte(body), 4096)
+	return amqp091test.Message(channel, m, p, []byte(body), amqp.MinFrameMax)
 }
 
 func (p *peer) publish(channel uint16, exchange, key, body string) {
@@ -216,62 +190,53 @@ func (p *peer) publishAs(channel uint16, m *amqp.BasicPublish, properties amqp.P
 	p.raw(message(channel, m, properties, body))
 }
 
-// next waits for n bytes at least and gives all there are to take, which returns how many it took.
-func (p *peer) next(what string, take func([]byte) int) {
-	p.t.Helper()
-	deadline := time.After(p.eventTimeout)
-	for {
-		p.in.Lock()
-		n, err, changed := take(p.in.octets), p.in.err, p.in.changed
-		p.in.octets = p.in.octets[n:]
-		p.in.Unlock()
-		if n > 0 {
-			return
-		}
-		if err != nil {
-			p.t.Fatalf("connection ended (%v), want %s\n%s", err, what, p.script.String())
-		}
-		select {
-		case <-changed:
-		case <-deadline:
-			p.t.Fatalf("no %s within %v\n%s", what, p.eventTimeout, p.script.String())
-		}
-	}
-}
-
 // frame waits for one frame.
-func (p *peer) frame(what string) (f amqp.Frame) {
+func (p *peer) frame(what string) amqp.Frame {
 	p.t.Helper()
-	p.next(what, func(octets []byte) int {
-		frame, n, err := amqp.ParseFrame(octets, 0)
-		if err != nil {
-			p.t.Fatalf("server sends % x, want %s: %v", octets[:min(len(octets), 40)], what, err)
-		}
-		frame.Payload = bytes.Clone(frame.Payload)
-		f = frame
-		return n
-	})
+	f, err := p.ReadFrame()
+	p.check(what, err)
 	return f
 }
 
-// method waits for a method on a channel. What is announced behind it is left for content.
-func (p *peer) method(what string, channel uint16) amqp.Method {
+// afterHeartbeats skips heartbeats and returns the next method, on any channel.
+func (p *peer) afterHeartbeats(what string) amqp.Method {
 	p.t.Helper()
 	f := p.frame(what)
-	if f.Type != amqp.FrameMethod || f.Channel != channel {
-		p.t.Fatalf("frame of type %d on channel %d, want %s on %d", f.Type, f.Channel, what, channel)
+	for f.Type == amqp.FrameHeartbeat {
+		f = p.frame(what)
 	}
 	m, err := amqp.DecodeMethod(f.Payload)
-	if err != nil {
-		p.t.Fatalf("%s: %v", what, err)
+	p.check(what, err)
+	return m
+}
+
+// takeHeartbeats consumes the input that has arrived, which must be heartbeats. It returns their number, and the cause if the
+// connection has ended.
+func (p *peer) takeHeartbeats() (n int, ended error) {
+	p.t.Helper()
+	for ; ; n++ {
+		unread, ended := p.Buffered()
+		if len(unread) == 0 {
+			return n, ended
+		}
+		if p.frame("heartbeat").Type != amqp.FrameHeartbeat {
+			p.t.Fatalf("server sends % x, want only heartbeats", unread)
+		}
 	}
+}
+
+// method waits for a method on a channel. If the method has content, the caller reads that next.
+func (p *peer) method(what string, channel uint16) amqp.Method {
+	p.t.Helper()
+	m, err := p.ReadMethod(channel)
+	p.check(what, err)
 	if !m.ID().HasContent() {
 		p.note("S", channel, describe(m))
 	}
 	return m
 }
 
-// expect waits for methods, byte by byte the given ones.
+// expect waits for methods that encode exactly like the given ones.
 func (p *peer) expect(channel uint16, methods ...amqp.Method) {
 	p.t.Helper()
 	for _, want := range methods {
@@ -289,24 +254,13 @@ func (p *peer) call(channel uint16, m, answer amqp.Method) {
 	p.expect(channel, answer)
 }
 
-// content waits for the header and the body behind a method.
+// content waits for the header and the body that follow a method.
 func (p *peer) content(channel uint16, m amqp.Method) (header amqp.Header, body string) {
 	p.t.Helper()
-	f := p.frame("content header")
-	header, err := amqp.ParseHeader(f.Payload)
-	if err != nil || f.Type != amqp.FrameHeader || f.Channel != channel {
-		p.t.Fatalf("frame of type %d on channel %d (%v), want a content header", f.Type, f.Channel, err)
-	}
-	var octets []byte
-	for uint64(len(octets)) < header.BodySize {
-		f := p.frame("content body")
-		if f.Type != amqp.FrameBody || f.Channel != channel {
-			p.t.Fatalf("frame of type %d on channel %d, want a body", f.Type, f.Channel)
-		}
-		octets = append(octets, f.Payload...)
-	}
-	p.note("S", channel, describe(m)+describeContent(f.Payload, string(octets)))
-	return header, string(octets)
+	c, err := p.ReadContent(channel)
+	p.check("content", err)
+	p.note("S", channel, describe(m)+describeContent(c.RawHeader, string(c.Body)))
+	return c.Header, string(c.Body)
 }
 
 // delivery waits for a basic.deliver and describes it: consumer, tag, body, + for redelivered.
@@ -347,46 +301,26 @@ func (p *peer) get(channel uint16, queue string) (m *amqp.BasicGetOk, header amq
 	return m, header, body
 }
 
-// expectEnd waits for the server to hang up, with nothing more to say.
+// expectEnd waits for the server to hang up without sending anything more.
 func (p *peer) expectEnd() {
 	p.t.Helper()
-	deadline := time.After(p.eventTimeout)
-	for {
-		p.in.Lock()
-		octets, err, changed := bytes.Clone(p.in.octets), p.in.err, p.in.changed
-		p.in.Unlock()
-		if len(octets) > 0 {
-			p.t.Fatalf("server sends % x, want it to hang up\n%s", octets[:min(len(octets), 60)], p.script.String())
-		}
-		if err != nil {
-			if err != io.EOF && !(p.external && errors.Is(err, syscall.ECONNRESET)) {
-				p.t.Fatalf("connection ended by %v", err)
-			}
-			p.note("S", 0, "hangs up")
-			return
-		}
-		select {
-		case <-changed:
-		case <-deadline:
-			p.t.Fatalf("server does not hang up\n%s", p.script.String())
-		}
-	}
+	p.expectEndAfter("")
 }
 
-// awaitEnd waits until the connection has ended, whatever comes before.
-func (p *peer) awaitEnd() {
-	for {
-		p.in.Lock()
-		ended, changed := p.in.err != nil, p.in.changed
-		p.in.Unlock()
-		if ended {
-			return
-		}
-		<-changed
+// expectEndAfter waits for the server to send exactly these bytes and hang up.
+func (p *peer) expectEndAfter(last string) {
+	p.t.Helper()
+	err := p.AwaitEnd()
+	if unread, _ := p.Buffered(); string(unread) != last {
+		p.t.Fatalf("server sends % .60x, want it to hang up after %q\n%s", unread, last, p.script.String())
 	}
+	if !errors.Is(err, io.EOF) && !(p.external && errors.Is(err, syscall.ECONNRESET)) {
+		p.check("the server to hang up", err)
+	}
+	p.note("S", 0, "hangs up")
 }
 
-// closed is what a close tells.
+// closed holds the expected fields of a connection.close or channel.close.
 type closed struct {
 	code   amqp.ReplyCode
 	method amqp.MethodID
@@ -441,22 +375,20 @@ func (p *peer) expectClose(channel uint16, want closed) {
 	p.openChannel(channel)
 }
 
-// expectNothing checks that the server has nothing to say on a channel, by asking it something.
+// expectNothing checks that no frame is pending: the reply to a new request must come first.
 func (p *peer) expectNothing(channel uint16) {
 	p.t.Helper()
 	p.send(channel, &amqp.AccessRequest{})
 	p.expect(channel, &amqp.AccessRequestOk{Ticket: 1})
 }
 
-// capabilities are what every current client has.
+// capabilities are those that current clients announce.
 var capabilities = amqp.Table{"capabilities": amqp.Table{
 	"consumer_cancel_notify": true, "authentication_failure_close": true, "connection.blocked": true,
 }}
 
 func plain(user, password string) *amqp.ConnectionStartOk {
-	return &amqp.ConnectionStartOk{
-		ClientProperties: capabilities, Mechanism: "PLAIN", Response: "\x00" + user + "\x00" + password, Locale: "en_US",
-	}
+	return amqp091test.Plain(user, password, capabilities)
 }
 
 // header sends the protocol header and waits for connection.start.
@@ -471,7 +403,7 @@ func (p *peer) header() *amqp.ConnectionStart {
 	return m
 }
 
-// handshake does all up to connection.open-ok.
+// handshake logs in as guest and waits for connection.open-ok.
 func (p *peer) handshake() {
 	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 2047, FrameMax: 131072})
 }
@@ -491,7 +423,7 @@ func (p *peer) openChannel(number uint16) {
 	p.expect(number, &amqp.ChannelOpenOk{})
 }
 
-// declare declares a queue of which nothing survives the test's connection but its name.
+// declare declares a transient queue.
 func (p *peer) declare(channel uint16, name string) {
 	p.t.Helper()
 	p.send(channel, &amqp.QueueDeclare{Queue: name})
@@ -524,16 +456,7 @@ func (p *peer) note(who string, channel uint16, what string) {
 
 var randomNames = regexp.MustCompile(`amq\.(gen|ctag)-[A-Za-z0-9_-]{22}`)
 
-// transcript is the script with what is random made constant.
+// transcript returns the script, with a placeholder for each generated name.
 func (p *peer) transcript() string {
 	return randomNames.ReplaceAllString(p.script.String(), "amq.$1-(random)")
-}
-
-func sortedKeys(t amqp.Table) []string {
-	var keys []string
-	for key := range t {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	return keys
 }

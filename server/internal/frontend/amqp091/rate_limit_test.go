@@ -34,12 +34,8 @@ func burst(messages int, body string) []byte {
 // answered waits for the reply that ends a burst, skipping heartbeats.
 func (p *peer) answered() {
 	p.t.Helper()
-	f := p.frame("answer")
-	for f.Type == amqp.FrameHeartbeat {
-		f = p.frame("answer")
-	}
-	if m, err := amqp.DecodeMethod(f.Payload); err != nil || m.ID() != amqp.AccessRequestOkID {
-		p.t.Fatalf("server sends %v (%v)", m, err)
+	if m := p.afterHeartbeats("answer"); m.ID() != amqp.AccessRequestOkID {
+		p.t.Fatalf("server sends %v", m)
 	}
 }
 
@@ -69,7 +65,7 @@ func TestPublisherAboveALimitStandsStillAndOthersDoNot(t *testing.T) {
 				wantAfter(t, "answer to another connection of the same user", start, 0, 0)
 				publisher.answered()
 				wantAfter(t, "answer behind the publishes", start, c.want, c.want+10*time.Millisecond)
-				other.nc.Close()
+				other.Socket.Close()
 			})
 		})
 	}
@@ -133,7 +129,7 @@ func TestHeldBackConnectionHearsOfItsEnd(t *testing.T) {
 				c.End("enough")
 			}
 		}, 11 * time.Second},
-		"socket breaks": {func(_ *server, p *peer) { p.nc.Close() }, 6 * time.Second},
+		"socket breaks": {func(_ *server, p *peer) { p.Socket.Close() }, 6 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, s *server) {
@@ -165,7 +161,7 @@ func TestWhatWasSentBeforeAHangUpArrivesInItsTime(t *testing.T) {
 		p.publish(1, "", "q", fmt.Sprint(i))
 	}
 	start := time.Now()
-	p.nc.Close()
+	p.Socket.Close()
 	<-p.ended
 	if after := time.Since(start); after < 500*time.Millisecond {
 		t.Errorf("all is handled after %v", after)

@@ -26,14 +26,10 @@ func (p *peer) beats() {
 // closing waits for connection.close, skipping heartbeats.
 func (p *peer) closing() *amqp.ConnectionClose {
 	p.t.Helper()
-	f := p.frame("connection.close")
-	for f.Type == amqp.FrameHeartbeat {
-		f = p.frame("connection.close")
-	}
-	m, err := amqp.DecodeMethod(f.Payload)
+	m := p.afterHeartbeats("connection.close")
 	closed, ok := m.(*amqp.ConnectionClose)
-	if err != nil || !ok {
-		p.t.Fatalf("server sends %v (%v)", m, err)
+	if !ok {
+		p.t.Fatalf("server sends %v", m)
 	}
 	return closed
 }

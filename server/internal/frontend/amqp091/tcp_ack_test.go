@@ -13,7 +13,7 @@ func TestWhoAsksNeedNotWaitForAnAcknowledgement(t *testing.T) {
 	p := s.dialTCP(t)
 	p.handshake()
 	p.openChannel(1)
-	if err := p.nc.(*net.TCPConn).SetNoDelay(false); err != nil { // like Node.js clients
+	if err := p.Socket.(*net.TCPConn).SetNoDelay(false); err != nil { // like Node.js clients
 		t.Fatal(err)
 	}
 	const questions = 100

@@ -148,15 +148,8 @@ func TestSilentClientIsDroppedWithoutAWord(t *testing.T) { // CONN-17
 					p.raw(amqp.AppendHeartbeat(nil)[4:])
 				}
 				start := time.Now()
-				for { // only heartbeats arrive
-					p.in.Lock()
-					ended := p.in.err != nil
-					if frame, n, err := amqp.ParseFrame(p.in.octets, 0); err != nil || n > 0 && frame.Type != amqp.FrameHeartbeat {
-						t.Errorf("server sends % x", p.in.octets)
-					}
-					p.in.octets = nil
-					p.in.Unlock()
-					if ended {
+				for {
+					if _, ended := p.takeHeartbeats(); ended != nil {
 						break
 					}
 					time.Sleep(interval / 20)
@@ -192,17 +185,10 @@ func TestCloseWaitsForItsAnswer(t *testing.T) { // ERR-07
 				p.send(1, &amqp.ChannelOpen{}, &amqp.QueueDeclare{Queue: "ignored"}) // ignored
 				p.send(0, plain("guest", "guest"))
 				p.send(0, &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess}) // but this is answered
-				for {
-					f := p.frame("connection.close-ok")
-					if f.Type == amqp.FrameHeartbeat {
-						continue
-					}
-					if amqp.PeekMethod(f.Payload) != amqp.ConnectionCloseOkID {
-						t.Errorf("frame %+v", f)
-					}
-					break
+				if m := p.afterHeartbeats("connection.close-ok"); m.ID() != amqp.ConnectionCloseOkID {
+					t.Errorf("server sends %s", describe(m))
 				}
-				p.awaitEnd()
+				p.AwaitEnd()
 				wantAfter(t, "hung up", start, test.wait, test.wait+100*time.Millisecond)
 			})
 		})

@@ -37,7 +37,7 @@ func TestFloodBesideALightPublisherArrives(t *testing.T) {
 		for range messages {
 			flood.raw(octets)
 		}
-		flood.nc.Close()
+		flood.Socket.Close()
 	}()
 	for more := true; more; {
 		round()

@@ -1,16 +1,13 @@
 package amqp1_test
 
 import (
-	"bufio"
-	"encoding/binary"
-	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	peer "github.com/millrace-mq/millrace/internal/dev/amqp1test"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -85,25 +82,9 @@ func TestRequestToAndReplyFromMQTT(t *testing.T) { // A1-MSG-13
 	f := setUpOwn(t, server.Config{})
 	f.admin.Bind("q", "amq.topic", "re.ply")
 	plain, _, _ := f.server.MQTTAddrs()
-	socket, err := net.Dial("tcp", plain[0].String())
-	f.must(err)
-	defer socket.Close()
-	f.must(socket.SetDeadline(time.Now().Add(time.Minute)))
-	in := bufio.NewReader(socket)
-	exchange := func(request []byte) []byte { // returns the body of the next packet
-		_, err := socket.Write(request)
-		f.must(err)
-		_, err = in.ReadByte()
-		f.must(err)
-		size, err := binary.ReadUvarint(in)
-		f.must(err)
-		body := make([]byte, size)
-		_, err = io.ReadFull(in, body)
-		f.must(err)
-		return body
-	}
-	exchange(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V5, ClientID: []byte("c"), Clean: true}))
-	exchange(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("ask")}}}))
+	device := mqtttest.DialClient(t, plain[0].String(), mqtt.V5, time.Minute)
+	device.Connect("c")
+	device.Subscribe(mqtttest.Filter("ask", 0))
 
 	id := wire.UUID{1}
 	f.send("/exchanges/amq.topic/ask", peer.Message{
@@ -112,11 +93,11 @@ func TestRequestToAndReplyFromMQTT(t *testing.T) { // A1-MSG-13
 	correlation := []byte("urn:uuid:01000000-0000-0000-0000-000000000000")
 	properties := mqtt.Properties(nil).AppendNumber(mqtt.PayloadFormat, 1).AppendText(mqtt.CorrelationData, correlation).AppendText(mqtt.ResponseTopic, []byte("re/ply"))
 	want := mqtt.AppendPublish(nil, mqtt.V5, &mqtt.Publish{Topic: []byte("ask"), Properties: properties, Payload: []byte("question")})
-	f.want("the request", string(exchange(nil)), string(want[2:]))
+	f.want("the request", string(device.Expect(mqtt.PUBLISH).Body), string(want[2:]))
 
-	exchange(mqtt.AppendPublish(nil, mqtt.V5, &mqtt.Publish{
+	device.Publish(mqtt.Publish{
 		QoS: 1, ID: 1, Topic: []byte("re/ply"), Properties: mqtt.Properties(nil).AppendText(mqtt.CorrelationData, correlation), Payload: []byte("answer"),
-	}))
+	})
 	d := f.session.Receiver(q).Take()
 	f.want("the reply", []any{d.Body(), d.Property(wire.CorrelationID), d.Header.Durable}, []any{"answer", id, true})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -56,8 +57,8 @@ func TestProgramsOfAMQPAndClientsOfMQTTHearEachOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := dial(t, address, v)
-		c.connected(hello(v, topic))
-		c.publish(mqtt.Publish{Topic: []byte(topic + "/b/c"), Payload: []byte("to AMQP"), QoS: 1})
+		c.ConnectWith(hello(v, topic))
+		c.Publish(mqtt.Publish{Topic: []byte(topic + "/b/c"), Payload: []byte("to AMQP"), QoS: 1})
 		if d := <-heard; d.RoutingKey != topic+".b.c" || d.DeliveryMode != 2 || string(d.Body) != "to AMQP" || len(d.Headers) > 0 {
 			t.Errorf("AMQP got %s, mode %d, %s, %v", d.RoutingKey, d.DeliveryMode, d.Body, d.Headers)
 		}
@@ -95,17 +96,17 @@ func TestPermissionsHoldForTopicsAndClients(t *testing.T) {
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		id := fmt.Sprint("dev", int(v))
 		c := dial(t, address, v)
-		c.connected(hello(v, id, login("shop:ann", "secret")))
+		c.ConnectWith(hello(v, id, login("shop:ann", "secret")))
 		if codes := c.subscribe("#:0", "w/"+id+"/#:1"); !codes[0].Failed() || codes[1] != mqtt.GrantedQoS1 {
 			t.Errorf("subscribed with %v", codes)
 		}
-		c.publish(mqtt.Publish{Topic: []byte("w/" + id + "/a"), QoS: 1})
+		c.Publish(mqtt.Publish{Topic: []byte("w/" + id + "/a"), QoS: 1})
 		c.got(1)
 		foreign := mqtt.Publish{Topic: []byte("w/other/a"), QoS: 1, ID: 4}
-		c.send(c.publishing(foreign))
+		c.Send(c.PublishPacket(foreign))
 		if v != mqtt.V5 {
-			c.closed()
-		} else if code := c.ack(mqtt.PUBACK, 4).Code; code != mqtt.NotAuthorized {
+			c.ExpectClose()
+		} else if code := c.ExpectAck(mqtt.PUBACK, 4).Code; code != mqtt.NotAuthorized {
 			t.Errorf("a foreign topic: %v", code)
 		}
 		for user, want := range map[string]mqtt.ReasonCode{
@@ -113,8 +114,8 @@ func TestPermissionsHoldForTopicsAndClients(t *testing.T) {
 		} {
 			c := dial(t, address, v)
 			name, password, _ := strings.Cut(user, " ")
-			c.send(hello(v, id, login(name, password)))
-			if got := c.connack().Code; got != want {
+			c.Send(hello(v, id, login(name, password)))
+			if got := c.Connack().Code; got != want {
 				t.Errorf("%s: %v, want %v", user, got, want)
 			}
 		}
@@ -171,9 +172,9 @@ func TestAWebSocketOutlivesSilenceAndHeedsOrigins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &peer{t: t, v: mqtt.V5, conn: websocket.NetConn(t.Context(), socket, websocket.MessageBinary)}
-	c.connected(hello(c.v, "page", func(c *mqtt.Connect) { c.KeepAlive = 3 }))
-	c.closed(mqtt.KeepAliveTimeout)
+	c := mqtttest.NewClient(t, websocket.NetConn(t.Context(), socket, websocket.MessageBinary), mqtt.V5, eventTimeout)
+	c.ConnectWith(hello(c.Version, "page", func(c *mqtt.Connect) { c.KeepAlive = 3 }))
+	c.ExpectClose(mqtt.KeepAliveTimeout)
 }
 
 // T-79
@@ -189,18 +190,18 @@ func TestAProxySaysWhoConnects(t *testing.T) {
 			"\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00", // version 2, LOCAL
 		} {
 			c := dial(t, address, v)
-			c.send([]byte(header), hello(v, "proxied"))
+			c.Send([]byte(header), hello(v, "proxied"))
 			clients = append(clients, c)
 		}
 		for i, c := range clients {
-			if got := c.connack().Code; got != mqtt.BadUserNameOrPassword { // guest may only connect from this machine
+			if got := c.Connack().Code; got != mqtt.BadUserNameOrPassword { // guest may only connect from this machine
 				t.Errorf("header %d: %v", i, got)
 			}
 		}
 		c := dial(t, address, v)
-		c.send(hello(v, "direct"))
-		c.conn.SetReadDeadline(time.Now().Add(eventTimeout))
-		if n, err := c.conn.Read(make([]byte, 1)); n > 0 || err == nil {
+		c.Send(hello(v, "direct"))
+		c.Socket.SetReadDeadline(time.Now().Add(eventTimeout))
+		if n, err := c.Socket.Read(make([]byte, 1)); n > 0 || err == nil {
 			t.Error("answered without a header")
 		} else if timeout, ok := err.(net.Error); ok && timeout.Timeout() {
 			t.Error("not closed without a header")
@@ -215,29 +216,29 @@ func TestABridgeGetsWhatOthersSay(t *testing.T) {
 	for _, v := range []mqtt.Version{mqtt.V31, mqtt.V311} {
 		state := "$SYS/broker/connection/" + v.String() + "/state"
 		bridge, other := dial(t, address, v), dial(t, address, v)
-		bridge.connected(hello(v, "bridge", func(c *mqtt.Connect) {
+		bridge.ConnectWith(hello(v, "bridge", func(c *mqtt.Connect) {
 			c.Bridge, c.Will = true, &mqtt.Will{Topic: []byte(state), Payload: []byte("0"), QoS: 1, Retain: true}
 		}))
-		other.connected(hello(v, "other"))
+		other.ConnectWith(hello(v, "other"))
 		other.subscribe("b/#:1", state+":1")
-		bridge.publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("1"), QoS: 1})
+		bridge.Publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("1"), QoS: 1})
 		if got := other.got(1); got != state+"=1/1" {
 			t.Errorf("%v: others got %s", v, got)
 		}
 		bridge.subscribe("b/#:1")
-		bridge.publish(mqtt.Publish{Topic: []byte("b/x"), Payload: []byte("from the bridge"), QoS: 1})
+		bridge.Publish(mqtt.Publish{Topic: []byte("b/x"), Payload: []byte("from the bridge"), QoS: 1})
 		if got := other.got(1); got != "b/x=from the bridge/1" {
 			t.Errorf("%v: others got %s", v, got)
 		}
-		other.publish(mqtt.Publish{Topic: []byte("b/x"), Payload: []byte("to the bridge"), QoS: 1})
+		other.Publish(mqtt.Publish{Topic: []byte("b/x"), Payload: []byte("to the bridge"), QoS: 1})
 		if got := bridge.got(1); got != "b/x=to the bridge/1" { // its own earlier message is not echoed
 			t.Errorf("%v: the bridge got %s", v, got)
 		}
-		bridge.conn.Close()
+		bridge.Close()
 		if got := other.got(2); got != "b/x=to the bridge/1 "+state+"=0/1" {
 			t.Errorf("%v: others got %s", v, got)
 		}
-		other.disconnect()
+		other.Disconnect()
 	}
 }
 
@@ -262,11 +263,11 @@ func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
 	}
 	for _, id := range []string{"away", "here", "here"} { // the second one takes over
 		c := dial(t, address, mqtt.V5)
-		c.connected(hello(mqtt.V5, id, kept))
-		c.publish(mqtt.Publish{Topic: []byte("state/" + id), Payload: []byte("x"), QoS: 1, Retain: true})
+		c.ConnectWith(hello(mqtt.V5, id, kept))
+		c.Publish(mqtt.Publish{Topic: []byte("state/" + id), Payload: []byte("x"), QoS: 1, Retain: true})
 		c.subscribe("to/"+id+":1", "$share/g/jobs:2")
 		if id == "away" {
-			c.disconnect()
+			c.Disconnect()
 		}
 	}
 	for _, line := range []string{

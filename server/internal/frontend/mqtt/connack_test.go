@@ -29,8 +29,8 @@ func TestCONNACKIsLegalAtExtremeSettings(t *testing.T) {
 			for _, user := range []string{"guest", "\x01\uffff" + strings.Repeat("\u00e4", 30000)} {
 				for _, limit := range []uint32{80, 1 << 31} {
 					c := dial(t, address, mqtt.V5)
-					c.send(hello(mqtt.V5, id, kept, login(user, "guest"), withNumber(mqtt.RequestResponseInfo, 1), withNumber(mqtt.MaximumPacketSize, limit)))
-					packet := c.next(mqtt.CONNACK)
+					c.Send(hello(mqtt.V5, id, kept, login(user, "guest"), withNumber(mqtt.RequestResponseInfo, 1), withNumber(mqtt.MaximumPacketSize, limit)))
+					packet := c.Expect(mqtt.CONNACK)
 					a, err := mqtt.ParseConnack(packet, mqtt.V5)
 					if err != nil || len(packet.Body)+2 > int(limit) {
 						t.Fatalf("%.10q: CONNACK of %d bytes, %v", id, len(packet.Body)+2, err)
@@ -41,7 +41,7 @@ func TestCONNACKIsLegalAtExtremeSettings(t *testing.T) {
 							t.Errorf("%.10q: illegal property %+v", id, p)
 						}
 					}
-					c.conn.Close()
+					c.Close()
 				}
 			}
 		}
@@ -71,11 +71,11 @@ func TestAnyClientMayPublishABridgeState(t *testing.T) {
 
 		// A bridge that may not publish its state stays connected.
 		restricted := client(t, address, v, "restricted", device, will)
-		restricted.publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("forbidden"), QoS: 1})
-		restricted.publish(mqtt.Publish{Topic: []byte("d/restricted/x"), QoS: 1})
+		restricted.Publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("forbidden"), QoS: 1})
+		restricted.Publish(mqtt.Publish{Topic: []byte("d/restricted/x"), QoS: 1})
 
 		bridge := client(t, address, v, "bridge", will)
-		bridge.publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("1"), QoS: 1})
+		bridge.Publish(mqtt.Publish{Topic: []byte(state), Payload: []byte("1"), QoS: 1})
 		bridge.reset()
 		watcher.hears(state+"=1/1", state+"=0/1")
 	})

@@ -1,18 +1,18 @@
 package mqtt_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -72,7 +72,7 @@ func (p *process) restart() {
 func (p *process) client(v mqtt.Version, id string) *peer {
 	p.t.Helper()
 	c := dial(p.t, p.address, v)
-	c.connected(hello(v, id, kept))
+	c.ConnectWith(hello(v, id, kept))
 	return c
 }
 
@@ -83,14 +83,14 @@ func TestSessionsOutliveACrash(t *testing.T) {
 		topic := fmt.Sprint("t", int(v))
 		s := p.client(v, topic)
 		s.subscribe(topic + ":1")
-		s.disconnect()
+		s.Disconnect()
 		c := p.client(v, topic+"pub")
 		kept := mqtt.Publish{Topic: []byte("kept/" + topic), Payload: []byte("r"), QoS: 1, Retain: true}
-		c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1})
-		c.publish(kept)
+		c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1})
+		c.Publish(kept)
 		p.restart()
 		s = dial(t, p.address, v)
-		if present := s.connected(hello(v, topic, unclean, number(mqtt.SessionExpiry, 60))); present != (v != mqtt.V31) {
+		if present := s.ConnectWith(hello(v, topic, unclean, number(mqtt.SessionExpiry, 60))); present != (v != mqtt.V31) {
 			t.Errorf("session present: %v", present)
 		}
 		if got := strings.TrimSuffix(s.got(1), "d"); got != topic+"=x/1" { // the log cannot rule out an earlier send, so DUP may be set
@@ -100,7 +100,7 @@ func TestSessionsOutliveACrash(t *testing.T) {
 		if got := s.got(1); got != "kept/"+topic+"=r/1r" {
 			t.Errorf("got %s", got)
 		}
-		s.quiet(silence)
+		s.ExpectSilence(silence)
 	})
 }
 
@@ -112,28 +112,28 @@ func TestQoS2IsExactlyOnceThroughCrashes(t *testing.T) {
 		s, c := p.client(v, topic), p.client(v, topic+"pub")
 		s.subscribe(topic + ":2")
 		m := mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 2, ID: 5}
-		c.send(c.publishing(m))
-		c.ack(mqtt.PUBREC, 5)
-		first := s.message()
+		c.Send(c.PublishPacket(m))
+		c.ExpectAck(mqtt.PUBREC, 5)
+		first := s.Message()
 
 		p.restart()
 		s, c = p.client(v, topic), p.client(v, topic+"pub")
 		m.Dup = true
-		c.send(c.publishing(m))
-		c.ack(mqtt.PUBREC, 5)
-		c.answer(mqtt.PUBREL, 5)
-		c.ack(mqtt.PUBCOMP, 5)
-		if again := s.message(); again.ID != first.ID || !again.Dup {
+		c.Send(c.PublishPacket(m))
+		c.ExpectAck(mqtt.PUBREC, 5)
+		c.Ack(mqtt.PUBREL, 5)
+		c.ExpectAck(mqtt.PUBCOMP, 5)
+		if again := s.Message(); again.ID != first.ID || !again.Dup {
 			t.Errorf("first %+v, then %+v", first, again)
 		}
-		s.answer(mqtt.PUBREC, first.ID)
-		s.ack(mqtt.PUBREL, first.ID)
+		s.Ack(mqtt.PUBREC, first.ID)
+		s.ExpectAck(mqtt.PUBREL, first.ID)
 
 		p.restart()
 		s = p.client(v, topic)
-		s.ack(mqtt.PUBREL, first.ID)
-		s.answer(mqtt.PUBCOMP, first.ID)
-		s.quiet(silence)
+		s.ExpectAck(mqtt.PUBREL, first.ID)
+		s.Ack(mqtt.PUBCOMP, first.ID)
+		s.ExpectSilence(silence)
 	}
 }
 
@@ -141,13 +141,12 @@ func TestQoS2IsExactlyOnceThroughCrashes(t *testing.T) {
 // session state that the standard requires.
 func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	p := startProcess(t)
-	counts := map[uint8]map[string]int{1: {}, 2: {}}
 	sent, seed := 0, uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
-	pub, sub := &robot{v: mqtt.V311, id: "pub"}, &robot{v: mqtt.V5, id: "sub", got: counts}
+	pub, sub := newReconnectingClient(mqtt.V311, "pub"), newReconnectingClient(mqtt.V5, "sub")
 	first := p.client(sub.v, sub.id)
 	first.subscribe("k/1:1", "k/2:2")
-	first.disconnect()
+	first.Disconnect()
 	for range *killRounds {
 		until := time.Now().Add(time.Duration(50+random.IntN(250)) * time.Millisecond)
 		ended := make(chan struct{})
@@ -168,7 +167,7 @@ func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	lost, doubled := 0, 0
 	for i := 1; i <= sent; i++ {
 		qos := uint8(1 + i%2)
-		switch n := counts[qos][fmt.Sprint(i)]; {
+		switch n := sub.got[qos][fmt.Sprint(i)]; {
 		case n == 0:
 			lost++
 		case n > 1 && qos == 2:
@@ -181,107 +180,55 @@ func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	}
 }
 
-// robot is a client that keeps its session state across connections.
-type robot struct {
-	v        mqtt.Version
-	id       string
-	last     uint16
-	open     []*flight                // in flight, in the order first sent
-	got      map[uint8]map[string]int // payloads, by QoS
-	received map[uint16]bool          // QoS 2, not released
+// reconnectingClient keeps its session state across connections.
+type reconnectingClient struct {
+	v       mqtt.Version
+	id      string
+	session *mqtttest.Session
+	lastID  uint16
+	got     [3]map[string]int // counts of payloads, by QoS
 }
 
-type flight struct {
-	message  mqtt.Publish
-	released bool
+func newReconnectingClient(v mqtt.Version, id string) *reconnectingClient {
+	return &reconnectingClient{v: v, id: id, session: mqtttest.NewSession(v), got: [3]map[string]int{{}, {}, {}}}
 }
 
 // run connects and exchanges messages until the deadline passes or the server dies. next returns the messages to
 // publish.
-func (r *robot) run(address string, until time.Time, next func() *mqtt.Publish) {
-	conn, err := net.Dial("tcp", address)
+func (r *reconnectingClient) run(address string, until time.Time, next func() *mqtt.Publish) {
+	c, err := mqtttest.Dial(address, r.v, eventTimeout)
 	if err != nil {
 		return
 	}
-	defer conn.Close()
-	if r.received == nil {
-		r.received = make(map[uint16]bool)
-	}
-	out := hello(r.v, r.id, kept)
-	for _, f := range r.open {
-		if f.released {
-			out = mqtt.AppendAck(out, r.v, mqtt.Ack{Type: mqtt.PUBREL, ID: f.message.ID})
-		} else {
-			f.message.Dup = true
-			out = mqtt.AppendPublish(out, r.v, &f.message)
-		}
-	}
-	var in []byte
+	defer c.Close()
+	out := append(hello(r.v, r.id, kept), r.session.Resume()...)
 	for time.Now().Before(until) {
-		for len(r.open) < 20 {
+		for r.session.InFlight() < 20 {
 			m := next()
 			if m == nil {
 				break
 			}
-			for r.last++; r.last == 0 || slices.ContainsFunc(r.open, func(f *flight) bool { return f.message.ID == r.last }); r.last++ {
+			for r.lastID++; r.lastID == 0 || r.session.Uses(r.lastID); r.lastID++ {
 			}
-			m.ID = r.last
-			r.open = append(r.open, &flight{message: *m})
-			out = mqtt.AppendPublish(out, r.v, m)
+			m.ID = r.lastID
+			out = append(out, r.session.Publish(*m)...)
 		}
-		if _, err := conn.Write(out); err != nil {
+		if c.Write(out) != nil {
 			return
 		}
 		out = out[:0]
-		conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
-		chunk := make([]byte, 16<<10)
-		n, err := conn.Read(chunk)
-		if timeout, ok := err.(net.Error); err != nil && (!ok || !timeout.Timeout()) {
-			return
-		}
-		for in = append(in, chunk[:n]...); ; {
-			p, n, err := mqtt.ParsePacket(in, r.v, mqtt.MaxPacket)
-			if n == 0 || err != nil {
+		for more := true; more; more = c.HasPacket() {
+			p, err := c.ReadWithin(20 * time.Millisecond)
+			if errors.Is(err, os.ErrDeadlineExceeded) {
 				break
+			} else if err != nil {
+				return
 			}
-			in = in[n:]
-			out = r.packet(out, p)
-		}
-	}
-}
-
-// packet handles a packet and appends the answer.
-func (r *robot) packet(out []byte, p mqtt.Packet) []byte {
-	if p.Type == mqtt.PUBLISH {
-		m, _ := mqtt.ParsePublish(p, r.v)
-		if m.QoS == 2 {
-			if !r.received[m.ID] {
-				r.received[m.ID] = true
-				r.got[2][string(m.Payload)]++
+			result, _ := r.session.Handle(p) // fails for the CONNACK; the test judges by the counts
+			if m := result.Message; m != nil {
+				r.got[m.QoS][string(m.Payload)]++
 			}
-			return mqtt.AppendAck(out, r.v, mqtt.Ack{Type: mqtt.PUBREC, ID: m.ID})
+			out = append(out, result.Reply...)
 		}
-		r.got[1][string(m.Payload)]++
-		return mqtt.AppendAck(out, r.v, mqtt.Ack{Type: mqtt.PUBACK, ID: m.ID})
 	}
-	a, err := mqtt.ParseAck(p, r.v)
-	if err != nil {
-		return out
-	}
-	at := slices.IndexFunc(r.open, func(f *flight) bool { return f.message.ID == a.ID })
-	switch a.Type {
-	case mqtt.PUBREL:
-		delete(r.received, a.ID)
-		return mqtt.AppendAck(out, r.v, mqtt.Ack{Type: mqtt.PUBCOMP, ID: a.ID})
-	case mqtt.PUBACK, mqtt.PUBCOMP:
-		if at >= 0 {
-			r.open = slices.Delete(r.open, at, at+1)
-		}
-	case mqtt.PUBREC:
-		if at >= 0 {
-			r.open[at].released = true
-		}
-		return mqtt.AppendAck(out, r.v, mqtt.Ack{Type: mqtt.PUBREL, ID: a.ID})
-	}
-	return out
 }

@@ -21,7 +21,7 @@ func (p *peer) retain(topics ...string) (code mqtt.ReasonCode) {
 		if i == len(topics)-1 {
 			m.QoS = 1
 		}
-		code = p.publish(m)
+		code = p.Publish(m)
 	}
 	return code
 }
@@ -77,16 +77,16 @@ func TestOperatorDeletesSessions(t *testing.T) {
 	s := newSite(t, server.Config{})
 	away := s.resume("meter-1", false, retainedWill("gone/1", 3600))
 	away.subscribe("a:1", "$share/g/b:1")
-	away.leaveWill()
+	away.DisconnectWithWill()
 	connected, clean := s.resume("meter-2", false), client(t, s.address, mqtt.V5, "meter-3")
-	s.resume("meter", false).disconnect()
-	s.resume("other", false).disconnect()
+	s.resume("meter", false).Disconnect()
+	s.resume("other", false).Disconnect()
 
 	s.deletes("guest", "mqtt-sessions/%2F?prefix=&dry_run=true", `200 {"deleted":5,`)
 	s.deletes("guest", "mqtt-sessions/%2F?client_id=meter", `200 {"deleted":1,`)
 	s.deletes("guest", "mqtt-sessions/%2F?prefix=meter", `200 {"deleted":3,`)
-	connected.closed(mqtt.AdministrativeAction)
-	clean.closed(mqtt.AdministrativeAction)
+	connected.ExpectClose(mqtt.AdministrativeAction)
+	clean.ExpectClose(mqtt.AdministrativeAction)
 	s.restart()
 	s.lists("mqtt-sessions", "client_id", "other")
 	s.lists("queues", "name")
@@ -102,7 +102,7 @@ func TestDeletionsNeedPermissions(t *testing.T) {
 		s.api("PUT", "permissions/%2F/"+user, fmt.Sprintf(`{"configure":"%s","write":"%[1]s","read":".*"}`, pattern))
 	}
 	s.api("PUT", "topic-permissions/%2F/ann", `{"exchange":"amq.topic","write":"^ann/","read":".*"}`)
-	s.resume("ann-1", false).disconnect()
+	s.resume("ann-1", false).Disconnect()
 	s.resume("other", false).retain("ann/1", "ann.smith/1", "other/1")
 	for _, list := range []string{"mqtt-retained", "mqtt-sessions"} {
 		s.deletes("bob", list+"/%2F?prefix=", "401")
@@ -127,7 +127,7 @@ func (s *timedSite) deleteAll(prefix string) {
 func TestDeletionsSurviveACrash(t *testing.T) {
 	t.Parallel()
 	s := newTimedSite(t)
-	s.resume("kept", false).disconnect()
+	s.resume("kept", false).Disconnect()
 	c := s.resume("old", false)
 	c.subscribe("a:1")
 	c.retain("kept", "old/1", "old/1", "old/2")
@@ -142,7 +142,7 @@ func TestRetainedMessagesAreListedWithTheirPayload(t *testing.T) {
 	s := newSite(t, server.Config{})
 	c := client(t, s.address, mqtt.V5, "device")
 	for topic, payload := range map[string]string{"binary": "\xff\x00", "long": strings.Repeat("x", 2000), "text": "20 \u00b0C"} {
-		c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 2, Retain: true})
+		c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 2, Retain: true})
 	}
 	s.restart()
 	for query, want := range map[string]string{

@@ -91,7 +91,7 @@ func TestAMQPPublishesToTopicsWithDots(t *testing.T) {
 	for i, filter := range filters {
 		c := client(t, s.address, mqtt.V5, fmt.Sprint(i), kept)
 		c.subscribe(filter + ":1")
-		c.disconnect()
+		c.Disconnect()
 	}
 	other := client(t, s.address, mqtt.V311, "other")
 	other.subscribe("spBv1/0/plant/NCMD/edge:1", "one.level:1", "files/#:1")
@@ -139,13 +139,13 @@ func TestAReplyFindsAResponseTopicWithADot(t *testing.T) {
 	p, c := s.program("guest"), client(t, s.address, mqtt.V5, "device")
 	p.declare("service", "ask")
 	c.subscribe("10.0.0.7/reply:1")
-	c.publish(mqtt.Publish{Topic: []byte("ask"), QoS: 1, Properties: mqtt.Properties(nil).AppendText(mqtt.ResponseTopic, []byte("10.0.0.7/reply"))})
+	c.Publish(mqtt.Publish{Topic: []byte("ask"), QoS: 1, Properties: mqtt.Properties(nil).AppendText(mqtt.ResponseTopic, []byte("10.0.0.7/reply"))})
 	request, _, err := p.Get("service", true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.send(fmt.Sprint(request.Headers["x-reply-to-topic"]), "answer", request.Headers)
-	m := c.message()
+	m := c.Message()
 	if response, _ := m.Properties.Text(mqtt.ResponseTopic); string(m.Topic) != "10.0.0.7/reply" || string(response) != "10.0.0.7/reply" {
 		t.Errorf("got topic %s with response topic %s", m.Topic, response)
 	}
@@ -163,9 +163,9 @@ func TestTheAPITakesTopicsWithSlashes(t *testing.T) {
 	c.subscribe("spBv1/0/#:1", "spBv1.0/plant/NDATA/api:1")
 
 	s.api("POST", "exchanges/%2F/amq.topic/publish", `{"routing_key":"spBv1.0/plant/NDATA/api","payload":"x","payload_encoding":"string","properties":{}}`)
-	c.publish(mqtt.Publish{Topic: []byte("spBv1.0/plant/NDATA/edge"), QoS: 1})
-	c.publish(mqtt.Publish{Topic: []byte("spBv1/0/plant/NDATA/other"), QoS: 1})
-	c.publish(mqtt.Publish{Topic: []byte("a/b"), QoS: 1})
+	c.Publish(mqtt.Publish{Topic: []byte("spBv1.0/plant/NDATA/edge"), QoS: 1})
+	c.Publish(mqtt.Publish{Topic: []byte("spBv1/0/plant/NDATA/other"), QoS: 1})
+	c.Publish(mqtt.Publish{Topic: []byte("a/b"), QoS: 1})
 	p.send("a/b", "", nil)
 	c.hears("spBv1.0/plant/NDATA/api=x/0", "spBv1/0/plant/NDATA/other=/1")
 	p.drains("typed", "spBv1.0/plant/NDATA/api spBv1.0.plant.NDATA.edge a.b a/b")

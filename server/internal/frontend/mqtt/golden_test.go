@@ -68,8 +68,8 @@ func (s *stage) play(transcript string) string {
 				if due > 0 {
 					wait = eventTimeout
 				}
-				packet, ok, _ := s.clients[name].read(wait)
-				if !ok {
+				packet, err := s.clients[name].ReadWithin(wait)
+				if err != nil {
 					break
 				}
 				lines = append(lines, fmt.Sprint("\t", name, " gets ", packet.Type, s.details(packet)))
@@ -88,23 +88,23 @@ func (s *stage) act(words []string) {
 		clear(s.clients)
 	case "connects":
 		s.clients[name] = dial(s.t, s.address, s.v)
-		s.clients[name].connected(hello(s.v, name, kept, func(c *mqtt.Connect) { c.Clean = slices.Contains(rest, "afresh") }))
+		s.clients[name].ConnectWith(hello(s.v, name, kept, func(c *mqtt.Connect) { c.Clean = slices.Contains(rest, "afresh") }))
 	case "drops": // without a DISCONNECT; the next step waits until the broker has noticed
-		_ = c.conn.(*net.TCPConn).CloseWrite()
-		c.closed()
+		_ = c.Socket.(*net.TCPConn).CloseWrite()
+		c.ExpectClose()
 		delete(s.clients, name)
 	case "subscribes":
 		c.subscribe(rest[0] + ":2")
 	case "PUBLISH":
-		c.send(c.publishing(mqtt.Publish{Topic: []byte("t"), QoS: 2, ID: s.id(rest[0]), Payload: []byte(rest[1]), Dup: slices.Contains(rest, "again")}))
+		c.Send(c.PublishPacket(mqtt.Publish{Topic: []byte("t"), QoS: 2, ID: s.id(rest[0]), Payload: []byte(rest[1]), Dup: slices.Contains(rest, "again")}))
 	case "PUBREC":
-		c.answer(mqtt.PUBREC, s.id(rest[0]))
+		c.Ack(mqtt.PUBREC, s.id(rest[0]))
 	case "PUBREL":
-		c.answer(mqtt.PUBREL, s.id(rest[0]))
+		c.Ack(mqtt.PUBREL, s.id(rest[0]))
 	case "PUBCOMP": // has no reply, so a ping confirms that the broker read it
-		c.answer(mqtt.PUBCOMP, s.id(rest[0]))
-		c.send([]byte{byte(mqtt.PINGREQ) << 4, 0})
-		c.next(mqtt.PINGRESP)
+		c.Ack(mqtt.PUBCOMP, s.id(rest[0]))
+		c.Send([]byte{byte(mqtt.PINGREQ) << 4, 0})
+		c.Expect(mqtt.PINGRESP)
 	default:
 		s.t.Fatalf("nobody %s", verb)
 	}

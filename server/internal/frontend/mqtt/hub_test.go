@@ -22,14 +22,13 @@ func TestClientWithThousandsOfSubscriptionsGetsWhatEachSays(t *testing.T) {
 			t.Errorf("codes %v", codes)
 		}
 		hub.subscribe("home/8/state:1", "home/9/#:2")
-		hub.send(mqtt.AppendSubscribe(nil, hub.v, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: 2, Filters: []mqtt.Filter{{Name: []byte("home/6/state")}}}))
-		hub.next(mqtt.UNSUBACK)
-		hub.disconnect()
+		hub.Unsubscribe("home/6/state")
+		hub.Disconnect()
 	})
 	_, address := start(t, cfg)
 	hub, device := client(t, address, mqtt.V5, "hub", kept), client(t, address, mqtt.V5, "device")
 	for _, topic := range []string{"home/6/state", "home/7/state", "home/7/lamp/set", "home/8/state"} {
-		device.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("on"), QoS: 1})
+		device.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("on"), QoS: 1})
 	}
 	if got, want := hub.got(3), "home/7/state=on/0 home/7/lamp/set=on/1 home/8/state=on/1"; got != want {
 		t.Errorf("got %s, want %s", got, want)

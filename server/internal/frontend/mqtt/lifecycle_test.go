@@ -10,6 +10,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -110,7 +111,7 @@ func (s *site) addVHost(name string) {
 func (s *site) resume(id string, present bool, options ...func(*mqtt.Connect)) *peer {
 	s.t.Helper()
 	c := dial(s.t, s.address, mqtt.V5)
-	if got := c.connected(hello(mqtt.V5, id, append(options, kept)...)); got != present {
+	if got := c.ConnectWith(hello(mqtt.V5, id, append(options, kept)...)); got != present {
 		s.t.Fatalf("%s: session present is %v", id, got)
 	}
 	return c
@@ -121,9 +122,9 @@ func (s *site) send(topics ...string) {
 	s.t.Helper()
 	c := client(s.t, s.address, mqtt.V5, "sender")
 	for _, topic := range topics {
-		c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1})
+		c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1})
 	}
-	c.disconnect()
+	c.Disconnect()
 }
 
 // expect receives messages as [peer.got] describes them, and ignores whether they are duplicates.
@@ -138,20 +139,6 @@ func (p *peer) expect(want string) {
 	}
 }
 
-func (p *peer) unsubscribe(filter string) {
-	p.t.Helper()
-	p.send(mqtt.AppendSubscribe(nil, p.v, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(filter)}}}))
-	p.next(mqtt.UNSUBACK)
-}
-
-// leaveWill makes the server see a lost connection, and returns when it has dealt with it.
-func (p *peer) leaveWill() {
-	p.t.Helper()
-	p.send(mqtt.AppendDisconnect(nil, p.v, &mqtt.Disconnect{Code: mqtt.DisconnectWithWill}))
-	p.closed()
-	p.conn.Close()
-}
-
 // retainedWill leaves the retained message "gone" after a delay in seconds.
 func retainedWill(topic string, delay uint32) func(*mqtt.Connect) {
 	return func(c *mqtt.Connect) {
@@ -164,7 +151,7 @@ func TestExportedSessionsAreAdopted(t *testing.T) {
 	old, s := newSite(t, server.Config{}), newSite(t, server.Config{})
 	c := old.resume("meter", false)
 	c.subscribe("cmd/#:2", "v1.5/+:1", "$share/g/jobs:1")
-	c.disconnect()
+	c.Disconnect()
 	s.api("POST", "definitions", old.api("GET", "definitions", ""))
 	s.lists("mqtt-sessions", "client_id", "meter")
 	s.send("cmd/reset", "v1.5/x", "jobs")
@@ -174,12 +161,12 @@ func TestExportedSessionsAreAdopted(t *testing.T) {
 	c = s.resume("meter", true)
 	c.expect("cmd/reset=x/1 v1.5/x=x/1")
 	c.subscribe("cmd/#:1", "v1.5/+:1")
-	c.unsubscribe("cmd/#")
+	c.Unsubscribe("cmd/#")
 	s.lists("mqtt-subscriptions", "filter", "v1.5/+")
-	c.send(mqtt.AppendSubscribe(nil, c.v, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("$share/g/jobs")}}}))
+	c.Send(c.SubscribePacket(mqtttest.Filter("$share/g/jobs", 0)))
 	for packet := (mqtt.Packet{}); packet.Type != mqtt.PUBLISH; { // the backlog may overtake the SUBACK
-		var ok bool
-		if packet, ok, _ = c.read(eventTimeout); !ok {
+		var err error
+		if packet, err = c.Read(); err != nil {
 			t.Fatal("the imported group has no backlog")
 		}
 	}
@@ -205,14 +192,14 @@ func TestSessionsOfRabbitMQAreAdopted(t *testing.T) {
 	if codes := c.subscribe("cmd/+:2", "more:1"); fmt.Sprintf("%d", codes) != "[2 1]" {
 		t.Errorf("SUBACK has %v", codes)
 	}
-	c.disconnect()
+	c.Disconnect()
 
 	s.api("POST", "definitions", rabbitSession) // brings the first binding back beside the client's own
 	c = s.resume("valve", true)
-	c.unsubscribe("cmd/+")
-	c.unsubscribe("news")
+	c.Unsubscribe("cmd/+")
+	c.Unsubscribe("news")
 	s.lists("mqtt-subscriptions", "filter", "more")
-	c.disconnect()
+	c.Disconnect()
 
 	c = client(t, s.address, mqtt.V311, "valve")
 	s.lists("queues", "name")
@@ -243,7 +230,7 @@ func TestUndoBringsASessionBack(t *testing.T) {
 		s := newSite(t, server.Config{})
 		c := s.resume("meter", false, retainedWill("state", 3000))
 		c.subscribe(filters...)
-		c.leaveWill()
+		c.DisconnectWithWill()
 		s.send("own")
 
 		s.deleteQueue(queue)
@@ -269,10 +256,10 @@ func TestConnectedSessionEndsWithItsQueue(t *testing.T) {
 	c := s.resume("meter", false)
 	c.subscribe("own:1", "$share/g/jobs:1")
 	s.deleteQueue("mqtt-subscription-meterqos1")
-	c.closed(mqtt.AdministrativeAction)
+	c.ExpectClose(mqtt.AdministrativeAction)
 	s.lists("mqtt-sessions", "client_id")
 	s.lists("queues", "name")
-	s.resume("meter", false).disconnect()
+	s.resume("meter", false).Disconnect()
 	s.restart()
 	s.lists("mqtt-subscriptions", "filter")
 }
@@ -290,7 +277,7 @@ func TestRemovedBindingEndsItsSubscription(t *testing.T) {
 	c.subscribe("t:1")
 	for _, away := range []bool{false, true} {
 		if away {
-			c.disconnect()
+			c.Disconnect()
 		}
 		if unbind(); away {
 			c = s.resume("meter", true)
@@ -306,22 +293,22 @@ func TestSessionsEndWithTheirVHost(t *testing.T) {
 	s.addVHost("plant")
 	m := mqtt.Publish{Topic: []byte("t"), Payload: []byte("old"), QoS: 2, ID: 7, Retain: true}
 	away := s.resume("away", false, plant, retainedWill("away", 3000))
-	away.send(away.publishing(m))
-	away.ack(mqtt.PUBREC, m.ID) // and no PUBREL follows
+	away.Send(away.PublishPacket(m))
+	away.ExpectAck(mqtt.PUBREC, m.ID) // and no PUBREL follows
 	away.subscribe("$share/g/jobs:1")
-	away.leaveWill()
+	away.DisconnectWithWill()
 	here := s.resume("here", false, plant, retainedWill("here", 0))
 
 	s.api("DELETE", "vhosts/plant", "")
 	s.addVHost("plant")
-	here.closed(mqtt.AdministrativeAction)
+	here.ExpectClose(mqtt.AdministrativeAction)
 	s.lists("mqtt-sessions", "client_id")
 	watcher := client(t, s.address, mqtt.V5, "watcher", plant)
 	watcher.subscribe("#:0", "$share/g/jobs:1")
 	m.Payload, m.Retain = []byte("new"), false
-	s.resume("away", false, plant).publish(m)
+	s.resume("away", false, plant).Publish(m)
 	watcher.expect("t=new/0")
-	watcher.disconnect()
+	watcher.Disconnect()
 	s.lists("queues", "name")
 	s.restart()
 	s.lists("mqtt-sessions", "client_id", "away")
@@ -333,7 +320,7 @@ func TestLostSharedQueueIsDeclaredAgain(t *testing.T) {
 	c := s.resume("worker", false)
 	c.subscribe("$share/g/jobs:1", "own:1")
 	for _, restarts := range []bool{false, true} {
-		c.disconnect()
+		c.Disconnect()
 		s.deleteQueue("mqtt-shared-g/jobs")
 		if s.send("own"); restarts {
 			s.restart()
@@ -345,7 +332,7 @@ func TestLostSharedQueueIsDeclaredAgain(t *testing.T) {
 	}
 
 	// A member that may not declare it still gets its own messages.
-	c.disconnect()
+	c.Disconnect()
 	s.deleteQueue("mqtt-shared-g/jobs")
 	s.api("PUT", "permissions/%2F/guest", `{"configure":"^mqtt-subscription","write":".*","read":".*"}`)
 	s.send("own")
@@ -370,7 +357,7 @@ func TestReconnectsUseUpNoDeliveryLimit(t *testing.T) {
 		c.subscribe(test.group + test.topic + ":1")
 		s.send(test.topic)
 		for range 3 {
-			c.message()
+			c.Message()
 			c.reset()
 			c = s.resume(test.id, true)
 		}
@@ -388,7 +375,7 @@ func TestSharedSubscriptionGetsOnlyMatchingTopics(t *testing.T) {
 		c.subscribe(fmt.Sprint("$share/g", i, "/", test.filter, ":1"))
 		s.send(test.other, test.matching)
 		c.expect(test.matching + "=x/1")
-		c.disconnect()
+		c.Disconnect()
 	}
 }
 
@@ -399,7 +386,7 @@ func TestWillOfAnAbsentClientNeedsPermissionButNoConnection(t *testing.T) {
 		s.api("PUT", "permissions/%2F/"+user, `{"configure":".*","write":".*","read":".*"}`)
 		c := s.resume(user, false, login(user, "secret"), retainedWill(user, 3000))
 		c.subscribe("t:1")
-		c.leaveWill()
+		c.DisconnectWithWill()
 	}
 	s.api("PUT", "user-limits/limited/max-connections", `{"value": 0}`)
 	s.api("DELETE", "users/deleted", "")

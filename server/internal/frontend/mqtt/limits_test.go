@@ -30,8 +30,8 @@ func wantQuota(t *testing.T, code mqtt.ReasonCode, p mqtt.Properties, limit stri
 func (p *peer) refuses(t *testing.T, m mqtt.Publish, limit string) {
 	t.Helper()
 	m.ID = 60_000
-	p.send(p.publishing(m))
-	a := p.ack([]mqtt.Type{1: mqtt.PUBACK, 2: mqtt.PUBREC}[m.QoS], m.ID)
+	p.Send(p.PublishPacket(m))
+	a := p.ExpectAck([]mqtt.Type{1: mqtt.PUBACK, 2: mqtt.PUBREC}[m.QoS], m.ID)
 	wantQuota(t, a.Code, a.Properties, limit)
 }
 
@@ -56,7 +56,7 @@ func TestRetainedMessagesAreReplacedAndClearedAtTheLimit(t *testing.T) {
 	if code := c.retain("t/000"); code.Failed() {
 		t.Errorf("replacing: %v", code)
 	}
-	c.publish(mqtt.Publish{Topic: []byte("t/001"), Retain: true})
+	c.Publish(mqtt.Publish{Topic: []byte("t/001"), Retain: true})
 	if code := c.retain("t/new"); code.Failed() {
 		t.Errorf("after clearing another topic: %v", code)
 	}
@@ -75,25 +75,25 @@ func TestStoredSessionsGoOnAtTheLimit(t *testing.T) {
 	s.limit("max-object-memory", 20_000)
 	c := s.resume("c", false)
 	c.subscribe("r/#:1")
-	c.disconnect()
+	c.Disconnect()
 	client(t, s.address, mqtt.V5, "filler").retain(numbered("r/%03d", 500)...)
 
 	refused := dial(t, s.address, mqtt.V5)
-	refused.send(hello(mqtt.V5, "new", kept))
-	a := refused.connack()
+	refused.Send(hello(mqtt.V5, "new", kept))
+	a := refused.Connack()
 	wantQuota(t, a.Code, a.Properties, "max-object-memory")
 	client(t, s.address, mqtt.V5, "clean", retainedWill("gone", 0))
 
 	c = s.resume("c", true, retainedWill("gone", 3600))
 	c.got(499) // the last one had QoS 1, and was refused
-	if code := c.publish(mqtt.Publish{Topic: []byte("a"), QoS: 2}); code.Failed() {
+	if code := c.Publish(mqtt.Publish{Topic: []byte("a"), QoS: 2}); code.Failed() {
 		t.Errorf("QoS 2: %v", code)
 	}
 	for id := range uint16(100) { // never released
-		c.send(c.publishing(mqtt.Publish{Topic: []byte("a"), QoS: 2, ID: id + 1}))
+		c.Send(c.PublishPacket(mqtt.Publish{Topic: []byte("a"), QoS: 2, ID: id + 1}))
 	}
 	for id := range uint16(100) {
-		c.ack(mqtt.PUBREC, id+1)
+		c.ExpectAck(mqtt.PUBREC, id+1)
 	}
 	c.refuses(t, mqtt.Publish{Topic: []byte("a"), QoS: 2}, "max-object-memory")
 }
@@ -105,7 +105,7 @@ func TestSubscriptionsHaveALimit(t *testing.T) {
 	if got, want := c.subscribe("a:0", "b:0", "c:0", "a:1"), []mqtt.ReasonCode{0, 0, mqtt.QuotaExceeded, 1}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	c.unsubscribe("b")
+	c.Unsubscribe("b")
 	if got := c.subscribe("c:0"); got[0].Failed() {
 		t.Errorf("after an UNSUBSCRIBE: %v", got)
 	}
@@ -113,8 +113,8 @@ func TestSubscriptionsHaveALimit(t *testing.T) {
 	if got := c.subscribe(numbered("many/%d:0", 3000)...); len(got) != 3000 || got[2999] != mqtt.QuotaExceeded {
 		t.Errorf("%d codes for 3000 refused filters", len(got))
 	}
-	c.send(mqtt.AppendSubscribe(nil, c.v, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: slices.Repeat([]mqtt.Filter{{Name: []byte("a")}}, 16_385)}))
-	c.closed(mqtt.QuotaExceeded)
+	c.Send(mqtt.AppendSubscribe(nil, c.Version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: slices.Repeat([]mqtt.Filter{{Name: []byte("a")}}, 16_385)}))
+	c.ExpectClose(mqtt.QuotaExceeded)
 }
 
 func TestPropertiesHaveALimit(t *testing.T) {
@@ -124,14 +124,14 @@ func TestPropertiesHaveALimit(t *testing.T) {
 		return bytes.Repeat(mqtt.Properties(nil).AppendPair([]byte("k"), bytes.Repeat([]byte("v"), size)), n)
 	}
 	c := client(t, address, mqtt.V5, "c")
-	if code := c.publish(mqtt.Publish{Topic: []byte("a"), QoS: 1, Properties: pairs(1000, 100)}); code.Failed() {
+	if code := c.Publish(mqtt.Publish{Topic: []byte("a"), QoS: 1, Properties: pairs(1000, 100)}); code.Failed() {
 		t.Errorf("at the limit: %v", code)
 	}
 	c.refuses(t, mqtt.Publish{Topic: []byte("a"), QoS: 1, Properties: pairs(1001, 0)}, "1000 user properties")
 	c.refuses(t, mqtt.Publish{Topic: []byte("a"), QoS: 1, Properties: pairs(5, 60_000)}, "262144 bytes of properties")
 	w := dial(t, address, mqtt.V5)
-	w.send(hello(mqtt.V5, "w", func(c *mqtt.Connect) { c.Will = &mqtt.Will{Topic: []byte("a"), Properties: pairs(1001, 0)} }))
-	w.closed(mqtt.QuotaExceeded)
+	w.Send(hello(mqtt.V5, "w", func(c *mqtt.Connect) { c.Will = &mqtt.Will{Topic: []byte("a"), Properties: pairs(1001, 0)} }))
+	w.ExpectClose(mqtt.QuotaExceeded)
 }
 
 func TestLargePacketNeedsClientMemory(t *testing.T) {
@@ -142,12 +142,12 @@ func TestLargePacketNeedsClientMemory(t *testing.T) {
 	c.subscribe("a:0")
 	for i := range 4 { // together more than the limit
 		m := mqtt.Publish{Topic: []byte("a"), Payload: bytes.Repeat([]byte{'a' + byte(i)}, 600_000)}
-		if c.publish(m); !bytes.Equal(c.message().Payload, m.Payload) {
+		if c.Publish(m); !bytes.Equal(c.Message().Payload, m.Payload) {
 			t.Fatalf("message %d has changed", i)
 		}
 	}
-	c.send(mqtt.AppendPublishHead(nil, c.v, &mqtt.Publish{Topic: []byte("a")}, 3<<20))
-	d, err := mqtt.ParseDisconnect(c.next(mqtt.DISCONNECT), c.v)
+	c.Send(mqtt.AppendPublishHead(nil, c.Version, &mqtt.Publish{Topic: []byte("a")}, 3<<20))
+	d, err := mqtt.ParseDisconnect(c.Expect(mqtt.DISCONNECT), c.Version)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,15 +159,15 @@ func TestRetainedMessagesComeOnceAcrossAReconnect(t *testing.T) {
 	s := newSite(t, server.Config{})
 	topics, device := numbered("r/%03d", 700), client(t, s.address, mqtt.V5, "device")
 	for i, topic := range topics {
-		device.send(device.publishing(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1, ID: uint16(i + 1), Retain: true}))
+		device.Send(device.PublishPacket(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1, ID: uint16(i + 1), Retain: true}))
 	}
 	for i := range topics {
-		device.ack(mqtt.PUBACK, uint16(i+1))
+		device.ExpectAck(mqtt.PUBACK, uint16(i+1))
 	}
 	c := s.resume("c", false)
 	c.subscribe("r/#:1", "r/#:1", "r/#:1")
-	c.message() // it stays unacked, and the search waits
-	c.disconnect()
+	c.Message() // it stays unacked, and the search waits
+	c.Disconnect()
 	c = s.resume("c", true)
 	c.expect(strings.Join(topics, "=x/1r ") + "=x/1r")
 	s.send("r/marker")
@@ -208,12 +208,12 @@ func TestDeletingEverythingEmptiesTheAccounts(t *testing.T) {
 		}
 		one := func(c *mqtt.Connect) { c.Properties = c.Properties.AppendNumber(mqtt.ReceiveMaximum, 1) }
 		c := s.resume("c", false, retainedWill("gone/c", 3600), one)
-		c.send(c.publishing(mqtt.Publish{Topic: []byte("a"), QoS: 2, ID: 1}))
-		c.ack(mqtt.PUBREC, 1)
+		c.Send(c.PublishPacket(mqtt.Publish{Topic: []byte("a"), QoS: 2, ID: 1}))
+		c.ExpectAck(mqtt.PUBREC, 1)
 		c.subscribe("$share/g/s:2", "r/#:1", "r/+:1")
-		c.message() // the others stay in the backlog
-		c.leaveWill()
-		device.leaveWill()
+		c.Message() // the others stay in the backlog
+		c.DisconnectWithWill()
+		device.DisconnectWithWill()
 		if restart {
 			s.stopFor(0)
 		}
@@ -240,7 +240,7 @@ func TestEstimatesMatchTheHeap(t *testing.T) {
 		return func(s *timedSite) {
 			c := client(s.t, s.address, mqtt.V5, "c")
 			c.retain(numbered(format, 8000)...)
-			c.disconnect()
+			c.Disconnect()
 		}
 	}
 	for name, fill := range map[string]func(*timedSite){
@@ -253,12 +253,11 @@ func TestEstimatesMatchTheHeap(t *testing.T) {
 			var all []*peer
 			for _, id := range numbered("meter-%d", 800) {
 				c := dial(s.t, s.address, mqtt.V5)
-				c.send(hello(mqtt.V5, id, kept, retainedWill("gone", 3000)), mqtt.AppendDisconnect(nil, c.v, &mqtt.Disconnect{Code: 4}))
+				c.Send(hello(mqtt.V5, id, kept, retainedWill("gone", 3000)), mqtt.AppendDisconnect(nil, c.Version, &mqtt.Disconnect{Code: 4}))
 				if all = append(all, c); len(all) == 100 {
 					for _, c := range all {
-						c.closed()
-						c.conn.Close()
-						c.buf = nil
+						c.ExpectClose()
+						c.Close()
 					}
 					all = nil
 				}

@@ -49,7 +49,7 @@ func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
 		f.checkRetained()
 	}
 	for id := range f.sessions {
-		f.visit(id).disconnect()
+		f.visit(id).Disconnect()
 	}
 }
 
@@ -58,17 +58,16 @@ func (f *fleet) step() {
 	switch f.random.IntN(8) {
 	case 0, 1:
 		c := f.visit(id)
-		c.subscribeWith(mqtt.Subscribe{Filters: []mqtt.Filter{{Name: []byte(topic), Options: mqtt.Options{QoS: uint8(1 + f.random.IntN(2)), RetainHandling: 2}}}})
+		c.SubscribeWith(mqtt.Subscribe{Filters: []mqtt.Filter{{Name: []byte(topic), Options: mqtt.Options{QoS: uint8(1 + f.random.IntN(2)), RetainHandling: 2}}}})
 		f.sessions[id].topics[topic] = true
-		c.disconnect()
+		c.Disconnect()
 	case 2:
 		c := f.visit(id)
-		c.send(mqtt.AppendSubscribe(nil, c.v, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(topic)}}}))
-		c.next(mqtt.UNSUBACK)
+		c.Unsubscribe(topic)
 		delete(f.sessions[id].topics, topic)
-		c.disconnect()
+		c.Disconnect()
 	case 3:
-		f.passer(id).disconnect()
+		f.passer(id).Disconnect()
 		delete(f.sessions, id)
 	case 4:
 		f.publish(topic, "", true)
@@ -81,14 +80,14 @@ func (f *fleet) step() {
 // passer connects with a clean start and leaves no session behind.
 func (f *fleet) passer(id string) *peer {
 	c := dial(f.t, f.address, mqtt.V5)
-	c.connected(hello(mqtt.V5, id))
+	c.ConnectWith(hello(mqtt.V5, id))
 	return c
 }
 
 func (f *fleet) publish(topic, payload string, retain bool) {
 	c := f.passer("publisher")
-	c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 1, Retain: retain})
-	c.disconnect()
+	c.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 1, Retain: retain})
+	c.Disconnect()
 	if retain && payload == "" {
 		delete(f.retained, topic)
 	} else if retain {
@@ -105,7 +104,7 @@ func (f *fleet) publish(topic, payload string, retain bool) {
 // backlog.
 func (f *fleet) visit(id string) *peer {
 	c, s := dial(f.t, f.address, mqtt.V5), f.sessions[id]
-	if present := c.connected(hello(mqtt.V5, id, kept)); present != (s != nil) {
+	if present := c.ConnectWith(hello(mqtt.V5, id, kept)); present != (s != nil) {
 		f.t.Fatalf("%s: session present is %v", id, present)
 	}
 	if s == nil {
@@ -117,8 +116,8 @@ func (f *fleet) visit(id string) *peer {
 	last := fmt.Sprint(f.sent)
 	var got []string
 	for f.publish(id, last, false); !s.seen[last]; {
-		m := c.message()
-		if c.answer(mqtt.PUBACK, m.ID); !s.seen[string(m.Payload)] {
+		m := c.Message()
+		if c.Ack(mqtt.PUBACK, m.ID); !s.seen[string(m.Payload)] {
 			got, s.seen[string(m.Payload)] = append(got, string(m.Payload)), true
 		}
 	}
@@ -134,20 +133,20 @@ func (f *fleet) fillFiles() {
 	c := f.passer("noisy")
 	c.subscribe("noise:0")
 	for range 100 {
-		c.publish(mqtt.Publish{Topic: []byte("noise"), Payload: make([]byte, 50<<10)})
-		c.message()
+		c.Publish(mqtt.Publish{Topic: []byte("noise"), Payload: make([]byte, 50<<10)})
+		c.Message()
 	}
-	c.disconnect()
+	c.Disconnect()
 }
 
 func (f *fleet) checkRetained() {
 	c, got := f.passer("reader"), map[string]string{}
 	f.publish("t/last", "retained behind all others", true)
 	for c.subscribe("t/#:0"); got["t/last"] == ""; {
-		m := c.message()
+		m := c.Message()
 		got[string(m.Topic)] = string(m.Payload)
 	}
-	if c.disconnect(); !maps.Equal(got, f.retained) {
+	if c.Disconnect(); !maps.Equal(got, f.retained) {
 		f.t.Fatalf("retained are %v, want %v", got, f.retained)
 	}
 }

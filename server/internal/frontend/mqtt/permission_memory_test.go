@@ -24,8 +24,8 @@ func TestExpressionsWithTheClientIdentifierCountAsClientMemory(t *testing.T) {
 	}
 	_, address := start(t, server.Config{Definitions: definitions})
 	long := dial(t, address, mqtt.V5)
-	long.send(hello(mqtt.V5, strings.Repeat("d", 200), login("device", "secret")))
-	if ack := long.connack(); ack.Code != mqtt.QuotaExceeded {
+	long.Send(hello(mqtt.V5, strings.Repeat("d", 200), login("device", "secret")))
+	if ack := long.Connack(); ack.Code != mqtt.QuotaExceeded {
 		t.Errorf("a long identifier: got %v, want %v", ack.Code, mqtt.QuotaExceeded)
 	}
 	client(t, address, mqtt.V5, "d7", login("device", "secret"))

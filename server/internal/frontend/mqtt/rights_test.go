@@ -45,8 +45,8 @@ func (s *site) refuses(id string, user func(*mqtt.Connect)) {
 	s.t.Helper()
 	for _, packet := range [][]byte{hello(mqtt.V5, id, user, kept), hello(mqtt.V5, id, user)} {
 		c := dial(s.t, s.address, mqtt.V5)
-		c.send(packet)
-		if code := c.connack().Code; code != mqtt.NotAuthorized {
+		c.Send(packet)
+		if code := c.Connack().Code; code != mqtt.NotAuthorized {
 			s.t.Fatalf("%s: CONNACK has %v", id, code)
 		}
 	}
@@ -62,8 +62,8 @@ func TestASubscriberGetsOnlyTopicsThatItMayReadNow(t *testing.T) {
 	away := s.resume("away", false, asAnn)
 	away.subscribe("t/#:1")
 	s.send("t/secret")
-	away.message() // stays in flight
-	away.disconnect()
+	away.Message() // stays in flight
+	away.Disconnect()
 	for _, c := range live {
 		c.got(1)
 	}
@@ -88,7 +88,7 @@ func TestAWideFilterGetsOnlyPermittedRetainedMessages(t *testing.T) {
 	s := newSharedSite(t, server.Config{})
 	sender := client(t, s.address, mqtt.V5, "sender")
 	for _, topic := range []string{"a", "secret", "z"} {
-		sender.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1, Retain: true})
+		sender.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 1, Retain: true})
 	}
 	s.permitTopics("ann", "^(?!secret)")
 	c := client(t, s.address, mqtt.V5, "c", asAnn)
@@ -102,7 +102,7 @@ func TestLosingTheQueueEndsTheConnectionAndKeepsTheMessages(t *testing.T) {
 	c.subscribe("t:1")
 	s.permit("ann", "^$")
 	s.send("t")
-	if d, err := mqtt.ParseDisconnect(c.next(mqtt.DISCONNECT), mqtt.V5); err != nil || d.Code != mqtt.NotAuthorized {
+	if d, err := mqtt.ParseDisconnect(c.Expect(mqtt.DISCONNECT), mqtt.V5); err != nil || d.Code != mqtt.NotAuthorized {
 		t.Fatalf("DISCONNECT has %v, %v", d.Code, err)
 	}
 	s.refuses("c", asAnn)
@@ -118,7 +118,7 @@ func TestAGroupKeepsAMessageForTheMembersThatMayReadIt(t *testing.T) {
 	s.permitTopics("eve", "^t/public")
 	s.send("t/1", "t/1", "t/1", "t/1")
 	ann.expect("t/1=x/1 t/1=x/1 t/1=x/1 t/1=x/1")
-	ann.disconnect()
+	ann.Disconnect()
 	s.send("t/2", "t/2", "t/public")
 	eve.expect("t/public=x/1")
 	s.resume("a", true, asAnn).expect("t/2=x/1 t/2=x/1")
@@ -129,10 +129,10 @@ func TestAClaimedMessageIsNotResentWithoutPermission(t *testing.T) {
 	c, sender := s.resume("c", false, asAnn), client(t, s.address, mqtt.V5, "sender")
 	c.subscribe("$share/g/t/#:2")
 	for _, topic := range []string{"t/secret", "t/public"} {
-		sender.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 2})
-		c.message()
+		sender.Publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), QoS: 2})
+		c.Message()
 	}
-	c.disconnect()
+	c.Disconnect()
 	s.permitTopics("ann", "^t/public")
 	s.resume("c", true, asAnn).expect("t/public=x/2")
 }
@@ -142,7 +142,7 @@ func TestAnotherUserNeedsTheRightsOfASessionToTakeIt(t *testing.T) {
 	for id, filter := range map[string]string{"own": "pay/#:1", "member": "$share/g/pay/#:1"} {
 		c := s.resume(id, false, asAnn)
 		c.subscribe(filter)
-		c.disconnect()
+		c.Disconnect()
 	}
 	s.send("pay/1")
 	s.restart()
@@ -153,7 +153,7 @@ func TestAnotherUserNeedsTheRightsOfASessionToTakeIt(t *testing.T) {
 	s.permit("eve", "^$")
 	s.refuses("member", asEve)
 	s.refuses("publisher", asEve)
-	publisher.publish(mqtt.Publish{Topic: []byte("other"), QoS: 1})
+	publisher.Publish(mqtt.Publish{Topic: []byte("other"), QoS: 1})
 	s.resume("own", true, asAnn).expect("pay/1=x/1")
 
 	s.permit("eve", ".*")
@@ -167,7 +167,7 @@ func TestSysTopicsFollowTagsAndTopicPermissions(t *testing.T) {
 	s.permitTopics("ann", "^(?!.*uptime)")
 	ann, guest := client(t, s.address, mqtt.V5, "a", asAnn), client(t, s.address, mqtt.V5, "g")
 	ann.subscribe("$SYS/broker/+:0")
-	if got := ann.message(); string(got.Topic) != version { // values are sent in the order of their topics
+	if got := ann.Message(); string(got.Topic) != version { // values are sent in the order of their topics
 		t.Fatalf("got %s; %s is forbidden", got.Topic, uptime)
 	}
 	for _, c := range []*peer{ann, guest} {
@@ -179,8 +179,8 @@ func TestSysTopicsFollowTagsAndTopicPermissions(t *testing.T) {
 		client(t, s.address, mqtt.V5, n)
 		guest.expect(clients + "=" + n + "/0")
 	}
-	ann.send(mqtt.AppendPing(nil, mqtt.PINGREQ))
-	ann.next(mqtt.PINGRESP)
+	ann.Send(mqtt.AppendPing(nil, mqtt.PINGREQ))
+	ann.Expect(mqtt.PINGRESP)
 }
 
 func TestASilentLoginServiceLosesNoMessage(t *testing.T) {
@@ -204,11 +204,11 @@ func TestASilentLoginServiceLosesNoMessage(t *testing.T) {
 	c.subscribe("t/#:1")
 	s.send("t/secret", "t/1")
 	c.expect("t/1=x/1")
-	c.send(mqtt.AppendPing(nil, mqtt.PINGREQ))
-	c.next(mqtt.PINGRESP)
+	c.Send(mqtt.AppendPing(nil, mqtt.PINGREQ))
+	c.Expect(mqtt.PINGRESP)
 	down.Store(true)
 	s.send("t/2")
-	c.closed(mqtt.NotAuthorized)
+	c.ExpectClose(mqtt.NotAuthorized)
 	down.Store(false)
 	s.resume("c", true, asAnn).expect("t/2=x/1")
 }
@@ -218,7 +218,7 @@ func TestQueuesOfMQTTNeedAllTopicsOverAMQP(t *testing.T) {
 	s := newSharedSite(t, server.Config{})
 	c := s.resume("c", false, asAnn)
 	c.subscribe("secret:1", "$share/g/secret:1")
-	c.disconnect()
+	c.Disconnect()
 	s.permitTopics("eve", ".*")
 	conn, err := amqp091.Dial("amqp://eve:eve@" + s.server.Addr().String())
 	if err != nil {

@@ -120,7 +120,7 @@ func (g *gated) wantReady(name string, want int) {
 func (g *gated) connect(v mqtt.Version, id string) *peer {
 	g.t.Helper()
 	p := dial(g.t, g.address, v)
-	p.connected(hello(v, id, kept))
+	p.ConnectWith(hello(v, id, kept))
 	return p
 }
 
@@ -144,20 +144,20 @@ func (g *gated) reconnectWhileHeld(p *peer, id string, first, repeated []byte) *
 	g.t.Helper()
 	g.check(g.broker.AwaitAllSafe())
 	release, last := g.Hold(g.t), g.broker.Log().Last()
-	p.send(first)
+	p.Send(first)
 	g.until("the packet is logged", func() bool { return g.broker.Log().Synced() > last })
-	again := dial(g.t, g.address, p.v)
-	again.send(hello(p.v, id, kept), repeated)
-	again.quiet(silence)
+	again := dial(g.t, g.address, p.Version)
+	again.Send(hello(p.Version, id, kept), repeated)
+	again.ExpectSilence(silence)
 	release()
-	if !again.connack().SessionPresent {
+	if !again.Connack().SessionPresent {
 		g.t.Fatal("the session is gone")
 	}
 	return again
 }
 
 func numberedPublish(p *peer, topic string, qos uint8, id uint16, dup bool) []byte {
-	return p.publishing(mqtt.Publish{Topic: []byte(topic), Payload: []byte("m"), QoS: qos, ID: id, Dup: dup})
+	return p.PublishPacket(mqtt.Publish{Topic: []byte(topic), Payload: []byte("m"), QoS: qos, ID: id, Dup: dup})
 }
 
 func TestRepeatedAnswersWaitForSafe(t *testing.T) {
@@ -165,9 +165,9 @@ func TestRepeatedAnswersWaitForSafe(t *testing.T) {
 	g.queue("q", nil, "a")
 	p := g.connect(mqtt.V311, "device")
 	p = g.reconnectWhileHeld(p, "device", numberedPublish(p, "a", 2, 7, false), numberedPublish(p, "a", 2, 7, true))
-	p.ack(mqtt.PUBREC, 7)
-	pubrel := mqtt.AppendAck(nil, p.v, mqtt.Ack{Type: mqtt.PUBREL, ID: 7})
-	g.reconnectWhileHeld(p, "device", pubrel, pubrel).ack(mqtt.PUBCOMP, 7)
+	p.ExpectAck(mqtt.PUBREC, 7)
+	pubrel := mqtt.AppendAck(nil, p.Version, mqtt.Ack{Type: mqtt.PUBREL, ID: 7})
+	g.reconnectWhileHeld(p, "device", pubrel, pubrel).ExpectAck(mqtt.PUBCOMP, 7)
 	g.wantReady("q", 1)
 }
 
@@ -175,9 +175,9 @@ func TestResumedPubrelWaitsForSafe(t *testing.T) {
 	g := startGated(t, broker.Config{})
 	p := g.connect(mqtt.V311, "device")
 	p.subscribe("a:2")
-	g.connect(mqtt.V311, "sender").publish(mqtt.Publish{Topic: []byte("a"), QoS: 2})
-	id := p.message().ID
-	g.reconnectWhileHeld(p, "device", mqtt.AppendAck(nil, p.v, mqtt.Ack{Type: mqtt.PUBREC, ID: id}), nil).ack(mqtt.PUBREL, id)
+	g.connect(mqtt.V311, "sender").Publish(mqtt.Publish{Topic: []byte("a"), QoS: 2})
+	id := p.Message().ID
+	g.reconnectWhileHeld(p, "device", mqtt.AppendAck(nil, p.Version, mqtt.Ack{Type: mqtt.PUBREC, ID: id}), nil).ExpectAck(mqtt.PUBREL, id)
 }
 
 func TestDuplicateOnTheSameConnectionWaitsForSafe(t *testing.T) {
@@ -185,10 +185,10 @@ func TestDuplicateOnTheSameConnectionWaitsForSafe(t *testing.T) {
 	g.queue("q", nil, "a")
 	p := g.connect(mqtt.V5, "device")
 	release := g.Hold(t)
-	p.send(numberedPublish(p, "a", 2, 7, false), numberedPublish(p, "a", 2, 7, true))
-	p.quiet(silence)
+	p.Send(numberedPublish(p, "a", 2, 7, false), numberedPublish(p, "a", 2, 7, true))
+	p.ExpectSilence(silence)
 	release()
-	p.ack(mqtt.PUBREC, 7)
+	p.ExpectAck(mqtt.PUBREC, 7)
 	g.wantReady("q", 1)
 }
 
@@ -199,8 +199,8 @@ func TestMessageAndPacketIDAreOneBatch(t *testing.T) {
 	g.check(g.broker.ChangeAccess(access.SetVHostLimits{VHost: "/", Limits: access.Limits{access.MaxPublishRate: 0}}))
 	p := g.connect(mqtt.V311, "device")
 	before := g.broker.Log().Stats().AppendRecords
-	p.send(numberedPublish(p, "a", 2, 7, false))
-	p.ack(mqtt.PUBREC, 7) // during the pause, which never ends
+	p.Send(numberedPublish(p, "a", 2, 7, false))
+	p.ExpectAck(mqtt.PUBREC, 7) // during the pause, which never ends
 	g.wantReady("q", 1)
 	after := g.broker.Log().Stats().AppendRecords
 	if records, pairs := after.Sum-before.Sum, after.Counts[1]-before.Counts[1]; records != 2 || pairs != 1 {
@@ -218,8 +218,8 @@ func TestPartialRefusalKeepsThePacketID(t *testing.T) {
 			g.queue("q", nil, "a")
 			for i := range 3 {
 				p := g.connect(v, "device")
-				p.send(numberedPublish(p, "a", 2, 1, i > 0))
-				if code := p.ack(mqtt.PUBREC, 1).Code; code != mqtt.Success {
+				p.Send(numberedPublish(p, "a", 2, 1, i > 0))
+				if code := p.ExpectAck(mqtt.PUBREC, 1).Code; code != mqtt.Success {
 					t.Errorf("PUBREC says %v, which frees the identifier", code)
 				}
 			}
@@ -234,10 +234,10 @@ func TestPubackOfAPartialRefusalWaitsForSafe(t *testing.T) {
 	g.queue("q", nil, "a")
 	p := g.connect(mqtt.V311, "device")
 	release := g.Hold(t)
-	p.send(numberedPublish(p, "a", 1, 1, false))
-	p.quiet(silence)
+	p.Send(numberedPublish(p, "a", 1, 1, false))
+	p.ExpectSilence(silence)
 	release()
-	p.ack(mqtt.PUBACK, 1)
+	p.ExpectAck(mqtt.PUBACK, 1)
 	g.wantReady("q", 1)
 }
 
@@ -250,18 +250,18 @@ func TestRefusalComesAfterEarlierAcks(t *testing.T) {
 				g.queue("q", nil, "a")
 				p := g.connect(v, "device")
 				release := g.Hold(t)
-				p.send(numberedPublish(p, "a", qos, 1, false), numberedPublish(p, "refused", qos, 2, false))
-				p.quiet(silence)
+				p.Send(numberedPublish(p, "a", qos, 1, false), numberedPublish(p, "refused", qos, 2, false))
+				p.ExpectSilence(silence)
 				release()
-				p.ack(ack, 1)
+				p.ExpectAck(ack, 1)
 				if v == mqtt.V311 {
-					p.closed()
+					p.ExpectClose()
 					p = g.connect(v, "device")
-				} else if code := p.ack(ack, 2).Code; code != mqtt.QuotaExceeded {
+				} else if code := p.ExpectAck(ack, 2).Code; code != mqtt.QuotaExceeded {
 					t.Errorf("got %v", code)
 				}
-				p.send(numberedPublish(p, "a", qos, 2, false)) // the identifier is free
-				p.ack(ack, 2)
+				p.Send(numberedPublish(p, "a", qos, 2, false)) // the identifier is free
+				p.ExpectAck(ack, 2)
 				g.wantReady("q", 2)
 			})
 		}
@@ -281,13 +281,13 @@ func TestMessageDroppedOnAFullDiskIsNoDuplicate(t *testing.T) {
 	p := g.connect(mqtt.V311, "device")
 	m := mqtt.Publish{Topic: []byte("a"), Payload: bytes.Repeat([]byte("x"), 256<<10), QoS: 2, ID: 7} // needs a larger segment
 	full.Store(true)
-	p.send(p.publishing(m))
+	p.Send(p.PublishPacket(m))
 	g.until("the disk alarm", func() bool { return g.broker.Alarms().Active() != 0 })
 	p = g.connect(mqtt.V311, "device")
 	g.wantReady("q", 0)
 	full.Store(false)
 	m.Dup = true
-	p.send(p.publishing(m))
-	p.ack(mqtt.PUBREC, 7)
+	p.Send(p.PublishPacket(m))
+	p.ExpectAck(mqtt.PUBREC, 7)
 	g.wantReady("q", 1)
 }

@@ -17,14 +17,8 @@ import (
 func client(t *testing.T, address string, v mqtt.Version, id string, options ...func(*mqtt.Connect)) *peer {
 	t.Helper()
 	c := dial(t, address, v)
-	c.connected(hello(v, id, options...))
+	c.ConnectWith(hello(v, id, options...))
 	return c
-}
-
-func login(name, password string) func(*mqtt.Connect) {
-	return func(c *mqtt.Connect) {
-		c.HasUser, c.HasPassword, c.User, c.Password = true, true, []byte(name), []byte(password)
-	}
 }
 
 // withDevices starts a server on which the user "plant:device" may use the topics under its client identifier, but no
@@ -53,7 +47,7 @@ func TestAPatternWithSlashesKeepsDevicesApart(t *testing.T) {
 		id, topic string
 		allowed   bool
 	}{{"a", "d/a/x", true}, {"a", "d/a.b/x", false}, {"a.b", "d/a.b/x", true}, {"a.b", "d/a/b/x", false}, {"a/b", "d/a/b/x", false}} {
-		if code := client(t, address, mqtt.V5, test.id, device).publish(mqtt.Publish{Topic: []byte(test.topic), QoS: 1}); code.Failed() == test.allowed {
+		if code := client(t, address, mqtt.V5, test.id, device).Publish(mqtt.Publish{Topic: []byte(test.topic), QoS: 1}); code.Failed() == test.allowed {
 			t.Errorf("%+v: %v", test, code)
 		}
 	}
@@ -63,24 +57,24 @@ func TestNobodyEndsASessionThatHeMayNotRead(t *testing.T) {
 	address := withDevices(t, server.MQTTConfig{})
 	boss, other := client(t, address, mqtt.V5, "boss", kept), dial(t, address, mqtt.V5)
 	boss.subscribe("t:1")
-	other.send(hello(mqtt.V5, "boss", device))
-	other.closed(mqtt.NotAuthorized)
-	boss.publish(mqtt.Publish{Topic: []byte("t"), QoS: 1})
+	other.Send(hello(mqtt.V5, "boss", device))
+	other.ExpectClose(mqtt.NotAuthorized)
+	boss.Publish(mqtt.Publish{Topic: []byte("t"), QoS: 1})
 	boss.got(1)
 }
 
 func TestWhatIsForbiddenIsDroppedOrEndsTheConnection(t *testing.T) {
 	foreign := mqtt.Publish{Topic: []byte("d/other/x"), QoS: 1, ID: 1}
 	c := client(t, withDevices(t, server.MQTTConfig{Unauthorized: "close"}), mqtt.V5, "a", device)
-	c.send(c.publishing(foreign))
-	c.closed(mqtt.NotAuthorized)
+	c.Send(c.PublishPacket(foreign))
+	c.ExpectClose(mqtt.NotAuthorized)
 
 	c = client(t, withDevices(t, server.MQTTConfig{Unauthorized: "drop"}), mqtt.V311, "a", device)
 	c.subscribe("#:0")
 	for foreign.QoS = range uint8(3) {
-		c.publish(foreign)
+		c.Publish(foreign)
 	}
-	c.publish(mqtt.Publish{Topic: []byte("d/a/x")})
+	c.Publish(mqtt.Publish{Topic: []byte("d/a/x")})
 	if got := c.got(1); got != "d/a/x=/0" {
 		t.Errorf("got %s", got)
 	}
@@ -89,8 +83,8 @@ func TestWhatIsForbiddenIsDroppedOrEndsTheConnection(t *testing.T) {
 func TestConnackTellsTheSettings(t *testing.T) {
 	_, address := start(t, server.Config{MQTT: server.MQTTConfig{ReceiveMaximum: 7, TopicAliases: 3, MaxKeepAlive: 30 * time.Second, ResponsePrefix: "to/"}})
 	c := dial(t, address, mqtt.V5)
-	c.send(hello(mqtt.V5, "me", number(mqtt.RequestResponseInfo, 1)))
-	got, none := c.connack().Properties, mqtt.Properties(nil)
+	c.Send(hello(mqtt.V5, "me", number(mqtt.RequestResponseInfo, 1)))
+	got, none := c.Connack().Properties, mqtt.Properties(nil)
 	for _, want := range []mqtt.Properties{
 		none.AppendNumber(mqtt.ReceiveMaximum, 7), none.AppendNumber(mqtt.TopicAliasMaximum, 3),
 		none.AppendNumber(mqtt.ServerKeepAlive, 30), none.AppendText(mqtt.ResponseInfo, []byte("to/me/")),
@@ -108,7 +102,7 @@ func TestRetainedMessagesHaveALimit(t *testing.T) {
 		topic, payload string
 		refused        bool
 	}{{"a", "1", false}, {"b", "1", true}, {"a", "2", false}, {"a", "", false}, {"b", "1", false}} {
-		if code := c.publish(mqtt.Publish{Topic: []byte(step.topic), Payload: []byte(step.payload), QoS: 1, Retain: true}); (code == mqtt.QuotaExceeded) != step.refused {
+		if code := c.Publish(mqtt.Publish{Topic: []byte(step.topic), Payload: []byte(step.payload), QoS: 1, Retain: true}); (code == mqtt.QuotaExceeded) != step.refused {
 			t.Errorf("%+v: %v", step, code)
 		}
 	}
@@ -125,8 +119,8 @@ func TestSysTopicsTellMonitorsOfChanges(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	other.subscribe("$SYS/#:0")
-	other.quiet(silence)
-	c.quiet(time.Millisecond)
+	other.ExpectSilence(silence)
+	c.ExpectSilence(time.Millisecond)
 }
 
 func TestRivalsForAnIdentifierAreSlowedDown(t *testing.T) {
@@ -165,8 +159,8 @@ func TestThePortChoosesAVHostAndItsNameNoCode(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := dial(t, address, mqtt.V5)
-		c.send(hello(mqtt.V5, "c", login("guest", "guest")))
-		if got := c.connack().Code; got != want {
+		c.Send(hello(mqtt.V5, "c", login("guest", "guest")))
+		if got := c.Connack().Code; got != want {
 			t.Errorf("%s: %v, want %v", vhost, got, want)
 		}
 	}

@@ -31,8 +31,8 @@ func (s *timedSite) handOver(downtime time.Duration, clients ...*peer) {
 		s.close()
 	}()
 	for _, c := range clients {
-		c.closed(mqtt.ServerShuttingDown)
-		c.conn.Close()
+		c.ExpectClose(mqtt.ServerShuttingDown)
+		c.Close()
 	}
 	<-closed
 	s.open(downtime)
@@ -53,14 +53,14 @@ func TestWillOfAnAbsentClientIsPublishedOnceAfterTheGrace(t *testing.T) {
 	s.handOver(0)
 	watcher = s.resume("watcher", true)
 	watcher.got(3)
-	watcher.disconnect()
+	watcher.Disconnect()
 	s.has("[stored watcher]", "[clean member stored]")
 	s.grace = -1
 	s.handOver(time.Hour / 2)
 	s.send("last")
 	watcher = s.resume("watcher", true)
 	watcher.expect("last=x/1")
-	watcher.disconnect()
+	watcher.Disconnect()
 }
 
 func TestReturningClientCancelsItsWill(t *testing.T) {
@@ -71,9 +71,9 @@ func TestReturningClientCancelsItsWill(t *testing.T) {
 		s.resume("restarted", false, retainedWill("restarted", 30*60)),
 		s.resume("absent", false, retainedWill("absent", 0)),
 	)
-	client(t, s.address, mqtt.V311, "clean").disconnect()
-	s.resume("resumed", true).disconnect()
-	client(t, s.address, mqtt.V5, "restarted").disconnect()
+	client(t, s.address, mqtt.V311, "clean").Disconnect()
+	s.resume("resumed", true).Disconnect()
+	client(t, s.address, mqtt.V5, "restarted").Disconnect()
 	s.has("[absent resumed]", "[]")
 	s.grace = -1
 	s.handOver(45 * time.Minute)
@@ -84,7 +84,7 @@ func TestAnotherUserDoesNotCancelAWill(t *testing.T) {
 	s := newLeaderSite(t)
 	s.putUser("other")
 	s.handOver(0, client(t, s.address, mqtt.V311, "meter", retainedWill("state", 0)))
-	client(t, s.address, mqtt.V311, "meter", login("other", "secret")).disconnect()
+	client(t, s.address, mqtt.V311, "meter", login("other", "secret")).Disconnect()
 	s.has("[]", "[state]")
 }
 
@@ -147,20 +147,20 @@ func TestLeaderSendsOnlySafeRetainedAndQoS2Messages(t *testing.T) {
 			g.check(g.broker.AwaitAllSafe())
 			release, last := g.Hold(t), g.broker.Log().Last()
 			m.Topic, m.Payload, m.ID = []byte("a"), []byte("m"), 1
-			sender.send(sender.publishing(m))
+			sender.Send(sender.PublishPacket(m))
 			g.until("the message is logged", func() bool { return g.broker.Log().Synced() > last })
 			if m.Retain {
-				receiver.send(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: m.Topic}}}))
+				receiver.Send(receiver.SubscribePacket(mqtt.Filter{Name: m.Topic}))
 			}
-			for packet, ok, _ := receiver.read(silence); ok; packet, ok, _ = receiver.read(silence) {
+			for packet, err := receiver.ReadWithin(silence); err == nil; packet, err = receiver.ReadWithin(silence) {
 				if packet.Type != mqtt.SUBACK {
 					t.Fatalf("got %s before the message was safe", packet.Type)
 				}
 			}
 			release()
 			for packet := (mqtt.Packet{}); packet.Type != mqtt.PUBLISH; { // the SUBACK may have waited with it
-				var ok bool
-				if packet, ok, _ = receiver.read(eventTimeout); !ok {
+				var err error
+				if packet, err = receiver.Read(); err != nil {
 					t.Fatal("the message does not come")
 				}
 			}
@@ -188,7 +188,7 @@ func TestFormerLeaderGivesNoFinalAnswer(t *testing.T) {
 	} {
 		p := g.connect(mqtt.V5, fmt.Sprint(i))
 		m.ID = 1
-		requests[p] = p.publishing(m)
+		requests[p] = p.PublishPacket(m)
 	}
 	requests[g.connect(mqtt.V5, "subscriber")] = mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{
 		ID: 1, Filters: []mqtt.Filter{{Name: []byte("a")}},
@@ -197,21 +197,21 @@ func TestFormerLeaderGivesNoFinalAnswer(t *testing.T) {
 	g.check(g.broker.AwaitAllSafe())
 	cluster.Hold(t)
 	waiting, last := dial(t, g.address, mqtt.V5), g.broker.Log().Last()
-	waiting.send(hello(mqtt.V5, "waiting", kept))
+	waiting.Send(hello(mqtt.V5, "waiting", kept))
 	g.until("the session is logged", func() bool { return g.broker.Log().Last() > last })
 	cluster.EndTerm()
-	waiting.closed(mqtt.ServerUnavailable)
+	waiting.ExpectClose(mqtt.ServerUnavailable)
 
 	for p, request := range requests {
-		p.send(request)
-		if d, err := mqtt.ParseDisconnect(p.next(mqtt.DISCONNECT), p.v); err != nil || d.Code != mqtt.ServerShuttingDown {
+		p.Send(request)
+		if d, err := mqtt.ParseDisconnect(p.Expect(mqtt.DISCONNECT), p.Version); err != nil || d.Code != mqtt.ServerShuttingDown {
 			t.Errorf("% x: DISCONNECT says %v, %v", request, d.Code, err)
 		}
 	}
 	for _, v := range []mqtt.Version{mqtt.V311, mqtt.V5} {
 		for _, connect := range [][]byte{hello(v, "late"), hello(v, "late", login("elsewhere:guest", "guest"))} {
 			p := dial(t, g.address, v)
-			if p.send(connect); p.connack().Code != mqtt.ServerUnavailable {
+			if p.Send(connect); p.Connack().Code != mqtt.ServerUnavailable {
 				t.Errorf("% x is not answered with server unavailable", connect)
 			}
 		}
@@ -223,9 +223,9 @@ func TestLeaderThatHandsOverPublishesNoWillButHeedsDisconnect(t *testing.T) {
 	g.queue("q", nil, "state")
 	lost, polite := client(t, g.address, mqtt.V5, "lost", retainedWill("state", 0)), client(t, g.address, mqtt.V5, "polite", retainedWill("state", 0))
 	g.broker.Drain(t.Context())
-	g.check(lost.conn.(*net.TCPConn).CloseWrite())
-	lost.closed()
-	polite.disconnect()
+	g.check(lost.Socket.(*net.TCPConn).CloseWrite())
+	lost.ExpectClose()
+	polite.Disconnect()
 	g.wantReady("q", 0)
 	vh := g.broker.VHost("/")
 	for id, want := range map[string]bool{"lost": true, "polite": false} {

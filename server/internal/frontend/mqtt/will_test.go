@@ -72,8 +72,8 @@ func (s *timedSite) putUser(name string) {
 
 func TestWillIsPublishedWithTheRightsOfItsToken(t *testing.T) {
 	s := newTokenSite(t, &tokens{})
-	s.resume("a", false, login("device", "token:delayed"), retainedWill("delayed", 60)).leaveWill()
-	s.resume("b", false, login("guest", "token:other"), retainedWill("forbidden", 60)).leaveWill()
+	s.resume("a", false, login("device", "token:delayed"), retainedWill("delayed", 60)).DisconnectWithWill()
+	s.resume("b", false, login("guest", "token:other"), retainedWill("forbidden", 60)).DisconnectWithWill()
 	s.crashFor(2*time.Minute,
 		client(t, s.address, mqtt.V311, "c", login("device", "token:crashed"), retainedWill("crashed", 0)),
 		client(t, s.address, mqtt.V311, "d", login("guest", "token:other"), retainedWill("forbidden", 0)),
@@ -83,8 +83,8 @@ func TestWillIsPublishedWithTheRightsOfItsToken(t *testing.T) {
 
 func TestDelayedWillExpiresWithItsToken(t *testing.T) {
 	s := newTokenSite(t, &tokens{lasts: 10 * time.Minute})
-	s.resume("a", false, login("device", "token:early"), retainedWill("early", 60)).leaveWill()
-	s.resume("b", false, login("device", "token:late"), retainedWill("late", 20*60)).leaveWill()
+	s.resume("a", false, login("device", "token:early"), retainedWill("early", 60)).DisconnectWithWill()
+	s.resume("b", false, login("device", "token:late"), retainedWill("late", 20*60)).DisconnectWithWill()
 	s.stopFor(2 * time.Minute)
 	s.crashFor(30*time.Minute, client(t, s.address, mqtt.V5, "c", login("device", "token:crashed"), retainedWill("crashed", 0)))
 	s.has("[a b]", "[crashed early]")
@@ -103,7 +103,7 @@ func TestWillWaitsForItsLoginService(t *testing.T) {
 
 func TestWillEndsWithItsBackend(t *testing.T) {
 	s := newTokenSite(t, &tokens{})
-	s.resume("a", false, login("guest", "token:state"), retainedWill("state", 60)).leaveWill()
+	s.resume("a", false, login("guest", "token:state"), retainedWill("state", 60)).DisconnectWithWill()
 	s.logins = nil
 	s.stopFor(2 * time.Minute)
 	s.has("[a]", "[]")
@@ -114,7 +114,7 @@ func TestWillDoesNotPassToANewUserOfItsName(t *testing.T) {
 	s := newTimedSite(t)
 	for _, name := range []string{"changed", "replaced"} {
 		s.putUser(name)
-		s.resume(name, false, login(name, "secret"), retainedWill(name, 60)).leaveWill()
+		s.resume(name, false, login(name, "secret"), retainedWill(name, 60)).DisconnectWithWill()
 	}
 	s.check(s.broker.ChangeAccess(access.DeleteUser{Name: "replaced"}))
 	s.putUser("replaced")
@@ -145,8 +145,8 @@ func TestWillsOfOlderVersionsArePublished(t *testing.T) {
 func TestParkedConnectionEndsWithItsTokenAndLeavesItsWill(t *testing.T) {
 	s := newTokenSite(t, &tokens{lasts: 3 * time.Second})
 	c := dial(t, s.address, mqtt.V5)
-	c.send(hello(c.v, "a", login("device", "token:state"), retainedWill("state", 0)))
-	c.closed(mqtt.Success, mqtt.MaximumConnectTime)
+	c.Send(hello(c.Version, "a", login("device", "token:state"), retainedWill("state", 0)))
+	c.ExpectClose(mqtt.Success, mqtt.MaximumConnectTime)
 	s.stopFor(0)
 	s.has("[]", "[state]")
 }

@@ -56,7 +56,7 @@ func TestQueuesDeduplicateByUserProperties(t *testing.T) {
 	boundQueue(t, ch, "by header", "amq.topic", "orders.*", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 10}, nil)
 	boundQueue(t, ch, "plain", "amq.topic", "orders.*", nil, nil)
 	c := dial(t, address, mqtt.V5)
-	c.connected(hello(mqtt.V5, "till", kept))
+	c.ConnectWith(hello(mqtt.V5, "till", kept))
 	for _, m := range []struct {
 		qos              uint8
 		body, properties string
@@ -75,7 +75,7 @@ func TestQueuesDeduplicateByUserProperties(t *testing.T) {
 		{1, "keyless", "", mqtt.Success},
 	} {
 		p := mqtt.Publish{Topic: []byte("orders/7"), QoS: m.qos, Payload: []byte(m.body), Properties: userProperties(m.properties)}
-		if code := c.publish(p); code != m.code {
+		if code := c.Publish(p); code != m.code {
 			t.Errorf("%s: %v, want %v", m.body, code, m.code)
 		}
 	}
@@ -95,11 +95,11 @@ func TestSubscriberGetsARepeatedSequenceNumberOnce(t *testing.T) {
 	t.Parallel()
 	_, address := start(t, server.Config{})
 	subscriber, publisher := dial(t, address, mqtt.V311), dial(t, address, mqtt.V5)
-	subscriber.connected(hello(mqtt.V311, "subscriber", kept))
+	subscriber.ConnectWith(hello(mqtt.V311, "subscriber", kept))
 	subscriber.subscribe("t:1")
-	publisher.connected(hello(mqtt.V5, "publisher"))
+	publisher.ConnectWith(hello(mqtt.V5, "publisher"))
 	for _, n := range []string{"1", "1", "2"} {
-		publisher.publish(mqtt.Publish{Topic: []byte("t"), QoS: 1, Payload: []byte(n), Properties: userProperties("x-producer=p x-sequence=" + n)})
+		publisher.Publish(mqtt.Publish{Topic: []byte("t"), QoS: 1, Payload: []byte(n), Properties: userProperties("x-producer=p x-sequence=" + n)})
 	}
 	if got, want := subscriber.got(2), "t=1/1 t=2/1"; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -121,7 +121,7 @@ func TestSelectorExchangeRoutesByPayloadAndProperties(t *testing.T) {
 	}
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		c := dial(t, address, v)
-		c.connected(hello(v, "sensor"))
+		c.ConnectWith(hello(v, "sensor"))
 		// Messages of one topic go different ways, so a route that was cached by topic would be wrong.
 		for _, m := range []struct {
 			qos                     uint8
@@ -141,7 +141,7 @@ func TestSelectorExchangeRoutesByPayloadAndProperties(t *testing.T) {
 					want = mqtt.NoMatchingSubscribers
 				}
 			}
-			if code := c.publish(p); code != want {
+			if code := c.Publish(p); code != want {
 				t.Errorf("%s: %v, want %v", m.body, code, want)
 			}
 		}

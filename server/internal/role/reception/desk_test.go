@@ -11,6 +11,8 @@ import (
 
 	wire010 "github.com/millrace-mq/millrace/internal/amqp010"
 	wire1 "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -26,19 +28,9 @@ import (
 // scripts return everything that a client sends, from its first byte to its close.
 var scripts = map[string]func(password, vhost string) []byte{
 	"0-9-1": func(password, vhost string) []byte {
-		b := []byte(amqp.ProtocolHeader)
-		for _, m := range []amqp.Method{
-			&amqp.ConnectionStartOk{
-				Mechanism: "PLAIN", Response: "\x00guest\x00" + password,
-				ClientProperties: amqp.Table{"capabilities": amqp.Table{"authentication_failure_close": true}},
-			},
-			&amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192},
-			&amqp.ConnectionOpen{VirtualHost: vhost},
-			&amqp.ConnectionClose{},
-		} {
-			b = amqp.AppendMethod(b, 0, m)
-		}
-		return b
+		login := amqp091test.Plain("guest", password, amqp.Table{"capabilities": amqp.Table{"authentication_failure_close": true}})
+		b := amqp091test.Handshake(login, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192}, vhost)
+		return amqp.AppendMethod(b, 0, &amqp.ConnectionClose{})
 	},
 	"0-10": func(password, vhost string) []byte {
 		b, framer := []byte(wire010.ProtocolHeader), wire010.Framer{MaxFrameSize: wire010.MinMaxFrameSize}
@@ -60,10 +52,7 @@ var scripts = map[string]func(password, vhost string) []byte{
 		return wire1.AppendFrame(b, 0, &wire1.Close{})
 	},
 	"MQTT": func(password, vhost string) []byte {
-		return wireMQTT.AppendPing(wireMQTT.AppendConnect(nil, &wireMQTT.Connect{
-			Version: wireMQTT.V311, Clean: true, ClientID: []byte("c"),
-			HasUser: true, User: []byte(vhost + ":guest"), HasPassword: true, Password: []byte(password),
-		}), wireMQTT.PINGREQ)
+		return wireMQTT.AppendPing(mqtttest.ConnectPacket(wireMQTT.V311, "c", mqtttest.Login(vhost+":guest", password)), wireMQTT.PINGREQ)
 	},
 }
 
