@@ -68,8 +68,8 @@
 //     Losing one costs a redelivery.
 //   - Deliveries do not wait for the sync that the confirm waits for, unless the queue has x-deliver-after-sync. Otherwise each would
 //     take as long as a sync.
-//   - A sync is delayed only for publishers that have shown that they do not wait for it (stride.go).
-//   - Heavy publishers pause while light ones are active (flow.go). Yielding is not enough: Go polls the network only when a processor is
+//   - A sync is delayed only for publishers that have shown that they do not wait for it (throttle_stride.go).
+//   - Heavy publishers pause while light ones are active (throttle.go). Yielding is not enough: Go polls the network only when a processor is
 //     idle or after 10 ms, so the light ones would starve.
 //   - Lifetimes count elapsed time, not the time of day (time.go). Following a clock that is set would mean rewriting every deadline, and
 //     times in the log would no longer increase.

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// This file turns the headers of transactional messages into the steps of branch_staging.go, for every protocol. check_backs.go asks
+// This file turns the headers of transactional messages into the steps of transactional_steps.go, for every protocol. check_backs.go asks
 // producers that do not decide.
 
 // The routing keys of decisions.

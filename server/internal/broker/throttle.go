@@ -13,7 +13,7 @@ import (
 // speed uses all of these, and light publishers would see the same latency as it does. So while a light publisher is
 // active, a heavy one pauses before it handles its input:
 //
-//   - until its turn comes: heavy publishers share a rate, which rises while latency stays low (see allowance.go);
+//   - until its turn comes: heavy publishers share a rate, which rises while latency stays low (see throttle_allowance.go);
 //   - while the log is about to run out of segments: an append would then block, and block all other publishers too;
 //   - while the light publisher needs syncs and the next sync already has a lot of data to write.
 //

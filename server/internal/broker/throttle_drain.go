@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A consumer that drains a backlog hurts light publishers as a heavy publisher does (see flow.go). Its writer never
+// A consumer that drains a backlog hurts light publishers as a heavy publisher does (see throttle.go). Its writer never
 // blocks, and if the backlog is on disk, its reads delay their syncs. So writers yield while a light publisher is active,
-// and deliveries from disk are paced: see drain_rate.go.
+// and deliveries from disk are paced: see throttle_drain_rate.go.
 
 const (
 	// coldShare is the lowest rate of deliveries from disk, as a multiple of the heavy publishers' shared rate. The rate is
