@@ -47,22 +47,3 @@ func (s *Session) Annotate(tag queue.Tag, a *Annotations) {
 			"vhost", vh.Name, "user", s.connection.user.Name, "bytes_per_message", queue.MaxAnnotations, "bytes_per_vhost", queue.MaxAllAnnotations)
 	}
 }
-
-// annotatedTag is a delivery that a transaction annotates when it is committed.
-type annotatedTag struct {
-	tag         queue.Tag
-	annotations *Annotations
-}
-
-// Annotate is [Session.Annotate] for a delivery that tx settles.
-func (tx *Transaction) Annotate(tag queue.Tag, a *Annotations) {
-	if a == nil {
-		return
-	}
-	const perTag = 16
-	if n := len(tx.annotated); n == 0 || tx.annotated[n-1].annotations != a {
-		tx.annotatedBytes += len(a.section)
-	}
-	tx.annotated = append(tx.annotated, annotatedTag{tag, a})
-	tx.annotatedBytes += perTag
-}

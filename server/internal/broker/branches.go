@@ -14,7 +14,7 @@ import (
 )
 
 // A prepared branch belongs to its virtual host: see package state, whose Host has Branch and Branches. This file decides branches for
-// callers that wait. xa_work.go prepares XA branches, and transactional_steps.go serves transactional messages.
+// callers that wait. xa_work.go prepares XA branches, and transactional.go serves transactional messages.
 
 // Front ends and the API name branches by these types.
 type (

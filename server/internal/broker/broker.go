@@ -416,7 +416,7 @@ func (b *Broker) logSynced(segment.LSN) {
 // safeMoved releases the promises that waited for records up to lsn. The term calls it, on a single node from the log's syncer.
 func (b *Broker) safeMoved(lsn segment.LSN) {
 	b.confirms.synced(lsn)
-	if probe := b.allowance.probe.Load(); probe != 0 && probe <= uint64(lsn) {
+	if b.allowance.probeIsSafe(lsn) {
 		b.allowance.endProbe(b.clock.time.elapsed())
 	}
 	b.syncedDispatcher.wake()

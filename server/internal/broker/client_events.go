@@ -31,17 +31,17 @@ func ChannelName(connection string, number uint16) string {
 	return fmt.Sprintf("%s (%d)", connection, number)
 }
 
-// heard reports whether anybody will hear of what the connection does.
-func (c *Connection) heard() bool { return c.vhost.broker.events.Heard() && c.Facts() != nil }
+// emitsEvents reports whether anybody will hear of what the connection does.
+func (c *Connection) emitsEvents() bool { return c.vhost.broker.events.Heard() && c.Facts() != nil }
 
-// tell tells of something that the connection's user has done in its virtual host.
-func (c *Connection) tell(key string, headers amqp.Table) {
+// emit tells of something that the connection's user has done in its virtual host.
+func (c *Connection) emit(key string, headers amqp.Table) {
 	headers["vhost"], headers["user_who_performed_action"] = c.vhost.Name, c.user.Name
 	c.vhost.broker.events.Tell(events.Event{Key: key, Headers: headers})
 }
 
-func (c *Connection) tellOpened() {
-	if !c.heard() {
+func (c *Connection) emitOpened() {
+	if !c.emitsEvents() {
 		return
 	}
 	f := c.Facts()
@@ -56,16 +56,16 @@ func (c *Connection) tellOpened() {
 		t["container_id"] = id
 	}
 	f.identify(t)
-	c.tell("connection.created", t)
+	c.emit("connection.created", t)
 }
 
-func (c *Connection) tellClosed() {
-	if !c.heard() {
+func (c *Connection) emitClosed() {
+	if !c.emitsEvents() {
 		return
 	}
 	t := amqp.Table{"user": c.user.Name, "node": c.vhost.broker.NodeName()}
 	c.Facts().identify(t)
-	c.tell("connection.closed", t)
+	c.emit("connection.closed", t)
 }
 
 // headers are what is known of a connection before its user is.
@@ -102,18 +102,18 @@ func (b *Broker) LoggedIn(f *Facts, name string, err error) {
 	b.events.Tell(events.Event{Key: key, Headers: t})
 }
 
-func (s *Session) tellOpened() {
-	if s.connection.heard() {
-		s.connection.tell("channel.created", s.headers())
+func (s *Session) emitOpened() {
+	if s.connection.emitsEvents() {
+		s.connection.emit("channel.created", s.headers())
 	}
 }
 
-// tellClosed emits channel.closed, with the number of consumers that the channel still had.
-func (s *Session) tellClosed(consumers int) {
-	if s.connection.heard() {
+// emitClosed emits channel.closed, with the number of consumers that the channel still had.
+func (s *Session) emitClosed(consumers int) {
+	if s.connection.emitsEvents() {
 		t := s.headers()
 		t["consumer_count"] = int64(consumers)
-		s.connection.tell("channel.closed", t)
+		s.connection.emit("channel.closed", t)
 	}
 }
 
@@ -122,24 +122,24 @@ func (s *Session) headers() amqp.Table {
 	return amqp.Table{"name": s.Name(), "pid": s.Name(), "number": int64(s.Number), "connection": c.Name(), "user": c.user.Name}
 }
 
-// tellConsuming tells of a subscription that has begun. The state lock is held.
-func (vh *VHost) tellConsuming(consumer *queue.Consumer) {
+// emitConsuming tells of a subscription that has begun. The state lock is held.
+func (vh *VHost) emitConsuming(consumer *queue.Consumer) {
 	c := connectionOf(consumer.Session)
-	if !c.heard() {
+	if !c.emitsEvents() {
 		return
 	}
 	arguments := amqp.Table(consumer.Arguments)
 	if arguments == nil {
 		arguments = amqp.Table{}
 	}
-	c.tell("consumer.created", amqp.Table{
+	c.emit("consumer.created", amqp.Table{
 		"consumer_tag": consumer.Tag, "queue": consumer.Queue().Name, "channel": ChannelName(c.Name(), consumer.Session.Number), "ack_required": !consumer.NoAck,
 		"exclusive": consumer.Exclusive, "prefetch_count": int64(consumer.Limit), "arguments": arguments,
 	})
 }
 
-// tellCancelled tells of subscriptions that end, because their queue, if it is not nil, is deleted. The state lock is held.
-func (vh *VHost) tellCancelled(of *queue.Queue, consumers []*queue.Consumer) {
+// emitCancelled tells of subscriptions that end, because their queue, if it is not nil, is deleted. The state lock is held.
+func (vh *VHost) emitCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	if !vh.broker.events.Heard() {
 		return
 	}
@@ -148,14 +148,14 @@ func (vh *VHost) tellCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 		if from == nil {
 			from = consumer.Queue()
 		}
-		if from != nil && c.heard() { // else it has ended before
-			c.tell("consumer.deleted", amqp.Table{"consumer_tag": consumer.Tag, "queue": from.Name, "channel": ChannelName(c.Name(), consumer.Session.Number)})
+		if from != nil && c.emitsEvents() { // else it has ended before
+			c.emit("consumer.deleted", amqp.Table{"consumer_tag": consumer.Tag, "queue": from.Name, "channel": ChannelName(c.Name(), consumer.Session.Number)})
 		}
 	}
 }
 
-// tellAlarms tells of alarms that have begun, and of others that have ended.
-func (b *Broker) tellAlarms(raised, cleared alarm.Set) {
+// emitAlarms tells of alarms that have begun, and of others that have ended.
+func (b *Broker) emitAlarms(raised, cleared alarm.Set) {
 	for _, a := range []struct {
 		of     alarm.Set
 		source string

@@ -45,8 +45,7 @@ func (s *Session) stageState(add func(*state.Batch, int64)) {
 	c := s.connection
 	s.Confirms.number()
 	add(&c.batch, c.vhost.broker.Now())
-	c.batch.Durable = true
-	s.Confirms.awaits = c.batch.Messages()
+	s.Confirms.awaitSync(c.batch.Messages())
 }
 
 // StateChange stores a value under a key, or removes the key if Value is nil.
@@ -111,68 +110,11 @@ func (vh *VHost) LoadState(key string) (value []byte, err error) {
 	return value, err
 }
 
-// safeSettle is a settlement staged by SettleSafely.
-type safeSettle struct {
-	session *Session
-	tag     queue.Tag
-	outcome queue.Outcome
-}
-
-// SettleSafely is Settle for an outcome that the client is told is final. Unlike other settlements, it is in the log by the time it is
-// confirmed. It ignores a delivery that the session does not hold.
-func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
-	s.Confirms.number()
-	s.connection.safely = append(s.connection.safely, safeSettle{s, tag, o})
-}
-
-// logSafeSettles adds the staged settlements to the batch, after all messages. concludeLocked applies them.
-func (c *Connection) logSafeSettles() {
-	if len(c.safely) == 0 {
-		return
-	}
-	c.vhost.LockQueues()
-	for _, one := range c.safely {
-		if one.session.Session.Reserve(one.tag, false, one.outcome) == nil && !one.session.reserves {
-			one.session.reserves = true
-			c.reserving = append(c.reserving, one.session)
-		}
-	}
-	c.vhost.UnlockAndDispatch()
-	clear(c.safely)
-	c.safely = c.safely[:0]
-	for _, s := range c.reserving {
-		s.freeReservedKeys(&c.batch)
-		s.logReserved(&c.batch)
-		if c.batch.Count() > 0 {
-			s.Confirms.awaits, c.batch.Durable = c.batch.Count(), true
-		}
-	}
-}
-
-// concludeLocked applies the settlements once the log has them. The state lock is held.
-func (c *Connection) concludeLocked() {
-	for i, s := range c.reserving {
-		s.Session.Commit()
-		s.reserves, c.reserving[i] = false, nil
-	}
-	c.reserving = c.reserving[:0]
-}
-
 // DropState calls [state.Host.DropState] with the state lock held.
 func (vh *VHost) DropState(key string, record segment.LSN) {
 	vh.LockQueues()
 	defer vh.UnlockAndDispatch()
 	vh.Host.DropState(key, record)
-}
-
-// SettleNow settles deliveries immediately. Unlike Settle, any goroutine may call it: the writer is the first to know that a delivery needs
-// no acknowledgement.
-func (c *Connection) SettleNow(s *Session, tags []queue.Tag, o queue.Outcome) {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockAndDispatch()
-	for _, tag := range tags {
-		_ = s.Session.Settle(tag, false, o) // it may have been requeued
-	}
 }
 
 // Claim removes a delivery from its queue and, unless key is empty, stores a value in the same batch. Any goroutine may call it. The client
@@ -191,13 +133,4 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	}
 	defer c.vhost.UnlockAndDispatch()
 	return stored.Last, d.Session.Settle(d.Tag, false, queue.Acked)
-}
-
-// Numbered returns the sequence number that [Sink.Confirm] will use for the last publish, state change or safe settlement.
-func (sc *SessionConfirms) Numbered() uint64 { return sc.numbered }
-
-// Refused reports whether a full queue refused the last message published.
-func (sc *SessionConfirms) Refused() bool {
-	last := len(sc.singles) - 1
-	return last >= 0 && sc.singles[last].seq == sc.numbered && sc.singles[last].refused
 }

@@ -28,7 +28,7 @@ type confirmer struct {
 
 	// Owned by the caller of synced.
 	walked  []*Connection
-	told    []Sender
+	senders []Sender
 	crowded int // syncs for which short lists go to the workers too
 }
 
@@ -53,16 +53,16 @@ func (f *confirmer) synced(lsn segment.LSN) {
 	for _, c := range f.walked {
 		told, waits := c.Confirms.enqueue(lsn, true)
 		if told && c.sender != nil {
-			f.told = append(f.told, c.sender)
+			f.senders = append(f.senders, c.sender)
 		}
 		if waits {
 			f.list(c)
 		}
 	}
-	f.send(f.told)
+	f.send(f.senders)
 	clear(f.walked)
-	clear(f.told)
-	f.told = f.told[:0]
+	clear(f.senders)
+	f.senders = f.senders[:0]
 	f.took.Add(int64(time.Since(start)))
 }
 
@@ -125,38 +125,33 @@ type Confirms struct {
 	answered time.Duration // time of the latest confirm, since the broker started
 }
 
-// SessionConfirms numbers a session's publishes, and records what the confirm of each waits for.
-type SessionConfirms struct {
-	session *Session
+// stagedConfirms lists the sessions that have numbered publishes since the last flush. The connection's reader owns it.
+type stagedConfirms struct{ sessions []*Session }
 
-	// Owned by the connection's reader.
-	numbered uint64          // sequence number of the last publish (CONF-02)
-	declined uint64          // sequence number of the last publish that the client must send again: see [amqp.Stamp]
-	awaits   int             // how many records of the staged batch must be safe before the confirm
-	singles  []singleConfirm // staged publishes that get an answer of their own
-	enabled  bool
-	staged   bool // the session is in the reader's stagedConfirms
-	dropped  bool // a numbered publish was dropped, so no later one may be confirmed
+func (st *stagedConfirms) pending() bool { return len(st.sessions) > 0 }
 
-	// Guarded by Confirms.mu.
-	waiting bool // the session is in Confirms.waiting
-	closed  bool
-	open    []pendingConfirm              // oldest first
-	last    uint64                        // highest sequence number answered
-	refused uint64                        // how many of the answers were refusals
-	samples *queue.Samples[SessionCounts] // nil until an operator asks
+// drop abandons the staged confirms, and all later ones of their sessions.
+func (st *stagedConfirms) drop() {
+	for _, s := range st.sessions {
+		sc := &s.Confirms
+		sc.staged, sc.awaits, sc.singles, sc.dropped = false, 0, nil, true
+	}
+	clear(st.sessions)
+	st.sessions = st.sessions[:0]
 }
 
 // register notes what each channel's publishes of this batch wait for; first is the batch's
 // first LSN. Those that wait for nothing, or for what is synced already, are confirmed at once.
 func (cf *Confirms) register(first segment.LSN) {
-	if len(cf.conn.confirming) == 0 {
+	if len(cf.conn.confirming.sessions) == 0 {
 		return
 	}
 	cf.mu.Lock()
-	for _, s := range cf.conn.confirming {
-		if s.Confirms.dropped {
-			s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles = false, 0, nil
+	for _, s := range cf.conn.confirming.sessions {
+		sc := &s.Confirms
+		singles, awaits := sc.singles, sc.awaits
+		sc.staged, sc.awaits, sc.singles = false, 0, nil
+		if sc.dropped {
 			continue
 		}
 		wait := func(awaits int) segment.LSN {
@@ -165,19 +160,17 @@ func (cf *Confirms) register(first segment.LSN) {
 			}
 			return first + segment.LSN(awaits-1)
 		}
-		for i := range s.Confirms.singles {
-			one := &s.Confirms.singles[i]
-			s.Confirms.open = append(s.Confirms.open,
-				pendingConfirm{seq: one.seq - 1, lsn: wait(one.awaits)}, pendingConfirm{seq: one.seq, single: one})
+		for i := range singles {
+			one := &singles[i]
+			sc.open = append(sc.open, pendingConfirm{seq: one.seq - 1, lsn: wait(one.awaits)}, pendingConfirm{seq: one.seq, single: one})
 		}
-		s.Confirms.open = append(s.Confirms.open, pendingConfirm{seq: s.Confirms.numbered, lsn: wait(s.Confirms.awaits)})
-		s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles = false, 0, nil
-		if !s.Confirms.waiting {
-			s.Confirms.waiting = true
+		sc.open = append(sc.open, pendingConfirm{seq: sc.numbered, lsn: wait(awaits)})
+		if !sc.waiting {
+			sc.waiting = true
 			cf.waiting = append(cf.waiting, s)
 		}
 	}
-	cf.conn.confirming = cf.conn.confirming[:0]
+	cf.conn.confirming.sessions = cf.conn.confirming.sessions[:0]
 	cf.mu.Unlock()
 
 	b := cf.conn.vhost.broker
@@ -200,7 +193,7 @@ func (cf *Confirms) Await() error {
 
 // awaitWholeBatch has all confirms of the batch wait for its sync, whatever their messages seemed to need when they were staged.
 func (cf *Confirms) awaitWholeBatch() {
-	for _, s := range cf.conn.confirming {
+	for _, s := range cf.conn.confirming.sessions {
 		s.Confirms.awaits = cf.conn.batch.Count()
 		for i := range s.Confirms.singles {
 			s.Confirms.singles[i].awaits = s.Confirms.awaits
@@ -236,57 +229,18 @@ func (cf *Confirms) confirmToLocked(lsn segment.LSN) (told bool) {
 		n, upTo := 0, 0
 		for ; n < len(f.open) && f.open[n].lsn <= lsn; n++ {
 			if one := f.open[n].single; one != nil {
-				cf.confirm(s, f.open[upTo:n])
-				cf.confirmAlone(s, one)
+				f.confirm(f.open[upTo:n])
+				f.confirmAlone(one)
 				upTo = n + 1
 			}
 		}
-		cf.confirm(s, f.open[upTo:n])
+		f.confirm(f.open[upTo:n])
 		told = told || n > 0
 		f.open = slices.Delete(f.open, 0, n)
 		f.waiting = len(f.open) > 0
 		return !f.waiting
 	})
 	return told
-}
-
-// confirm tells a publisher that what it published up to the last of these is safe.
-func (cf *Confirms) confirm(s *Session, safe []pendingConfirm) {
-	f := &s.Confirms
-	if len(safe) == 0 || f.closed || safe[len(safe)-1].seq == f.last {
-		return
-	}
-	seq := safe[len(safe)-1].seq
-	// This is the promise. It stands on the term's Safe: every record of a persistent message among these has been covered by an
-	// fdatasync that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
-	cf.conn.publishing.Load().confirmed.Add(seq - f.last) // first: a client that has the confirm may ask for the count
-	cf.conn.sink.Confirm(s.Number, seq, seq > f.last+1)
-	f.last = seq
-}
-
-// confirmAlone tells a publisher of one message: that a queue did not take it, or that it is unroutable.
-func (cf *Confirms) confirmAlone(s *Session, one *singleConfirm) {
-	if s.Confirms.closed {
-		return
-	}
-	if one.returned != nil {
-		cf.conn.sink.(Replier).Return(one.returned)
-	}
-	if one.refused {
-		cf.conn.sink.Refuse(s.Number, one.seq)
-		s.Confirms.refused++
-	} else {
-		cf.conn.publishing.Load().confirmed.Add(1)
-		cf.conn.sink.Confirm(s.Number, one.seq, false)
-	}
-	s.Confirms.last = one.seq
-}
-
-// Return has the last publish, which is unroutable, returned: frames are sent right before its confirm (PUB-05), and behind
-// those of all that was published before. So a client that counts confirms, or takes the next one for that of the returned
-// message, is right.
-func (sc *SessionConfirms) Return(frames []byte) {
-	sc.singles = append(sc.singles, singleConfirm{seq: sc.numbered, awaits: sc.awaits, returned: frames})
 }
 
 // TakeReturns gives what Return was given and is not sent yet, the oldest first, to be sent at once: something else is to
@@ -305,10 +259,47 @@ func (cf *Confirms) TakeReturns() (frames [][]byte) {
 			take(s.Confirms.open[i].single)
 		}
 	}
-	for _, s := range cf.conn.confirming {
+	for _, s := range cf.conn.confirming.sessions {
 		for i := range s.Confirms.singles {
 			take(&s.Confirms.singles[i])
 		}
 	}
 	return frames
+}
+
+// outstanding reports whether flushed publishes still wait for their confirms.
+func (cf *Confirms) outstanding() bool { return cf.answeredAt() == 0 }
+
+// answeredAt returns the elapsed time at which the last publish was confirmed, or 0 if some are outstanding.
+func (cf *Confirms) answeredAt() time.Duration {
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	if len(cf.waiting) > 0 {
+		return 0
+	}
+	return max(cf.answered, 1)
+}
+
+// inLockstep reports whether the batch is a single message to be confirmed, with no earlier confirms outstanding.
+func (cf *Confirms) inLockstep() bool {
+	return cf.conn.batch.Messages() == 1 && len(cf.conn.confirming.sessions) == 1 && !cf.outstanding()
+}
+
+// describe adds the confirms of each session to its view, and samples the view's counts.
+func (cf *Confirms) describe(sessions []*Session, views []SessionView) {
+	now := cf.conn.vhost.broker.Now()
+	cf.mu.Lock()
+	for i, s := range sessions {
+		sc, a := &s.Confirms, &views[i].Activity
+		views[i].Confirming = sc.shown.Load()
+		if n := len(sc.open); n > 0 {
+			views[i].Unconfirmed = int(sc.open[n-1].seq - sc.last)
+		}
+		a.Now.Confirmed = sc.last - sc.refused
+		if sc.samples == nil {
+			sc.samples = &queue.Samples[SessionCounts]{}
+		}
+		a.Before, a.Span = sc.samples.Look(now, a.Now)
+	}
+	cf.mu.Unlock()
 }

@@ -123,7 +123,7 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	countOf(p.inVHost, vh).connections++
 	countOf(p.users, user.Name).connections++
 	c.Rights.expireAt(user.login.Expires)
-	c.tellOpened()
+	c.emitOpened()
 	return c, nil
 }
 
@@ -135,7 +135,7 @@ func (p *connected) leave(c *Connection) {
 		return
 	}
 	delete(p.connections, c)
-	c.tellClosed()
+	c.emitClosed()
 	p.churn.ConnectionsClosed++
 	p.inVHost[c.vhost].connections--
 	forgetIdle(p.inVHost, c.vhost)

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -90,52 +89,38 @@ type Connection struct {
 
 // reader holds the state that a connection's reader needs only while it is active.
 type reader struct {
-	batch      state.Batch // staged publishes
-	settles    []stagedSettle
-	safely     []safeSettle
-	reserving  []*Session // sessions with settlements that take effect with the batch
-	confirming []*Session // sessions with staged publishes to confirm
-	answered   []Sender   // requesters with direct replies to send
-	routes     routes
-	copies     [][]byte              // scratch
-	forward    *deadletter.Forwarder // for dead letters that were never in a queue; created on first use
-	waited     bool                  // the batch was already refused once because the disk was full
-	flow       flow                  // detects a heavy publisher
-	stride     stride                // detects a publisher that waits for its confirms
-	rationed   []*queue.Consumer     // consumers added since the last call to Handled
-	toSame     runToSame
-	runs       []runToSame // publishes that their queues have not counted by exchange yet
-	appended   segment.LSN // the last record of the last batch
+	batch    state.Batch       // staged publishes
+	retrying bool              // the batch was already refused once because the disk was full
+	appended segment.LSN       // the last record of the last batch
+	rationed []*queue.Consumer // consumers added since the last call to Handled
 
-	transactional *transactional // created on first use
-	borrowed      *borrowed      // created on first use
+	routes      routes
+	routeCounts routeCounts
+	settlements settlements
+	confirming  stagedConfirms
+	replies     replySender
+	flow        flow
+	stride      stride
 
-	steps     []numberedStep // of transactional messages
-	deciding  int            // how many of the batch's messages belong to decisions
-	heldStore *heldStore     // created on first use
+	// Created on first use.
+	forward       *deadletter.Forwarder // for dead letters that were never in a queue
+	transactional *transactional
+	borrowed      *borrowed
 }
-
-// nothingPublished is the zero count shared by idle connections that have never published.
-var nothingPublished publishCounts
 
 // Rest frees the memory that the reader needs only to handle input, and reports whether it did. It fails if anything
 // is staged. The reader must call [Connection.Wake] before it uses the connection again. Deliveries, confirms and
 // operator requests continue in the meantime.
 func (c *Connection) Rest() bool {
-	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed)+len(c.runs)+len(c.answered) > 0 {
-		return false
-	}
-	c.Confirms.mu.Lock()
-	waits := len(c.Confirms.waiting) > 0
-	c.Confirms.mu.Unlock()
-	if waits {
+	if c.batch.Count() > 0 || len(c.rationed) > 0 || c.settlements.pending() || c.confirming.pending() || c.routeCounts.pending() ||
+		c.replies.pending() || c.Confirms.outstanding() {
 		return false
 	}
 	if c.Published().Messages == 0 {
 		c.publishing.Store(&nothingPublished)
 	}
 	c.reader, c.Permits = nil, nil
-	c.Rights.topics.Store(nil)
+	c.Rights.forgetTopics()
 	return true
 }
 
@@ -144,8 +129,9 @@ func (c *Connection) Wake() {
 	if c.reader != nil {
 		return
 	}
-	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.Rights.login.Load().In(c.vhost.Name))
-	c.routes.init(c.vhost.Topology.Router)
+	c.reader, c.Permits = &reader{}, c.vhost.permitsOf(c.Rights.currentLogin())
+	c.routeCounts.conn, c.settlements.conn = c, c
+	c.routes.init(c.vhost)
 	c.batch.Begin(c.host)
 	if c.publishing.Load() == &nothingPublished {
 		c.publishing.Store(&publishCounts{})
@@ -156,8 +142,8 @@ func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 	c := &Connection{
 		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host}, protocol: protocolOf(sink.Facts()),
 	}
-	c.Rights.login.Store(&user.login)
-	c.Rights.conn, c.Confirms.conn, c.Outlet.conn, c.Throttle.conn, c.Quota.conn, c.Memory.conn, c.Traces.conn = c, c, c, c, c, c, c
+	c.Rights.init(c)
+	c.Confirms.conn, c.Outlet.conn, c.Throttle.conn, c.Quota.conn, c.Memory.conn, c.Traces.conn = c, c, c, c, c, c
 	c.publishing.Store(&nothingPublished)
 	c.Wake()
 	c.Owner, c.Peer = c, user.Peer
@@ -199,11 +185,9 @@ func (c *Connection) Close() {
 
 // Gone records that the connection will send nothing more.
 func (c *Connection) Gone() {
-	c.Outlet.pause.stop()
+	c.Outlet.stop()
 	c.Memory.releaseAll()
-	if c.Rights.expiry != nil {
-		c.Rights.expiry.Stop()
-	}
+	c.Rights.stopExpiry()
 	c.vhost.connections.Lock()
 	if _, open := c.vhost.connections.open[c]; open {
 		delete(c.vhost.connections.open, c)
@@ -244,4 +228,18 @@ func (c *Connection) Unreadable(d *queue.Delivery, damaged bool) (kept bool) {
 	c.vhost.LockQueues()
 	defer c.vhost.UnlockAndDispatch()
 	return d.Session.Settle(d.Tag, false, outcome) == nil && !damaged
+}
+
+// HasUnacked reports whether the client has deliveries to settle. The caller must hold no lock.
+func (c *Connection) HasUnacked() bool {
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
+	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
+}
+
+// Consumes reports whether the client has consumers, or deliveries to settle. The caller must hold no lock.
+func (c *Connection) Consumes() bool {
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
+	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 || len(s.Consumers()) > 0 })
 }

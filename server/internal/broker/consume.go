@@ -85,7 +85,7 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 		c.giveOriginsLocked(q, consumer)
 	}
 	started()
-	vh.tellConsuming(consumer)
+	vh.emitConsuming(consumer)
 	consumer.Ration()
 	c.rationed = append(c.rationed, consumer)
 	return nil
@@ -130,7 +130,7 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 // CancelConsumer ends a subscription, and with it an auto-delete queue that has no other.
 func (c *Connection) CancelConsumer(consumer *queue.Consumer) {
 	c.vhost.LockQueues()
-	c.vhost.tellCancelled(nil, []*queue.Consumer{consumer})
+	c.vhost.emitCancelled(nil, []*queue.Consumer{consumer})
 	consumer.CancelByClient()
 	c.vhost.UnlockAndDispatch()
 	c.vhost.DeleteOrphans()

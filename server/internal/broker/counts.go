@@ -107,7 +107,7 @@ func (vh *VHost) clientCounts() (n clientCounts, publishers [queue.Protocols]int
 	n = vh.connections.past
 	for c := range vh.connections.open {
 		n.add(c)
-		publishers[c.protocol] += int(c.publishing.Load().publishers.Load())
+		publishers[c.protocol] += c.publishing.Load().openPublishers()
 	}
 	return n, publishers
 }

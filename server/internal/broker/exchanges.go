@@ -76,7 +76,7 @@ func (vh *VHost) forgetExchangesLocked() {
 func (vh *VHost) Exchanges() map[string]ExchangeActivity {
 	vh.connections.Lock()
 	for c := range vh.connections.open {
-		c.publishing.Load().tellExchange()
+		c.publishing.Load().flushExchange()
 	}
 	vh.connections.Unlock()
 	x, now := &vh.exchanges, vh.broker.Now()

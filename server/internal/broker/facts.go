@@ -159,12 +159,12 @@ func (c *Connection) Sessions() []SessionView {
 	for _, s := range c.sessions {
 		v := SessionView{
 			Number: s.Number, Unsettled: s.Unsettled(), SharedPrefetch: s.Limit(), UncommittedAcks: s.Reservations(),
-			Prefetch: int(s.Prefetch.Load()), Confirming: s.shown.confirming.Load(), Transactional: s.shown.transactional.Load(),
+			Prefetch: int(s.Prefetch.Load()), Transactional: s.shown.transactional.Load(),
 			Uncommitted: int(s.shown.uncommitted.Load()),
 		}
 		v.Oldest, _ = s.Oldest()
-		v.Activity.Now = SessionCounts{Counts: s.Counts(), Returned: s.shown.returned.Load(), Dropped: s.shown.dropped.Load()}
-		v.Activity.Now.Published = s.shown.published.Load()
+		v.Activity.Now = SessionCounts{Counts: s.Counts(), Returned: s.published.returned.Load(), Dropped: s.published.dropped.Load()}
+		v.Activity.Now.Published = s.published.messages.Load()
 		for _, consumer := range s.Consumers() {
 			v.Consumers = append(v.Consumers, viewOf(consumer))
 		}
@@ -172,20 +172,7 @@ func (c *Connection) Sessions() []SessionView {
 	}
 	sessions := append([]*Session(nil), c.sessions...)
 	c.vhost.UnlockQuiet()
-	now := c.vhost.broker.Now()
-	c.Confirms.mu.Lock()
-	for i, s := range sessions {
-		if n := len(s.Confirms.open); n > 0 {
-			views[i].Unconfirmed = int(s.Confirms.open[n-1].seq - s.Confirms.last)
-		}
-		a := &views[i].Activity
-		a.Now.Confirmed = s.Confirms.last - s.Confirms.refused
-		if s.Confirms.samples == nil {
-			s.Confirms.samples = &queue.Samples[SessionCounts]{}
-		}
-		a.Before, a.Span = s.Confirms.samples.Look(now, a.Now)
-	}
-	c.Confirms.mu.Unlock()
+	c.Confirms.describe(sessions, views)
 	return views
 }
 

@@ -12,7 +12,7 @@ import (
 func (b *Broker) newAlarms() *alarm.Watch {
 	c := b.cfg.Alarms
 	c.Folder, c.Logger = filepath.Join(b.cfg.Data, "log"), b.cfg.Logger
-	c.Changed = b.tellAlarms
+	c.Changed = b.emitAlarms
 	return alarm.New(c)
 }
 

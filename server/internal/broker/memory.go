@@ -2,10 +2,8 @@ package broker
 
 import (
 	"sync"
-	"unsafe"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Memory accounts for a connection's share of its virtual host's max-client-memory. Any goroutine may use it.
@@ -85,17 +83,4 @@ func (m *Memory) releaseAll() {
 	defer m.mu.Unlock()
 	m.conn.host.Memory.Clients.Add(-int64(m.bytes))
 	m.bytes, m.gone = 0, true
-}
-
-// BatchMemory returns the bytes that the reader keeps for staging publishes and settlements.
-func (c *Connection) BatchMemory() int {
-	return c.batch.Memory() + cap(c.settles)*int(unsafe.Sizeof(stagedSettle{}))
-}
-
-// FreeBatch frees the memory that [Connection.BatchMemory] counts, unless something is staged.
-func (c *Connection) FreeBatch() {
-	if c.batch.Count() == 0 && len(c.settles) == 0 {
-		c.batch, c.settles = state.Batch{}, nil
-		c.batch.Begin(c.host)
-	}
 }

@@ -33,7 +33,7 @@ type Addresser func(*message.Message) (Address, bool)
 func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, error) {
 	var copies [][]byte
 	if to.FollowsCopies {
-		copies, _ = c.carbonCopies(p) // the caller has the error
+		copies, _ = c.routes.carbonCopies(p) // the caller has the error
 	}
 	if len(copies) == 0 { // the flag tells readers of the log that no copies were made
 		p.Flags |= segment.FlagMoved
@@ -46,13 +46,13 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	if err := c.Rights.mayWrite(p); err != nil {
 		return nil, err
 	}
-	route, err := c.route(p, p.FurtherKeys())
+	route, err := c.routes.find(p, p.FurtherKeys())
 	if err != nil {
 		return nil, err
 	}
-	if c.mayNameTopic(p) {
+	if c.routes.mayNameTopic(p) {
 		useTopicHeader(p)
-		if route, err = c.addTopicRoute(p, route); err != nil {
+		if route, err = c.routes.addTopicRoute(p, route, c.Permits); err != nil {
 			return nil, err
 		}
 	}
@@ -243,7 +243,7 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 		r.Gone++
 		return m.passOver(view, lsn)
 	default:
-		m.session.account(&p, route)
+		m.session.countPublish(&p, route)
 		m.batch.Publish(c.host, &p, route)
 		r.Moved++
 	}
@@ -406,16 +406,4 @@ func (m *mover) reset() {
 		m.claims[i].Release()
 	}
 	m.claims = m.claims[:0]
-}
-
-// account counts and traces a moved message like any other publish.
-func (s *Session) account(p *message.Message, route *state.Route) {
-	c := s.connection
-	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
-	if c.host.Traced() {
-		c.Traces.addPublish(s, p, route)
-	}
-	if p.Time < c.vhost.destinations.until.Load() {
-		c.countDestinations(route)
-	}
 }

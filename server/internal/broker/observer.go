@@ -325,7 +325,7 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 		client.sink.CloseSession(c.Session, refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' cannot be replayed any further: %s", c.QueueName(), vh.Name, reason))
 		return
 	}
-	vh.tellCancelled(nil, []*queue.Consumer{c})
+	vh.emitCancelled(nil, []*queue.Consumer{c})
 	c.Cancel()
 	client.sink.Cancel(c.Session.Number, c.Tag)
 }

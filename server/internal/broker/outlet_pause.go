@@ -122,8 +122,9 @@ func (o *Outlet) endPause() {
 	}
 }
 
-// stop ends the timer: the connection has gone.
-func (h *memoryPause) stop() {
+// stop stops the timer of a connection that has gone.
+func (o *Outlet) stop() {
+	h := &o.pause
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.gone = true

@@ -2,30 +2,15 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"slices"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/wal"
 )
-
-type stagedSettle struct {
-	session   *Session
-	tag       queue.Tag
-	multiple  bool
-	lenient   bool // an unknown tag is ignored
-	keysFreed bool // see freeStagedKeys
-	outcome   queue.Outcome
-	request   uint32
-}
-
-// maxBatchBytes is how large a batch may get before it is flushed early.
-const maxBatchBytes = 1 << 20
 
 // Publish routes the message and stages it; it reaches the log with the next Flush. routed says whether
 // it reached a queue. Errors are *refusal.Error. The order of the checks is PUB-02's.
@@ -38,7 +23,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if p.Transactional && !c.vhost.ignoresID(p) {
 		return s.publishTransactional(p, to != nil || s.tx != nil)
 	}
-	toMQTT := c.mayNameTopic(p)
+	toMQTT := c.routes.mayNameTopic(p)
 	if toMQTT {
 		useTopicHeader(p)
 	}
@@ -53,7 +38,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if len(p.ExtraKeys) > 0 {
 		by = append(by, p.ExtraKeys...)
 	}
-	route, err := c.route(p, by)
+	route, err := c.routes.find(p, by)
 	if err == nil {
 		err = cmp.Or(s.Replies.rewriteReplyTo(p), p.CheckExpiration(), headersErr)
 	}
@@ -66,10 +51,10 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 		err = c.Rights.checkUser(p)
 	}
 	if err == nil && toMQTT {
-		route, err = c.addTopicRoute(p, route)
+		route, err = c.routes.addTopicRoute(p, route, c.Permits)
 	}
-	if err == nil && s.tx != nil && s.tx.answers {
-		err = c.checkRoom(p, route)
+	if err == nil && s.tx != nil {
+		err = s.tx.checkRoom(c.vhost, p, route)
 	}
 	if err == nil {
 		err = s.batch().Identify(c.host, p, route)
@@ -81,27 +66,23 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 		return s.holdFor(to, p, route, copies)
 	}
 	if s.tx != nil {
-		s.tx.written.add(c.Permits, generation, p, copies)
+		s.tx.noteWrite(c.Permits, generation, p, copies)
 	}
 	s.Confirms.number()
 	s.countPublish(p, route)
 	if isReply(p.Keys) {
-		if s.tx != nil {
-			s.tx.reply(p)
-			return c.awaitsReply(p), nil
-		}
-		return c.reply(p), nil
+		return s.publishReply(p), nil
 	}
 	if routed = route.Reached(); !routed {
-		c.wentNowhere(p)
+		c.countUnroutable(p)
 	}
 	if c.noLocal != nil {
 		route = c.withoutLocal(route)
 	}
-	if len(c.settles) > 0 && s.tx == nil {
-		c.freeStagedKeys()
+	if c.settlements.hasStaged() && s.tx == nil {
+		c.settlements.freeKeys()
 	}
-	route = s.admit(p, route)
+	route = s.withoutFull(p, route)
 	if p.StateKey != "" {
 		if route = route.WithState(c.host); !routed {
 			c.vhost.broker.markUnroutable(p)
@@ -110,42 +91,21 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if len(route.Queues) == 0 && (routed || !c.keepsUnroutable(p)) {
 		return routed, nil // CONF-04a: nobody needs it; confirmed with the batch
 	}
-	c.countSource(route)
+	c.routeCounts.countSource(c.routes.lastExchange(), route)
 	s.stage(p, route)
 	return routed, nil
-}
-
-// countPublish counts and traces a publish that has passed all checks.
-func (s *Session) countPublish(p *message.Message, route *state.Route) {
-	c := s.connection
-	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
-	if c.host.Traced() {
-		c.Traces.addPublish(s, p, route)
-	}
-	if p.Time < c.vhost.destinations.until.Load() {
-		c.countDestinations(route)
-	}
-}
-
-// batch returns the batch that takes the session's publishes.
-func (s *Session) batch() *state.Batch {
-	if s.tx != nil {
-		return &s.tx.batch
-	}
-	return &s.connection.batch
 }
 
 // stage adds a message to what the next flush or commit brings to the log.
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
 	if s.tx != nil {
-		s.tx.batch.HeldSince(p, p.Time)
-		s.tx.batch.Publish(c.host, p, r)
+		s.tx.stage(c.host, p, r)
 		s.shown.uncommitted.Add(1)
 		return
 	}
-	if !c.batch.Publish(c.host, p, r) && s.Confirms.enabled {
-		c.batch.Durable, s.Confirms.awaits = true, c.batch.Messages()
+	if !c.batch.Publish(c.host, p, r) && s.Confirms.isEnabled() {
+		s.Confirms.awaitSync(c.batch.Messages())
 	}
 }
 
@@ -153,7 +113,7 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 func (c *Connection) checkHeaders(p *message.Message) (copies [][]byte, err error) {
 	scheduled, hasCopies := p.ScanHeaders()
 	if hasCopies {
-		copies, err = c.carbonCopies(p)
+		copies, err = c.routes.carbonCopies(p)
 	}
 	if scheduled && err == nil {
 		err = p.CheckSchedule()
@@ -161,257 +121,82 @@ func (c *Connection) checkHeaders(p *message.Message) (copies [][]byte, err erro
 	return copies, err
 }
 
-// carbonCopies finds the further routing keys of a message, its CC and BCC headers (CC-01). The log keeps
-// both, for the message may have to be routed again; consumers do not see the second (CC-02). Errors are
-// *refusal.Error.
-func (c *Connection) carbonCopies(p *message.Message) ([][]byte, error) {
-	table, ok := p.Header.Headers()
-	if !ok || p.Flags&segment.FlagNative != 0 { // other protocols have headers of the same names that mean nothing
-		return nil, nil
-	}
-	keys, _, err := message.AppendCopies(c.copies[:0], table, message.HeaderCopies)
-	if err != nil {
-		return nil, err
-	}
-	keys, blind, err := message.AppendCopies(keys, table, message.HeaderBlindCopies)
-	c.copies = keys[:0]
-	if blind {
-		p.Flags |= segment.FlagBlindCopies
-	}
-	return keys, err
+// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
+func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
+	s.Confirms.setEnabled(confirmed)
+	return s.Publish(p)
 }
 
-// number counts a publish that will be confirmed (CONF-02).
-func (sc *SessionConfirms) number() {
-	if !sc.enabled {
-		return
-	}
-	sc.numbered++
-	if !sc.staged {
-		sc.staged = true
-		sc.session.connection.confirming = append(sc.session.connection.confirming, sc.session)
-	}
+// holder takes a routed message that is not for its queues yet.
+type holder interface {
+	// hold has the errors of [Session.Publish]. copies are the keys of the message's CC and BCC headers.
+	hold(s *Session, p *message.Message, r *state.Route, copies [][]byte) error
 }
 
-// Full reports whether the staged work must be flushed before the next publish.
-func (c *Connection) Full() bool {
-	return c.batch.Len() > maxBatchBytes || c.batch.Wide() || c.batch.MustEnd()
+// holdFor ends a publish that a holder takes.
+func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, copies [][]byte) (routed bool, err error) {
+	if isReply(p.Keys) {
+		return false, refusal.Errorf(refusal.Precondition, "a direct reply is never stored, so it cannot wait for the outcome of a transaction")
+	}
+	held := r
+	if c := s.connection; c.noLocal != nil {
+		held = c.withoutLocal(r)
+	}
+	if err := to.hold(s, p, held, copies); err != nil {
+		return false, err
+	}
+	s.countPublish(p, r)
+	if routed = r.Reached(); !routed {
+		s.connection.countUnroutable(p)
+	}
+	return routed, nil
 }
 
-// Settle stages the outcome of a delivery; it takes effect with the next Flush or FlushSettles. request is the caller's
-// own name for it, which a [SettleError] tells.
-func (s *Session) Settle(request uint32, tag queue.Tag, multiple bool, o queue.Outcome) {
-	s.settles++
-	s.connection.settles = append(s.connection.settles, stagedSettle{session: s, tag: tag, multiple: multiple, outcome: o, request: request})
-}
-
-// HasSettles reports whether settlements of this channel are staged. One of them may fail and close the
-// channel, and then nothing that came after it may count (ERR-04): flush them before publishing.
-func (s *Session) HasSettles() bool { return s.settles > 0 }
-
-// Flush brings what is staged to the log and to the queues, in one append and under one lock.
-// SettleErrors say which channels settled what they do not hold; all the rest has taken effect.
-// wal.ErrFull means that there is no room for the batch: it stays staged, to be flushed again or to be given
-// up with [Connection.Drop]. Any other error means that the log did not take the batch: none of it is stored and
-// none will be confirmed.
-func (c *Connection) Flush() error {
-	c.sendReplies()
-	c.routes.park()
-	c.publishing.Load().book()
-	if c.toSame.n > 0 {
-		c.tellDestinations()
-	}
-	c.logSafeSettles()
-	if c.batch.Count() == 0 {
-		c.reportSources()                                         // of transactions
-		if len(c.confirming) > 0 && c.vhost.broker.term.Ended() { // the next leader may route or admit what this one did not
-			c.Drop()
-			return ErrNotLeader
-		}
-		err := c.FlushSettles()
-		c.Confirms.register(0)
-		return err
-	}
-	durable := c.batch.Durable
-	c.batch.Durable = false // the sync is asked for below, perhaps for later
-	stored, err := c.commitBatch()
-	if err != nil {
-		c.batch.Durable = c.batch.Durable || durable
-		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {
-			c.Drop()
-		}
-		return err
-	}
-	c.appended = stored.Last
-	c.reportSourcesLocked()
-	if c.batch.HasDuplicates() && len(c.confirming) > 0 { // even a transient one is confirmed only once its original is safe
-		durable = true
-		c.Confirms.awaitWholeBatch()
-	}
-	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
-		patience := c.Throttle.syncDelay()
-		c.Throttle.timeConfirm(stored.Last, patience, stored.Time)
-		b.log.SyncWithin(patience)
-	}
-	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
-	c.concludeLocked()
-	now := stored.Time
-	if c.waited { // some of it may have expired meanwhile
-		now, c.waited = c.vhost.broker.Now(), false
-	}
-	err = c.settleLocked(now)
-	many := c.vhost.Queues.Agenda.ManyDeaths()
-	c.vhost.unlockAndSend(now, true)
-	c.Throttle.countBatch(c.batch.Len(), durable, now)
-	if c.batch.Rerouted {
-		c.Confirms.awaitWholeBatch()
-	}
-	c.Confirms.register(stored.First)
-	c.host.CheckIndex()
-	if many {
-		c.awaitLetters()
-	}
-	c.Drop()
-	return err
-}
-
-// awaitLetters holds back who pushes messages out of a full queue faster than the dead-letter worker carries them on,
-// until the worker has got as many as were published: what waits would fill the disk. The wait is short, so that the
-// connection can always be heard.
-func (c *Connection) awaitLetters() {
-	const most, look = time.Second, 5 * time.Millisecond
-	var full *queue.Queue
-	var upTo uint64
-	for waited := time.Duration(0); waited < most; waited += look {
-		c.vhost.LockQueues()
-		if full == nil {
-			if full = c.fullQueueLocked(); full != nil {
-				taken, _ := full.Letters()
-				upTo = taken + uint64(c.batch.Messages())
-			}
-		}
-		goesOn := full == nil
-		if !goesOn {
-			taken, behind := full.Letters()
-			goesOn = !behind || taken >= upTo
-		}
-		c.vhost.UnlockQuiet()
-		if goesOn {
-			return
-		}
-		select {
-		case <-c.vhost.broker.stop:
-			return
-		case <-time.After(look):
-		}
-	}
-}
-
-// fullQueueLocked returns a queue that got one of the staged messages and has more dead ones than the worker keeps up
-// with, nil if there is none.
-func (c *Connection) fullQueueLocked() *queue.Queue {
-	for q := range c.batch.Queues {
-		if _, behind := q.Letters(); behind {
-			return q
-		}
-	}
-	return nil
-}
-
-// FlushSettles applies the staged settlements.
-func (c *Connection) FlushSettles() error {
-	if len(c.settles) == 0 && len(c.reserving) == 0 {
-		return nil
-	}
-	c.vhost.LockQueues()
-	if c.batch.Count() == 0 { // else they wait for the log
-		c.concludeLocked()
-	}
-	err := c.settleLocked(0)
-	c.vhost.unlockAndSend(c.vhost.broker.Now(), true)
-	return err
-}
-
-// SettleError is a settlement of a delivery that the channel does not hold (ACK-02).
-type SettleError struct {
-	Channel uint16
-	Request uint32 // as given to Settle
-	Err     *refusal.Error
-}
-
-// SettleErrors are the settlements that failed in one flush, at most one a channel.
-type SettleErrors []SettleError
-
-// Error implements error.
-func (e SettleErrors) Error() string { return e[0].Err.Error() }
-
-// settlesAtOnce is how many deliveries are settled before others get the state lock: one method can name millions.
-const settlesAtOnce = 16 << 10
-
-// settleLocked applies the staged settlements in order. After one that fails, the later ones of the same
-// channel are dropped, for the channel is about to be closed. Messages that came now, if it is not 0, can still be delivered.
-func (c *Connection) settleLocked(now int64) error {
-	var failed SettleErrors
-	for _, s := range c.settles {
-		s.session.settles = 0
-		if failed.has(s.session.Number) {
-			continue
-		}
-		if err := s.session.settleLocked(&s, now); err != nil && !s.lenient {
-			failed = append(failed, SettleError{
-				s.session.Number, s.request, refusal.Errorf(refusal.Precondition, "unknown delivery tag %d", s.tag),
-			})
-		}
-	}
-	clear(c.settles)
-	c.settles = c.settles[:0]
-	c.Outlet.releaseAckedLocked()
-	if failed != nil {
-		return failed
-	}
-	return nil
-}
-
-func (s *Session) settleLocked(staged *stagedSettle, now int64) error {
+// withoutFull takes the queues that are full and refuse more out of a route (LEN-03). The publisher learns of it
+// by a nack (CONF-05); the others get the message, and the dead-letter exchanges of queues that want that
+// (LEN-04). A transaction is decided upon at its commit.
+func (s *Session) withoutFull(p *message.Message, r *state.Route) *state.Route {
+	c := s.connection
 	if s.tx != nil {
-		return s.Session.Reserve(staged.tag, staged.multiple, staged.outcome)
+		return r
 	}
-	if !staged.multiple {
-		return s.Session.Settle(staged.tag, false, staged.outcome)
+	open, complete := c.batch.Admitted(c.host, r, p)
+	if complete {
+		return r
 	}
-	upTo, err := s.Session.UpTo(staged.tag)
-	for err == nil && s.Session.SettleUpTo(upTo, staged.outcome, settlesAtOnce) {
-		vh := s.connection.vhost
-		vh.unlockAndDispatchAt(cmp.Or(now, vh.broker.Now()))
-		vh.LockQueues()
+	if s.Confirms.isEnabled() {
+		full := ""
+		if i := slices.IndexFunc(r.Queues, func(q *queue.Queue) bool { return !open.Holds(q) }); i >= 0 {
+			full = r.Queues[i].Name
+		}
+		s.Confirms.decline(full)
 	}
-	return err
+	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
+		return open
+	}
+	for _, q := range r.Queues {
+		if q.Rejects() && !open.Holds(q) {
+			if c.forward == nil {
+				c.forward = &deadletter.Forwarder{}
+			}
+			c.forward.Rejected(&c.batch, c.host, p, q)
+		}
+	}
+	return open
 }
 
-func (e SettleErrors) has(channel uint16) bool {
-	return slices.ContainsFunc(e, func(s SettleError) bool { return s.Channel == channel })
-}
+// SkipLocal keeps the connection's publishes out of the queues for which noLocal is true, as long as the connection has such a queue to
+// itself or is its exclusive consumer. Only the connection's reader may call it.
+func (c *Connection) SkipLocal(noLocal func(*queue.Queue) bool) { c.noLocal = noLocal }
 
-// Drop gives up the publishes that are staged: they are not stored and will not be confirmed. Later publishes on their
-// sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
-func (c *Connection) Drop() {
-	c.sendReplies()
-	c.batch.Reset()
-	if c.borrowed.pending() {
-		c.borrowed.end()
-	}
-	clear(c.steps)
-	c.steps, c.deciding = c.steps[:0], 0
-	for _, s := range c.reserving { // the log has refused the batch
+// withoutLocal takes the queues that [Connection.SkipLocal] describes out of a route.
+func (c *Connection) withoutLocal(r *state.Route) *state.Route {
+	return r.Without(c.host, func(q *queue.Queue) bool {
+		if !c.noLocal(q) {
+			return false
+		}
 		c.vhost.LockQueues()
-		s.Session.Rollback()
-		s.reserves = false
-		c.vhost.UnlockQuiet()
-	}
-	c.reserving = nil
-	for _, s := range c.confirming {
-		s.Confirms.staged, s.Confirms.awaits, s.Confirms.singles, s.Confirms.dropped = false, 0, nil, true
-	}
-	clear(c.confirming)
-	c.confirming = c.confirming[:0]
+		defer c.vhost.UnlockQuiet()
+		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(&c.Outlet)
+	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Published counts what clients have published, and what became of it.
@@ -54,7 +55,7 @@ func (s *Sizes) add(o *Sizes) {
 type publishCounts struct {
 	// Owned by the connection's reader: what it has counted since it last booked, all on one channel and to one exchange. Most
 	// messages are like the one before, so those that are alike are counted together.
-	alike                               kindOf
+	kind                                publishKind
 	run                                 uint64 // so many were of this kind
 	messages, returned, dropped, routed uint64
 	sizes                               Sizes
@@ -62,20 +63,20 @@ type publishCounts struct {
 
 	// What the reader has booked. The lock is a leaf, and free unless somebody asks: so booking costs little, however many numbers
 	// there are.
-	booked struct {
+	flushed struct {
 		sync.Mutex
 		all Published // without Messages, which are the sum of sizes, and Confirmed
 
 		// What its exchange has yet to be told: all publishers write there, so nobody does after each flush.
-		exchange *exchangeCounts
-		of       ExchangeCounts
+		exchange    *exchangeCounts
+		forExchange ExchangeCounts
 	}
 	confirmed  atomic.Uint64 // written by the reader and the log's syncer
 	publishers atomic.Int32  // channels that have published
 }
 
-// kindOf is what is counted of a message.
-type kindOf struct {
+// publishKind is what is counted of a message.
+type publishKind struct {
 	session  *Session
 	exchange *exchangeCounts
 	size     uint64 // of the body
@@ -84,8 +85,8 @@ type kindOf struct {
 
 // count counts a message. The fields are compared singly, which is inlined.
 func (p *publishCounts) count(s *Session, to *exchangeCounts, size uint64, queues int) {
-	if a := &p.alike; a.size != size || a.queues != queues || a.exchange != to || a.session != s {
-		p.begin(kindOf{s, to, size, queues})
+	if a := &p.kind; a.size != size || a.queues != queues || a.exchange != to || a.session != s {
+		p.begin(publishKind{s, to, size, queues})
 	}
 	p.run++
 }
@@ -93,36 +94,38 @@ func (p *publishCounts) count(s *Session, to *exchangeCounts, size uint64, queue
 // countDecision counts a decision as a publish of its session, because its confirm is counted too. Decisions alternate with messages, so
 // it leaves their run alone. unlisted stands in for an exchange if there is no run.
 func (p *publishCounts) countDecision(s *Session, unlisted *exchangeCounts) {
-	if p.alike.session != s {
-		p.begin(kindOf{session: s, exchange: unlisted})
+	if p.kind.session != s {
+		p.begin(publishKind{session: s, exchange: unlisted})
 	}
 	p.decisions++
 }
 
-func (p *publishCounts) begin(next kindOf) {
-	if p.alike.session == next.session && p.alike.exchange == next.exchange {
+func (p *publishCounts) countConfirmed(n uint64) { p.confirmed.Add(n) }
+
+func (p *publishCounts) begin(next publishKind) {
+	if p.kind.session == next.session && p.kind.exchange == next.exchange {
 		p.endRun()
 	} else {
-		p.book()
+		p.flush()
 	}
-	p.alike = next
+	p.kind = next
 }
 
 // endRun adds up the messages that were alike.
 func (p *publishCounts) endRun() {
 	p.messages += p.run
-	p.routed += p.run * uint64(p.alike.queues)
-	p.sizes.Bytes += p.run * p.alike.size
+	p.routed += p.run * uint64(p.kind.queues)
+	p.sizes.Bytes += p.run * p.kind.size
 	i := 0
-	for i < len(SizeLimits) && p.alike.size > SizeLimits[i] {
+	for i < len(SizeLimits) && p.kind.size > SizeLimits[i] {
 		i++
 	}
 	p.sizes.Counts[i] += p.run
 	p.run = 0
 }
 
-// book makes known what the reader has counted since the last call.
-func (p *publishCounts) book() {
+// flush makes known what the reader has counted since the last call.
+func (p *publishCounts) flush() {
 	if p.run > 0 {
 		p.endRun()
 	}
@@ -133,25 +136,25 @@ func (p *publishCounts) book() {
 	p.sizes.Counts[0] += p.decisions
 	if p.returned|p.dropped > 0 {
 		p.dropped -= min(p.returned, p.dropped) // a message that is returned was counted as dropped first
-		p.alike.session.shown.returned.Add(p.returned)
-		p.alike.session.shown.dropped.Add(p.dropped)
+		p.kind.session.published.returned.Add(p.returned)
+		p.kind.session.published.dropped.Add(p.dropped)
 	}
-	if p.alike.session.shown.published.Add(all) == all {
+	if p.kind.session.published.messages.Add(all) == all {
 		p.publishers.Add(1)
 	}
-	b := &p.booked
+	b := &p.flushed
 	b.Lock()
-	if b.exchange != p.alike.exchange {
-		p.tellExchangeLocked()
-		b.exchange = p.alike.exchange
+	if b.exchange != p.kind.exchange {
+		p.flushExchangeLocked()
+		b.exchange = p.kind.exchange
 	}
-	b.of.In += p.messages
-	b.of.Out += p.routed
-	b.of.Returned += p.returned
-	b.of.Dropped += p.dropped
-	if p.alike.session.Confirms.enabled {
+	b.forExchange.In += p.messages
+	b.forExchange.Out += p.routed
+	b.forExchange.Returned += p.returned
+	b.forExchange.Dropped += p.dropped
+	if p.kind.session.Confirms.isEnabled() {
 		b.all.Awaited += all
-		b.of.Awaited += p.messages
+		b.forExchange.Awaited += p.messages
 	}
 	b.all.Routed += p.routed
 	b.all.Returned += p.returned
@@ -161,24 +164,24 @@ func (p *publishCounts) book() {
 	p.messages, p.decisions, p.returned, p.dropped, p.routed, p.sizes = 0, 0, 0, 0, 0, Sizes{}
 }
 
-// tellExchange has the counts of an exchange what was booked for it.
-func (p *publishCounts) tellExchange() {
-	p.booked.Lock()
-	defer p.booked.Unlock()
-	p.tellExchangeLocked()
+// flushExchange has the counts of an exchange what was booked for it.
+func (p *publishCounts) flushExchange() {
+	p.flushed.Lock()
+	defer p.flushed.Unlock()
+	p.flushExchangeLocked()
 }
 
-func (p *publishCounts) tellExchangeLocked() {
-	b := &p.booked
-	if b.of == (ExchangeCounts{}) {
+func (p *publishCounts) flushExchangeLocked() {
+	b := &p.flushed
+	if b.forExchange == (ExchangeCounts{}) {
 		return
 	}
-	b.exchange.in.Add(b.of.In)
-	b.exchange.out.Add(b.of.Out)
-	b.exchange.awaited.Add(b.of.Awaited)
-	b.exchange.returned.Add(b.of.Returned)
-	b.exchange.dropped.Add(b.of.Dropped)
-	b.of = ExchangeCounts{}
+	b.exchange.in.Add(b.forExchange.In)
+	b.exchange.out.Add(b.forExchange.Out)
+	b.exchange.awaited.Add(b.forExchange.Awaited)
+	b.exchange.returned.Add(b.forExchange.Returned)
+	b.exchange.dropped.Add(b.forExchange.Dropped)
+	b.forExchange = ExchangeCounts{}
 }
 
 // leave books what is left, for a channel that closes.
@@ -186,17 +189,17 @@ func (p *publishCounts) leave(s *Session) {
 	if p == &nothingPublished {
 		return
 	}
-	p.book()
-	p.tellExchange()
-	p.alike = kindOf{}
-	if s.shown.published.Swap(0) > 0 {
+	p.flush()
+	p.flushExchange()
+	p.kind = publishKind{}
+	if s.published.messages.Swap(0) > 0 {
 		p.publishers.Add(-1)
 	}
 }
 
 // Published returns what the connection has published so far.
 func (c *Connection) Published() Published {
-	b := &c.publishing.Load().booked
+	b := &c.publishing.Load().flushed
 	b.Lock()
 	p := b.all
 	b.Unlock()
@@ -268,8 +271,8 @@ func (vh *VHost) Published() (all Published) {
 	return all
 }
 
-// wentNowhere notes a message that reaches no queue.
-func (c *Connection) wentNowhere(p *message.Message) {
+// countUnroutable notes a message that reaches no queue.
+func (c *Connection) countUnroutable(p *message.Message) {
 	c.publishing.Load().dropped++
 	c.vhost.unroutables.note(p.Keys, p.Time)
 	c.vhost.broker.state.NoteActivity()
@@ -279,4 +282,22 @@ func (c *Connection) wentNowhere(p *message.Message) {
 func (c *Connection) SentBack() { c.publishing.Load().returned++ }
 
 // CountPublished is how many messages the channel has published, as of the last flush.
-func (s *Session) CountPublished() uint64 { return s.shown.published.Load() }
+func (s *Session) CountPublished() uint64 { return s.published.messages.Load() }
+
+// countPublish counts and traces a publish that has passed all checks.
+func (s *Session) countPublish(p *message.Message, route *state.Route) {
+	c := s.connection
+	c.publishing.Load().count(s, c.routes.lastExchange(), p.Header.BodySize, len(route.Queues))
+	if c.host.Traced() {
+		c.Traces.addPublish(s, p, route)
+	}
+	if p.Time < c.vhost.destinations.until.Load() {
+		c.routeCounts.countDestinations(c.routes.lastExchange(), route)
+	}
+}
+
+// nothingPublished is the zero count shared by idle connections that have never published.
+var nothingPublished publishCounts
+
+// openPublishers returns how many of the open channels have published.
+func (p *publishCounts) openPublishers() int { return int(p.publishers.Load()) }

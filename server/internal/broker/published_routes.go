@@ -31,41 +31,50 @@ type Destinations struct {
 	Nowhere uint64 // reached no queue
 }
 
-// looksLast is for how long a look lasts, in ms. Who wants to know more looks again.
-const looksLast = 30_000
+// watchPeriod is for how long a look lasts, in ms. Who wants to know more looks again.
+const watchPeriod = 30_000
 
-// runToSame is messages in a row that a connection has published to one exchange and that went to the same queues. Owned by the
+// routeRun is messages in a row that a connection has published to one exchange and that went to the same queues. Owned by the
 // connection's reader.
-type runToSame struct {
+type routeRun struct {
 	from *exchangeCounts
 	to   *state.Route
 	n    uint64
 }
 
-// countDestinations counts a message that goes from the last exchange to some queues.
-func (c *Connection) countDestinations(to *state.Route) {
-	if r := &c.toSame; r.from != c.routes.exchange || r.to != to {
-		c.tellDestinations()
-		r.from, r.to = c.routes.exchange, to
-	}
-	c.toSame.n++
+// routeCounts counts a connection's publishes by exchange and route until the next flush. The connection's reader owns it.
+type routeCounts struct {
+	conn         *Connection
+	sources      []routeRun // for the queues, which count their messages by exchange
+	destinations routeRun   // for the exchange, while it is watched
 }
 
-// tellDestinations adds up the messages that were counted.
-func (c *Connection) tellDestinations() {
-	r := c.toSame
-	c.toSame = runToSame{}
+func (rc *routeCounts) pending() bool { return len(rc.sources) > 0 }
+
+// countDestinations counts a message that goes from the last exchange to some queues.
+func (rc *routeCounts) countDestinations(from *exchangeCounts, to *state.Route) {
+	if r := &rc.destinations; r.from != from || r.to != to {
+		rc.flushDestinations()
+		r.from, r.to = from, to
+	}
+	rc.destinations.n++
+}
+
+// flushDestinations adds up the messages that were counted.
+func (rc *routeCounts) flushDestinations() {
+	r := rc.destinations
 	if r.n == 0 {
 		return
 	}
-	f := &c.vhost.destinations
+	rc.destinations = routeRun{}
+	f := &rc.conn.vhost.destinations
 	f.Lock()
 	defer f.Unlock()
 	x := f.byExchange[r.from.name]
 	if x == nil {
 		return
 	}
-	if x.until < c.vhost.broker.Now() {
+	if x.until < rc.conn.vhost.broker.Now() {
 		delete(f.byExchange, r.from.name)
 		return
 	}
@@ -83,7 +92,7 @@ func (vh *VHost) Destinations(exchange string) (now, before Destinations, span i
 	f, at := &vh.destinations, vh.broker.Now()
 	f.Lock()
 	defer f.Unlock()
-	f.until.Store(at + looksLast)
+	f.until.Store(at + watchPeriod)
 	x := f.byExchange[exchange]
 	if x == nil || x.until < at {
 		if f.byExchange == nil {
@@ -93,8 +102,42 @@ func (vh *VHost) Destinations(exchange string) (now, before Destinations, span i
 		x = &destinationsOf{to: make(map[*queue.Queue]uint64)}
 		f.byExchange[exchange] = x
 	}
-	x.until = at + looksLast
+	x.until = at + watchPeriod
 	now = Destinations{maps.Clone(x.to), x.nowhere}
 	before, span = x.samples.Look(at, now)
 	return now, before, span
+}
+
+// maxRuns is how many runs a connection collects before it takes the state lock only to count them.
+const maxRuns = 256
+
+// countSource counts a message for the queues on its route, under the name of its exchange. The queues learn of it with the next flush.
+func (rc *routeCounts) countSource(from *exchangeCounts, to *state.Route) {
+	if n := len(rc.sources); n > 0 && rc.sources[n-1].to == to && rc.sources[n-1].from == from {
+		rc.sources[n-1].n++
+		return
+	}
+	if len(rc.sources) == maxRuns {
+		rc.flushSources()
+	}
+	rc.sources = append(rc.sources, routeRun{from, to, 1})
+}
+
+// flushSources passes the counts to the queues.
+func (rc *routeCounts) flushSources() {
+	if len(rc.sources) > 0 {
+		rc.conn.vhost.LockQueues()
+		rc.flushSourcesLocked()
+		rc.conn.vhost.UnlockQuiet()
+	}
+}
+
+func (rc *routeCounts) flushSourcesLocked() {
+	for _, r := range rc.sources {
+		for _, q := range r.to.Clients() {
+			q.Stats().CountFrom(r.from.handle, r.n)
+		}
+	}
+	clear(rc.sources)
+	rc.sources = rc.sources[:0]
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"math"
-	"slices"
 	"sync/atomic"
 )
 
@@ -92,18 +91,4 @@ func (q *Quota) StorageRoom() int64 {
 		return math.MaxInt64
 	}
 	return q.stored.rate - q.conn.vhost.storedBytes()
-}
-
-// HasUnacked reports whether the client has deliveries to settle. The caller must hold no lock.
-func (c *Connection) HasUnacked() bool {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
-	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
-}
-
-// Consumes reports whether the client has consumers, or deliveries to settle. The caller must hold no lock.
-func (c *Connection) Consumes() bool {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
-	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 || len(s.Consumers()) > 0 })
 }

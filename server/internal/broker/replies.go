@@ -41,7 +41,7 @@ func (c *Connection) DeclareQueue(d topology.QueueDeclaration) (topology.QueueIn
 
 // Consume is [Replies.AddConsumer] for AMQP 0-9-1, which allows one such consumer on a channel.
 func (rs *Replies) Consume(consumer *queue.Consumer, started func()) error {
-	if consumer.NoAck && len(rs.consumers) > 0 { // only this goroutine writes it
+	if consumer.NoAck && len(rs.consumers) > 0 {
 		return refusal.Errorf(refusal.Precondition, "reply consumer already set")
 	}
 	return rs.AddConsumer(consumer, func(string) { started() })
@@ -87,6 +87,8 @@ func (rs *Replies) HasConsumer(tag string) bool {
 	return rs.indexLocked(tag) >= 0
 }
 
+func (rs *Replies) consuming() bool { return len(rs.consumers) > 0 }
+
 func (rs *Replies) indexLocked(tag string) int {
 	return slices.IndexFunc(rs.consumers, func(r replyConsumer) bool { return r.tag == tag })
 }
@@ -111,7 +113,7 @@ func (rs *Replies) rewriteReplyTo(p *message.Message) error {
 	if string(p.Header.ReplyTo()) != ReplyTo {
 		return nil
 	}
-	if len(rs.consumers) == 0 { // only this goroutine writes it
+	if len(rs.consumers) == 0 {
 		return refusal.Errorf(refusal.Precondition, "fast reply consumer does not exist")
 	}
 	var err error
@@ -126,10 +128,16 @@ func isReply(keys amqp.Keys) bool {
 	return len(exchange) == 0 && len(key) > len(replyPrefix) && string(key[:len(replyPrefix)]) == replyPrefix
 }
 
-// reply hands an answer to the requester's channel, at most once: it is dropped if the requester is
+// replySender passes the direct replies that a connection publishes to their requesters. The connection's reader owns it.
+type replySender struct {
+	requesters []Sender // have replies queued, which flush sends
+}
+
+func (rs *replySender) pending() bool { return len(rs.requesters) > 0 }
+
+// send hands an answer to the requester's channel, at most once: it is dropped if the requester is
 // gone, which counts as unroutable (REPLY-04), or does not read.
-func (c *Connection) reply(p *message.Message) (routed bool) {
-	vh := c.vhost
+func (rs *replySender) send(vh *VHost, p *message.Message) (routed bool) {
 	vh.LockQueues()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
 	room := requester != nil && requester.connection.Outlet.Room()
@@ -152,10 +160,10 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	requester.connection.sink.(Replier).Reply(requester.Number, requester.Replies.consumers[i].tag, requester.Session.NextTag(), p.Keys, content)
 	switch to := requester.connection.sender; {
 	case to == nil:
-	case slices.Contains(c.answered, to), len(c.answered) == inlineReplies: // a run of replies must not pile up in the outbox
+	case slices.Contains(rs.requesters, to), len(rs.requesters) == inlineReplies: // a run of replies must not pile up in the outbox
 		to.SendLater()
 	default:
-		c.answered = append(c.answered, to)
+		rs.requesters = append(rs.requesters, to)
 	}
 	return true
 }
@@ -163,20 +171,23 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 // inlineReplies is the most requesters that a connection's reader writes to for one batch.
 const inlineReplies = 16
 
-// sendReplies sends the direct replies of this batch. The caller must hold no lock.
-func (c *Connection) sendReplies() {
-	for _, to := range c.answered {
+// flush sends the direct replies of this batch. The caller must hold no lock.
+func (rs *replySender) flush() {
+	for _, to := range rs.requesters {
 		to.SendNow(false)
 	}
-	clear(c.answered)
-	c.answered = c.answered[:0]
+	clear(rs.requesters)
+	rs.requesters = rs.requesters[:0]
 }
 
-// awaitsReply reports whether the requester that an answer is for is still there.
-func (c *Connection) awaitsReply(p *message.Message) bool {
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
-	return c.vhost.serving.replies[string(p.Keys.RoutingKey())] != nil
+// publishReply sends a direct reply, or keeps it until the session's transaction commits. It reports whether the requester exists.
+func (s *Session) publishReply(p *message.Message) (routed bool) {
+	c := s.connection
+	if s.tx == nil {
+		return c.replies.send(c.vhost, p)
+	}
+	s.tx.reply(p)
+	return c.vhost.AwaitsReplies(string(p.Keys.RoutingKey()))
 }
 
 // AwaitsReplies reports whether name is the reply address of a requester that is still there.

@@ -6,12 +6,11 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
-
-// This file decides who receives messages: see "Permissions" in the package comment.
 
 // Revoker is a [Sink] whose protocol can end one consumer and keep its channel. The channels of other sinks are closed instead.
 type Revoker interface {
@@ -20,6 +19,7 @@ type Revoker interface {
 }
 
 // Rights holds a connection's login, and decides what its user may publish and receive. It implements [queue.Gate].
+// See "Permissions" in the package comment.
 type Rights struct {
 	conn *Connection
 
@@ -34,6 +34,18 @@ type Rights struct {
 	// Guarded by the state lock.
 	reviewed  uint64 // the authority's generation at the last review
 	reviewing bool
+}
+
+func (r *Rights) init(c *Connection) {
+	r.conn = c
+	r.login.Store(&c.user.login)
+}
+
+func (r *Rights) currentLogin() *access.Login { return r.login.Load() }
+
+// permitsOf returns an empty cache for the permissions of a login.
+func (vh *VHost) permitsOf(login *access.Login) *access.Cache {
+	return access.NewCache(vh.broker.state.Control, login.In(vh.Name))
 }
 
 // mayRead refuses a queue that the user may not read. Every consumer, get, browse and move starts here. No lock may be held.
@@ -143,7 +155,7 @@ func (r *Rights) review() {
 			barred = refusal.Errorf(refusal.Forbidden, "access to vhost '%s' refused for user '%s'", vh.Name, r.conn.user.Name)
 			r.revokeReplies(requesters, barred, !ended)
 		}
-		permits := access.NewCache(vh.broker.state.Control, login.In(vh.Name))
+		permits := vh.permitsOf(login)
 		for _, consumer := range consumers {
 			why := barred
 			if why == nil {
@@ -182,7 +194,7 @@ func (r *Rights) receivers() (consumers []*queue.Consumer, requesters []*Session
 	r.conn.vhost.LockQueues()
 	defer r.conn.vhost.UnlockQuiet()
 	for _, s := range r.conn.sessions {
-		if consumers = append(consumers, s.Consumers()...); len(s.Replies.consumers) > 0 {
+		if consumers = append(consumers, s.Consumers()...); s.Replies.consuming() {
 			requesters = append(requesters, s)
 		}
 	}
@@ -198,7 +210,7 @@ func (r *Rights) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool)
 	if consumer.Queue() == nil {
 		return
 	}
-	vh.tellCancelled(nil, []*queue.Consumer{consumer})
+	vh.emitCancelled(nil, []*queue.Consumer{consumer})
 	if consumer.Cancel(); !tell {
 		return
 	}
@@ -223,4 +235,70 @@ func (r *Rights) revokeReplies(requesters []*Session, why *refusal.Error, tell b
 			r.conn.sink.CloseSession(s.Session, why)
 		}
 	}
+}
+
+// MayConsume refuses another consumer on a channel that has enough (CONS-09), or one of a queue that the
+// client may not read. count is asked if there is a limit.
+func (r *Rights) MayConsume(queue string, count func() int) error {
+	if limits := r.conn.vhost.broker.limits.Load(); limits.ConsumersPerChannel > 0 {
+		if err := limits.CheckConsumer(count()); err != nil {
+			return err
+		}
+	}
+	return r.conn.MayUse(access.Read, access.Queue(router.CleanName(queue)))
+}
+
+// MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
+func (r *Rights) MayStay() error {
+	if r.login.Load().MayEnter(r.conn.vhost.broker.state.Control.State(), r.conn.vhost.Name) {
+		return nil
+	}
+	return mayNotEnter(r.conn.user.Name, r.conn.vhost.Name)
+}
+
+// mayUseBranchOf reports whether the user may join, list and decide the branches of a user. A branch can publish to any exchange and accept
+// from any queue that its owner may use, so anybody else needs permission for all of them.
+func (r *Rights) mayUseBranchOf(owner access.Identity) bool {
+	return owner == r.conn.user.Identity() || r.conn.Permits.UsesEverything()
+}
+
+// expireAt closes the connection when its login expires.
+func (r *Rights) expireAt(end time.Time) {
+	if end.IsZero() {
+		r.expiresAt.Store(0)
+		r.expiry = nil
+		return
+	}
+	left := time.Until(end)
+	r.expiresAt.Store(max(1, r.conn.vhost.broker.Now()+left.Milliseconds())) // deliveries stop even if the timer is late
+	r.expiry = time.AfterFunc(left, func() { r.conn.sink.CloseConnection(LoginExpired) })
+}
+
+// stopExpiry stops the login's timer. It returns false if the timer has already fired.
+func (r *Rights) stopExpiry() bool { return r.expiry == nil || r.expiry.Stop() }
+
+// LoginExpired is the reason for closing a connection whose login has expired. It must not be modified.
+var LoginExpired = &refusal.Error{Cause: refusal.Gone, Text: "credential expired"}
+
+// Renew replaces the login's secret (CONN-10). If the login can expire, the new secret must be valid and belong to the
+// same user; it then determines the permissions and the expiry. Errors are *refusal.Error.
+func (r *Rights) Renew(secret string) error {
+	renew := r.login.Load().Renew
+	if renew == nil {
+		return nil
+	}
+	next, err := renew(secret)
+	if err != nil {
+		r.conn.vhost.broker.logger.Warn("new secret refused", "user", r.conn.user.Name, "peer", r.conn.user.Peer, "error", err)
+		return refusal.Errorf(refusal.NotAllowed, "New secret was refused by one of the backends")
+	}
+	if !r.stopExpiry() {
+		return LoginExpired
+	}
+	r.login.Store(&next)
+	r.conn.Permits = r.conn.vhost.permitsOf(&next)
+	r.conn.routes.forgetPermission()
+	r.expireAt(next.Expires)
+	r.review()
+	return nil
 }

@@ -11,25 +11,6 @@ import (
 // What a client may do is asked for before what exists (AUTH-02), by the table of chapter 24. All errors are
 // *refusal.Error.
 
-// MayConsume refuses another consumer on a channel that has enough (CONS-09), or one of a queue that the
-// client may not read. count is asked if there is a limit.
-func (r *Rights) MayConsume(queue string, count func() int) error {
-	if limits := r.conn.vhost.broker.limits.Load(); limits.ConsumersPerChannel > 0 {
-		if err := limits.CheckConsumer(count()); err != nil {
-			return err
-		}
-	}
-	return r.conn.MayUse(access.Read, access.Queue(router.CleanName(queue)))
-}
-
-// MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
-func (r *Rights) MayStay() error {
-	if r.login.Load().MayEnter(r.conn.vhost.broker.state.Control.State(), r.conn.vhost.Name) {
-		return nil
-	}
-	return mayNotEnter(r.conn.user.Name, r.conn.vhost.Name)
-}
-
 // mayWrite refuses to publish to an exchange. Most messages go where one has just gone. A name with a line break is
 // never remembered, so it is only looked for where something is looked up anyway; the message goes on without it.
 func (r *Rights) mayWrite(p *message.Message) error {
@@ -39,7 +20,7 @@ func (r *Rights) mayWrite(p *message.Message) error {
 	}
 	name := router.CleanName(string(exchange))
 	if len(name) < len(exchange) {
-		if p.Keys = amqp.MakeKeys(name, string(key)); r.conn.mayNameTopic(p) {
+		if p.Keys = amqp.MakeKeys(name, string(key)); r.conn.routes.mayNameTopic(p) {
 			useTopicHeader(p)
 		}
 	}
@@ -76,15 +57,11 @@ func (r *Rights) mayWriteTopics(p *message.Message, copies [][]byte) error {
 
 // checkUser refuses another user's id (PUB-06). Errors are *refusal.Error.
 func (r *Rights) checkUser(p *message.Message) error {
-	h := &p.Header
-	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == r.conn.user.Name {
+	h, name := &p.Header, r.conn.user.Name
+	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == name || r.mayImpersonate() {
 		return nil
 	}
-	if r.mayImpersonate() {
-		return nil
-	}
-	return refusal.WrongUserID.Errorf(
-		"user_id property set to '%s' but authenticated user was '%s'", h.UserID(), r.conn.user.Name)
+	return refusal.WrongUserID.Errorf("user_id property set to '%s' but authenticated user was '%s'", h.UserID(), name)
 }
 
 func (r *Rights) mayImpersonate() bool {
@@ -93,4 +70,24 @@ func (r *Rights) mayImpersonate() bool {
 	}
 	user, _ := r.conn.vhost.broker.state.Control.State().UserOf(r.conn.user.Identity()) // with the current tags
 	return user.MayImpersonate()
+}
+
+// mayWriteAsTopic checks that the user could publish to a topic as an MQTT client. A permission that excludes "secret.x" must not be
+// bypassed with "secret/x" or with a header.
+func (vh *VHost) mayWriteAsTopic(permits *access.Cache, exchange, exact string) error {
+	if !permits.RestrictsAnyTopics() || !permits.RestrictsTopics(exchange) {
+		return nil
+	}
+	who := permits.Subject()
+	if who.Authority != nil || who.ClientID != "" {
+		return permits.CheckTopic(access.Write, exchange, exact)
+	}
+	who.ClientID = access.NoClientID
+	return vh.broker.Access().CheckTopic(who, access.Write, exchange, exact)
+}
+
+// mayChooseKeys refuses to give a queue messages with any routing key. A client could do that with a binding, so it needs the same
+// permission. Otherwise it could forge topics that it may not publish.
+func (r *Rights) mayChooseKeys(queue string) error {
+	return r.conn.MayUse(access.Write, access.Queue(queue))
 }

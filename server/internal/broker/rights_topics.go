@@ -59,7 +59,7 @@ func (r *Rights) MayReceive(queue string, topic []byte) (bool, error) {
 func (r *Rights) askForTopic(a *topicAnswers, queue, topic string) (bool, error) {
 	control, permits := r.conn.vhost.broker.state.Control, a.permits
 	if permits == nil {
-		permits = access.NewCache(control, a.login.In(r.conn.vhost.Name))
+		permits = r.conn.vhost.permitsOf(a.login)
 	}
 	failures, exchange := unanswered(a.login), control.TopicExchange()
 	if a.allowed == nil { // the first question of this generation
@@ -148,3 +148,6 @@ func (r *Rights) offerAgain() {
 		}
 	}
 }
+
+// forgetTopics frees the cache of topic permissions.
+func (r *Rights) forgetTopics() { r.topics.Store(nil) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -14,6 +15,11 @@ import (
 // routes remembers the routes of a connection's messages while the topology does not change. Owned by
 // the connection's reader.
 type routes struct {
+	vhost    *VHost
+	host     *state.Host
+	topology *router.Router[*queue.Queue]
+
+	copies  [][]byte      // scratch
 	inquiry state.Inquiry // scratch
 	// The cache can take megabytes and keep deleted queues alive, so only parked refers to it between batches. An idle connection
 	// loses it to the garbage collector.
@@ -34,7 +40,6 @@ type routes struct {
 	// topics of the user are restricted: then the exchange's type counts too, so it is as of the generation above.
 	permitted uint64
 	byTopic   bool
-	topology  *router.Router[*queue.Queue]
 }
 
 // permits reports whether keys are the last ones, and may be published with as of a generation of access.
@@ -50,8 +55,14 @@ func (r *routes) permit(generation uint64, byTopic bool) {
 	}
 }
 
-func (r *routes) init(topology *router.Router[*queue.Queue]) {
-	r.topology = topology
+// forgetPermission makes the next publish check its permissions.
+func (r *routes) forgetPermission() { r.permitted = 0 }
+
+// lastExchange returns the counts of the exchange that routed the last message.
+func (r *routes) lastExchange() *exchangeCounts { return r.exchange }
+
+func (r *routes) init(vh *VHost) {
+	r.vhost, r.host, r.topology = vh, vh.Host.Host, vh.Topology.Router
 	r.inquiry.Init()
 	r.inquiry.Message.Delayed = r.inquiry.Delayed
 }
@@ -75,30 +86,28 @@ func (r *routes) unpark() {
 	}
 }
 
-// route finds the queues of a message, by its routing key and its copies' keys. Errors are *refusal.Error.
-func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, error) {
-	r := &c.routes
-	topology := &c.vhost.Topology
-	generation := topology.Router.Generation()
+// find finds the queues of a message, by its routing key and its copies' keys. Errors are *refusal.Error.
+func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error) {
+	generation := r.topology.Generation()
 	if len(copies) == 0 && r.last != nil && generation == r.generation && string(r.lastKeys) == string(p.Keys) {
 		return r.last, nil
 	}
-	decision, cached, err := c.decide(p, p.Keys.RoutingKey(), copies)
+	decision, cached, err := r.decide(p, p.Keys.RoutingKey(), copies)
 	if err != nil {
 		return nil, err
 	}
 	i := &r.inquiry
 	if decision.Internal {
-		return nil, c.vhost.InternalExchange(string(i.Message.Exchange))
+		return nil, r.vhost.InternalExchange(string(i.Message.Exchange))
 	}
 	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(i.Message.Exchange) {
-		r.exchange, r.exchangeAt = c.vhost.countsOf(string(i.Message.Exchange)), generation
+		r.exchange, r.exchangeAt = r.vhost.countsOf(string(i.Message.Exchange)), generation
 	}
 	found, ok := decision.Set.Memo.(*state.Route)
 	if !ok {
-		topology.RLock()
-		found = c.vhost.RouteLocked(decision.Set.Queues(), decision.Set.Kept())
-		topology.RUnlock()
+		r.host.Topology.RLock()
+		found = r.vhost.RouteLocked(decision.Set.Queues(), decision.Set.Kept())
+		r.host.Topology.RUnlock()
 		decision.Set.Memo = found
 	}
 	p.Delay = i.Delay
@@ -107,12 +116,11 @@ func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, e
 		r.generation, r.last, r.permitted = generation, found, 0
 		r.lastKeys = append(r.lastKeys[:0], p.Keys...)
 	}
-	return found.ForMessage(c.host, &p.Header), nil
+	return found.ForMessage(r.host, &p.Header), nil
 }
 
 // decide asks the route cache, and the router if necessary, where a message goes with the given keys. Errors are *refusal.Error.
-func (c *Connection) decide(p *message.Message, key []byte, copies [][]byte) (decision router.Decision[*queue.Queue], cached bool, err error) {
-	r := &c.routes
+func (r *routes) decide(p *message.Message, key []byte, copies [][]byte) (decision router.Decision[*queue.Queue], cached bool, err error) {
 	i := &r.inquiry
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.Keys.Exchange(), key, copies
 	i.Subject, i.Delay = p, 0
@@ -122,22 +130,42 @@ func (c *Connection) decide(p *message.Message, key []byte, copies [][]byte) (de
 	if decision, cached = r.cache.Lookup(&i.Message); cached {
 		return decision, true, nil
 	}
-	if err := i.Ask(c.host, func() (err error) {
+	if err := i.Ask(r.host, func() (err error) {
 		decision, err = r.cache.Route(&i.Message)
 		return err
 	}); err != nil {
-		return decision, false, c.routeError(err)
+		return decision, false, r.refusalFor(err)
 	}
 	return decision, false, nil
 }
 
-func (c *Connection) routeError(err error) error {
+func (r *routes) refusalFor(err error) error {
 	var noExchange router.NoExchange
 	if errors.As(err, &noExchange) { // PUB-01
 		if noExchange.Name == router.TransactionExchange {
-			return c.notADecision()
+			return r.vhost.broker.notADecision()
 		}
-		return c.vhost.NoExchange(noExchange.Name)
+		return r.vhost.NoExchange(noExchange.Name)
 	}
 	return message.Undecodable(err)
+}
+
+// carbonCopies finds the further routing keys of a message, its CC and BCC headers (CC-01). The log keeps
+// both, for the message may have to be routed again; consumers do not see the second (CC-02). Errors are
+// *refusal.Error.
+func (r *routes) carbonCopies(p *message.Message) ([][]byte, error) {
+	table, ok := p.Header.Headers()
+	if !ok || p.Flags&segment.FlagNative != 0 { // other protocols have headers of the same names that mean nothing
+		return nil, nil
+	}
+	keys, _, err := message.AppendCopies(r.copies[:0], table, message.HeaderCopies)
+	if err != nil {
+		return nil, err
+	}
+	keys, blind, err := message.AppendCopies(keys, table, message.HeaderBlindCopies)
+	r.copies = keys[:0]
+	if blind {
+		p.Flags |= segment.FlagBlindCopies
+	}
+	return keys, err
 }

@@ -15,9 +15,9 @@ import (
 // not speak MQTT have two other ways: a header with the exact topic, or a routing key written with slashes.
 
 // mayNameTopic reports whether a message goes to the MQTT exchange and does not already carry an exact topic.
-func (c *Connection) mayNameTopic(p *message.Message) bool {
+func (r *routes) mayNameTopic(p *message.Message) bool {
 	exchange := p.Keys.Exchange()
-	return len(exchange) > 0 && string(exchange) == c.vhost.broker.state.Control.TopicExchange() && !p.FromMQTT()
+	return len(exchange) > 0 && string(exchange) == r.vhost.broker.state.Control.TopicExchange() && !p.FromMQTT()
 }
 
 // useTopicHeader routes and authorizes a message with a topic header like one that an MQTT client published to that topic.
@@ -29,17 +29,17 @@ func useTopicHeader(p *message.Message) {
 
 // addTopicRoute adds the MQTT subscribers of a routing key that is written as a topic, if the user may publish to that topic. Other queues
 // see the key as it is, as in RabbitMQ, unless the message has [message.Message.KeyMayBeTopic].
-func (c *Connection) addTopicRoute(p *message.Message, route *state.Route) (*state.Route, error) {
+func (r *routes) addTopicRoute(p *message.Message, route *state.Route, permits *access.Cache) (*state.Route, error) {
 	exchange, topic := p.Keys.Split()
 	if bytes.IndexByte(topic, '/') < 0 || !message.ValidTopic(topic) {
 		return route, nil
 	}
 	exact := message.BindingKey(string(topic))
-	extended, err := c.withSubscribers(p, route, exact)
+	extended, err := r.withSubscribers(p, route, exact)
 	if err == nil && p.KeyMayBeTopic {
-		extended, err = c.withOtherQueues(p, extended, []byte(exact), message.RoutingKey(nil, topic))
+		extended, err = r.withOtherQueues(p, extended, []byte(exact), message.RoutingKey(nil, topic))
 	}
-	if err != nil || extended == route || c.vhost.mayWriteAsTopic(c.Permits, string(exchange), exact) != nil {
+	if err != nil || extended == route || r.vhost.mayWriteAsTopic(permits, string(exchange), exact) != nil {
 		return route, err
 	}
 	return extended, nil
@@ -53,17 +53,17 @@ type routeAndSet struct {
 
 // withSubscribers adds the MQTT queues of a topic to a route. The result is reused within a batch, because each new route with many queues
 // costs a record.
-func (c *Connection) withSubscribers(p *message.Message, route *state.Route, exact string) (*state.Route, error) {
-	decision, cached, err := c.decide(p, []byte(exact), nil)
+func (r *routes) withSubscribers(p *message.Message, route *state.Route, exact string) (*state.Route, error) {
+	decision, cached, err := r.decide(p, []byte(exact), nil)
 	if err != nil || len(decision.Set.Queues()) == 0 {
 		return route, err
 	}
-	r, key := &c.routes, routeAndSet{route, decision.Set}
+	key := routeAndSet{route, decision.Set}
 	if extended := r.extended[key]; extended != nil {
 		return extended, nil
 	}
-	control := c.vhost.broker.state.Control
-	extended := route.With(c.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return !control.IsTopicQueue(q.Name) }))
+	control := r.vhost.broker.state.Control
+	extended := route.With(r.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return !control.IsTopicQueue(q.Name) }))
 	if cached {
 		if r.extended == nil {
 			r.extended = make(map[routeAndSet]*state.Route)
@@ -74,28 +74,14 @@ func (c *Connection) withSubscribers(p *message.Message, route *state.Route, exa
 }
 
 // withOtherQueues adds the queues that are not MQTT's and that one of the keys reaches.
-func (c *Connection) withOtherQueues(p *message.Message, route *state.Route, keys ...[]byte) (*state.Route, error) {
-	control := c.vhost.broker.state.Control
+func (r *routes) withOtherQueues(p *message.Message, route *state.Route, keys ...[]byte) (*state.Route, error) {
+	control := r.vhost.broker.state.Control
 	for _, key := range keys {
-		decision, _, err := c.decide(p, key, nil)
+		decision, _, err := r.decide(p, key, nil)
 		if err != nil {
 			return nil, err
 		}
-		route = route.With(c.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return control.IsTopicQueue(q.Name) }))
+		route = route.With(r.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return control.IsTopicQueue(q.Name) }))
 	}
 	return route, nil
-}
-
-// mayWriteAsTopic checks that the user could publish to a topic as an MQTT client. A permission that excludes "secret.x" must not be
-// bypassed with "secret/x" or with a header.
-func (vh *VHost) mayWriteAsTopic(permits *access.Cache, exchange, exact string) error {
-	if !permits.RestrictsAnyTopics() || !permits.RestrictsTopics(exchange) {
-		return nil
-	}
-	who := permits.Subject()
-	if who.Authority != nil || who.ClientID != "" {
-		return permits.CheckTopic(access.Write, exchange, exact)
-	}
-	who.ClientID = access.NoClientID
-	return vh.broker.Access().CheckTopic(who, access.Write, exchange, exact)
 }

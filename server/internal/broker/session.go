@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -20,12 +19,11 @@ type Session struct {
 	Prefetch atomic.Int32
 	// ClosedByClient is set by the connection's reader before Close, if the client has asked for that.
 	ClosedByClient bool
-	// shown is what operators see of the fields below.
-	shown struct {
-		confirming, transactional atomic.Bool
-		uncommitted               atomic.Int32 // publishes
-
-		published, returned, dropped atomic.Uint64 // see publishCounts
+	// For operators.
+	published struct{ messages, returned, dropped atomic.Uint64 } // written by publishCounts
+	shown     struct {
+		transactional atomic.Bool
+		uncommitted   atomic.Int32 // publishes
 	}
 
 	// The parts: see the package comment.
@@ -36,27 +34,8 @@ type Session struct {
 	// Owned by the connection's reader.
 	tx                 *transaction // nil outside a transaction
 	lender             *lender      // nil unless a consumer has asked for origins
-	settles            int          // staged settlements of this channel
-	reserves           bool         // in the reader's reserving
-	droppedAnnotations bool         // Annotate has logged a warning
-}
-
-// pendingConfirm: the publishes up to seq are safe when the log is synced up to lsn.
-type pendingConfirm struct {
-	seq    uint64
-	lsn    segment.LSN
-	single *singleConfirm // the publish is told of by itself; nil if it may be with others
-}
-
-// singleConfirm is a publish of which a client must hear by itself: a full queue has refused it (CONF-05), or it comes back
-// because nobody wants it.
-type singleConfirm struct {
-	seq      uint64
-	awaits   int    // as Session.awaits was then
-	returned []byte // what is sent before the confirm (PUB-05); nil once it was, or if it was refused
-	refused  bool
-	full     string // the first queue that refused it
-	staged   int    // of a refused message: how many messages the batch had before it
+	settling           sessionSettlements
+	droppedAnnotations bool // Annotate has logged a warning
 }
 
 // OpenSession adds a channel to the connection. Errors are *refusal.Error.
@@ -70,7 +49,7 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 	c.vhost.LockQueues()
 	c.sessions = append(c.sessions, s)
 	c.vhost.UnlockQuiet()
-	s.tellOpened()
+	s.emitOpened()
 	return s, nil
 }
 
@@ -79,9 +58,7 @@ func (s *Session) SelectConfirms() error {
 	if s.tx != nil {
 		return refusal.Errorf(refusal.Precondition, "cannot switch from tx to confirm mode")
 	}
-	s.connection.publishing.Load().book() // nobody awaits the confirms of these
-	s.Confirms.enabled = true
-	s.shown.confirming.Store(true)
+	s.Confirms.setEnabled(true)
 	return nil
 }
 
@@ -91,10 +68,7 @@ func (s *Session) Close() {
 	c := s.connection
 	s.XA.leave()
 	c.publishing.Load().leave(s)
-	c.Confirms.mu.Lock()
-	s.Confirms.closed = true
-	s.Confirms.open = nil
-	c.Confirms.mu.Unlock()
+	s.Confirms.close()
 
 	outcome := queue.Abandoned
 	if s.ClosedByClient {
@@ -103,7 +77,7 @@ func (s *Session) Close() {
 	outcome = c.vhost.broker.unlessInterrupted(outcome)
 	c.vhost.LockQueues()
 	consumers := len(s.Consumers())
-	c.vhost.tellCancelled(nil, s.Consumers())
+	c.vhost.emitCancelled(nil, s.Consumers())
 	for s.Session.CloseSome(outcome, settlesAtOnce) {
 		c.vhost.UnlockAndDispatch()
 		c.vhost.LockQueues()
@@ -120,7 +94,7 @@ func (s *Session) Close() {
 	}
 	if i >= 0 {
 		c.vhost.broker.connected.leaveSession(c)
-		s.tellClosed(consumers)
+		s.emitClosed(consumers)
 	}
 	c.vhost.DeleteOrphans()
 }

@@ -15,12 +15,12 @@ import (
 // again if it reaches no queue.
 func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
 	c := s.connection
-	if !s.Confirms.enabled || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
+	if !s.Confirms.isEnabled() || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
 		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
 	}
-	if stamp.Follows && s.Confirms.numbered > 0 && s.Confirms.declined == s.Confirms.numbered {
+	if stamp.Follows && s.Confirms.expectsResend() {
 		s.Confirms.number()
-		s.Confirms.refuse()
+		s.Confirms.decline("")
 		return true, nil
 	}
 	if stamp.Kind == amqp.StampScope {
@@ -38,11 +38,11 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	}
 	if routed = s.countTransferred(p, route); !routed {
 		if mandatory {
-			s.Confirms.declined = s.Confirms.numbered
+			s.Confirms.expectResend()
 		}
 	} else if stamp.Kind == amqp.StampSettles {
 		s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
-	} else if route = s.admit(p, route); len(route.Queues) > 0 {
+	} else if route = s.withoutFull(p, route); len(route.Queues) > 0 {
 		s.stage(p, route)
 	}
 	return routed, nil
@@ -83,13 +83,13 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	}
 	b, source := c.borrowed, from.session.connection.vhost
 	if _, complete := c.batch.Admitted(c.host, route, p); !complete || b.from != nil && b.from != from {
-		s.Confirms.refuse()
+		s.Confirms.decline("")
 		return
 	}
 	source.LockQueues()
 	if from.borrower != nil && from.borrower != c { // its batch may still fail, and give the delivery back
 		source.UnlockQuiet()
-		s.Confirms.refuse()
+		s.Confirms.decline("")
 		return
 	}
 	entry, lent := from.session.Lend(tag)

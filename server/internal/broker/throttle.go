@@ -54,27 +54,27 @@ type Throttle struct {
 
 // flow measures a connection's publish rate. It is owned by the connection's reader.
 type flow struct {
-	since      int64 // start of the window, in ms; 0 before the first publish
-	bytes      int64 // published in this window
-	pushed     int64 // part of bytes sent without waiting for earlier confirms
-	held       int64 // time spent throttled in this window, in ms
-	rate       int64 // bytes per second in the previous window; negative if there was none
-	push       int64 // pushed bytes per second in the previous window
-	lightSince int64 // when it last counted as light, in ms
+	since         int64 // start of the window, in ms; 0 before the first publish
+	bytes         int64 // published in this window
+	pipelined     int64 // part of bytes sent without waiting for earlier confirms
+	paused        int64 // time spent throttled in this window, in ms
+	rate          int64 // bytes per second in the previous window; negative if there was none
+	pipelinedRate int64 // pushed bytes per second in the previous window
+	lightSince    int64 // when it last counted as light, in ms
 }
 
-// count accounts for a batch. patient means that the batch is a single message, sent after all earlier ones were confirmed.
-func (f *flow) count(bytes int, patient bool, now int64) {
+// count accounts for a batch. lockstep means that the batch is a single message, sent after all earlier ones were confirmed.
+func (f *flow) count(bytes int, lockstep bool, now int64) {
 	switch elapsed := now - f.since; {
-	case elapsed >= 2*flowWindow+f.held:
+	case elapsed >= 2*flowWindow+f.paused:
 		*f = flow{since: now, rate: -1, lightSince: f.lightSince}
 	case elapsed >= flowWindow:
-		free := max(elapsed-f.held, elapsed/16) // the clock is coarse
-		*f = flow{since: now, rate: f.bytes * 1000 / free, push: f.pushed * 1000 / free, lightSince: f.lightSince}
+		free := max(elapsed-f.paused, elapsed/16) // the clock is coarse
+		*f = flow{since: now, rate: f.bytes * 1000 / free, pipelinedRate: f.pipelined * 1000 / free, lightSince: f.lightSince}
 	}
 	f.bytes += int64(bytes)
-	if !patient {
-		f.pushed += int64(bytes)
+	if !lockstep {
+		f.pipelined += int64(bytes)
 	}
 }
 
@@ -82,7 +82,7 @@ func (f *flow) count(bytes int, patient bool, now int64) {
 func (f *flow) light() bool { return f.rate >= 0 && max(f.rate, f.bytes) < lightRate }
 
 // heavy reports whether the connection published heavily, without waiting for confirms, in the current or the previous window.
-func (f *flow) heavy() bool { return max(f.push, f.pushed) >= heavyRate }
+func (f *flow) heavy() bool { return max(f.pipelinedRate, f.pipelined) >= heavyRate }
 
 // turns schedules heavy publishers. It is used by the connections' readers.
 type turns struct {
@@ -95,8 +95,8 @@ type turns struct {
 	}
 }
 
-// lightAtWork reports whether a light publisher was active recently.
-func (t *turns) lightAtWork(now int64) bool { return now-t.light.Load() < lightMemory }
+// lightActive reports whether a light publisher was active recently.
+func (t *turns) lightActive(now int64) bool { return now-t.light.Load() < lightMemory }
 
 // take reserves a time slot for bytes at the given rate, in bytes per second, and returns the delay until the slot
 // starts.
@@ -114,7 +114,7 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 // countBatch accounts for a batch that the connection has published.
 func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
 	f, turns := &t.conn.flow, &t.conn.vhost.broker.turns
-	f.count(bytes, t.patient(), now)
+	f.count(bytes, t.conn.Confirms.inLockstep(), now)
 	if !f.light() || f.lightSince == now {
 		return
 	}
@@ -125,20 +125,10 @@ func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
 	}
 }
 
-// patient reports whether the batch is a single message to be confirmed, with no earlier confirms outstanding.
-func (t *Throttle) patient() bool {
-	if t.conn.batch.Messages() != 1 || len(t.conn.confirming) != 1 {
-		return false
-	}
-	t.conn.Confirms.mu.Lock()
-	defer t.conn.Confirms.mu.Unlock()
-	return len(t.conn.Confirms.waiting) == 0
-}
-
 // ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy
 // publisher and a light one is active. A connection that was itself light a moment ago does not wait for itself.
 func (t *Throttle) ShouldPause(now int64) bool {
-	return t.conn.vhost.broker.cfg.HeavyRate > 0 && t.conn.flow.heavy() && t.conn.vhost.broker.turns.lightAtWork(now) && now-t.conn.flow.lightSince >= lightMemory
+	return t.conn.vhost.broker.cfg.HeavyRate > 0 && t.conn.flow.heavy() && t.conn.vhost.broker.turns.lightActive(now) && now-t.conn.flow.lightSince >= lightMemory
 }
 
 // Turn returns how long the connection must pause before it handles the given number of bytes, and how many it may read next.
@@ -152,9 +142,9 @@ func (t *Throttle) Turn(bytes int) (pause time.Duration, next int) {
 func (t *Throttle) WaitedForCPU(d time.Duration) { t.conn.vhost.broker.allowance.waitedForCPU(d) }
 
 // timeConfirm measures how long a durable batch takes to become safe, if that is what a light publisher would wait for.
-func (t *Throttle) timeConfirm(last segment.LSN, patience time.Duration, now int64) {
+func (t *Throttle) timeConfirm(last segment.LSN, delay time.Duration, now int64) {
 	if b := t.conn.vhost.broker; b.allowance.probe.Load() == 0 && now-b.turns.durable.Load() < lightMemory {
-		b.allowance.startProbe(last, b.clock.time.elapsed()+patience)
+		b.allowance.startProbe(last, b.clock.time.elapsed()+delay)
 		if b.term.Safe() >= last { // another sync has covered it, and the next may be far off
 			b.allowance.probe.CompareAndSwap(uint64(last), 0)
 		}
@@ -179,6 +169,6 @@ func (t *Throttle) LogBackpressure(now int64) <-chan struct{} {
 
 // NotePause records that the connection was throttled for d.
 func (t *Throttle) NotePause(d time.Duration) {
-	t.conn.flow.held += d.Milliseconds()
+	t.conn.flow.paused += d.Milliseconds()
 	t.conn.vhost.broker.allowance.held.Store(true)
 }

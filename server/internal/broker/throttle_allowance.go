@@ -98,6 +98,12 @@ func (a *allowance) startProbe(last segment.LSN, now time.Duration) {
 	}
 }
 
+// probeIsSafe reports whether a batch is being timed and ends at or before safe.
+func (a *allowance) probeIsSafe(safe segment.LSN) bool {
+	probe := a.probe.Load()
+	return probe != 0 && probe <= uint64(safe)
+}
+
 // endProbe is called when the timed batch is safe.
 func (a *allowance) endProbe(now time.Duration) {
 	a.mu.Lock()

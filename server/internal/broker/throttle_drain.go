@@ -17,14 +17,14 @@ const (
 	coldShare = 2
 	// coldCredit is the most oversleeping that is compensated for.
 	coldCredit = time.Millisecond
-	// mostFree caps the credit that log growth can build up.
-	mostFree = 16 << 20
+	// maxGrowthCredit caps the credit that log growth can build up.
+	maxGrowthCredit = 16 << 20
 )
 
 // Yield yields the CPU. A connection's writer calls it after each full buffer, because a goroutine that never blocks
 // can keep Go from polling the network for 10 ms, and its thread holds the CPU for milliseconds.
 func (t *Throttle) Yield() {
-	if b := t.conn.vhost.broker; b.turns.lightAtWork(b.Now()) {
+	if b := t.conn.vhost.broker; b.turns.lightActive(b.Now()) {
 		yield()
 	}
 }
@@ -37,12 +37,12 @@ func yield() {
 // SentCold is called by a connection's writer after it has sent bytes that were read from disk. It may sleep.
 func (t *Throttle) SentCold(bytes int) {
 	b := t.conn.vhost.broker
-	if b.cfg.HeavyRate <= 0 || !b.turns.lightAtWork(b.Now()) {
+	if b.cfg.HeavyRate <= 0 || !b.turns.lightActive(b.Now()) {
 		return
 	}
 	now := b.clock.time.elapsed()
 	rate := b.drains.rate(now, coldShare*b.sharedRate(), b.log.SyncTimes)
-	rest := t.drain.rest(int64(bytes), b.log.Written(), now, rate)
+	rest := t.drain.pause(int64(bytes), b.log.Written(), now, rate)
 	if rest > 0 {
 		time.Sleep(rest)
 	} else {
@@ -57,10 +57,10 @@ type drain struct {
 	written int64         // log growth already used as credit
 }
 
-// rest accounts for sent bytes and returns how long to wait. Bytes up to the log's growth are free, so the backlog
+// pause accounts for sent bytes and returns how long to wait. Bytes up to the log's growth are free, so the backlog
 // shrinks at the given rate however much is published.
-func (d *drain) rest(bytes, written int64, now time.Duration, rate int64) time.Duration {
-	d.written = max(d.written, written-mostFree)
+func (d *drain) pause(bytes, written int64, now time.Duration, rate int64) time.Duration {
+	d.written = max(d.written, written-maxGrowthCredit)
 	free := min(bytes, written-d.written)
 	bytes, d.written = bytes-free, d.written+free
 	d.next = min(max(d.next, now-coldCredit)+time.Duration(bytes)*time.Second/time.Duration(rate), now+longestTurn)

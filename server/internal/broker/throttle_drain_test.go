@@ -14,7 +14,7 @@ func TestABacklogOnDiskShrinksAtTheRateWhateverIsPublished(t *testing.T) {
 			var sent int64
 			for now := time.Duration(0); now < time.Second; now += 50 * time.Microsecond {
 				sent += buffer
-				now += d.rest(buffer, published*int64(now)/int64(time.Second)/piece*piece, now, rate)
+				now += d.pause(buffer, published*int64(now)/int64(time.Second)/piece*piece, now, rate)
 			}
 			if share := float64(sent-published) / rate; share < 0.9 || share > 1.1 {
 				t.Errorf("%d bytes published, %d at once: the backlog shrank by %.2f of the rate", published, piece, share)

@@ -61,11 +61,6 @@ func (t *Throttle) syncDelay() time.Duration {
 	if b.cfg.SyncGather < 0 || t.conn.batch.Len() > sharedBytes {
 		return 0
 	}
-	t.conn.Confirms.mu.Lock()
-	answered := max(t.conn.Confirms.answered, 1)
-	if len(t.conn.Confirms.waiting) > 0 {
-		answered = 0
-	}
-	t.conn.Confirms.mu.Unlock()
+	answered := t.conn.Confirms.answeredAt()
 	return t.conn.stride.step(b.clock.time.elapsed(), answered, b.cfg.SyncGather)
 }

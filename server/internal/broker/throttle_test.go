@@ -37,7 +37,7 @@ func TestFlowTellsLightFromHeavyPublishers(t *testing.T) {
 				for range p.batches {
 					if p.bytes > 0 {
 						f.count(p.bytes, c.patient, now)
-						f.held = max(f.held, c.held)
+						f.paused = max(f.paused, c.held)
 					}
 					now += 10
 				}

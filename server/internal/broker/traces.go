@@ -20,12 +20,12 @@ type Traces struct {
 	// that would add a cost to every delivery, traced or not.
 	got struct {
 		sync.Mutex
-		queues map[gotten]string
+		queues map[deliveryID]string
 	}
 }
 
-// gotten identifies a delivery.
-type gotten struct {
+// deliveryID identifies a delivery.
+type deliveryID struct {
 	session *queue.Session
 	tag     queue.Tag
 }
@@ -35,9 +35,9 @@ func (t *Traces) noteGot(s *queue.Session, from string) {
 	t.got.Lock()
 	defer t.got.Unlock()
 	if t.got.queues == nil {
-		t.got.queues = make(map[gotten]string)
+		t.got.queues = make(map[deliveryID]string)
 	}
-	t.got.queues[gotten{s, s.Last()}] = from
+	t.got.queues[deliveryID{s, s.Last()}] = from
 }
 
 // queueOf returns the name of a delivery's queue. ok is false if tracing was enabled after the delivery was made.
@@ -47,8 +47,8 @@ func (t *Traces) queueOf(d *queue.Delivery) (name string, ok bool) {
 	}
 	t.got.Lock()
 	defer t.got.Unlock()
-	name, ok = t.got.queues[gotten{d.Session, d.Tag}]
-	delete(t.got.queues, gotten{d.Session, d.Tag})
+	name, ok = t.got.queues[deliveryID{d.Session, d.Tag}]
+	delete(t.got.queues, deliveryID{d.Session, d.Tag})
 	return name, ok
 }
 

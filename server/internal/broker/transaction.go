@@ -20,8 +20,14 @@ type transaction struct {
 	replies    []*message.Message // answers that no queue and no log holds (REPLY-03)
 	replyBytes int
 	written    written
-	answers    bool // each publish gets an answer, so one for a queue that is full already can be refused by itself
+	checksRoom bool // each publish gets an answer, so one for a queue that is full already can be refused by itself
 	logged     bool // the batch has the reserved settlements: a commit has been refused by a full disk
+}
+
+// stage keeps a message until the commit.
+func (tx *transaction) stage(h *state.Host, p *message.Message, r *state.Route) {
+	tx.batch.HeldSince(p, p.Time)
+	tx.batch.Publish(h, p, r)
 }
 
 // reply keeps an answer until the commit.
@@ -53,7 +59,7 @@ func (tx *transaction) memory() int {
 	if tx.batch.Messages() > 0 {
 		size += tx.batch.Len() + tx.batch.IndexBytes()
 	}
-	return size + len(tx.written.keys) + tx.replyBytes
+	return size + tx.written.size() + tx.replyBytes
 }
 
 func (s *Session) resetTx() {
@@ -63,7 +69,7 @@ func (s *Session) resetTx() {
 
 // SelectTx switches the channel to transactions (TX-01). Errors are *refusal.Error.
 func (s *Session) SelectTx() error {
-	if s.Confirms.enabled {
+	if s.Confirms.isEnabled() {
 		return refusal.Errorf(refusal.Precondition, "cannot switch from confirm to tx mode")
 	}
 	if s.tx == nil {
@@ -85,7 +91,7 @@ var ErrTransactionOverflows = &refusal.Error{Cause: refusal.Precondition, Text: 
 // may be called again.
 func (s *Session) Commit() error {
 	c, tx := s.connection, s.tx
-	if err := c.mayCommit(&tx.written); err != nil {
+	if err := tx.written.recheck(c); err != nil {
 		s.Rollback()
 		return err
 	}
@@ -104,9 +110,9 @@ func (s *Session) Commit() error {
 		return err
 	}
 	for _, p := range tx.replies {
-		c.reply(p)
+		c.replies.send(c.vhost, p)
 	}
-	c.sendReplies()
+	c.replies.flush()
 	s.resetTx()
 	return nil
 }
@@ -171,7 +177,29 @@ func (s *Session) logReserved(batch *state.Batch) {
 // (TX-02).
 func (s *Session) Rollback() {
 	s.resetTx()
+	s.Unreserve()
+}
+
+// freeReservedKeys tells a batch about the session's reserved settlements.
+func (s *Session) freeReservedKeys(batch *state.Batch) {
+	if batch.WantsFreedKeys() {
+		s.connection.vhost.LockQueues()
+		defer s.connection.vhost.UnlockQuiet()
+		s.KeysFreedByCommit(batch.FreeKey)
+	}
+}
+
+// Unreserve makes the deliveries of a transaction outstanding again, after CommitTransaction has failed and is not called again.
+func (s *Session) Unreserve() {
 	s.connection.vhost.LockQueues()
+	defer s.connection.vhost.UnlockQuiet()
 	s.Session.Rollback()
-	s.connection.vhost.UnlockQuiet()
+}
+
+// batch returns the batch that takes the session's publishes.
+func (s *Session) batch() *state.Batch {
+	if s.tx != nil {
+		return &s.tx.batch
+	}
+	return &s.connection.batch
 }

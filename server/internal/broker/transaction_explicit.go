@@ -11,33 +11,24 @@ import (
 
 // In AMQP 0-9-1, confirms and transactions are modes of a channel. This file serves protocols that choose for each message.
 
-// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
-func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
-	s.setConfirming(confirmed)
-	return s.Publish(p)
-}
-
-func (s *Session) setConfirming(confirmed bool) {
-	if s.Confirms.enabled != confirmed {
-		s.connection.publishing.Load().book() // under the mode that those messages had
-		s.Confirms.enabled = confirmed
-		s.shown.confirming.Store(confirmed)
-	}
-}
-
 // Transaction is one of any number of transactions of a session. The zero value is empty. Dropping it is a rollback.
 type Transaction struct {
 	transaction
-	settlements []stagedSettle
+	settlements []settledTag
 
 	annotated      []annotatedTag
 	annotatedBytes int
 }
 
+type settledTag struct {
+	tag     queue.Tag
+	outcome queue.Outcome
+}
+
 // PublishIn is [Session.Publish] for a message that takes effect when tx is committed. The error is a [QueueFull] if one of its
 // queues would refuse it now.
 func (s *Session) PublishIn(tx *Transaction, p *message.Message) (routed bool, err error) {
-	s.tx, tx.answers = &tx.transaction, true
+	s.tx, tx.checksRoom = &tx.transaction, true
 	defer func() { s.tx = nil }()
 	return s.PublishConfirmed(p, false)
 }
@@ -46,12 +37,12 @@ func (s *Session) PublishIn(tx *Transaction, p *message.Message) (routed bool, e
 type QueueFull = state.QueueFull
 
 // checkRoom returns a QueueFull if a queue of the route would refuse the message now.
-func (c *Connection) checkRoom(p *message.Message, r *state.Route) error {
-	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
+func (tx *transaction) checkRoom(vh *VHost, p *message.Message, r *state.Route) error {
+	if !tx.checksRoom || !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
 		return nil
 	}
-	c.vhost.LockQueues()
-	defer c.vhost.UnlockQuiet()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
 	for _, q := range r.Queues {
 		if !q.Admits(1, int64(p.Size())) {
 			return QueueFull(q.Name)
@@ -62,7 +53,7 @@ func (c *Connection) checkRoom(p *message.Message, r *state.Route) error {
 
 // Settle notes the outcome of a delivery. The delivery stays outstanding until the commit, which ignores it if it is not by then.
 func (tx *Transaction) Settle(tag queue.Tag, o queue.Outcome) {
-	tx.settlements = append(tx.settlements, stagedSettle{tag: tag, outcome: o})
+	tx.settlements = append(tx.settlements, settledTag{tag, o})
 }
 
 // Memory estimates the bytes that the transaction holds.
@@ -103,14 +94,21 @@ func (s *Session) Discard(tx *Transaction) {
 	s.shown.uncommitted.Store(0)
 }
 
-// SettleIfPending is [Session.Settle] for one delivery, which is ignored if the session does not hold it.
-func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
-	s.connection.settles = append(s.connection.settles, stagedSettle{session: s, tag: tag, outcome: o, lenient: true})
+// annotatedTag is a delivery that a transaction annotates when it is committed.
+type annotatedTag struct {
+	tag         queue.Tag
+	annotations *Annotations
 }
 
-// Unreserve makes the deliveries of a transaction outstanding again, after CommitTransaction has failed and is not called again.
-func (s *Session) Unreserve() {
-	s.connection.vhost.LockQueues()
-	defer s.connection.vhost.UnlockQuiet()
-	s.Session.Rollback()
+// Annotate is [Session.Annotate] for a delivery that tx settles.
+func (tx *Transaction) Annotate(tag queue.Tag, a *Annotations) {
+	if a == nil {
+		return
+	}
+	const perTag = 16
+	if n := len(tx.annotated); n == 0 || tx.annotated[n-1].annotations != a {
+		tx.annotatedBytes += len(a.section)
+	}
+	tx.annotated = append(tx.annotated, annotatedTag{tag, a})
+	tx.annotatedBytes += perTag
 }

@@ -19,11 +19,16 @@ type written struct {
 	last int    // offset of the last exchange in keys
 }
 
-// add records a message that permits has allowed at a generation. copies are the keys of its CC and BCC headers.
-func (w *written) add(permits *access.Cache, generation uint64, p *message.Message, copies [][]byte) {
-	if w.permits == nil {
+// noteWrite records a message that permits has allowed at a generation of access.
+func (tx *transaction) noteWrite(permits *access.Cache, generation uint64, p *message.Message, copies [][]byte) {
+	if w := &tx.written; w.permits == nil {
 		w.permits, w.generation = permits, generation
 	}
+	tx.written.add(p, copies)
+}
+
+// add records a message. copies are the keys of its CC and BCC headers.
+func (w *written) add(p *message.Message, copies [][]byte) {
 	exchange, key := p.Keys.Split()
 	if len(p.ExtraKeys) > 0 { // as in mayWriteTopics
 		w.addKey(exchange, nil, p.ExtraKeys[0])
@@ -47,6 +52,8 @@ func (w *written) addKey(exchange, key, topic []byte) {
 	}
 }
 
+func (w *written) size() int { return len(w.keys) }
+
 func (w *written) reset() {
 	const keepBytes = 1 << 10
 	if *w = (written{keys: w.keys[:0]}); cap(w.keys) > keepBytes {
@@ -54,8 +61,8 @@ func (w *written) reset() {
 	}
 }
 
-// mayCommit refuses a transaction with a message that the user may no longer publish. Errors are *refusal.Error.
-func (c *Connection) mayCommit(w *written) error {
+// recheck refuses a transaction with a message that the user may no longer publish. Errors are *refusal.Error.
+func (w *written) recheck(c *Connection) error {
 	if c.Rights.expired() {
 		return LoginExpired
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -10,21 +11,31 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// This file turns the headers of transactional messages into the steps of transactional_steps.go, for every protocol. check_backs.go asks
-// producers that do not decide.
-
 // The routing keys of decisions.
 const (
 	keyCommit   = "commit"
 	keyRollback = "rollback"
 )
 
-// transactional is what a connection's reader keeps for transactional messages.
+// transactional stages a connection's transactional messages and their decisions, for every protocol. These steps join the connection's
+// batch in order with its other publishes, and share their confirms and syncs. check_backs.go asks producers that do not decide. The
+// connection's reader owns it.
 type transactional struct {
+	conn       *Connection
 	unmarker   message.Unmarker
 	checkQueue string // the last one, so that its name is not allocated again
 	unchecked  bool   // a held message in the batch has no check queue
 	firstHeld  int64  // the time of the first held message in the batch, in ms; 0 if there is none
+	steps      []numberedStep
+	deciding   int        // how many of the batch's messages belong to decisions
+	heldStore  *heldStore // created on first use
+}
+
+func (c *Connection) useTransactional() *transactional {
+	if c.transactional == nil {
+		c.transactional = &transactional{conn: c}
+	}
+	return c.transactional
 }
 
 // publishTransactional is [Session.Publish] for a message with a transaction's id. nested says that it is part of another transaction.
@@ -35,7 +46,7 @@ func (s *Session) publishTransactional(p *message.Message, nested bool) (routed 
 	if err := c.MayUse(access.Write, access.Exchange(router.TransactionExchange)); err != nil {
 		return false, err
 	}
-	t, err := p.Transaction()
+	headers, err := p.Transaction()
 	if err != nil {
 		return false, err
 	}
@@ -43,38 +54,35 @@ func (s *Session) publishTransactional(p *message.Message, nested bool) (routed 
 		return false, refusal.Errorf(refusal.Precondition,
 			"a message with the header '%s' cannot be part of another transaction; publish it with a confirm instead", message.HeaderTransactionID)
 	}
-	if c.transactional == nil {
-		c.transactional = &transactional{}
-	}
-	id := MessageID(c.user.Identity(), string(t.ID))
+	t := c.useTransactional()
+	id := MessageID(c.user.Identity(), string(headers.ID))
 	if p.Decides() {
 		return true, s.publishDecision(id, p)
 	}
-	checkQueue, err := c.checkQueueOf(t)
+	checkQueue, err := t.checkQueueOf(headers.Check)
 	if err != nil {
 		return false, err
 	}
 	published := p.Header
-	if err = c.transactional.unmarker.Unmark(p); err == nil {
+	if err = t.unmarker.Unmark(p); err == nil {
 		routed, err = s.PublishHeld(id, checkQueue, p)
 	}
 	if p.Header = published; err == nil { // a returned message has all its headers
-		c.transactional.unchecked = c.transactional.unchecked || checkQueue == ""
-		c.transactional.firstHeld = cmp.Or(c.transactional.firstHeld, p.Time)
+		t.unchecked = t.unchecked || checkQueue == ""
+		t.firstHeld = cmp.Or(t.firstHeld, p.Time)
 	}
 	return routed, err
 }
 
 // checkQueueOf returns the queue for check-backs, if the user may write to it. It need not exist yet.
-func (c *Connection) checkQueueOf(t message.Transaction) (string, error) {
-	if t.Check == nil {
+func (t *transactional) checkQueueOf(name []byte) (string, error) {
+	if name == nil {
 		return "", nil
 	}
-	last := &c.transactional.checkQueue
-	if *last != string(t.Check) {
-		*last = router.CleanName(string(t.Check))
+	if t.checkQueue != string(name) {
+		t.checkQueue = router.CleanName(string(name))
 	}
-	return *last, c.MayUse(access.Write, access.Queue(*last))
+	return t.checkQueue, t.conn.MayUse(access.Write, access.Queue(t.checkQueue))
 }
 
 // publishDecision stages a message to the exchange of transactions.
@@ -96,21 +104,101 @@ func (s *Session) publishDecision(id BranchID, p *message.Message) error {
 }
 
 // notADecision refuses a message to the exchange of transactions that publishTransactional has not taken.
-func (c *Connection) notADecision() error {
-	if c.vhost.broker.cfg.IgnoreTransactionHeaders {
+func (b *Broker) notADecision() error {
+	if b.cfg.IgnoreTransactionHeaders {
 		return refusal.Errorf(refusal.Precondition, "transactional messages are disabled by --ignore-transaction-headers")
 	}
 	return refusal.InvalidMessage.Errorf("invalid message: exchange '%s' takes only AMQP messages with the header '%s'",
 		router.TransactionExchange, message.HeaderTransactionID)
 }
 
-// awaitDecisions schedules the check-backs for the held messages of a batch that the log has taken.
-func (c *Connection) awaitDecisions() {
-	if t := c.transactional; t != nil && t.firstHeld != 0 {
-		c.vhost.checkBackAt(t.firstHeld + c.vhost.broker.checks.interval(0))
-		if t.unchecked && c.vhost.SuspectsTracing() {
-			c.vhost.checkBackAt(max(t.firstHeld+state.TracingAfter, c.vhost.nextTracingWarning.Load()))
+// heldUnder holds a transactional message.
+type heldUnder struct {
+	id         BranchID
+	checkQueue string
+}
+
+// PublishHeld is [Session.Publish] for a message that stays invisible until its branch is committed. Further messages with the ID of an open
+// branch join it. If one of its queues is full, no queue will get the message, and the session is told by [Sink.Refuse].
+func (s *Session) PublishHeld(id BranchID, checkQueue string, p *message.Message) (routed bool, err error) {
+	return s.publish(p, heldUnder{id, checkQueue})
+}
+
+func (u heldUnder) hold(s *Session, p *message.Message, r *state.Route, _ [][]byte) error {
+	c := s.connection
+	if err := c.vhost.holdBranches(); err != nil {
+		return err
+	}
+	err := c.batch.Hold(c.host, u.id, u.checkQueue, p, r)
+	if err == nil {
+		c.useTransactional().numberStep(s)
+		return nil
+	}
+	full, ok := errors.AsType[QueueFull](err)
+	if !ok {
+		return err
+	}
+	if s.Confirms.number(); s.Confirms.isEnabled() {
+		s.Confirms.refuse(string(full))
+	}
+	return nil
+}
+
+// StageDecision stages the owner's decision of a transactional message. Its confirm says that the outcome is safe, also if it repeats an
+// earlier decision. If another connection changes the branch before the flush, the session may be told by [Sink.Refuse] instead. Errors
+// are those of [VHost.Decide].
+func (s *Session) StageDecision(id BranchID, commit bool) error {
+	c, t := s.connection, s.connection.useTransactional()
+	if t.heldStore == nil {
+		t.heldStore = c.vhost.newHeldStore()
+	}
+	before := c.batch.Messages()
+	if err := t.heldStore.stage(&c.batch, &state.Decision{ID: id, Commit: commit, Now: c.vhost.broker.Now()}); err != nil {
+		return err
+	}
+	c.settlements.freeKeys()
+	t.deciding += c.batch.Messages() - before
+	t.numberStep(s)
+	return nil
+}
+
+// numberedStep is a step of the connection's batch that will be confirmed.
+type numberedStep struct {
+	session *Session
+	seq     uint64
+	step    int
+}
+
+// numberStep has the batch's last step confirmed when its records are safe.
+func (t *transactional) numberStep(s *Session) {
+	if s.Confirms.number(); s.Confirms.isEnabled() {
+		s.Confirms.awaitSync(t.conn.batch.Messages())
+		t.steps = append(t.steps, numberedStep{s, s.Confirms.Numbered(), t.conn.batch.BranchSteps() - 1})
+	}
+}
+
+// onlyDecisions reports whether all messages in the batch belong to decisions.
+func (t *transactional) onlyDecisions() bool {
+	return t.deciding > 0 && t.deciding == t.conn.batch.Messages()
+}
+
+// committed runs once the log has the batch. It schedules check-backs, and refuses the steps that lost a race for their branch.
+func (t *transactional) committed() {
+	if vh := t.conn.vhost; t.firstHeld != 0 {
+		vh.checkBackAt(t.firstHeld + vh.broker.checks.interval(0))
+		if t.unchecked && vh.SuspectsTracing() {
+			vh.checkBackAt(max(t.firstHeld+state.TracingAfter, vh.nextTracingWarning.Load()))
 		}
 		t.firstHeld, t.unchecked = 0, false
 	}
+	for _, n := range t.steps {
+		if t.conn.batch.Lost(n.step) {
+			n.session.Confirms.refuseLate(n.seq)
+		}
+	}
+}
+
+func (t *transactional) resetSteps() {
+	clear(t.steps)
+	t.steps, t.deciding = t.steps[:0], 0
 }

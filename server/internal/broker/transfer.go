@@ -7,7 +7,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -20,7 +19,7 @@ type Transfer struct {
 
 // PublishBridged is [Session.PublishConfirmed] for a message of a shovel that speaks AMQP 1.0.
 func (s *Session) PublishBridged(p *message.Message, flags amqp.Ticket, scope amqp.Token, confirmed bool) (routed bool, err error) {
-	s.setConfirming(confirmed)
+	s.Confirms.setEnabled(confirmed)
 	exchange, key := p.Keys.Split()
 	return s.PublishMoved(p, Transfer{Address{Exchange: string(exchange), Key: string(key), Bridged: true, FollowsCopies: true}, flags, scope})
 }
@@ -31,7 +30,7 @@ func (s *Session) PublishMoved(p *message.Message, to Transfer) (routed bool, er
 	if err != nil || !s.countTransferred(p, route) {
 		return false, err
 	}
-	if route = s.admit(p, route); len(route.Queues) > 0 {
+	if route = s.withoutFull(p, route); len(route.Queues) > 0 {
 		s.stage(p, route)
 	}
 	return true, nil
@@ -47,7 +46,7 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 	}
 	s.batch().Unidentify()
 	p.Adopt()
-	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
+	_, copiesErr := c.routes.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	route, err := c.routeMoved(p, to.Address)
 	if err == nil {
 		err = cmp.Or(p.CheckExpiration(), copiesErr, c.Rights.checkUser(p))
@@ -65,17 +64,11 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 // countTransferred numbers and counts a message that has passed all checks, and reports whether it reaches a queue.
 func (s *Session) countTransferred(p *message.Message, route *state.Route) (routed bool) {
 	s.Confirms.number()
-	s.account(p, route)
+	s.countPublish(p, route)
 	if routed = route.Reached(); !routed {
-		s.connection.wentNowhere(p)
+		s.connection.countUnroutable(p)
 	}
 	return routed
-}
-
-// mayChooseKeys refuses to give a queue messages with any routing key. A client could do that with a binding, so it needs the same
-// permission. Otherwise it could forge topics that it may not publish.
-func (r *Rights) mayChooseKeys(queue string) error {
-	return r.conn.MayUse(access.Write, access.Queue(queue))
 }
 
 // CheckTransfer refuses unless the client may move messages to a queue. If messages is positive, the queue must also be certain to take

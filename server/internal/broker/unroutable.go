@@ -25,11 +25,8 @@ type unroutableShare struct {
 
 // keepsUnroutable reports whether a message that reaches no queue is to be written to the log.
 func (c *Connection) keepsUnroutable(p *message.Message) bool {
-	b, exchange := c.vhost.broker, c.routes.exchange
-	if !b.cfg.KeepUnroutable {
-		return false
-	}
-	return b.earnUnroutable(exchange, p)
+	b := c.vhost.broker
+	return b.cfg.KeepUnroutable && b.earnUnroutable(c.routes.lastExchange(), p)
 }
 
 // markUnroutable lets a retained message that reaches no queue be rescued. The log has it in any case, so it needs no share.

@@ -80,7 +80,7 @@ func (vh *VHost) openConnections() []*Connection {
 
 // Cancelled implements [state.Leader].
 func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
-	vh.tellCancelled(of, consumers)
+	vh.emitCancelled(of, consumers)
 	for _, consumer := range consumers {
 		connectionOf(consumer.Session).sink.Cancel(consumer.Session.Number, consumer.Tag) // QUEUE-13
 	}

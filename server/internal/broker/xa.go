@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/xa"
 )
@@ -186,12 +185,6 @@ func (x *XA) InDoubt() ([]BranchID, error) {
 	}
 	// The coordinator forgets a branch that is missing, so the outcomes that have removed branches must be safe.
 	return ids, c.vhost.broker.AwaitAllSafe()
-}
-
-// mayUseBranchOf reports whether the user may join, list and decide the branches of a user. A branch can publish to any exchange and accept
-// from any queue that its owner may use, so anybody else needs permission for all of them.
-func (r *Rights) mayUseBranchOf(owner access.Identity) bool {
-	return owner == r.conn.user.Identity() || r.conn.Permits.UsesEverything()
 }
 
 // onBranch takes the step that rule returns for the locked branch.

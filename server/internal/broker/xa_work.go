@@ -16,14 +16,14 @@ import (
 // to the virtual host: sessions of any connection may add to it, and it outlives them. It must end with Prepare, Commit or Rollback, after
 // which it is empty. One goroutine may use it at a time.
 type Work struct {
-	vhost    *VHost
-	messages []routedMessage
-	accepted []queue.Accepted
-	bytes    int64                      // of the messages, by state.HeldBytes
-	memory   int                        // of the messages and their publishers
-	written  map[*access.Login]*written // where each login has published
-	read     map[readQueue]struct{}     // where each login has accepted
-	spoiled  error                      // why it can only be rolled back
+	vhost        *VHost
+	messages     []routedMessage
+	accepted     []queue.Accepted
+	bytes        int64                      // of the messages, by state.HeldBytes
+	memory       int                        // of the messages and their publishers
+	written      map[*access.Login]*written // where each login has published
+	read         map[readQueue]struct{}     // where each login has accepted
+	rollbackOnly error                      // why it can only be rolled back
 }
 
 type readQueue struct {
@@ -56,7 +56,7 @@ func (w *Work) hold(s *Session, p *message.Message, r *state.Route, copies [][]b
 	if err := w.vhost.broker.branchLimits.Check(len(w.messages)+len(w.accepted)+1, w.bytes+bytes); err != nil {
 		return err
 	}
-	login := c.Rights.login.Load()
+	login := c.Rights.currentLogin()
 	if w.written == nil {
 		w.written = make(map[*access.Login]*written)
 	}
@@ -64,12 +64,12 @@ func (w *Work) hold(s *Session, p *message.Message, r *state.Route, copies [][]b
 		w.written[login] = &written{}
 	}
 	to := w.written[login]
-	before := len(to.keys)
-	to.add(nil, 0, p, copies)
+	before := to.size()
+	to.add(p, copies)
 	held := p.Clone()
 	held.ExtraKeys = nil // borrowed, and needed only for the routing
 	w.messages, w.bytes = append(w.messages, routedMessage{held, r}), w.bytes+bytes
-	w.memory += perMessage + len(p.Keys) + int(bytes) + len(to.keys) - before
+	w.memory += perMessage + len(p.Keys) + int(bytes) + to.size() - before
 	return nil
 }
 
@@ -85,15 +85,15 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 	w.vhost.UnlockAndDispatch()
 	switch {
 	case errors.Is(err, queue.ErrTakenBack): // another consumer may do the same work
-		w.spoiled = errTakenBack
-		return w.spoiled
+		w.rollbackOnly = errTakenBack
+		return w.rollbackOnly
 	case err != nil:
 		return refusal.Errorf(refusal.Precondition, "unknown delivery tag %d", tag)
 	case a.Queue != nil:
 		if w.read == nil {
 			w.read = make(map[readQueue]struct{})
 		}
-		w.accepted, w.read[readQueue{s.connection.Rights.login.Load(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
+		w.accepted, w.read[readQueue{s.connection.Rights.currentLogin(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
 	}
 	return nil
 }
@@ -202,8 +202,8 @@ func (w *Work) fail(err error) error {
 
 // mayCommit refuses work that its users may no longer publish or accept. Their connections may be gone.
 func (w *Work) mayCommit() error {
-	if w.spoiled != nil {
-		return w.spoiled
+	if w.rollbackOnly != nil {
+		return w.rollbackOnly
 	}
 	for login, written := range w.written {
 		if err := w.check(login, func(permits *access.Cache) error { return written.check(w.vhost, permits) }); err != nil {
@@ -223,5 +223,5 @@ func (w *Work) check(login *access.Login, may func(*access.Cache) error) error {
 	if !login.Expires.IsZero() && !time.Now().Before(login.Expires) {
 		return LoginExpired
 	}
-	return may(access.NewCache(w.vhost.broker.state.Control, login.In(w.vhost.Name)))
+	return may(w.vhost.permitsOf(login))
 }

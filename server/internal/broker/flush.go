@@ -1,0 +1,156 @@
+package broker
+
+import (
+	"errors"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// maxBatchBytes is how large a batch may get before it is flushed early.
+const maxBatchBytes = 1 << 20
+
+// Full reports whether the staged work must be flushed before the next publish.
+func (c *Connection) Full() bool {
+	return c.batch.Len() > maxBatchBytes || c.batch.Wide() || c.batch.MustEnd()
+}
+
+// Flush brings what is staged to the log and to the queues, in one append and under one lock.
+// SettleErrors say which channels settled what they do not hold; all the rest has taken effect.
+// wal.ErrFull means that there is no room for the batch: it stays staged, to be flushed again or to be given
+// up with [Connection.Drop]. Any other error means that the log did not take the batch: none of it is stored and
+// none will be confirmed.
+func (c *Connection) Flush() error {
+	c.replies.flush()
+	c.routes.park()
+	c.publishing.Load().flush()
+	c.routeCounts.flushDestinations()
+	c.settlements.logSafe()
+	if c.batch.Count() == 0 {
+		c.routeCounts.flushSources()                               // of transactions
+		if c.confirming.pending() && c.vhost.broker.term.Ended() { // the next leader may route or admit what this one did not
+			c.Drop()
+			return ErrNotLeader
+		}
+		err := c.FlushSettles()
+		c.Confirms.register(0)
+		return err
+	}
+	durable := c.batch.Durable
+	c.batch.Durable = false // the sync is asked for below, perhaps for later
+	stored, err := c.commitBatch()
+	if err != nil {
+		c.batch.Durable = c.batch.Durable || durable
+		if c.retrying = errors.Is(err, wal.ErrFull); !c.retrying {
+			c.Drop()
+		}
+		return err
+	}
+	c.appended = stored.Last
+	c.routeCounts.flushSourcesLocked()
+	if c.batch.HasDuplicates() && c.confirming.pending() { // even a transient one is confirmed only once its original is safe
+		durable = true
+		c.Confirms.awaitWholeBatch()
+	}
+	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
+		delay := c.Throttle.syncDelay()
+		c.Throttle.timeConfirm(stored.Last, delay, stored.Time)
+		b.log.SyncWithin(delay)
+	}
+	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
+	c.settlements.commitSafeLocked()
+	now := stored.Time
+	if c.retrying { // some of it may have expired meanwhile
+		now, c.retrying = c.vhost.broker.Now(), false
+	}
+	err = c.settlements.applyLocked(now)
+	many := c.vhost.Queues.Agenda.ManyDeaths()
+	c.vhost.unlockAndSend(now, true)
+	c.Throttle.countBatch(c.batch.Len(), durable, now)
+	if c.batch.Rerouted {
+		c.Confirms.awaitWholeBatch()
+	}
+	c.Confirms.register(stored.First)
+	c.host.CheckIndex()
+	if many {
+		c.awaitDeadLetters()
+	}
+	c.Drop()
+	return err
+}
+
+// commitBatch appends the connection's batch. Like [state.Batch.Commit], it returns with the state lock held unless it fails.
+func (c *Connection) commitBatch() (stored state.Committed, err error) {
+	switch {
+	case c.borrowed.pending():
+		stored, err = c.borrowed.commit()
+	case c.transactional != nil && c.transactional.onlyDecisions():
+		stored, err = c.vhost.commitDecisions(&c.batch)
+	default:
+		stored, err = c.batch.Commit(c.vhost.broker.publishLog, c.host)
+	}
+	if err == nil && c.transactional != nil {
+		c.transactional.committed()
+	}
+	return stored, err
+}
+
+// awaitDeadLetters holds back who pushes messages out of a full queue faster than the dead-letter worker carries them on,
+// until the worker has got as many as were published: what waits would fill the disk. The wait is short, so that the
+// connection can always be heard.
+func (c *Connection) awaitDeadLetters() {
+	const timeout, interval = time.Second, 5 * time.Millisecond
+	var full *queue.Queue
+	var upTo uint64
+	for waited := time.Duration(0); waited < timeout; waited += interval {
+		c.vhost.LockQueues()
+		if full == nil {
+			if full = c.fullQueueLocked(); full != nil {
+				taken, _ := full.Letters()
+				upTo = taken + uint64(c.batch.Messages())
+			}
+		}
+		caughtUp := full == nil
+		if !caughtUp {
+			taken, behind := full.Letters()
+			caughtUp = !behind || taken >= upTo
+		}
+		c.vhost.UnlockQuiet()
+		if caughtUp {
+			return
+		}
+		select {
+		case <-c.vhost.broker.stop:
+			return
+		case <-time.After(interval):
+		}
+	}
+}
+
+// fullQueueLocked returns a queue that got one of the staged messages and has more dead ones than the worker keeps up
+// with, nil if there is none.
+func (c *Connection) fullQueueLocked() *queue.Queue {
+	for q := range c.batch.Queues {
+		if _, behind := q.Letters(); behind {
+			return q
+		}
+	}
+	return nil
+}
+
+// Drop gives up the publishes that are staged: they are not stored and will not be confirmed. Later publishes on their
+// sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
+func (c *Connection) Drop() {
+	c.replies.flush()
+	c.batch.Reset()
+	if c.borrowed.pending() {
+		c.borrowed.end()
+	}
+	if c.transactional != nil {
+		c.transactional.resetSteps()
+	}
+	c.settlements.rollBackSafe()
+	c.confirming.drop()
+}

@@ -1,0 +1,217 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+	"unsafe"
+
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// settlements holds the acks and other outcomes that a connection has read, until a flush applies them under one lock. The connection's
+// reader owns it.
+type settlements struct {
+	conn      *Connection
+	staged    []stagedSettle
+	safe      []stagedSettle // staged by SettleSafely
+	reserving []*Session     // sessions whose safe settlements are in the batch, and take effect with it
+}
+
+// sessionSettlements records whether a session is in its connection's settlements.
+type sessionSettlements struct{ staged, reserved bool }
+
+type stagedSettle struct {
+	session   *Session
+	tag       queue.Tag
+	multiple  bool
+	lenient   bool // an unknown tag is ignored
+	keysFreed bool // see settlements.freeKeys
+	outcome   queue.Outcome
+	request   uint32
+}
+
+// Settle stages the outcome of a delivery; it takes effect with the next Flush or FlushSettles. request is the caller's
+// own name for it, which a [SettleError] tells.
+func (s *Session) Settle(request uint32, tag queue.Tag, multiple bool, o queue.Outcome) {
+	s.settling.staged = true
+	st := &s.connection.settlements
+	st.staged = append(st.staged, stagedSettle{session: s, tag: tag, multiple: multiple, outcome: o, request: request})
+}
+
+// SettleIfPending is [Session.Settle] for one delivery, which is ignored if the session does not hold it.
+func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
+	st := &s.connection.settlements
+	st.staged = append(st.staged, stagedSettle{session: s, tag: tag, outcome: o, lenient: true})
+}
+
+// SettleSafely is Settle for an outcome that the client is told is final. Unlike other settlements, it is in the log by the time it is
+// confirmed. It ignores a delivery that the session does not hold.
+func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
+	s.Confirms.number()
+	st := &s.connection.settlements
+	st.safe = append(st.safe, stagedSettle{session: s, tag: tag, outcome: o})
+}
+
+// HasSettles reports whether settlements of this channel are staged. One of them may fail and close the
+// channel, and then nothing that came after it may count (ERR-04): flush them before publishing.
+func (s *Session) HasSettles() bool { return s.settling.staged }
+
+func (st *settlements) pending() bool { return len(st.staged)+len(st.safe)+len(st.reserving) > 0 }
+
+func (st *settlements) hasStaged() bool { return len(st.staged) > 0 }
+
+// FlushSettles applies the staged settlements.
+func (c *Connection) FlushSettles() error {
+	if len(c.settlements.staged) == 0 && len(c.settlements.reserving) == 0 {
+		return nil
+	}
+	c.vhost.LockQueues()
+	if c.batch.Count() == 0 { // else they wait for the log
+		c.settlements.commitSafeLocked()
+	}
+	err := c.settlements.applyLocked(0)
+	c.vhost.unlockAndSend(c.vhost.broker.Now(), true)
+	return err
+}
+
+// SettleError is a settlement of a delivery that the channel does not hold (ACK-02).
+type SettleError struct {
+	Channel uint16
+	Request uint32 // as given to Settle
+	Err     *refusal.Error
+}
+
+// SettleErrors are the settlements that failed in one flush, at most one a channel.
+type SettleErrors []SettleError
+
+// Error implements error.
+func (e SettleErrors) Error() string { return e[0].Err.Error() }
+
+func (e SettleErrors) has(channel uint16) bool {
+	return slices.ContainsFunc(e, func(s SettleError) bool { return s.Channel == channel })
+}
+
+// settlesAtOnce is how many deliveries are settled before others get the state lock: one method can name millions.
+const settlesAtOnce = 16 << 10
+
+// applyLocked applies the staged settlements in order. After one that fails, the later ones of the same
+// channel are dropped, for the channel is about to be closed. Messages that came now, if it is not 0, can still be delivered.
+func (st *settlements) applyLocked(now int64) error {
+	var failed SettleErrors
+	for _, s := range st.staged {
+		s.session.settling.staged = false
+		if failed.has(s.session.Number) {
+			continue
+		}
+		if err := s.session.settleLocked(&s, now); err != nil && !s.lenient {
+			failed = append(failed, SettleError{
+				s.session.Number, s.request, refusal.Errorf(refusal.Precondition, "unknown delivery tag %d", s.tag),
+			})
+		}
+	}
+	clear(st.staged)
+	st.staged = st.staged[:0]
+	st.conn.Outlet.releaseAckedLocked()
+	if failed != nil {
+		return failed
+	}
+	return nil
+}
+
+func (s *Session) settleLocked(staged *stagedSettle, now int64) error {
+	if s.tx != nil {
+		return s.Session.Reserve(staged.tag, staged.multiple, staged.outcome)
+	}
+	if !staged.multiple {
+		return s.Session.Settle(staged.tag, false, staged.outcome)
+	}
+	upTo, err := s.Session.UpTo(staged.tag)
+	for err == nil && s.Session.SettleUpTo(upTo, staged.outcome, settlesAtOnce) {
+		vh := s.connection.vhost
+		vh.unlockAndDispatchAt(cmp.Or(now, vh.broker.Now()))
+		vh.LockQueues()
+	}
+	return err
+}
+
+// logSafe adds the staged settlements to the batch, after all messages. concludeLocked applies them.
+func (st *settlements) logSafe() {
+	if len(st.safe) == 0 {
+		return
+	}
+	st.conn.vhost.LockQueues()
+	for _, one := range st.safe {
+		if one.session.Session.Reserve(one.tag, false, one.outcome) == nil && !one.session.settling.reserved {
+			one.session.settling.reserved = true
+			st.reserving = append(st.reserving, one.session)
+		}
+	}
+	st.conn.vhost.UnlockAndDispatch()
+	clear(st.safe)
+	st.safe = st.safe[:0]
+	for _, s := range st.reserving {
+		s.freeReservedKeys(&st.conn.batch)
+		s.logReserved(&st.conn.batch)
+		if st.conn.batch.Count() > 0 {
+			s.Confirms.awaitSync(st.conn.batch.Count())
+		}
+	}
+}
+
+// commitSafeLocked applies the settlements once the log has them. The state lock is held.
+func (st *settlements) commitSafeLocked() {
+	for i, s := range st.reserving {
+		s.Session.Commit()
+		s.settling.reserved, st.reserving[i] = false, nil
+	}
+	st.reserving = st.reserving[:0]
+}
+
+// rollBackSafe makes the deliveries of safe settlements outstanding again, because the log has refused their batch.
+func (st *settlements) rollBackSafe() {
+	for _, s := range st.reserving {
+		s.Unreserve()
+		s.settling.reserved = false
+	}
+	st.reserving = nil
+}
+
+// freeKeys tells the connection's batch about the settlements that were staged since the last call.
+func (st *settlements) freeKeys() {
+	if !st.conn.batch.WantsFreedKeys() {
+		return
+	}
+	st.conn.vhost.LockQueues()
+	defer st.conn.vhost.UnlockQuiet()
+	for i := len(st.staged) - 1; i >= 0 && !st.staged[i].keysFreed; i-- {
+		s := &st.staged[i]
+		if s.keysFreed = true; s.session.tx == nil {
+			s.session.KeysFreedBy(s.tag, s.multiple, s.outcome, st.conn.batch.FreeKey)
+		}
+	}
+}
+
+// BatchMemory returns the bytes that the reader keeps for staging publishes and settlements.
+func (c *Connection) BatchMemory() int {
+	return c.batch.Memory() + cap(c.settlements.staged)*int(unsafe.Sizeof(stagedSettle{}))
+}
+
+// FreeBatch frees the memory that [Connection.BatchMemory] counts, unless something is staged.
+func (c *Connection) FreeBatch() {
+	if c.batch.Count() == 0 && len(c.settlements.staged) == 0 {
+		c.batch, c.settlements.staged = state.Batch{}, nil
+		c.batch.Begin(c.host)
+	}
+}
+
+// SettleNow settles deliveries immediately. Unlike Settle, any goroutine may call it: the writer is the first to know that a delivery needs
+// no acknowledgement.
+func (c *Connection) SettleNow(s *Session, tags []queue.Tag, o queue.Outcome) {
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockAndDispatch()
+	for _, tag := range tags {
+		_ = s.Session.Settle(tag, false, o) // it may have been requeued
+	}
+}
