@@ -1,12 +1,12 @@
 package broker
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -16,63 +16,146 @@ import (
 // it reached a queue. Errors are *refusal.Error. The order of the checks is PUB-02's.
 func (s *Session) Publish(p *message.Message) (routed bool, err error) { return s.publish(p, nil) }
 
-// publish is Publish. If to is not nil, it gets the message in place of the queues.
+// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
+func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
+	s.Confirms.setEnabled(confirmed)
+	return s.Publish(p)
+}
+
+// findings is what the first stages of a publish pass on to the later ones. It stays on the stack.
+type findings struct {
+	copies     [][]byte     // the routing keys in the CC and BCC headers
+	headersErr error        // reported after the errors of permissions and routing
+	generation uint64       // of access, before the permissions were checked
+	known      *state.Route // the route of a plain message that has the last one's keys; such a message needs no further checks
+	permitted  bool         // the keys are known to be allowed
+	toMQTT     bool         // see routes.mayNameTopic
+	reply      bool         // the message is a direct reply
+}
+
+// publish takes a message through its stages: check, route, admit, stage. If to is not nil, it gets the routed message instead.
 func (s *Session) publish(p *message.Message, to holder) (routed bool, err error) {
 	c := s.connection
-	copies, headersErr := c.checkHeaders(p)
+	var f findings
+	if scheduled, hasCopies := p.ScanHeaders(); scheduled || hasCopies {
+		f.copies, f.headersErr = s.readHeaders(p, scheduled, hasCopies)
+	}
 	if p.Transactional && !c.vhost.ignoresID(p) {
 		return s.publishTransactional(p, to != nil || s.tx != nil)
 	}
-	toMQTT := c.routes.mayNameTopic(p)
-	if toMQTT {
-		useTopicHeader(p)
+
+	if err := s.check(p, &f); err != nil {
+		return false, err
 	}
-	generation := c.Permits.Generation()
-	permitted := len(copies)+len(p.ExtraKeys) == 0 && c.routes.permits(p.Keys, generation)
-	if !permitted {
-		if err := c.Rights.mayWrite(p); err != nil {
-			return false, err
+	route, err := s.route(p, &f)
+	if err != nil {
+		return false, err
+	}
+	if to != nil {
+		return s.holdFor(to, p, route, &f)
+	}
+
+	// From here on the publish cannot fail, although a full queue may still refuse the message.
+	if s.tx != nil {
+		s.tx.noteWrite(c.Permits, f.generation, p, f.copies)
+	}
+	s.Confirms.number()
+	s.countPublish(p, route)
+	if f.reply {
+		return s.publishReply(p), nil
+	}
+	if route, routed = s.admit(p, route); route != nil {
+		c.routeCounts.countSource(c.routes.lastExchange(), route)
+		s.stage(p, route)
+	}
+	return routed, nil
+}
+
+// readHeaders reads the headers that [message.Message.ScanHeaders] has found, and returns the further routing keys.
+func (s *Session) readHeaders(p *message.Message, scheduled, hasCopies bool) (copies [][]byte, err error) {
+	if hasCopies {
+		copies, err = s.connection.routes.carbonCopies(p)
+	}
+	if scheduled && err == nil {
+		err = p.CheckSchedule()
+	}
+	return copies, err
+}
+
+// checkedProperties are the properties that findRoute checks. A message that has one of them is not plain.
+const checkedProperties = amqp.PropertyReplyTo | amqp.PropertyExpiration | amqp.PropertyUserID
+
+// check refuses a message whose user may not write to its exchange. It also recognizes the common case: see findings.known.
+func (s *Session) check(p *message.Message, f *findings) error {
+	c := s.connection
+	f.generation = c.Permits.Generation()
+	f.permitted = len(f.copies)+len(p.ExtraKeys) == 0 && c.routes.permits(p.Keys, f.generation)
+	if f.permitted && f.headersErr == nil && p.Header.Flags&checkedProperties == 0 {
+		if f.known = c.routes.lastIfPlain(); f.known != nil {
+			p.Expiration = -1 // none
+			return nil
 		}
 	}
-	by := copies
+	if f.toMQTT = c.routes.mayNameTopic(p); f.toMQTT {
+		useTopicHeader(p)
+		f.permitted = f.permitted && len(p.ExtraKeys) == 0
+	}
+	if f.permitted {
+		return nil
+	}
+	return c.Rights.mayWrite(p)
+}
+
+// route returns the queues of a message, and gives the batch its keys for deduplication.
+func (s *Session) route(p *message.Message, f *findings) (route *state.Route, err error) {
+	c := s.connection
+	if route = f.known; route == nil {
+		route, err = s.findRoute(p, f)
+	}
+	if err == nil && s.tx != nil {
+		err = s.tx.checkRoom(c.vhost, p, route)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return route, s.batch().Identify(c.host, p, route)
+}
+
+// findRoute asks the exchange, and then checks the properties and topics: PUB-02 reports a missing exchange first.
+func (s *Session) findRoute(p *message.Message, f *findings) (*state.Route, error) {
+	c, keys := s.connection, f.copies
 	if len(p.ExtraKeys) > 0 {
-		by = append(by, p.ExtraKeys...)
+		keys = append(keys, p.ExtraKeys...)
 	}
-	route, err := c.routes.find(p, by)
+	route, err := c.routes.find(p, keys)
 	if err == nil {
-		err = cmp.Or(s.Replies.rewriteReplyTo(p), p.CheckExpiration(), headersErr)
+		err = s.Replies.rewriteReplyTo(p)
 	}
-	if err == nil && !permitted {
-		if err = c.Rights.mayWriteTopics(p, copies); err == nil {
-			c.routes.permit(generation, c.Permits.RestrictsAnyTopics())
+	if err == nil {
+		err = p.CheckExpiration()
+	}
+	if err == nil {
+		err = f.headersErr
+	}
+	if err == nil && !f.permitted {
+		if err = c.Rights.mayWriteTopics(p, f.copies); err == nil {
+			c.routes.permit(f.generation, c.Permits.RestrictsAnyTopics())
 		}
 	}
 	if err == nil {
 		err = c.Rights.checkUser(p)
 	}
-	if err == nil && toMQTT {
+	if err == nil && f.toMQTT {
 		route, err = c.routes.addTopicRoute(p, route, c.Permits)
 	}
-	if err == nil && s.tx != nil {
-		err = s.tx.checkRoom(c.vhost, p, route)
-	}
-	if err == nil {
-		err = s.batch().Identify(c.host, p, route)
-	}
-	if err != nil {
-		return false, err
-	}
-	if to != nil {
-		return s.holdFor(to, p, route, copies)
-	}
-	if s.tx != nil {
-		s.tx.noteWrite(c.Permits, generation, p, copies)
-	}
-	s.Confirms.number()
-	s.countPublish(p, route)
-	if isReply(p.Keys) {
-		return s.publishReply(p), nil
-	}
+	f.reply = isReply(p.Keys)
+	return route, err
+}
+
+// admit returns the part of a route that takes the message, or nil if the log does not need the message. routed reports whether a binding
+// matched, even if no queue takes the message.
+func (s *Session) admit(p *message.Message, route *state.Route) (_ *state.Route, routed bool) {
+	c := s.connection
 	if routed = route.Reached(); !routed {
 		c.countUnroutable(p)
 	}
@@ -89,67 +172,9 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 		}
 	}
 	if len(route.Queues) == 0 && (routed || !c.keepsUnroutable(p)) {
-		return routed, nil // CONF-04a: nobody needs it; confirmed with the batch
+		return nil, routed // it is still confirmed with the batch (CONF-04a)
 	}
-	c.routeCounts.countSource(c.routes.lastExchange(), route)
-	s.stage(p, route)
-	return routed, nil
-}
-
-// stage adds a message to what the next flush or commit brings to the log.
-func (s *Session) stage(p *message.Message, r *state.Route) {
-	c := s.connection
-	if s.tx != nil {
-		s.tx.stage(c.host, p, r)
-		s.shown.uncommitted.Add(1)
-		return
-	}
-	if !c.batch.Publish(c.host, p, r) && s.Confirms.isEnabled() {
-		s.Confirms.awaitSync(c.batch.Messages())
-	}
-}
-
-// checkHeaders reads the headers that mean something in every publish, and returns the further routing keys. Errors are *refusal.Error.
-func (c *Connection) checkHeaders(p *message.Message) (copies [][]byte, err error) {
-	scheduled, hasCopies := p.ScanHeaders()
-	if hasCopies {
-		copies, err = c.routes.carbonCopies(p)
-	}
-	if scheduled && err == nil {
-		err = p.CheckSchedule()
-	}
-	return copies, err
-}
-
-// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
-func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
-	s.Confirms.setEnabled(confirmed)
-	return s.Publish(p)
-}
-
-// holder takes a routed message that is not for its queues yet.
-type holder interface {
-	// hold has the errors of [Session.Publish]. copies are the keys of the message's CC and BCC headers.
-	hold(s *Session, p *message.Message, r *state.Route, copies [][]byte) error
-}
-
-// holdFor ends a publish that a holder takes.
-func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, copies [][]byte) (routed bool, err error) {
-	if isReply(p.Keys) {
-		return false, refusal.Errorf(refusal.Precondition, "a direct reply is never stored, so it cannot wait for the outcome of a transaction")
-	}
-	held := r
-	if c := s.connection; c.noLocal != nil {
-		held = c.withoutLocal(r)
-	}
-	if err := to.hold(s, p, held, copies); err != nil {
-		return false, err
-	}
-	s.countPublish(p, r)
-	if routed = r.Reached(); !routed {
-		s.connection.countUnroutable(p)
-	}
-	return routed, nil
+	return route, routed
 }
 
 // withoutFull takes the queues that are full and refuse more out of a route (LEN-03). The publisher learns of it
@@ -199,4 +224,42 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 		defer c.vhost.UnlockQuiet()
 		return q.ExclusiveTo() == c.Owner || q.ConsumedOnlyBy(&c.Outlet)
 	})
+}
+
+// stage adds a message to what the next flush or commit brings to the log.
+func (s *Session) stage(p *message.Message, r *state.Route) {
+	c := s.connection
+	if s.tx != nil {
+		s.tx.stage(c.host, p, r)
+		s.shown.uncommitted.Add(1)
+		return
+	}
+	if !c.batch.Publish(c.host, p, r) && s.Confirms.isEnabled() {
+		s.Confirms.awaitSync(c.batch.Messages())
+	}
+}
+
+// holder takes a routed message that is not for its queues yet.
+type holder interface {
+	// hold has the errors of [Session.Publish]. copies are the keys of the message's CC and BCC headers.
+	hold(s *Session, p *message.Message, r *state.Route, copies [][]byte) error
+}
+
+// holdFor ends a publish that a holder takes.
+func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, f *findings) (routed bool, err error) {
+	if f.reply {
+		return false, refusal.Errorf(refusal.Precondition, "a direct reply is never stored, so it cannot wait for the outcome of a transaction")
+	}
+	held := r
+	if c := s.connection; c.noLocal != nil {
+		held = c.withoutLocal(r)
+	}
+	if err := to.hold(s, p, held, f.copies); err != nil {
+		return false, err
+	}
+	s.countPublish(p, r)
+	if routed = r.Reached(); !routed {
+		s.connection.countUnroutable(p)
+	}
+	return routed, nil
 }

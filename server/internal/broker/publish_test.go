@@ -261,3 +261,37 @@ func TestLongRoutingLetsOthersDeclare(t *testing.T) { // TOPIC-05, CC-01
 	}
 	<-done
 }
+
+func TestMessageOnAKnownRouteIsStillChecked(t *testing.T) {
+	t.Parallel()
+	c := open(t).client()
+	q := c.durable("q")
+	for _, bad := range []amqp.Properties{
+		{Expiration: "soon"}, {UserID: "another"}, {ReplyTo: broker.ReplyTo}, {Headers: amqp.Table{"CC": int32(1)}},
+	} {
+		c.send(q, "routed", "cached", "known")
+		if _, err := c.ch.Publish(publication("", q, bad)); err == nil {
+			t.Errorf("a message with %+v was accepted", bad)
+		}
+	}
+	want(t, "ready", c.ready(q), 12)
+}
+
+// BenchmarkPublish measures the staging of transient messages, without the log.
+func BenchmarkPublish(b *testing.B) {
+	for _, second := range []string{"same", "other"} {
+		b.Run("key="+second, func(b *testing.B) {
+			c := open(b).client()
+			p, next := publication("", c.durable("same"), amqp.Properties{}, "body"), publication("", c.durable(second), amqp.Properties{}, "body")
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				if _, err := c.ch.Publish(p); err != nil {
+					b.Fatal(err)
+				}
+				if p, next = next, p; i%256 == 0 {
+					c.Drop()
+				}
+			}
+		})
+	}
+}

@@ -36,10 +36,11 @@ type routes struct {
 	exchange   *exchangeCounts // of the last message's exchange
 	exchangeAt uint64          // the topology's generation when it was looked up
 
-	// permitted is the generation of access as of which lastKeys may be published with, 0 is none. byTopic says that some
-	// topics of the user are restricted: then the exchange's type counts too, so it is as of the generation above.
+	// permitted is the generation of access at which lastKeys were allowed, or 0. If byTopic is set, the user has topic permissions. They
+	// depend on the exchange's type, so the answer then also expires with the topology's generation.
 	permitted uint64
 	byTopic   bool
+	plain     bool // the permitted keys name neither the MQTT exchange nor a direct reply
 }
 
 // permits reports whether keys are the last ones, and may be published with as of a generation of access.
@@ -52,7 +53,16 @@ func (r *routes) permits(keys amqp.Keys, generation uint64) bool {
 func (r *routes) permit(generation uint64, byTopic bool) {
 	if r.last != nil {
 		r.permitted, r.byTopic = generation, byTopic
+		r.plain = !r.toTopicExchange(r.lastKeys) && !isReply(r.lastKeys)
 	}
+}
+
+// lastIfPlain returns the route of the last keys if it is current and they have no special meaning. Otherwise it returns nil.
+func (r *routes) lastIfPlain() *state.Route {
+	if !r.plain || r.generation != r.topology.Generation() {
+		return nil
+	}
+	return r.last
 }
 
 // forgetPermission makes the next publish check its permissions.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -16,8 +17,12 @@ import (
 
 // mayNameTopic reports whether a message goes to the MQTT exchange and does not already carry an exact topic.
 func (r *routes) mayNameTopic(p *message.Message) bool {
-	exchange := p.Keys.Exchange()
-	return len(exchange) > 0 && string(exchange) == r.vhost.broker.state.Control.TopicExchange() && !p.FromMQTT()
+	return r.toTopicExchange(p.Keys) && !p.FromMQTT()
+}
+
+func (r *routes) toTopicExchange(keys amqp.Keys) bool {
+	exchange := keys.Exchange()
+	return len(exchange) > 0 && string(exchange) == r.vhost.broker.state.Control.TopicExchange()
 }
 
 // useTopicHeader routes and authorizes a message with a topic header like one that an MQTT client published to that topic.
