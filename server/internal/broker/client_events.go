@@ -12,10 +12,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// What others are told of clients and alarms; changes of the topology and of users are told of by package topology. Connections
-// of the broker's own, which have no facts, are not told of.
+// This file emits the events of clients and alarms; package topology emits the others. Internal connections emit none.
 
-// Name is how operators call the connection; one that a request of the HTTP API has is called after who asks.
+// Name returns the connection's name as shown to operators. The connection of an HTTP request is named after its client.
 func (c *Connection) Name() string {
 	if f := c.Facts(); f != nil {
 		return f.Name()
@@ -23,18 +22,18 @@ func (c *Connection) Name() string {
 	return cmp.Or(c.user.Peer, c.user.Connection)
 }
 
-// Name is how operators call the channel.
+// Name returns the channel's name as shown to operators.
 func (s *Session) Name() string { return ChannelName(s.connection.Name(), s.Number) }
 
-// ChannelName is how operators call the channel with a number on a connection: events and the management API say the same.
+// ChannelName returns the name of a channel in events and in the management API.
 func ChannelName(connection string, number uint16) string {
 	return fmt.Sprintf("%s (%d)", connection, number)
 }
 
-// emitsEvents reports whether anybody will hear of what the connection does.
+// emitsEvents reports whether the connection is a client's, and events have a subscriber.
 func (c *Connection) emitsEvents() bool { return c.vhost.broker.events.Heard() && c.Facts() != nil }
 
-// emit tells of something that the connection's user has done in its virtual host.
+// emit emits an event for an action of the connection's user.
 func (c *Connection) emit(key string, headers amqp.Table) {
 	headers["vhost"], headers["user_who_performed_action"] = c.vhost.Name, c.user.Name
 	c.vhost.broker.events.Tell(events.Event{Key: key, Headers: headers})
@@ -68,7 +67,7 @@ func (c *Connection) emitClosed() {
 	c.emit("connection.closed", t)
 }
 
-// headers are what is known of a connection before its user is.
+// headers returns the event headers that are known before the login.
 func (f *Facts) headers() amqp.Table {
 	t := amqp.Table{"protocol": f.Protocol, "auth_mechanism": f.Mechanism, "ssl": f.TLS != nil}
 	address := func(text, host, port string) {
@@ -80,7 +79,7 @@ func (f *Facts) headers() amqp.Table {
 	return t
 }
 
-// identify adds what an opened connection and a closed one have in common.
+// identify adds the headers that connection.created and connection.closed share.
 func (f *Facts) identify(t amqp.Table) {
 	t["name"], t["pid"], t["client_properties"] = f.Name(), f.Name(), f.ClientProperties()
 	if name, ok := f.Properties["connection_name"].(string); ok {
@@ -122,7 +121,7 @@ func (s *Session) headers() amqp.Table {
 	return amqp.Table{"name": s.Name(), "pid": s.Name(), "number": int64(s.Number), "connection": c.Name(), "user": c.user.Name}
 }
 
-// emitConsuming tells of a subscription that has begun. The state lock is held.
+// emitConsuming emits consumer.created. The state lock is held.
 func (vh *VHost) emitConsuming(consumer *queue.Consumer) {
 	c := connectionOf(consumer.Session)
 	if !c.emitsEvents() {
@@ -138,7 +137,7 @@ func (vh *VHost) emitConsuming(consumer *queue.Consumer) {
 	})
 }
 
-// emitCancelled tells of subscriptions that end, because their queue, if it is not nil, is deleted. The state lock is held.
+// emitCancelled emits consumer.deleted for each consumer. of is their queue if it is being deleted, or nil. The state lock is held.
 func (vh *VHost) emitCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	if !vh.broker.events.Heard() {
 		return
@@ -154,7 +153,7 @@ func (vh *VHost) emitCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	}
 }
 
-// emitAlarms tells of alarms that have begun, and of others that have ended.
+// emitAlarms emits alarm.set and alarm.cleared.
 func (b *Broker) emitAlarms(raised, cleared alarm.Set) {
 	for _, a := range []struct {
 		of     alarm.Set

@@ -11,8 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// confirmer tells clients that the log has been synced. A client is listed while it has publishes that
-// wait; the log's syncer walks the list after each sync.
+// confirmer lists the connections with publishes that wait for a sync. The log's syncer walks the list after each sync.
 type confirmer struct {
 	mu struct {
 		sync.Mutex
@@ -140,14 +139,14 @@ func (st *stagedConfirms) drop() {
 	st.sessions = st.sessions[:0]
 }
 
-// register notes what each channel's publishes of this batch wait for; first is the batch's
-// first LSN. Those that wait for nothing, or for what is synced already, are confirmed at once.
+// register records the LSN that each staged confirm waits for, and sends the confirms that need not wait. first is the batch's first LSN.
 func (cf *Confirms) register(first segment.LSN) {
-	if len(cf.conn.confirming.sessions) == 0 {
+	c := cf.conn
+	if len(c.confirming.sessions) == 0 {
 		return
 	}
 	cf.mu.Lock()
-	for _, s := range cf.conn.confirming.sessions {
+	for _, s := range c.confirming.sessions {
 		sc := &s.Confirms
 		singles, awaits := sc.singles, sc.awaits
 		sc.staged, sc.awaits, sc.singles = false, 0, nil
@@ -170,12 +169,12 @@ func (cf *Confirms) register(first segment.LSN) {
 			cf.waiting = append(cf.waiting, s)
 		}
 	}
-	cf.conn.confirming.sessions = cf.conn.confirming.sessions[:0]
+	c.confirming.sessions = c.confirming.sessions[:0]
 	cf.mu.Unlock()
 
-	b := cf.conn.vhost.broker
+	b := c.vhost.broker
 	if cf.confirmTo(b.term.Safe()) {
-		b.confirms.list(cf.conn)
+		b.confirms.list(c)
 		cf.confirmTo(b.term.Safe()) // a sync may have ended before the client was listed
 	}
 }
@@ -191,7 +190,7 @@ func (cf *Confirms) Await() error {
 	return nil
 }
 
-// awaitWholeBatch has all confirms of the batch wait for its sync, whatever their messages seemed to need when they were staged.
+// awaitWholeBatch makes all staged confirms wait for the whole batch, even those of transient messages.
 func (cf *Confirms) awaitWholeBatch() {
 	for _, s := range cf.conn.confirming.sessions {
 		s.Confirms.awaits = cf.conn.batch.Count()
@@ -222,7 +221,7 @@ func (cf *Confirms) enqueue(lsn segment.LSN, syncer bool) (told, waits bool) {
 	return told, waits
 }
 
-// confirmToLocked reports whether it had something to tell.
+// confirmToLocked reports whether any publish has stopped waiting.
 func (cf *Confirms) confirmToLocked(lsn segment.LSN) (told bool) {
 	cf.waiting = slices.DeleteFunc(cf.waiting, func(s *Session) bool {
 		f := &s.Confirms
@@ -243,8 +242,8 @@ func (cf *Confirms) confirmToLocked(lsn segment.LSN) (told bool) {
 	return told
 }
 
-// TakeReturns gives what Return was given and is not sent yet, the oldest first, to be sent at once: something else is to
-// follow that does not wait for the confirms.
+// TakeReturns removes and returns the unsent frames of [SessionConfirms.Return], oldest first. The caller sends them at once, ahead of
+// output that does not wait for the confirms.
 func (cf *Confirms) TakeReturns() (frames [][]byte) {
 	take := func(one *singleConfirm) {
 		if one != nil && one.returned != nil {

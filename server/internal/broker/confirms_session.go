@@ -32,19 +32,18 @@ type SessionConfirms struct {
 	samples *queue.Samples[SessionCounts] // nil until an operator asks
 }
 
-// pendingConfirm: the publishes up to seq are safe when the log is synced up to lsn.
+// pendingConfirm confirms the publishes up to seq once the log is safe up to lsn.
 type pendingConfirm struct {
 	seq    uint64
 	lsn    segment.LSN
-	single *singleConfirm // the publish is told of by itself; nil if it may be with others
+	single *singleConfirm // nil if one confirm may cover this and other publishes
 }
 
-// singleConfirm is a publish of which a client must hear by itself: a full queue has refused it (CONF-05), or it comes back
-// because nobody wants it.
+// singleConfirm is a publish that needs an answer of its own, because it was refused (CONF-05) or is returned as unroutable.
 type singleConfirm struct {
 	seq      uint64
-	awaits   int    // as Session.awaits was then
-	returned []byte // what is sent before the confirm (PUB-05); nil once it was, or if it was refused
+	awaits   int    // SessionConfirms.awaits at the time of the publish
+	returned []byte // frames to send before the confirm (PUB-05), or nil
 	refused  bool
 	full     string // the first queue that refused it
 	staged   int    // of a refused message: how many messages the batch had before it
@@ -96,7 +95,7 @@ func (sc *SessionConfirms) decline(full string) {
 	sc.refuse(full)
 }
 
-// refuseLate refuses a staged publish that has seemed fine. The refusal waits for the session's other publishes.
+// refuseLate nacks a staged publish that failed during the flush. The nack waits for the session's other publishes.
 func (sc *SessionConfirms) refuseLate(seq uint64) {
 	i, found := slices.BinarySearchFunc(sc.singles, seq, func(one singleConfirm, seq uint64) int { return cmp.Compare(one.seq, seq) })
 	if !found {
@@ -114,8 +113,8 @@ func (sc *SessionConfirms) Refused() bool {
 // RefusedBy returns the name of a queue that refused the last message, which must have been [SessionConfirms.Refused].
 func (sc *SessionConfirms) RefusedBy() string { return sc.singles[len(sc.singles)-1].full }
 
-// AcceptPartial has the last message, which was [SessionConfirms.Refused], confirmed after all if anything of it is stored: for other queues,
-// as a dead letter or as client state. It reports whether that is so.
+// AcceptPartial turns the refusal of the last message into a confirm if it was stored anywhere: in other queues, as a dead letter or as
+// client state. It reports whether it did. The message must have been [SessionConfirms.Refused].
 func (sc *SessionConfirms) AcceptPartial() bool {
 	batch, last := &sc.session.connection.batch, len(sc.singles)-1
 	if batch.Messages() == sc.singles[last].staged {
@@ -126,14 +125,13 @@ func (sc *SessionConfirms) AcceptPartial() bool {
 	return true
 }
 
-// Return has the last publish, which is unroutable, returned: frames are sent right before its confirm (PUB-05), and behind
-// those of all that was published before. So a client that counts confirms, or takes the next one for that of the returned
-// message, is right.
+// Return returns the last publish as unroutable. frames are sent right before its confirm and after all earlier confirms (PUB-05), because
+// clients take the next confirm for that of the returned message.
 func (sc *SessionConfirms) Return(frames []byte) {
 	sc.singles = append(sc.singles, singleConfirm{seq: sc.numbered, awaits: sc.awaits, returned: frames})
 }
 
-// confirm tells a publisher that what it published up to the last of these is safe.
+// confirm sends one confirm for all the publishes in safe.
 func (sc *SessionConfirms) confirm(safe []pendingConfirm) {
 	s := sc.session
 	if len(safe) == 0 || sc.closed || safe[len(safe)-1].seq == sc.last {
@@ -147,7 +145,7 @@ func (sc *SessionConfirms) confirm(safe []pendingConfirm) {
 	sc.last = seq
 }
 
-// confirmAlone tells a publisher of one message: that a queue did not take it, or that it is unroutable.
+// confirmAlone sends the answer to a refused or returned message.
 func (sc *SessionConfirms) confirmAlone(one *singleConfirm) {
 	s := sc.session
 	if sc.closed {

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// connected counts who is connected. Its lock is a leaf, but for that of a virtual host's clients.
+// connected counts the open connections and channels. Only the lock of a virtual host's connections is taken under its lock.
 type connected struct {
 	sync.Mutex
 	connections map[*Connection]struct{}
@@ -27,12 +27,12 @@ type connected struct {
 	since time.Time // immutable; rate limits count time from then
 }
 
-// Churn counts what has come and gone since the start.
+// Churn counts the connections, channels and queues opened and closed since the start.
 type Churn struct {
 	ConnectionsOpened, ConnectionsClosed, ChannelsOpened, ChannelsClosed, QueuesCreated, QueuesDeleted uint64
 }
 
-// Churn returns what has come and gone.
+// Churn returns the counts since the start.
 func (b *Broker) Churn() Churn {
 	b.connected.Lock()
 	defer b.connected.Unlock()
@@ -60,7 +60,7 @@ func countOf[K comparable](all map[K]*openCounts, of K) *openCounts {
 	return n
 }
 
-// forgetIdle drops the counts of who has nothing open any more.
+// forgetIdle drops the counts of a user or virtual host that has nothing open.
 func forgetIdle[K comparable](all map[K]*openCounts, of K) {
 	if *all[of] == (openCounts{}) {
 		delete(all, of)
@@ -81,7 +81,7 @@ func (b *Broker) Connect(user *User, vhost string, sink Sink) (*Connection, erro
 	return b.connect(user, vhost, sink, false)
 }
 
-// ConnectOperator connects who operates the machine, whom nothing limits.
+// ConnectOperator is Connect for the machine's operator, to whom no permissions or limits apply.
 func (b *Broker) ConnectOperator(user *User, vhost string, sink Sink) (*Connection, error) {
 	return b.connect(user, vhost, sink, true)
 }
@@ -143,7 +143,7 @@ func (p *connected) leave(c *Connection) {
 	forgetIdle(p.users, c.user.Name)
 }
 
-// enterSession counts a channel of a client that is here, unless a limit is reached (CHAN-06).
+// enterSession counts a new channel, unless a limit is reached (CHAN-06).
 func (b *Broker) enterSession(c *Connection) error {
 	p := &b.connected
 	p.Lock()

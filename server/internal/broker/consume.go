@@ -136,7 +136,7 @@ func (c *Connection) CancelConsumer(consumer *queue.Consumer) {
 	c.vhost.DeleteOrphans()
 }
 
-// Ended reports whether a subscription has ended, be it that its queue was deleted.
+// Ended reports whether a subscription has ended, for example because its queue was deleted.
 func (c *Connection) Ended(consumer *queue.Consumer) bool {
 	c.vhost.LockQueues()
 	defer c.vhost.UnlockQuiet()

@@ -40,7 +40,7 @@ func (n *clientCounts) add(c *Connection) {
 	n.traffic.add(c.traffic())
 }
 
-// counted knows whose counts there are. Its lock is a leaf.
+// counted lists the virtual hosts that [Broker.Counts] adds up. Its lock is a leaf.
 type counted struct {
 	sync.Mutex
 	hosts []*VHost // replaced, never changed

@@ -5,6 +5,41 @@
 // The log is the source of truth. Every change is made by appending a record and then applying it, and recovery applies the same records.
 // The broker appends through its group.Term, and makes a promise only for records up to the term's Safe.
 //
+// # Parts
+//
+// A [Connection] and its channels, each a [Session], are made of parts. Only a part's own files, part.go and part_*.go, use its fields.
+//
+//	rights         Rights: the login, and the permissions to publish and receive
+//	routes         the route cache, and MQTT topics in routing keys
+//	settlements    acks and other outcomes, staged until the next flush
+//	confirms       Confirms, SessionConfirms: sequence numbers, confirms, nacks and returns
+//	outlet         Outlet: deliveries between their queues and the socket
+//	replies        Replies: direct reply-to
+//	throttle       Throttle: fairness between heavy and light clients, and delayed syncs
+//	quota          Quota: configured limits on publish rates and stored bytes
+//	memory         Memory: the connection's share of max-client-memory
+//	transaction    local transactions: a channel's tx mode, and Transaction
+//	xa             XA, Work: distributed transactions
+//	transactional  messages that are held until their producer commits them
+//	stamp          exactly-once forwarding for bridges and moves
+//	published      counts by connection, exchange and route
+//	traces         Traces: copies for amq.rabbitmq.trace
+//
+// The parts share the connection's batch. State that only input needs is in the type reader, which an idle connection frees.
+//
+// # The path of a message
+//
+// [Session.Publish] (publish.go) has four stages:
+//
+//  1. check: may the user write to the exchange?
+//  2. route: which queues match, and are the properties valid?
+//  3. admit: which of these queues take the message?
+//  4. stage: add its record to the batch.
+//
+// A plain message with the last one's keys skips most of the first two. Keep the work for rare features off that path; BenchmarkPublish
+// measures it. [Connection.Flush] (flush.go) then appends the batch, applies the settlements and registers the confirms. The queues
+// dispatch to each consumer's [Outlet] before the state lock is released (vhost.go).
+//
 // # Locks
 //
 // Each lock may be taken while holding those above it:

@@ -24,8 +24,8 @@ type ExchangeCounts struct {
 	In       uint64 // messages
 	Out      uint64 // copies of them that queues got
 	Awaited  uint64 // messages published in confirm mode
-	Returned uint64 // nobody wanted them, and the client wanted to know
-	Dropped  uint64 // nobody wanted them
+	Returned uint64 // unroutable and returned to the publisher
+	Dropped  uint64 // unroutable and dropped
 }
 
 // ExchangeActivity is what was published to an exchange, and before the last Span ms; without an earlier look that is 0.

@@ -17,11 +17,10 @@ func (c *Connection) Full() bool {
 	return c.batch.Len() > maxBatchBytes || c.batch.Wide() || c.batch.MustEnd()
 }
 
-// Flush brings what is staged to the log and to the queues, in one append and under one lock.
-// SettleErrors say which channels settled what they do not hold; all the rest has taken effect.
-// wal.ErrFull means that there is no room for the batch: it stays staged, to be flushed again or to be given
-// up with [Connection.Drop]. Any other error means that the log did not take the batch: none of it is stored and
-// none will be confirmed.
+// Flush appends the staged batch to the log and applies it to the queues, with one append and under one lock.
+//
+// [SettleErrors] name the channels that settled unknown deliveries; everything else has taken effect. After [wal.ErrFull] the batch stays
+// staged, for another Flush or for [Connection.Drop]. After any other error, nothing of the batch is stored or will be confirmed.
 func (c *Connection) Flush() error {
 	c.replies.flush()
 	c.routes.park()
@@ -39,7 +38,7 @@ func (c *Connection) Flush() error {
 		return err
 	}
 	durable := c.batch.Durable
-	c.batch.Durable = false // the sync is asked for below, perhaps for later
+	c.batch.Durable = false // the sync is requested below, possibly with a delay
 	stored, err := c.commitBatch()
 	if err != nil {
 		c.batch.Durable = c.batch.Durable || durable
@@ -62,7 +61,7 @@ func (c *Connection) Flush() error {
 	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
 	c.settlements.commitSafeLocked()
 	now := stored.Time
-	if c.retrying { // some of it may have expired meanwhile
+	if c.retrying { // messages may have expired while the disk was full
 		now, c.retrying = c.vhost.broker.Now(), false
 	}
 	err = c.settlements.applyLocked(now)
@@ -97,9 +96,8 @@ func (c *Connection) commitBatch() (stored state.Committed, err error) {
 	return stored, err
 }
 
-// awaitDeadLetters holds back who pushes messages out of a full queue faster than the dead-letter worker carries them on,
-// until the worker has got as many as were published: what waits would fill the disk. The wait is short, so that the
-// connection can always be heard.
+// awaitDeadLetters pauses a publisher that overflows a queue faster than the dead-letter worker can follow, because the backlog would
+// fill the disk. It waits until the worker has taken as many messages as the batch had. A timeout keeps the connection responsive.
 func (c *Connection) awaitDeadLetters() {
 	const timeout, interval = time.Second, 5 * time.Millisecond
 	var full *queue.Queue
@@ -129,8 +127,7 @@ func (c *Connection) awaitDeadLetters() {
 	}
 }
 
-// fullQueueLocked returns a queue that got one of the staged messages and has more dead ones than the worker keeps up
-// with, nil if there is none.
+// fullQueueLocked returns a queue of the batch whose dead-letter backlog is full, or nil.
 func (c *Connection) fullQueueLocked() *queue.Queue {
 	for q := range c.batch.Queues {
 		if _, behind := q.Letters(); behind {

@@ -17,9 +17,9 @@ const (
 	unackedIfTight = 1024    // …if the virtual host has used three quarters of its client memory,
 	unackedIfFull  = 64      // …and if it has used all of it.
 
-	// The unacked deliveries are counted after this many deliveries, or after heldIfFull if memory is not to spare.
+	// The unacked deliveries are counted after this many deliveries, or after unackedIfFull if memory is not to spare.
 	countEvery = 1024
-	// pauseInterval is the time between checks of whether a held connection may go on.
+	// pauseInterval is the time between checks of whether a paused connection may go on.
 	pauseInterval = time.Second
 )
 
@@ -33,7 +33,7 @@ type memoryPause struct {
 	counted    int   // bytes
 
 	mu    sync.Mutex
-	timer *time.Timer // guarded by mu; nil if the connection was never held
+	timer *time.Timer // guarded by mu; nil if the connection was never paused
 	gone  bool        // guarded by mu
 }
 
@@ -47,16 +47,17 @@ func (h *memoryPause) outletMessages() int64 {
 
 // pausedForMemory reports whether the client's consumers must ack before they get more. The state lock is held.
 func (o *Outlet) pausedForMemory() bool {
+	c := o.conn
 	h := &o.pause
 	if h.untilCount > 0 {
 		return false
 	}
 	unacked := o.countUnackedLocked()
-	used, limit := o.conn.host.Memory.Clients.Usage()
+	used, limit := c.host.Memory.Clients.Usage()
 	h.spare = used < limit/2
 	var reason string
 	switch {
-	case unacked >= unackedInAlarm && o.conn.vhost.broker.alarms.Active()&alarm.Memory != 0:
+	case unacked >= unackedInAlarm && c.vhost.broker.alarms.Active()&alarm.Memory != 0:
 		reason = "memory is low"
 	case unacked >= unackedIfTight && used > limit/4*3, unacked >= unackedIfFull && used > limit:
 		reason = "max-client-memory of the virtual host is nearly used up"
@@ -71,8 +72,8 @@ func (o *Outlet) pausedForMemory() bool {
 	}
 	if !h.active {
 		h.active = true
-		o.conn.vhost.broker.logger.Warn("deliveries to a connection are paused until it acks: "+reason,
-			"vhost", o.conn.vhost.Name, "user", o.conn.user.Name, "unacked", unacked)
+		c.vhost.broker.logger.Warn("deliveries to a connection are paused until it acks: "+reason,
+			"vhost", c.vhost.Name, "user", c.user.Name, "unacked", unacked)
 		o.scheduleResume()
 	}
 	return true
@@ -104,7 +105,7 @@ func (o *Outlet) scheduleResume() {
 	}
 }
 
-// endPause resumes the consumers, unless they must still be held.
+// endPause resumes the consumers, unless they must stay paused.
 func (o *Outlet) endPause() {
 	vh := o.conn.vhost
 	if vh.broker.stopping.Load() {

@@ -12,11 +12,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Publish routes the message and stages it; it reaches the log with the next Flush. routed says whether
-// it reached a queue. Errors are *refusal.Error. The order of the checks is PUB-02's.
+// Publish routes a message and stages it for the next Flush. routed reports whether it reached a queue. The checks follow the
+// order of PUB-02. Errors are *refusal.Error.
 func (s *Session) Publish(p *message.Message) (routed bool, err error) { return s.publish(p, nil) }
 
-// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
+// PublishConfirmed is [Session.Publish] for protocols that choose for each message whether it is confirmed.
 func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
 	s.Confirms.setEnabled(confirmed)
 	return s.Publish(p)
@@ -177,9 +177,8 @@ func (s *Session) admit(p *message.Message, route *state.Route) (_ *state.Route,
 	return route, routed
 }
 
-// withoutFull takes the queues that are full and refuse more out of a route (LEN-03). The publisher learns of it
-// by a nack (CONF-05); the others get the message, and the dead-letter exchanges of queues that want that
-// (LEN-04). A transaction is decided upon at its commit.
+// withoutFull removes the queues that are full and reject publishes from a route (LEN-03), and nacks the message (CONF-05). The other
+// queues still get it, and a full queue may dead-letter it (LEN-04). A transaction is checked at its commit instead.
 func (s *Session) withoutFull(p *message.Message, r *state.Route) *state.Route {
 	c := s.connection
 	if s.tx != nil {
@@ -226,7 +225,7 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 	})
 }
 
-// stage adds a message to what the next flush or commit brings to the log.
+// stage adds a message to the batch of the next flush or commit.
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
 	if s.tx != nil {
@@ -239,13 +238,13 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 	}
 }
 
-// holder takes a routed message that is not for its queues yet.
+// holder keeps a routed message until its transaction is decided.
 type holder interface {
 	// hold has the errors of [Session.Publish]. copies are the keys of the message's CC and BCC headers.
 	hold(s *Session, p *message.Message, r *state.Route, copies [][]byte) error
 }
 
-// holdFor ends a publish that a holder takes.
+// holdFor replaces the stages admit and stage for a message that goes to a holder.
 func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, f *findings) (routed bool, err error) {
 	if f.reply {
 		return false, refusal.Errorf(refusal.Precondition, "a direct reply is never stored, so it cannot wait for the outcome of a transaction")

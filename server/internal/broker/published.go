@@ -11,28 +11,27 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Published counts what clients have published, and what became of it.
+// Published counts publishes and their outcomes.
 type Published struct {
 	Messages  uint64
-	Awaited   uint64 // of them, on channels that confirm
+	Awaited   uint64 // messages published in confirm mode
 	Confirmed uint64
-	Returned  uint64 // nobody wanted them, and the client wanted to know
-	Dropped   uint64 // nobody wanted them
+	Returned  uint64 // unroutable and returned to the publisher
+	Dropped   uint64 // unroutable and dropped
 	Routed    uint64 // copies: each message once for each queue that it was routed to
 	Sizes     Sizes
 }
 
-// Sizes tells how large the bodies of messages were: Counts[i] had up to SizeLimits[i] bytes and more than the one before it, the last
-// one those that were larger.
+// Sizes is a histogram of body sizes. Counts[i] is the bucket that ends at SizeLimits[i] bytes; the last bucket has no limit.
 type Sizes struct {
 	Counts [len(SizeLimits) + 1]uint64
 	Bytes  uint64
 }
 
-// SizeLimits are those by which RabbitMQ counts.
+// SizeLimits are the limits of RabbitMQ's buckets.
 var SizeLimits = [...]uint64{100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000}
 
-// Add adds what others have published.
+// Add adds o to p.
 func (p *Published) Add(o Published) {
 	p.Messages += o.Messages
 	p.Awaited += o.Awaited
@@ -50,24 +49,23 @@ func (s *Sizes) add(o *Sizes) {
 	}
 }
 
-// publishCounts is [Published] of one connection. Its reader counts in plain numbers, and books them when it flushes, or goes on with
-// another channel or exchange.
+// publishCounts is [Published] of one connection. The reader counts without locks. It flushes the counts with each batch, and when the
+// channel or exchange changes.
 type publishCounts struct {
-	// Owned by the connection's reader: what it has counted since it last booked, all on one channel and to one exchange. Most
-	// messages are like the one before, so those that are alike are counted together.
+	// Owned by the connection's reader: the counts since the last flush, all of one channel and one exchange. Most
+	// messages are like the one before, so they are counted in runs.
 	kind                                publishKind
-	run                                 uint64 // so many were of this kind
+	run                                 uint64 // consecutive messages of this kind
 	messages, returned, dropped, routed uint64
 	sizes                               Sizes
 	decisions                           uint64 // of transactions; they belong to no exchange
 
-	// What the reader has booked. The lock is a leaf, and free unless somebody asks: so booking costs little, however many numbers
-	// there are.
+	// The lock is a leaf and rarely contended, so it costs less than an atomic for each count.
 	flushed struct {
 		sync.Mutex
 		all Published // without Messages, which are the sum of sizes, and Confirmed
 
-		// What its exchange has yet to be told: all publishers write there, so nobody does after each flush.
+		// Counts not yet added to the exchange's. All publishers share those, so a flush does not update them.
 		exchange    *exchangeCounts
 		forExchange ExchangeCounts
 	}
@@ -75,7 +73,7 @@ type publishCounts struct {
 	publishers atomic.Int32  // channels that have published
 }
 
-// publishKind is what is counted of a message.
+// publishKind holds the properties by which a message is counted.
 type publishKind struct {
 	session  *Session
 	exchange *exchangeCounts
@@ -111,7 +109,7 @@ func (p *publishCounts) begin(next publishKind) {
 	p.kind = next
 }
 
-// endRun adds up the messages that were alike.
+// endRun adds the current run to the reader's totals.
 func (p *publishCounts) endRun() {
 	p.messages += p.run
 	p.routed += p.run * uint64(p.kind.queues)
@@ -124,7 +122,7 @@ func (p *publishCounts) endRun() {
 	p.run = 0
 }
 
-// flush makes known what the reader has counted since the last call.
+// flush makes the reader's counts visible to other goroutines.
 func (p *publishCounts) flush() {
 	if p.run > 0 {
 		p.endRun()
@@ -164,7 +162,7 @@ func (p *publishCounts) flush() {
 	p.messages, p.decisions, p.returned, p.dropped, p.routed, p.sizes = 0, 0, 0, 0, 0, Sizes{}
 }
 
-// flushExchange has the counts of an exchange what was booked for it.
+// flushExchange adds the flushed counts to those of their exchange.
 func (p *publishCounts) flushExchange() {
 	p.flushed.Lock()
 	defer p.flushed.Unlock()
@@ -184,7 +182,7 @@ func (p *publishCounts) flushExchangeLocked() {
 	b.forExchange = ExchangeCounts{}
 }
 
-// leave books what is left, for a channel that closes.
+// leave flushes the counts of a channel that closes.
 func (p *publishCounts) leave(s *Session) {
 	if p == &nothingPublished {
 		return
@@ -210,7 +208,7 @@ func (c *Connection) Published() Published {
 	return p
 }
 
-// Unroutable is that messages with the same keys went nowhere.
+// Unroutable counts the unroutable messages that had the same exchange and routing key.
 type Unroutable struct {
 	Exchange, Key string
 	Messages      uint64
@@ -220,7 +218,7 @@ type Unroutable struct {
 // unroutableKept is how many keys are remembered.
 const unroutableKept = 32
 
-// unroutables remembers with which keys messages went nowhere lately. Its lock is a leaf.
+// unroutables remembers the keys of recent unroutable messages. Its lock is a leaf.
 type unroutables struct {
 	sync.Mutex
 	byKeys map[string]*Unroutable
@@ -250,7 +248,7 @@ func (u *unroutables) note(keys amqp.Keys, now int64) {
 	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), 1, now}
 }
 
-// Unroutable returns the keys with which messages went nowhere lately, the last first.
+// Unroutable returns the keys of recent unroutable messages, newest first.
 func (vh *VHost) Unroutable() []Unroutable {
 	vh.unroutables.Lock()
 	defer vh.unroutables.Unlock()
@@ -262,7 +260,7 @@ func (vh *VHost) Unroutable() []Unroutable {
 	return all
 }
 
-// Published returns what has been published in the virtual host, by connections that have ended too.
+// Published returns the counts of the virtual host's open and closed connections.
 func (vh *VHost) Published() (all Published) {
 	counts, _ := vh.clientCounts()
 	for _, p := range counts.published {
@@ -278,7 +276,7 @@ func (c *Connection) countUnroutable(p *message.Message) {
 	c.vhost.broker.state.NoteActivity()
 }
 
-// SentBack says that the last publish goes back to its publisher.
+// SentBack counts the last publish as returned to its publisher.
 func (c *Connection) SentBack() { c.publishing.Load().returned++ }
 
 // CountPublished is how many messages the channel has published, as of the last flush.

@@ -9,10 +9,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// destinations counts how many messages go from an exchange to each queue, while somebody looks at it: for that each message has to be
-// looked at. Its lock is a leaf.
+// destinations counts the messages from an exchange to each queue. That has a cost per message, so it counts only while an operator
+// watches the exchange. Its lock is a leaf.
 type destinations struct {
-	until atomic.Int64 // ms: nobody looks at any exchange of the virtual host after that
+	until atomic.Int64 // when the last watch in the virtual host ends, in ms
 
 	sync.Mutex
 	byExchange map[string]*destinationsOf
@@ -25,17 +25,16 @@ type destinationsOf struct {
 	samples queue.Samples[Destinations]
 }
 
-// Destinations is how many messages went from an exchange to each queue since somebody began to look.
+// Destinations counts the messages from an exchange to each queue since the watch began.
 type Destinations struct {
 	To      map[*queue.Queue]uint64
 	Nowhere uint64 // reached no queue
 }
 
-// watchPeriod is for how long a look lasts, in ms. Who wants to know more looks again.
+// watchPeriod is how long an exchange stays watched after a request, in ms.
 const watchPeriod = 30_000
 
-// routeRun is messages in a row that a connection has published to one exchange and that went to the same queues. Owned by the
-// connection's reader.
+// routeRun counts consecutive messages with the same exchange and route.
 type routeRun struct {
 	from *exchangeCounts
 	to   *state.Route
@@ -51,7 +50,7 @@ type routeCounts struct {
 
 func (rc *routeCounts) pending() bool { return len(rc.sources) > 0 }
 
-// countDestinations counts a message that goes from the last exchange to some queues.
+// countDestinations counts a message while an exchange is watched.
 func (rc *routeCounts) countDestinations(from *exchangeCounts, to *state.Route) {
 	if r := &rc.destinations; r.from != from || r.to != to {
 		rc.flushDestinations()
@@ -60,7 +59,7 @@ func (rc *routeCounts) countDestinations(from *exchangeCounts, to *state.Route) 
 	rc.destinations.n++
 }
 
-// flushDestinations adds up the messages that were counted.
+// flushDestinations adds the current run to the counts of its exchange.
 func (rc *routeCounts) flushDestinations() {
 	r := rc.destinations
 	if r.n == 0 {
@@ -86,8 +85,8 @@ func (rc *routeCounts) flushDestinations() {
 	}
 }
 
-// Destinations returns how many messages go from an exchange to each queue now, and what it was before the last span ms. Counting begins with
-// the first look, whose span is 0, and ends half a minute after the last.
+// Destinations returns an exchange's counts now and span ms ago. Counting begins with the first call, whose span is 0, and ends half a
+// minute after the last.
 func (vh *VHost) Destinations(exchange string) (now, before Destinations, span int64) {
 	f, at := &vh.destinations, vh.broker.Now()
 	f.Lock()

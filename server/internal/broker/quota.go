@@ -122,7 +122,7 @@ func (p *connected) rateLimitsOf(s *access.State, generation uint64, who access.
 	return find(access.MaxPublishRate), find(access.MaxPublishBytes), p.rateLimitOf(s, rateKey{access.MaxStoredBytes, false, who.VHost})
 }
 
-// Quota holds the rate limits that apply to a connection.
+// Quota enforces the limits of a connection's user and virtual host on publish rates, stored bytes and index memory.
 type Quota struct {
 	conn *Connection
 

@@ -69,16 +69,17 @@ func (q *Quota) payStored(bytes int64) {
 func (q *Quota) StorageFull() bool { return q.headroom.atLimit && q.checkStored() }
 
 func (q *Quota) checkStored() (full bool) {
-	bytes := q.conn.vhost.storedBytes()
+	c := q.conn
+	bytes := c.vhost.storedBytes()
 	if q.Limited(); q.stored == nil || bytes < q.stored.rate {
 		q.headroom = headroom{}
 		return false
 	}
-	if bytes-q.conn.vhost.stored.overshoot.Load() < q.headroom.ceiling && q.conn.HasUnacked() {
+	if bytes-c.vhost.stored.overshoot.Load() < q.headroom.ceiling && c.HasUnacked() {
 		q.headroom.used = true
 		return false
 	}
-	if q.conn.reader != nil && q.conn.transactional != nil && bytes-min(q.conn.vhost.stored.held.Load(), heldHeadroom) < q.stored.rate {
+	if c.reader != nil && c.transactional != nil && bytes-min(c.vhost.stored.held.Load(), heldHeadroom) < q.stored.rate {
 		return false
 	}
 	q.pausedBy.Store(q.stored)

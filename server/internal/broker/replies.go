@@ -12,11 +12,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// ReplyTo is the name of the pseudo queue for answers that need no queue: who consumes from it and
-// publishes a request with it as reply-to gets the answer straight on the channel (REPLY-01 to REPLY-05).
+// ReplyTo is the pseudo queue of direct reply-to. A client that consumes from it, and names it as the reply-to of a request, gets the
+// reply directly on its channel (REPLY-01 to REPLY-05).
 const ReplyTo = "amq.rabbitmq.reply-to"
 
-// replyPrefix begins the name that stands for one requester.
+// replyPrefix begins the reply address of a requester.
 const replyPrefix = ReplyTo + "."
 
 // Replies holds a session's consumers of the pseudo queue.
@@ -56,7 +56,7 @@ func (rs *Replies) AddConsumer(consumer *queue.Consumer, started func(name strin
 	if !consumer.NoAck {
 		return refusal.Errorf(refusal.Precondition, "reply consumer cannot acknowledge")
 	}
-	// Two parts, as RabbitMQ's has them: some programs take it apart.
+	// The name has two parts as in RabbitMQ, because some clients parse it.
 	name := replyPrefix + topology.RandomName() + "." + topology.RandomName()
 	vh := rs.session.connection.vhost
 	vh.LockQueues()
@@ -135,8 +135,8 @@ type replySender struct {
 
 func (rs *replySender) pending() bool { return len(rs.requesters) > 0 }
 
-// send hands an answer to the requester's channel, at most once: it is dropped if the requester is
-// gone, which counts as unroutable (REPLY-04), or does not read.
+// send passes a reply to the requester's channel, at most once. The reply is dropped if the requester's outlet is full, and is
+// unroutable if the requester is gone (REPLY-04).
 func (rs *replySender) send(vh *VHost, p *message.Message) (routed bool) {
 	vh.LockQueues()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
@@ -149,7 +149,7 @@ func (rs *replySender) send(vh *VHost, p *message.Message) (routed bool) {
 	if !current { // a reply has no queue to wait in, so its publisher waits
 		requester.connection.Rights.review()
 	}
-	// A large message takes its time, which others should not wait for.
+	// Encode without the lock, because the message may be large.
 	content := requester.connection.sink.(Replier).Content(requester.Number, p)
 	vh.LockQueues()
 	defer vh.UnlockQuiet()
@@ -196,8 +196,7 @@ func (vh *VHost) AwaitsReplies(name string) bool {
 	return known && name != ReplyTo
 }
 
-// replyQueue answers questions about the pseudo queue and the names that stand for requesters (REPLY-05).
-// known says that the name is one of these.
+// replyQueue describes the pseudo queue or a requester's reply address as a queue (REPLY-05). known is false for other names.
 func (vh *VHost) replyQueue(name string) (info topology.QueueInfo, known bool) {
 	if name == ReplyTo {
 		return topology.QueueInfo{Name: name, Consumers: 1}, true

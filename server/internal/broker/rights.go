@@ -237,8 +237,8 @@ func (r *Rights) revokeReplies(requesters []*Session, why *refusal.Error, tell b
 	}
 }
 
-// MayConsume refuses another consumer on a channel that has enough (CONS-09), or one of a queue that the
-// client may not read. count is asked if there is a limit.
+// MayConsume refuses a consumer if its channel is at its limit (CONS-09), or the user may not read the queue. count returns the channel's
+// consumers, and is called only if there is a limit. Errors are *refusal.Error.
 func (r *Rights) MayConsume(queue string, count func() int) error {
 	if limits := r.conn.vhost.broker.limits.Load(); limits.ConsumersPerChannel > 0 {
 		if err := limits.CheckConsumer(count()); err != nil {
@@ -250,10 +250,11 @@ func (r *Rights) MayConsume(queue string, count func() int) error {
 
 // MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
 func (r *Rights) MayStay() error {
-	if r.login.Load().MayEnter(r.conn.vhost.broker.state.Control.State(), r.conn.vhost.Name) {
+	c := r.conn
+	if r.login.Load().MayEnter(c.vhost.broker.state.Control.State(), c.vhost.Name) {
 		return nil
 	}
-	return mayNotEnter(r.conn.user.Name, r.conn.vhost.Name)
+	return mayNotEnter(c.user.Name, c.vhost.Name)
 }
 
 // mayUseBranchOf reports whether the user may join, list and decide the branches of a user. A branch can publish to any exchange and accept
@@ -283,21 +284,22 @@ var LoginExpired = &refusal.Error{Cause: refusal.Gone, Text: "credential expired
 // Renew replaces the login's secret (CONN-10). If the login can expire, the new secret must be valid and belong to the
 // same user; it then determines the permissions and the expiry. Errors are *refusal.Error.
 func (r *Rights) Renew(secret string) error {
+	c := r.conn
 	renew := r.login.Load().Renew
 	if renew == nil {
 		return nil
 	}
 	next, err := renew(secret)
 	if err != nil {
-		r.conn.vhost.broker.logger.Warn("new secret refused", "user", r.conn.user.Name, "peer", r.conn.user.Peer, "error", err)
+		c.vhost.broker.logger.Warn("new secret refused", "user", c.user.Name, "peer", c.user.Peer, "error", err)
 		return refusal.Errorf(refusal.NotAllowed, "New secret was refused by one of the backends")
 	}
 	if !r.stopExpiry() {
 		return LoginExpired
 	}
 	r.login.Store(&next)
-	r.conn.Permits = r.conn.vhost.permitsOf(&next)
-	r.conn.routes.forgetPermission()
+	c.Permits = c.vhost.permitsOf(&next)
+	c.routes.forgetPermission()
 	r.expireAt(next.Expires)
 	r.review()
 	return nil

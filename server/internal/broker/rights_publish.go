@@ -8,11 +8,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// What a client may do is asked for before what exists (AUTH-02), by the table of chapter 24. All errors are
-// *refusal.Error.
+// Permissions are checked before existence (AUTH-02), by the table of chapter 24. All errors are *refusal.Error.
 
-// mayWrite refuses to publish to an exchange. Most messages go where one has just gone. A name with a line break is
-// never remembered, so it is only looked for where something is looked up anyway; the message goes on without it.
+// mayWrite refuses an exchange that the user may not write to, and removes line breaks from its name. The cache never has such a name, so
+// only a miss looks for them.
 func (r *Rights) mayWrite(p *message.Message) error {
 	exchange, key := p.Keys.Split()
 	if r.conn.Permits.Remembers(access.Write, access.KindExchange, exchange) {
@@ -27,21 +26,21 @@ func (r *Rights) mayWrite(p *message.Message) error {
 	return r.conn.MayUse(access.Write, access.Exchange(name))
 }
 
-// mayWriteTopics refuses routing keys that the client may not write (AUTH-03), those of copies among them
-// (CC-03).
+// mayWriteTopics refuses routing keys that the user may not write (AUTH-03), including those of CC and BCC (CC-03).
 func (r *Rights) mayWriteTopics(p *message.Message, copies [][]byte) error {
-	if !r.conn.Permits.RestrictsAnyTopics() {
+	c := r.conn
+	if !c.Permits.RestrictsAnyTopics() {
 		return nil
 	}
 	exchange := string(p.Keys.Exchange())
-	if !r.conn.RestrictsTopics(exchange) {
+	if !c.RestrictsTopics(exchange) {
 		return nil
 	}
 	check := func(key []byte) error {
-		return r.conn.Permits.CheckTopic(access.Write, exchange, string(key))
+		return c.Permits.CheckTopic(access.Write, exchange, string(key))
 	}
 	if len(p.ExtraKeys) > 0 { // the exact topic
-		if err := r.conn.vhost.mayWriteAsTopic(r.conn.Permits, exchange, string(p.ExtraKeys[0])); err != nil {
+		if err := c.vhost.mayWriteAsTopic(c.Permits, exchange, string(p.ExtraKeys[0])); err != nil {
 			return err
 		}
 	} else if err := check(p.Keys.RoutingKey()); err != nil {

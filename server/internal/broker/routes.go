@@ -43,13 +43,13 @@ type routes struct {
 	plain     bool // the permitted keys name neither the MQTT exchange nor a direct reply
 }
 
-// permits reports whether keys are the last ones, and may be published with as of a generation of access.
+// permits reports whether keys are the last message's, and are known to be allowed at a generation of access.
 func (r *routes) permits(keys amqp.Keys, generation uint64) bool {
 	return r.permitted == generation && generation != 0 && string(r.lastKeys) == string(keys) &&
 		(!r.byTopic || r.generation == r.topology.Generation())
 }
 
-// permit says that the last keys may be published with. They are not the message's if its route was not kept.
+// permit records that the current message's keys are allowed. It does nothing unless find has kept them as the last keys.
 func (r *routes) permit(generation uint64, byTopic bool) {
 	if r.last != nil {
 		r.permitted, r.byTopic = generation, byTopic
@@ -80,7 +80,7 @@ func (r *routes) init(vh *VHost) {
 // maxKeptRoute is the number of queues above which the last route is not kept between batches.
 const maxKeptRoute = 64
 
-// park ends a batch.
+// park lets the garbage collector take the cache, at the end of a batch.
 func (r *routes) park() {
 	r.cache, r.extended = nil, nil
 	if r.last != nil && len(r.last.Queues) > maxKeptRoute {
@@ -96,7 +96,7 @@ func (r *routes) unpark() {
 	}
 }
 
-// find finds the queues of a message, by its routing key and its copies' keys. Errors are *refusal.Error.
+// find returns the queues of a message, by its routing key and the further keys in copies. Errors are *refusal.Error.
 func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error) {
 	generation := r.topology.Generation()
 	if len(copies) == 0 && r.last != nil && generation == r.generation && string(r.lastKeys) == string(p.Keys) {
@@ -121,7 +121,7 @@ func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error)
 		decision.Set.Memo = found
 	}
 	p.Delay = i.Delay
-	// What the cache did not keep may hold for this message only.
+	// A route that the cache did not keep may be valid for this message only.
 	if r.last = nil; cached && len(copies) == 0 && found.IsForAll() {
 		r.generation, r.last, r.permitted = generation, found, 0
 		r.lastKeys = append(r.lastKeys[:0], p.Keys...)
@@ -160,9 +160,8 @@ func (r *routes) refusalFor(err error) error {
 	return message.Undecodable(err)
 }
 
-// carbonCopies finds the further routing keys of a message, its CC and BCC headers (CC-01). The log keeps
-// both, for the message may have to be routed again; consumers do not see the second (CC-02). Errors are
-// *refusal.Error.
+// carbonCopies returns the routing keys in a message's CC and BCC headers (CC-01). The log keeps both headers, because the message may
+// be routed again. Consumers do not see BCC (CC-02). Errors are *refusal.Error.
 func (r *routes) carbonCopies(p *message.Message) ([][]byte, error) {
 	table, ok := p.Header.Headers()
 	if !ok || p.Flags&segment.FlagNative != 0 { // other protocols have headers of the same names that mean nothing

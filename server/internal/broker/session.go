@@ -8,8 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Session is one channel of a connection: what it publishes and waits to be confirmed, and, embedded,
-// what it consumes.
+// Session is one channel of a connection. The embedded queue.Session holds its consumers and unacked deliveries.
 type Session struct {
 	*queue.Session
 
@@ -62,8 +61,8 @@ func (s *Session) SelectConfirms() error {
 	return nil
 }
 
-// Close ends the channel (ERR-05): consumers go, what is unsettled returns to its queues, nothing more is
-// confirmed. What is staged must have been flushed.
+// Close ends the channel (ERR-05). It cancels the consumers, requeues unacked deliveries and stops the confirms. Staged work must have
+// been flushed.
 func (s *Session) Close() {
 	c := s.connection
 	s.XA.leave()

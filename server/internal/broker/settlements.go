@@ -32,8 +32,7 @@ type stagedSettle struct {
 	request   uint32
 }
 
-// Settle stages the outcome of a delivery; it takes effect with the next Flush or FlushSettles. request is the caller's
-// own name for it, which a [SettleError] tells.
+// Settle stages the outcome of a delivery for the next Flush or FlushSettles. request identifies it in a [SettleError].
 func (s *Session) Settle(request uint32, tag queue.Tag, multiple bool, o queue.Outcome) {
 	s.settling.staged = true
 	st := &s.connection.settlements
@@ -54,8 +53,8 @@ func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
 	st.safe = append(st.safe, stagedSettle{session: s, tag: tag, outcome: o})
 }
 
-// HasSettles reports whether settlements of this channel are staged. One of them may fail and close the
-// channel, and then nothing that came after it may count (ERR-04): flush them before publishing.
+// HasSettles reports whether the channel has staged settlements. The caller must flush them before it publishes: one may fail and close
+// the channel, and then no later command may take effect (ERR-04).
 func (s *Session) HasSettles() bool { return s.settling.staged }
 
 func (st *settlements) pending() bool { return len(st.staged)+len(st.safe)+len(st.reserving) > 0 }
@@ -96,8 +95,8 @@ func (e SettleErrors) has(channel uint16) bool {
 // settlesAtOnce is how many deliveries are settled before others get the state lock: one method can name millions.
 const settlesAtOnce = 16 << 10
 
-// applyLocked applies the staged settlements in order. After one that fails, the later ones of the same
-// channel are dropped, for the channel is about to be closed. Messages that came now, if it is not 0, can still be delivered.
+// applyLocked applies the staged settlements in order. If one fails, its channel is about to close, so its later ones are dropped. now is
+// the time of the batch just stored, at which its messages have not expired, or 0.
 func (st *settlements) applyLocked(now int64) error {
 	var failed SettleErrors
 	for _, s := range st.staged {
@@ -136,31 +135,32 @@ func (s *Session) settleLocked(staged *stagedSettle, now int64) error {
 	return err
 }
 
-// logSafe adds the staged settlements to the batch, after all messages. concludeLocked applies them.
+// logSafe reserves the safe settlements and adds them to the batch, after all messages.
 func (st *settlements) logSafe() {
+	c := st.conn
 	if len(st.safe) == 0 {
 		return
 	}
-	st.conn.vhost.LockQueues()
+	c.vhost.LockQueues()
 	for _, one := range st.safe {
 		if one.session.Session.Reserve(one.tag, false, one.outcome) == nil && !one.session.settling.reserved {
 			one.session.settling.reserved = true
 			st.reserving = append(st.reserving, one.session)
 		}
 	}
-	st.conn.vhost.UnlockAndDispatch()
+	c.vhost.UnlockAndDispatch()
 	clear(st.safe)
 	st.safe = st.safe[:0]
 	for _, s := range st.reserving {
-		s.freeReservedKeys(&st.conn.batch)
-		s.logReserved(&st.conn.batch)
-		if st.conn.batch.Count() > 0 {
-			s.Confirms.awaitSync(st.conn.batch.Count())
+		s.freeReservedKeys(&c.batch)
+		s.logReserved(&c.batch)
+		if c.batch.Count() > 0 {
+			s.Confirms.awaitSync(c.batch.Count())
 		}
 	}
 }
 
-// commitSafeLocked applies the settlements once the log has them. The state lock is held.
+// commitSafeLocked applies the safe settlements once the log has them. The state lock is held.
 func (st *settlements) commitSafeLocked() {
 	for i, s := range st.reserving {
 		s.Session.Commit()
@@ -178,17 +178,19 @@ func (st *settlements) rollBackSafe() {
 	st.reserving = nil
 }
 
-// freeKeys tells the connection's batch about the settlements that were staged since the last call.
+// freeKeys tells the batch which deduplication keys the newly staged settlements free, because they take effect only after the batch.
+// Otherwise a job's next run would be dropped as a duplicate of the run that has just been acked.
 func (st *settlements) freeKeys() {
-	if !st.conn.batch.WantsFreedKeys() {
+	c := st.conn
+	if !c.batch.WantsFreedKeys() {
 		return
 	}
-	st.conn.vhost.LockQueues()
-	defer st.conn.vhost.UnlockQuiet()
+	c.vhost.LockQueues()
+	defer c.vhost.UnlockQuiet()
 	for i := len(st.staged) - 1; i >= 0 && !st.staged[i].keysFreed; i-- {
 		s := &st.staged[i]
 		if s.keysFreed = true; s.session.tx == nil {
-			s.session.KeysFreedBy(s.tag, s.multiple, s.outcome, st.conn.batch.FreeKey)
+			s.session.KeysFreedBy(s.tag, s.multiple, s.outcome, c.batch.FreeKey)
 		}
 	}
 }

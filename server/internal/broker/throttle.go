@@ -59,7 +59,7 @@ type flow struct {
 	pipelined     int64 // part of bytes sent without waiting for earlier confirms
 	paused        int64 // time spent throttled in this window, in ms
 	rate          int64 // bytes per second in the previous window; negative if there was none
-	pipelinedRate int64 // pushed bytes per second in the previous window
+	pipelinedRate int64 // pipelined bytes per second in the previous window
 	lightSince    int64 // when it last counted as light, in ms
 }
 
@@ -128,7 +128,8 @@ func (t *Throttle) countBatch(bytes int, durable bool, now int64) {
 // ShouldPause reports whether the connection must pause before it handles more input, because it is a heavy
 // publisher and a light one is active. A connection that was itself light a moment ago does not wait for itself.
 func (t *Throttle) ShouldPause(now int64) bool {
-	return t.conn.vhost.broker.cfg.HeavyRate > 0 && t.conn.flow.heavy() && t.conn.vhost.broker.turns.lightActive(now) && now-t.conn.flow.lightSince >= lightMemory
+	c := t.conn
+	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightActive(now) && now-c.flow.lightSince >= lightMemory
 }
 
 // Turn returns how long the connection must pause before it handles the given number of bytes, and how many it may read next.

@@ -2,34 +2,32 @@ package broker
 
 import "time"
 
-// A sync costs more than all else that happens to a lone message. A publisher that sends at its own steady pace does not wait for its
-// confirms, so its messages can share one. No publisher says that it is of this kind. It shows: it has sent while it was owed a
-// confirm, and it is hardly ever silent before one comes. Whoever awaits each confirm never does the first, and whoever sends a batch and
-// then waits fails the second with each batch.
+// A sync is most of the cost of a single message. A publisher that sends at a steady pace does not wait for its confirms, so its messages
+// can share a sync. Two signs identify it: it has published while a confirm was outstanding, and it rarely pauses until one arrives. A
+// publisher that awaits each confirm never shows the first. One that sends a burst and then waits fails the second with each burst.
 const (
-	// sharedBy is for how many of its intervals a steady publisher's message waits for company.
+	// sharedBy is how many of a steady publisher's intervals a sync is delayed by.
 	sharedBy = 5
-	// Each batch in stride earns a point of trust, and each wait for a confirm costs more than batches are long. A stalled machine looks
+	// Each punctual batch earns a point of trust. A wait for a confirm costs more than a typical burst earns. A stalled machine looks
 	// like a wait, so some trust can be saved up.
 	waitCost = 110
 	maxTrust = 20 * waitCost
-	// A slow publisher's waits may show only once its sync was put off. Then the next trial is ever further away, in batches.
+	// A slow publisher's waits may show only once its sync is delayed. Trials then back off exponentially, counted in batches.
 	minProbation = 2 * waitCost
 	maxProbation = 1 << 18
 	// sharedBytes is the size of a batch that is worth a sync of its own.
 	sharedBytes = 32 << 10
 )
 
-// stride tells how long the syncs of a publisher may be put off. Owned by the connection's reader. Times are elapsed ones.
+// stride detects a steady publisher, whose syncs may be delayed. The connection's reader owns it. Times count from the broker's start.
 type stride struct {
 	last, interval time.Duration // when the last batch came, and the usual time between two
 	overlaps       bool          // a batch has come while confirms were owed
-	trust          int           // syncs are put off from minProbation on
+	trust          int           // syncs are delayed from minProbation on
 	probation      int           // how far trust falls below zero at the next failed trial
 }
 
-// step accounts for a batch, and returns how long its sync may be put off, up to a limit. answered is when the last of all earlier
-// publishes was confirmed, 0 if that is still to come.
+// step accounts for a batch, and returns how long its sync may be delayed, up to limit. answered is [Confirms.answeredAt].
 func (s *stride) step(now, answered, limit time.Duration) time.Duration {
 	since, silent := now-s.last, answered-s.last
 	s.last, s.overlaps = now, s.overlaps || answered == 0
@@ -55,12 +53,13 @@ func (s *stride) step(now, answered, limit time.Duration) time.Duration {
 	return min(sharedBy*s.interval, limit)
 }
 
-// syncDelay is how long the sync of the staged batch may be put off.
+// syncDelay returns how long the sync of the staged batch may be delayed.
 func (t *Throttle) syncDelay() time.Duration {
-	b := t.conn.vhost.broker
-	if b.cfg.SyncGather < 0 || t.conn.batch.Len() > sharedBytes {
+	c := t.conn
+	b := c.vhost.broker
+	if b.cfg.SyncGather < 0 || c.batch.Len() > sharedBytes {
 		return 0
 	}
-	answered := t.conn.Confirms.answeredAt()
-	return t.conn.stride.step(b.clock.time.elapsed(), answered, b.cfg.SyncGather)
+	answered := c.Confirms.answeredAt()
+	return c.stride.step(b.clock.time.elapsed(), answered, b.cfg.SyncGather)
 }

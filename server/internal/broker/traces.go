@@ -56,7 +56,8 @@ func (t *Traces) queueOf(d *queue.Delivery) (name string, ok bool) {
 func (t *Traces) Enabled() bool { return t.conn.host.Traced() }
 
 func (t *Traces) newTracer() *events.Tracer {
-	return t.conn.vhost.broker.events.NewTracer(t.conn.host, t.conn.Name(), t.conn.user.Name)
+	c := t.conn
+	return c.vhost.broker.events.NewTracer(c.host, c.Name(), c.user.Name)
 }
 
 // addPublish stages the trace of a message that is about to be staged. It does so even in a transaction: a trace shows the request.

@@ -11,16 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// transaction is the uncommitted work of a channel: its publishes, staged apart from the connection's.
-// Its settlements are reserved at the queue.Session. A commit is one batch of the log, which is there as
-// a whole or not at all: so a transaction is atomic across queues, also through a crash. Owned by the
-// connection's reader.
+// transaction holds a channel's uncommitted publishes. Its settlements are reserved in the queue.Session. A commit is one batch of the
+// log, so it is atomic across queues and crashes. The connection's reader owns it.
 type transaction struct {
 	batch      state.Batch
-	replies    []*message.Message // answers that no queue and no log holds (REPLY-03)
+	replies    []*message.Message // direct replies, which are never stored (REPLY-03)
 	replyBytes int
 	written    written
-	checksRoom bool // each publish gets an answer, so one for a queue that is full already can be refused by itself
+	checksRoom bool // each publish gets an answer, so a full queue can refuse it before the commit
 	logged     bool // the batch has the reserved settlements: a commit has been refused by a full disk
 }
 
@@ -30,7 +28,7 @@ func (tx *transaction) stage(h *state.Host, p *message.Message, r *state.Route) 
 	tx.batch.Publish(h, p, r)
 }
 
-// reply keeps an answer until the commit.
+// reply keeps a direct reply until the commit.
 func (tx *transaction) reply(p *message.Message) {
 	tx.replies = append(tx.replies, p.Clone())
 	tx.replyBytes += len(p.Keys) + len(p.Header.Raw) + int(p.Header.BodySize)
@@ -45,7 +43,7 @@ func (tx *transaction) reset() {
 	tx.written.reset()
 }
 
-// Uncommitted is about how many bytes of memory the publishes of the open transaction take.
+// Uncommitted estimates the memory of the open transaction's publishes, in bytes.
 func (s *Session) Uncommitted() int {
 	if s.tx == nil {
 		return 0
@@ -85,10 +83,8 @@ func (s *Session) Transactional() bool { return s.tx != nil }
 // ErrTransactionOverflows refuses a commit for which a queue has no room. Its text is RabbitMQ's. It must not be modified.
 var ErrTransactionOverflows = &refusal.Error{Cause: refusal.Precondition, Text: "partial tx completion"}
 
-// Commit makes what the channel has published and settled since the last commit take effect, as one. It
-// returns when the log is synced as far as the promise of commit-ok asks. What the connection has staged
-// must have been flushed. wal.ErrFull means that there is no room for it: nothing has taken effect, and Commit
-// may be called again.
+// Commit applies the channel's publishes and settlements since the last commit atomically, and returns once they are safe. The
+// connection must have been flushed. After [wal.ErrFull] nothing has taken effect, and Commit may be called again.
 func (s *Session) Commit() error {
 	c, tx := s.connection, s.tx
 	if err := tx.written.recheck(c); err != nil {
@@ -117,7 +113,7 @@ func (s *Session) Commit() error {
 	return nil
 }
 
-// commit brings the transaction to the log and the queues.
+// commit appends the transaction to the log and applies it to the queues.
 func (s *Session) commit() error {
 	c, tx := s.connection, s.tx
 	if !tx.logged {
@@ -173,14 +169,13 @@ func (s *Session) logReserved(batch *state.Batch) {
 	}
 }
 
-// Rollback forgets what was published and settled since the last commit. Deliveries stay with the client
-// (TX-02).
+// Rollback discards the publishes and settlements since the last commit. Deliveries stay with the client (TX-02).
 func (s *Session) Rollback() {
 	s.resetTx()
 	s.Unreserve()
 }
 
-// freeReservedKeys tells a batch about the session's reserved settlements.
+// freeReservedKeys is [settlements.freeKeys] for the session's reserved settlements.
 func (s *Session) freeReservedKeys(batch *state.Batch) {
 	if batch.WantsFreedKeys() {
 		s.connection.vhost.LockQueues()
@@ -189,7 +184,7 @@ func (s *Session) freeReservedKeys(batch *state.Batch) {
 	}
 }
 
-// Unreserve makes the deliveries of a transaction outstanding again, after CommitTransaction has failed and is not called again.
+// Unreserve makes the deliveries with reserved settlements outstanding again. Call it to give up after CommitTransaction has failed.
 func (s *Session) Unreserve() {
 	s.connection.vhost.LockQueues()
 	defer s.connection.vhost.UnlockQuiet()

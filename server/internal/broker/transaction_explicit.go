@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// In AMQP 0-9-1, confirms and transactions are modes of a channel. This file serves protocols that choose for each message.
+// In AMQP 0-9-1, a transaction is a mode of the channel. This file serves protocols that name a transaction for each message.
 
 // Transaction is one of any number of transactions of a session. The zero value is empty. Dropping it is a rollback.
 type Transaction struct {
@@ -88,7 +88,7 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 	return s.Commit()
 }
 
-// Discard forgets what tx holds.
+// Discard empties tx.
 func (s *Session) Discard(tx *Transaction) {
 	*tx = Transaction{}
 	s.shown.uncommitted.Store(0)

@@ -16,7 +16,7 @@ const (
 	exchangePrice   = 10 // one exchange alone cannot use up the share
 )
 
-// unroutableShare accounts for them. Its lock is a leaf.
+// unroutableShare tracks the share of the log that unroutable messages use. Its lock is a leaf.
 type unroutableShare struct {
 	sync.Mutex
 	earnedAt      int64 // the log has so many bytes when all that was written is earned

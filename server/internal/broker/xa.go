@@ -12,11 +12,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/xa"
 )
 
-// These are a session's commands for distributed transactions. Package xa has their rules, and xa_table.go the branches. Only the
-// connection's reader calls them, after it has flushed what it has staged. Errors are *xa.Error, *refusal.Error and those of the log. After
-// wal.ErrFull nothing has changed, and the command may be repeated.
-
-// XA is the part that a session has in branches. Owned by the connection's reader.
+// XA runs a session's commands for distributed transactions. Package xa has their rules, and xa_table.go the branches. Only the
+// connection's reader may use it, after a flush. Errors are *xa.Error, *refusal.Error and those of the log. After wal.ErrFull nothing has
+// changed, and the command may be repeated.
 type XA struct {
 	session *Session
 	active  *xaBranch

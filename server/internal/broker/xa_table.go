@@ -36,7 +36,7 @@ type xaBranch struct {
 
 	sync.Mutex
 	state   xa.Branch
-	owner   access.Identity // who has started it
+	owner   access.Identity // the user who started it
 	work    *Work
 	charged int  // to the virtual host's client memory
 	writing bool // a command waits for the log, and owns state and work
