@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
-	"strings"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 const (
@@ -70,7 +72,7 @@ func (r *run) recreateHost() {
 	former.deleted.Store(true)
 	r.await("virtual host "+roamingHost+" to be deleted", func(ctx context.Context) error {
 		_, err := via.Request(ctx, http.MethodDelete, "/api/vhosts/"+roamingHost, "")
-		if err != nil && strings.Contains(err.Error(), "404 Not Found") { // an earlier attempt has succeeded without an answer
+		if errors.Is(err, proc.StatusError(http.StatusNotFound)) { // an earlier attempt has succeeded without an answer
 			return nil
 		}
 		return err

@@ -120,6 +120,11 @@ func Request(ctx context.Context, method, url, body string) ([]byte, error) {
 	return roundTrip(ctx, &http.Transport{}, method, url, body)
 }
 
+// StatusError is the status of a request that has failed.
+type StatusError int
+
+func (e StatusError) Error() string { return fmt.Sprint(int(e), " ", http.StatusText(int(e))) }
+
 func roundTrip(ctx context.Context, transport http.RoundTripper, method, url, body string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -134,7 +139,7 @@ func roundTrip(ctx context.Context, transport http.RoundTripper, method, url, bo
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s %s: %s: %s", method, url, response.Status, bytes.TrimSpace(answer))
+		err = fmt.Errorf("%s %s: %w: %s", method, url, StatusError(response.StatusCode), bytes.TrimSpace(answer))
 	}
 	return answer, err
 }
