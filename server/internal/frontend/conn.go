@@ -115,7 +115,8 @@ var (
 	ErrWoken = errors.New("the reader was woken")
 )
 
-// Open starts to serve nc. The caller must finish with Close, Linger or Reset. h is nil if [AMQPConn.Attach] follows.
+// Open starts to serve nc. The caller must finish with Close, Linger or Reset. h may be nil if the reader never waits, or if
+// [AMQPConn.Attach] follows.
 func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	c.Config, c.net, c.handler = cfg, nc, h
 	_, c.parks = h.(Parker)

@@ -69,6 +69,24 @@ func (c *Conn) ReserveMessage(size int, beforeWait func() error) (bytes int, err
 	return bytes, err
 }
 
+// Reservation counts the bytes of client memory that a channel, session or link must release when it ends.
+type Reservation int
+
+// Reserve takes memory from the virtual host and adds it to r.
+func (c *Conn) Reserve(r *Reservation, bytes int) error {
+	err := c.Client.Memory.Reserve(bytes)
+	if err == nil {
+		*r += Reservation(bytes)
+	}
+	return err
+}
+
+// Unreserve releases a part of r.
+func (c *Conn) Unreserve(r *Reservation, bytes int) {
+	c.Client.Memory.Release(bytes)
+	*r -= Reservation(bytes)
+}
+
 // Estimates of what a consumer takes to find its messages.
 const (
 	observerBytes = 160 << 10 // what one that replays or browses has found ahead

@@ -21,20 +21,6 @@ func subscriptionMemory(c *queue.Consumer) int {
 	return subscriptionBytes + frontend.TableMemory(c.Arguments) + frontend.SearchMemory(c.Browses, s != nil) + int(s.Size())
 }
 
-// reserve takes memory for something that lasts until the session ends, or until unreserve.
-func (s *session) reserve(bytes int) error {
-	err := s.conn.Client.Memory.Reserve(bytes)
-	if err == nil {
-		s.reserved += bytes
-	}
-	return err
-}
-
-func (s *session) unreserve(bytes int) {
-	s.conn.Client.Memory.Release(bytes)
-	s.reserved -= bytes
-}
-
 // reservePending keeps memory reserved for large messages while they arrive. Their size is not known in advance, so the reservation
 // grows with them. Earlier transfers are completed while it waits for memory.
 func (c *conn) reservePending() error {

@@ -7,6 +7,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010/entity"
 )
 
@@ -25,7 +26,7 @@ type session struct {
 	subscriptions  map[string]*subscription // by destination
 	formerBrowsers []*subscription          // cancelled; the oldest first
 	tx             *transaction             // nil without tx.select
-	reserved       int                      // bytes of the virtual host's client memory
+	reserved       frontend.Reservation
 
 	completion completion
 	sending    sending
@@ -196,7 +197,7 @@ func (s *session) release() {
 	s.entities.Close()
 	s.subscriptions, s.formerBrowsers, s.tx = nil, nil, nil
 	s.sending.close(s.conn.Client)
-	s.unreserve(s.reserved)
+	s.conn.Unreserve(&s.reserved, int(s.reserved))
 }
 
 // dropSession frees the channel and the name of a session that has been released.

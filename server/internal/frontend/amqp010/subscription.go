@@ -78,7 +78,7 @@ func (s *session) subscribe(m *wire.MessageSubscribe) error {
 	}
 	u.consumer.UseSentCredit(message.SizeInAMQP010)
 	u.memory = subscriptionMemory(u.consumer)
-	if err := s.reserve(u.memory); err != nil {
+	if err := s.conn.Reserve(&s.reserved, u.memory); err != nil {
 		return err
 	}
 	return client.Consume(m.Queue, u.consumer, func() { u.queue, s.subscriptions[m.Destination] = u.consumer.Queue(), u })
@@ -101,12 +101,12 @@ func (u *subscription) cancel() error {
 	delete(s.subscriptions, u.consumer.Tag)
 	s.conn.Client.CancelConsumer(u.consumer)
 	if s.sending.cancel(u); !u.consumer.Browses {
-		s.unreserve(u.memory)
+		s.conn.Unreserve(&s.reserved, u.memory)
 		return nil
 	}
 	if s.formerBrowsers = append(s.formerBrowsers, u); len(s.formerBrowsers) > formerBrowsersMax {
 		s.sending.forget(s.formerBrowsers[0])
-		s.unreserve(s.formerBrowsers[0].memory)
+		s.conn.Unreserve(&s.reserved, s.formerBrowsers[0].memory)
 		s.formerBrowsers = slices.Delete(s.formerBrowsers, 0, 1)
 	}
 	return nil

@@ -25,7 +25,7 @@ func (s *session) txSelect() error {
 	if s.XA.InBranch() {
 		return wire.Errorf(wire.IllegalState, "the session is in a branch of a distributed transaction")
 	}
-	if err := s.reserve(transactionBytes); err != nil {
+	if err := s.conn.Reserve(&s.reserved, transactionBytes); err != nil {
 		return err
 	}
 	s.tx = &transaction{}

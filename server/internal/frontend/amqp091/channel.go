@@ -22,10 +22,10 @@ type channel struct {
 	lastQueue  string // the last queue declared (QUEUE-01)
 	confirms   bool   // publishes are confirmed
 	consumers  map[string]*queue.Consumer
-	returns    []byte   // frames of the open transaction's unroutable messages
-	held       int      // this channel's share of conn.held, in bytes
-	heldMemory int      // and of conn.heldMemory
-	reserved   int      // bytes of the virtual host's client memory; see reserve
+	returns    []byte // frames of the open transaction's unroutable messages
+	held       int    // this channel's share of conn.held, in bytes
+	heldMemory int    // and of conn.heldMemory
+	reserved   frontend.Reservation
 	checked    progress // at the last stall check
 	sweep      int      // number of consumers at which ended ones are pruned
 }
@@ -114,7 +114,7 @@ func (c *conn) frameWhileChannelCloses(ch *channel, f amqp.Frame) error {
 func (ch *channel) release() {
 	ch.endContent()
 	ch.returns, ch.consumers = nil, nil
-	ch.releaseMemory(ch.reserved)
+	ch.conn.Unreserve(&ch.reserved, int(ch.reserved))
 	ch.conn.releaseHeld(ch)
 	ch.Session.Close()
 }

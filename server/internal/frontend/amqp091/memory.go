@@ -21,27 +21,13 @@ func consumerMemory(c *queue.Consumer) int {
 	return consumerBytes + len(c.Tag) + frontend.TableMemory(c.Arguments) + search + int(s.Size())
 }
 
-// reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
-func (ch *channel) reserveMemory(bytes int) error {
-	err := ch.conn.Client.Memory.Reserve(bytes)
-	if err == nil {
-		ch.reserved += bytes
-	}
-	return err
-}
-
-func (ch *channel) releaseMemory(bytes int) {
-	ch.conn.Client.Memory.Release(bytes)
-	ch.reserved -= bytes
-}
-
 // reserveBody reserves memory for a large body. Earlier messages are confirmed while it waits.
 func (ch *channel) reserveBody() error {
 	bytes, err := ch.conn.ReserveMessage(int(ch.content.missing), ch.conn.flushStaged)
 	if err != nil {
 		return err
 	}
-	ch.reserved += bytes
+	ch.reserved += frontend.Reservation(bytes)
 	if ch.content.reserved = bytes; ch.closing { // during the wait
 		ch.endContent()
 	}
@@ -51,7 +37,7 @@ func (ch *channel) reserveBody() error {
 // endContent prepares the channel for its next message.
 func (ch *channel) endContent() {
 	if ch.content.reserved > 0 {
-		ch.releaseMemory(ch.content.reserved)
+		ch.conn.Unreserve(&ch.reserved, ch.content.reserved)
 		ch.content.reserved = 0
 	}
 	ch.content.reset()

@@ -52,7 +52,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		return ch.Replies.Consume(consumer, started)
 	}
 	ch.forgetConsumer(tag)
-	if err := ch.reserveMemory(consumerMemory(consumer)); err != nil {
+	if err := ch.conn.Reserve(&ch.reserved, consumerMemory(consumer)); err != nil {
 		return err
 	}
 	if err := ch.conn.Client.Consume(name, consumer, started); err != nil {
@@ -81,7 +81,7 @@ func (ch *channel) pruneConsumers() {
 func (ch *channel) forgetConsumer(tag string) {
 	if consumer := ch.consumers[tag]; consumer != nil {
 		delete(ch.consumers, tag)
-		ch.releaseMemory(consumerMemory(consumer))
+		ch.conn.Unreserve(&ch.reserved, consumerMemory(consumer))
 	}
 }
 

@@ -18,7 +18,7 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 
 func (ch *channel) txSelect() error {
 	if !ch.Transactional() {
-		if err := ch.reserveMemory(transactionBytes); err != nil {
+		if err := ch.conn.Reserve(&ch.reserved, transactionBytes); err != nil {
 			return err
 		}
 	}

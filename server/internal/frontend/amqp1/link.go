@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -28,7 +29,7 @@ type link struct {
 	stopped atomic.Bool
 
 	closed   bool // its node has been released
-	reserved int  // bytes of the virtual host's client memory
+	reserved frontend.Reservation
 }
 
 // credit returns how many more messages the link's sender may send.
@@ -55,7 +56,7 @@ func (s *session) attach(a *wire.Attach, size int, invalid error) error {
 		return s.fail(errAttachTooLarge)
 	}
 	l := &link{session: s, handle: a.Handle, name: a.Name}
-	if err := l.reserve(linkBytes + len(a.Name)); err != nil { // a refused link stays until the client detaches it
+	if err := l.session.conn.Reserve(&l.reserved, linkBytes+len(a.Name)); err != nil { // a refused link stays until the client detaches it
 		return s.fail(node.Condition(err))
 	}
 	err := invalid
@@ -89,7 +90,7 @@ func (l *link) open(a, answer *wire.Attach, size int) error {
 	if len(a.Unsettled) > 0 || a.IncompleteUnsettled { // A1-LINK-15
 		return errNoRecovery
 	}
-	if err := l.reserve(decodedFactor * size); err != nil {
+	if err := l.session.conn.Reserve(&l.reserved, decodedFactor*size); err != nil {
 		return err
 	}
 	if a.Role == wire.Sender {
@@ -103,16 +104,8 @@ func offer(a *wire.Attach, capabilities ...wire.Symbol) []wire.Symbol {
 	return slices.DeleteFunc(capabilities, func(c wire.Symbol) bool { return !slices.Contains(a.DesiredCapabilities, c) })
 }
 
-func (l *link) reserve(bytes int) error {
-	err := l.session.conn.Client.Memory.Reserve(bytes)
-	if err == nil {
-		l.reserved += bytes
-	}
-	return err
-}
-
 func (s *session) dropLink(l *link) {
-	s.conn.Client.Memory.Release(l.reserved)
+	s.conn.Client.Memory.Release(int(l.reserved))
 	s.conn.mu.Lock()
 	delete(s.links, l.handle)
 	s.conn.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -13,13 +12,16 @@ import (
 // Receive reads a client's CONNECT at a [frontend.Reception], and refers the client to a broker. It sends nothing: the broker checks the
 // login and gives every refusal. cfg must have its defaults.
 func Receive(front *frontend.Config, cfg *Config, arrival *frontend.Arrival) {
-	c := new(arriving)
-	c.Open(front, arrival, c)
+	var c struct { // one allocation
+		frontend.Conn
+		in frontend.Input
+	}
+	c.Open(front, arrival, nil)
 	defer c.Close()
 	err := c.Handshake(cfg.LoginTimeout)
 	for err == nil || errors.Is(err, frontend.ErrWoken) {
 		if err = c.in.Fill(&c.Conn); err == nil {
-			err = c.first(cfg)
+			err = refer(&c.Conn, &c.in, cfg)
 		}
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -28,21 +30,9 @@ func Receive(front *frontend.Config, cfg *Config, arrival *frontend.Arrival) {
 	c.LogEnd(err)
 }
 
-// arriving is a connection at a reception. It never waits, so its handler has nothing to do.
-type arriving struct {
-	frontend.Conn
-	in frontend.Input
-}
-
-// Resumed implements [frontend.Handler].
-func (c *arriving) Resumed() error { return nil }
-
-// Blocked implements [frontend.Handler].
-func (c *arriving) Blocked(alarm.Set) {}
-
-// first refers the client, or returns nil if its first packet is incomplete.
-func (c *arriving) first(cfg *Config) error {
-	data := c.in.Unread()
+// refer refers the client, or returns nil if its first packet is incomplete.
+func refer(c *frontend.Conn, in *frontend.Input, cfg *Config) error {
+	data := in.Unread()
 	if len(data) > 0 && data[0] != byte(mqtt.CONNECT)<<4 {
 		return c.ReferRefused()
 	}
@@ -52,14 +42,14 @@ func (c *arriving) first(cfg *Config) error {
 	}
 	if n == 0 {
 		size, _ := mqtt.PacketSize(data)
-		c.in.Expect(uint64(min(size, cfg.MaxFirstPacket)))
+		in.Expect(uint64(min(size, cfg.MaxFirstPacket)))
 		return nil
 	}
 	connect, err := mqtt.ParseConnect(p)
 	if err != nil {
 		return c.ReferRefused()
 	}
-	_, vhost, err := cfg.credentials(&c.Conn, &connect)
+	_, vhost, err := cfg.credentials(c, &connect)
 	if err != nil {
 		return c.ReferRefused()
 	}
