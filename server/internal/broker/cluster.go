@@ -143,3 +143,7 @@ func (b *Broker) handOverIfFull() {
 func (b *Broker) voterIsFull() bool {
 	return b.cfg.Cluster != nil && b.cfg.Cluster.Room() <= b.alarms.DiskFree()
 }
+
+// KeepsShovelQueues reports whether a shovel from an exchange may have a durable queue. A leader of an earlier version would bind a second
+// queue beside it, and messages would be forwarded from both.
+func (b *Broker) KeepsShovelQueues() bool { return b.registry.HasLevel(group.LevelConservation) }

@@ -50,8 +50,8 @@ func (f *confirmer) synced(lsn segment.LSN) {
 	f.mu.Unlock()
 	start := time.Now()
 	for _, c := range f.walked {
-		told, waits := c.Confirms.enqueue(lsn, true)
-		if told && c.sender != nil {
+		answered, waits := c.Confirms.enqueue(lsn, true)
+		if answered && c.sender != nil {
 			f.senders = append(f.senders, c.sender)
 		}
 		if waits {
@@ -64,6 +64,8 @@ func (f *confirmer) synced(lsn segment.LSN) {
 	f.senders = f.senders[:0]
 	f.took.Add(int64(time.Since(start)))
 }
+
+func (f *confirmer) timeSpent() time.Duration { return time.Duration(f.took.Load()) }
 
 // send has queued confirms written, by up to one goroutine for every two CPUs. The outboxes have fixed their order, and a connection that
 // closes writes its own, so nothing waits for these goroutines.
@@ -203,43 +205,25 @@ func (cf *Confirms) awaitWholeBatch() {
 // confirmTo sends the confirms that a log synced up to lsn allows, and reports whether publishes still
 // wait. It is safe to call at any time with any watermark that the log has reached.
 func (cf *Confirms) confirmTo(lsn segment.LSN) (waits bool) {
-	told, waits := cf.enqueue(lsn, false)
-	if told && cf.conn.sender != nil {
+	answered, waits := cf.enqueue(lsn, false)
+	if answered && cf.conn.sender != nil {
 		cf.conn.sender.SendNow(false)
 	}
 	return waits
 }
 
-// enqueue is confirmTo, but leaves the confirms in the sink.
-func (cf *Confirms) enqueue(lsn segment.LSN, syncer bool) (told, waits bool) {
+// enqueue is confirmTo, but leaves the confirms in the sink. answered reports whether any publish has stopped waiting.
+func (cf *Confirms) enqueue(lsn segment.LSN, syncer bool) (answered, waits bool) {
 	cf.mu.Lock()
 	defer cf.mu.Unlock()
-	told = cf.confirmToLocked(lsn)
-	if waits = len(cf.waiting) > 0; told && !waits && syncer {
+	cf.waiting = slices.DeleteFunc(cf.waiting, func(s *Session) bool {
+		answered = s.Confirms.answerUpTo(lsn) || answered
+		return !s.Confirms.waiting
+	})
+	if waits = len(cf.waiting) > 0; answered && !waits && syncer {
 		cf.answered = cf.conn.vhost.broker.clock.time.elapsed()
 	}
-	return told, waits
-}
-
-// confirmToLocked reports whether any publish has stopped waiting.
-func (cf *Confirms) confirmToLocked(lsn segment.LSN) (told bool) {
-	cf.waiting = slices.DeleteFunc(cf.waiting, func(s *Session) bool {
-		f := &s.Confirms
-		n, upTo := 0, 0
-		for ; n < len(f.open) && f.open[n].lsn <= lsn; n++ {
-			if one := f.open[n].single; one != nil {
-				f.confirm(f.open[upTo:n])
-				f.confirmAlone(one)
-				upTo = n + 1
-			}
-		}
-		f.confirm(f.open[upTo:n])
-		told = told || n > 0
-		f.open = slices.Delete(f.open, 0, n)
-		f.waiting = len(f.open) > 0
-		return !f.waiting
-	})
-	return told
+	return answered, waits
 }
 
 // TakeReturns removes and returns the unsent frames of [SessionConfirms.Return], oldest first. The caller sends them at once, ahead of

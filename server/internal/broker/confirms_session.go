@@ -131,6 +131,22 @@ func (sc *SessionConfirms) Return(frames []byte) {
 	sc.singles = append(sc.singles, singleConfirm{seq: sc.numbered, awaits: sc.awaits, returned: frames})
 }
 
+// answerUpTo answers the publishes that wait for no record after lsn, and reports whether there were any. Confirms.mu is held.
+func (sc *SessionConfirms) answerUpTo(lsn segment.LSN) bool {
+	n, from := 0, 0
+	for ; n < len(sc.open) && sc.open[n].lsn <= lsn; n++ {
+		if one := sc.open[n].single; one != nil {
+			sc.confirm(sc.open[from:n])
+			sc.confirmAlone(one)
+			from = n + 1
+		}
+	}
+	sc.confirm(sc.open[from:n])
+	sc.open = slices.Delete(sc.open, 0, n)
+	sc.waiting = len(sc.open) > 0
+	return n > 0
+}
+
 // confirm sends one confirm for all the publishes in safe.
 func (sc *SessionConfirms) confirm(safe []pendingConfirm) {
 	s := sc.session

@@ -206,7 +206,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 		if errors.Is(err, queue.ErrNotSynced) {
 			// Nothing that is in the queue now is above the log's last record. The wait ends with the next sync or
 			// with the term, so that Stop need not end it.
-			if err := vh.broker.term.AwaitSafe(vh.broker.log.Last()); err != nil {
+			if err := vh.broker.AwaitAllSafe(); err != nil {
 				return err
 			}
 			continue
@@ -253,4 +253,26 @@ func (c *Connection) AckSlack() int {
 		slack = min(slack, s.AckSlack())
 	}
 	return slack
+}
+
+// findReadable returns a queue that the user may read. Errors are *refusal.Error.
+func (c *Connection) findReadable(name string) (*queue.Queue, error) {
+	if _, err := c.Rights.mayRead(name); err != nil {
+		return nil, err
+	}
+	c.vhost.Topology.RLock()
+	defer c.vhost.Topology.RUnlock()
+	return c.FindLocked(name)
+}
+
+// WatchDemand is [queue.Queue.WatchDemand] for a queue of the virtual host. changed is not called once stop has returned.
+func (vh *VHost) WatchDemand(q *queue.Queue, upstream string, changed func(queue.Demand)) (stop func()) {
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
+	w := q.WatchDemand(upstream, changed)
+	return func() {
+		vh.LockQueues()
+		defer vh.UnlockAndDispatch()
+		w.Stop()
+	}
 }

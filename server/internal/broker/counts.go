@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
 
 // Counts are what clients have done since the broker started. They include deleted virtual hosts, so they never fall.
@@ -110,4 +111,16 @@ func (vh *VHost) clientCounts() (n clientCounts, publishers [queue.Protocols]int
 		publishers[c.protocol] += c.publishing.Load().openPublishers()
 	}
 	return n, publishers
+}
+
+// Timeline returns the recorder of depths and rates.
+func (b *Broker) Timeline() *timeline.Recorder { return b.store.Timeline }
+
+// publishesOf implements timeline.Config.Publishes.
+func publishesOf(h *state.Host) timeline.Events {
+	p := h.Leader().(*VHost).Published()
+	return timeline.Events{
+		timeline.Published: int64(p.Messages), timeline.Confirmed: int64(p.Confirmed),
+		timeline.Returned: int64(p.Returned), timeline.Dropped: int64(p.Dropped),
+	}
 }

@@ -7,7 +7,7 @@
 //
 // # Parts
 //
-// A [Connection] and its channels, each a [Session], are made of parts. Only a part's own files, part.go and part_*.go, use its fields.
+// A [Connection] and its channels, each a [Session], are made of parts. Only a part's own files, such as quota.go and quota_*.go, use its fields.
 //
 //	rights         Rights: the login, and the permissions to publish and receive
 //	routes         the route cache, and MQTT topics in routing keys

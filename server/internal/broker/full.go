@@ -3,6 +3,7 @@ package broker
 import (
 	"path/filepath"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 
@@ -34,4 +35,11 @@ func (b *Broker) watchAlarms() {
 		written = b.log.Written()
 		return written != before
 	})
+}
+
+// SetLimits changes the limits of the whole broker while it runs. What exceeds a new one already may stay.
+func (b *Broker) SetLimits(limits access.NodeLimits, memory alarm.Limit, diskFree uint64) {
+	b.limits.Store(&limits)
+	b.alarms.SetLimits(memory, diskFree)
+	b.log.SetKeepFree(diskFree)
 }

@@ -83,7 +83,7 @@ func (b *Broker) countOpenDeliveries() (n int) {
 		clients := vh.openConnections()
 		vh.LockQueues()
 		for _, c := range clients {
-			n += int(c.Outlet.messages.Load())
+			n += c.Outlet.countUnsent()
 			for _, s := range c.sessions {
 				n += s.Unsettled()
 			}

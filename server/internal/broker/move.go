@@ -101,7 +101,10 @@ var errDestinationChanged = errors.New("destination has changed")
 // proceed is called before each batch and ends the move with an error. The result is valid with an error too.
 func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
 	vh := s.connection.vhost
-	source, err := s.connection.moveSource(router.CleanName(name))
+	source, err := s.connection.findReadable(router.CleanName(name))
+	if err == nil && source.Stream {
+		err = vh.streamStays(source)
+	}
 	if err != nil {
 		return MoveResult{}, err
 	}
@@ -138,20 +141,6 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		rest = rest[done:]
 	}
 	return m.result, nil
-}
-
-// moveSource finds a queue from which the client may move messages. Errors are *refusal.Error.
-func (c *Connection) moveSource(name string) (*queue.Queue, error) {
-	if _, err := c.Rights.mayRead(name); err != nil {
-		return nil, err
-	}
-	c.vhost.Topology.RLock()
-	defer c.vhost.Topology.RUnlock()
-	q, err := c.FindLocked(name)
-	if err == nil && q.Stream {
-		return nil, c.vhost.streamStays(q)
-	}
-	return q, err
 }
 
 // streamStays refuses a stream as the source of a move.

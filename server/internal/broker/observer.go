@@ -227,12 +227,7 @@ func (b *browser) refill() (err error) {
 func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if _, err := c.Rights.mayRead(name); err != nil {
-		return nil, err
-	}
-	vh.Topology.RLock()
-	q, err := c.FindLocked(name)
-	vh.Topology.RUnlock()
+	q, err := c.findReadable(name)
 	if err != nil {
 		return nil, err
 	}

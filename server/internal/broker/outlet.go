@@ -121,47 +121,35 @@ func (o *Outlet) Resume() {
 	o.conn.vhost.UnlockAndDispatch()
 }
 
-// floor returns the lowest LSN that the connection has yet to send.
-func (o *Outlet) floor() segment.LSN {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	lowest := ^segment.LSN(0)
-	for _, h := range o.unsent {
-		lowest = min(lowest, h.floor)
-	}
-	return lowest
-}
+func (o *Outlet) countUnsent() int { return int(o.messages.Load()) }
 
-// appendUnsent appends the parts of an LSN range that the connection may still have to send.
-func (o *Outlet) appendUnsent(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, h := range o.unsent {
-		if h.floor <= to && h.ceiling >= from {
-			dst = append(dst, segment.Range{From: max(h.floor, from), To: min(h.ceiling, to)})
+// eachUnsent visits the deliveries that the connections have yet to send.
+func (vh *VHost) eachUnsent(visit func(unsentBatch)) {
+	vh.connections.Lock()
+	defer vh.connections.Unlock()
+	for c := range vh.connections.open {
+		c.Outlet.mu.Lock()
+		for _, b := range c.Outlet.unsent {
+			visit(b)
 		}
+		c.Outlet.mu.Unlock()
 	}
-	return dst
 }
 
 // AppendSending implements [state.Leader].
 func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	vh.connections.Lock()
-	defer vh.connections.Unlock()
-	for c := range vh.connections.open {
-		dst = c.Outlet.appendUnsent(dst, from, to)
-	}
+	vh.eachUnsent(func(b unsentBatch) {
+		if b.floor <= to && b.ceiling >= from {
+			dst = append(dst, segment.Range{From: max(b.floor, from), To: min(b.ceiling, to)})
+		}
+	})
 	return dst
 }
 
 // SendingFloor implements [state.Leader].
 func (vh *VHost) SendingFloor() segment.LSN {
 	floor := ^segment.LSN(0)
-	vh.connections.Lock()
-	defer vh.connections.Unlock()
-	for c := range vh.connections.open {
-		floor = min(floor, c.Outlet.floor())
-	}
+	vh.eachUnsent(func(b unsentBatch) { floor = min(floor, b.floor) })
 	return floor
 }
 

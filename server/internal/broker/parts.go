@@ -98,5 +98,5 @@ type SerialTimes struct{ StateHeld, StateWaited, Confirming time.Duration }
 // SerialTimes returns the sums since the start.
 func (b *Broker) SerialTimes() SerialTimes {
 	held, waited := b.state.Locks.Times()
-	return SerialTimes{held, waited, time.Duration(b.confirms.took.Load())}
+	return SerialTimes{held, waited, b.confirms.timeSpent()}
 }

@@ -89,7 +89,7 @@ func (s *Session) Close() {
 	}
 	c.vhost.UnlockAndDispatch()
 	if s.lender != nil { // only now: a publish that does not find the channel relies on its deliveries having returned
-		c.vhost.broker.lenders.remove(s.lender.token)
+		c.vhost.broker.lenders.remove(s.lender)
 	}
 	if i >= 0 {
 		c.vhost.broker.connected.leaveSession(c)

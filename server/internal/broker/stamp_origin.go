@@ -43,10 +43,10 @@ func (l *lenders) add(s *Session) *lender {
 	return added
 }
 
-func (l *lenders) remove(token amqp.Token) {
+func (l *lenders) remove(ended *lender) {
 	l.Lock()
 	defer l.Unlock()
-	delete(l.byToken, token)
+	delete(l.byToken, ended.token)
 }
 
 // find returns the channel of a token, or nil if it has ended. ours is false for a token that this broker has not given out.

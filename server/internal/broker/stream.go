@@ -68,7 +68,7 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 			return err
 		}
 	}
-	return b.term.AwaitSafe(b.log.Last()) // also if another consumer of the tag has just logged the place
+	return b.AwaitAllSafe() // also if another consumer of the tag has just logged the place
 }
 
 // streamReader reads for streams what stands in the log and not in the index: which messages a consumer wants that has given a

@@ -141,12 +141,7 @@ func (b *Broker) awaitSafeSettlements() error {
 func (c *Connection) eachWaiting(ctx context.Context, name string, query WaitingQuery, do func(*queue.Queue, []queue.Waiter) (bool, error)) error {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if _, err := c.Rights.mayRead(name); err != nil {
-		return err
-	}
-	vh.Topology.RLock()
-	q, err := c.FindLocked(name)
-	vh.Topology.RUnlock()
+	q, err := c.findReadable(name)
 	if err != nil {
 		return err
 	}
