@@ -49,34 +49,30 @@ func tell(s *access.State) string {
 }
 
 func TestAccessReturns(t *testing.T) { // AUTH-07, CONN-15
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := open(t)
-			f.change(host("a/b"), host("gone"), host("other"))
-			f.change(account(t, "ann", "a/b", "^ann", ".*", ".*", "monitoring", "painter")...)
-			f.change(account(t, "bob", "gone", ".*", ".*", ".*")...)
-			f.change(
-				access.SetTopicPermission{Permission: access.TopicPermission{User: "ann", VHost: "a/b", Exchange: "amq.topic", Write: "^{username}", Read: ".*"}},
-				access.SetUserLimits{User: "ann", Limits: access.Limits{access.MaxChannels: 3}},
-				access.SetVHostLimits{VHost: "a/b", Limits: access.Limits{access.MaxQueues: 2}},
-			)
-			ann := f.clientOf(f.user("ann", "ann"), "a/b")
-			ann.durable("ann.q")
-			ann.send("ann.q", "kept")
-			doomed := f.clientOf(f.user("bob", "bob"), "gone")
-			doomed.durable("")
-			f.change(access.DeleteVHost{Name: "gone"}, access.DeleteUser{Name: "bob"})
-			before := tell(f.broker.Access())
-			end.end(f)
-			want(t, "access", tell(f.broker.Access()), before)
-			c := f.clientOf(f.user("ann", "ann"), "a/b")
-			want(t, "messages", c.ready("ann.q"), 1)
-			_, err := f.broker.Connect(f.user("guest", "guest"), "gone", newSink(f.broker))
-			wantError(t, err, refusal.NotAllowed, "vhost gone not found")
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := open(t)
+		f.change(host("a/b"), host("gone"), host("other"))
+		f.change(account(t, "ann", "a/b", "^ann", ".*", ".*", "monitoring", "painter")...)
+		f.change(account(t, "bob", "gone", ".*", ".*", ".*")...)
+		f.change(
+			access.SetTopicPermission{Permission: access.TopicPermission{User: "ann", VHost: "a/b", Exchange: "amq.topic", Write: "^{username}", Read: ".*"}},
+			access.SetUserLimits{User: "ann", Limits: access.Limits{access.MaxChannels: 3}},
+			access.SetVHostLimits{VHost: "a/b", Limits: access.Limits{access.MaxQueues: 2}},
+		)
+		ann := f.clientOf(f.user("ann", "ann"), "a/b")
+		ann.durable("ann.q")
+		ann.send("ann.q", "kept")
+		doomed := f.clientOf(f.user("bob", "bob"), "gone")
+		doomed.durable("")
+		f.change(access.DeleteVHost{Name: "gone"}, access.DeleteUser{Name: "bob"})
+		before := tell(f.broker.Access())
+		end(f)
+		want(t, "access", tell(f.broker.Access()), before)
+		c := f.clientOf(f.user("ann", "ann"), "a/b")
+		want(t, "messages", c.ready("ann.q"), 1)
+		_, err := f.broker.Connect(f.user("guest", "guest"), "gone", newSink(f.broker))
+		wantError(t, err, refusal.NotAllowed, "vhost gone not found")
+	})
 }
 
 func TestCrashBetweenChangesOfAccess(t *testing.T) {

@@ -299,7 +299,7 @@ func TestBranchThatHasLostARecordIsNotCommitted(t *testing.T) {
 			c.prepareAs("x", c.workOf(c.durable("q"), "first of x", "last of x"))
 			f.succeeds(c.stageHeldAs("m", "", "q", persistent, "first of m"), c.stageHeldAs("m", "", "q", persistent, "last of m"), c.Flush())
 			f.stop()
-			f.harm(text)
+			f.flipBitIn(text)
 			harm(f.cfg.Data)
 			b, err := broker.Open(f.cfg) // not the fixture's, which verifies the log
 			if err != nil {

@@ -136,8 +136,7 @@ func TestNoMessageIsTheDuplicateOfACommitThatLoses(t *testing.T) {
 	want(t, "full after the commit", loser.Full(), true)
 	f.succeeds(winner.Flush(), loser.Flush())
 	want(t, "full after the flush", loser.Full(), false)
-	loser.stage(loser.ch, "", "q", keyed("k"), "plain")
-	loser.flush()
+	loser.post("", "q", keyed("k"), "plain")
 	want(t, "messages", winner.drain("q"), "plain")
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -170,8 +169,7 @@ func TestGetOnALeaderSeesThePriorityOfItsOwnLastPublish(t *testing.T) {
 		want(t, "get", c.get("q"), nil)
 		c.received(1)
 		release := cluster.Hold(t)
-		c.stage(c.ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 5}, "high")
-		c.flush()
+		c.post("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 5}, "high")
 		answer := inBackground(func() error { return c.get("q") })
 		passTime()
 		release()
@@ -469,12 +467,7 @@ func TestLeaderWritesNoCheckpointWithoutItsJournal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
-		f, cluster := lead(t, broker.Config{Disk: wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
-			if full.Load() {
-				return 0, unix.ENOSPC
-			}
-			return file.WriteAt(p, at)
-		}}})
+		f, cluster := lead(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&full, "", unix.ENOSPC)}})
 		c := f.client()
 		c.sendConfirmed(c.durable("q"), "acked", "kept")
 		c.drain("q")
@@ -496,12 +489,7 @@ func TestLeaderRetiresNothingByAFloorThatItCouldNotLog(t *testing.T) {
 	t.Parallel()
 	cfg, free := withFreeSpace(shortHistory)
 	var full atomic.Bool
-	cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
-		if full.Load() && strings.Contains(string(p), schema.RaiseFloor) {
-			return 0, unix.ENOSPC
-		}
-		return file.WriteAt(p, at)
-	}
+	cfg.Disk.WriteAt = failWrites(&full, schema.RaiseFloor, unix.ENOSPC)
 	f, cluster := lead(t, cfg)
 	f.oldBacklog(nil).purge("q")
 	f.pass()

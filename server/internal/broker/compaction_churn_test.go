@@ -129,9 +129,7 @@ func TestIndexOlderThanCompactedFilesIsMadeAnew(t *testing.T) {
 	c.sendConfirmed("pin", "stuck")
 	f.checkpoint()
 	older := f.copyData()
-	if _, err := c.DeleteQueue("deleted", false, false); err != nil {
-		t.Fatal(err)
-	}
+	c.discardQueue("deleted")
 	c.durable("later")
 	c.sendConfirmed("later", "kept")
 	f.traffic(300)

@@ -121,9 +121,7 @@ func (m *relocationModel) settle() {
 
 func (m *relocationModel) purge() {
 	name := m.pick()
-	if _, err := m.c.Purge(name); err != nil {
-		m.Fatal(err)
-	}
+	m.c.purge(name)
 	m.holds[name] = slices.DeleteFunc(slices.Clone(m.holds[name]), func(body string) bool {
 		return !slices.ContainsFunc(m.taken, func(h takenMessage) bool { return h.queue == name && h.body == body })
 	})
@@ -131,9 +129,7 @@ func (m *relocationModel) purge() {
 
 func (m *relocationModel) redeclare() {
 	name := m.pick()
-	if _, err := m.c.DeleteQueue(name, false, false); err != nil {
-		m.Fatal(err)
-	}
+	m.c.discardQueue(name)
 	for i := len(m.taken) - 1; i >= 0; i-- { // settling them does nothing now, but frees the channel
 		if m.taken[i].queue == name {
 			m.c.ch.Settle(0, m.taken[i].tag, false, queue.Acked)

@@ -69,17 +69,13 @@ func (f *fixture) relocated() {
 
 // afterEachRelocation is afterEach for small files: prepare calls pass, and relocated is checked.
 func afterEachRelocation(t *testing.T, prepare, check func(*fixture, *client)) {
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := openWith(t, smallFiles)
-			prepare(f, f.client())
-			f.relocated()
-			end.end(f)
-			check(f, f.client())
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := openWith(t, smallFiles)
+		prepare(f, f.client())
+		f.relocated()
+		end(f)
+		check(f, f.client())
+	})
 }
 
 func TestTinyCompactedFilesAreMerged(t *testing.T) {
@@ -295,9 +291,7 @@ func TestFanOutKeepsAMessageForTheQueuesThatStillWantIt(t *testing.T) {
 		}
 		c.flush()
 		for i := range 19 {
-			if _, err := c.Purge(fmt.Sprint("q", i)); err != nil {
-				f.Fatal(err)
-			}
+			c.purge(fmt.Sprint("q", i))
 		}
 		f.traffic(200)
 		f.pass()
@@ -435,7 +429,7 @@ func TestDamagedFilesAreNotRelocated(t *testing.T) {
 	for name, harm := range map[string]func(f *fixture){
 		"damaged": func(f *fixture) {
 			f.stop()
-			f.harm("needle in a haystack")
+			f.flipBitIn("needle in a haystack")
 			f.start()
 		},
 		"not to be read": func(f *fixture) {
@@ -477,20 +471,6 @@ func testSpoiltFile(t *testing.T, harm func(f *fixture)) {
 	c.close()
 	f.broker.Close() // the log cannot be verified
 	f.broker = nil
-}
-
-// harm changes a byte of a text in the log.
-func (f *fixture) harm(text string) {
-	f.Helper()
-	file := f.fileWith(text)
-	data, err := os.ReadFile(file)
-	if err != nil {
-		f.Fatal(err)
-	}
-	data[bytes.Index(data, []byte(text))] ^= 1
-	if err := os.WriteFile(file, data, 0o640); err != nil {
-		f.Fatal(err)
-	}
 }
 
 // fileWith is the log's file that holds a text.

@@ -98,10 +98,8 @@ func TestConfirmsKeepTheirOrderWhenSomeNeedNoSync(t *testing.T) { // CONF-03
 	q := c.durable("q")
 	selectConfirms(t, c.ch)
 	for range 100 {
-		c.stage(c.ch, "", q, persistent, "needs a sync")
-		c.flush()
-		c.stage(c.ch, "", q, amqp.Properties{}, "needs none")
-		c.flush()
+		c.post("", q, persistent, "needs a sync")
+		c.post("", q, amqp.Properties{}, "needs none")
 	}
 	c.sink.await(t, "confirms", func() bool { return c.sink.confirmedLocked(1) == 200 })
 	last := uint64(0)

@@ -31,31 +31,27 @@ func (c *client) postNumbers(exchange, key string, last int) {
 }
 
 func TestRoutingByContentSurvivesAndIsExplained(t *testing.T) {
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := open(t)
-			c := f.client()
-			c.exchange(topology.ExchangeDeclaration{
-				Name: "x", Type: router.Selector, Durable: true, Arguments: amqp.Table{"alternate-exchange": "amq.fanout"},
-			})
-			f.succeeds(c.BindExchange("amq.topic", "x", "#", nil))
-			c.durableBound("amq.fanout", "rest", "")
-			c.bindSelecting("x", "even", "body.n % 2 = 0 AND routing_key = 'k' AND exchange = 'amq.topic'")
-			end.end(f)
-
-			c = f.client()
-			c.postNumbers("amq.topic", "k", 4)
-			_, err := c.ch.Publish(publication("amq.topic", "k", persistent, `{"n`, `":1`, `0}`))
-			f.succeeds(err)
-			c.flush()
-			want(t, "even", c.drain("even"), `{"n":2} {"n":4} {"n":10}`)
-			want(t, "rest", c.drain("rest"), `{"n":1} {"n":3}`)
-			f.stop()
-			f.readPast(1) // compares the explanation of each route with its record
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := open(t)
+		c := f.client()
+		c.exchange(topology.ExchangeDeclaration{
+			Name: "x", Type: router.Selector, Durable: true, Arguments: amqp.Table{"alternate-exchange": "amq.fanout"},
 		})
-	}
+		f.succeeds(c.BindExchange("amq.topic", "x", "#", nil))
+		c.durableBound("amq.fanout", "rest", "")
+		c.bindSelecting("x", "even", "body.n % 2 = 0 AND routing_key = 'k' AND exchange = 'amq.topic'")
+		end(f)
+
+		c = f.client()
+		c.postNumbers("amq.topic", "k", 4)
+		_, err := c.ch.Publish(publication("amq.topic", "k", persistent, `{"n`, `":1`, `0}`))
+		f.succeeds(err)
+		c.flush()
+		want(t, "even", c.drain("even"), `{"n":2} {"n":4} {"n":10}`)
+		want(t, "rest", c.drain("rest"), `{"n":1} {"n":3}`)
+		f.stop()
+		f.readPast(1) // compares the explanation of each route with its record
+	})
 }
 
 func TestDeadAndDelayedMessagesAreRoutedByContent(t *testing.T) {

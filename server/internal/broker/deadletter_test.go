@@ -151,26 +151,22 @@ func TestDeadLetterWaitsForRoom(t *testing.T) {
 
 // DLX-11: a dead letter that nobody took still waits after a restart, and is not delivered again.
 func TestDeadLetterThatWaitsSurvivesACrash(t *testing.T) {
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := open(t)
-			c := f.client()
-			c.insisting("q", "missing")
-			c.sendConfirmed("q", "1")
-			c.drain("q")
-			c.reject(1)
-			c.lookedAt(2)
-			end.end(f)
-			c = f.client()
-			want(t, "got again", c.drain("q"), "")
-			c.durableExchange("missing", "fanout")
-			c.durableBound("missing", "grave", "")
-			c.consume("grave", queue.Consumer{Tag: "c", NoAck: true})
-			want(t, "dead letters", c.received(1), "1")
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := open(t)
+		c := f.client()
+		c.insisting("q", "missing")
+		c.sendConfirmed("q", "1")
+		c.drain("q")
+		c.reject(1)
+		c.lookedAt(2)
+		end(f)
+		c = f.client()
+		want(t, "got again", c.drain("q"), "")
+		c.durableExchange("missing", "fanout")
+		c.durableBound("missing", "grave", "")
+		c.consume("grave", queue.Consumer{Tag: "c", NoAck: true})
+		want(t, "dead letters", c.received(1), "1")
+	})
 }
 
 // DLX-02: without that strategy it is dropped, also by a full queue that refuses.

@@ -91,8 +91,7 @@ func TestKeyIsFreeOnceItsMessageIsSettled(t *testing.T) {
 		},
 		"dead letter that nobody takes": func(c *client) {
 			c.SettleNow(c.ch, []queue.Tag{c.ch.Last()}, queue.Rejected)
-			c.stage(c.ch, "", "jobs", keyed("first"), "next")
-			c.flush()
+			c.post("", "jobs", keyed("first"), "next")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -108,8 +107,7 @@ func TestKeyIsFreeOnceItsMessageIsSettled(t *testing.T) {
 				settleAndPublish(c)
 				f.restart()
 				c = f.client()
-				c.stage(c.ch, "", "jobs", keyed("first"), "duplicate")
-				c.flush()
+				c.post("", "jobs", keyed("first"), "duplicate")
 				elapse(time.Second)
 				left := "next"
 				if strings.HasPrefix(name, "requeue") {

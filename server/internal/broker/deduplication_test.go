@@ -103,8 +103,7 @@ func TestWindowsOutlastTheirMessagesAndTheBroker(t *testing.T) {
 		}
 		c.sendKeys("x", "any", "a b a")
 		c.sendSequences("plain", "p", 1, 2, 2, 4)
-		c.stage(c.ch, "", "ids", amqp.Properties{MessageID: "transient"}, "transient")
-		c.flush()
+		c.post("", "ids", amqp.Properties{MessageID: "transient"}, "transient")
 		want(f, "by id", c.empty("ids"), "a b c transient")
 		want(f, "by cache", c.empty("cache"), "a b c")
 		want(f, "by exchange", c.empty("behind"), "a b")
@@ -223,8 +222,7 @@ func TestDeliveryModeDoesNotMatterInAQueueThatIsNotDurable(t *testing.T) {
 		c.queue(topology.QueueDeclaration{Name: name, Arguments: arguments})
 		p := keyed("key")
 		for _, p.DeliveryMode = range []uint8{1, amqp.Persistent} {
-			c.stage(c.ch, "", name, p, fmt.Sprint(p.DeliveryMode))
-			c.flush()
+			c.post("", name, p, fmt.Sprint(p.DeliveryMode))
 		}
 		want(t, name, c.empty(name), "1")
 	}
@@ -238,8 +236,7 @@ func TestDuplicateIsConfirmedOnceItsOriginalIsSafe(t *testing.T) {
 	first.sendKeys("", "q", "a") // without confirms, so it causes no sync
 	original := f.oldestOf("q")
 	selectConfirms(t, second.ch)
-	second.stage(second.ch, "", "q", amqp.Properties{MessageID: "a"}, "transient")
-	second.flush()
+	second.post("", "q", amqp.Properties{MessageID: "a"}, "transient")
 	second.sink.await(t, "the confirm", func() bool { return second.sink.confirmedLocked(1) == 1 })
 	if synced := second.sink.confirms()[0].synced; synced < original {
 		t.Errorf("confirmed when the log was synced up to %d; the original is record %d", synced, original)
@@ -443,7 +440,6 @@ func TestNonsenseForDeduplicationIsRefused(t *testing.T) {
 		_, err := c.ch.Publish(publication("", "q", amqp.Properties{Headers: headers}))
 		wantError(t, err, refusal.Precondition, "invalid header "+text)
 	}
-	c.stage(c.ch, "", "q", amqp.Properties{Headers: amqp.Table{"x-sequence": "alone"}}, "ordinary")
-	c.flush()
+	c.post("", "q", amqp.Properties{Headers: amqp.Table{"x-sequence": "alone"}}, "ordinary")
 	want(t, "stored", c.empty("q"), "ordinary")
 }

@@ -35,14 +35,7 @@ func (c *client) keys(n int) string {
 	c.sink.await(c.f, fmt.Sprintf("%d deliveries", n), func() bool { return len(c.sink.mu.deliveries) >= n })
 	var keys []string
 	for _, d := range c.sink.take() {
-		record, err := c.view.Record(d.LSN)
-		if err != nil {
-			c.f.Fatal(err)
-		}
-		p, err := record.Publish()
-		if err != nil {
-			c.f.Fatal(err)
-		}
+		p := c.stored(d.LSN)
 		keys = append(keys, string(amqp.Keys(p.Keys).RoutingKey()))
 		c.Outlet.Sent(1, int64(d.Size))
 	}
@@ -151,15 +144,10 @@ func TestEventsFitIntoAFrame(t *testing.T) {
 	c.durableBound(eventExchange, "events", "parameter.*")
 	for _, size := range []int{10, 200 << 10} {
 		value := `"` + strings.Repeat("x", size) + `"`
-		if err := f.broker.ChangeAccess(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: value}}); err != nil {
-			t.Fatal(err)
-		}
+		f.change(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: value}})
 		c.consume("events", queue.Consumer{Tag: fmt.Sprint(size)})
 		c.sink.await(t, "event", func() bool { return len(c.sink.mu.deliveries) > 0 })
-		record, err := c.view.Record(c.sink.take()[0].LSN)
-		if err != nil {
-			t.Fatal(err)
-		}
+		record := c.record(c.sink.take()[0].LSN)
 		m, err := message.Stored(record)
 		if err != nil {
 			t.Fatal(err)

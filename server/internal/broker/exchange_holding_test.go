@@ -7,8 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -35,32 +33,6 @@ func delay(ms int, more amqp.Table) amqp.Properties {
 
 // anHour is a delay that no test waits for.
 const anHour = 3600_000
-
-// header reads one header of a delivered message.
-func (c *client) header(d queue.Delivery, name string) any {
-	c.f.Helper()
-	record, err := c.view.Record(d.LSN)
-	if err != nil {
-		c.f.Fatal(err)
-	}
-	p, err := record.Publish()
-	if err != nil {
-		c.f.Fatal(err)
-	}
-	if record.Flags()&segment.FlagBlindCopies != 0 { // as it would be delivered
-		p.Header = message.Visible(p.Header, segment.FlagBlindCopies)
-	}
-	h, err := amqp.ParseHeader(p.Header)
-	if err != nil {
-		c.f.Fatal(err)
-	}
-	raw, _ := h.Headers()
-	table, err := raw.Decode()
-	if err != nil {
-		c.f.Fatal(err)
-	}
-	return table[name]
-}
 
 func TestDelayedMessagesComeInTheOrderInWhichTheyAreDue(t *testing.T) {
 	t.Parallel()
@@ -104,8 +76,7 @@ func TestDelayedMessageTellsThatItWasDelayed(t *testing.T) {
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
-	c.stage(c.ch, "later", "k", delay(10, amqp.Table{"mine": "kept"}), "m")
-	c.flush()
+	c.post("later", "k", delay(10, amqp.Table{"mine": "kept"}), "m")
 	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
 	c.sink.await(t, "delivery", func() bool { return len(c.sink.mu.deliveries) == 1 })
 	d := c.sink.take()[0]
@@ -149,8 +120,7 @@ func TestDelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
 	c := f.client()
 	c.delayedExchange("later", "fanout", "early", "")
 	c.durable("late")
-	c.stage(c.ch, "later", "", delay(200, nil), "m")
-	c.flush()
+	c.post("later", "", delay(200, nil), "m")
 	if err := c.UnbindQueue("later", "early", "", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -175,8 +145,7 @@ func TestDelayedMessageKeepsItsCopies(t *testing.T) {
 	if err := c.BindExchange("first", "later", "", nil); err != nil {
 		t.Fatal(err)
 	}
-	c.stage(c.ch, "first", "k", delay(10, amqp.Table{"CC": []any{"copied"}, "BCC": []any{"hidden"}}), "m")
-	c.flush()
+	c.post("first", "k", delay(10, amqp.Table{"CC": []any{"copied"}, "BCC": []any{"hidden"}}), "m")
 	c.consume("now", queue.Consumer{Tag: "now", NoAck: true})
 	c.consume("q", queue.Consumer{Tag: "q", NoAck: true})
 	c.consume("copied", queue.Consumer{Tag: "copied", NoAck: true})
@@ -203,22 +172,10 @@ func TestDelayedRequestSaysWhoAsks(t *testing.T) {
 	}
 	p := delay(10, amqp.Table{"BCC": []any{"nobody"}})
 	p.ReplyTo = broker.ReplyTo
-	c.stage(c.ch, "later", "k", p, "m")
-	c.flush()
+	c.post("later", "k", p, "m")
 	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
 	c.sink.await(t, "delivery", func() bool { return len(c.sink.mu.deliveries) == 1 })
-	record, err := c.view.Record(c.sink.take()[0].LSN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stored, err := record.Publish()
-	if err != nil {
-		t.Fatal(err)
-	}
-	h, err := amqp.ParseHeader(stored.Header)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := c.parseHeader(c.stored(c.sink.take()[0].LSN).Header)
 	if to := string(h.ReplyTo()); !strings.HasPrefix(to, broker.ReplyTo+".") {
 		t.Errorf("reply-to is %q", to)
 	}
@@ -249,8 +206,7 @@ func TestLongHistoryIsToldInOrder(t *testing.T) {
 	body, told := strings.Repeat("m", 100<<10), make([]string, 20)
 	for i := range told {
 		told[i] = fmt.Sprint(i, body)
-		c.stage(c.ch, "recent", "", persistent, told[i])
-		c.flush()
+		c.post("recent", "", persistent, told[i])
 	}
 	c.bind("recent", "q", "")
 	if got := c.drain("q"); got != strings.Join(told, " ") {
@@ -270,8 +226,7 @@ func TestWhatIsHeldSurvivesAnyEnd(t *testing.T) {
 			c.stage(c.ch, "later", "k", delay(300, nil), "soon")
 			transient := delay(250, nil)
 			transient.DeliveryMode = 1
-			c.stage(c.ch, "later", "k", transient, "transient")
-			c.flush()
+			c.post("later", "k", transient, "transient")
 			c.sink.await(t, "confirms", func() bool { return c.sink.confirmedLocked(1) == 3 })
 			end.end(f)
 			want(t, "queues that the broker tells of", f.broker.Recovery().Queues, 1)
@@ -296,8 +251,7 @@ func TestDeletedExchangeDropsWhatItHeld(t *testing.T) {
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
-	c.stage(c.ch, "later", "k", delay(anHour, nil), "m")
-	c.flush()
+	c.post("later", "k", delay(anHour, nil), "m")
 	want(t, "held", f.broker.Held("/"), 1)
 	if err := c.DeleteExchange("later", false); err != nil {
 		t.Fatal(err)
@@ -320,8 +274,7 @@ func TestExchangeThatGoesByItselfDropsWhatItHeld(t *testing.T) {
 			Name: name, Type: "x-delayed-message", AutoDelete: autoDelete, Arguments: amqp.Table{"x-delayed-type": "fanout"},
 		})
 		c.bind(name, "q", "")
-		c.stage(c.ch, name, "", delay(anHour, nil), "m")
-		c.flush()
+		c.post(name, "", delay(anHour, nil), "m")
 	}
 	hold("auto", true)
 	hold("transient", false)
@@ -341,8 +294,7 @@ func TestDeadLettersAreHeldToo(t *testing.T) {
 	c := f.client()
 	c.delayedExchange("later", "fanout", "q", "")
 	c.queue(topology.QueueDeclaration{Name: "first", Durable: true, Arguments: amqp.Table{"x-dead-letter-exchange": "later"}})
-	c.stage(c.ch, "", "first", delay(30, nil), "m")
-	c.flush()
+	c.post("", "first", delay(30, nil), "m")
 	c.drain("first")
 	c.ch.Settle(0, 1, false, queue.Rejected)
 	c.flush()
@@ -365,14 +317,10 @@ func TestTimeToLiveBeginsWhenTheDelayIsOver(t *testing.T) {
 	expiration := "20000"
 	p.Expiration = expiration
 	before := time.Now().UnixMilli()
-	c.stage(c.ch, "later", "k", p, "m")
-	c.flush()
+	c.post("later", "k", p, "m")
 	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
 	c.sink.await(t, "delivery", func() bool { return len(c.sink.mu.deliveries) == 1 })
-	record, err := c.view.Record(c.sink.take()[0].LSN)
-	if err != nil {
-		t.Fatal(err)
-	}
+	record := c.record(c.sink.take()[0].LSN)
 	if record.Time() < before+50 {
 		t.Errorf("the message's time is %d ms after its publish, want 50 at least", record.Time()-before)
 	}
@@ -469,8 +417,7 @@ func TestPolicyMakesAnExchangeHoldMessages(t *testing.T) {
 	c.bind("x", "q", "k")
 	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
 	publish := func(body string, ms int) {
-		c.stage(c.ch, "x", "k", delay(ms, nil), body)
-		c.flush()
+		c.post("x", "k", delay(ms, nil), body)
 	}
 	publish("1", anHour)
 	want(t, "without the policy", c.received(1), "1")

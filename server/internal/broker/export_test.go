@@ -112,17 +112,13 @@ const (
 
 // Held is how many messages the exchanges of a virtual host keep.
 func (b *Broker) Held(vhost string) (n int) {
-	for vh := range b.hosts {
-		if vh.Name != vhost {
-			continue
-		}
-		vh.Topology.RLock()
-		defer vh.Topology.RUnlock()
-		vh.LockQueues()
-		defer vh.UnlockQuiet()
-		for _, q := range vh.Topology.Holding {
-			n += q.Ready()
-		}
+	vh := b.VHost(vhost)
+	vh.Topology.RLock()
+	defer vh.Topology.RUnlock()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	for _, q := range vh.Topology.Holding {
+		n += q.Ready()
 	}
 	return n
 }
@@ -269,4 +265,48 @@ func (c *Connection) UnreadIDs() (n int) {
 		n += len(some)
 	}
 	return n
+}
+
+// RecoverClientStateAgain repeats the step of a start that reads client state.
+func (vh *VHost) RecoverClientStateAgain() error { return vh.readHidden(vh.RecoverClientState) }
+
+// OldestSegment returns the segment that a stream would drop next.
+func (vh *VHost) OldestSegment(name string) queue.Shed {
+	q := vh.QueueNamed(name)
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	shed, _ := q.AsStream().OldestSegment()
+	return shed
+}
+
+// AgesAt returns when the stream reader would drop a segment.
+func (b *Broker) AgesAt(shed *queue.Shed) int64 {
+	r := streamReader{broker: b, view: b.NewView()}
+	return r.agesAt(shed)
+}
+
+// AwaitAppend returns when nobody holds the log's append lock.
+func (b *Broker) AwaitAppend() { b.log.Barrier() }
+
+// Stating is how many files of the log begin with a topology snapshot.
+func (b *Broker) Stating() int { return len(b.log.Segments()) - b.Continuing() }
+
+// Routing reports whether somebody looks at the topology of a virtual host right now.
+func (b *Broker) Routing(vhost string) bool {
+	for vh := range b.hosts {
+		if vh.Name == vhost {
+			if !vh.Topology.TryLock() {
+				return true
+			}
+			vh.Topology.Unlock()
+		}
+	}
+	return false
+}
+
+// PlansCheckBacks reports whether the clock will wake for a round of check-backs.
+func (vh *VHost) PlansCheckBacks() bool {
+	vh.checkBacks.Lock()
+	defer vh.checkBacks.Unlock()
+	return vh.checkBacks.due != 0
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -372,15 +373,7 @@ func (c *client) exists(name string) bool {
 // body reads a message's body from the log.
 func (c *client) body(lsn segment.LSN) string {
 	c.f.Helper()
-	record, err := c.view.Record(lsn)
-	if err != nil {
-		c.f.Fatalf("record %d: %v", lsn, err)
-	}
-	p, err := record.Publish()
-	if err != nil {
-		c.f.Fatalf("record %d: %v", lsn, err)
-	}
-	return string(p.Body)
+	return string(c.stored(lsn).Body)
 }
 
 // received waits for n deliveries and describes them: body, and + for redelivered. They count as sent.
@@ -574,5 +567,93 @@ func wantError(t testing.TB, err error, cause refusal.Cause, text string) {
 	}
 	if refused.Cause != cause || refused.Text != text {
 		t.Errorf("got %d %q, want %d %q", refused.Cause, refused.Text, cause, text)
+	}
+}
+
+func (c *client) post(exchange, key string, p amqp.Properties, body string) {
+	c.f.Helper()
+	c.stage(c.ch, exchange, key, p, body)
+	c.flush()
+}
+
+func (c *client) purge(name string) {
+	c.f.Helper()
+	_, err := c.Purge(name)
+	c.f.succeeds(err)
+}
+
+func (c *client) discardQueue(name string) {
+	c.f.Helper()
+	_, err := c.DeleteQueue(name, false, false)
+	c.f.succeeds(err)
+}
+
+func (f *fixture) checkpoint() {
+	f.Helper()
+	if err := f.broker.Checkpoint(); err != nil {
+		f.Fatalf("checkpoint: %v", err)
+	}
+}
+
+func (f *fixture) succeeds(errs ...error) {
+	f.Helper()
+	if err := errors.Join(errs...); err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (c *client) record(lsn segment.LSN) segment.Record {
+	c.f.Helper()
+	record, err := c.view.Record(lsn)
+	c.f.succeeds(err)
+	return record
+}
+
+// stored returns the message in a record.
+func (c *client) stored(lsn segment.LSN) segment.Publish {
+	c.f.Helper()
+	p, err := c.record(lsn).Publish()
+	c.f.succeeds(err)
+	return p
+}
+
+func (c *client) parseHeader(raw []byte) amqp.Header {
+	c.f.Helper()
+	h, err := amqp.ParseHeader(raw)
+	c.f.succeeds(err)
+	return h
+}
+
+// header reads one header of a delivered message.
+func (c *client) header(d queue.Delivery, name string) any {
+	c.f.Helper()
+	p := c.stored(d.LSN)
+	if c.record(d.LSN).Flags()&segment.FlagBlindCopies != 0 { // as it would be delivered
+		p.Header = message.Visible(p.Header, segment.FlagBlindCopies)
+	}
+	h := c.parseHeader(p.Header)
+	raw, _ := h.Headers()
+	table, err := raw.Decode()
+	if err != nil {
+		c.f.Fatal(err)
+	}
+	return table[name]
+}
+
+// wantIndexSetAside checks that a start has kept one old index, for the given reason.
+func (f *fixture) wantIndexSetAside(reason string) {
+	f.Helper()
+	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index."+reason+"-*")); err != nil || len(aside) != 1 {
+		f.Errorf("the %s index is not kept: %v, %v", reason, aside, err)
+	}
+}
+
+// failWrites returns a wal.Disk.WriteAt that fails the writes containing text while failing is set.
+func failWrites(failing *atomic.Bool, text string, err error) func(*os.File, []byte, int64) (int, error) {
+	return func(file *os.File, p []byte, at int64) (int, error) {
+		if failing.Load() && strings.Contains(string(p), text) {
+			return 0, err
+		}
+		return file.WriteAt(p, at)
 	}
 }

@@ -49,17 +49,11 @@ func (f *fixture) followIn(folder string) *replica {
 	return r
 }
 
-func (r *replica) must(err error) {
-	if r.leader.Helper(); err != nil {
-		r.leader.Fatal(err)
-	}
-}
-
 func (r *replica) start() {
 	r.leader.Helper()
 	var err error
 	r.Follower, err = follower.Open(r.cfg)
-	r.must(err)
+	r.leader.succeeds(err)
 	r.connect()
 }
 
@@ -67,11 +61,11 @@ func (r *replica) start() {
 func (r *replica) connect() {
 	r.leader.Helper()
 	if r.feed != nil {
-		r.must(r.feed.Close())
+		r.leader.succeeds(r.feed.Close())
 	}
 	var err error
 	r.feed, err = follower.NewFeed(r.Follower, r.leader.cfg.Data)
-	r.must(err)
+	r.leader.succeeds(err)
 }
 
 func (r *replica) stop() {
@@ -79,13 +73,13 @@ func (r *replica) stop() {
 	if r.Follower == nil {
 		return
 	}
-	r.must(r.Close())
+	r.leader.succeeds(r.Close())
 	if r.feed != nil {
-		r.must(r.feed.Close())
+		r.leader.succeeds(r.feed.Close())
 	}
 	r.Follower = nil
 	report, err := wal.Verify(filepath.Join(r.cfg.Data, "log"))
-	r.must(errors.Join(err, report.Err()))
+	r.leader.succeeds(errors.Join(err, report.Err()))
 }
 
 // crash ends the follower in the middle of a write, without a checkpoint or a footer. The leader must have a batch that it lacks.
@@ -102,7 +96,7 @@ func (r *replica) crash() {
 
 func (r *replica) catchUp() {
 	r.leader.Helper()
-	r.must(r.feed.CatchUp())
+	r.leader.succeeds(r.feed.CatchUp())
 }
 
 // differences waits for a quiet moment of the leader, and compares the digests.
@@ -117,7 +111,7 @@ func (r *replica) differences() (err error) {
 
 func (r *replica) compare() {
 	r.leader.Helper()
-	r.must(r.differences())
+	r.leader.succeeds(r.differences())
 }
 
 // promote stops the follower and opens its folder with a broker.

@@ -132,7 +132,7 @@ func (m *mixedLoad) operate() {
 	case 2:
 		_, _ = m.c.Rescue(func(_, _ []byte) bool { return true }, false)
 	default:
-		m.replica.must(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
+		m.replica.leader.succeeds(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
 			map[string]any{"max-length": int64(1 + m.IntN(9))}, map[string]any{"message-ttl": oneOf[int64](m, 1, 3_600_000)},
 		)}))
 	}
@@ -161,15 +161,15 @@ func (m *mixedLoad) keepState() {
 }
 
 func (m *mixedLoad) tidy() {
-	m.replica.must(m.broker.Checkpoint())
-	m.replica.must(m.broker.Relocate())
+	m.replica.leader.succeeds(m.broker.Checkpoint())
+	m.replica.leader.succeeds(m.broker.Relocate())
 }
 
 func (m *mixedLoad) restartLeader() {
 	if m.IntN(2) == 0 {
 		m.restart()
 	} else {
-		m.replica.must(m.broker.Relocate())
+		m.replica.leader.succeeds(m.broker.Relocate())
 		m.crash()
 		m.replica.connect()
 	}

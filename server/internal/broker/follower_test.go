@@ -111,9 +111,9 @@ func TestUndoOnAPromotedFollowerRestoresNoTransientMessage(t *testing.T) {
 	r.compare()
 	c = r.promote(broker.Clock{}).client()
 	_, err := c.Purge("q")
-	r.must(err)
+	r.leader.succeeds(err)
 	_, err = c.Undo(past.Query{Queue: "q"}, false)
-	r.must(err)
+	r.leader.succeeds(err)
 	want(t, "restored", c.drain("q"), "first last")
 }
 
@@ -122,13 +122,13 @@ func TestFollowerUpdatesDeadlinesAndExpiresNothing(t *testing.T) {
 	f := open(t)
 	r, c := f.follow(), f.client()
 	ttl := func(name string) {
-		r.must(c.SetPolicy(policy.Policy{Name: name, Pattern: name, Definition: map[string]any{"message-ttl": time.Hour.Milliseconds()}}))
+		r.leader.succeeds(c.SetPolicy(policy.Policy{Name: name, Pattern: name, Definition: map[string]any{"message-ttl": time.Hour.Milliseconds()}}))
 	}
 	ttl("freed")
 	c.send(c.durable("freed"), "stays")
 	c.send(c.durable("limited"), "goes")
 	ttl("limited")
-	r.must(c.DeletePolicy("freed", false))
+	r.leader.succeeds(c.DeletePolicy("freed", false))
 	r.compare()
 	promoted := r.promote(broker.Clock{Wall: func() time.Time { return time.Now().Add(2 * time.Hour) }}).client()
 	f.eventually("expiry", func() bool { return promoted.ready("limited") == 0 })
@@ -144,7 +144,7 @@ func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {
 		c.send("q", strings.Repeat("x", 8<<10))
 		_, err := c.Take("q", c.ch, true)
 		c.received(1)
-		late.must(errors.Join(err, f.broker.Checkpoint()))
+		late.leader.succeeds(errors.Join(err, f.broker.Checkpoint()))
 		return f.broker.FirstInLog() > 1
 	})
 	if err := late.feed.CatchUp(); !errors.Is(err, wal.ErrGone) || late.Applied() != 0 {
@@ -153,10 +153,10 @@ func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {
 
 	c.send("q", "before")
 	c.sendTransient("q", "transient")
-	late.must(f.broker.Checkpoint())
+	late.leader.succeeds(f.broker.Checkpoint())
 	folder := filepath.Join(t.TempDir(), "backup")
 	_, err := f.broker.Backup(t.Context(), folder)
-	late.must(err)
+	late.leader.succeeds(err)
 	r := f.followIn(folder)
 	c.send("q", "after")
 	r.compare()
@@ -167,7 +167,7 @@ func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {
 	promoted.stop()
 	c.send("q", strings.Split(strings.Repeat("m", 50), "")...)
 	diverged, err := follower.Open(r.cfg)
-	r.must(err)
+	r.leader.succeeds(err)
 	defer diverged.Close()
 	if _, err := follower.NewFeed(diverged, f.cfg.Data); !errors.Is(err, wal.ErrDiverged) {
 		t.Errorf("following again: %v", err)
@@ -183,8 +183,8 @@ func TestFollowerSkipsNoDamagedRecord(t *testing.T) {
 	r.stop()
 	path := filepath.Join(r.cfg.Data, "log", filepath.Base(f.broker.LogFiles()[0].Path))
 	data, err := os.ReadFile(path)
-	r.must(err)
-	r.must(os.WriteFile(path, []byte(strings.Replace(string(data), "to be", "it is", 1)), 0o600))
+	r.leader.succeeds(err)
+	r.leader.succeeds(os.WriteFile(path, []byte(strings.Replace(string(data), "to be", "it is", 1)), 0o600))
 	loseIndex(r.cfg.Data)
 	if opened, err := follower.Open(r.cfg); err == nil {
 		opened.Close()
@@ -220,14 +220,14 @@ func TestFollowerKeepsWhatTheLeaderMayRestore(t *testing.T) {
 		c.send("q", strings.Repeat("x", 6<<10))
 		r.catchUp()
 	}
-	r.must(f.broker.Checkpoint())
+	r.leader.succeeds(f.broker.Checkpoint())
 	_, err := c.Purge("q")
-	r.must(err)
+	r.leader.succeeds(err)
 	r.compare()
 	r.stop() // its last checkpoint retires all that it may
 	r.start()
 	_, err = c.Undo(past.Query{Queue: "q", Kind: past.Purge}, false)
-	r.must(err)
+	r.leader.succeeds(err)
 	r.compare()
 	want(t, "on the follower", len(strings.Fields(r.promote(broker.Clock{}).client().drain("q"))), 40)
 }
@@ -248,26 +248,26 @@ func TestFeedRunsBesideTheLeader(t *testing.T) {
 	}
 	f.eventually("the last record", func() bool { return r.Applied() == f.broker.LastInLog() })
 	cancel()
-	r.must(<-ended)
+	r.leader.succeeds(<-ended)
 	r.compare()
 }
 
 // churn leaves nothing behind but one small message.
 func churn(r *replica, c *client, round int) {
 	f, name := r.leader, fmt.Sprint("round", round)
-	r.must(f.broker.ChangeAccess(
+	r.leader.succeeds(f.broker.ChangeAccess(
 		access.PutVHost{VHost: access.VHost{Name: name}}, access.PutUser{User: access.User{Name: name}},
 		access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}},
 	))
 	guest := f.clientOf(f.user("guest", "guest"), name)
 	guest.send(guest.durable("q"), "goes with its host")
 	guest.close()
-	r.must(f.broker.ChangeAccess(access.DeleteVHost{Name: name}, access.DeleteUser{Name: name}))
+	r.leader.succeeds(f.broker.ChangeAccess(access.DeleteVHost{Name: name}, access.DeleteUser{Name: name}))
 	for i := range 10 {
 		q := c.queue(topology.QueueDeclaration{Name: fmt.Sprint(name, i), Durable: i%2 == 0, Arguments: amqp.Table{"x-expires": 3_600_000}})
 		c.send(q, "goes with its queue")
 		_, err := c.DeleteQueue(q, false, false)
-		r.must(err)
+		r.leader.succeeds(err)
 	}
 	body := strings.Repeat("x", 2<<10)
 	c.sendTransient("durable", body, body)
@@ -287,7 +287,7 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 	c.queue(topology.QueueDeclaration{Name: "not durable", Arguments: amqp.Table{"x-max-length": 1}})
 	logBytes := func() (bytes int64) {
 		reader, err := wal.OpenReader(filepath.Join(r.cfg.Data, "log"))
-		r.must(err)
+		r.leader.succeeds(err)
 		defer reader.Close()
 		for _, file := range reader.Files() {
 			bytes += max(file.Size, segment.HeaderSize)
@@ -298,14 +298,14 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 	memoryAfter := func(rounds int) int {
 		for range rounds {
 			if round++; round%20 == 0 {
-				r.must(f.broker.Checkpoint())
+				r.leader.succeeds(f.broker.Checkpoint())
 			}
 			churn(r, c, round)
 		}
 		f.eventually("a small log", func() bool {
 			c.sendTransient("durable", strings.Repeat("x", 1<<10)) // an idle follower writes no checkpoint
 			r.catchUp()
-			r.must(errors.Join(f.broker.Checkpoint(), f.broker.Relocate()))
+			r.leader.succeeds(errors.Join(f.broker.Checkpoint(), f.broker.Relocate()))
 			r.compare()
 			return logBytes() < 20*segmentSize+int64(round)*64
 		})

@@ -31,13 +31,6 @@ func (f *fixture) limitObjectMemory(bytes int64) {
 	f.succeeds(f.broker.ChangeAccess(access.SetVHostLimits{VHost: "/", Limits: access.Limits{access.MaxObjectMemory: bytes}}))
 }
 
-func (f *fixture) succeeds(errs ...error) {
-	f.Helper()
-	if err := errors.Join(errs...); err != nil {
-		f.Fatal(err)
-	}
-}
-
 func wantLimit(t testing.TB, what string, err error, text string) {
 	t.Helper()
 	if refused, ok := errors.AsType[*refusal.Error](err); !ok || !refused.Limit || refused.Cause != refusal.Precondition || !strings.Contains(refused.Text, text) {

@@ -104,9 +104,7 @@ func TestBatchOutlastsAFullDiskWhileConsumersMakeRoom(t *testing.T) {
 	}
 	f.eventually("room", func() bool {
 		f.broker.FlushJournal()
-		if err := f.broker.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
+		f.checkpoint()
 		return publisher.Flush() == nil
 	})
 	want(t, "the message that waited", consumer.received(1), numbered(stored))

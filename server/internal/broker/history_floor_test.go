@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -47,12 +46,6 @@ func (f *fixture) outliveHistory() {
 	for last := f.broker.LastInLog(); f.broker.Store().History().Floor <= last; f.pass() {
 		f.traffic(200)
 	}
-}
-
-func (c *client) purge(name string) {
-	c.f.Helper()
-	_, err := c.Purge(name)
-	want(c.f, "purge", err, nil)
 }
 
 func (c *client) rejectBacklog() {
@@ -254,12 +247,7 @@ func TestSpaceIsFreedWhenTheFloorCannotBeLogged(t *testing.T) {
 	t.Parallel()
 	cfg, free := withFreeSpace(shortHistory)
 	var full atomic.Bool
-	cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
-		if full.Load() && strings.Contains(string(p), schema.RaiseFloor) {
-			return 0, unix.ENOSPC
-		}
-		return file.WriteAt(p, at)
-	}
+	cfg.Disk.WriteAt = failWrites(&full, schema.RaiseFloor, unix.ENOSPC)
 	f := openWith(t, cfg)
 	f.oldBacklog(nil).purge("q")
 	f.pass()
@@ -280,8 +268,7 @@ func TestRestoresStopAtTheFloorEvenIfTheLogHasMore(t *testing.T) {
 	c.durable("q")
 	send := func(body string) {
 		c.send("q", body)
-		c.stage(c.ch, "amq.fanout", "", persistent, body)
-		c.flush()
+		c.post("amq.fanout", "", persistent, body)
 	}
 	send("below")
 	floor := f.broker.LastInLog() + 1

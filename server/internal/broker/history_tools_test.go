@@ -212,8 +212,7 @@ func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.dropPolicy("^strict$", false)
-	c.stage(c.ch, "strict", "k", persistent, "nowhere")
-	c.flush()
+	c.post("strict", "k", persistent, "nowhere")
 	want := map[string]int{}
 	for _, name := range []string{"a", "b", "c", "due", "fleeting"} {
 		want[name] = c.ready(name)
@@ -260,13 +259,9 @@ func TestHistoryTellsWhatBecameOfMessages(t *testing.T) {
 	c.ch.Settle(0, 2, false, queue.Rejected)
 	c.flush()
 	c.awaitReady("b", 2)
-	if _, err := c.Purge("full"); err != nil {
-		t.Fatal(err)
-	}
+	c.purge("full")
 	c.send("c", "deleted")
-	if _, err := c.DeleteQueue("c", false, false); err != nil {
-		t.Fatal(err)
-	}
+	c.discardQueue("c")
 	c.durable("c")
 	f.stop()
 

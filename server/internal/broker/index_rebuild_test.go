@@ -70,9 +70,7 @@ func TestDamagedIndexIsMadeAnewWhileConsumersAreServed(t *testing.T) {
 	if r := f.broker.Recovery(); r.Rebuilt || r.Messages != sent+1 {
 		t.Errorf("recovery %+v", r)
 	}
-	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.damaged-*")); err != nil || len(aside) != 1 {
-		t.Errorf("the damaged index is not kept: %v, %v", aside, err)
-	}
+	f.wantIndexSetAside("damaged")
 	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", 2*sent)
 }
 
@@ -124,9 +122,7 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 		}
 	}
 	f.eventually("a whole index", f.indexIsWhole)
-	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.damaged-*")); err != nil || len(aside) != 1 {
-		t.Errorf("the damage was not found: %v, %v", aside, err)
-	}
+	f.wantIndexSetAside("damaged")
 }
 
 // An index that somebody has removed is made anew as well.

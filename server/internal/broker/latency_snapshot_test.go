@@ -33,9 +33,7 @@ func TestTopologySnapshotOfManyQueuesHoldsNobodyUp(t *testing.T) {
 	longest.Store(0)
 	for i := 0; f.broker.Stating() < 3; i++ {
 		c.durable(fmt.Sprint("new-", i))
-		if _, err := c.DeleteQueue(fmt.Sprint("millrace-bench.idle.", i), false, false); err != nil {
-			t.Fatal(err)
-		}
+		c.discardQueue(fmt.Sprint("millrace-bench.idle.", i))
 		f.traffic(100)
 	}
 	if longest.Load() > 256<<10 { // what has changed since; the whole is twice as long

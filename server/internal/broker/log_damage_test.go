@@ -141,12 +141,7 @@ func loseLastBlock(t *testing.T, path string) {
 func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
-	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
-		if broken.Load() {
-			return 0, unix.EIO
-		}
-		return file.WriteAt(p, at)
-	}}})
+	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&broken, "", unix.EIO)}})
 	c, consumer := f.client(), f.client()
 	q := c.durable("q")
 	consumer.ch.SetLimit(1)
@@ -221,12 +216,7 @@ func TestDiskThatFailsToGiveASegmentStopsTheLog(t *testing.T) {
 func TestCheckpointOfAStoppedLogKnowsNoMoreThanTheLog(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
-	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
-		if broken.Load() {
-			return 0, unix.EIO
-		}
-		return file.WriteAt(p, at)
-	}}})
+	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&broken, "", unix.EIO)}})
 	c := f.client()
 	c.sendConfirmed(c.durable("q"), "a", "b")
 	c.consume("q", queue.Consumer{Tag: "c"})
@@ -283,9 +273,7 @@ func TestIndexOfAnOlderFormatIsSetAsideAsOutdated(t *testing.T) {
 	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)
 	}
-	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.outdated-*")); err != nil || len(aside) != 1 {
-		t.Errorf("the outdated index is not kept: %v, %v", aside, err)
-	}
+	f.wantIndexSetAside("outdated")
 }
 
 // Damage of the index that is found when the broker is about to end is mended by the next start.
@@ -301,9 +289,7 @@ func TestIndexFoundDamagedAtTheEndIsMadeAnewAtTheNextStart(t *testing.T) {
 	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)
 	}
-	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.damaged-*")); err != nil || len(aside) != 1 {
-		t.Errorf("the damaged index is not kept: %v, %v", aside, err)
-	}
+	f.wantIndexSetAside("damaged")
 	f.restart()
 	if f.broker.Recovery().Rebuilt {
 		t.Error("made anew twice")

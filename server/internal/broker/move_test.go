@@ -130,8 +130,7 @@ func TestADelayedExchangeDoesNotFollowTheCopiesOfAMovedMessage(t *testing.T) {
 		c.bind("later", c.durable(name), name)
 	}
 	c.durable("source")
-	c.stage(c.ch, "", "source", amqp.Properties{Headers: amqp.Table{"CC": []any{"audit"}, "x-delay": int32(1)}}, "m")
-	c.flush()
+	c.post("", "source", amqp.Properties{Headers: amqp.Table{"CC": []any{"audit"}, "x-delay": int32(1)}}, "m")
 	c.wantMove("source", broker.Address{Exchange: "later", Key: "destination"}, nil, broker.MoveResult{Moved: 1})
 	c.consume("destination", queue.Consumer{Tag: "c"})
 	want(t, "destination", c.received(1), "m")

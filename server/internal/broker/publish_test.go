@@ -48,14 +48,7 @@ func TestMessageIsStoredAsItCame(t *testing.T) { // WIRE-11, PUB-11
 		t.Fatalf("get: %v, %v", found, err)
 	}
 	d := c.sink.take()[0]
-	record, err := c.view.Record(d.LSN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := record.Publish()
-	if err != nil {
-		t.Fatal(err)
-	}
+	got := c.stored(d.LSN)
 	want(t, "body", string(got.Body), "in three pieces")
 	want(t, "size", d.Size, uint32(len(got.Body)))
 	want(t, "keys", string(got.Keys), string(p.Keys))
@@ -117,9 +110,7 @@ func TestRouteOfAMessageFollowsTheTopology(t *testing.T) { // ROUTE-04
 	publish(false, "unbound again")
 	c.bind("x", q, "k")
 	publish(true, "bound again")
-	if _, err := c.DeleteQueue(q, false, false); err != nil {
-		t.Fatal(err)
-	}
+	c.discardQueue(q)
 	publish(false, "queue deleted")
 	c.durable("q")
 	publish(false, "queue made anew, without its bindings")

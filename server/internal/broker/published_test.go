@@ -77,9 +77,7 @@ func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 	before, _ := f.broker.Counts()
 	same(t, "published", before.Messages, 3)
 	same(t, "got", before.Queues.Classic.GotSettled, 1)
-	if err := f.broker.ChangeAccess(access.DeleteVHost{Name: "shop"}); err != nil {
-		t.Fatal(err)
-	}
+	f.change(access.DeleteVHost{Name: "shop"})
 	after, _ := f.broker.Counts()
 	before.Queues.Classic.Removed[segment.RemovedWithQueue] = 2
 	same(t, "after the end of the virtual host", after, before)
@@ -92,8 +90,7 @@ func TestCountsOfExchangesThatAreGoneAreForgotten(t *testing.T) {
 	c := f.client()
 	publish := func(exchange string) {
 		c.durableExchange(exchange, "fanout")
-		c.stage(c.ch, exchange, "", persistent, "")
-		c.flush()
+		c.post(exchange, "", persistent, "")
 		if err := c.DeleteExchange(exchange, false); err != nil {
 			t.Fatal(err)
 		}

@@ -21,9 +21,7 @@ func TestPrioritiesReturnAfterTheEnd(t *testing.T) { // PRIO-01, DUR-01
 		want(t, "order", c.drain("q"), "d b e a c")
 		c.ack(1, false) // d
 		c.ack(4, false) // a
-		if err := f.broker.Checkpoint(); err != nil {
-			f.Fatal(err)
-		}
+		f.checkpoint()
 		c.stage(c.ch, "", "q", prioritized(7), "f") // a lane that the index does not have
 		c.ack(2, false)                             // b
 		c.flush()

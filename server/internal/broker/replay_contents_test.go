@@ -289,9 +289,7 @@ func (m *foldModel) reconnect() {
 }
 
 func (m *foldModel) purge() {
-	if _, err := m.c.Purge(m.queue()); err != nil {
-		m.Fatal(err)
-	}
+	m.c.purge(m.queue())
 }
 
 func (m *foldModel) redeclare() {
@@ -300,9 +298,7 @@ func (m *foldModel) redeclare() {
 			m.Fatal(err)
 		}
 	}
-	if _, err := m.c.DeleteQueue(m.queue(), false, false); err != nil {
-		m.Fatal(err)
-	}
+	m.c.discardQueue(m.queue())
 	m.reconnect()
 }
 

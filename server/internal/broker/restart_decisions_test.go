@@ -165,9 +165,7 @@ func TestPurgeIsSyncedBeforeItIsAnswered(t *testing.T) {
 	c.durable("q")
 	for range 20 { // the journal pauses between its writes
 		c.sendConfirmed("q", "a", "b")
-		if _, err := c.Purge("q"); err != nil {
-			t.Fatal(err)
-		}
+		c.purge("q")
 		synced, last := f.broker.Synced(), f.broker.LastInLog()
 		f.broker.FlushJournal()
 		if synced != last || f.broker.LastInLog() != last {

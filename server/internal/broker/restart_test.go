@@ -45,13 +45,6 @@ var ends = []struct {
 	}},
 }
 
-func (f *fixture) checkpoint() {
-	f.Helper()
-	if err := f.broker.Checkpoint(); err != nil {
-		f.Fatalf("checkpoint: %v", err)
-	}
-}
-
 // damageIndex overwrites the inside of every table of the index.
 func (f *fixture) damageIndex(folder string) {
 	f.Helper()
@@ -86,16 +79,12 @@ func (f *fixture) damageIndex(folder string) {
 // afterEach runs a scenario once for each way to end: prepare works on a broker, which then ends and
 // comes back, and check looks at what is left.
 func afterEach(t *testing.T, prepare func(*fixture, *client), check func(*fixture, *client)) {
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := open(t)
-			prepare(f, f.client())
-			end.end(f)
-			check(f, f.client())
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := open(t)
+		prepare(f, f.client())
+		end(f)
+		check(f, f.client())
+	})
 }
 
 func TestDurableTopologyReturns(t *testing.T) { // DUR-01, EXCH-13
@@ -121,9 +110,7 @@ func TestDurableTopologyReturns(t *testing.T) { // DUR-01, EXCH-13
 			f.Fatal(err)
 		}
 		c.durableBound("x", "deleted", "a.*")
-		if _, err := c.DeleteQueue("deleted", false, false); err != nil {
-			f.Fatal(err)
-		}
+		c.discardQueue("deleted")
 		c.bind("amq.topic", "durable", "b")
 	}, func(f *fixture, c *client) {
 		for name, there := range map[string]bool{"durable": true, "args": true, "transient": false, "exclusive": false, "deleted": false} {
@@ -163,8 +150,7 @@ func TestConfirmedMessagesReturn(t *testing.T) { // DUR-01, DUR-02
 		c.bind("amq.fanout", "transient", "")
 		c.sendConfirmed("q", "a", "b")
 		c.sendTransient("q", "lost")
-		c.stage(c.ch, "amq.fanout", "", persistent, "both")
-		c.flush()
+		c.post("amq.fanout", "", persistent, "both")
 		c.sendConfirmed("q", "c")
 	}, func(f *fixture, c *client) {
 		want(f, "ready", c.ready("q"), 4)
@@ -244,9 +230,7 @@ func TestNameOfADeletedQueueServesAnother(t *testing.T) {
 		}
 		f.checkpoint() // the index knows the old queues
 		for _, name := range []string{"between", "q"} {
-			if _, err := c.DeleteQueue(name, false, false); err != nil {
-				f.Fatal(err)
-			}
+			c.discardQueue(name)
 			if name == "between" {
 				f.checkpoint()
 			}
@@ -291,11 +275,8 @@ func TestWorkAfterACheckpointReturns(t *testing.T) {
 		c.bind("amq.fanout", "before", "")
 		c.sendConfirmed("after", "x")
 		selectConfirms(f, c.ch)
-		c.stage(c.ch, "amq.fanout", "", persistent, "y")
-		c.flush()
-		if _, err := c.DeleteQueue("deleted", false, false); err != nil {
-			f.Fatal(err)
-		}
+		c.post("amq.fanout", "", persistent, "y")
+		c.discardQueue("deleted")
 		c.sendConfirmed("after", "z")
 	}, func(f *fixture, c *client) {
 		want(f, "before", strings.ReplaceAll(c.drain("before"), "+", ""), "c d e y")
@@ -343,9 +324,7 @@ func TestRecoveryTellsWhatItFound(t *testing.T) {
 	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery with a damaged index %+v", r)
 	}
-	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.damaged-*")); err != nil || len(aside) != 1 {
-		t.Errorf("the damaged index is not kept: %v, %v", aside, err)
-	}
+	f.wantIndexSetAside("damaged")
 }
 
 func TestSecondBrokerIsKeptOut(t *testing.T) {

@@ -24,12 +24,6 @@ func withHistory(t *testing.T) *client {
 	return openWith(t, broker.Config{RetainBytes: 1 << 30, KeepUnroutable: true}).client()
 }
 
-func (c *client) post(exchange, key string, p amqp.Properties, body string) {
-	c.f.Helper()
-	c.stage(c.ch, exchange, key, p, body)
-	c.flush()
-}
-
 // backfill declares a durable queue, if necessary, and binds it with all history.
 func (c *client) backfill(exchange, name, key string) {
 	c.f.Helper()
@@ -59,12 +53,6 @@ func (c *client) undoLast(name string, kind past.Kind) topology.Undone {
 		c.f.Fatalf("undo in %s: %v", name, err)
 	}
 	return u
-}
-
-func (c *client) discardQueue(name string) {
-	c.f.Helper()
-	_, err := c.DeleteQueue(name, false, false)
-	want(c.f, "delete", err, nil)
 }
 
 func (c *client) rescueAll() *past.Unroutable {

@@ -58,12 +58,6 @@ func (q *modelQueue) gets(messages lsnSet) {
 	clear(q.rejected)
 }
 
-func (m *restoreModel) must(err error) {
-	if m.Helper(); err != nil {
-		m.Fatal(err)
-	}
-}
-
 func (m *restoreModel) complete() segment.LSN {
 	from, _ := past.Complete(m.broker.Log(), m.broker.Store().History().Floor)
 	return from
@@ -76,7 +70,7 @@ func (m *restoreModel) done(what string, err error, needs ...segment.LSN) bool {
 		m.counts[what+" refused"]++
 		return false
 	}
-	m.must(err)
+	m.succeeds(err)
 	m.counts[what]++
 	return true
 }
@@ -155,10 +149,10 @@ func (m *restoreModel) rescue(bound *modelQueue) {
 	key := m.key()
 	m.c.bind("amq.direct", bound.name, key)
 	bound.keys[key] = true
-	m.must(m.broker.Relocate()) // so the compactor has nothing left to do meanwhile
+	m.succeeds(m.broker.Relocate()) // so the compactor has nothing left to do meanwhile
 	from, rescued := m.complete(), lsnSet{}
 	_, err := m.c.Rescue(func(_, _ []byte) bool { return true }, false)
-	m.must(err)
+	m.succeeds(err)
 	for _, q := range m.queues {
 		if found := m.missed(q, from, func(message *modelMessage) bool { return message.unroutable && q.keys[message.key] }); len(found) > 0 {
 			q.gets(found)
@@ -181,7 +175,7 @@ func (m *restoreModel) deliveries() []queue.Delivery {
 
 func (m *restoreModel) replay(q *modelQueue) {
 	from, ended := m.somewhere(), len(strings.Fields(m.c.sink.cancels()))
-	m.must(m.broker.Relocate())
+	m.succeeds(m.broker.Relocate())
 	wanted := slices.DeleteFunc(q.routed.sorted(), func(lsn segment.LSN) bool { return lsn < from })
 	consumer := &queue.Consumer{Session: m.c.ch.Session, Tag: "replay", NoAck: true, Arguments: amqp.Table{"x-replay-from": int64(from), "x-replay-ends": true}}
 	if !m.done("replay", m.c.Consume(q.name, consumer, func() {}), from) {
@@ -201,7 +195,7 @@ func (m *restoreModel) replay(q *modelQueue) {
 func (m *restoreModel) consume(q *modelQueue) {
 	for range m.IntN(25) {
 		_, err := m.c.Take(q.name, m.c.ch, false)
-		m.must(err)
+		m.succeeds(err)
 	}
 	q.taken = slices.DeleteFunc(append(q.taken, m.deliveries()...), func(d queue.Delivery) bool {
 		outcome := []queue.Outcome{queue.Acked, queue.Acked, queue.Rejected, queue.Rejected, queue.Returned}[m.IntN(5)]
@@ -221,7 +215,7 @@ func (m *restoreModel) consume(q *modelQueue) {
 
 func (m *restoreModel) purge(q *modelQueue) {
 	n, err := m.c.Purge(q.name)
-	if m.must(err); n == 0 {
+	if m.succeeds(err); n == 0 {
 		return
 	}
 	q.purged, q.holds = q.holds, lsnSet{}
@@ -260,7 +254,7 @@ func (m *restoreModel) undoPurge(q *modelQueue) {
 
 // undoRejections leaves out a series whose beginning may be gone: what the history has of it counts as the series then.
 func (m *restoreModel) undoRejections(q *modelQueue) {
-	m.must(m.broker.Relocate())
+	m.succeeds(m.broker.Relocate())
 	if len(q.rejected) > 0 && q.rejected.sorted()[0] >= m.complete() && m.undo(q, past.Rejection, q.rejected) {
 		q.gets(q.rejected)
 	}
@@ -270,7 +264,7 @@ func (m *restoreModel) deleteAndUndo(q *modelQueue) {
 	m.flush(nil)
 	snapshot := m.broker.Log().SnapshotLSN() // which tells what the queue was
 	_, err := m.c.DeleteQueue(q.name, false, false)
-	m.must(err)
+	m.succeeds(err)
 	before := *q
 	if m.IntN(2) == 0 {
 		m.declare(q) // as programs do when they connect again
@@ -289,17 +283,17 @@ func (m *restoreModel) deleteAndUndo(q *modelQueue) {
 func (m *restoreModel) age(*modelQueue) {
 	m.c.send(m.c.durable("ballast"), strings.Repeat("x", 12<<10))
 	_, err := m.c.Purge("ballast")
-	m.must(err)
+	m.succeeds(err)
 }
 
 func (m *restoreModel) tidy(*modelQueue) {
-	m.must(m.broker.Checkpoint())
-	m.must(m.broker.Relocate())
+	m.succeeds(m.broker.Checkpoint())
+	m.succeeds(m.broker.Relocate())
 }
 
 func (m *restoreModel) kill(*modelQueue) {
 	m.flush(nil)
-	m.must(m.broker.Relocate())
+	m.succeeds(m.broker.Relocate())
 	m.counts["compactions"] += m.broker.CompactionStats().Runs
 	m.crash([]func(string){m.verifies(), loseIndex}[:1+m.IntN(2)]...)
 	m.c, m.late = m.client(), m.client()
@@ -311,7 +305,7 @@ func (m *restoreModel) kill(*modelQueue) {
 
 func (m *restoreModel) compare(step string) {
 	contents, err := m.broker.Contents()
-	m.must(err)
+	m.succeeds(err)
 	for _, q := range m.queues {
 		real, _ := m.c.VHost().Topology.Router.Queue(q.name)
 		if got := contents[real.ID]; !slices.Equal(got, q.holds.sorted()) {

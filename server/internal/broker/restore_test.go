@@ -22,8 +22,7 @@ func TestUnroutableMessagesKeepToTheirShare(t *testing.T) {
 	for _, exchange := range []string{"amq.fanout", "amq.direct"} {
 		before := f.broker.HistoryCounts()
 		for range 1000 {
-			c.stage(c.ch, exchange, "", persistent, strings.Repeat("x", 1000))
-			c.flush()
+			c.post(exchange, "", persistent, strings.Repeat("x", 1000))
 		}
 		if now := f.broker.HistoryCounts(); now.Kept == before.Kept || now.Omitted == before.Omitted || f.broker.Log().Written() > history/4 {
 			t.Errorf("%s: %+v after %+v, in a log of %d bytes", exchange, now, before, f.broker.Log().Written())

@@ -81,13 +81,9 @@ func (c *client) askForReply(responder *client) string {
 	c.f.Helper()
 	want(c.f, "error", c.ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true}, func() {}), nil)
 	responder.durable("requests")
-	c.stage(c.ch, "", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "request")
-	c.flush()
+	c.post("", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "request")
 	want(c.f, "error", second(responder.Take("requests", responder.ch, true)), nil)
-	record, _ := responder.view.Record(responder.sink.take()[0].LSN)
-	p, _ := record.Publish()
-	header, err := amqp.ParseHeader(p.Header)
-	want(c.f, "error", err, nil)
+	header := c.parseHeader(responder.stored(responder.sink.take()[0].LSN).Header)
 	return string(header.ReplyTo())
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -50,26 +49,13 @@ func (c *client) offsets(n int) string {
 // flipBitIn damages the first record of the log's segments that contains a text, and returns its file.
 func (f *fixture) flipBitIn(text string) (path string) {
 	f.Helper()
-	paths, _ := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*.seg"))
-	for _, path := range paths {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			f.Fatal(err)
-		}
-		at := bytes.Index(data, []byte(text))
-		if at < 0 {
-			continue
-		}
-		file, err := os.OpenFile(path, os.O_WRONLY, 0)
-		if err != nil {
-			f.Fatal(err)
-		}
-		defer file.Close()
-		if _, err := file.WriteAt([]byte{data[at] ^ 1}, int64(at)); err != nil {
-			f.Fatal(err)
-		}
-		return path
-	}
-	f.Fatalf("the log has no %q", text)
-	return ""
+	path = f.fileWith(text)
+	data, err := os.ReadFile(path)
+	f.succeeds(err)
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f.succeeds(err)
+	at := bytes.Index(data, []byte(text))
+	_, err = file.WriteAt([]byte{data[at] ^ 1}, int64(at))
+	f.succeeds(err, file.Close())
+	return path
 }

@@ -38,9 +38,7 @@ func (f *fixture) loseRecords(texts ...string) {
 // deleteAndUndo deletes a queue and brings it back.
 func (c *client) deleteAndUndo(name string) {
 	c.f.Helper()
-	if _, err := c.DeleteQueue(name, false, false); err != nil {
-		c.f.Fatal(err)
-	}
+	c.discardQueue(name)
 	if _, err := c.Undo(past.Query{Queue: name}, false); err != nil {
 		c.f.Fatal(err)
 	}
@@ -114,8 +112,7 @@ func TestLostFileLeavesAGapInEachStream(t *testing.T) {
 	c.sendConfirmed("s1", "own")
 	for _, body := range []string{"a", "b in-lost-file", "c"} {
 		c = f.client()
-		c.stage(c.ch, "amq.fanout", "", persistent, body)
-		c.flush()
+		c.post("amq.fanout", "", persistent, body)
 		f.restart()
 	}
 	f.stop()
@@ -149,9 +146,7 @@ func TestPartialUndoOfAStreamKeepsItsOffsets(t *testing.T) {
 	c.sendConfirmed("s", "a lost-first", "b")
 	c.deleteAndUndo("s")
 	c.sendConfirmed("s", "c lost-between", "d", "e lost-last")
-	if _, err := c.DeleteQueue("s", false, false); err != nil {
-		t.Fatal(err)
-	}
+	c.discardQueue("s")
 	f.loseRecords("lost-first", "lost-between", "lost-last")
 	c = f.client()
 	if _, err := c.Undo(past.Query{Queue: "s"}, false); err != nil {
@@ -189,28 +184,24 @@ func TestConcurrentPublishersStateTheOffsetsThatConsumersSee(t *testing.T) {
 }
 
 func TestFirstPlaceOfAStreamConsumerIsSafeBeforeItStarts(t *testing.T) {
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := open(t)
-			c := f.client()
-			c.stream("s", nil)
-			c.sendConfirmed("s", "before")
-			q := f.broker.VHost("/").QueueNamed("s")
-			if err := c.Consume("s", &queue.Consumer{Tag: "worker", Session: c.ch.Session, Limit: 1}, func() {
-				want(t, "places", q.AsStream().State().Places, map[string]uint64{"worker": 1})
-			}); err != nil {
-				t.Fatal(err)
-			}
-			c.close()
-			f.client().sendConfirmed("s", "a")
-			want(t, "unacknowledged", f.readStream("s", "worker", nil).offsets(1), "1=a")
-			end.end(f)
-			f.client().sendConfirmed("s", "b")
-			want(t, "successor", f.readStream("s", "worker", nil).offsets(2), "1=a 2=b")
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := open(t)
+		c := f.client()
+		c.stream("s", nil)
+		c.sendConfirmed("s", "before")
+		q := f.broker.VHost("/").QueueNamed("s")
+		if err := c.Consume("s", &queue.Consumer{Tag: "worker", Session: c.ch.Session, Limit: 1}, func() {
+			want(t, "places", q.AsStream().State().Places, map[string]uint64{"worker": 1})
+		}); err != nil {
+			t.Fatal(err)
+		}
+		c.close()
+		f.client().sendConfirmed("s", "a")
+		want(t, "unacknowledged", f.readStream("s", "worker", nil).offsets(1), "1=a")
+		end(f)
+		f.client().sendConfirmed("s", "b")
+		want(t, "successor", f.readStream("s", "worker", nil).offsets(2), "1=a 2=b")
+	})
 }
 
 func TestOnlyRememberedConsumersGetAPlace(t *testing.T) {

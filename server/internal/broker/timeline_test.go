@@ -41,9 +41,7 @@ func (f *fixture) incident(after func()) (began int64) {
 	})
 	step(func() { f.policy("q", amqp.Table{"max-length": int64(1000)}) })
 	step(func() {
-		if _, err := c.Purge("q"); err != nil {
-			f.Fatal(err)
-		}
+		c.purge("q")
 	})
 	time.Sleep(29 * time.Second)
 	synctest.Wait()
@@ -195,9 +193,7 @@ func TestTimelineEndsWithItsQueue(t *testing.T) {
 		want(t, "the history is stored", stored(), true)
 		time.Sleep(10 * time.Second)
 		c = f.client()
-		if _, err := c.DeleteQueue("q", false, false); err != nil {
-			t.Fatal(err)
-		}
+		c.discardQueue("q")
 		c.durable("q")
 		want(t, "the history is stored after the deletion", stored(), false)
 		histories := f.histories()

@@ -368,8 +368,6 @@ func TestAutoDeleteExchangeGoesWithItsLastBinding(t *testing.T) { // EXCH-10
 	}
 	q := c.durable("q")
 	c.bind("x", q, "")
-	if _, err := c.DeleteQueue(q, false, false); err != nil {
-		t.Fatal(err)
-	}
+	c.discardQueue(q)
 	wantError(t, passive(), refusal.NotFound, "no exchange 'x' in vhost '/'")
 }

@@ -42,35 +42,31 @@ func example(t testing.TB) string {
 }
 
 func TestDefinitionsAreBroughtAboutAndStay(t *testing.T) { // DUR-01
-	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			t.Parallel()
-			f := openWith(t, broker.Config{NoFirstStart: true})
-			f.define(example(t), nil)
-			before := tell(f.broker.Access())
-			end.end(f)
-			want(t, "access", tell(f.broker.Access()), before)
-			f.user("operator", "change me")
-			f.user("shop", "shop")
-			if _, ok := f.broker.Access().User("guest"); ok {
-				t.Error("there is a default user beside those of the file") // AUTH-06
-			}
-			vh := f.broker.VHost("shop")
-			want(t, "policies", len(vh.Policies(false)), 2)
-			want(t, "operator policies", len(vh.Policies(true)), 1)
-			c := f.clientOf(f.user("operator", "change me"), "shop")
-			if !c.stage(c.ch, "orders", "shop.eu.1", persistent, "m") {
-				t.Error("the binding is missing")
-			}
-			if !c.stage(c.ch, "orders", "shop.asia", persistent, "m") {
-				t.Error("the alternate exchange is missing")
-			}
-			c.flush()
-			want(t, "ready", c.ready("orders.eu"), 1)
-			want(t, "ready dead letters", c.ready("dead"), 1)
-		})
-	}
+	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
+		f := openWith(t, broker.Config{NoFirstStart: true})
+		f.define(example(t), nil)
+		before := tell(f.broker.Access())
+		end(f)
+		want(t, "access", tell(f.broker.Access()), before)
+		f.user("operator", "change me")
+		f.user("shop", "shop")
+		if _, ok := f.broker.Access().User("guest"); ok {
+			t.Error("there is a default user beside those of the file") // AUTH-06
+		}
+		vh := f.broker.VHost("shop")
+		want(t, "policies", len(vh.Policies(false)), 2)
+		want(t, "operator policies", len(vh.Policies(true)), 1)
+		c := f.clientOf(f.user("operator", "change me"), "shop")
+		if !c.stage(c.ch, "orders", "shop.eu.1", persistent, "m") {
+			t.Error("the binding is missing")
+		}
+		if !c.stage(c.ch, "orders", "shop.asia", persistent, "m") {
+			t.Error("the alternate exchange is missing")
+		}
+		c.flush()
+		want(t, "ready", c.ready("orders.eu"), 1)
+		want(t, "ready dead letters", c.ready("dead"), 1)
+	})
 }
 
 func TestDefinitionsAppliedAgainWriteNothing(t *testing.T) {

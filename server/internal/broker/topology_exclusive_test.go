@@ -14,9 +14,7 @@ func TestExclusiveQueuesThatAreDeletedAreForgotten(t *testing.T) {
 	c.queue(topology.QueueDeclaration{Name: "stays", Exclusive: true})
 	for n := range 1000 {
 		name := c.queue(topology.QueueDeclaration{Name: fmt.Sprint(n), Exclusive: true})
-		if _, err := c.DeleteQueue(name, false, false); err != nil {
-			t.Fatal(err)
-		}
+		c.discardQueue(name)
 	}
 	if n := c.Owned(); n > 40 {
 		t.Errorf("%d exclusive queues are remembered, one exists", n)

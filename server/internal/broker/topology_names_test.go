@@ -44,22 +44,10 @@ func TestAnswerInATransactionLeavesWithTheCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	asking.durable("requests")
-	asking.stage(asking.ch, "", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "?")
-	asking.flush()
+	asking.post("", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "?")
 	answering.consume("requests", queue.Consumer{Tag: "c", NoAck: true})
 	answering.sink.await(t, "request", func() bool { return len(answering.sink.mu.deliveries) == 1 })
-	record, err := answering.view.Record(answering.sink.take()[0].LSN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request, err := record.Publish()
-	if err != nil {
-		t.Fatal(err)
-	}
-	header, err := amqp.ParseHeader(request.Header)
-	if err != nil {
-		t.Fatal(err)
-	}
+	header := answering.parseHeader(answering.stored(answering.sink.take()[0].LSN).Header)
 	to := string(header.ReplyTo())
 	if err := answering.ch.SelectTx(); err != nil {
 		t.Fatal(err)

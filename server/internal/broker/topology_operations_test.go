@@ -39,8 +39,7 @@ var operationCases = []operationCase{
 	{schema.DeclareExchange, func(c *client) error { c.durableExchange("x", "fanout"); return nil }},
 	{schema.DeclareQueue, func(c *client) error { c.durable("q"); return nil }},
 	{schema.RestoreQueue, func(c *client) error {
-		c.stage(c.ch, "amq.fanout", "", persistent, "unroutable")
-		c.flush()
+		c.post("amq.fanout", "", persistent, "unroutable")
 		return c.BindQueue("amq.fanout", "q", "", amqp.Table{"x-rescue": true})
 	}},
 	{schema.Bind, func(c *client) error { return c.BindQueue("x", "q", "", nil) }},

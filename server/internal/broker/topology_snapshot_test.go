@@ -91,9 +91,7 @@ func TestTopologyOutlivesTheFilesThatToldIt(t *testing.T) {
 				}
 				if round > 0 {
 					for slow := range round + 1 {
-						if _, err := c.DeleteQueue(fmt.Sprint("slow-", slow), false, false); err != nil {
-							t.Fatal(err)
-						}
+						c.discardQueue(fmt.Sprint("slow-", slow))
 					}
 					f.recycle(c, "noise", f.broker.LastInLog())
 				}
@@ -210,9 +208,7 @@ func TestMessageThatNobodyHasSeenIsNotMarkedByAnOldHorizon(t *testing.T) { // AC
 	consumer := c.consume("q", queue.Consumer{Tag: "c"})
 	for _, then := range []func(){func() { c.CancelConsumer(consumer) }, func() { c.sendConfirmed("q", "a") }} {
 		f.broker.FlushJournal()
-		if err := f.broker.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
+		f.checkpoint()
 		then()
 	}
 	f.crash()
@@ -243,9 +239,7 @@ func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 		t.Errorf("%d bytes with 100 queues more, %d before, %d made anew", kept, made, anew)
 	}
 	for i := range 2000 {
-		if _, err := c.DeleteQueue(fmt.Sprint("idle-", i), false, false); err != nil {
-			t.Fatal(err)
-		}
+		c.discardQueue(fmt.Sprint("idle-", i))
 	}
 	if kept, anew := length(false), length(true); kept > 2*anew+(16<<10) {
 		t.Errorf("%d bytes after 2,000 deletions, %d made anew", kept, anew)

@@ -30,16 +30,6 @@ func (c *client) wantUndoRefused(name, text string) {
 	}
 }
 
-// sendStale publishes a message that arrived an hour ago.
-func (c *client) sendStale(name string, p amqp.Properties, body string) {
-	c.f.Helper()
-	m := publication("", name, p, body)
-	m.Time -= time.Hour.Milliseconds()
-	_, err := c.ch.Publish(m)
-	want(c.f, "publish", err, nil)
-	c.flush()
-}
-
 func TestUndoReversesTheLastCancellation(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{true, false} {
@@ -76,7 +66,7 @@ func TestUndoOfAnExpiryStartsTheTTLAgain(t *testing.T) {
 			f := c.f
 			c.durableBound("amq.fanout", "dead", "")
 			c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: arguments})
-			c.sendStale("q", amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "600000"}, "m")
+			c.sendAged("q", time.Hour, amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "600000"}, "m")
 			f.eventually("the expiry", func() bool { _, err := c.Undo(past.Query{Queue: "q"}, true); return err == nil })
 			want(t, "kind", c.undoLast("q", "").Kind, past.Expiry)
 			want(t, "ready and dead", []int{c.ready("q"), c.ready("dead")}, []int{1, 0})
@@ -164,13 +154,13 @@ func TestUndoOfAMoveTakesItsCopiesBack(t *testing.T) {
 func TestSteadyExpiryDoesNotHideAPurge(t *testing.T) {
 	c := withHistory(t)
 	stale := amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "1"}
-	c.sendStale(c.durable("q"), stale, "before")
+	c.sendAged(c.durable("q"), time.Hour, stale, "before")
 	expired := func() bool { return c.ready("q") == 0 }
 	c.f.eventually("the first expiry", expired)
 	c.send("q", "purged")
 	c.f.broker.FlushJournal()
 	c.purge("q")
-	c.sendStale("q", stale, "after")
+	c.sendAged("q", time.Hour, stale, "after")
 	c.f.eventually("the second expiry", expired)
 	want(t, "kind", c.planUndo("q").Kind, past.Purge)
 }
@@ -210,7 +200,7 @@ func TestSeekKeepsToTheTimeOfItsDryRun(t *testing.T) {
 
 func TestRescueKeepsToItsDryRun(t *testing.T) {
 	c := withHistory(t)
-	c.sendStale("q", amqp.Properties{Expiration: "1"}, "expired")
+	c.sendAged("q", time.Hour, amqp.Properties{Expiration: "1"}, "expired")
 	c.sendTransient("q", "fresh")
 	c.sendTransient("other", "m")
 	c.durable("q")
