@@ -129,10 +129,7 @@ func (a *Agenda) Dispatch(now int64) {
 func (a *Agenda) HasJournal() bool { return len(a.journal) > 0 || len(a.starts) > 0 }
 
 // TakeUrgent reports whether deliveries have come to wait for the journal since the last call.
-func (a *Agenda) TakeUrgent() (urgent bool) {
-	urgent, a.urgent = a.urgent, false
-	return urgent
-}
+func (a *Agenda) TakeUrgent() bool { return take(&a.urgent) }
 
 // TakeJournal appends the queues that have something for the log to dst and clears the list. Each of
 // them must be asked with [Queue.TakeJournal] and [Horizon.Next] before the lock is released.
@@ -147,11 +144,7 @@ func (a *Agenda) TakeJournal(dst []*Queue) []*Queue {
 }
 
 // TakeOrphaned returns the auto-delete queues whose last consumer left since the last call.
-func (a *Agenda) TakeOrphaned() []*Queue {
-	orphaned := a.orphaned
-	a.orphaned = nil
-	return orphaned
-}
+func (a *Agenda) TakeOrphaned() []*Queue { return take(&a.orphaned) }
 
 func (a *Agenda) now() int64 {
 	if a.Now == nil {
@@ -177,4 +170,19 @@ func (a *Agenda) note(q *Queue) {
 		q.journaled = true
 		a.journal = append(a.journal, q)
 	}
+}
+
+// take returns a value and zeroes it.
+func take[T any](p *T) (v T) {
+	v, *p = *p, v
+	return v
+}
+
+// takeFirst removes the first element of a list that is not empty. An emptied list releases its memory.
+func takeFirst[T any](list *[]T) T {
+	first := take(&(*list)[0])
+	if *list = (*list)[1:]; len(*list) == 0 {
+		*list = nil
+	}
+	return first
 }

@@ -86,7 +86,12 @@ func (a *annotated) get(lsn segment.LSN) *Annotations {
 }
 
 // dueAgain returns the time before which a consumer does not want a returning message to be delivered, or 0.
-func (a *annotated) dueAgain(lsn segment.LSN) int64 { return a.due[lsn] }
+func (a *annotated) dueAgain(lsn segment.LSN) int64 {
+	if !a.inUse() {
+		return 0
+	}
+	return a.due[lsn]
+}
 
 // forgetDue is called for a delivery that has returned.
 func (a *annotated) forgetDue(lsn segment.LSN) {

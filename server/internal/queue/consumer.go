@@ -73,9 +73,7 @@ func (c *Consumer) Ration() { c.ration = &ration{handful, handfulBytes} }
 
 // EndRation lifts the limit set by Ration.
 func (c *Consumer) EndRation() {
-	waits := c.ration.usedUp()
-	c.ration = nil
-	if waits && c.queue != nil {
+	if take(&c.ration).usedUp() {
 		c.wake()
 	}
 }
@@ -190,7 +188,6 @@ func (c *Consumer) Cancel() {
 		q.observers.remove(c)
 		return
 	}
-	c.queue = nil
 	c.Session.forget(c)
 	q.consumers.remove(c)
 	q.stats.changing().Left++
@@ -248,9 +245,11 @@ func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.AckTimeout, c.queue.
 
 // wake says that the consumer may be able to take a message again.
 func (c *Consumer) wake() {
-	if c.Reading != nil {
+	switch {
+	case c.queue == nil:
+	case c.Reading != nil:
 		c.wakeReader()
-		return
+	default:
+		c.queue.wake()
 	}
-	c.queue.wake()
 }

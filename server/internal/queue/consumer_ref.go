@@ -67,10 +67,7 @@ func (a *Agenda) TakeStarts(dst []*ConsumerRef, most int) []*ConsumerRef {
 			taken++
 		}
 	}
-	if rest := copy(a.starts, a.starts[n:]); rest < len(a.starts) {
-		clear(a.starts[rest:])
-		a.starts = a.starts[:rest]
-	}
+	a.starts = slices.Delete(a.starts, 0, n)
 	return dst
 }
 

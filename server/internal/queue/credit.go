@@ -89,10 +89,7 @@ func (c *Consumer) ReportsActivity() bool {
 }
 
 // TakeCreditReports returns the reports that were made since the last call, in order.
-func (a *Agenda) TakeCreditReports() (reports []CreditReport) {
-	reports, a.reports = a.reports, nil
-	return reports
-}
+func (a *Agenda) TakeCreditReports() []CreditReport { return take(&a.reports) }
 
 func (c *Credit) usedUp() bool { return c != nil && (c.Messages <= 0 || c.tooLarge) }
 

@@ -86,11 +86,7 @@ func (a *Agenda) ManyDeaths() bool { return a.many }
 func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 	a.many = false // a queue that still has too many says so with its next
 	for most := len(dst) + lettersAtOnce; len(dst) < most && len(a.dying) > 0; {
-		q := a.dying[0]
-		a.dying[0] = nil
-		if a.dying = a.dying[1:]; len(a.dying) == 0 {
-			a.dying = nil
-		}
+		q := takeFirst(&a.dying)
 		l := q.letters
 		if l == nil { // it has been deleted
 			continue
@@ -134,7 +130,7 @@ func (l *deadLetters) take(dst []Death, most int) []Death {
 		l.taken++
 		if ok {
 			d := Death{Queue: l.q, LSN: e.LSN, Cause: kind.cause, By: kind.by, Annotations: l.q.annotated.get(e.LSN), entry: lane.entry(&e)}
-			if _, marked := Returns(e.Returns).death(); !marked {
+			if !isDead(e.Returns) {
 				d.Failures = failures(e.Returns)
 			}
 			dst = append(dst, d)

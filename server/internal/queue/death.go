@@ -82,7 +82,7 @@ func (q *Queue) markDead(e entry, cause Cause) (changed bool) {
 	}
 	lane := q.lanes.of(e.level)
 	current, ok := lane.Entry(e.position)
-	if _, dead := Returns(current.Returns).death(); !ok || dead {
+	if !ok || isDead(current.Returns) {
 		return false
 	}
 	return lane.CountReturn(e.position, deadOf(cause).returns().Merge) != 0
@@ -176,7 +176,7 @@ const evacuationRounds = 8
 
 // NeedsEvacuation reports whether the queue has messages that must be dead-lettered before it is deleted.
 func (q *Queue) NeedsEvacuation() bool {
-	return !q.deleted && q.rules.DeadLetters && q.rules.LettersOnDelete && q.lanes.ready()+q.lanes.inFlight() > 0
+	return !q.deleted && q.rules.DeadLetters && q.rules.LettersOnDelete && q.lanes.live() > 0
 }
 
 // Take appends the next messages to dst, in the order of their arrival, and reports whether the pass is over. It is over only if Take

@@ -101,7 +101,7 @@ func (d *declines) forget(lsn segment.LSN) {
 
 // forgetRange forgets the marks of the messages within [from, to] that have left the queue.
 func (d *declines) forgetRange(from, to segment.LSN) {
-	visit := func(block segment.LSN) {
+	eachKey(d.blocks, from/blockSize, to/blockSize, func(block segment.LSN) {
 		d.unmark(block, func(m declineMark) (gone uint64) {
 			for rest := m.records; rest != 0; rest &= rest - 1 {
 				if lsn := block*blockSize + segment.LSN(bits.TrailingZeros64(rest)); from <= lsn && lsn <= to && (d.q.deleted || !d.q.Has(lsn)) {
@@ -110,16 +110,7 @@ func (d *declines) forgetRange(from, to segment.LSN) {
 			}
 			return gone
 		})
-	}
-	if first, last := from/blockSize, to/blockSize; last-first < segment.LSN(len(d.blocks)) {
-		for block := first; block <= last; block++ {
-			visit(block)
-		}
-		return
-	}
-	for block := range d.blocks {
-		visit(block)
-	}
+	})
 }
 
 // OfferAgain forgets which messages a consumer has declined.

@@ -36,7 +36,7 @@ func (q *Queue) Deduplication() *Deduplication {
 // dead-letter worker, must not cause another to be dropped.
 func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
 	l, e, state := q.lanes.lookup(lsn)
-	if _, dead := Returns(e.Returns).death(); l == nil || dead {
+	if l == nil || isDead(e.Returns) {
 		return false
 	}
 	if state == index.StateTaken {

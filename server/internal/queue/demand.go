@@ -93,8 +93,8 @@ func (d *demand) setServed(served bool) { d.served = served }
 
 // review notifies the watchers after a dispatch that has changed the demand.
 func (d *demand) review() {
-	served := d.served
-	if d.served = false; d.q.scheduled { // the dispatch is not over
+	served := take(&d.served)
+	if d.q.scheduled { // the dispatch is not over
 		return
 	}
 	now := d.find(d.scratch, served)

@@ -68,7 +68,7 @@ func (h *holding) find(tag Tag) (*packed, int) {
 // first returns the oldest delivery that a consumer has not settled; false if there is none.
 func (h *holding) first(c *Consumer) (unsettled, bool) {
 	for _, p := range h.old {
-		for i := p.held.next(0, p.n); i < p.n; i = p.held.next(i+1, p.n) {
+		for i := p.next(0, nil); i < p.n; i = p.next(i+1, nil) {
 			if p.from[p.sources.at(i)].consumer == c {
 				return p.unpack(i), true
 			}
@@ -140,12 +140,9 @@ func (h *holding) drop(i int) {
 func (h *holding) upTo(tag Tag, most int, do func(*unsettled)) (more bool) {
 	for b := 0; b < len(h.old); b++ {
 		p := h.old[b]
-		for i := p.held.next(0, p.n); i < p.n; i = p.held.next(i+1, p.n) {
+		for i := p.next(0, p.reserved); i < p.n; i = p.next(i+1, p.reserved) {
 			if Tag(p.tags.at(i)) > tag {
 				return false
-			}
-			if p.reserved.has(i) {
-				continue
 			}
 			if most--; most < 0 {
 				return true
@@ -172,9 +169,9 @@ func (h *holding) upTo(tag Tag, most int, do func(*unsettled)) (more bool) {
 // last one's tag, and whether there are more.
 func (h *holding) behind(tag Tag, most int, do func(*unsettled)) (last Tag, more bool) {
 	for _, p := range h.old[sort.Search(len(h.old), func(i int) bool { return h.old[i].last() > tag }):] {
-		for i := p.held.next(0, p.n); i < p.n; i = p.held.next(i+1, p.n) {
+		for i := p.next(0, p.reserved); i < p.n; i = p.next(i+1, p.reserved) {
 			at := Tag(p.tags.at(i))
-			if at <= tag || p.reserved.has(i) {
+			if at <= tag {
 				continue
 			}
 			if most--; most < 0 {
@@ -213,14 +210,12 @@ func (s *Session) AppendPending(dst []Pending, from, to Tag, most int) []Pending
 	h := &s.held
 	for _, p := range h.old[sort.Search(len(h.old), func(i int) bool { return h.old[i].last() >= from }):] {
 		first := sort.Search(p.n, func(i int) bool { return Tag(p.tags.at(i)) >= from })
-		for i := p.held.next(first, p.n); i < p.n; i = p.held.next(i+1, p.n) {
+		for i := p.next(first, p.reserved); i < p.n; i = p.next(i+1, p.reserved) {
 			tag := Tag(p.tags.at(i))
 			if tag > to || len(dst) >= most {
 				return dst
 			}
-			if !p.reserved.has(i) {
-				dst = append(dst, Pending{tag, p.from[p.sources.at(i)].consumer})
-			}
+			dst = append(dst, Pending{tag, p.from[p.sources.at(i)].consumer})
 		}
 	}
 	n := h.recent.len()

@@ -58,10 +58,9 @@ func (q *Queue) checkInvariants() error {
 
 // checkWaited compares what a length limit knows about a lane with its entries.
 func (l *lane) checkWaited() error {
-	const states = index.StateReady | index.StateDue
 	var first index.Entry
 	retried := 0
-	for e, state := l.Seek(0, states); state != 0; e, state = l.Seek(e.LSN+1, states) {
+	for e, state := l.Seek(0, readyStates); state != 0; e, state = l.Seek(e.LSN+1, readyStates) {
 		if e.Wait.Retried() {
 			retried++
 		} else if first.LSN == 0 || precedes(&e, &first) {

@@ -114,7 +114,7 @@ func (q *Queue) KeyMemory() int64 {
 
 // prepare prepares a dispatch, and reports whether it may go on.
 func (k *keys) prepare() bool {
-	if k.q.lanes.ready()+k.q.lanes.inFlight() == 0 && k.peak > keptKeys { // maps never shrink
+	if k.q.lanes.live() == 0 && k.peak > keptKeys { // maps never shrink
 		k.q.rescan()
 	} else if k.groups == nil {
 		return k.dropReplaced() == nil
@@ -186,8 +186,7 @@ func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
 	if len(a.keyless) == 0 {
 		return false
 	}
-	next := a.keyless[0]
-	a.keyless[0], a.keyless = keyless{}, a.keyless[1:]
+	next := takeFirst(&a.keyless)
 	q := next.queue
 	*r = KeyRequest{Header: q.rules.KeyHeader, Messages: r.Messages[:0], queue: q}
 	if q.keys != nil {
@@ -235,7 +234,7 @@ func (k *keys) dropReplaced() error {
 			k.q.awaitSync(e.LSN)
 			return nil
 		}
-		if k.next = e.LSN + 1; state&(index.StateReady|index.StateDue) != 0 {
+		if k.next = e.LSN + 1; state&readyStates != 0 {
 			k.keepNewest(l.entry(&e), key)
 		}
 	}
@@ -254,7 +253,7 @@ func (k *keys) keepNewest(e entry, key Key) {
 	}
 	var older entry
 	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
-		if l, other, state := k.q.lanes.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
+		if l, other, state := k.q.lanes.lookup(lsn); state&readyStates != 0 {
 			older = l.entry(&other)
 			if this, _ := k.q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
 				older, e = e, older

@@ -290,7 +290,7 @@ func (gs *groups) next(now int64) (c *Consumer, l *lane, e index.Entry, err erro
 		} else if c = gs.ownerOf(key); c == nil && gs.owners != nil && gs.owners.bound[key].owner != nil {
 			gs.awaitOwner(gs.owners.bound[key].owner, key, lsn)
 		} else if c == nil { // the last consumer with room has just stalled
-			gs.kept.passed = append(gs.kept.passed, keyedLSN{lsn, key})
+			gs.kept.passed = append(gs.kept.passed, keyedRecord{key, lsn})
 		}
 		if c != nil && gs.q.declines.excludes(c, lsn) {
 			c = gs.redirect(c, key, lsn)

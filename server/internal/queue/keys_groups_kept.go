@@ -16,7 +16,7 @@ type keptGroups struct {
 	messages map[segment.LSN]*Consumer
 	// former is messages as it was before a rescan. The scan for busy groups restores those that are still held.
 	former map[segment.LSN]*Consumer
-	passed []keyedLSN // heads that a get has passed over; the next hand-out restores them
+	passed []keyedRecord // heads that a get has passed over; the next hand-out restores them
 }
 
 type keptGroup struct {
@@ -96,7 +96,7 @@ func (gs *groups) isFreeForGet(key Key, head segment.LSN) bool {
 	k := &gs.kept
 	g, kept := k.byKey[key]
 	if kept && g.owner.Active() && g.owner.Reading == nil {
-		k.passed = append(k.passed, keyedLSN{head, key})
+		k.passed = append(k.passed, keyedRecord{key, head})
 	}
 	return !kept
 }

@@ -89,7 +89,7 @@ func (gs *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
 	}
 	waiting := gs.awaiting[owner]
 	if len(*waiting) > 2*len(gs.byKey)+keptKeys { // most have expired or were dropped
-		waiting.keepOnly(func(head keyedLSN) bool { return gs.byKey[head.key].head == head.lsn })
+		waiting.keepOnly(func(head keyedRecord) bool { return gs.byKey[head.key].head == head.lsn })
 	}
 	waiting.push(lsn, key)
 }

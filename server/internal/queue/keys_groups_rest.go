@@ -79,7 +79,7 @@ func (r *groupRest) popHead() segment.LSN {
 // keepOnly removes the messages for which keep is false.
 func (r *groupRest) keepOnly(keep func(segment.LSN) bool) {
 	old := r.scanned
-	r.late.keepOnly(func(m keyedLSN) bool { return keep(m.lsn) })
+	r.late.keepOnly(func(m keyedRecord) bool { return keep(m.lsn) })
 	r.due = slices.DeleteFunc(r.due, func(m deferredMessage) bool { return !keep(m.lsn) })
 	r.scanned, r.size, r.gone = lsnList{}, len(r.late)+len(r.due), 0
 	for !old.empty() {

@@ -19,6 +19,9 @@ type lanes struct {
 	more *manyLanes // nil: there is no other
 }
 
+// readyStates are the states of the messages that count as ready.
+const readyStates = index.StateReady | index.StateDue
+
 type lane struct {
 	*index.Queue
 	at      segment.LSN // the lane's horizon: see type horizon
@@ -181,11 +184,7 @@ func (d *Declaration) normalPriority() byte {
 	return 0
 }
 
-// level returns the level of a message's lane: a priority above the highest counts as that one.
-func (q *Queue) level(m *Message) byte {
-	return levelOf(m, q.rules.MinPriority, q.rules.MaxPriority, q.normalPriority())
-}
-
+// levelOf returns the level of a message's lane. A priority above highest counts as highest.
 func levelOf(m *Message, lowest, highest, normal byte) byte {
 	if highest == 0 || !m.Prioritized || lowest > 0 && min(m.Priority, highest) <= lowest {
 		return 0
@@ -195,7 +194,7 @@ func levelOf(m *Message, lowest, highest, normal byte) byte {
 
 // lane returns the lane for a message, which may be its first.
 func (q *Queue) lane(m *Message) *lane {
-	level := q.level(m)
+	level := levelOf(m, q.rules.MinPriority, q.rules.MaxPriority, q.normalPriority())
 	l := q.lanes.of(level)
 	if l == nil {
 		l = q.lanes.add(q.lanes.base.NewLevel(level), q.normalPriority())

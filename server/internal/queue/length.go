@@ -6,9 +6,9 @@ import "github.com/millrace-mq/millrace/index"
 // A queue that refuses publishes keeps room for it, because it cannot refuse it then.
 func (r *Rules) limitedStates() index.States {
 	if r.Rejects {
-		return index.StateReady | index.StateDue | index.StateScheduled
+		return readyStates | index.StateScheduled
 	}
-	return index.StateReady | index.StateDue
+	return readyStates
 }
 
 // sparesRetried reports whether the length limits ignore retried messages even when they are ready.

@@ -163,7 +163,7 @@ func (n *line) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found 
 		}
 	}
 	for ; len(p.due) > 0 && (found && p.due.precedes(&e) || !found && (p.sawAll || p.next > l.Last())); p.due.pop() {
-		if due, ok := n.stillMatches(c, l, keyedLSN{p.due[0].lsn, p.due[0].key}); ok || l.Err() != nil {
+		if due, ok := n.stillMatches(c, l, keyedRecord{p.due[0].key, p.due[0].lsn}); ok || l.Err() != nil {
 			return due, ok
 		}
 	}
@@ -172,7 +172,7 @@ func (n *line) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found 
 
 // stillMatches reports whether a consumer can be given a message that has matched. One that has failed since is tested again, because a
 // selector can ask for the count.
-func (n *line) stillMatches(c *Consumer, l *lane, match keyedLSN) (index.Entry, bool) {
+func (n *line) stillMatches(c *Consumer, l *lane, match keyedRecord) (index.Entry, bool) {
 	e, state := l.Lookup(match.lsn)
 	return e, state == index.StateReady && match.key == n.testKey(c, &e) && !n.q.declines.excludes(c, e.LSN)
 }

@@ -38,22 +38,17 @@ func (l *lsnList) pop() segment.LSN {
 }
 
 // lsnHeap is a heap of records with their keys, the oldest first. Package container/heap would allocate for each.
-type lsnHeap []keyedLSN
-
-type keyedLSN struct {
-	lsn segment.LSN
-	key Key
-}
+type lsnHeap []keyedRecord
 
 func (h *lsnHeap) push(lsn segment.LSN, key Key) {
-	*h = append(*h, keyedLSN{lsn, key})
+	*h = append(*h, keyedRecord{key, lsn})
 	for all, i := *h, len(*h)-1; i > 0 && all[i].lsn < all[(i-1)/2].lsn; i = (i - 1) / 2 {
 		all[i], all[(i-1)/2] = all[(i-1)/2], all[i]
 	}
 }
 
 // pop removes the oldest record and returns it. The heap must not be empty.
-func (h *lsnHeap) pop() keyedLSN {
+func (h *lsnHeap) pop() keyedRecord {
 	const keep = 1024 // the largest capacity that an empty heap keeps
 	all, last := *h, len(*h)-1
 	oldest := all[0]
@@ -75,9 +70,9 @@ func (h *lsnHeap) pop() keyedLSN {
 }
 
 // keepOnly removes duplicates, and the records for which keep is false.
-func (h *lsnHeap) keepOnly(keep func(keyedLSN) bool) {
-	kept := slices.DeleteFunc(*h, func(m keyedLSN) bool { return !keep(m) })
-	slices.SortFunc(kept, func(a, b keyedLSN) int { return cmp.Compare(a.lsn, b.lsn) }) // a sorted slice is a heap
+func (h *lsnHeap) keepOnly(keep func(keyedRecord) bool) {
+	kept := slices.DeleteFunc(*h, func(m keyedRecord) bool { return !keep(m) })
+	slices.SortFunc(kept, func(a, b keyedRecord) int { return cmp.Compare(a.lsn, b.lsn) }) // a sorted slice is a heap
 	*h = slices.Compact(kept)
 }
 

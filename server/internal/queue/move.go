@@ -30,14 +30,12 @@ func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
 	if q.deleted || q.seeking == Frozen {
 		return Claim{}, false
 	}
-	for l := range q.lanes.each {
-		if e, state := l.Lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
-			expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
-			_, dead := Returns(e.Returns).death()
-			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), state: state, redelivered: e.Redelivered}, !expired && !dead
-		}
+	l, e, state := q.lanes.lookup(lsn)
+	if state&readyStates == 0 {
+		return Claim{}, false
 	}
-	return Claim{}, false
+	expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
+	return Claim{LSN: lsn, queue: q, entry: l.entry(&e), state: state, redelivered: e.Redelivered}, !expired && !isDead(e.Returns)
 }
 
 // Claim takes a message for a move by a session. It fails if the message is not [Queue.Movable].

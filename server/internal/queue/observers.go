@@ -25,7 +25,6 @@ func (o *observers) add(c *Consumer) {
 }
 
 func (o *observers) remove(c *Consumer) {
-	c.queue = nil
 	c.Session.forget(c)
 	*o = without(*o, c)
 }
@@ -149,12 +148,11 @@ type followedLane struct {
 
 // advance looks at one message and returns it. The state is 0 if it has left or comes later. more is false at the end of the lane.
 func (f *followedLane) advance(l *lane) (e index.Entry, state index.States, more bool) {
-	const shown = index.StateReady | index.StateDue
-	e, state = l.Seek(f.next, shown)
+	e, state = l.Seek(f.next, readyStates)
 	switch {
 	case len(f.due) > 0 && (state == 0 || f.due.full() || !wasScheduled(&e) && f.due.precedes(&e)):
 		e, state = l.Lookup(f.due.pop().lsn)
-		return e, state & shown, true
+		return e, state & readyStates, true
 	case state == 0:
 		return e, 0, false
 	case wasScheduled(&e):

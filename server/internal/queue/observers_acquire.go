@@ -57,7 +57,7 @@ func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool,
 
 func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Tag, error) {
 	l, e, state := q.lanes.lookup(lsn)
-	if state&(index.StateReady|index.StateDue) == 0 {
+	if state&readyStates == 0 {
 		return 0, q.Err()
 	}
 	if err := q.mayHandOut(l, lsn); err != nil {
@@ -112,7 +112,7 @@ func (c *Consumer) showReady(now int64) (size uint32, shown bool) {
 			lsn = r.chosen[0].LSN
 		}
 		_, e, state := c.queue.lanes.lookup(lsn)
-		shown = state&(index.StateReady|index.StateDue) != 0 && isAlive(&e, now)
+		shown = state&readyStates != 0 && isAlive(&e, now)
 		if shown && !c.fits(lsn, e.Size) {
 			break
 		}
@@ -136,6 +136,5 @@ func (c *Consumer) showReady(now int64) (size uint32, shown bool) {
 
 // isAlive reports whether an entry has neither died nor expired.
 func isAlive(e *index.Entry, now int64) bool {
-	_, dead := Returns(e.Returns).death()
-	return !dead && (e.Deadline == 0 || e.Deadline >= now)
+	return !isDead(e.Returns) && (e.Deadline == 0 || e.Deadline >= now)
 }

@@ -42,25 +42,15 @@ func (b *bitmap) set(i int, to bool) {
 	}
 }
 
-// next returns the first place from i on that is set, or n.
-func (b bitmap) next(i, n int) int {
-	for ; i < n; i = (i | 63) + 1 {
-		if rest := b[i>>6] >> (i & 63); rest != 0 {
-			return i + bits.TrailingZeros64(rest)
-		}
-	}
-	return n
-}
-
-// nextWaiting is held.next without those that went back to their queues.
-func (p *packed) nextWaiting(i int) int {
+// next returns the index of the first unsettled delivery from i on that is not in skip, or p.n. skip may be nil.
+func (p *packed) next(i int, skip bitmap) int {
 	for ; i < p.n; i = (i | 63) + 1 {
-		waiting := p.held[i>>6]
-		if p.returned != nil {
-			waiting &^= p.returned[i>>6]
+		word := p.held[i>>6]
+		if skip != nil {
+			word &^= skip[i>>6]
 		}
-		if waiting >>= i & 63; waiting != 0 {
-			return i + bits.TrailingZeros64(waiting)
+		if word >>= i & 63; word != 0 {
+			return i + bits.TrailingZeros64(word)
 		}
 	}
 	return p.n
@@ -109,17 +99,12 @@ func newColumn(values []uint64, slope uint64) column {
 		most = max(most, values[i])
 	}
 	c := column{base: uint64(least), slope: slope}
-	switch {
-	case most == 0:
+	if most == 0 {
 		return c
-	case most < 1<<8:
-		c.width = 1
-	case most < 1<<16:
-		c.width = 2
-	case most < 1<<32:
-		c.width = 4
-	default:
-		c.width = 8
+	}
+	c.width = 1
+	for most>>(8*c.width) != 0 {
+		c.width *= 2
 	}
 	c.data = make([]byte, 0, c.width*len(values))
 	for _, v := range values {
@@ -164,9 +149,7 @@ func pack(d *deque, places []int) *packed {
 	for i, place := range places {
 		u := d.at(place)
 		p.held.set(i, true)
-		p.reserved.set(i, u.reserved)
-		p.returned.set(i, u.returned)
-		p.late.set(i, u.late)
+		p.store(i, u)
 		p.transient.set(i, u.entry.transient)
 	}
 	return p

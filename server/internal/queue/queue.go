@@ -68,79 +68,71 @@ func (d *Declaration) Type() string {
 	return "classic"
 }
 
-// Queue is one queue. Owned by the state lock of its virtual host, except for the Declaration.
+// Queue is one queue. It coordinates its parts, which doc.go lists. The state lock of its virtual host guards it, except where noted.
 type Queue struct {
 	Declaration
 
-	lanes  lanes
 	agenda *Agenda
-	stream *Stream // nil for all other queues
+	rules  *Rules // shared with other queues, so replaced and never changed
 
-	observers observers              // see observers.go
-	holder    atomic.Pointer[Holder] // written under the state lock
-
-	// replicated: it is of a type that RabbitMQ replicates. Such a queue keeps transient messages, and its consumers share no limit.
-	// Immutable.
-	replicated bool
-
+	// Every queue has these parts.
+	lanes     lanes
 	consumers consumerSet
-	exclusive *Consumer // the exclusive one, if there is one
-	// stalled: no consumer could take a message when last asked; whatever may change that clears it.
-	// It keeps a publish to a queue with many busy consumers from asking each of them.
-	stalled  bool
-	gated    bool   // the next message waits for a consumer's gate
-	syncing  bool   // a consumer waits for the sync of the next message, so nothing expires: see Rules.SyncHoldsExpiry
-	served   uint64 // when it last delivered something, by Agenda.served
-	deleted  bool
-	measures bool // a consumer may wait for the size of a message: see sent_size.go
-
-	seeking  SeekPhase // see seek.go
-	restores Restores
-
-	journal journal
-	horizon Horizon
-
-	rules    *Rules      // never changed: queues share them
-	ruled    bool        // SetRules was called
-	retiming *retiming   // nil: all deadlines are those of the rules
-	untimed  atomic.Bool // retiming is not nil, for who writes a topology snapshot without the state lock
-	rejects  atomic.Bool // of the rules, for who routes without the state lock
-	used     int64       // when somebody last used it, in ms (TTL-06)
-	left     bool        // the last consumer has left since
-	timer    timer
-	busy     bool // a turn was over before it had given up all that it should: see Busy
-	over     bool // it has more messages than its limits permit
-	letters  *deadLetters
-
+	observers observers
+	journal   journal
+	horizon   Horizon
 	waits     Waits
 	postponed postponed
-	keys      *keys  // nil without a key header
-	line      *line  // nil unless a consumer has a selection
-	grace     *grace // nil unless a consumer with room waits for the broker
+	annotated annotated
+	restores  Restores
+	stats     Stats
+	timer     timer
 
-	declines *declines // nil unless a consumer has declined a message
+	// These parts are nil unless they are needed.
+	stream   *Stream      // the queue is a stream; immutable
+	keys     *keys        // the rules name a key header
+	letters  *deadLetters // a message was dead-lettered
+	line     *line        // a consumer has a selection
+	declines *declines    // a consumer has declined a message
+	demand   *demand      // the demand is watched
+	grace    *grace       // a consumer with room waits for the broker
+	retiming *retiming    // deadlines are being updated for a new TTL
 
-	excused   []segment.LSN        // see failure.go
+	exclusive *Consumer            // nil without an exclusive consumer
+	served    uint64               // Agenda.served at the last delivery
+	used      int64                // time of the last use, in ms (TTL-06)
+	excused   []segment.LSN        // see excuse
 	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
 	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave if that one is late too
 
-	annotated annotated
+	// Publishers and topology snapshots read these without the state lock.
+	holder        atomic.Pointer[Holder]
+	deduplication atomic.Pointer[Deduplication] // from the rules
+	rejects       atomic.Bool                   // from the rules
+	untimed       atomic.Bool                   // retiming is not nil
+	paused        atomic.Bool
 
-	demand *demand // nil unless it is watched: see demand.go
+	seeking    SeekPhase
+	replicated bool // a quorum queue or stream: it keeps transient messages, and its consumers share no limit; immutable
+	ruled      bool // SetRules was called
+	deleted    bool
+	left       bool // the last consumer has left since the last dispatch
+	stalled    bool // no consumer could take a message when last asked, so a publish need not ask; wake clears it
+	gated      bool // the next message waits for a consumer's gate
+	syncing    bool // a consumer waits for the next message's sync, so nothing expires: see Rules.SyncHoldsExpiry
+	measures   bool // a consumer may be waiting for the size of a message: see sent_size.go
+	busy       bool // see Busy
+	over       bool // the queue exceeds its length limits
 
 	scheduled, journaled, unsynced bool // on the agenda's lists
-
-	paused atomic.Bool // consumers get nothing; for who writes a topology snapshot too
-	stats  Stats
-
-	deduplication atomic.Pointer[Deduplication] // of the rules, for publishers that do not hold the state lock
 }
 
 // New returns a queue over entries, the index of its messages of normal priority. AddLevel adds the other priorities. After a recovery,
 // the caller must call Recovered.
 func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 	q := &Queue{Declaration: d, agenda: agenda, rules: &NoRules, replicated: d.Quorum || d.Stream}
-	q.lanes.base.Queue, q.stats, q.waits = entries, newStats(q), newWaits(q)
+	q.lanes.base.Queue = entries
+	q.stats, q.waits = newStats(q), newWaits(q)
 	q.horizon.init(q)
 	if d.Stream {
 		q.stream = newStream(q, entries)
@@ -277,7 +269,6 @@ func (q *Queue) Delete() []*Consumer {
 	q.observers = nil
 	delete(q.agenda.draining, q)
 	for _, c := range consumers {
-		c.queue = nil
 		c.Session.forget(c)
 	}
 	q.consumers, q.exclusive, q.line = consumerSet{}, nil, nil

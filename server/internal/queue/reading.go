@@ -102,9 +102,7 @@ func (s *Session) concludeRead(u *unsettled, o Outcome) {
 	q, c, offset := u.queue, u.consumer, uint64(u.entry.position)
 	u.queue, u.consumer = nil, nil
 	c.unsettled--
-	if c.queue != nil {
-		c.wakeReader()
-	}
+	c.wake()
 	if !q.replicated {
 		if s.consumed--; s.limit > 0 && s.consumed == s.limit-1 {
 			s.Resume()
@@ -146,8 +144,7 @@ func (a *Agenda) HasReading() bool {
 // taken out of them; Choose must follow.
 func (a *Agenda) TakeChoosing(choice *Choice) bool {
 	for len(a.choosing) > 0 {
-		c := a.choosing[0]
-		a.choosing[0], a.choosing = nil, a.choosing[1:]
+		c := takeFirst(&a.choosing)
 		if c.queue == nil {
 			continue
 		}
@@ -176,16 +173,12 @@ func (c *Choice) Choose(wants func(i int) bool) {
 		}
 	}
 	r.choosing = false
-	if c.Consumer.queue != nil {
-		c.Consumer.wake()
-	}
+	c.Consumer.wake()
 }
 
 // Show gives an observer messages that were found for it.
 func (c *Choice) Show(messages []Message) {
 	r := c.Consumer.Reading
 	r.chosen, r.choosing = slices.Clone(messages), false
-	if c.Consumer.queue != nil {
-		c.Consumer.wake()
-	}
+	c.Consumer.wake()
 }

@@ -148,11 +148,15 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 
 // eachRemoved calls forget for the keys of a map that are within [from, to] and no longer in the queue.
 func eachRemoved[V any](q *Queue, of map[segment.LSN]V, from, to segment.LSN, forget func(segment.LSN)) {
-	visit := func(lsn segment.LSN) {
-		if from <= lsn && lsn <= to && (q.deleted || !q.Has(lsn)) {
+	eachKey(of, from, to, func(lsn segment.LSN) {
+		if q.deleted || !q.Has(lsn) {
 			forget(lsn)
 		}
-	}
+	})
+}
+
+// eachKey calls visit for all keys of a map within [from, to]. It walks the range if that is shorter, and then visits absent keys too.
+func eachKey[V any](of map[segment.LSN]V, from, to segment.LSN, visit func(segment.LSN)) {
 	if to-from < segment.LSN(len(of)) {
 		for i := range to - from + 1 {
 			visit(from + i)
@@ -160,7 +164,9 @@ func eachRemoved[V any](q *Queue, of map[segment.LSN]V, from, to segment.LSN, fo
 		return
 	}
 	for lsn := range of {
-		visit(lsn)
+		if from <= lsn && lsn <= to {
+			visit(lsn)
+		}
 	}
 }
 
@@ -177,7 +183,7 @@ func (q *Queue) Purge() int {
 // heldByOthers returns what is in flight if there are several lanes, in its order: the ranges that a lane's index gives are free of
 // its own messages in flight, but not of those of other lanes. It is false if the index cannot be read.
 func (q *Queue) heldByOthers() (held []segment.LSN, ok bool) {
-	if q.lanes.more == nil || q.lanes.inFlight() == 0 || !q.Durable {
+	if !q.HasPriorities() || q.lanes.inFlight() == 0 || !q.Durable {
 		return nil, true
 	}
 	for lane := range q.lanes.each {

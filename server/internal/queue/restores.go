@@ -54,7 +54,7 @@ func (rs *Restores) End() { rs.running = false }
 
 // exactTo is up to which record only neighbours in the log make a range. A range concerns all lanes, so with several that is always so.
 func (q *Queue) exactTo() segment.LSN {
-	if q.lanes.more != nil || q.restores.isRunning() {
+	if q.HasPriorities() || q.restores.isRunning() {
 		return ^segment.LSN(0)
 	}
 	return q.restores.Last()

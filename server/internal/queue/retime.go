@@ -119,10 +119,8 @@ func (a *Agenda) TakeUntimed() *Queue {
 		if q := a.untimed[0]; q.retiming != nil {
 			return q
 		}
-		a.untimed[0] = nil
-		a.untimed = a.untimed[1:]
+		takeFirst(&a.untimed)
 	}
-	a.untimed = nil
 	return nil
 }
 

@@ -28,12 +28,16 @@ func failures(returns uint32) int64 { return Returns(returns).Failures() }
 
 // death returns the cause that r marks an entry as dead of.
 func (r Returns) death() (cause Cause, dead bool) {
-	return Cause(r - firstDead), r >= firstDead && r < firstDead+Returns(CauseDue)
+	return Cause(r - firstDead), isDead(uint32(r))
+}
+
+func isDead(r uint32) bool {
+	return Returns(r) >= firstDead && Returns(r) < firstDead+Returns(CauseDue)
 }
 
 // counted returns r, or the next count if r is reserved.
 func counted(r uint32) uint32 {
-	if _, dead := Returns(r).death(); dead {
+	if isDead(r) {
 		return uint32(firstDead) + uint32(CauseDue)
 	}
 	return r
@@ -63,7 +67,7 @@ func countOther(returns uint32) uint32 {
 
 // Merge returns the later of two values of an entry. Counts only grow, and death comes last.
 func (r Returns) Merge(old uint32) uint32 {
-	if _, dead := Returns(old).death(); dead {
+	if isDead(old) {
 		return old
 	}
 	if _, dead := r.death(); dead {

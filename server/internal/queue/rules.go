@@ -1,5 +1,7 @@
 package queue
 
+import "slices"
+
 // Rules are what a queue does with its messages by itself. They come from its arguments and from
 // policies, and may change while the queue lives. The zero value is not useful: begin with NoRules.
 type Rules struct {
@@ -89,31 +91,15 @@ func (a *Agenda) share(r Rules) *Rules {
 
 func (r *Rules) limited() bool { return !r.Rejects && (r.MaxLength >= 0 || r.MaxBytes >= 0) }
 
+var purposeNames = [...]string{"consumers", "delayed", "history", "client-state", "deduplication", "prepared transactions"}
+
 // String returns the purpose as the log names it; ParsePurpose reads it.
-func (k HoldingPurpose) String() string {
-	switch k {
-	case ForLater:
-		return "delayed"
-	case ForHistory:
-		return "history"
-	case ForClientState:
-		return "client-state"
-	case ForKeys:
-		return "deduplication"
-	case ForBranches:
-		return "prepared transactions"
-	}
-	return "consumers"
-}
+func (k HoldingPurpose) String() string { return purposeNames[k] }
 
 // ParsePurpose reads the purpose of an exchange's own queue; false for any other text.
 func ParsePurpose(text string) (HoldingPurpose, bool) {
-	for _, k := range []HoldingPurpose{ForLater, ForHistory, ForClientState, ForKeys, ForBranches} {
-		if k.String() == text {
-			return k, true
-		}
-	}
-	return ForConsumers, false
+	i := slices.Index(purposeNames[:], text)
+	return HoldingPurpose(max(i, 0)), i > 0
 }
 
 // Cause is why a message died (DLX-01).
@@ -131,17 +117,5 @@ const (
 
 // String returns the cause as x-death names it.
 func (c Cause) String() string {
-	switch c {
-	case CauseExpired:
-		return "expired"
-	case CauseMaxLength:
-		return "maxlen"
-	case CauseDeliveryLimit:
-		return "delivery_limit"
-	case CauseDue:
-		return "due"
-	case CauseDeleted:
-		return "deleted"
-	}
-	return "rejected"
+	return [...]string{"rejected", "expired", "maxlen", "delivery_limit", "due", "deleted"}[c]
 }

@@ -57,7 +57,7 @@ func (q *Queue) Taken() (taken []segment.LSN, err error) {
 // IsReady reports whether the queue has a message, and could deliver it now.
 func (q *Queue) IsReady(lsn segment.LSN) bool {
 	_, _, state := q.lanes.lookup(lsn)
-	return state&(index.StateReady|index.StateDue) != 0
+	return state&readyStates != 0
 }
 
 // ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules.

@@ -71,8 +71,7 @@ type SizeRequest struct {
 // TakeSizeRequest fills in the next request, and reports whether there is one. [SizeRequest.Answer] must follow.
 func (a *Agenda) TakeSizeRequest(r *SizeRequest) bool {
 	for len(a.measuring) > 0 {
-		c := a.measuring[0]
-		if a.measuring[0], a.measuring = nil, a.measuring[1:]; c.queue != nil {
+		if c := takeFirst(&a.measuring); c.queue != nil {
 			*r = SizeRequest{Measure: c.sizes.measure, Messages: c.queue.appendUpcoming(r.Messages[:0], c), consumer: c}
 			return true
 		}

@@ -347,6 +347,7 @@ func (s *Session) hold(u unsettled) {
 
 // forget removes a consumer that has ended.
 func (s *Session) forget(c *Consumer) {
+	c.queue = nil
 	if i := slices.Index(s.consumers, c); i >= 0 {
 		s.consumers = slices.Delete(s.consumers, i, i+1)
 	}

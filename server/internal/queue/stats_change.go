@@ -67,9 +67,8 @@ func (st *Stats) ReplayPurge(apply func()) {
 
 // TakeChanges returns the changes that were opened since the last call. The caller must close each.
 func (a *Agenda) TakeChanges() []*Change {
-	changes := a.changes
-	a.changes, a.stamped = nil, 0
-	return changes
+	a.stamped = 0
+	return take(&a.changes)
 }
 
 // Close ends the change at the given time. The queue's next event opens another.

@@ -101,23 +101,23 @@ func (s *Stream) Change(c *StreamState) { s.state.Store(s.State().With(c)) }
 
 // subscribe finds the place of a new consumer.
 func (s *Stream) subscribe(c *Consumer) error {
-	r, state, entries := c.Reading, s.State(), s.entries
+	r, state := c.Reading, s.State()
 	if r.Remembered {
 		if at, ok := s.placeOf(c.Tag); ok {
 			r.Start, r.Offset = StartOffset, at
 		}
 	}
-	from := entries.Last() + 1
+	from := s.entries.Last() + 1
 	var err error
 	switch r.Start {
 	case StartFirst:
 		from = state.After + 1
 	case StartLast:
-		if entries.Ready() > 0 {
-			from = entries.Last()
+		if s.entries.Ready() > 0 {
+			from = s.entries.Last()
 		}
 	case StartOffset:
-		if from, err = s.recordAt(r.Offset); r.Rewinds && from > entries.Last() {
+		if from, err = s.recordAt(r.Offset); r.Rewinds && from > s.entries.Last() {
 			from = state.After + 1
 		}
 	case StartRecord:

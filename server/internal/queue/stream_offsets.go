@@ -193,11 +193,11 @@ func (s *Stream) findTail() error {
 // MarkLosses adds a mark behind each run of messages that the index has and the log has lost. An index made from the log then gives the
 // same offsets, even to messages whose records state none.
 func (s *Stream) MarkLosses(inLog func(segment.LSN) bool) error {
-	state, entries := s.State(), s.entries
+	state := s.State()
 	r := Reading{place: index.ReadFrom(state.After + 1), offset: state.First}
 	var marks []Mark
 	for inRun := false; ; {
-		lsn, _, ok := entries.Read(&r.place, endOfLog)
+		lsn, _, ok := s.entries.Read(&r.place, endOfLog)
 		if !ok {
 			break
 		}
@@ -210,5 +210,5 @@ func (s *Stream) MarkLosses(inLog func(segment.LSN) bool) error {
 		}
 	}
 	s.Change(&StreamState{Marks: marks})
-	return entries.Err()
+	return s.entries.Err()
 }

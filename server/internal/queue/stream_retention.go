@@ -8,12 +8,12 @@ import "github.com/millrace-mq/millrace/segment"
 
 // checkRetention has the oldest messages looked at if they may have to go.
 func (s *Stream) checkRetention(now int64) {
-	r, entries := s.q.rules, s.entries
-	if s.shedding || entries.LiveBytes() < r.SegmentBytes {
+	r := s.q.rules
+	if s.shedding || s.entries.LiveBytes() < r.SegmentBytes {
 		return
 	}
-	came := entries.Last() != s.examined
-	if came && (r.MaxBytes >= 0 && entries.LiveBytes() > r.MaxBytes || r.MaxAge > 0 && s.agesAt == 0) || s.agesAt != 0 && s.agesAt <= now {
+	came := s.entries.Last() != s.examined
+	if came && (r.MaxBytes >= 0 && s.entries.LiveBytes() > r.MaxBytes || r.MaxAge > 0 && s.agesAt == 0) || s.agesAt != 0 && s.agesAt <= now {
 		s.shedding = true
 		s.q.agenda.shedding = append(s.q.agenda.shedding, s.q)
 	}
@@ -24,9 +24,7 @@ func (a *Agenda) TakeShedding() *Queue {
 	if len(a.shedding) == 0 {
 		return nil
 	}
-	q := a.shedding[0]
-	a.shedding = append(a.shedding[:0], a.shedding[1:]...)
-	return q
+	return takeFirst(&a.shedding)
 }
 
 // Shed is the oldest segment of a stream.
@@ -40,18 +38,18 @@ type Shed struct {
 
 // OldestSegment returns the segment that goes next; false if none does.
 func (s *Stream) OldestSegment() (shed Shed, ok bool) {
-	entries, r := s.entries, s.q.rules
+	r := s.q.rules
 	shed.MaxAge = r.MaxAge
-	shed.Over = r.MaxBytes >= 0 && entries.LiveBytes() > r.MaxBytes
+	shed.Over = r.MaxBytes >= 0 && s.entries.LiveBytes() > r.MaxBytes
 	if s.q.deleted || !shed.Over && r.MaxAge <= 0 {
 		return shed, false
 	}
-	to, ok, err := entries.Prefix(r.SegmentBytes)
+	to, ok, err := s.entries.Prefix(r.SegmentBytes)
 	if err != nil || !ok {
 		return shed, false
 	}
 	state := s.State()
-	head, _ := entries.Head() // not behind s.After if the record of an earlier removal was lost
+	head, _ := s.entries.Head() // not behind s.After if the record of an earlier removal was lost
 	after := max(to, state.After)
 	first, err := s.offsetAt(after + 1)
 	shed.From, shed.To, shed.After = min(head, state.After+1), to, &StreamState{After: after, First: first}

@@ -46,11 +46,7 @@ func (a *Agenda) watch(patience int64) {
 func (a *Agenda) NextTimeoutCheck() int64 { return a.look }
 
 // TakeSooner reports whether the time of the next look has come nearer since the last call.
-func (a *Agenda) TakeSooner() bool {
-	sooner := a.sooner
-	a.sooner = false
-	return sooner
-}
+func (a *Agenda) TakeSooner() bool { return take(&a.sooner) }
 
 // takenBackAtOnce is how many deliveries a Look goes through to take them back: a consumer without a limit may hold millions.
 const takenBackAtOnce = 16 << 10
@@ -89,7 +85,7 @@ func (s *Session) find(now, least int64, late func(Overdue), most *int) (next in
 	next = now + least
 	goesOn := func() bool { return !s.doomed && s.held.late == nil && *most > 0 }
 	for _, p := range s.held.old {
-		i := p.nextWaiting(0)
+		i := p.next(0, p.returned)
 		if i >= p.n {
 			continue
 		}
@@ -103,7 +99,7 @@ func (s *Session) find(now, least int64, late func(Overdue), most *int) (next in
 			next = min(next, since+patience)
 			continue
 		}
-		for ; i < p.n && goesOn(); i = p.nextWaiting(i + 1) {
+		for ; i < p.n && goesOn(); i = p.next(i+1, p.returned) {
 			u := p.unpack(i)
 			next = min(next, s.checkTimeout(&u, now, late, most))
 		}
@@ -223,7 +219,7 @@ func (s *Session) Reclaim(tag Tag) {
 
 // reclaimable reports whether the delivery is late, and its message waits for another delivery.
 func (u *unsettled) reclaimable() bool {
-	return u.late && u.state()&(index.StateReady|index.StateDue|index.StatesRetrying) != 0
+	return u.late && u.state()&(readyStates|index.StatesRetrying) != 0
 }
 
 func (u *unsettled) reclaim() bool {

@@ -100,11 +100,7 @@ func (a *Agenda) Tick(now int64) {
 }
 
 // TakeExpired returns the queues that were unused for too long since the last call.
-func (a *Agenda) TakeExpired() []*Queue {
-	expired := a.expired
-	a.expired = nil
-	return expired
-}
+func (a *Agenda) TakeExpired() []*Queue { return take(&a.expired) }
 
 // nextTime is when the queue wants to be looked at again, 0 for never.
 func (q *Queue) nextTime() int64 {

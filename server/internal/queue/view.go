@@ -26,24 +26,20 @@ type View struct {
 func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers.len(),
-		Waiting: q.Waiting(), Used: q.used, Activity: q.stats.Activity(now), Paused: q.Paused(),
+		Waiting: q.Waiting(), Used: q.used, Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
 		v.ActiveConsumer = q.consumers.singleActive()
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
-	v.Deduplicated = q.stats.Deduplicated()
 	return v
 }
 
 // Bytes returns the size of the bodies of all messages, and of those that are ready. The state lock is held.
 func (q *Queue) Bytes() (all, ready int64) {
-	for lane := range q.lanes.each {
-		all += lane.LiveBytes()
-	}
 	_, due := q.waits.count(index.StateDue)
-	return all, q.lanes.readyBytes() + due
+	return sum(&q.lanes, (*index.Queue).LiveBytes), q.lanes.readyBytes() + due
 }
 
 // Head is the message at the head of a queue.
@@ -105,7 +101,7 @@ type Held struct {
 // Oldest returns the delivery that the channel has held for longest, if it holds any. The state lock is held.
 func (s *Session) Oldest() (h Held, ok bool) {
 	for _, p := range s.held.old {
-		if i := p.nextWaiting(0); i < p.n {
+		if i := p.next(0, p.returned); i < p.n {
 			u := p.unpack(i)
 			return heldSince(&u), true
 		}

@@ -80,7 +80,7 @@ func (ws *Waits) count(in index.States) (messages int, bytes int64) {
 // firstWait returns the wait with which a message enters a lane.
 func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 	latestDue := l.LatestDue()
-	if ws.q.keys != nil && ws.q.lanes.more != nil { // last values and groups compare messages of different priorities
+	if ws.q.keys != nil && ws.q.HasPriorities() { // last values and groups compare messages of different priorities
 		for other := range ws.q.lanes.each {
 			latestDue = max(latestDue, other.LatestDue())
 		}

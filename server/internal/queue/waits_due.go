@@ -74,7 +74,7 @@ func (l *lane) lookupDue(lsn segment.LSN) (index.Entry, index.States) {
 	if !wasScheduled(&e) {
 		return e, 0
 	}
-	return e, state & (index.StateDue | index.StateReady)
+	return e, state & readyStates
 }
 
 // first returns the message that was due first. The state is 0 if there is none, or the index cannot be read.
@@ -260,13 +260,7 @@ func (d *deferred) add(e *index.Entry, key Key) bool {
 	return !found
 }
 
-func (d *deferred) pop() deferredMessage {
-	first := (*d)[0]
-	if *d = (*d)[1:]; len(*d) == 0 {
-		*d = nil
-	}
-	return first
-}
+func (d *deferred) pop() deferredMessage { return takeFirst((*[]deferredMessage)(d)) }
 
 func (d deferred) full() bool { return len(d) >= mostDeferred }
 

@@ -149,7 +149,7 @@ func (ws *Waits) park(e entry, cause Cause, by *ConsumerRef) bool {
 		return false
 	}
 	what := Settlement{Reason: segment.SettleWait, Wait: ws.parkingWait(&current)}
-	if _, dead := Returns(current.Returns).death(); dead {
+	if isDead(current.Returns) {
 		what.Mark = l.CountReturn(e.position, revive)
 	}
 	ws.q.letters.forget(e.lsn)
