@@ -30,18 +30,18 @@ func (s *Session) Accept(tag Tag) (a Accepted, err error) {
 		_ = s.Settle(tag, false, Untouched) // not an ack, because the branch cannot commit
 		return a, ErrTakenBack
 	}
-	if !s.held.one(tag, false, func(u *unsettled) {
+	if !s.unacked.one(tag, false, func(u *unsettled) {
 		if u.returned {
-			s.conclude(u, Acked, &unlogged)
+			s.settle(u, Acked, &unlogged)
 			return
 		}
 		a = Accepted{Queue: u.queue, By: s.refOf(u.queue, u.consumer), entry: u.entry, protocol: s.Protocol}
 		u.returned = true // so that only the credit changes
-		s.conclude(u, Returned, &unlogged)
+		s.settle(u, Returned, &unlogged)
 	}) {
 		return a, ErrUnknownTag
 	}
-	s.held.trim()
+	s.unacked.trim()
 	return a, err
 }
 
@@ -89,7 +89,7 @@ func (a *Accepted) Return(o Outcome) {
 	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, o, a.By, &unlogged)
 }
 
-// promise is what prepared branches will bring to a queue.
+// promise counts the messages that prepared branches will add to a queue.
 type promise struct {
 	messages int
 	bytes    int64
@@ -119,7 +119,7 @@ func (q *Queue) Promised() int { return q.agenda.promised[q].messages }
 
 // Lend gives away the entry of a delivery until [Accepted.Remove] or [Session.Regain]. It reports false if the session does not have it.
 func (s *Session) Lend(tag Tag) (a Accepted, ok bool) {
-	s.held.one(tag, false, func(u *unsettled) {
+	s.unacked.one(tag, false, func(u *unsettled) {
 		if ok = !u.returned && !u.queue.deleted; ok {
 			a, u.returned = Accepted{Queue: u.queue, By: s.refOf(u.queue, u.consumer), entry: u.entry}, true
 		}
@@ -129,7 +129,7 @@ func (s *Session) Lend(tag Tag) (a Accepted, ok bool) {
 
 // Regain undoes Lend. If the session no longer holds the delivery, the entry returns to its queue as it was.
 func (s *Session) Regain(tag Tag, a *Accepted) {
-	if !s.held.one(tag, false, func(u *unsettled) { u.returned = false }) {
+	if !s.unacked.one(tag, false, func(u *unsettled) { u.returned = false }) {
 		a.Queue.putBack(a.entry, false)
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// Agenda collects the queues of one virtual host that need attention: to be dispatched before the
-// state lock is released, to have their journal written, or to be deleted because their last consumer
-// left. A queue is on each list at most once.
+// Agenda lists the pending work of one virtual host's queues: dispatches, which must run before the state lock is released, journal writes,
+// deletions and work for background workers. A queue is on each list at most once.
 //
 // The zero Agenda is ready for use. Guarded by the virtual host's state lock, like the queues.
 type Agenda struct {
@@ -20,7 +19,7 @@ type Agenda struct {
 	// KeyLimit, if set, returns the bytes that all queues may use for their groups, and again for their id indexes; 0 is no limit.
 	KeyLimit func() int64
 
-	dispatched   int64 // when, in ms
+	dispatched   int64 // time of the last dispatch, in ms
 	declineMarks int   // of all queues
 	keyBytes     int64
 	keyless      []keyless // see keys.go
@@ -29,24 +28,24 @@ type Agenda struct {
 	outOfMemory  []*Queue  // their scans for groups wait for KeyLimit
 
 	changes []*Change
-	stamped int // how many of them have their time
+	stamped int // number of changes whose Since is set
 
-	urgent   bool // deliveries wait for the journal
-	requests uint64
-	dispatch []*Queue
-	journal  []*Queue
-	orphaned []*Queue
-	expired  []*Queue
-	dying    []*Queue // have dead messages to be carried on: see dead_letters.go
-	refusing []*Queue // have some that nobody took
-	many     bool     // one of them has more than manyLetters
-	untimed  []*Queue // see retime.go
-	starts   []*ConsumerRef
-	sweep    int // length of starts at which those that are gone are forgotten
-	timers   timers
-	syncing  syncing // see synced.go
+	urgent     bool // deliveries wait for the journal
+	requests   uint64
+	dispatch   []*Queue
+	journal    []*Queue
+	orphaned   []*Queue
+	expired    []*Queue
+	dying      []*Queue // have messages for the dead-letter worker
+	refusing   []*Queue // have dead letters that no queue accepted
+	manyDeaths bool     // a queue's dead letters exceed backlogThreshold
+	untimed    []*Queue // see retime.go
+	starts     []*ConsumerRef
+	sweepAt    int // length of starts at which ended consumers are removed
+	timers     timers
+	syncing    syncState // see synced.go
 
-	choosing  []*Consumer // want some messages only, which must be found in the log
+	choosing  []*Consumer // wait for a Choice
 	measuring []*Consumer // see sent_size.go
 	shedding  []*Queue    // streams: see stream_retention.go
 
@@ -57,63 +56,59 @@ type Agenda struct {
 
 	totals    ByType // of all queues, deleted ones too
 	consumers [Protocols]int
-	rules     *Rules // that were set last: see share
+	rules     *Rules // the most recently set rules: see shareRules
 
-	turn   int    // so many messages may still be given up in this turn
-	others bool   // scheduled queues wait behind the one that delivers
-	woken  int    // so many queues that no consumer could take from were scheduled since the last dispatch
-	served uint64 // counts the turns in which a queue has delivered
+	budget     int    // messages that queues may still drop or scan in this turn
+	othersWait bool   // scheduled queues wait behind the one that delivers
+	woken      int    // stalled queues that were scheduled since the last dispatch
+	served     uint64 // counts the turns in which a queue has delivered
 
-	patience int64 // the least that there was, in ms; 0 is none
-	look     int64 // when to look for what is overdue, in ms; 0 is never
-	sooner   bool  // look has become earlier since TakeSooner was called
+	minTimeout int64 // the shortest ack timeout seen, in ms; 0 is none
+	nextCheck  int64 // time of the next timeout check, in ms; 0 is never
+	checkMoved bool  // nextCheck has moved earlier since TakeSooner was called
 }
 
-// turn is how many messages queues drop by themselves before others get the state lock. It is more than a batch of publishes has, so a full
-// queue drops as many as come.
-const turn = 16 << 10
+// turnBudget is how many messages queues may drop or scan before they yield the state lock. It exceeds the size of a publish batch, so a
+// full queue drops messages as fast as they arrive.
+const turnBudget = 16 << 10
 
-// mayGoOn reports whether the queue may give up another message in this turn. If not, it is busy, and gets another
-// turn at once.
-func (q *Queue) mayGoOn() bool {
-	if q.agenda.turn <= 0 {
+// spendBudget charges one message to this turn's budget. If none is left, it marks the queue as busy and returns false.
+func (q *Queue) spendBudget() bool {
+	if q.agenda.budget <= 0 {
 		q.busy = true
 		return false
 	}
-	q.agenda.turn--
+	q.agenda.budget--
 	return true
 }
 
-// Busy reports whether the queue still has messages that should have left it: its turn was over before it had given
-// up all of them. It gets the next one at the latest when the agenda is asked to [Agenda.Tick].
+// Busy reports whether the queue ran out of budget before it had dropped all that it must. [Agenda.Tick] resumes it at the latest.
 func (q *Queue) Busy() bool { return q.busy && !q.deleted }
 
 // Schedule gives a busy queue its next turn with the next dispatch.
 func (q *Queue) Schedule() { q.agenda.schedule(q) }
 
-// A queue hands out so many messages or bytes in a row when others wait behind it.
+// A queue delivers at most this many messages or bytes in a row while other queues wait.
 const (
-	handful      = 64
-	handfulBytes = 64 << 10
+	burstMessages = 64
+	burstBytes    = 64 << 10
 )
 
-// Dispatch hands out what the scheduled queues can deliver and clears the list. now, in milliseconds,
-// tells which messages have expired.
+// Dispatch runs the scheduled queues and clears the list. now is in ms, and decides which messages have expired.
 //
-// Queues may share what limits their deliveries: the room in a connection, or the prefetch of a channel. So they take
-// turns, a handful of messages each. And when several were held back, those come first that have waited longest, for what
-// has become free may be enough for one of them only.
+// Queues can share a connection's buffer or a channel's prefetch limit, so they take turns in bursts. If several were stalled, the least
+// recently served goes first, because the freed room may suffice for only one.
 func (a *Agenda) Dispatch(now int64) {
-	a.turn, a.dispatched = turn, now
+	a.budget, a.dispatched = turnBudget, now
 	if a.woken > 1 && len(a.dispatch) > 1 {
 		slices.SortStableFunc(a.dispatch, func(x, y *Queue) int { return cmp.Compare(x.served, y.served) })
 	}
 	a.woken = 0
-	// Dispatching schedules nothing but the queue that is being dispatched, behind the others.
+	// A queue that is being dispatched schedules only itself, behind the others.
 	for i := 0; i < len(a.dispatch) || a.outOfMemory != nil && a.resumeScans(); i++ {
 		q := a.dispatch[i]
 		q.scheduled = false
-		a.others = i+1 < len(a.dispatch)
+		a.othersWait = i+1 < len(a.dispatch)
 		if q.deliver(now); q.demand != nil {
 			q.demand.review()
 		}
@@ -128,11 +123,11 @@ func (a *Agenda) Dispatch(now int64) {
 // HasJournal reports whether a queue has something to write to the log, or a consumer has started.
 func (a *Agenda) HasJournal() bool { return len(a.journal) > 0 || len(a.starts) > 0 }
 
-// TakeUrgent reports whether deliveries have come to wait for the journal since the last call.
+// TakeUrgent reports whether a delivery has begun to wait for a journal write since the last call.
 func (a *Agenda) TakeUrgent() bool { return take(&a.urgent) }
 
-// TakeJournal appends the queues that have something for the log to dst and clears the list. Each of
-// them must be asked with [Queue.TakeJournal] and [Horizon.Next] before the lock is released.
+// TakeJournal appends the queues with pending journal records to dst and clears the list. The caller must call [Queue.TakeJournal] and
+// [Horizon.Next] for each before it releases the lock.
 func (a *Agenda) TakeJournal(dst []*Queue) []*Queue {
 	for _, q := range a.journal {
 		q.journaled = false
@@ -164,7 +159,7 @@ func (a *Agenda) schedule(q *Queue) {
 	}
 }
 
-func (a *Agenda) note(q *Queue) {
+func (a *Agenda) scheduleJournal(q *Queue) {
 	a.requests++
 	if !q.journaled {
 		q.journaled = true

@@ -24,7 +24,7 @@ func (a *Annotations) memory() int {
 	return len(a.Encoded) + annotationsOverhead
 }
 
-// annotated holds what consumers have said about the messages of a queue. Its maps are nil while both are empty.
+// annotated is the part of a queue that has consumers' annotations and requested delays. Its maps are nil while both are empty.
 type annotated struct {
 	of  map[segment.LSN]*Annotations
 	due map[segment.LSN]int64 // of deliveries that are about to return
@@ -36,7 +36,7 @@ type annotated struct {
 func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64) (kept bool) {
 	var q *Queue
 	var lsn segment.LSN
-	s.held.one(tag, false, func(u *unsettled) {
+	s.unacked.one(tag, false, func(u *unsettled) {
 		if !u.returned && !u.queue.deleted {
 			q, lsn = u.queue, u.entry.lsn
 		}

@@ -7,8 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Consumer is one subscription of a channel to a queue. The exported fields are immutable, the rest
-// is owned by the virtual host's state lock.
+// Consumer is a channel's subscription to a queue. The exported fields are immutable; the state lock guards the rest.
 type Consumer struct {
 	// Tag is unique on its channel.
 	Tag string
@@ -16,7 +15,7 @@ type Consumer struct {
 	Session *Session
 	// NoAck: a delivery is settled by being sent.
 	NoAck bool
-	// Exclusive: nobody else may consume. Quorum queues do not heed it (CONS-04).
+	// Exclusive: the queue may have no other consumer. Quorum queues ignore it (CONS-04).
 	Exclusive bool
 	// NeverFails: a delivery that returns to the queue does not count towards the delivery limit, and no delivery is retried after a wait.
 	NeverFails bool
@@ -26,7 +25,7 @@ type Consumer struct {
 	Limit int
 	// Arguments of basic.consume, decoded.
 	Arguments map[string]any
-	// ConsumerRules are what the arguments say.
+	// ConsumerRules are parsed from the arguments.
 	ConsumerRules
 	// Reading is set for a consumer of a stream, and for an observer of another queue.
 	Reading *Reading
@@ -40,16 +39,16 @@ type Consumer struct {
 	Acquires bool
 	// OwnsGroups: the consumer may hold several messages of a group at a time. See keys_groups_kept.go.
 	OwnsGroups bool
-	// Link is the front end's own.
+	// Link is opaque state of the front end.
 	Link any
 
-	name      string       // of the queue that it was made for; immutable from then on
+	name      string       // the queue's name; immutable after Consume
 	queue     *Queue       // nil once it is cancelled or its queue deleted
-	ref       *ConsumerRef // nil if the log is told nothing of the queue
+	ref       *ConsumerRef // nil if the queue's consumers are not logged
 	unsettled int
-	late      int // of the unsettled deliveries, those that have timed out
+	late      int // number of unsettled deliveries that have timed out
 	progress  progress
-	ration    *ration    // nil: it gets what it can take
+	quota     *quota     // nil except between Ration and EndRation
 	credit    *Credit    // nil unless it uses credit
 	selection *selection // nil unless it takes messages from its queue, and has a selector or has declined one
 	sizes     *sentSizes // nil unless its credit counts bytes as sent
@@ -59,31 +58,30 @@ type Consumer struct {
 	idle      bool       // it was part of the queue's demand at the last review
 }
 
-// ration is what a consumer may still get before it is told to go on.
-type ration struct {
+// quota limits the deliveries to a new consumer.
+type quota struct {
 	messages int
 	bytes    int64 // of bodies
 }
 
-func (r *ration) usedUp() bool { return r != nil && (r.messages <= 0 || r.bytes <= 0) }
+func (r *quota) usedUp() bool { return r != nil && (r.messages <= 0 || r.bytes <= 0) }
 
 // Ration limits a new consumer to 64 messages or 64 KiB until [Consumer.EndRation]. Consumers that subscribe in the same
 // read share the connection's buffer, and the first would otherwise fill it before the others exist.
-func (c *Consumer) Ration() { c.ration = &ration{handful, handfulBytes} }
+func (c *Consumer) Ration() { c.quota = &quota{burstMessages, burstBytes} }
 
 // EndRation lifts the limit set by Ration.
 func (c *Consumer) EndRation() {
-	if take(&c.ration).usedUp() {
+	if take(&c.quota).usedUp() {
 		c.wake()
 	}
 }
 
-// ConsumerRules are what a subscription asks of its queue. The zero value asks nothing.
+// ConsumerRules are the options of a subscription. The zero value selects the defaults.
 type ConsumerRules struct {
-	// Priority: consumers of a higher one are served first as long as one of them can take (CONS-08).
+	// Priority: a consumer is served only if none of a higher priority has room (CONS-08).
 	Priority int
-	// AckTimeout is how long a delivery may be unsettled, in milliseconds, instead of what the queue's rules say;
-	// negative is for ever, 0 what they say (CONS-12).
+	// AckTimeout overrides Rules.AckTimeout unless it is 0. It is in ms; a negative value means no limit (CONS-12).
 	AckTimeout int64
 	// Transfers: the consumer moves messages to another broker. It gets them as they are stored, and those that it does not ack
 	// return as they were (see move.go). An auto-delete queue outlives it.
@@ -95,13 +93,13 @@ type ConsumerRules struct {
 // Queue is the queue consumed from, nil once the subscription has ended.
 func (c *Consumer) Queue() *Queue { return c.queue }
 
-// QueueName is that of the queue, whatever has become of both. It may be asked without the state lock.
+// QueueName returns the queue's name, even after a cancel or a deletion. It needs no lock.
 func (c *Consumer) QueueName() string { return c.name }
 
 // Unsettled is how many deliveries the consumer holds.
 func (c *Consumer) Unsettled() int { return c.unsettled }
 
-// Active reports whether the consumer gets messages: where the queue wants a single active one, only that does.
+// Active reports whether the consumer is subscribed and, under Rules.SingleActive, is the active one.
 func (c *Consumer) Active() bool {
 	return c.queue != nil && (!c.queue.rules.SingleActive || c.queue.consumers.singleActive() == c)
 }
@@ -146,7 +144,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	c.queue, c.name = q, q.Name
 	q.declines.restoreAside()
-	q.agenda.watch(c.AckTimeout)
+	q.agenda.noteTimeout(c.AckTimeout)
 	q.consumers.add(c)
 	q.stats.changing().Joined++
 	q.agenda.consumers[c.Session.Protocol]++
@@ -164,7 +162,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	q.keys.grouped().rebalance()
 	if q.Durable {
 		c.ref = &ConsumerRef{Queue: q, Session: c.Session, Consumer: c}
-		q.agenda.start(c.ref)
+		q.agenda.addStart(c.ref)
 	}
 	q.agenda.schedule(q)
 	q.wake()
@@ -172,7 +170,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	return nil
 }
 
-// Cancel ends the subscription. What it holds stays with its channel until settled (CONS-06).
+// Cancel ends the subscription. Its unsettled deliveries stay with the channel (CONS-06).
 func (c *Consumer) Cancel() {
 	q := c.queue
 	if q == nil {
@@ -188,7 +186,7 @@ func (c *Consumer) Cancel() {
 		q.observers.remove(c)
 		return
 	}
-	c.Session.forget(c)
+	c.Session.removeConsumer(c)
 	q.consumers.remove(c)
 	q.stats.changing().Left++
 	q.agenda.consumers[c.Session.Protocol]--
@@ -210,7 +208,7 @@ func (c *Consumer) Cancel() {
 	if q.consumers.len() > 0 || q.stream != nil {
 		return
 	}
-	q.left = true
+	q.justUnused = true
 	q.agenda.schedule(q)
 	if q.AutoDelete && !c.Transfers { // QUEUE-11
 		q.agenda.orphaned = append(q.agenda.orphaned, q)
@@ -223,27 +221,26 @@ func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
 	s := c.Session
-	if c.late > 0 || c.Limit > 0 && c.unsettled >= c.Limit { // without acknowledgement nothing is unsettled
+	if c.late > 0 || c.Limit > 0 && c.unsettled >= c.Limit { // a no-ack consumer has no unsettled deliveries
 		return false
 	}
-	// QOS-03: both limits must permit. Who does not acknowledge uses up nothing of the shared one, but waits as well (QOS-04).
-	if s.limit > 0 && s.consumed >= s.limit && c.shares() {
+	// Both limits apply (QOS-03). A no-ack consumer does not count towards the shared limit, but is blocked by it (QOS-04).
+	if s.limit > 0 && s.sharedUnacked >= s.limit && c.shares() {
 		return false
 	}
 	if c.credit != nil && (c.credit.usedUp() || s.stalled.Load() || c.NoAck && c.Reading == nil && !s.Window.hasRoom()) {
 		return false
 	}
-	return !c.ration.usedUp() && !s.recovers && s.outlet.Room()
+	return !c.quota.usedUp() && !s.recovering && s.outlet.Room()
 }
 
-// shares reports whether the limit that the channel's consumers share is for this one: it is not for those
-// of quorum queues (QOS-03).
+// shares reports whether the channel's shared prefetch limit applies. It does not for quorum queues and streams (QOS-03).
 func (c *Consumer) shares() bool { return c.queue == nil || !c.queue.replicated }
 
 // Timeout returns how long the consumer may leave a delivery unacked, in ms; 0 means no limit. The state lock is held.
 func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.AckTimeout, c.queue.rules.AckTimeout)) }
 
-// wake says that the consumer may be able to take a message again.
+// wake is called when the consumer may have room again. It does nothing after a cancel.
 func (c *Consumer) wake() {
 	switch {
 	case c.queue == nil:

@@ -7,63 +7,60 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// ConsumerRef is who takes messages of a durable queue, as the log names it: a subscription, or a channel that asks by
-// basic.get. What the log says of a message (that it was settled, that it came back) refers to a record of its consumer,
-// which the broker writes when it starts, and anew where the last one stands too far back. The exported fields
-// are immutable, the rest is owned by the virtual host's state lock.
+// ConsumerRef identifies a consumer of a durable queue in the log: a subscription, or a channel that uses basic.get. Settle records refer
+// to a consumer record, which the broker writes when the consumer starts and repeats when the last one is too old. The exported fields are
+// immutable; the state lock guards the rest.
 type ConsumerRef struct {
 	Queue   *Queue
 	Session *Session
 	// Consumer is the subscription, nil for basic.get.
 	Consumer *Consumer
 
-	first, named segment.LSN // its first record and its last; 0 while it has none
-	generation   uint64      // of the last one, a number of the broker's
+	first, named segment.LSN // its first and latest consumer records, or 0
+	generation   uint64      // of the latest record; chosen by the broker
 
-	groups [segment.SettleWait + 1]int32 // where in its queue's journal, by reason; only a hint
+	groups [segment.SettleWait + 1]int32 // index of its journal group for each reason; only a hint
 }
 
-// Named returns the number of the record that names the consumer last and the generation given with it, and the number of
-// its first record; 0 while there is none.
-func (t *ConsumerRef) Named() (lsn segment.LSN, generation uint64, first segment.LSN) {
-	return t.named, t.generation, t.first
+// Named returns the LSN and generation of the latest consumer record, and the LSN of the first. All are 0 if there is none.
+func (ref *ConsumerRef) Named() (lsn segment.LSN, generation uint64, first segment.LSN) {
+	return ref.named, ref.generation, ref.first
 }
 
-// SetNamed says that the log has a record of the consumer.
-func (t *ConsumerRef) SetNamed(lsn segment.LSN, generation uint64) {
-	t.named, t.generation = lsn, generation
-	if t.first == 0 {
-		t.first = lsn
+// SetNamed notes that a consumer record has been logged.
+func (ref *ConsumerRef) SetNamed(lsn segment.LSN, generation uint64) {
+	ref.named, ref.generation = lsn, generation
+	if ref.first == 0 {
+		ref.first = lsn
 	}
 }
 
-// start notes a new consumer for the log. While the disk is full nobody takes them: so those that are gone are forgotten
-// whenever their number has doubled, with the channel and the connection that they keep in memory.
-func (a *Agenda) start(t *ConsumerRef) {
-	const few = 256
-	if len(a.starts) >= max(a.sweep, few) {
+// addStart lists a new consumer for the log. The list is not drained while the disk is full, and it keeps connections in memory, so ended
+// consumers are removed whenever it has doubled.
+func (a *Agenda) addStart(ref *ConsumerRef) {
+	const minSweep = 256
+	if len(a.starts) >= max(a.sweepAt, minSweep) {
 		a.starts = slices.DeleteFunc(a.starts, (*ConsumerRef).gone)
-		a.sweep = 2 * len(a.starts)
+		a.sweepAt = 2 * len(a.starts)
 	}
-	a.starts = append(a.starts, t)
+	a.starts = append(a.starts, ref)
 }
 
 // gone reports whether the consumer will take nothing more.
-func (t *ConsumerRef) gone() bool {
-	if t.Consumer != nil {
-		return t.Consumer.queue == nil
+func (ref *ConsumerRef) gone() bool {
+	if ref.Consumer != nil {
+		return ref.Consumer.queue == nil
 	}
-	return t.Queue.deleted || t.Session.closed
+	return ref.Queue.deleted || ref.Session.closed
 }
 
-// TakeStarts appends to dst the consumers that have started since the last call, at most so many, and leaves out
-// those that are gone: a client that comes and goes all the time leaves no trace, unless it has taken something
-// that the journal speaks of.
-func (a *Agenda) TakeStarts(dst []*ConsumerRef, most int) []*ConsumerRef {
+// TakeStarts appends up to limit newly started consumers to dst. It skips those that have already ended, so a short-lived consumer is
+// logged only if a journal record refers to it.
+func (a *Agenda) TakeStarts(dst []*ConsumerRef, limit int) []*ConsumerRef {
 	n := 0
-	for taken := 0; n < len(a.starts) && taken < most; n++ {
-		if t := a.starts[n]; !t.gone() {
-			dst = append(dst, t)
+	for taken := 0; n < len(a.starts) && taken < limit; n++ {
+		if ref := a.starts[n]; !ref.gone() {
+			dst = append(dst, ref)
 			taken++
 		}
 	}
@@ -71,7 +68,7 @@ func (a *Agenda) TakeStarts(dst []*ConsumerRef, most int) []*ConsumerRef {
 	return dst
 }
 
-// refOf is who has a delivery, nil if the log is told nothing of the queue.
+// refOf returns the log's reference to the consumer of a delivery, or nil if the queue is not durable.
 func (s *Session) refOf(q *Queue, c *Consumer) *ConsumerRef {
 	if c != nil {
 		return c.ref
@@ -79,20 +76,20 @@ func (s *Session) refOf(q *Queue, c *Consumer) *ConsumerRef {
 	return s.getters[q]
 }
 
-// beginGetting makes the channel a consumer by basic.get, unless it is one or the log is told nothing of the queue.
+// beginGetting registers the channel as a basic.get consumer of a durable queue, once.
 func (s *Session) beginGetting(q *Queue) {
 	if !q.Durable || s.getters[q] != nil {
 		return
 	}
-	const few = 16
-	if len(s.getters) >= max(s.sweep, few) { // those of deleted queues are forgotten whenever their number has doubled
+	const minSweep = 16
+	if len(s.getters) >= max(s.sweepAt, minSweep) { // remove deleted queues whenever the map has doubled
 		maps.DeleteFunc(s.getters, func(q *Queue, _ *ConsumerRef) bool { return q.deleted })
-		s.sweep = 2 * len(s.getters)
+		s.sweepAt = 2 * len(s.getters)
 	}
 	if s.getters == nil {
 		s.getters = make(map[*Queue]*ConsumerRef)
 	}
-	t := &ConsumerRef{Queue: q, Session: s}
-	s.getters[q] = t
-	q.agenda.start(t)
+	ref := &ConsumerRef{Queue: q, Session: s}
+	s.getters[q] = ref
+	q.agenda.addStart(ref)
 }

@@ -7,16 +7,16 @@ import (
 
 // consumerSet is the part of a queue that has its consumers and decides whose turn it is. Observers are not in it.
 type consumerSet struct {
-	levels []level // highest priority first
+	levels []consumerLevel // highest priority first
 	count  int
 	active *Consumer // gets all messages under Rules.SingleActive; nil without consumers
 }
 
-// level is the consumers of one priority, who take turns.
-type level struct {
+// consumerLevel has the consumers of one priority, which are served round-robin.
+type consumerLevel struct {
 	priority  int
 	consumers []*Consumer
-	turn      int // the one to be asked next
+	turn      int // index of the next consumer to ask
 }
 
 func (cs *consumerSet) len() int { return cs.count }
@@ -38,9 +38,9 @@ func (cs *consumerSet) each(yield func(*Consumer) bool) {
 }
 
 func (cs *consumerSet) add(c *Consumer) {
-	i, found := slices.BinarySearchFunc(cs.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
+	i, found := slices.BinarySearchFunc(cs.levels, c.Priority, func(l consumerLevel, p int) int { return cmp.Compare(p, l.priority) })
 	if !found {
-		cs.levels = slices.Insert(cs.levels, i, level{priority: c.Priority})
+		cs.levels = slices.Insert(cs.levels, i, consumerLevel{priority: c.Priority})
 	}
 	cs.levels[i].consumers = append(cs.levels[i].consumers, c)
 	cs.count++
@@ -49,7 +49,7 @@ func (cs *consumerSet) add(c *Consumer) {
 
 // remove takes a consumer out of its level.
 func (cs *consumerSet) remove(c *Consumer) {
-	i := slices.IndexFunc(cs.levels, func(l level) bool { return l.priority == c.Priority })
+	i := slices.IndexFunc(cs.levels, func(l consumerLevel) bool { return l.priority == c.Priority })
 	l := &cs.levels[i]
 	at := slices.Index(l.consumers, c)
 	l.consumers = slices.Delete(l.consumers, at, at+1)
@@ -72,8 +72,7 @@ func (cs *consumerSet) replaceActive(removed *Consumer) {
 	}
 }
 
-// pick returns the next consumer in turn that can take a message, of the highest priority that has one,
-// nil if there is none (CONS-08).
+// pick returns the next consumer with room, by priority and then round-robin, or nil (CONS-08).
 func (cs *consumerSet) pick(r *Rules) *Consumer {
 	if r.SingleActive {
 		return cs.pickActive()
@@ -127,8 +126,8 @@ func (cs *consumerSet) pickActive() *Consumer {
 	return nil
 }
 
-// activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
-// has settled what it holds (SAC-02). A federation link gives way in any queue.
+// activeNow returns the single active consumer. In a quorum queue it yields to a higher priority, and the result is nil until it has
+// settled its deliveries (SAC-02). A federation link yields in any queue.
 func (cs *consumerSet) activeNow() *Consumer {
 	if cs.active.Late() && cs.active.late == cs.active.unsettled {
 		cs.replaceLateActive()

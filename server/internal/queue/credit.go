@@ -65,7 +65,7 @@ func (c *Consumer) SetCredit(credit Credit) {
 	}
 }
 
-// ReportCredit has a report made: see [Agenda.TakeCreditReports].
+// ReportCredit adds a report for [Agenda.TakeCreditReports].
 func (c *Consumer) ReportCredit() {
 	if c.queue != nil {
 		c.report(false)
@@ -107,11 +107,11 @@ func (c *Consumer) fitsBytes(lsn segment.LSN, size uint32) bool {
 	return !c.credit.tooLarge
 }
 
-// spend charges a delivery to the consumer's ration and credit.
+// spend charges a delivery to the consumer's quota and credit.
 func (c *Consumer) spend(lsn segment.LSN, size uint32) {
-	if c.ration != nil {
-		c.ration.messages--
-		c.ration.bytes -= int64(size)
+	if c.quota != nil {
+		c.quota.messages--
+		c.quota.bytes -= int64(size)
 	}
 	if c.credit == nil {
 		return
@@ -164,7 +164,7 @@ func (c *Consumer) isDrained(waits bool) bool {
 	case q.stream != nil:
 		return q.paused.Load() || q.stream.isAtEnd(c)
 	case r != nil:
-		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
+		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.returned) == 0)
 	case q.paused.Load() || !c.Active() || c.Late() || q.Ready() == 0:
 		return true
 	case q.line.isReserving(c):
@@ -181,7 +181,7 @@ type Window struct {
 	// FrameSize is the size of the largest frame. It must be set before the first delivery; 0 means that there is no window.
 	FrameSize uint32
 
-	end     atomic.Int64 // of claimed
+	end     atomic.Int64 // the limit for claimed
 	starved atomic.Bool
 	claimed int64 // guarded by the state lock
 }
@@ -205,6 +205,6 @@ func (w *Window) hasRoom() bool {
 	if w.FrameSize == 0 || w.claimed < w.end.Load() {
 		return true
 	}
-	w.starved.Store(true) // before the second look, or Extend could miss it
+	w.starved.Store(true) // before the second check, or Extend could miss it
 	return w.claimed < w.end.Load()
 }

@@ -7,40 +7,39 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// What dies in a queue and is wanted elsewhere waits for the dead-letter worker, which takes some at a time. However
-// many die at once, they need next to no memory: see type deathList. What an exchange holds is looked up when it is
-// due, in the order in which it is due.
+// Dead messages wait in a compact entryList until the dead-letter worker takes them in batches. The messages of a delayed exchange use the
+// same worker. They are not listed, but searched in the index by due time.
 
-// deadLetters is what of a queue waits for the worker.
+// deadLetters is the part of a queue that feeds the dead-letter worker.
 type deadLetters struct {
 	q       *Queue
-	waiting deathList
+	waiting entryList
 	dying   *roaring64.Bitmap // the dead messages whose deduplication keys are free; may be nil
-	due     bool              // messages that an exchange held are to go on
-	search  *index.DueSearch  // for the next of them
+	due     bool              // delayed messages are due
+	search  *index.DueSearch  // the running search for them, or nil
 
-	refused  deathList // nobody took them: for the next round
-	again    int       // so many of them are to be tried again in this round
-	taken    uint64    // so many has the worker got
+	refused  entryList // no queue accepted them; kept for the next round
+	retries  int       // refused messages that this round has yet to retry
+	taken    uint64    // total handed to the worker
 	refusals int       // in this round
 
 	listed, refusing bool // on the agenda's lists
 }
 
 const (
-	// lettersAtOnce is how many dead messages the worker gets at a time, and lettersInTurn how many of one queue
-	// before another has its turn. Those that an exchange held come all from one, in the order in which they are due.
-	lettersAtOnce = 4096
-	lettersInTurn = 512
-	dueAtOnce     = 8192
-	// searchAtOnce is how many chunks of the index are searched before others get the state lock.
-	searchAtOnce = 16
-	// refusalsInRound is about how many messages of one queue are tried in a round if nobody takes any.
-	refusalsInRound = 1024
-	// maxWaitingBytes bounds the memory for dead messages that wait, before more are let expire: half a million, if no two are neighbours.
+	// The worker takes deadLetterBatch messages at a time, up to deadLettersPerQueue in a row from one queue. It takes up to dueBatch delayed
+	// messages, all from one queue and in due order.
+	deadLetterBatch     = 4096
+	deadLettersPerQueue = 512
+	dueBatch            = 8192
+	// searchChunks is how many index chunks are searched before the state lock is yielded.
+	searchChunks = 16
+	// maxRefusals is roughly the number of refusals that ends a queue's round.
+	maxRefusals = 1024
+	// maxWaitingBytes is the size of the backlog at which expiry pauses: half a million messages, if no two are adjacent.
 	maxWaitingBytes = 1 << 20
-	// manyLetters is how many dead messages may wait before those who push more out of a full queue are held back.
-	manyLetters = 256 << 10
+	// backlogThreshold is the number of waiting dead letters at which publishers to a full queue are throttled.
+	backlogThreshold = 256 << 10
 )
 
 func (q *Queue) deadLetters() *deadLetters {
@@ -50,22 +49,20 @@ func (q *Queue) deadLetters() *deadLetters {
 	return q.letters
 }
 
-// full reports whether no more should expire until the worker has carried some on: the rest stays in the queue, where
-// nobody gets it.
+// full reports whether the backlog is full. Expiry then pauses: expired messages stay in the queue, but are not delivered.
 func (l *deadLetters) full() bool { return l != nil && len(l.waiting.encoded) > maxWaitingBytes }
 
-// Letters tells how many dead messages of the queue the worker has got, and whether it is far behind: whoever pushes
-// more out of the full queue should be no faster than the worker.
+// Letters returns how many dead messages the worker has taken, and whether it is so far behind that publishers must be throttled.
 func (q *Queue) Letters() (taken uint64, behind bool) {
 	l := q.letters
 	if l == nil || !q.rules.limited() {
 		return 0, false
 	}
-	return l.taken, l.waiting.count > manyLetters
+	return l.taken, l.waiting.count > backlogThreshold
 }
 
-// waitedFor reports whether the worker will say when more can expire.
-func (l *deadLetters) waitedFor() bool { return l.full() || l != nil && l.due }
+// pausesTimer reports whether expiry waits for the worker, which then sets the timer again.
+func (l *deadLetters) pausesTimer() bool { return l.full() || l != nil && l.due }
 
 // notifyWorker puts the queue on the worker's list.
 func (l *deadLetters) notifyWorker() {
@@ -75,25 +72,25 @@ func (l *deadLetters) notifyWorker() {
 	}
 }
 
-// HasDeaths reports whether dead messages, or those that an exchange held, wait to be carried elsewhere.
+// HasDeaths reports whether dead or due messages wait for the worker.
 func (a *Agenda) HasDeaths() bool { return len(a.dying) > 0 }
 
-// ManyDeaths reports whether one of the queues may have more of them than the worker can keep up with.
-func (a *Agenda) ManyDeaths() bool { return a.many }
+// ManyDeaths reports whether a queue's backlog may exceed backlogThreshold.
+func (a *Agenda) ManyDeaths() bool { return a.manyDeaths }
 
-// TakeDeaths appends some of the dead messages to dst, those of one queue in the order they died (DLX-12). There may be
-// none while HasDeaths says that there are more.
+// TakeDeaths appends a batch of dead messages to dst, each queue's in order of death (DLX-12). The batch may be empty even if HasDeaths is
+// true.
 func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
-	a.many = false // a queue that still has too many says so with its next
-	for most := len(dst) + lettersAtOnce; len(dst) < most && len(a.dying) > 0; {
+	a.manyDeaths = false // the next death sets it again if a backlog remains
+	for limit := len(dst) + deadLetterBatch; len(dst) < limit && len(a.dying) > 0; {
 		q := takeFirst(&a.dying)
 		l := q.letters
-		if l == nil { // it has been deleted
+		if l == nil { // the queue has been deleted
 			continue
 		}
 		l.listed = false
 		wasFull := l.full()
-		dst = l.take(dst, min(lettersInTurn, most-len(dst)))
+		dst = l.take(dst, min(deadLettersPerQueue, limit-len(dst)))
 		if wasFull && !l.full() {
 			a.schedule(q)
 		}
@@ -102,28 +99,28 @@ func (a *Agenda) TakeDeaths(dst []Death, now int64) []Death {
 		}
 		before := len(dst)
 		if dst = l.takeDue(dst, now); l.search != nil || len(dst) > before {
-			break // others come in the next batch: those that are due are to be carried first
+			break // due messages must be forwarded before more are taken
 		}
 	}
 	return dst
 }
 
-// take appends at most so many dead messages.
-func (l *deadLetters) take(dst []Death, most int) []Death {
-	for ; most > 0 && l.refusals < refusalsInRound; most-- {
+// take appends up to limit dead messages.
+func (l *deadLetters) take(dst []Death, limit int) []Death {
+	for ; limit > 0 && l.refusals < maxRefusals; limit-- {
 		list := &l.waiting
 		if list.count == 0 {
-			if l.again == 0 {
+			if l.retries == 0 {
 				return dst
 			}
-			l.again--
+			l.retries--
 			list = &l.refused
 		}
 		kind, at := list.front()
 		lane := l.q.lanes.of(kind.level)
 		e, ok := lane.Entry(at)
 		if !ok && lane.Err() != nil {
-			l.refusals = refusalsInRound // the index cannot be read: in the next round, perhaps
+			l.refusals = maxRefusals // the index cannot be read; retry in the next round
 			break
 		}
 		list.drop()
@@ -137,22 +134,22 @@ func (l *deadLetters) take(dst []Death, most int) []Death {
 		}
 	}
 	switch {
-	case l.refusals >= refusalsInRound:
+	case l.refusals >= maxRefusals:
 		l.retryLater()
-	case l.waiting.count > 0 || l.again > 0:
+	case l.waiting.count > 0 || l.retries > 0:
 		l.notifyWorker()
 	}
 	return dst
 }
 
-// takeDue appends the next messages whose delay is over, or nothing while it looks for them.
+// takeDue appends the next due messages, or nothing while the search for them is unfinished.
 func (l *deadLetters) takeDue(dst []Death, now int64) []Death {
 	lane := &l.q.lanes.base // without priorities
 	if l.search == nil {
-		l.search = lane.SearchDue(now, dueAtOnce)
+		l.search = lane.SearchDue(now, dueBatch)
 	}
 	l.notifyWorker()
-	if !lane.ContinueSearch(l.search, searchAtOnce) {
+	if !lane.ContinueSearch(l.search, searchChunks) {
 		return dst
 	}
 	found := l.search.Found()
@@ -179,11 +176,11 @@ func (l *deadLetters) retryLater() {
 // HasRefused reports whether there are dead messages to be tried again in the next round.
 func (a *Agenda) HasRefused() bool { return len(a.refusing) > 0 }
 
-// RetryDeaths begins the next round for dead messages that were refused: TakeDeaths has them again.
+// RetryDeaths starts a new round, in which TakeDeaths returns the refused messages again.
 func (a *Agenda) RetryDeaths() {
 	for _, q := range a.refusing {
 		if l := q.letters; l != nil {
-			l.refusing, l.refusals, l.again = false, 0, l.refused.count
+			l.refusing, l.refusals, l.retries = false, 0, l.refused.count
 			l.notifyWorker()
 		}
 	}
@@ -213,7 +210,7 @@ func (q *Queue) ResumeDeaths() {
 			}
 			if _, state := lane.Lookup(e.LSN); state&^index.StateTaken != 0 { // it may be in the state of its last retry
 				lane.take(e.Position, state)
-				q.deadLetters().waiting.add(deathKind{level: lane.Level(), cause: cause}, e.Position)
+				q.deadLetters().waiting.add(entryKind{level: lane.Level(), cause: cause}, e.Position)
 				q.letters.notifyWorker()
 			}
 		}
@@ -222,14 +219,14 @@ func (q *Queue) ResumeDeaths() {
 
 // add hands an entry in flight to the worker, and frees its deduplication key.
 func (l *deadLetters) add(e entry, cause Cause, by *ConsumerRef) {
-	l.waiting.add(deathKind{by, e.level, cause}, e.position)
+	l.waiting.add(entryKind{by, e.level, cause}, e.position)
 	if l.q.rules.Deduplication.WhileQueued() {
 		if l.dying == nil {
 			l.dying = roaring64.New()
 		}
 		l.dying.Add(uint64(e.lsn))
 	}
-	l.q.agenda.many = l.q.agenda.many || l.waiting.count > manyLetters
+	l.q.agenda.manyDeaths = l.q.agenda.manyDeaths || l.waiting.count > backlogThreshold
 	l.notifyWorker()
 }
 
@@ -241,7 +238,7 @@ func (l *deadLetters) addDue() {
 
 // addRefused keeps a dead message for the next round.
 func (l *deadLetters) addRefused(d *Death) {
-	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
+	l.refused.add(entryKind{d.By, d.entry.level, d.Cause}, d.entry.position)
 	l.refusals++
 	l.retryLater()
 }

@@ -5,14 +5,13 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Death is a message that its queue gives up and that is wanted elsewhere, in the hands of the dead-letter worker. It
-// stays in the queue, held by nobody, until the log has it in its new place. One of Bury, Drop and Refuse must be
-// called before more are taken.
+// Death is a dead message that the dead-letter worker has taken. It stays in flight in its queue until the log has the dead letter. The
+// worker must call Finish, Drop or Refuse before it takes more.
 type Death struct {
 	Queue *Queue
 	LSN   segment.LSN
 	Cause Cause
-	By    *ConsumerRef // who had it, nil if nobody had
+	By    *ConsumerRef // the consumer that had it, or nil
 	// Failures counts the deliveries that failed before, as far as the queue still knows. Annotations may be nil.
 	Failures    int64
 	Annotations *Annotations
@@ -23,7 +22,7 @@ type Death struct {
 	entry   entry
 }
 
-// Finish makes the dead message leave its queue. The log knows it to be gone.
+// Finish removes the message from its queue, after the log has taken its dead letter.
 func (d *Death) Finish() {
 	if d.Copied {
 		return
@@ -41,7 +40,7 @@ func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
 // queue instead, so that an undo of the deletion finds it.
 func (d *Death) DropFor(cause segment.RemovalCause) {
 	q := d.Queue
-	if d.stay() || cause != segment.RemovedDamaged && q.waits.park(d.entry, d.Cause, d.By) {
+	if d.keepEvacuated() || cause != segment.RemovedDamaged && q.waits.park(d.entry, d.Cause, d.By) {
 		return
 	}
 	if q.removeLogged(d.entry, cause) {
@@ -52,11 +51,11 @@ func (d *Death) DropFor(cause segment.RemovalCause) {
 // Refused reports whether Refuse was called.
 func (d *Death) Refused() bool { return d.refused }
 
-// Refuse leaves the dead message in its queue, to be tried again with [Agenda.RetryDeaths]: nobody takes it, and it may
-// not be lost (DLX-11), or it cannot be read now.
+// Refuse keeps the message for [Agenda.RetryDeaths], because no queue accepts it and it must not be lost (DLX-11), or it cannot be read
+// now.
 func (d *Death) Refuse() {
 	q := d.Queue
-	if d.refused = true; q.deleted || d.stay() {
+	if d.refused = true; q.deleted || d.keepEvacuated() {
 		return
 	}
 	q.lanes.of(d.entry.level).Take(d.entry.position) // a delayed message that is due was still ready
@@ -67,7 +66,7 @@ func (d *Death) Refuse() {
 // Mark records the death in the log, so that the message is not delivered again after a restart. It has no effect on a message that has
 // left its queue.
 func (d *Death) Mark() {
-	if q := d.Queue; d.Cause != CauseDue && !d.stay() && q.markDead(d.entry, d.Cause) {
+	if q := d.Queue; d.Cause != CauseDue && !d.keepEvacuated() && q.markDead(d.entry, d.Cause) {
 		q.log(d.entry, deadOf(d.Cause), d.By)
 	}
 }
@@ -88,8 +87,8 @@ func (q *Queue) markDead(e entry, cause Cause) (changed bool) {
 	return lane.CountReturn(e.position, deadOf(cause).returns().Merge) != 0
 }
 
-// giveUp is die for an outcome of which a transaction may have logged the settlement already. The rules may have changed since.
-func (q *Queue) giveUp(e entry, cause Cause, by *ConsumerRef, logged segment.SettleReason) {
+// dieLogged is like die, but a transaction may have logged the settlement already. The rules may have changed since.
+func (q *Queue) dieLogged(e entry, cause Cause, by *ConsumerRef, logged segment.SettleReason) {
 	switch {
 	case logged == segment.SettleDead:
 		q.markDead(e, cause)
@@ -114,7 +113,7 @@ func (c Cause) removal() segment.RemovalCause {
 	return segment.RemovedRejected
 }
 
-// die gives up a message that is in flight, and may have been with somebody.
+// die dead-letters, parks or drops an entry in flight. by is the consumer that had it, or nil.
 func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	switch {
 	case q.deleted:
@@ -129,7 +128,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	q.stats.countDead(cause)
 }
 
-// expire gives up the ready messages whose time is over, as many as this turn permits.
+// expire lets the ready messages die whose TTL has passed, within the turn's budget.
 func (q *Queue) expire(now int64) {
 	if q.rules.Holds == ForLater {
 		if at, ok := q.lanes.base.NextDeadline(); ok && at <= now { // without priorities
@@ -137,7 +136,7 @@ func (q *Queue) expire(now int64) {
 		}
 		return
 	}
-	if q.holdsExpiry() {
+	if q.expiryPaused() {
 		return
 	}
 	if q.grace != nil {
@@ -145,7 +144,7 @@ func (q *Queue) expire(now int64) {
 	}
 	for l := range q.lanes.each {
 		for at, ok := l.NextDeadline(); ok && at <= now; {
-			if q.letters.full() || !q.mayGoOn() {
+			if q.letters.full() || !q.spendBudget() {
 				return
 			}
 			var e index.Entry
@@ -186,10 +185,10 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 	if !q.NeedsEvacuation() {
 		return dst, true, nil
 	}
-	if q.letters.pending() { // they would be taken for messages that consumers hold
+	if q.letters.pending() { // they would be mistaken for unsettled messages
 		return dst, false, nil
 	}
-	for len(dst) < before+lettersInTurn {
+	for len(dst) < before+deadLettersPerQueue {
 		l, e, state := q.lanes.seek(v.next, index.StatesAll)
 		if l == nil {
 			break
@@ -213,8 +212,8 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 	return dst, true, q.Err()
 }
 
-// stay leaves a message of an evacuation in its queue, and reports false for any other death.
-func (d *Death) stay() bool {
+// keepEvacuated leaves a message of an evacuation in its queue, and reports false for any other death.
+func (d *Death) keepEvacuated() bool {
 	if d.Cause == CauseDeleted && !d.Copied {
 		switch _, e, state := d.Queue.lanes.lookup(d.LSN); {
 		case state != index.StateTaken:

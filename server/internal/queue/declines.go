@@ -16,7 +16,7 @@ import (
 type declines struct {
 	q      *Queue
 	blocks map[segment.LSN][]declineMark // by LSN / blockSize
-	aside  deathList                     // in flight, but with no consumer
+	aside  entryList                     // in flight, but with no consumer
 }
 
 // declineMark has a bit for each record of a block that a consumer has declined.
@@ -27,8 +27,8 @@ type declineMark struct {
 
 const (
 	blockSize = 64
-	// mostDeclineMarks bounds the marks of a virtual host to about 16 MiB. Beyond it, declined messages are set aside.
-	mostDeclineMarks = 256 << 10
+	// maxDeclineMarks bounds the marks of a virtual host to about 16 MiB. Beyond it, declined messages are set aside.
+	maxDeclineMarks = 256 << 10
 )
 
 func bitOf(lsn segment.LSN) uint64 { return 1 << (lsn % blockSize) }
@@ -66,7 +66,7 @@ func (q *Queue) markDeclined(c *Consumer, lsn segment.LSN) bool {
 		marks[i].records |= bitOf(lsn)
 		return true
 	}
-	if q.agenda.declineMarks >= mostDeclineMarks {
+	if q.agenda.declineMarks >= maxDeclineMarks {
 		return false
 	}
 	q.agenda.declineMarks++
@@ -135,7 +135,7 @@ func (q *Queue) OfferAgain(c *Consumer) {
 	}
 }
 
-func (d *declines) setAside(e entry) { d.aside.add(deathKind{level: e.level}, e.position) }
+func (d *declines) setAside(e entry) { d.aside.add(entryKind{level: e.level}, e.position) }
 
 // restoreAside offers the messages again that were set aside or redirected. d may be nil.
 func (d *declines) restoreAside() {

@@ -42,7 +42,7 @@ func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
 	if state == index.StateTaken {
 		return !q.letters.freedKey(lsn)
 	}
-	return state == index.StateParked || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.holdsExpiryOf(&e)
+	return state == index.StateParked || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.expiryPausedFor(&e)
 }
 
 // KeysFreedBy yields the messages whose keys a call of Settle with these arguments would free. It changes nothing.
@@ -53,9 +53,9 @@ func (s *Session) KeysFreedBy(tag Tag, multiple bool, o Outcome, yield func(*Que
 		}
 	}
 	if !multiple {
-		s.held.one(tag, false, visit)
+		s.unacked.one(tag, false, visit)
 	} else if upTo, err := s.UpTo(tag); err == nil {
-		s.held.upTo(upTo, math.MaxInt, visit)
+		s.unacked.upTo(upTo, math.MaxInt, visit)
 	}
 }
 

@@ -5,8 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// deliver hands ready messages to consumers until one of the two runs out, and then gives up what the
-// rules do not let wait.
+// deliver hands ready messages to the consumers with room, and then applies the TTL and the length limits.
 func (q *Queue) deliver(now int64) {
 	if q.deleted {
 		return
@@ -16,8 +15,8 @@ func (q *Queue) deliver(now int64) {
 		q.finishDrains(false)
 		return
 	}
-	if q.left {
-		q.used, q.left = now, false
+	if q.justUnused {
+		q.lastUsed, q.justUnused = now, false
 	}
 	q.busy = false
 	if q.waits.inUse() {
@@ -27,16 +26,16 @@ func (q *Queue) deliver(now int64) {
 		q.agenda.setTimer(q)
 		return
 	}
-	q.over = q.over && q.rules.limited() && !q.shorten()
+	q.overLimit = q.overLimit && q.rules.limited() && !q.enforceLimits()
 	waits := true
-	if !q.over {
+	if !q.overLimit {
 		waits = q.handOut(now)
 		q.syncing = q.syncing && waits
 		if !waits || !q.scheduled { // otherwise the hand-out goes on in this dispatch
 			q.expire(now)
 		}
-		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
-		q.over = q.rules.limited() && !waits && !q.shorten()
+		// The limits apply after the hand-out, so a message that a consumer takes at once is not dropped (LEN-05).
+		q.overLimit = q.rules.limited() && !waits && !q.enforceLimits()
 	}
 	if q.waits.inUse() {
 		q.waits.admitDue()
@@ -50,8 +49,7 @@ func (q *Queue) deliver(now int64) {
 	q.agenda.setTimer(q)
 }
 
-// handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
-// to take more.
+// handOut delivers messages. It reports whether it stopped early to wait for the horizon, a sync or its next turn.
 func (q *Queue) handOut(now int64) (waits bool) {
 	expiry, held := q.grace.earliestDeadline(now), q.gated || q.syncing
 	if q.gated {
@@ -72,7 +70,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 			reserved = q.agenda.syncing.synced + 1
 		}
 	}
-	if q.measures {
+	if q.measuring {
 		reserved = min(reserved, q.oldestUnmeasured())
 	}
 	if q.grace != nil && waits && q.scheduled { // the hand-out goes on in this dispatch
@@ -81,7 +79,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if reserved != lastLSN || q.grace != nil {
 		q.setGrace(reserved, now)
 	}
-	if held && q.measures { // the consumer's wait began before the measuring
+	if held && q.measuring { // the consumer's wait began before the measuring
 		q.grace.backdate(now)
 	}
 	return waits
@@ -91,7 +89,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 	messages, bytes := 0, 0
 	for q.consumers.len() > 0 {
-		if q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
+		if q.agenda.othersWait && (messages >= burstMessages || bytes >= burstBytes) {
 			q.agenda.schedule(q)
 			return true
 		}
@@ -104,7 +102,7 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 			if c, l, e, err = q.keys.grouped().next(expiry); err == ErrNotSynced {
 				return false
 			}
-		} else if l, err = q.front(); l != nil { // before a consumer's turn is taken
+		} else if l, err = q.front(); l != nil { // first, so that no consumer loses its turn
 			if c = q.consumers.pick(q.rules); c == nil {
 				q.stalled = true
 				return false
@@ -112,7 +110,7 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 			l, e, err = q.next(l, expiry)
 		}
 		if l == nil {
-			return err == ErrBusy || q.holdsBack(err)
+			return err == ErrBusy || q.waitsForLog(err)
 		}
 		if c.Gate != nil || q.declines != nil {
 			var unwanted bool
@@ -137,8 +135,8 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 	return false
 }
 
-// next takes the next message that may be handed out, of the lane that front gave, and returns its lane; those
-// whose time is over are given up (TTL-03). Without one the lane is nil.
+// next takes the next deliverable message, starting in the lane that front returned. Expired messages die on the way (TTL-03). The returned
+// lane is nil if there is no message.
 func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 	for {
 		var e index.Entry
@@ -154,22 +152,22 @@ func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 		if e.Returns == 0 && e.Deadline == 0 || !q.diesAtItsTurn(l, &e, now) {
 			return l, e, nil
 		}
-		if !q.mayGoOn() {
+		if !q.spendBudget() {
 			return nil, index.Entry{}, ErrBusy
 		}
 		var err error
-		if l, err = q.front(); l == nil { // asked for each: another has been given up before it
+		if l, err = q.front(); l == nil { // the next message needs its own checks
 			return nil, index.Entry{}, err
 		}
 	}
 }
 
-// diesAtItsTurn gives up a message that has been taken for a delivery if it must not be delivered, and reports whether it did.
+// diesAtItsTurn reports whether a taken message is dead, expired or over its delivery limit, and if so lets it die.
 func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
 	cause, dead := Returns(e.Returns).death()
 	switch {
 	case dead:
-	case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiryOf(e):
+	case e.Deadline != 0 && e.Deadline < now && !q.expiryPausedFor(e):
 		cause = CauseExpired
 	case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit && !e.Wait.Released():
 		cause = CauseDeliveryLimit
@@ -180,7 +178,7 @@ func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
 	return true
 }
 
-// front returns the lane of the next message, nil if there is none, or none that may be handed out yet.
+// front returns the lane of the next message, or nil if no message may be delivered now.
 func (q *Queue) front() (*lane, error) {
 	if q.waits.inUse() {
 		q.waits.admitDue()
@@ -209,16 +207,15 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 
 // send delivers a message that has been taken to a consumer.
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
-	c.Session.outlet.Deliver(q.hand(c.Session, c, l, e, c.NoAck, now))
+	c.Session.outlet.Deliver(q.newDelivery(c.Session, c, l, e, c.NoAck, now))
 	c.spend(e.LSN, e.Size)
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
 		q.keys.grouped().keep(c, l.entry(e))
 	}
 }
 
-// hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the
-// channel's unsettled deliveries.
-func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Delivery {
+// newDelivery assigns a delivery tag to an entry. It removes the entry if noAck is set, and otherwise records it as unsettled.
+func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Delivery {
 	if c != nil && c.Transfers && !noAck {
 		e.Returns, e.Wait = 0, 0 // the counts would become headers of the moved message
 	} else {
@@ -237,7 +234,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 		q.remove(l.entry(e), segment.RemovedAutoAcked, s.refOf(q, c))
 		return d
 	}
-	s.hold(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
+	s.addUnacked(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
 	return d
 }
 
@@ -251,8 +248,7 @@ func (q *Queue) peekInTurn(l *lane) (index.Entry, bool) {
 	return l.Peek()
 }
 
-// Take delivers the next ready message to a basic.get on ch, with what then remains ready (CONS-11). It
-// returns false when the queue is empty.
+// Take delivers the next ready message for a basic.get, with the remaining count (CONS-11). It returns false if the queue is empty.
 func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	if q.Quorum && q.rules.SingleActive {
 		return false, ErrSingleActive
@@ -269,7 +265,7 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 		}
 		return false, err
 	}
-	d := q.hand(s, nil, l, &e, noAck, now)
+	d := q.newDelivery(s, nil, l, &e, noAck, now)
 	d.Remaining = uint32(q.Ready())
 	s.outlet.Deliver(d)
 	return true, nil
@@ -282,7 +278,7 @@ func (q *Queue) beginGet(now int64) error {
 	}
 	q.Use(now)
 	q.demand.mayChange()
-	q.agenda.turn = turn
+	q.agenda.budget = turnBudget
 	if q.waits.inUse() {
 		q.waits.endDue(now)
 		q.agenda.schedule(q)
@@ -297,13 +293,13 @@ func (q *Queue) dropBeforeGet() error {
 			return err
 		}
 	}
-	if q.over && q.rules.limited() && !q.shorten() {
+	if q.overLimit && q.rules.limited() && !q.enforceLimits() {
 		return ErrBusy
 	}
 	return nil
 }
 
-// nextForGet is next for a basic.get.
+// nextForGet takes the next deliverable message for a basic.get.
 func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
 	if err := q.dropBeforeGet(); err != nil {
 		return nil, e, err

@@ -40,10 +40,10 @@ func (d *Demand) Exists() bool { return d.Any || len(d.Consumers) > 0 }
 // demand is the state of a queue whose demand is watched.
 type demand struct {
 	q        *Queue
-	told     Demand
+	reported Demand
 	watchers []*DemandWatcher
 	served   bool        // the current dispatch has handed out all that it can
-	scratch  []*Consumer // empty
+	scratch  []*Consumer // reused by find
 }
 
 // DemandWatcher is told when a queue's demand changes.
@@ -75,7 +75,7 @@ func (d *demand) setWatchers(watchers []*DemandWatcher) {
 		d.q.declines.restoreAside()
 		d.q.wake()
 	}
-	if d.watchers, d.told.Upstreams = watchers, nil; len(watchers) == 0 {
+	if d.watchers, d.reported.Upstreams = watchers, nil; len(watchers) == 0 {
 		d.q.demand = nil
 	} else {
 		d.mayChange()
@@ -100,17 +100,17 @@ func (d *demand) review() {
 	now := d.find(d.scratch, served)
 	d.scratch = now.Consumers[:0]
 	defer clear(now.Consumers)
-	newWatchers := d.told.Upstreams == nil && now.Exists()
-	if !newWatchers && now.Any == d.told.Any && now.Crowded == d.told.Crowded && now.Subscribed == d.told.Subscribed &&
-		slices.Equal(now.Consumers, d.told.Consumers) {
+	newWatchers := d.reported.Upstreams == nil && now.Exists()
+	if !newWatchers && now.Any == d.reported.Any && now.Crowded == d.reported.Crowded && now.Subscribed == d.reported.Subscribed &&
+		slices.Equal(now.Consumers, d.reported.Consumers) {
 		return
 	}
-	if now.Consumers, now.Upstreams = slices.Clone(now.Consumers), d.told.Upstreams; newWatchers {
+	if now.Consumers, now.Upstreams = slices.Clone(now.Consumers), d.reported.Upstreams; newWatchers {
 		for _, w := range d.watchers {
 			now.Upstreams = append(now.Upstreams, w.upstream)
 		}
 	}
-	d.told = now
+	d.reported = now
 	for _, w := range d.watchers {
 		w.changed(now)
 	}
@@ -151,8 +151,8 @@ func (d *demand) find(consumers []*Consumer, served bool) Demand {
 
 // A queue stops fetching in the hope of a deliverable message once it has this many that no selector wants, or that wait for their groups.
 const (
-	mostUnwanted = 1000
-	mostHeldBack = 10_000
+	maxUnwanted = 1000
+	maxBlocked  = 10_000
 )
 
 // crowded reports whether the queue must not fetch messages that may stay in it.
@@ -165,8 +165,8 @@ func (d *demand) crowded() bool {
 	case !r.Rejects && (r.MaxLength >= 0 && 2*int64(messages) > r.MaxLength || r.MaxBytes >= 0 && 2*bytes > r.MaxBytes):
 		return true // the limit would drop messages that are safe at the upstream; the other half is for those on their way
 	case !r.Groups:
-		return ready >= mostUnwanted
+		return ready >= maxUnwanted
 	}
 	blocked, _ := d.q.waits.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
-	return ready >= mostHeldBack && blocked == 0 || !d.q.keys.grouped().mayScan()
+	return ready >= maxBlocked && blocked == 0 || !d.q.keys.grouped().mayScan()
 }

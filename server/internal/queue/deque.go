@@ -2,9 +2,8 @@ package queue
 
 import "sort"
 
-// deque holds the unsettled deliveries of a channel in tag order, in a ring that grows by doubling and
-// is given back when a burst is over. Tags usually follow each other without a gap (they have gaps where
-// deliveries that need no settling lie between), so finding one is usually one subtraction.
+// deque is a ring buffer of unsettled deliveries in tag order. Tags are consecutive unless no-ack deliveries lie between them, so a lookup
+// is usually one subtraction.
 type deque struct {
 	ring  []unsettled // its length is a power of two
 	head  int         // the oldest
@@ -12,10 +11,10 @@ type deque struct {
 	live  int // not yet settled
 }
 
-// The ring shrinks back to keepRing when it empties, so that one burst does not hold memory for ever.
+// An empty ring larger than maxIdleRing is freed, so that one burst does not keep its memory for ever.
 const (
-	firstRing = 16
-	keepRing  = 4096
+	minRing     = 16
+	maxIdleRing = 4096
 )
 
 func (d *deque) len() int { return d.count }
@@ -42,7 +41,7 @@ func (d *deque) pop() {
 	*d.front() = unsettled{}
 	d.head = (d.head + 1) & (len(d.ring) - 1)
 	d.count--
-	if d.count == 0 && len(d.ring) > keepRing {
+	if d.count == 0 && len(d.ring) > maxIdleRing {
 		d.ring, d.head = nil, 0
 	}
 }
@@ -70,7 +69,7 @@ func (d *deque) search(tag Tag) *unsettled {
 	if d.at(i).tag == tag {
 		return d.at(i)
 	}
-	// Gaps before it: it is at or before the guess.
+	// Tags have gaps, so the delivery is at or before index i.
 	i = sort.Search(i+1, func(i int) bool { return d.at(i).tag >= tag })
 	if i == d.count || d.at(i).tag != tag {
 		return nil
@@ -78,8 +77,7 @@ func (d *deque) search(tag Tag) *unsettled {
 	return d.at(i)
 }
 
-// compact drops settled deliveries between unsettled ones: a client that sits on one message and settles
-// all others must not make the ring grow.
+// compact removes the settled deliveries, so that one old unsettled delivery does not make the ring grow.
 func (d *deque) compact() {
 	kept := 0
 	for i := range d.count {
@@ -95,7 +93,7 @@ func (d *deque) compact() {
 }
 
 func (d *deque) grow() {
-	ring := make([]unsettled, max(firstRing, 2*len(d.ring)))
+	ring := make([]unsettled, max(minRing, 2*len(d.ring)))
 	for i := range d.count {
 		ring[i] = *d.at(i)
 	}

@@ -56,15 +56,15 @@ func TestDequeFindsWhatIsUnsettled(t *testing.T) {
 
 func TestDequeGivesBackABurst(t *testing.T) {
 	var d deque
-	for tag := range Tag(3 * keepRing) {
+	for tag := range Tag(3 * maxIdleRing) {
 		d.push(unsettled{tag: tag + 1, queue: somewhere})
 	}
-	for tag := range Tag(3 * keepRing) {
+	for tag := range Tag(3 * maxIdleRing) {
 		if !d.settleForTest(tag + 1) {
 			t.Fatalf("tag %d is lost", tag+1)
 		}
 	}
-	if d.len() != 0 || d.live != 0 || len(d.ring) > keepRing {
+	if d.len() != 0 || d.live != 0 || len(d.ring) > maxIdleRing {
 		t.Errorf("%d entries, %d live, ring of %d", d.len(), d.live, len(d.ring))
 	}
 	d.push(unsettled{tag: 1 << 40, queue: somewhere})
@@ -82,7 +82,7 @@ func TestDequeDoesNotGrowBehindOneThatIsNeverSettled(t *testing.T) {
 			t.Fatalf("tag %d is lost", tag)
 		}
 	}
-	if len(d.ring) > keepRing {
+	if len(d.ring) > maxIdleRing {
 		t.Errorf("one unsettled delivery keeps a ring of %d", len(d.ring))
 	}
 	if got := d.tagsForTest(); !slices.Equal(got, []Tag{1}) {

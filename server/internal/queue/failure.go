@@ -22,9 +22,9 @@ type progress struct {
 
 // CancelByClient is Cancel at the client's request. Libraries for AMQP 0-9-1 then reject the prefetch, which the application has never seen.
 func (c *Consumer) CancelByClient() {
-	const mostSearched = 16 << 10
+	const maxSearched = 16 << 10
 	if c.queue != nil && c.queue.rules.CountsReturns && c.unsettled > 0 && c.Session.Protocol == AMQP091 {
-		c.Session.held.behind(0, mostSearched, func(u *unsettled) {
+		c.Session.unacked.after(0, maxSearched, func(u *unsettled) {
 			if u.consumer == c && c.progress.oldestAtCancel == 0 {
 				c.progress.oldestAtCancel = u.tag
 			}
@@ -44,7 +44,7 @@ func (u *unsettled) afterCancel(o Outcome) Outcome {
 	return Untouched
 }
 
-// fails reports whether a return with an outcome that judge has passed counts towards the delivery limit.
+// fails reports whether a return counts towards the delivery limit. o is a result of classify.
 func (u *unsettled) fails(o Outcome) bool {
 	if c := u.consumer; o == Returned && u.queue.rules.EveryReturnFails {
 		return c == nil || !c.NeverFails && c.Session.Protocol != AMQP10 // AMQP 1.0 clients release their prefetch
@@ -55,9 +55,9 @@ func (u *unsettled) fails(o Outcome) bool {
 // mayFail reports whether delivery limits and retries apply to the delivery.
 func (u *unsettled) mayFail() bool { return u.consumer == nil || !u.consumer.NeverFails }
 
-// judge turns Closed, Abandoned and timedOut into Failed or Untouched, and notes the consumer's progress. It must see the deliveries of a
+// classify turns Closed, Abandoned and timedOut into Failed or Untouched, and notes the consumer's progress. It must see the deliveries of a
 // consumer that stops in order, the oldest first.
-func (s *Session) judge(u *unsettled, o Outcome) Outcome {
+func (s *Session) classify(u *unsettled, o Outcome) Outcome {
 	switch c := u.consumer; {
 	case o == Closed || o == Abandoned || o == timedOut:
 		if o != Closed && !u.returned {
@@ -94,8 +94,8 @@ func (s *Session) wasWorkingOn(u *unsettled, how Outcome) bool {
 	return !u.queue.excuse(u.entry.lsn) // the consumer may have stopped between two messages
 }
 
-// mostExcused is how many excused messages a queue remembers. They are first in line, so they soon leave or come up again.
-const mostExcused = 256
+// maxExcused is how many excused messages a queue remembers. They are first in line, so they soon leave or come up again.
+const maxExcused = 256
 
 // excuse reports whether a message gets the benefit of the doubt. It does so only once, or busy workers could pass a poison message around
 // for ever.
@@ -103,7 +103,7 @@ func (q *Queue) excuse(lsn segment.LSN) bool {
 	if slices.Contains(q.excused, lsn) {
 		return false
 	}
-	if len(q.excused) == mostExcused {
+	if len(q.excused) == maxExcused {
 		q.excused = slices.Delete(q.excused, 0, 1)
 	}
 	q.excused = append(q.excused, lsn)

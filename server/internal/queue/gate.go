@@ -11,10 +11,10 @@ type Gate interface {
 func (c *Consumer) admitted(now int64) bool { return c.Gate == nil || c.Gate.Open(now) }
 
 // TakeBack requeues the unsettled deliveries of a cancelled consumer without counting a failure. The channel may still settle them, with no
-// effect. It examines up to most deliveries after the given tag, and returns the last one's tag and whether there are more.
-func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
+// effect. It examines up to limit deliveries after the given tag, and returns the last one's tag and whether there are more.
+func (c *Consumer) TakeBack(after Tag, limit int) (last Tag, more bool) {
 	s := c.Session
-	return s.held.behind(after, most, func(u *unsettled) {
+	return s.unacked.after(after, limit, func(u *unsettled) {
 		if u.consumer == c && !u.returned {
 			u.returned = true
 			u.queue.requeue(u, Interrupted, s.refOf(u.queue, c), &unlogged)
@@ -25,7 +25,7 @@ func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
 // admit returns c if it may be given an entry that has left its lane. Otherwise the entry is set aside if unwanted is true, or else waits
 // in its lane.
 func (q *Queue) admit(c *Consumer, e entry, now int64) (to *Consumer, unwanted bool) {
-	if q.declines.excludes(c, e.lsn) { // and so by all: see redirect
+	if q.declines.excludes(c, e.lsn) { // then all consumers have declined it: see redirect
 		q.declines.setAside(e)
 		return nil, true
 	}

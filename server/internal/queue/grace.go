@@ -22,7 +22,7 @@ type grace struct {
 // Beyond these bounds a consumer counts as too slow, and the rules apply.
 const (
 	graceTime     = 5000 // ms
-	graceMessages = turn
+	graceMessages = turnBudget
 	graceBytes    = 64 << 20
 )
 
@@ -61,8 +61,8 @@ func (g *grace) expiryOf(deadline int64) int64 {
 	return deadline + graceTime + 1
 }
 
-// spared returns by how much the queue may exceed its length limits for now.
-func (q *Queue) spared() (messages int, bytes int64) {
+// graceAllowance returns by how much the queue may exceed its length limits for now.
+func (q *Queue) graceAllowance() (messages int, bytes int64) {
 	if q.grace == nil || !q.beyondLimits() {
 		return 0, 0
 	}

@@ -7,7 +7,7 @@ type Holder struct {
 	Owner Owner
 }
 
-// Hold gives the queue to a holder, and reports whether the holder has it. It fails if the queue has consumers or belongs to somebody else.
+// Hold gives the queue to a holder, and reports whether the holder has it. It fails if the queue has consumers or another owner.
 func (q *Queue) Hold(h *Holder) bool {
 	if q.Holder() == nil && q.consumers.len() == 0 && !q.Excludes(h.Owner) {
 		q.holder.Store(h)

@@ -9,12 +9,12 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// journal gathers what left a durable queue, and what came back to it, until the broker writes it to the log. What is
-// said of one consumer for one reason is a group, and consecutive entries in a group become one range: so a queue that is
-// consumed in order costs one range a flush, and consumers who take turns a record each.
+// journal is the part of a queue that collects removals and returns until the broker logs them. Entries with the same consumer and
+// settlement form a group, in which consecutive entries merge into a range. So in-order consumption costs one range per flush, and
+// consumers that take turns cost one record each.
 type journal struct {
 	runs   []run
-	groups []group
+	groups []journalGroup
 	other  int32 // the last group without a consumer, a hint
 	// counts holds the latest delivery counts and waits of entries whose returns found no room in runs.
 	counts map[segment.LSN]Settlement
@@ -23,27 +23,26 @@ type journal struct {
 // run is a range of a group.
 type run struct {
 	segment.Range
-	next int32 // the group's next one, 0 for none: what follows cannot be the first of all
+	next int32 // index of the group's next run, or 0; run 0 never follows another
 }
 
-type group struct {
-	by          *ConsumerRef // nil: nobody had the entries, or there is no telling
+type journalGroup struct {
+	by          *ConsumerRef // nil if there was no consumer, or it is unknown
 	first, last int32        // its runs
 	next        index.Position
 	what        Settlement
 }
 
-// maxReturns is how many ranges a journal may have for returns to be added. What leaves a queue was in it, which bounds
-// the rest; but the same message can come back for ever, and while the disk is full nobody takes the journal. Beyond the limit,
-// only each entry's latest counts are kept.
+// maxReturns is the number of ranges beyond which only each returned entry's latest counts are kept. The queue's length bounds removals,
+// but a message can return any number of times, and the journal is not drained while the disk is full.
 const maxReturns = 1 << 16
 
 // add notes a settled or returned entry and reports whether there is something to write. Transient entries need no
 // record (recovery drops them), unless they are lost, which can be undone. One that continues a run is taken along, which keeps the
 // run whole.
 //
-// Neighbours in the queue make a range, whatever records of other queues lie between. Up to the record exactTo only neighbours in the
-// log do.
+// Entries that are adjacent in the queue form a range, even if other records lie between them. Up to exactTo they must be adjacent in the
+// log.
 func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN) bool {
 	if g := j.find(what, by); g != nil {
 		r := &j.runs[g.last]
@@ -89,7 +88,7 @@ func (j *journal) addRange(from, to segment.LSN, reason segment.SettleReason) {
 }
 
 // find returns the group of a consumer and a settlement. It may miss one, which only costs a second group.
-func (j *journal) find(what Settlement, by *ConsumerRef) *group {
+func (j *journal) find(what Settlement, by *ConsumerRef) *journalGroup {
 	at := j.other
 	if by != nil {
 		at = by.groups[what.Reason]
@@ -115,18 +114,16 @@ func (j *journal) append(r segment.Range, what Settlement, by *ConsumerRef, next
 	} else {
 		j.other = int32(len(j.groups))
 	}
-	j.groups = append(j.groups, group{by: by, what: what, first: at, last: at, next: next})
+	j.groups = append(j.groups, journalGroup{by: by, what: what, first: at, last: at, next: next})
 }
 
-// Journal is told what happened to entries of a queue since the last call: for each consumer, nil if nobody had them, and
-// each settlement the ranges of their LSNs, which are borrowed.
+// Journal receives the LSN ranges of one consumer and settlement. by may be nil. ranges is valid only during the call.
 type Journal func(by *ConsumerRef, what Settlement, ranges []segment.Range)
 
-// TakeJournal tells the journal of the queue what happened to its entries since the last call. What came back is told
-// first: what was settled since had come back before.
-func (q *Queue) TakeJournal(scratch []segment.Range, tell Journal) []segment.Range {
+// TakeJournal passes the journal's contents to emit and clears it. Returns come first, because an entry returns before it is removed.
+func (q *Queue) TakeJournal(scratch []segment.Range, emit Journal) []segment.Range {
 	j := &q.journal
-	scratch = j.takeCounts(scratch, tell)
+	scratch = j.takeCounts(scratch, emit)
 	for _, removes := range []bool{false, true} {
 		for i := range j.groups {
 			g := &j.groups[i]
@@ -137,7 +134,7 @@ func (q *Queue) TakeJournal(scratch []segment.Range, tell Journal) []segment.Ran
 			for at := j.runs[g.first].next; at != 0; at = j.runs[at].next {
 				scratch = append(scratch, j.runs[at].Range)
 			}
-			tell(g.by, g.what, scratch)
+			emit(g.by, g.what, scratch)
 		}
 	}
 	clear(j.groups)
@@ -146,7 +143,7 @@ func (q *Queue) TakeJournal(scratch []segment.Range, tell Journal) []segment.Ran
 }
 
 // takeCounts reports the counts that found no room in the runs, once for each value.
-func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Range {
+func (j *journal) takeCounts(scratch []segment.Range, emit Journal) []segment.Range {
 	if j.counts == nil {
 		return scratch
 	}
@@ -157,7 +154,7 @@ func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Ra
 	for i, lsn := range lsns {
 		scratch = append(scratch, segment.Range{From: lsn, To: lsn})
 		if i+1 == len(lsns) || j.counts[lsns[i+1]] != j.counts[lsn] {
-			tell(nil, j.counts[lsn], scratch)
+			emit(nil, j.counts[lsn], scratch)
 			scratch = scratch[:0]
 		}
 	}
@@ -167,12 +164,12 @@ func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Ra
 
 // hasLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
 func (j *journal) hasLoss() bool {
-	return slices.ContainsFunc(j.groups, func(g group) bool { return g.what.loses() })
+	return slices.ContainsFunc(j.groups, func(g journalGroup) bool { return g.what.loses() })
 }
 
-// log notes a settlement for the log. Of a queue that is not durable, the log gets only what an undo needs.
+// log adds a settlement to the journal. A queue that is not durable logs only the losses that an undo needs.
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
 	if (q.Durable || what.loses() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
-		q.agenda.note(q)
+		q.agenda.scheduleJournal(q)
 	}
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Groups and last values both go by the value of one header, of which the index keeps a hash. The queue scans its messages in log order,
-// also those that are not ready yet, and builds what it needs in memory: see keys_groups.go and keys.go.
-// Nothing of that is stored, and rescan discards it at any time.
+// Groups and last values both use one header's value, whose hash is in the index. The queue scans all its messages in log order, and builds
+// its maps in memory: see keys_groups.go and dropReplaced. They are not stored, and rescan may discard them at any time.
 //
 // Messages get their keys when they arrive. If the scan meets one without, because a policy has changed or the message was restored, it
 // stops until the owner has read the key from the log: see [Agenda.TakeKeyRequest].
@@ -42,8 +41,8 @@ type keys struct {
 // started reports whether a scan has found anything. On a follower none ever has.
 func (k *keys) started() bool { return k.next != 0 || k.groups != nil && k.groups.busyFrom != 0 }
 
-// keptKeys is the size of the largest map that an empty queue keeps.
-const keptKeys = 256
+// maxIdleKeys is the size of the largest map that an empty queue keeps.
+const maxIdleKeys = 256
 
 // KeyHeader returns the name of the header by which the queue wants keys for its messages, or the empty string.
 func (q *Queue) KeyHeader() string { return q.rules.KeyHeader }
@@ -112,9 +111,9 @@ func (q *Queue) KeyMemory() int64 {
 	return perKey * int64(len(q.keys.newest))
 }
 
-// prepare prepares a dispatch, and reports whether it may go on.
+// prepare brings the keys up to date for a dispatch, and reports whether the dispatch may continue.
 func (k *keys) prepare() bool {
-	if k.q.lanes.live() == 0 && k.peak > keptKeys { // maps never shrink
+	if k.q.lanes.live() == 0 && k.peak > maxIdleKeys { // maps never shrink
 		k.q.rescan()
 	} else if k.groups == nil {
 		return k.dropReplaced() == nil
@@ -141,7 +140,7 @@ func (k *keys) scan(from segment.LSN, in index.States) (*lane, index.Entry, inde
 		k.requested = true
 		k.q.agenda.keyless = append(k.q.agenda.keyless, keyless{k.q, e.LSN, in})
 	}
-	if key == 0 || !k.q.mayGoOn() {
+	if key == 0 || !k.q.spendBudget() {
 		return nil, e, 0, 0, ErrBusy
 	}
 	return l, e, state, key, nil
@@ -190,7 +189,7 @@ func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
 	q := next.queue
 	*r = KeyRequest{Header: q.rules.KeyHeader, Messages: r.Messages[:0], queue: q}
 	if q.keys != nil {
-		for e := range q.lanes.scan(next.from, next.in, chosenAtOnce) {
+		for e := range q.lanes.scan(next.from, next.in, scanBatch) {
 			r.Messages = append(r.Messages, e.LSN)
 		}
 	}
@@ -243,7 +242,7 @@ func (k *keys) dropReplaced() error {
 // keepNewest drops the older of a ready message and the one that was ready with its key before.
 func (k *keys) keepNewest(e entry, key Key) {
 	switch {
-	case key == 0: // the index has lost it
+	case key == 0: // the index has lost the key
 		k.q.rescan()
 		return
 	case key == NoKey:

@@ -77,7 +77,7 @@ func (gs *groups) join(key Key, lsn segment.LSN, holds bool) {
 			g.rest = new(groupRest)
 			gs.keys.charge(groupRestBytes)
 		}
-		first := lsn < g.head && !holds && !gs.q.lanes.holdsGroup(g.head)
+		first := lsn < g.head && !holds && !gs.q.lanes.blocksGroup(g.head)
 		if first {
 			g.head, lsn = lsn, g.head
 		}
@@ -96,18 +96,18 @@ func (gs *groups) join(key Key, lsn segment.LSN, holds bool) {
 	}
 }
 
-// holdingStates are the states in which a message holds back its group.
-const holdingStates = index.StateTaken | index.StatesRetrying
+// blockingStates are the states in which a message holds back its group.
+const blockingStates = index.StateTaken | index.StatesRetrying
 
-func (ls *lanes) holdsGroup(lsn segment.LSN) bool {
+func (ls *lanes) blocksGroup(lsn segment.LSN) bool {
 	_, _, state := ls.lookup(lsn)
-	return state&holdingStates != 0
+	return state&blockingStates != 0
 }
 
 // ready is called for a message that has become ready.
 func (gs *groups) ready(e entry) {
 	key := gs.keys.of(e)
-	if gs.endKeeping(key, e.lsn); key == 0 && e.lsn < gs.keys.next { // the index has lost it
+	if gs.endKeeping(key, e.lsn); key == 0 && e.lsn < gs.keys.next { // the index has lost the key
 		gs.q.rescan()
 	} else if e.lsn < gs.keys.next || gs.byKey[key].head == e.lsn {
 		gs.join(key, e.lsn, false)
@@ -201,7 +201,7 @@ func (gs *groups) oldestHead() (groupHead, error) {
 // findBusy notes the messages that hold their groups already. Errors are those of scan.
 func (gs *groups) findBusy() error {
 	for !gs.foundBusy {
-		l, e, state, key, err := gs.keys.scan(gs.busyFrom, holdingStates)
+		l, e, state, key, err := gs.keys.scan(gs.busyFrom, blockingStates)
 		switch {
 		case err != nil:
 			return err
@@ -234,7 +234,7 @@ func (gs *groups) popHead() (groupHead, error) {
 	if err := gs.q.Err(); err != nil {
 		return groupHead{}, err
 	}
-	if state != index.StateReady && !gs.q.mayGoOn() {
+	if state != index.StateReady && !gs.q.spendBudget() {
 		return groupHead{}, ErrBusy
 	}
 	head := gs.heads.pop()
@@ -249,7 +249,7 @@ func (gs *groups) popHead() (groupHead, error) {
 	case state == index.StateReady && gs.q.waits.inUse() && gs.replaceHead(head.key, &e):
 	case state == index.StateReady:
 		return groupHead{l, e, head.key}, nil
-	case state&holdingStates == 0 && head.key != NoKey:
+	case state&blockingStates == 0 && head.key != NoKey:
 		gs.leave(head.key, head.lsn)
 	}
 	return groupHead{}, nil
@@ -272,7 +272,7 @@ func (gs *groups) takeHead(now int64, accept func(Key, segment.LSN) bool) (group
 				return head, nil
 			}
 		}
-		if !gs.q.mayGoOn() {
+		if !gs.q.spendBudget() {
 			return groupHead{}, ErrBusy
 		}
 	}
@@ -336,8 +336,8 @@ func (gs *groups) scanToTurn(due *index.Entry) error {
 	return nil
 }
 
-// hold makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
-func (gs *groups) hold(e entry) {
+// block makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
+func (gs *groups) block(e entry) {
 	if key := gs.keys.of(e); key > NoKey && gs.byKey[key].head == 0 {
 		gs.join(key, e.lsn, true)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // A consumer that [Consumer.OwnsGroups] keeps a group for as long as it holds one of its messages, and gets the next ones meanwhile. The
-// messages that it holds leave the group's list, so the head is the next message for it. Nobody else gets that head.
+// messages that it holds leave the group's list, so the head is the next message for it. No other consumer gets that head.
 //
 // A queue with retry delays does not allow this, because a retry of one message could not hold back the later ones.
 
@@ -108,7 +108,7 @@ func (gs *groups) restorePassed() {
 	gs.kept.passed = nil
 }
 
-// isNext reports whether a session may acquire a ready message: no older message of its group is ready, and nobody else holds the
+// isNext reports whether a session may acquire a ready message: no older message of its group is ready, and no other session holds the
 // group. Errors are those of scan.
 func (gs *groups) isNext(s *Session, e entry) (bool, error) {
 	k := gs.keys
@@ -136,10 +136,10 @@ func (gs *groups) isNext(s *Session, e entry) (bool, error) {
 		if !known || g.head == e.lsn {
 			return known, nil
 		}
-		if _, _, state := gs.q.lanes.lookup(g.head); state&(index.StateReady|holdingStates) != 0 || gs.q.Err() != nil {
+		if _, _, state := gs.q.lanes.lookup(g.head); state&(index.StateReady|blockingStates) != 0 || gs.q.Err() != nil {
 			return false, gs.q.Err()
 		}
-		if !gs.q.mayGoOn() {
+		if !gs.q.spendBudget() {
 			return false, ErrBusy
 		}
 		gs.leave(key, g.head)
@@ -148,7 +148,7 @@ func (gs *groups) isNext(s *Session, e entry) (bool, error) {
 
 // dropStaleHeads bounds the heads of a queue whose messages are acquired: no delivery removes them there.
 func (gs *groups) dropStaleHeads() {
-	if len(gs.heads) > 4*gs.q.Ready()+keptKeys {
+	if len(gs.heads) > 4*gs.q.Ready()+maxIdleKeys {
 		gs.q.rescan()
 	}
 }

@@ -17,10 +17,10 @@ type binding struct {
 	last  uint64 // the owner's count at the group's last message
 }
 
-// A queue has at most mostBound bindings, or leastBound if its virtual host is short of memory.
+// A queue has at most maxBindings bindings, or minBindings if its virtual host is short of memory.
 const (
-	mostBound    = 128 << 10
-	leastBound   = 2 << 10
+	maxBindings  = 128 << 10
+	minBindings  = 2 << 10
 	bindingBytes = 48
 )
 
@@ -61,7 +61,7 @@ func (gs *groups) bind(key Key, c *Consumer) {
 	if o.bound[key] = (binding{c, o.given[c]}); len(o.bound) == before {
 		return
 	}
-	if a.ownerBytes += bindingBytes; before >= mostBound || before >= leastBound && !a.withinKeyLimit(a.ownerBytes) {
+	if a.ownerBytes += bindingBytes; before >= maxBindings || before >= minBindings && !a.withinKeyLimit(a.ownerBytes) {
 		recent := uint64(before / 2 / len(o.given))
 		gs.keepBindings(func(b binding) bool { return o.given[b.owner]-b.last <= recent })
 	}
@@ -88,7 +88,7 @@ func (gs *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
 		gs.awaiting[owner] = new(lsnHeap)
 	}
 	waiting := gs.awaiting[owner]
-	if len(*waiting) > 2*len(gs.byKey)+keptKeys { // most have expired or were dropped
+	if len(*waiting) > 2*len(gs.byKey)+maxIdleKeys { // most have expired or were dropped
 		waiting.keepOnly(func(head keyedRecord) bool { return gs.byKey[head.key].head == head.lsn })
 	}
 	waiting.push(lsn, key)

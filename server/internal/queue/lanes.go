@@ -8,15 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A queue keeps its messages in lanes: one for all of them or, where messages have priorities, one for each
-// priority that has been seen (PRIO-01). Within a lane their order is that of their arrival; the next to be
-// delivered is the first of the highest lane in which one is ready.
+// lanes is the part of a queue that stores its messages: one lane, in arrival order, for each priority seen (PRIO-01). The next delivery
+// comes from the highest lane with a ready message.
 //
-// A lane is a level of the index. Levels are counted from the priority of the messages that name none, so
-// that a queue without priorities has level 0 and nothing else, and pays for nothing else.
+// A lane is a level of the index. Level 0 is the default priority, so a queue without priorities has only that level.
 type lanes struct {
 	base lane       // level 0
-	more *manyLanes // nil: there is no other
+	more *manyLanes // nil if base is the only lane
 }
 
 // readyStates are the states of the messages that count as ready.
@@ -24,7 +22,7 @@ const readyStates = index.StateReady | index.StateDue
 
 type lane struct {
 	*index.Queue
-	at      segment.LSN // the lane's horizon: see type horizon
+	horizon segment.LSN // see Horizon
 	reached segment.LSN // the highest LSN handed out
 	due     *dueLists   // nil if no scheduled message is due
 }
@@ -145,7 +143,7 @@ func sum[T int | int64](l *lanes, of func(*index.Queue) T) (n T) {
 	return n
 }
 
-// lastPushed is the LSN that came last.
+// lastPushed returns the LSN of the newest message.
 func (ls *lanes) lastPushed() (last segment.LSN) {
 	for lane := range ls.each {
 		last = max(last, lane.Last())
@@ -163,7 +161,7 @@ func (ls *lanes) err() error {
 	return nil
 }
 
-// nextDeadline is before or when the next ready message expires. What cannot be read will not.
+// nextDeadline returns a lower bound of the time at which the next ready message expires. It skips unreadable lanes.
 func (ls *lanes) nextDeadline() (at int64, ok bool) {
 	for lane := range ls.each {
 		if due, has := lane.NextDeadline(); has && lane.Err() == nil && (!ok || due < at) {
@@ -173,10 +171,10 @@ func (ls *lanes) nextDeadline() (at int64, ok bool) {
 	return at, ok
 }
 
-// The priorities of a quorum queue's messages (PRIO-03).
+// quorumNormalPriority is the default priority in a quorum queue (PRIO-03).
 const quorumNormalPriority = 4
 
-// normalPriority is that of messages that name none.
+// normalPriority returns the priority of messages that have none.
 func (d *Declaration) normalPriority() byte {
 	if d.Quorum {
 		return quorumNormalPriority
@@ -192,7 +190,7 @@ func levelOf(m *Message, lowest, highest, normal byte) byte {
 	return min(m.Priority, highest) - normal
 }
 
-// lane returns the lane for a message, which may be its first.
+// lane returns the lane for a message, and creates it if necessary.
 func (q *Queue) lane(m *Message) *lane {
 	level := levelOf(m, q.rules.MinPriority, q.rules.MaxPriority, q.normalPriority())
 	l := q.lanes.of(level)
@@ -203,8 +201,7 @@ func (q *Queue) lane(m *Message) *lane {
 	return l
 }
 
-// AddLevel gives the queue another level of messages that the index has, before it serves. Each comes with a
-// horizon of its own.
+// AddLevel adds a priority level that was loaded from the index, with its own horizon. Call it before the queue serves.
 func (q *Queue) AddLevel(entries *index.Queue) {
 	q.horizon.addLoadedLane(q.lanes.add(entries, q.normalPriority()))
 }

@@ -28,7 +28,7 @@ func (q *Queue) Length() (messages int, bytes int64) {
 
 // Overflows reports whether a client's queue is over its length limits, so that it drops messages unless consumers take them at once.
 func (q *Queue) Overflows() bool {
-	return !q.deleted && q.schedules() && !q.rules.Rejects && !q.rules.Allows(q.Length())
+	return !q.deleted && q.allowsScheduling() && !q.rules.Rejects && !q.rules.Allows(q.Length())
 }
 
 // countsForLength reports whether Length includes a message.
@@ -36,7 +36,7 @@ func (q *Queue) countsForLength(e *index.Entry, state index.States) bool {
 	return state&q.rules.limitedStates() != 0 && (!e.Wait.Retried() || !q.sparesRetried())
 }
 
-// takeExcess takes the message that shorten gives up next.
+// takeExcess takes the message that enforceLimits drops next.
 func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
 	var state index.States
 	for l := range q.lanes.each {
@@ -57,12 +57,11 @@ func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
 	return from, e, true
 }
 
-// shorten gives up ready messages until the queue is within its limits: those that would be delivered next
-// (LEN-02), or the oldest of those that would be delivered last. It reports whether that is done: a turn may be over
-// before.
-func (q *Queue) shorten() bool {
-	for messages, bytes := q.spared(); q.exceedsLimitsBy(messages, bytes); {
-		if !q.mayGoOn() {
+// enforceLimits drops ready messages until the queue is within its limits: from the head (LEN-02), or with DropsLowest from the lowest
+// priority. It returns false if the turn's budget runs out first.
+func (q *Queue) enforceLimits() bool {
+	for messages, bytes := q.graceAllowance(); q.exceedsLimitsBy(messages, bytes); {
+		if !q.spendBudget() {
 			return false
 		}
 		l, e, ok := q.takeExcess()
@@ -76,8 +75,7 @@ func (q *Queue) shorten() bool {
 
 func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
 
-// Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
-// beyond (LEN-03). The messages that it has been promised count too.
+// Admits reports whether further messages fit a queue that rejects publishes when it is full (LEN-03). Promised messages count too.
 func (q *Queue) Admits(messages int, bytes int64) bool {
 	r := q.rules
 	if !r.Rejects {

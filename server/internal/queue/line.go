@@ -71,11 +71,11 @@ func (n *line) leave(c *Consumer) {
 	n.q.agenda.schedule(n.q)
 }
 
-// handOut is handOut for a queue with a line. reserved is the oldest message that a consumer may yet take, or lastLSN.
+// handOut delivers messages in the order of the line. reserved is the oldest message that a consumer may yet take, or lastLSN.
 func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 	messages, bytes := 0, 0
 	for {
-		if n.q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
+		if n.q.agenda.othersWait && (messages >= burstMessages || bytes >= burstBytes) {
 			n.q.agenda.schedule(n.q)
 			return 0, true
 		}
@@ -84,7 +84,7 @@ func (n *line) handOut(now, expiry int64) (reserved segment.LSN, waits bool) {
 			break
 		}
 		if l.Take(e.Position); n.q.diesAtItsTurn(l, &e, expiry) {
-			if !n.q.mayGoOn() {
+			if !n.q.spendBudget() {
 				return 0, true
 			}
 			continue

@@ -20,24 +20,24 @@ type selection struct {
 	costly   bool            // the last Choice was so slow that consumers of the same priority do not wait for the next
 }
 
-// fewTests is the number of messages that a selector must test in one turn of the owner, or it is costly.
-const fewTests = 16
+// minTests is the number of messages that a selector must test in one turn of the owner, or it is costly.
+const minTests = 16
 
-// place is how far a consumer has come in a lane. Again and matches have only messages behind next, or those would overtake untested ones.
+// place is a consumer's position in a lane. retest and matches have only messages before next, so that none overtakes an untested one.
 type place struct {
 	next    segment.LSN // the first message that has not been tested
 	testing segment.LSN // the oldest message of the open choice, or 0
-	again   lsnHeap     // have become ready behind next
+	retest  lsnHeap     // have become ready behind next
 	matches lsnHeap     // may have been taken since. Each has the testKey with which it was tested
-	cut     bool        // the last choice had no room for all of again
+	cut     bool        // the last choice had no room for all of retest
 
 	due     deferred    // taken from matches
 	dueFrom segment.LSN // none of due is older
 	sawAll  bool        // the last choice reached the end of the lane, so no untested message precedes those of due
 }
 
-// mostAgain bounds the messages that wait to be tested again. Beyond it, the place moves back instead.
-const mostAgain = 16 << 10
+// maxRetests bounds the messages that wait to be tested again. Beyond it, the place moves back instead.
+const maxRetests = 16 << 10
 
 func (s *selection) in(level byte) *place {
 	p := s.places[level]
@@ -52,7 +52,7 @@ func (s *selection) in(level byte) *place {
 func (n *line) offer(e entry) {
 	for _, c := range n.selecting {
 		if p := c.selection.in(e.level); e.lsn < p.next {
-			if p.again.push(e.lsn, 0); len(p.again) > mostAgain {
+			if p.retest.push(e.lsn, 0); len(p.retest) > maxRetests {
 				*p = place{next: p.oldest(), testing: p.testing}
 			}
 		}
@@ -62,8 +62,8 @@ func (n *line) offer(e entry) {
 // oldest returns the oldest message that has matched or must be tested again, or lastLSN.
 func (p *place) oldest() segment.LSN {
 	first := lastLSN
-	if len(p.again) > 0 {
-		first = p.again[0].lsn
+	if len(p.retest) > 0 {
+		first = p.retest[0].lsn
 	}
 	if len(p.matches) > 0 {
 		first = min(first, p.matches[0].lsn)
@@ -85,7 +85,7 @@ func (p *place) firstOpen(l *lane) segment.LSN {
 
 // leftOutOlder reports whether the last choice had no room for a message that must precede the matches.
 func (p *place) leftOutOlder() bool {
-	return p.cut && len(p.again) > 0 && (len(p.matches) == 0 || p.again[0].lsn < p.matches[0].lsn)
+	return p.cut && len(p.retest) > 0 && (len(p.matches) == 0 || p.retest[0].lsn < p.matches[0].lsn)
 }
 
 // rewind has the matching consumers test all messages again. n may be nil.
@@ -127,7 +127,7 @@ func (n *line) nextMatch(c *Consumer) (*lane, index.Entry) {
 		p := s.in(l.Level())
 		e, found := n.firstMatch(c, l, p)
 		s.fresh = s.fresh && !p.leftOutOlder()
-		if untested = untested || len(p.again) > 0; !found {
+		if untested = untested || len(p.retest) > 0; !found {
 			untested = untested || p.next <= l.Last() && l.Ready() > 0
 			continue
 		}
@@ -196,15 +196,15 @@ func (n *line) fillChoice(choice *Choice) {
 	}
 	for l := range n.q.lanes.each {
 		p := choice.Consumer.selection.in(l.Level())
-		for len(p.again) > 0 && len(choice.Messages) < chosenAtOnce {
-			if e, state := l.Lookup(p.again.pop().lsn); state == index.StateReady {
+		for len(p.retest) > 0 && len(choice.Messages) < scanBatch {
+			if e, state := l.Lookup(p.retest.pop().lsn); state == index.StateReady {
 				add(l, &e)
 			}
 		}
-		if p.cut, p.sawAll = len(p.again) > 0, false; len(p.matches) > 0 {
+		if p.cut, p.sawAll = len(p.retest) > 0, false; len(p.matches) > 0 {
 			continue
 		}
-		for len(choice.Messages) < chosenAtOnce {
+		for len(choice.Messages) < scanBatch {
 			e, state := l.Seek(p.next, index.StateReady)
 			if state == 0 {
 				p.next, p.sawAll = l.Last()+1, true // after a failed read, Reread rewinds
@@ -234,10 +234,10 @@ func (n *line) testKey(c *Consumer, e *index.Entry) Key {
 // Keep shortens a choice to its first n messages. The others come again in a later choice.
 func (c *Choice) Keep(n int) {
 	if s := c.Consumer.selection; s != nil {
-		s.costly = n < min(len(c.Messages), fewTests)
+		s.costly = n < min(len(c.Messages), minTests)
 		for i := n; i < len(c.Messages); i++ {
 			if p, lsn := s.in(byte(c.offsets[i])), c.Messages[i].LSN; lsn < p.next { // the place may have moved back meanwhile
-				p.again.push(lsn, 0)
+				p.retest.push(lsn, 0)
 				p.cut = true
 			}
 		}

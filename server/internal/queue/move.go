@@ -34,7 +34,7 @@ func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
 	if state&readyStates == 0 {
 		return Claim{}, false
 	}
-	expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
+	expired := e.Deadline != 0 && e.Deadline < now && !q.expiryPaused()
 	return Claim{LSN: lsn, queue: q, entry: l.entry(&e), state: state, redelivered: e.Redelivered}, !expired && !isDead(e.Returns)
 }
 
@@ -49,7 +49,7 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 		q.agenda.schedule(q) // the next due message has its turn
 	}
 	if q.rules.Groups {
-		q.keys.grouped().hold(c.entry)
+		q.keys.grouped().block(c.entry)
 	}
 	q.demand.mayChange()
 	q.Use(now)
@@ -61,7 +61,7 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 // GroupHolders appends the next messages, from a record on, that hold back their groups: they are unsettled or wait for a retry.
 func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN, error) {
 	if !q.deleted {
-		for e := range q.lanes.scan(from, holdingStates, chosenAtOnce) {
+		for e := range q.lanes.scan(from, blockingStates, scanBatch) {
 			dst = append(dst, e.LSN)
 		}
 	}
@@ -69,7 +69,7 @@ func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN
 }
 
 // HoldsGroup reports whether a message is one of the [Queue.GroupHolders].
-func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.lanes.holdsGroup(lsn) }
+func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.lanes.blocksGroup(lsn) }
 
 // Logged reports whether the log must record that the message leaves, for a restart or for an undo.
 func (c *Claim) Logged() bool { return c.queue.Durable || !c.queue.Exclusive }

@@ -5,9 +5,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A queue that is no stream can be read without being changed, too. Its consumer is an observer then: it is shown what the log has of
-// the queue's past, or what is in the queue. Observers take nothing from consumers and count for none of the queue's rules. The broker
-// finds their messages in the log: see [Agenda.TakeChoosing].
+// An observer reads a queue that is not a stream without changing it: it replays the queue's history, or browses its messages. Observers do
+// not count as consumers for any rule. The broker finds their messages in the log: see [Agenda.TakeChoosing].
 
 // observers is the part of a queue that serves its observers.
 type observers []*Consumer
@@ -25,20 +24,20 @@ func (o *observers) add(c *Consumer) {
 }
 
 func (o *observers) remove(c *Consumer) {
-	c.Session.forget(c)
+	c.Session.removeConsumer(c)
 	*o = without(*o, c)
 }
 
 // serve shows each observer some messages.
 func (o *observers) serve(q *Queue, now int64) {
-	if last := q.lanes.lastPushed(); last > q.agenda.syncing.synced { // a replay waits for that, and its publisher may not
+	if last := q.lanes.lastPushed(); last > q.agenda.syncing.synced { // a replay needs the sync even if the publisher does not
 		q.awaitSync(last)
 	}
 	for _, c := range *o {
 		if r := c.Reading; r.caughtUp && r.newest != q.lanes.lastPushed() {
-			r.caughtUp, r.waits = false, true
+			r.caughtUp, r.listed = false, true
 		}
-		if c.Reading.waits && c.show(now) {
+		if c.Reading.listed && c.show(now) {
 			q.agenda.schedule(q)
 		}
 	}
@@ -47,14 +46,14 @@ func (o *observers) serve(q *Queue, now int64) {
 // show gives an observer some messages, and reports whether it can take more of them at its next turn.
 func (c *Consumer) show(now int64) bool {
 	r := c.Reading
-	for messages, bytes := 0, 0; messages < handful && bytes < handfulBytes; messages++ {
+	for messages, bytes := 0, 0; messages < burstMessages && bytes < burstBytes; messages++ {
 		if !c.canTake() || !c.admitted(now) {
-			r.waits = false
+			r.listed = false
 			return false
 		}
 		size, shown := c.showNext(now)
 		if !shown {
-			r.waits = false
+			r.listed = false
 			if len(r.chosen) == 0 && !r.choosing && !r.caughtUp {
 				r.choosing = true
 				c.queue.agenda.choosing = append(c.queue.agenda.choosing, c)
@@ -115,7 +114,7 @@ func (b *Browsing) nextInLogOrder(dst []segment.LSN, q *Queue) ([]segment.LSN, e
 	}
 	if b.merged {
 		all := &b.lanes[0]
-		for e := range q.lanes.scan(all.next, index.StatesAll, chosenAtOnce) {
+		for e := range q.lanes.scan(all.next, index.StatesAll, scanBatch) {
 			if e.LSN > all.last {
 				break
 			}
@@ -173,7 +172,7 @@ func (o *observers) offerDue(e entry, at int64) {
 		f := c.following[e.level]
 		switch {
 		case e.lsn >= f.next:
-		case len(f.due) < 2*mostDeferred:
+		case len(f.due) < 2*maxDeferred:
 			f.due.add(&index.Entry{LSN: e.lsn, Wait: segment.NewWait(segment.WaitScheduled, at)}, 0)
 		case c.Acquires:
 			f = followedLane{}
@@ -183,9 +182,9 @@ func (o *observers) offerDue(e entry, at int64) {
 	}
 }
 
-// Follow looks at up to most messages that a browser has not seen, and appends those that could be delivered, in that order. If there
+// Follow looks at up to limit messages that a browser has not seen, and appends those that could be delivered, in that order. If there
 // were none to look at, the browser has caught up, and is not asked for again until a message arrives. The state lock is held.
-func (c *Consumer) Follow(dst []segment.LSN, most int) (_ []segment.LSN, caughtUp bool, err error) {
+func (c *Consumer) Follow(dst []segment.LSN, limit int) (_ []segment.LSN, caughtUp bool, err error) {
 	q, r := c.queue, c.Reading
 	if q == nil {
 		return dst, true, nil
@@ -193,7 +192,7 @@ func (c *Consumer) Follow(dst []segment.LSN, most int) (_ []segment.LSN, caughtU
 	now, looked := q.agenda.now(), 0
 	for l := range q.lanes.each {
 		f := c.following[l.Level()]
-		for ; looked < most; looked++ {
+		for ; looked < limit; looked++ {
 			e, state, more := f.advance(l)
 			if !more {
 				break

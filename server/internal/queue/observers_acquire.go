@@ -15,9 +15,9 @@ import (
 
 // acquiring is the state of a browser that acquires.
 type acquiring struct {
-	queue *Queue  // unlike Consumer.queue it outlasts the subscription
-	takes bool    // it has acquired a message
-	again lsnHeap // have returned behind its place
+	queue       *Queue  // unlike Consumer.queue it outlasts the subscription
+	hasAcquired bool    // it has acquired a message
+	returned    lsnHeap // have returned behind its place
 }
 
 // Browsed returns the queue from which the consumer acquires messages, even after its subscription has ended. It is nil for other
@@ -43,7 +43,7 @@ func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool,
 		return tags, err
 	}
 	for _, lsn := range lsns {
-		if !q.mayGoOn() {
+		if !q.spendBudget() {
 			return tags, ErrBusy
 		}
 		tag, err := q.acquire(c, lsn, noAck, now)
@@ -71,8 +71,8 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 	if l.take(e.Position, state); q.diesAtItsTurn(l, &e, now) {
 		return 0, nil
 	}
-	c.acquiring.takes = true
-	tag := q.hand(c.Session, nil, l, &e, noAck, now).Tag
+	c.acquiring.hasAcquired = true
+	tag := q.newDelivery(c.Session, nil, l, &e, noAck, now).Tag
 	if q.rules.Groups {
 		if !noAck {
 			q.keys.grouped().keep(c, l.entry(&e))
@@ -86,14 +86,14 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 func (o *observers) offerReturned(e entry) {
 	for _, c := range *o {
 		a := c.acquiring
-		if a == nil || !a.takes || c.Selector != nil {
+		if a == nil || !a.hasAcquired || c.Selector != nil {
 			continue
 		}
 		if e.lsn < c.following[e.level].next {
-			a.again.push(e.lsn, 0)
+			a.returned.push(e.lsn, 0)
 		}
-		if len(a.again) > mostAgain {
-			a.again, c.Reading.chosen = nil, nil
+		if len(a.returned) > maxRetests {
+			a.returned, c.Reading.chosen = nil, nil
 			clear(c.following)
 		}
 		c.Reading.caughtUp = false
@@ -104,10 +104,10 @@ func (o *observers) offerReturned(e entry) {
 // showReady is showNext for a browser that acquires. It skips the messages that are no longer ready.
 func (c *Consumer) showReady(now int64) (size uint32, shown bool) {
 	r, a := c.Reading, c.acquiring
-	for len(a.again)+len(r.chosen) > 0 {
+	for len(a.returned)+len(r.chosen) > 0 {
 		var lsn segment.LSN
-		if len(a.again) > 0 {
-			lsn = a.again[0].lsn
+		if len(a.returned) > 0 {
+			lsn = a.returned[0].lsn
 		} else {
 			lsn = r.chosen[0].LSN
 		}
@@ -116,11 +116,11 @@ func (c *Consumer) showReady(now int64) (size uint32, shown bool) {
 		if shown && !c.fits(lsn, e.Size) {
 			break
 		}
-		if len(a.again) == 0 {
+		if len(a.returned) == 0 {
 			r.chosen = r.chosen[1:]
 		}
-		for len(a.again) > 0 && a.again[0].lsn == lsn {
-			a.again.pop()
+		for len(a.returned) > 0 && a.returned[0].lsn == lsn {
+			a.returned.pop()
 			r.chosen = slices.DeleteFunc(r.chosen, func(m Message) bool { return m.LSN == lsn })
 		}
 		if shown {

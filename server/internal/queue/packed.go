@@ -10,16 +10,15 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// packed is some hundred unsettled deliveries of a channel in a few bytes each. A consumer without a limit may hold
-// millions: what it got long ago is kept so. Tags, positions and LSNs mostly count up, so of each only the distance
-// from that is kept, in as many bytes as the largest needs; each can be read and settled without the others.
+// packed stores a block of old unsettled deliveries in a few bytes each. Tags, positions and LSNs mostly rise by one, so each column stores
+// fixed-width deviations from that. Each delivery can be read and settled on its own.
 type packed struct {
 	tags, positions, lsns, since, sources column
 
-	from []source // where they came from
+	from []source // indexed by sources
 
 	n, live int
-	// held says which are not settled. The others are rare, nil for none.
+	// held marks the unsettled deliveries. The other bitmaps are nil until a bit is set.
 	held, reserved, returned, late, transient bitmap
 }
 
@@ -56,14 +55,14 @@ func (p *packed) next(i int, skip bitmap) int {
 	return p.n
 }
 
-// source is what many deliveries have in common.
+// source has the fields that many deliveries share.
 type source struct {
 	queue    *Queue
 	consumer *Consumer
 	level    byte
 }
 
-// column is numbers near base + slope*i.
+// column stores numbers as their distance from base + slope*i.
 type column struct {
 	base  uint64
 	slope uint64
@@ -86,24 +85,24 @@ func (c *column) at(i int) uint64 {
 	return v + binary.LittleEndian.Uint64(c.data[8*i:])
 }
 
-// newColumn packs numbers, which it changes.
+// newColumn packs values, and overwrites them.
 func newColumn(values []uint64, slope uint64) column {
 	least := int64(values[0])
 	for i := range values {
 		values[i] -= slope * uint64(i)
-		least = min(least, int64(values[i])) // positions that came back may be below those before them
+		least = min(least, int64(values[i])) // a requeued entry may have a lower position than its predecessor
 	}
-	most := uint64(0)
+	largest := uint64(0)
 	for i := range values {
 		values[i] -= uint64(least)
-		most = max(most, values[i])
+		largest = max(largest, values[i])
 	}
 	c := column{base: uint64(least), slope: slope}
-	if most == 0 {
+	if largest == 0 {
 		return c
 	}
 	c.width = 1
-	for most>>(8*c.width) != 0 {
+	for largest>>(8*c.width) != 0 {
 		c.width *= 2
 	}
 	c.data = make([]byte, 0, c.width*len(values))
@@ -115,7 +114,7 @@ func newColumn(values []uint64, slope uint64) column {
 	return c
 }
 
-// pack packs deliveries, which stand at these places.
+// pack packs the deliveries at the given indexes.
 func pack(d *deque, places []int) *packed {
 	p := &packed{n: len(places), live: len(places), held: make(bitmap, packedSize/64)}
 	var scratch [packedSize]uint64
@@ -130,7 +129,7 @@ func pack(d *deque, places []int) *packed {
 	p.positions = pick(1, func(u *unsettled) uint64 { return uint64(u.entry.position) })
 	p.lsns = pick(1, func(u *unsettled) uint64 { return uint64(u.entry.lsn) })
 	p.since = pick(0, func(u *unsettled) uint64 { return uint64(u.since) })
-	i := 0 // of the last one's source: consumers mostly take turns
+	i := 0 // index of the previous source; consumers mostly take turns
 	p.sources = pick(0, func(u *unsettled) uint64 {
 		s := source{u.queue, u.consumer, u.entry.level}
 		if i < len(p.from) && p.from[i] == s {
@@ -170,7 +169,7 @@ func (p *packed) unpack(i int) unsettled {
 	}
 }
 
-// store notes what has become of a delivery.
+// store writes back the state of an unpacked delivery.
 func (p *packed) store(i int, u *unsettled) {
 	if u.queue == nil {
 		p.held.set(i, false)
@@ -182,7 +181,7 @@ func (p *packed) store(i int, u *unsettled) {
 	p.late.set(i, u.late)
 }
 
-// find returns the place of a delivery that is not settled, or -1.
+// find returns the index of an unsettled delivery, or -1.
 func (p *packed) find(tag Tag) int {
 	i := 0
 	switch {

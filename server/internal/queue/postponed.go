@@ -1,7 +1,7 @@
 package queue
 
-// A message that the disk fails to read is postponed: it stays in flight for a while, held by nobody, and is then ready again. That is
-// not in the log, so after a restart it is ready at once.
+// A message that cannot be read from disk is postponed: it stays in flight without a consumer, and is ready again later. That is not
+// logged, so after a restart it is ready at once.
 
 // postponed is the part of a queue that has these messages, the earliest first.
 type postponed []postponedBatch
@@ -9,17 +9,17 @@ type postponed []postponedBatch
 // postponedBatch is messages that are ready again at the same time. A queue has at most one batch for each second.
 type postponedBatch struct {
 	until int64 // ms
-	list  deathList
+	list  entryList
 }
 
-// unreadWait is how long a message is postponed, in ms: somebody may mend the disk.
+// unreadWait is how long a message is postponed, in ms. The disk may be repaired meanwhile.
 const unreadWait = 30_000
 
-// add returns an entry that could not be read. No consumer has failed, so that does not count.
+// add postpones an unreadable entry. That does not count as a failed delivery.
 func (p *postponed) add(q *Queue, e entry) {
 	if !q.deleted {
 		p.rescanLater(q)
-		(*p)[len(*p)-1].list.add(deathKind{level: e.level}, e.position)
+		(*p)[len(*p)-1].list.add(entryKind{level: e.level}, e.position)
 	}
 }
 
@@ -33,10 +33,10 @@ func (p *postponed) rescanLater(q *Queue) {
 	q.agenda.schedule(q)
 }
 
-// endDue makes the messages ready that have been postponed long enough, as many as this turn permits.
+// endDue requeues the batches whose time has come, within the turn's budget.
 func (p *postponed) endDue(q *Queue, now int64) {
 	ended := false
-	for len(*p) > 0 && (*p)[0].until <= now && q.mayGoOn() {
+	for len(*p) > 0 && (*p)[0].until <= now && q.spendBudget() {
 		list := &(*p)[0].list
 		if list.count > 0 {
 			kind, at := list.front()

@@ -9,21 +9,19 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Errors that a caller turns into the protocol's own.
+// Front ends translate these errors for their protocols.
 var (
-	// ErrExclusiveUse: the queue has an exclusive consumer, or has consumers and an exclusive one is
-	// asked for (CONS-04).
+	// ErrExclusiveUse: an exclusive consumer conflicts with another consumer (CONS-04).
 	ErrExclusiveUse = errors.New("queue in exclusive use")
 	// ErrUnknownTag: the delivery tag is not outstanding on the channel (ACK-02).
 	ErrUnknownTag = errors.New("unknown delivery tag")
-	// ErrSharedLimit: quorum queues know no limit that consumers share (QOS-03).
+	// ErrSharedLimit: quorum queues and streams do not support a channel-wide prefetch limit (QOS-03).
 	ErrSharedLimit = errors.New("queue does not support a shared limit")
-	// ErrSingleActive: basic.get goes past the one consumer of a quorum queue (SAC-04).
+	// ErrSingleActive: basic.get would bypass the single active consumer of a quorum queue (SAC-04).
 	ErrSingleActive = errors.New("queue has a single active consumer")
-	// ErrBehindHorizon: the next entry may be handed out only after the log knows about it; try again
-	// when the broker has written the queue's horizon (see [Horizon.Next]).
+	// ErrBehindHorizon: the logged horizon does not cover the next entry. Retry after the journal is written: see [Horizon.Next].
 	ErrBehindHorizon = errors.New("delivery horizon not yet in the log")
-	// ErrBusy: finding the next message takes so long that others must get their turn; try again.
+	// ErrBusy: the turn's budget ran out before a message was found. Release the state lock and retry.
 	ErrBusy = errors.New("queue is busy")
 	// ErrSelectorWithGroups: a consumer that skips messages would break the order of their groups.
 	ErrSelectorWithGroups = errors.New("queue with groups does not support selectors")
@@ -32,23 +30,22 @@ var (
 // Owner identifies the connection that an exclusive queue belongs to.
 type Owner any
 
-// Declaration is what a client said a queue should be. Immutable.
+// Declaration has the properties with which a queue was declared. Immutable.
 type Declaration struct {
 	ID         segment.QueueID
 	Name       string
 	Durable    bool
 	AutoDelete bool
 	Exclusive  bool
-	// ServerNamed: the broker made the name.
+	// ServerNamed: the broker generated the name.
 	ServerNamed bool
-	// Quorum: it is a quorum queue (chapter 21), which keeps every message, whatever its publisher says (QQ-09),
-	// and whose messages have the priorities of PRIO-03.
+	// Quorum: a quorum queue (chapter 21) treats every message as persistent (QQ-09), and has the priorities of PRIO-03.
 	Quorum bool
-	// Stream: it is a stream (chapter 22), which keeps every message too, also when it was delivered.
+	// Stream: a stream (chapter 22) treats every message as persistent, and keeps it after delivery.
 	Stream bool
-	// User is who declared it, and towards whose limit it counts. Empty: a definitions file, or a version that did not tell.
+	// User declared the queue, which counts towards that user's limit. It is empty for a definitions file or an older log.
 	User string
-	// UserBackend and UserID tell that user from others of the same name.
+	// UserBackend and UserID distinguish users with the same name.
 	UserBackend string
 	UserID      uint64
 	// Owner is the declaring connection of an exclusive queue, nil otherwise.
@@ -100,7 +97,7 @@ type Queue struct {
 
 	exclusive *Consumer            // nil without an exclusive consumer
 	served    uint64               // Agenda.served at the last delivery
-	used      int64                // time of the last use, in ms (TTL-06)
+	lastUsed  int64                // time of the last use, in ms (TTL-06)
 	excused   []segment.LSN        // see excuse
 	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
 	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave if that one is late too
@@ -114,15 +111,15 @@ type Queue struct {
 
 	seeking    SeekPhase
 	replicated bool // a quorum queue or stream: it keeps transient messages, and its consumers share no limit; immutable
-	ruled      bool // SetRules was called
+	hasRules   bool // SetRules was called
 	deleted    bool
-	left       bool // the last consumer has left since the last dispatch
+	justUnused bool // the last consumer has left since the last dispatch
 	stalled    bool // no consumer could take a message when last asked, so a publish need not ask; wake clears it
 	gated      bool // the next message waits for a consumer's gate
 	syncing    bool // a consumer waits for the next message's sync, so nothing expires: see Rules.SyncHoldsExpiry
-	measures   bool // a consumer may be waiting for the size of a message: see sent_size.go
+	measuring  bool // a consumer may be waiting for the size of a message: see sent_size.go
 	busy       bool // see Busy
-	over       bool // the queue exceeds its length limits
+	overLimit  bool // the queue exceeds its length limits
 
 	scheduled, journaled, unsynced bool // on the agenda's lists
 }
@@ -140,8 +137,7 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 	return q
 }
 
-// Recovered makes a queue ready to serve when the log has been replayed: what was in flight is ready
-// again, what may have been handed out is marked so, transient messages are gone.
+// Recovered prepares the queue after a replay. It requeues entries in flight, sets redelivered flags and drops transient messages.
 func (q *Queue) Recovered() error {
 	for lane := range q.lanes.each {
 		lane.Recover(false)
@@ -188,18 +184,17 @@ func (q *Queue) Consumers() int { return q.consumers.len() }
 // Deleted reports whether the queue has been deleted; publishes routed before may still arrive.
 func (q *Queue) Deleted() bool { return q.deleted }
 
-// Message is what a queue is told of a message.
+// Message has the properties of a message that a queue needs.
 type Message struct {
 	LSN       segment.LSN
 	Size      uint32 // of the body, in bytes
 	Transient bool
-	// Priority is what its publisher says, and counts if Prioritized.
+	// Priority is the publisher's priority, if Prioritized is set.
 	Priority    uint8
 	Prioritized bool
-	// Time is when it entered the queue, Expiration how long its publisher lets it wait, negative for ever;
-	// both in milliseconds.
+	// Time is when the message entered the queue. Expiration is its own TTL, or negative for none. Both are in ms.
 	Time, Expiration int64
-	// Delay is how long an exchange holds it, in milliseconds; it counts in queues that are for that only.
+	// Delay is how long a delayed exchange keeps the message, in ms. Other queues ignore it.
 	Delay int64
 	// Due is the time before which it is not delivered, in milliseconds; 0 if it is not scheduled.
 	Due int64
@@ -227,7 +222,7 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 func (q *Queue) deadline(m *Message) int64 {
 	switch q.rules.Holds {
 	case ForLater:
-		return max(m.Time+m.Delay+1, 1) // the time was cut to milliseconds: never early
+		return max(m.Time+m.Delay+1, 1) // Time was truncated to ms; round up so that it is never early
 	case ForHistory, ForClientState, ForKeys, ForBranches:
 		return 0
 	}
@@ -241,8 +236,7 @@ func (q *Queue) deadline(m *Message) int64 {
 	return max(max(m.Time, m.Due)+wait, 1)
 }
 
-// Pause has consumers get nothing until it is called with false. What they hold they may settle, and a basic.get still gets
-// messages.
+// Pause stops or resumes deliveries to consumers. Settlements and basic.get still work.
 func (q *Queue) Pause(paused bool) {
 	if q.paused.Swap(paused) && !paused {
 		q.wake()
@@ -250,17 +244,16 @@ func (q *Queue) Pause(paused bool) {
 	q.demand.mayChange()
 }
 
-// Paused reports whether consumers get nothing. It may be asked without the state lock.
+// Paused reports whether deliveries to consumers are stopped. It needs no lock.
 func (q *Queue) Paused() bool { return q.paused.Load() }
 
-// Delete ends the queue: its consumers are removed and returned, its entries are forgotten, what is
-// still unsettled may be settled without effect (QUEUE-13).
+// Delete removes the queue's entries and consumers, and returns the consumers. Later settlements have no effect (QUEUE-13).
 func (q *Queue) Delete() []*Consumer {
 	q.stats.closeDeleted()
 	q.deleted = true
 	q.removeAll()
 	q.waits.discardIDs()
-	q.agenda.setTimer(q) // nothing of it is waited for
+	q.agenda.setTimer(q) // removes the timer
 	consumers := slices.Collect(q.consumers.each)
 	for _, c := range consumers {
 		q.agenda.consumers[c.Session.Protocol]--
@@ -269,7 +262,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.observers = nil
 	delete(q.agenda.draining, q)
 	for _, c := range consumers {
-		c.Session.forget(c)
+		c.Session.removeConsumer(c)
 	}
 	q.consumers, q.exclusive, q.line = consumerSet{}, nil, nil
 	if q.stream != nil {
@@ -304,7 +297,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	switch {
 	case what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait:
 	case what.Reason != 0 || counts && q.exhausted(e, returns, failed):
-		q.giveUp(e, CauseDeliveryLimit, by, what.Reason)
+		q.dieLogged(e, CauseDeliveryLimit, by, what.Reason)
 		return
 	case o == Untouched:
 		q.log(e, Settlement{Reason: segment.SettleReturn, Mark: returns}, by)
@@ -317,7 +310,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		return
 	}
 	q.makeReady(e, true)
-	q.agenda.schedule(q) // it may have to expire, or be one too many (ACK-08)
+	q.agenda.schedule(q) // the message may have expired, or exceed a length limit (ACK-08)
 	q.wake()
 }
 
@@ -326,7 +319,7 @@ func (r *Rules) countsReturns(u *unsettled) bool {
 	return r.CountsReturns || u.consumer.UsesCredit()
 }
 
-// wake says that a consumer may be able to take a message again.
+// wake is called when a consumer may have room again.
 func (q *Queue) wake() {
 	stalled := q.stalled
 	q.stalled = false
@@ -377,44 +370,44 @@ func (q *Queue) rescan() {
 	}
 }
 
-// SetRules changes what the queue does with its messages. now is in milliseconds.
+// SetRules replaces the queue's rules. now is in ms.
 func (q *Queue) SetRules(r Rules, now int64) {
 	before := q.rules
-	q.rules = q.agenda.share(r)
-	if q.ruled && r.TTL != before.TTL {
+	q.rules = q.agenda.shareRules(r)
+	if q.hasRules && r.TTL != before.TTL {
 		q.retime(r.TTL < 0 || before.TTL >= 0 && r.TTL > before.TTL)
 	}
 	if r.KeyHeader != before.KeyHeader || r.Groups != before.Groups {
 		q.rescan()
 	}
-	q.ruled = true
+	q.hasRules = true
 	if q.stream != nil {
 		q.stream.resetRetention()
 	}
 	q.rejects.Store(r.Rejects)
 	q.deduplication.Store(&q.rules.Deduplication)
-	q.used = max(q.used, now)
+	q.lastUsed = max(q.lastUsed, now)
 	q.stalled = false
-	q.agenda.watch(r.AckTimeout)
+	q.agenda.noteTimeout(r.AckTimeout)
 	q.agenda.schedule(q)
 	q.agenda.setTimer(q)
 }
 
-// Rejects reports whether the queue may refuse a message. It may be asked without any lock.
+// Rejects reports whether the queue may refuse a message. It needs no lock.
 func (q *Queue) Rejects() bool { return q.rejects.Load() }
 
-// Rules are what the queue does with its messages.
+// Rules returns the queue's rules.
 func (q *Queue) Rules() Rules { return *q.rules }
 
-// Use says that the queue was declared again or asked for a message (TTL-06).
+// Use restarts the x-expires period, as a redeclaration or a basic.get does (TTL-06).
 func (q *Queue) Use(now int64) {
 	if q.rules.Expires > 0 {
-		q.used = now
+		q.lastUsed = now
 		q.agenda.setTimer(q)
 	}
 }
 
-// Remembered returns the messages of a queue that is for history, the oldest first.
+// Remembered returns the messages of a recent-history exchange's queue, oldest first.
 func (q *Queue) Remembered() []segment.LSN {
 	var lsns []segment.LSN
 	var taken []index.Position
@@ -428,7 +421,7 @@ func (q *Queue) Remembered() []segment.LSN {
 	return lsns
 }
 
-// Reread lets the queue read its index again after it has failed to, which Err tells of, and hands out what it finds.
+// Reread retries the index after a failed read (see Err), and resumes deliveries.
 func (q *Queue) Reread() {
 	failed := false
 	for lane := range q.lanes.each {

@@ -7,64 +7,64 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// StartKind says how a consumer names the place where it begins.
+// StartKind selects where a stream consumer starts.
 type StartKind uint8
 
-// The kinds of places (STR-03).
+// The start positions (STR-03).
 const (
-	StartNext   StartKind = iota // what comes from now on
+	StartNext   StartKind = iota // the next message to arrive
 	StartFirst                   // the oldest message
 	StartLast                    // the newest
-	StartOffset                  // the message with Offset, or the nearest to it that there is
+	StartOffset                  // the message at Offset, or the nearest one
 	StartRecord                  // the first message from Record on
 )
 
-// Reading is how a consumer reads a stream, or an observer another queue. The exported fields are immutable, the rest is owned by the state lock.
+// Reading is the state of a stream consumer or an observer. The exported fields are immutable; the state lock guards the rest.
 type Reading struct {
 	Start  StartKind
 	Offset uint64
 	Record segment.LSN
 	// Rewinds: a stream that ends before Offset is read from its oldest message, not from the next to come.
 	Rewinds bool
-	// Remembered: the log remembers the consumer's place by its tag, from where the next one of this tag goes on.
+	// Remembered: the consumer's offset is logged under its tag, and the next consumer with that tag resumes there.
 	Remembered bool
-	// Filter names the messages that the consumer wants, nil if it wants all, and Unfiltered says that it wants those too that have no
-	// such name. Somebody else knows the names: see Agenda.TakeChoosing.
+	// Filter lists the wanted filter values, or is nil for all messages. Unfiltered also accepts messages without a value. The broker reads
+	// the values from the log: see [Agenda.TakeChoosing].
 	Filter     []string
 	Unfiltered bool
-	// Selector is a further condition, which the same reader evaluates; nil is none.
+	// Selector is a further condition that the broker evaluates, or nil.
 	Selector any
-	// Finder is how far somebody has come who finds messages for an observer. It is his.
+	// Finder is the broker's own state for finding an observer's messages.
 	Finder any
 
-	place   index.Reader
-	offset  uint64 // of the next message at the place
-	waits   bool   // on one of the stream's lists
-	moved   bool   // in stream.moved
-	settled bool   // it has settled something: else there is nothing to remember
-	left    bool   // the subscription has ended: resumes says where it stood
-	resumes uint64
-	// givenBack is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next consumer of
+	place     index.Reader
+	offset    uint64 // of the next message at the place
+	listed    bool   // waits to be served; in a stream, is in runnable or atEnd
+	moved     bool   // in Stream.moved
+	settled   bool   // it has settled a delivery, so its place is worth storing
+	cancelled bool   // the subscription has ended at the offset resumeAt
+	resumeAt  uint64
+	// firstRequeued is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next consumer of
 	// its tag does: libraries requeue what they have fetched ahead when a subscription ends.
-	givenBack uint64
+	firstRequeued uint64
 
 	// caughtUp says that a browser has been shown all that was ready when newest was the queue's newest message.
 	caughtUp bool
 	newest   segment.LSN
 
-	choosing bool      // somebody looks through messages
-	chosen   []Message // that it wants and has not got yet: their LSNs and sizes
-	offsets  []uint64  // of these; while choosing, of the first message under examination
+	choosing bool      // a Choice is pending
+	chosen   []Message // LSNs and sizes of the matches that are not yet delivered
+	offsets  []uint64  // of chosen; while choosing, of the first message being tested
 }
 
 // filters reports whether the consumer wants only some messages.
 func (r *Reading) filters() bool { return r.Filter != nil || r.Selector != nil }
 
-// wakeReader says that a consumer of a stream may be able to take a message again.
+// wakeReader schedules a stream consumer or an observer that may have room again.
 func (c *Consumer) wakeReader() {
 	q := c.queue
-	if r := c.Reading; !r.waits {
-		r.waits = true
+	if r := c.Reading; !r.listed {
+		r.listed = true
 		if q.stream != nil {
 			q.stream.enqueue(c)
 		}
@@ -77,19 +77,20 @@ func (c *Consumer) copyOf(m *Message, offset uint64, now int64) Delivery {
 	tag := c.Session.NextTag()
 	c.queue.stats.countDelivery(c.Session, false, c.NoAck, false)
 	if !c.NoAck {
-		// As if it had gone back to the queue: nothing that is said of it has an effect but for the credit (STR-05).
-		c.Session.hold(unsettled{tag: tag, queue: c.queue, consumer: c, entry: entry{position: index.Position(offset), lsn: m.LSN}, since: now, returned: true})
+		// The delivery is marked as returned, so settling it only restores credit (STR-05).
+		c.Session.addUnacked(unsettled{tag: tag, queue: c.queue, consumer: c, entry: entry{position: index.Position(offset), lsn: m.LSN}, since: now, returned: true})
 	}
 	d := Delivery{Session: c.Session, Consumer: c, Tag: tag, LSN: m.LSN, Size: m.Size}
 	d.setOffset(offset)
 	return d
 }
 
+// setOffset stores an offset in two fields that streams and observers do not otherwise use.
 func (d *Delivery) setOffset(offset uint64) {
 	d.Returns, d.Remaining = Returns(offset>>32+1), uint32(offset)
 }
 
-// Offset returns the offset of a message of a stream, or the record of one that an observer gets; ok is false for all others. Only a delivery with Returns can have one.
+// Offset returns the offset of a stream's message, or the LSN of an observed one. Such a delivery always has nonzero Returns.
 func (d *Delivery) Offset() (offset uint64, ok bool) {
 	if d.Consumer == nil || d.Consumer.Reading == nil {
 		return 0, false
@@ -97,34 +98,34 @@ func (d *Delivery) Offset() (offset uint64, ok bool) {
 	return uint64(d.Returns-1)<<32 | uint64(d.Remaining), true
 }
 
-// concludeRead gives back the credit of a delivery, and notes that the consumer has come further.
-func (s *Session) concludeRead(u *unsettled, o Outcome) {
+// settleCopy settles a delivery that copyOf made: it restores credit, and advances the consumer's stored place.
+func (s *Session) settleCopy(u *unsettled, o Outcome) {
 	q, c, offset := u.queue, u.consumer, uint64(u.entry.position)
 	u.queue, u.consumer = nil, nil
 	c.unsettled--
 	c.wake()
 	if !q.replicated {
-		if s.consumed--; s.limit > 0 && s.consumed == s.limit-1 {
+		if s.sharedUnacked--; s.limit > 0 && s.sharedUnacked == s.limit-1 {
 			s.Resume()
 		}
 	}
 	r := c.Reading
-	if !r.Remembered || q.deleted || s.closed { // what a channel holds when it ends was not settled
+	if !r.Remembered || q.deleted || s.closed { // closing a channel does not advance the place
 		return
 	}
 	r.settled = true
-	if (o == Returned || o == Released || o == Failed || o == Untouched || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
-		r.givenBack = offset + 1
+	if (o == Returned || o == Released || o == Failed || o == Untouched || o == Unread) && (r.firstRequeued == 0 || offset < r.firstRequeued) {
+		r.firstRequeued = offset + 1
 	}
 	q.stream.notePlace(c)
-	if r.left {
-		r.resumes = c.nextPlace()
-		q.agenda.note(q)
+	if r.cancelled {
+		r.resumeAt = c.nextPlace()
+		q.agenda.scheduleJournal(q)
 	}
 }
 
-// Choice is messages of a stream through which somebody looks for those that a consumer wants; or an observer for whom there are to be
-// found some, which Show gives it.
+// Choice is a batch of messages that the broker must test against a consumer's filter or selector. For an observer it is empty, and the
+// broker finds messages and calls Show.
 type Choice struct {
 	Consumer *Consumer
 	Messages []Message // their LSNs and sizes
@@ -132,16 +133,15 @@ type Choice struct {
 	offsets []uint64 // of the messages in a stream; otherwise their lanes' levels, and above that byte their testKey
 }
 
-// chosenAtOnce is how many messages are looked through before others get the state lock.
-const chosenAtOnce = 512
+// scanBatch is how many messages are examined before the state lock is yielded.
+const scanBatch = 512
 
 // HasReading reports whether TakeChoosing, TakeShedding, TakeKeyRequest or TakeSizeRequest has something to be read from the log.
 func (a *Agenda) HasReading() bool {
 	return len(a.choosing)+len(a.shedding)+len(a.keyless)+len(a.measuring) > 0
 }
 
-// TakeChoosing gives a choice the next messages to look through, false if there are none. What the consumer does not want is to be
-// taken out of them; Choose must follow.
+// TakeChoosing fills in the next choice, and reports whether there is one. Choose or Show must follow.
 func (a *Agenda) TakeChoosing(choice *Choice) bool {
 	for len(a.choosing) > 0 {
 		c := takeFirst(&a.choosing)
@@ -159,7 +159,7 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 	return false
 }
 
-// Choose tells a consumer which of the messages it wants.
+// Choose records which of the messages matched.
 func (c *Choice) Choose(wants func(i int) bool) {
 	if c.Consumer.selection != nil {
 		c.chooseMatches(wants)

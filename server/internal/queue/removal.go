@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Removal tells which messages a purge or a deletion has taken from a queue, so that it can be undone. Nothing else in the log tells
-// that: transient messages leave without a record. A backlog without gaps takes a few bytes for each 4,096 messages.
+// Removal lists the messages that a purge or a deletion removed, so that it can be undone. The log has no other source for that, because
+// transient messages leave without a record. A backlog without gaps takes a few bytes per 4,096 messages.
 type Removal struct {
 	Messages int
 	// AsOf is a record: all messages up to it had entered the queue.
@@ -18,7 +18,7 @@ type Removal struct {
 	// MinPriority is that of the queue's rules. It is not encoded, so the caller sets it before it calls Has.
 	MinPriority byte
 
-	restored                    segment.LSN // up to here runs have no other records; above, none that were routed to their lane
+	restored                    segment.LSN // runs up to here span no other records; later runs span none that were routed to their lane
 	maxPriority, normalPriority byte
 	lanes                       map[byte]*removedLane // by level
 }
@@ -61,11 +61,11 @@ func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 
 // DecodeRemoval reads what [Queue.Removal] has encoded.
 func DecodeRemoval(p []byte) (*Removal, error) {
-	sound := true
-	next := func(most segment.LSN) segment.LSN {
+	valid := true
+	next := func(limit segment.LSN) segment.LSN {
 		v, used := binary.Uvarint(p)
-		if used <= 0 || v > uint64(most) {
-			sound, p = false, nil
+		if used <= 0 || v > uint64(limit) {
+			valid, p = false, nil
 			return 0
 		}
 		p = p[used:]
@@ -85,7 +85,7 @@ func DecodeRemoval(p []byte) (*Removal, error) {
 		}
 		r.lanes[level] = l
 	}
-	if !sound {
+	if !valid {
 		return nil, fmt.Errorf("list of removed messages: %w", segment.ErrCorrupt)
 	}
 	return r, nil

@@ -12,7 +12,7 @@ import (
 // lastLSN ends a range that has all records.
 const lastLSN = ^segment.LSN(0) - 1
 
-// removalOf returns what the log says of a removal.
+// removalOf returns the settlement that logs a removal.
 func removalOf(cause segment.RemovalCause) Settlement {
 	return Settlement{Reason: cause.Reason(), Mark: cause.Mark()}
 }
@@ -79,7 +79,7 @@ func (q *Queue) Settled(from, to segment.LSN) {
 
 // removeReady removes all ready messages for a purge, and notes that for the log.
 func (q *Queue) removeReady() {
-	held, ok := q.heldByOthers()
+	held, ok := q.inFlightLSNs()
 	for l := range q.lanes.each {
 		if !ok || q.restores.isRunning() {
 			for e, more := l.Next(); more; e, more = l.Next() {
@@ -100,7 +100,7 @@ func (q *Queue) removeAll() {
 		q.stats.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
-	if !q.schedules() || q.Exclusive || !q.journal.hasLoss() {
+	if !q.allowsScheduling() || q.Exclusive || !q.journal.hasLoss() {
 		q.journal = journal{}
 	}
 	q.postponed, q.letters, q.declines, q.annotated = nil, nil, nil, annotated{}
@@ -180,9 +180,9 @@ func (q *Queue) Purge() int {
 	return n
 }
 
-// heldByOthers returns what is in flight if there are several lanes, in its order: the ranges that a lane's index gives are free of
-// its own messages in flight, but not of those of other lanes. It is false if the index cannot be read.
-func (q *Queue) heldByOthers() (held []segment.LSN, ok bool) {
+// inFlightLSNs returns the sorted LSNs in flight if the queue has several lanes, because one lane's purged ranges may span another's
+// unsettled messages. It returns false if the index cannot be read.
+func (q *Queue) inFlightLSNs() (held []segment.LSN, ok bool) {
 	if !q.HasPriorities() || q.lanes.inFlight() == 0 || !q.Durable {
 		return nil, true
 	}
@@ -195,12 +195,12 @@ func (q *Queue) heldByOthers() (held []segment.LSN, ok bool) {
 	return held, true
 }
 
-// notePurged notes for the log what a range has of purged messages.
+// notePurged adds a purged range to the journal, leaving out the messages in held.
 func (q *Queue) notePurged(from, to segment.LSN, held []segment.LSN) {
 	if !q.Durable {
 		return
 	}
-	q.agenda.note(q)
+	q.agenda.scheduleJournal(q)
 	i, _ := slices.BinarySearch(held, from)
 	for ; i < len(held) && held[i] <= to; i++ {
 		if from < held[i] {

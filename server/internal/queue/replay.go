@@ -2,7 +2,7 @@ package queue
 
 import "github.com/millrace-mq/millrace/segment"
 
-// What a queue needs when the log alone changes it, in a replay or on a follower.
+// These methods serve a replay or a follower, where only the log changes a queue.
 
 // Keeps reports whether a message with this delivery mode outlasts a restart in the queue.
 func (q *Queue) Keeps(transient bool) bool { return q.Durable && !q.takesAsTransient(transient) }
@@ -31,7 +31,7 @@ func (q *Queue) Restarted(lsn segment.LSN) {
 	}
 }
 
-// Dismiss is Dispatch where nothing is delivered, expires or is dropped. It only clears the list, which would else keep deleted queues.
+// Dismiss clears the dispatch list without dispatching. The list would otherwise keep deleted queues in memory.
 func (a *Agenda) Dismiss() {
 	for _, q := range a.dispatch {
 		q.scheduled = false

@@ -7,11 +7,10 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Older messages of the log can be restored to a queue, where they stand among the others in the order of the log.
+// A restore inserts older messages of the log into a queue, in log order.
 //
-// The log tells of entries that leave in ranges, which may span records that the queue never had. Such a range must not follow a
-// restore of one of these records. So from Begin on, and afterwards for all that is older than the restore, a range has no
-// record but those that left.
+// Removals are logged as ranges, which may span records that the queue never had. Such a range would also remove a restored record. So
+// during a restore, and afterwards for all older records, a range covers only the entries that left.
 
 // Restores is the part of a queue that remembers its restores. The atomic fields are written under the append lock.
 type Restores struct {
@@ -26,14 +25,14 @@ func (q *Queue) Restores() *Restores { return &q.restores }
 
 func (rs *Restores) isRunning() bool { return rs.running }
 
-// Last is the record of the last restore, 0 if there was none. It may be asked without the state lock.
+// Last returns the LSN of the last restore record, or 0. It needs no lock.
 func (rs *Restores) Last() segment.LSN { return segment.LSN(rs.last.Load()) }
 
-// SetLogged says, under the append lock, that the log has a restore.
+// SetLogged notes that a restore record was appended. The caller holds the append lock.
 func (rs *Restores) SetLogged(at segment.LSN) { rs.last.Store(uint64(max(at, rs.Last()))) }
 
 // Predecessors returns the deleted queues that this one continues because their deletion was undone, oldest first. The slice is
-// immutable. It may be asked without the state lock.
+// immutable. It needs no lock.
 func (rs *Restores) Predecessors() []segment.QueueID {
 	if ids := rs.predecessors.Load(); ids != nil {
 		return *ids
@@ -49,10 +48,10 @@ func (rs *Restores) SetPredecessors(predecessors []segment.QueueID) {
 // Begin announces a restore. The journal must be written between this call and the restore's record. End must follow.
 func (rs *Restores) Begin() { rs.running = true }
 
-// End says that the restore is made, or given up.
+// End is called when the restore has finished or failed.
 func (rs *Restores) End() { rs.running = false }
 
-// exactTo is up to which record only neighbours in the log make a range. A range concerns all lanes, so with several that is always so.
+// exactTo returns the LSN up to which a journal range must not span other records. With several lanes none may, since it applies to all.
 func (q *Queue) exactTo() segment.LSN {
 	if q.HasPriorities() || q.restores.isRunning() {
 		return ^segment.LSN(0)
@@ -121,7 +120,7 @@ type Renewal struct {
 	Time int64 // in ms; 0 if there was no renewal
 }
 
-// Renewal returns the queue's renewal. It may be asked without the state lock.
+// Renewal returns the queue's renewal. It needs no lock.
 func (rs *Restores) Renewal() Renewal {
 	if r := rs.renewal.Load(); r != nil {
 		return *r

@@ -5,43 +5,41 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A changed TTL holds for the messages that are in the queue already (POL-04): their deadlines are reckoned
-// again from the time when they entered, which only the log knows. The queue says whose times it needs, some at
-// a time, and is told them.
+// A changed TTL also applies to the messages already in the queue (POL-04). Their deadlines are recomputed from their arrival times, which
+// only the log has. The TTL updater reads those in batches, between NextUntimed and Enter.
 
-// retiming is how far a queue has come with that.
+// retiming is the progress of that update.
 type retiming struct {
-	lanes []retimedLane // to do, the first of them next
-	// holds: deadlines may be earlier than they should be, so nobody expires until all is done. A message may
-	// then be delivered that has just expired, but none is given up that should live.
-	holds bool
+	lanes []retimedLane // remaining, the current one first
+	// pausesExpiry is set if old deadlines may be too early. An expired message may then be delivered, but no live one is dropped.
+	pausesExpiry bool
 }
 
 type retimedLane struct {
-	lane  *lane
-	above segment.LSN // up to here it is done
-	last  segment.LSN // up to here it is to be done: what comes later comes with the right deadline
+	lane *lane
+	done segment.LSN // deadlines up to here are updated
+	last segment.LSN // later messages arrived under the new TTL
 }
 
-// Entered is when a message entered its queue and what else its deadline depends on, as in Message.
+// Entered has the fields of Message that determine its deadline.
 type Entered struct {
 	LSN                   segment.LSN
 	Time, Expiration, Due int64
 }
 
-// retime begins to reckon all deadlines anew. holds says that there may be some that are too early.
-func (q *Queue) retime(holds bool) {
+// retime starts to recompute all deadlines. tooEarly is set if the old ones may be too early.
+func (q *Queue) retime(tooEarly bool) {
 	if q.retiming != nil {
-		holds = holds || q.retiming.holds
+		tooEarly = tooEarly || q.retiming.pausesExpiry
 	}
-	r := &retiming{holds: holds}
+	r := &retiming{pausesExpiry: tooEarly}
 	for l := range q.lanes.each {
 		if _, ok := l.Head(); ok {
 			r.lanes = append(r.lanes, retimedLane{lane: l, last: l.Last()})
 		}
 	}
 	if len(r.lanes) == 0 {
-		q.retimed()
+		q.endRetiming()
 		return
 	}
 	if q.retiming == nil {
@@ -51,44 +49,42 @@ func (q *Queue) retime(holds bool) {
 	q.untimed.Store(true)
 }
 
-func (q *Queue) retimed() {
+func (q *Queue) endRetiming() {
 	q.retiming = nil
 	q.untimed.Store(false)
-	q.agenda.schedule(q) // much may be over by now
+	q.agenda.schedule(q) // messages may have expired meanwhile
 }
 
-// Retime says that the deadlines are not those of the rules: a crash found the queue with some of an earlier
-// TTL.
+// Retime restarts a TTL update that a crash interrupted.
 func (q *Queue) Retime() { q.retime(true) }
 
-// Untimed reports whether deadlines are still those of an earlier TTL. It may be asked under the append lock
-// alone.
+// Untimed reports whether a TTL update is unfinished. The append lock suffices.
 func (q *Queue) Untimed() bool { return q.untimed.Load() }
 
-// holdsExpiry reports whether no message may expire: deadlines are out of date, a consumer waits for a gate or a sync, or a
+// expiryPaused reports whether no message may expire: deadlines are out of date, a consumer waits for a gate or a sync, or a
 // seek is being logged.
-func (q *Queue) holdsExpiry() bool { return q.syncing || q.holdsAllExpiry() }
+func (q *Queue) expiryPaused() bool { return q.syncing || q.allExpiryPaused() }
 
-// holdsExpiryOf is holdsExpiry for a message whose turn has come. One that was delivered before has not waited for its sync.
-func (q *Queue) holdsExpiryOf(e *index.Entry) bool {
-	return q.syncing && !e.Redelivered || q.holdsAllExpiry()
+// expiryPausedFor is expiryPaused for a message whose turn has come. One that was delivered before has not waited for its sync.
+func (q *Queue) expiryPausedFor(e *index.Entry) bool {
+	return q.syncing && !e.Redelivered || q.allExpiryPaused()
 }
 
-func (q *Queue) holdsAllExpiry() bool {
-	return q.gated || q.seeking == Frozen || q.retiming != nil && q.retiming.holds
+func (q *Queue) allExpiryPaused() bool {
+	return q.gated || q.seeking == Frozen || q.retiming != nil && q.retiming.pausesExpiry
 }
 
-// NextUntimed appends messages whose times are to be told next; none if all is done.
+// NextUntimed appends the next messages whose deadlines must be updated, or none if the update is complete.
 func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {
 	for q.retiming != nil {
 		if q.deleted || len(q.retiming.lanes) == 0 {
-			q.retimed()
+			q.endRetiming()
 			break
 		}
 		l, before := &q.retiming.lanes[0], len(dst)
-		if l.above < l.last {
-			if dst = l.lane.Live(dst, l.above); len(dst) > before {
-				l.above = dst[len(dst)-1]
+		if l.done < l.last {
+			if dst = l.lane.Live(dst, l.done); len(dst) > before {
+				l.done = dst[len(dst)-1]
 				return dst
 			}
 		}
@@ -97,8 +93,7 @@ func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {
 	return dst
 }
 
-// Enter tells the times of messages that NextUntimed named last; those that are not known may be left out. They
-// ascend by LSN.
+// Enter updates the deadlines of the last batch from NextUntimed. entered is sorted by LSN, and may omit unreadable messages.
 func (q *Queue) Enter(entered []Entered) {
 	if q.deleted || q.retiming == nil || len(q.retiming.lanes) == 0 {
 		return
@@ -112,8 +107,7 @@ func (q *Queue) Enter(entered []Entered) {
 	q.agenda.schedule(q)
 }
 
-// TakeUntimed returns a queue that has deadlines to reckon anew, nil if there is none. It comes again until
-// NextUntimed has nothing more.
+// TakeUntimed returns a queue with an unfinished TTL update, or nil. It returns the same queue until that update is complete.
 func (a *Agenda) TakeUntimed() *Queue {
 	for len(a.untimed) > 0 {
 		if q := a.untimed[0]; q.retiming != nil {

@@ -43,7 +43,7 @@ func counted(r uint32) uint32 {
 	return r
 }
 
-// countReturn returns what a return makes of a count.
+// countReturn returns the function that counts a return.
 func countReturn(failed bool) func(uint32) uint32 {
 	if failed {
 		return countFailure
@@ -76,7 +76,7 @@ func (r Returns) Merge(old uint32) uint32 {
 	return counted(max(old>>16, uint32(r>>16))<<16 | uint32(max(uint16(old), uint16(r))))
 }
 
-// Settlement is what a settle record says of its entries.
+// Settlement is the content of a settle record, without its ranges and consumer.
 type Settlement struct {
 	Reason segment.SettleReason
 	Mark   uint32       // as in [segment.Settle]

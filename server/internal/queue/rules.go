@@ -2,8 +2,7 @@ package queue
 
 import "slices"
 
-// Rules are what a queue does with its messages by itself. They come from its arguments and from
-// policies, and may change while the queue lives. The zero value is not useful: begin with NoRules.
+// Rules are a queue's settings, from its arguments and policies. They may change at any time. Start from NoRules, not the zero value.
 type Rules struct {
 	// TTL is how long a message may wait, in milliseconds; negative is for ever (TTL-01).
 	TTL int64
@@ -11,22 +10,22 @@ type Rules struct {
 	Expires int64
 	// MaxLength and MaxBytes limit the ready messages and their bodies' bytes; negative is no limit (LEN-01).
 	MaxLength, MaxBytes int64
-	// Rejects: a full queue takes no message more, instead of giving up its oldest (LEN-03).
+	// Rejects: a full queue rejects new messages instead of dropping its oldest (LEN-03).
 	Rejects bool
-	// DropsLowest: what a queue gives up beyond its limits is of the lowest priority, not the highest.
+	// DropsLowest: a full queue drops messages of the lowest priority instead of the highest.
 	DropsLowest bool
-	// LettersRejected: what a full queue does not take is a dead letter of it (LEN-04).
+	// LettersRejected: messages that a full queue rejects are dead-lettered (LEN-04).
 	LettersRejected bool
-	// DeadLetters: messages that die are wanted elsewhere, at an exchange, with their own routing keys unless
-	// DeadLetterKeySet. Without it they are just dropped (DLX-02).
+	// DeadLetters: dead messages go to DeadLetterExchange instead of being dropped (DLX-02). They keep their routing keys unless
+	// DeadLetterKeySet is true.
 	DeadLetters                       bool
 	DeadLetterExchange, DeadLetterKey string
 	DeadLetterKeySet                  bool
-	// LettersSurely: a dead letter that nobody takes stays until somebody does (DLX-11).
+	// LettersAtLeastOnce: a dead message stays until a queue accepts its dead letter (DLX-11).
 	LettersAtLeastOnce bool
 	// LettersOnDelete: the messages are dead-lettered before the queue is deleted. See [Evacuation].
 	LettersOnDelete bool
-	// DeliveryLimit is how often a delivery may fail; negative is without end (QQ-03).
+	// DeliveryLimit is how often a delivery may fail; negative is no limit (QQ-03).
 	DeliveryLimit int64
 	// MaxPriority is the highest priority that messages can have, 0 if they have none (PRIO-01).
 	MaxPriority uint8
@@ -34,7 +33,7 @@ type Rules struct {
 	MinPriority uint8
 	// CountsReturns: each return of a message is counted (QQ-02).
 	CountsReturns bool
-	// EveryReturnFails: whoever gives a message back has failed, not only who says so (QQ-04).
+	// EveryReturnFails: every requeue counts as a failure, even if the client reports none (QQ-04).
 	EveryReturnFails bool
 	// SingleActive: one consumer at a time gets all messages (SAC-01).
 	SingleActive bool
@@ -45,9 +44,8 @@ type Rules struct {
 	SyncHoldsExpiry bool
 	// AckTimeout is how long a delivery may be unsettled, in milliseconds; 0 is for ever (CONS-12).
 	AckTimeout int64
-	// RetryFailed and RetryReturned: messages that come back after a failure, or else, wait before they are
-	// ready again: RetryMin times how often they came back, at most RetryMax if that is not 0; in milliseconds
-	// (QQ-07). RetryMin is at most ten years.
+	// RetryFailed and RetryReturned delay messages that are requeued with and without a failure (QQ-07). The delay in ms is RetryMin times the
+	// number of returns, capped by RetryMax unless that is 0. RetryMin is at most ten years.
 	RetryFailed, RetryReturned bool
 	RetryMin, RetryMax         int64
 	// RetryDelays are the waits of a message that is rejected again and again. After the last it dies, or without DeadLetters is parked.
@@ -55,22 +53,22 @@ type Rules struct {
 	// KeyHeader names the header by which messages form groups if Groups is set, and otherwise replace each other. It may be empty.
 	KeyHeader string
 	Groups    bool
-	// MaxAge is how long a stream keeps its messages, in milliseconds, 0 for ever, and SegmentBytes how many bytes of them go together.
+	// MaxAge is a stream's retention time in ms, or 0 for no limit. Retention removes SegmentBytes at a time.
 	MaxAge, SegmentBytes int64
 	Deduplication        Deduplication
-	// Holds says what an exchange's own queue keeps messages for; nobody consumes from such a queue.
+	// Holds is ForConsumers, or the purpose of a holding queue, which has no consumers.
 	Holds HoldingPurpose
 }
 
-// HoldingPurpose is what a queue is for.
+// HoldingPurpose distinguishes clients' queues from the broker's holding queues.
 type HoldingPurpose uint8
 
 // The purposes of a queue.
 const (
 	ForConsumers   HoldingPurpose = iota
-	ForLater                      // messages are held until their delay is over, and go on then
-	ForHistory                    // the last messages are remembered
-	ForClientState                // what front ends have the virtual host keep for their clients
+	ForLater                      // the messages of a delayed exchange
+	ForHistory                    // the messages of a recent-history exchange
+	ForClientState                // clients' state, such as MQTT sessions
 	ForKeys                       // the keys by which duplicates are recognized
 	ForBranches                   // the records of prepared transactions
 )
@@ -78,11 +76,11 @@ const (
 // HasMessages reports whether queues of this purpose hold messages, rather than the broker's own records.
 func (k HoldingPurpose) HasMessages() bool { return k < ForClientState }
 
-// NoRules is a queue that keeps every message until somebody takes it.
+// NoRules keeps every message until it is consumed.
 var NoRules = Rules{TTL: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1}
 
-// share returns rules for a queue to keep. Where there are very many queues, most have the rules of the one before.
-func (a *Agenda) share(r Rules) *Rules {
+// shareRules returns an immutable copy of r. It reuses the previous copy if that is equal, as it mostly is when there are many queues.
+func (a *Agenda) shareRules(r Rules) *Rules {
 	if a.rules == nil || *a.rules != r {
 		a.rules = new(r)
 	}
@@ -111,7 +109,7 @@ const (
 	CauseExpired
 	CauseMaxLength
 	CauseDeliveryLimit
-	CauseDue     // no death at all: the delay of a message is over
+	CauseDue     // not a death: a delayed message is due
 	CauseDeleted // its queue is being deleted; the log never marks a message with this cause
 )
 

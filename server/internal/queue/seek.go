@@ -7,8 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A seek moves a queue to a time, by a restore and a removal in one batch of the log. Packages past and topology do that. The queue only
-// holds still meanwhile, and answers their questions.
+// A seek moves a queue to a time, by a restore and a removal in one log batch. Packages past and topology do that while the queue is
+// paused.
 
 // SeekPhase is how far a seek has come.
 type SeekPhase uint8

@@ -16,10 +16,10 @@ type sentSizes struct {
 	awaited segment.LSN // the message for which a SizeRequest is due; 0 if none is
 }
 
-// A request measures up to measuredAtOnce messages, and a consumer remembers about mostSizes results.
+// A request measures up to measureBatch messages, and a consumer remembers about maxSizes results.
 const (
-	measuredAtOnce = 64
-	mostSizes      = 4 * measuredAtOnce
+	measureBatch = 64
+	maxSizes     = 4 * measureBatch
 )
 
 // UseSentCredit is like UseCredit, but the consumer starts without byte credit too, and a message costs as many bytes as measure says.
@@ -40,7 +40,7 @@ func (c *Consumer) cost(lsn segment.LSN, body uint32) (bytes int64, ok bool) {
 // requestSize has a message measured, unless the consumer already waits for another.
 func (c *Consumer) requestSize(lsn segment.LSN) {
 	if !c.awaitsSize() {
-		c.sizes.awaited, c.queue.measures = lsn, true
+		c.sizes.awaited, c.queue.measuring = lsn, true
 		c.queue.agenda.measuring = append(c.queue.agenda.measuring, c)
 	}
 }
@@ -55,7 +55,7 @@ func (q *Queue) oldestUnmeasured() segment.LSN {
 			oldest = min(oldest, c.sizes.awaited)
 		}
 	}
-	q.measures = oldest != lastLSN
+	q.measuring = oldest != lastLSN
 	return oldest
 }
 
@@ -83,12 +83,12 @@ func (a *Agenda) TakeSizeRequest(r *SizeRequest) bool {
 func (q *Queue) appendUpcoming(dst []Message, c *Consumer) []Message {
 	from := c.sizes.awaited
 	if r := c.Reading; r != nil && len(r.chosen) > 0 && r.chosen[0].LSN == from {
-		return append(dst, r.chosen[:min(len(r.chosen), measuredAtOnce)]...)
+		return append(dst, r.chosen[:min(len(r.chosen), measureBatch)]...)
 	}
 	if q.stream != nil {
-		return q.stream.read(dst, new(index.ReadFrom(from)), measuredAtOnce)
+		return q.stream.read(dst, new(index.ReadFrom(from)), measureBatch)
 	}
-	for l, e, state := q.lanes.lookup(from); state != 0 && len(dst) < measuredAtOnce; e, state = l.Seek(e.LSN+1, index.StateReady) {
+	for l, e, state := q.lanes.lookup(from); state != 0 && len(dst) < measureBatch; e, state = l.Seek(e.LSN+1, index.StateReady) {
 		dst = append(dst, Message{LSN: e.LSN, Size: e.Size})
 	}
 	return dst
@@ -100,7 +100,7 @@ func (r *SizeRequest) Answer() {
 	if r.consumer = nil; c.queue == nil {
 		return
 	}
-	if s.known == nil || len(s.known) >= mostSizes {
+	if s.known == nil || len(s.known) >= maxSizes {
 		s.known = make(map[segment.LSN]uint32)
 	}
 	for _, m := range r.Messages {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Tag is a delivery tag: per channel, from 1, one more for every delivery (ACK-01).
+// Tag is a delivery tag. Each channel numbers its deliveries from 1 (ACK-01).
 type Tag uint64
 
 // Delivery is a message on its way to a consumer.
@@ -21,34 +21,32 @@ type Delivery struct {
 	LSN         segment.LSN
 	Size        uint32  // of the body, in bytes
 	Remaining   uint32  // ready messages left in the queue; of a basic.get only (Consumer is nil)
-	Returns     Returns // where they are counted (QQ-02)
+	Returns     Returns // 0 unless the queue counts returns (QQ-02)
 	Retries     uint8   // how many steps of Rules.RetryDelays the message has waited for
 	Redelivered bool
 	// InDoubt reports that an application may have processed the message, even if no delivery has failed.
 	InDoubt bool
 }
 
-// Outlet is a connection as a queue sees it. Both methods are called with the state lock held: they
-// must not block and must not call back.
+// Outlet is a queue's view of a connection. Its methods run under the state lock, and must neither block nor call back.
 type Outlet interface {
-	// Room reports whether another delivery may be made. When there is room again, the connection says
-	// so with [Session.Resume] on its channels.
+	// Room reports whether the connection can take another delivery. When it can again, it calls [Session.Resume] on its channels.
 	Room() bool
-	// Deliver notes a delivery to be sent, in this order.
+	// Deliver records a delivery. Deliveries must be sent in this order.
 	Deliver(Delivery)
 }
 
-// Outcome is what a client says of a delivery.
+// Outcome is how a delivery is settled.
 type Outcome uint8
 
 // The outcomes of a delivery.
 const (
-	Acked         Outcome = iota // done with it
+	Acked         Outcome = iota // processed
 	Rejected                     // not wanted (ACK-05); it is tried again only if the queue has retry delays
 	Returned                     // back to the queue (ACK-04)
 	Failed                       // back to the queue too, but counts as a failure (QQ-04)
-	Lost                         // it is damaged in the log, so nobody will ever get it
-	Unread                       // the disk did not give it: back to the queue, to be tried again later
+	Lost                         // damaged in the log, so it is removed
+	Unread                       // the disk read failed: back to the queue after a delay
 	Shown                        // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
 	Interrupted                  // the broker stops: back to the queue without being counted, as after a crash
 	Released                     // back to the queue as it was: it is neither marked as redelivered nor counted
@@ -59,7 +57,7 @@ const (
 	Abandoned                    // the client was lost or cut off before it settled it; likewise
 	Declined                     // the client cannot take it, but others may: see declines.go
 	Unsent                       // like Declined, but the broker has found that out, and has sent nothing
-	timedOut                     // the client did not settle it in time; likewise
+	timedOut                     // the client did not settle it in time; see failure.go
 )
 
 func (o Outcome) requeues() bool {
@@ -81,43 +79,41 @@ func (o Outcome) removal() segment.RemovalCause {
 	return segment.RemovedAcked
 }
 
-// User is who a connection speaks for.
+// User identifies the user of a connection in the log.
 type User struct {
 	Name string
-	// Peer is the address that it connects from, Connection the name that the client gave its connection; for the
-	// log, and empty where they are not known.
+	// Peer is the client's address, and Connection the name that it gave its connection. Each is empty if unknown.
 	Peer, Connection string
 }
 
-// Session is the consuming side of one channel of a connection: its delivery tags and what it holds unsettled.
-// Owned by the virtual host's state lock.
+// Session is the consuming side of a channel: its delivery tags and unsettled deliveries. Guarded by the state lock.
 type Session struct {
 	// Number is the channel's number on its connection. Immutable.
 	Number uint16
 	// Protocol is that of the client, for metrics. Immutable.
 	Protocol Protocol
-	// User is whom the log names as the one who settles. Immutable.
+	// User is logged with the session's settlements. Immutable.
 	User *User
 	// Window is used by protocols that have one.
 	Window Window
 
-	outlet    Outlet
-	last      Tag
-	consumers []*Consumer
-	held      holding
-	limit     int // of all consumers together; 0 is no limit (QOS-03)
-	consumed  int // held by consumers that share it; basic.get does not count (QOS-04)
-	reserved  reservations
-	doomed    bool // somebody has been told to close it
-	closed    bool
-	recovers  bool // some of what it holds has returned, the rest will: it gets nothing until then
+	outlet        Outlet
+	last          Tag
+	consumers     []*Consumer
+	unacked       unackedList
+	limit         int // of all consumers together; 0 is no limit (QOS-03)
+	sharedUnacked int // deliveries that count towards limit; basic.get does not (QOS-04)
+	reserved      reservations
+	closing       bool // closed, or its connection has been asked to close it
+	closed        bool
+	recovering    bool // a recover is unfinished, so deliveries pause
 
 	stalled atomic.Bool // see SetStalled
 
 	counts Counts // without Published, which the broker counts
 
-	getters map[*Queue]*ConsumerRef // the durable queues that basic.get took something of, and how the log names the channel
-	sweep   int                     // length of getters at which those of deleted queues are forgotten
+	getters map[*Queue]*ConsumerRef // by durable queue, for basic.get
+	sweepAt int                     // size of getters at which deleted queues are removed
 }
 
 // NewSession makes a session whose deliveries go to outlet.
@@ -136,15 +132,14 @@ type unsettled struct {
 	entry    entry
 	since    int64 // when it was handed out, in ms
 	reserved bool  // settled by a transaction that is not committed yet
-	returned bool  // went back to its queue, which the client may not know: to settle it has no effect
+	returned bool  // already requeued, so settling it only restores credit
 	late     bool  // returned by a timeout, so that an ack still counts: see timeout.go
 }
 
 // outstanding reports whether the delivery can be settled.
 func (u *unsettled) outstanding() bool { return u.queue != nil && !u.reserved }
 
-// SetLimit sets the limit that all consumers of the channel share; 0 is none. It takes effect at once
-// (QOS-05).
+// SetLimit sets the prefetch limit that the channel's consumers share; 0 is none. It takes effect at once (QOS-05).
 func (s *Session) SetLimit(limit int) {
 	s.limit = limit
 	s.Resume()
@@ -154,17 +149,17 @@ func (s *Session) SetLimit(limit int) {
 // lock. Resume must follow the end of a stall.
 func (s *Session) SetStalled(stalled bool) { s.stalled.Store(stalled) }
 
-// Resume says that the channel may be able to take deliveries again.
+// Resume is called when the channel may have room again.
 func (s *Session) Resume() {
 	for _, c := range s.consumers {
 		c.wake()
 	}
 }
 
-// Consumers are the subscriptions of the channel. The slice is the session's.
+// Consumers returns the channel's subscriptions. The caller must not modify the slice.
 func (s *Session) Consumers() []*Consumer { return s.consumers }
 
-// Limit is what SetLimit has set.
+// Limit returns the shared prefetch limit.
 func (s *Session) Limit() int { return s.limit }
 
 // AckSlack returns how many acks may be late without holding up a delivery: a third of the lowest prefetch limit.
@@ -184,13 +179,12 @@ func (s *Session) AckSlack() int {
 }
 
 // Unsettled is the number of deliveries whose outcome is not known.
-func (s *Session) Unsettled() int { return s.held.len() }
+func (s *Session) Unsettled() int { return s.unacked.len() }
 
 // UnsettledBytes estimates the memory that the channel keeps for its unsettled deliveries.
-func (s *Session) UnsettledBytes() int { return s.held.bytes() }
+func (s *Session) UnsettledBytes() int { return s.unacked.bytes() }
 
-// Settle gives the outcome of one delivery, or with multiple of all up to it; tag 0 with multiple
-// means all (ACK-02, ACK-03). A tag that is not outstanding changes nothing.
+// Settle settles one delivery or, with multiple, all up to it; tag 0 then means all (ACK-02, ACK-03). An unknown tag changes nothing.
 func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 	if multiple {
 		upTo, err := s.UpTo(tag)
@@ -199,29 +193,29 @@ func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 		}
 		return err
 	}
-	if s.held.packed == 0 { // as almost always
-		u := s.held.recent.find(tag)
+	if s.unacked.packed == 0 { // the common case
+		u := s.unacked.recent.find(tag)
 		if u == nil {
 			return ErrUnknownTag
 		}
-		s.conclude(u, o, &unlogged)
-		s.held.recent.live--
-		s.held.recent.trim()
+		s.settle(u, o, &unlogged)
+		s.unacked.recent.live--
+		s.unacked.recent.trim()
 		return nil
 	}
-	if !s.held.one(tag, false, func(u *unsettled) { s.conclude(u, o, &unlogged) }) {
+	if !s.unacked.one(tag, false, func(u *unsettled) { s.settle(u, o, &unlogged) }) {
 		return ErrUnknownTag
 	}
-	s.held.trim()
+	s.unacked.trim()
 	return nil
 }
 
-// UpTo returns the last delivery that a settlement of multiple ones names; tag 0 means all.
+// UpTo validates the tag of a multiple settlement, and resolves 0 to the last tag.
 func (s *Session) UpTo(tag Tag) (Tag, error) {
 	if tag == 0 {
 		return s.last, nil
 	}
-	if !s.held.has(tag) {
+	if !s.unacked.has(tag) {
 		return 0, ErrUnknownTag
 	}
 	return tag, nil
@@ -230,52 +224,49 @@ func (s *Session) UpTo(tag Tag) (Tag, error) {
 // Last is the tag of the last delivery.
 func (s *Session) Last() Tag { return s.last }
 
-// SettleUpTo gives the outcome of at most so many deliveries up to one, the oldest first. It reports whether there are
-// more: others can be let at the queues before it is called again.
-func (s *Session) SettleUpTo(upTo Tag, o Outcome, most int) (more bool) {
-	more = s.held.upTo(upTo, most, func(u *unsettled) { s.conclude(u, o, &unlogged) })
-	s.held.trim()
+// SettleUpTo settles at most limit deliveries up to a tag, oldest first. It reports whether more remain, so the caller can yield the lock.
+func (s *Session) SettleUpTo(upTo Tag, o Outcome, limit int) (more bool) {
+	more = s.unacked.upTo(upTo, limit, func(u *unsettled) { s.settle(u, o, &unlogged) })
+	s.unacked.trim()
 	return more
 }
 
 // Recover returns everything unsettled to its queue, to be delivered again (ACK-06).
 func (s *Session) Recover() { s.RecoverUpTo(s.last, math.MaxInt) }
 
-// RecoverUpTo returns at most so many deliveries up to one, which should be the last when it is called first. It reports
-// whether there are more; the channel gets nothing before there are none.
-func (s *Session) RecoverUpTo(upTo Tag, most int) (more bool) {
-	s.recovers = s.SettleUpTo(upTo, Returned, most)
-	if !s.recovers {
+// RecoverUpTo requeues at most limit deliveries up to a tag, which should be Last as of the first call. It reports whether more remain.
+// Deliveries to the channel pause until none do.
+func (s *Session) RecoverUpTo(upTo Tag, limit int) (more bool) {
+	s.recovering = s.SettleUpTo(upTo, Returned, limit)
+	if !s.recovering {
 		s.Resume()
 	}
-	return s.recovers
+	return s.recovering
 }
 
-// Close ends the channel: its consumers are cancelled and what it holds returns to the queues (ERR-05),
-// also what an open transaction had settled (TX-03).
+// Close cancels the channel's consumers and requeues its deliveries (ERR-05), including those that an open transaction settled (TX-03).
 func (s *Session) Close() { s.CloseSome(Abandoned, math.MaxInt) }
 
-// CloseSome is Close, but returns at most so many deliveries, with the outcome Closed, Abandoned or Interrupted. It reports whether there
-// are more.
-func (s *Session) CloseSome(o Outcome, most int) (more bool) {
+// CloseSome is like Close, but requeues at most limit deliveries as Closed, Abandoned or Interrupted. It reports whether more remain.
+func (s *Session) CloseSome(o Outcome, limit int) (more bool) {
 	if !s.closed {
-		s.closed, s.doomed = true, true
+		s.closed, s.closing = true, true
 		s.Rollback()
 		for len(s.consumers) > 0 {
 			s.consumers[0].Cancel()
 		}
 	}
-	return s.SettleUpTo(s.last, o, most)
+	return s.SettleUpTo(s.last, o, limit)
 }
 
-// conclude applies the outcome and gives the credit back. logged is what a transaction has already put in the log.
-func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
+// settle applies the outcome and gives the credit back. logged is what a transaction has already put in the log.
+func (s *Session) settle(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
 	if o != Acked && logged == &unlogged {
 		o = u.afterCancel(o)
 	}
-	if o = s.judge(u, q.rules.resolve(o)); u.late {
+	if o = s.classify(u, q.rules.resolve(o)); u.late {
 		u.settleLate(o)
 	}
 	switch {
@@ -290,7 +281,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	switch {
 	case u.returned:
 		if c != nil && c.Reading != nil {
-			s.concludeRead(u, o)
+			s.settleCopy(u, o)
 			return
 		}
 	case o.requeues() && c != nil && c.Transfers:
@@ -307,7 +298,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	case o == Unread:
 		q.postponed.add(q, u.entry)
 	case (o == Rejected || o == Undeliverable) && q.rules.DeadLetters:
-		q.giveUp(u.entry, CauseRejected, by, logged.Reason)
+		q.dieLogged(u.entry, CauseRejected, by, logged.Reason)
 	case logged.Reason != 0 && logged.Reason.Removes():
 		q.removeLogged(u.entry, o.removal())
 	default:
@@ -319,34 +310,34 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	}
 	c.unsettled--
 	if !q.replicated {
-		s.consumed--
+		s.sharedUnacked--
 	}
-	if s.limit > 0 && s.consumed == s.limit-1 {
+	if s.limit > 0 && s.sharedUnacked == s.limit-1 {
 		s.Resume() // the shared limit may have held back every consumer of the channel
 	} else if c.queue != nil {
 		c.queue.wake()
 	}
 }
 
-// NextTag takes the next delivery tag, for what is settled by being sent.
+// NextTag allocates a delivery tag.
 func (s *Session) NextTag() Tag {
 	s.last++
 	return s.last
 }
 
-func (s *Session) hold(u unsettled) {
-	s.held.makeRoom()
-	s.held.recent.push(u)
+func (s *Session) addUnacked(u unsettled) {
+	s.unacked.makeRoom()
+	s.unacked.recent.push(u)
 	if u.consumer != nil {
 		u.consumer.unsettled++
 		if !u.queue.replicated {
-			s.consumed++
+			s.sharedUnacked++
 		}
 	}
 }
 
-// forget removes a consumer that has ended.
-func (s *Session) forget(c *Consumer) {
+// removeConsumer detaches an ended consumer from the session and from its queue.
+func (s *Session) removeConsumer(c *Consumer) {
 	c.queue = nil
 	if i := slices.Index(s.consumers, c); i >= 0 {
 		s.consumers = slices.Delete(s.consumers, i, i+1)

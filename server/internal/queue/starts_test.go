@@ -7,11 +7,11 @@ func TestStartsAreBoundedByWhoIsThere(t *testing.T) {
 	var a Agenda
 	q := &Queue{}
 	there := &ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{queue: q}}
-	a.start(there)
+	a.addStart(there)
 	for range 10_000 {
-		a.start(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{}}) // cancelled
+		a.addStart(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{}}) // cancelled
 		s := &Session{}
-		a.start(&ConsumerRef{Queue: q, Session: s}) // by basic.get
+		a.addStart(&ConsumerRef{Queue: q, Session: s}) // by basic.get
 		s.Close()
 	}
 	if len(a.starts) > 256 {
@@ -27,9 +27,9 @@ func TestStartsBehindOthersThatAreGoneAreTaken(t *testing.T) {
 	var a Agenda
 	q := &Queue{}
 	for range 10 {
-		a.start(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{}})
+		a.addStart(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{}})
 	}
-	a.start(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{queue: q}})
+	a.addStart(&ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{queue: q}})
 	if n := len(a.TakeStarts(nil, 5)); n != 1 || a.HasJournal() {
 		t.Errorf("%d starts are for the log, and more: %t", n, a.HasJournal())
 	}

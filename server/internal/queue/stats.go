@@ -14,9 +14,9 @@ type Stats struct {
 	removals   removals
 	duplicates uint64 // dropped since the start
 	sources    []Source
-	samples    *Samples[reading] // for rates; nil until the queue has traffic
-	change     *Change           // nil if nothing has happened since the last sample
-	sampled    Depth             // as of the last sample
+	samples    *Samples[queueSample] // for rates; nil until the queue has traffic
+	change     *Change               // nil if nothing has happened since the last sample
+	sampled    Depth                 // as of the last sample
 }
 
 func newStats(q *Queue) Stats { return Stats{q: q, totals: q.agenda.totalsOf(&q.Declaration)} }
@@ -24,15 +24,15 @@ func newStats(q *Queue) Stats { return Stats{q: q, totals: q.agenda.totalsOf(&q.
 // Stats returns the queue's counters.
 func (q *Queue) Stats() *Stats { return &q.stats }
 
-// Counts are what has happened in a queue since the broker started. Guarded by the state lock.
+// Counts are a queue's traffic counters since the broker started. Guarded by the state lock.
 type Counts struct {
 	Published        uint64 // messages that entered
-	Delivered        uint64 // to consumers who acknowledge
-	DeliveredSettled uint64 // to consumers who do not
-	Got              uint64 // by basic.get, to be acknowledged
-	GotSettled       uint64 // the same, not to be acknowledged
+	Delivered        uint64 // to consumers, with ack
+	DeliveredSettled uint64 // to consumers, without ack
+	Got              uint64 // by basic.get, with ack
+	GotSettled       uint64 // by basic.get, without ack
 	GotNothing       uint64 // times that basic.get found the queue empty
-	Redelivered      uint64 // of all that were delivered or got, for not the first time
+	Redelivered      uint64 // deliveries and gets with the redelivered flag
 	Acked            uint64
 }
 
@@ -90,20 +90,20 @@ func (s *Samples[T]) Look(now int64, of T) (earlier T, since int64) {
 	return base.of, now - base.at
 }
 
-// Activity is what has happened in the queue, in total and in the last Span milliseconds.
+// Activity is a queue's traffic, in total and in the last Span milliseconds.
 type Activity struct {
 	Total, Lately Counts
 	Grown         int   // the change in the number of messages, whatever its cause
 	Span          int64 // 0 if no rate is known
 }
 
-// reading is a sample of a queue.
-type reading struct {
+// queueSample is a sample of a queue.
+type queueSample struct {
 	counts   Counts
 	messages int
 }
 
-// Counts returns what has happened in the queue. The state lock is held.
+// Counts returns the queue's traffic counters. The state lock is held.
 func (st *Stats) Counts() Counts { return st.counts }
 
 // Activity returns the counts and takes a sample of them. The state lock is held.
@@ -113,15 +113,15 @@ func (st *Stats) Activity(now int64) Activity {
 		return a // queues without traffic need no memory for samples
 	}
 	if st.samples == nil {
-		st.samples = &Samples[reading]{}
+		st.samples = &Samples[queueSample]{}
 	}
-	current := reading{st.counts, st.q.Ready() + st.q.Unsettled()}
+	current := queueSample{st.counts, st.q.Ready() + st.q.Unsettled()}
 	if s, c := st.samples, st.change; now-s.last.at > staleSample {
 		switch {
 		case c != nil && c.Since != 0: // traffic has just begun
-			*s = Samples[reading]{last: sample[reading]{min(c.Since, now-minRateSpan), reading{c.Counts, c.Before.Ready + c.Before.Unsettled}}}
+			*s = Samples[queueSample]{last: sample[queueSample]{min(c.Since, now-minRateSpan), queueSample{c.Counts, c.Before.Ready + c.Before.Unsettled}}}
 		case s.last.at != 0: // it ended at most one interval after the last sample
-			*s = Samples[reading]{last: sample[reading]{s.last.at + sampleEvery, current}}
+			*s = Samples[queueSample]{last: sample[queueSample]{s.last.at + sampleEvery, current}}
 		}
 	}
 	earlier, span := st.samples.Look(now, current)

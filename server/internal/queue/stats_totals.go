@@ -1,12 +1,12 @@
 package queue
 
-// Totals are what has happened in all queues of one type of a virtual host since the broker started, those that are deleted included.
-// So they never fall. They are counted beside the queues' own numbers, under the same lock.
+// Totals add up a virtual host's queues of one type since the broker started. They include deleted queues, so they never fall. Guarded by
+// the state lock.
 type Totals struct {
 	Counts // without Published, which connections count
 	// ByProtocol divides Counts by the protocol of the consumer. Queues count only here; [Agenda.Totals] adds it up.
 	ByProtocol [Protocols]Counts
-	// Died counts messages that their queues gave up, by cause and fate; Relieved those of them that had to find another queue and did.
+	// Died counts dead messages by cause and fate. Relieved counts the at-least-once dead letters that a queue has accepted.
 	Died     [CauseDue][fates]uint64
 	Relieved uint64
 	Removed  Removed
@@ -34,13 +34,13 @@ type Fate uint8
 
 // The fates of a dead message.
 const (
-	Dropped    Fate = iota // nobody wants it
-	SentOnce               // it goes to the dead-letter exchange, and is lost if no queue takes it there
-	SentSurely             // it goes there, and stays until some queue takes it (DLX-11)
+	Dropped    Fate = iota // the queue has no dead-letter exchange
+	SentOnce               // dead-lettered at most once
+	SentSurely             // dead-lettered at least once (DLX-11)
 	fates
 )
 
-// Add adds others.
+// Add adds the totals of o.
 func (t *Totals) Add(o *Totals) {
 	t.Counts.Add(&o.Counts)
 	for p := range o.ByProtocol {
@@ -58,14 +58,14 @@ func (t *Totals) Add(o *Totals) {
 // ByType are the totals of classic and quorum queues, and of streams.
 type ByType struct{ Classic, Quorum, Stream Totals }
 
-// Add adds others.
+// Add adds the totals of o.
 func (t *ByType) Add(o *ByType) {
 	t.Classic.Add(&o.Classic)
 	t.Quorum.Add(&o.Quorum)
 	t.Stream.Add(&o.Stream)
 }
 
-// Totals returns what has happened in all queues. The state lock is held.
+// Totals returns the counters of all queues. The state lock is held.
 func (a *Agenda) Totals() ByType {
 	all := a.totals
 	for _, t := range [...]*Totals{&all.Classic, &all.Quorum, &all.Stream} {
@@ -79,7 +79,7 @@ func (a *Agenda) Totals() ByType {
 // Consumers returns the number of consumers by protocol. The state lock is held.
 func (a *Agenda) Consumers() [Protocols]int { return a.consumers }
 
-// totalsOf is where queues of a type are counted.
+// totalsOf returns the totals for a queue's type.
 func (a *Agenda) totalsOf(d *Declaration) *Totals {
 	switch {
 	case d.Quorum:
@@ -99,12 +99,12 @@ func (st *Stats) countPublished() {
 
 func (st *Stats) countRelieved() { st.totals.Relieved++ }
 
-// countDelivery counts a message that a consumer of a channel gets, or its basic.get.
-func (st *Stats) countDelivery(s *Session, got, settled, again bool) {
+// countDelivery counts a delivery to a consumer, or a basic.get.
+func (st *Stats) countDelivery(s *Session, got, noAck, redelivered bool) {
 	st.changing()
 	total := &st.totals.ByProtocol[s.Protocol]
 	switch {
-	case got && settled:
+	case got && noAck:
 		st.counts.GotSettled++
 		s.counts.GotSettled++
 		total.GotSettled++
@@ -112,7 +112,7 @@ func (st *Stats) countDelivery(s *Session, got, settled, again bool) {
 		st.counts.Got++
 		s.counts.Got++
 		total.Got++
-	case settled:
+	case noAck:
 		st.counts.DeliveredSettled++
 		s.counts.DeliveredSettled++
 		total.DeliveredSettled++
@@ -121,7 +121,7 @@ func (st *Stats) countDelivery(s *Session, got, settled, again bool) {
 		s.counts.Delivered++
 		total.Delivered++
 	}
-	if again {
+	if redelivered {
 		st.counts.Redelivered++
 		s.counts.Redelivered++
 		total.Redelivered++
@@ -148,7 +148,7 @@ func (st *Stats) countAckedBy(p Protocol) {
 
 func (st *Stats) countDead(cause Cause) {
 	if st.q.stream != nil {
-		return // who rejects a message of a stream only gives back credit
+		return // rejecting a stream's message only restores credit
 	}
 	st.changing()
 	fate := Dropped
@@ -161,5 +161,5 @@ func (st *Stats) countDead(cause Cause) {
 	st.totals.Died[cause][fate]++
 }
 
-// Counts returns what the channel has got and acknowledged. The state lock is held.
+// Counts returns the channel's delivery and ack counters. The state lock is held.
 func (s *Session) Counts() Counts { return s.counts }

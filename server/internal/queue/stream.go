@@ -9,12 +9,12 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A stream (chapter 22) is a queue whose messages stay when they are delivered. Each consumer has a place of its own in the
-// queue's index, and nothing of what it does with a message changes the queue. An unsettled delivery only uses up credit.
+// A stream (chapter 22) keeps its messages after delivery. Each consumer has its own place in the index, and its settlements do not change
+// the queue. An unsettled delivery only uses credit.
 //
 // Offsets count the messages from 0: see stream_offsets.go.
 //
-// A stream hands out only what is synced: else a power cut could give an offset that a client has seen to another message.
+// A stream delivers only synced messages. Otherwise a power cut could reassign an offset that a client has seen.
 
 // Stream is the part of a queue that only streams have. Guarded by the state lock, except where noted.
 type Stream struct {
@@ -26,19 +26,19 @@ type Stream struct {
 	tail    Mark
 	claimed uint64 // the next offset in the batch that is being appended; owned by the append lock
 
-	able  []*Consumer // are asked with the next dispatch
-	spare []*Consumer // storage of able
-	ended []*Consumer // have got all there was up to the record end
-	end   segment.LSN
+	runnable []*Consumer // served by the next dispatch
+	spare    []*Consumer // a second buffer for runnable
+	atEnd    []*Consumer // have read all messages up to end
+	end      segment.LSN
 
-	moved   []*Consumer       // have places that the log does not know
-	told    map[string]uint64 // the last of them that were taken for the log: it may not have them yet
-	fresh   map[string]uint64 // first places that the log does not know
-	storeAt int64             // when it is told of them and of the end, in ms; 0 if it knows all, toldSoon if it will be at once
+	moved    []*Consumer       // their places are not logged yet
+	logging  map[string]uint64 // the last result of TakePlaces, which may not be in the log yet
+	enrolled map[string]uint64 // places of new tags, not logged yet
+	storeAt  int64             // when to log the places and the end, in ms; 0 if they are logged, or storeRequested
 
-	examined segment.LSN // the last record when the oldest messages were last looked at: see stream_retention.go
-	agesAt   int64       // when they are too old, in ms; 0 if that is not known
-	shedding bool        // on the agenda's list
+	examined  segment.LSN // the newest message at the last retention check
+	expiresAt int64       // when the oldest segment expires, in ms; 0 if unknown
+	shedding  bool        // on the agenda's list
 }
 
 func newStream(q *Queue, entries *index.Queue) *Stream {
@@ -50,20 +50,20 @@ func newStream(q *Queue, entries *index.Queue) *Stream {
 // AsStream returns the queue's stream, or nil if the queue has another type. It needs no lock.
 func (q *Queue) AsStream() *Stream { return q.stream }
 
-// StreamState is what the log says of a stream besides its messages. Immutable.
+// StreamState is a stream's logged metadata. Immutable.
 type StreamState struct {
-	// After is a record, and First the offset of the first message behind it. All messages up to it are gone.
+	// All messages up to the record After are removed. First is the offset of the next message.
 	After segment.LSN
 	First uint64
 	// Marks are further records from which offsets are counted, in order. None lies before After.
 	Marks []Mark
-	// End is where the stream ended when the log was last told: offsets before it are never given again.
+	// End is the last logged end of the stream. Earlier offsets are never reassigned.
 	End Mark
-	// Places are the offsets at which consumers go on that have the broker remember them, by their tags.
+	// Places are the stored offsets at which consumers resume, by tag.
 	Places map[string]uint64
 }
 
-// With is the state after a change.
+// With returns the state after a change.
 func (s *StreamState) With(c *StreamState) *StreamState {
 	next := *s
 	if c.After >= max(s.After, 1) {
@@ -92,11 +92,11 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 	return &next
 }
 
-// State is what the log says of the stream. It may be asked without any lock.
+// State returns the stream's logged metadata. It needs no lock.
 func (s *Stream) State() *StreamState { return s.state.Load() }
 
-// Change makes a change that the log holds. The append lock is held, so that topology snapshots agree with the records
-// before them; if messages have gone, so is the state lock.
+// Change applies a logged change. The caller holds the append lock, so that topology snapshots agree with the records before them. If the
+// change removes messages, it holds the state lock too.
 func (s *Stream) Change(c *StreamState) { s.state.Store(s.State().With(c)) }
 
 // subscribe finds the place of a new consumer.
@@ -129,7 +129,7 @@ func (s *Stream) subscribe(c *Consumer) error {
 	return err
 }
 
-// moveTo lets a consumer go on with the first message from a record on.
+// moveTo positions a consumer at the first message at or after an LSN.
 func (s *Stream) moveTo(r *Reading, from segment.LSN) error {
 	offset, err := s.offsetAt(from)
 	if err == nil {
@@ -138,69 +138,69 @@ func (s *Stream) moveTo(r *Reading, from segment.LSN) error {
 	return err
 }
 
-// deliver is deliver for a stream.
+// deliver gives each runnable consumer one burst of messages.
 func (s *Stream) deliver(now int64) {
 	last := s.entries.Last()
 	end := min(last, s.q.agenda.syncing.synced)
 	if end > s.end {
 		s.end = end
-		s.able = append(s.able, s.ended...)
-		clear(s.ended)
-		s.ended = s.ended[:0]
+		s.runnable = append(s.runnable, s.atEnd...)
+		clear(s.atEnd)
+		s.atEnd = s.atEnd[:0]
 	}
 	if !s.q.paused.Load() {
-		able := s.able
-		s.able = s.spare[:0]
-		for _, c := range able {
+		runnable := s.runnable
+		s.runnable = s.spare[:0]
+		for _, c := range runnable {
 			if c.queue != nil {
 				s.serve(c, end, now)
 			}
 		}
-		clear(able)
-		s.spare = able[:0]
-		if len(s.able) > 0 { // they have had their turn, and others wait behind them
+		clear(runnable)
+		s.spare = runnable[:0]
+		if len(s.runnable) > 0 { // they continue after the other scheduled queues
 			s.q.agenda.schedule(s.q)
 		}
 	}
-	if len(s.ended) > 0 && last > end {
+	if len(s.atEnd) > 0 && last > end {
 		s.q.awaitSync(last)
 	}
-	// Who is not at the end finds what comes without being told.
-	s.q.stalled = len(s.ended) == 0
+	// Only consumers at the end need a dispatch when a message arrives.
+	s.q.stalled = len(s.atEnd) == 0
 	if s.storeAt == 0 && (s.placesMoved() || s.endMoved()) {
-		s.storeAt = now + placesEvery
+		s.storeAt = now + placesInterval
 	}
 	s.checkRetention(now)
 	s.q.agenda.setTimer(s.q)
 }
 
-// serve gives a consumer some messages, and notes what it waits for then.
+// serve delivers one burst to a consumer, and puts it on the list that will resume it.
 func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
 	r := c.Reading
-	if after := s.State().After; r.place.Next() <= after && s.moveTo(r, after+1) != nil { // it was too slow
-		s.ended = append(s.ended, c) // Reread asks for it again
+	if after := s.State().After; r.place.Next() <= after && s.moveTo(r, after+1) != nil { // retention has overtaken the consumer
+		s.atEnd = append(s.atEnd, c) // Reread resumes it
 		return
 	}
-	for messages, bytes := 0, 0; messages < handful && bytes < handfulBytes; messages++ {
+	for messages, bytes := 0, 0; messages < burstMessages && bytes < burstBytes; messages++ {
 		if !c.canTake() || !c.admitted(now) {
-			r.waits = false
+			r.listed = false
 			return
 		}
 		place, before, chosen, offsets := r.place, r.offset, r.chosen, r.offsets
 		m, offset, ok := s.nextOf(r, end)
 		if ok && !c.fits(m.LSN, m.Size) {
-			r.place, r.offset, r.chosen, r.offsets, r.waits = place, before, chosen, offsets, false
+			r.place, r.offset, r.chosen, r.offsets, r.listed = place, before, chosen, offsets, false
 			return
 		}
 		if !ok {
 			switch {
 			case r.choosing:
-				r.waits = false // Choose asks for it again
+				r.listed = false // Choose resumes it
 			case r.filters() && r.place.Next() <= end && s.entries.Err() == nil:
-				r.choosing, r.waits = true, false
+				r.choosing, r.listed = true, false
 				s.q.agenda.choosing = append(s.q.agenda.choosing, c)
-			default: // after a failed read Reread asks for it again
-				s.ended = append(s.ended, c)
+			default: // after a failed read, Reread resumes it
+				s.atEnd = append(s.atEnd, c)
 			}
 			return
 		}
@@ -208,7 +208,7 @@ func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
 		c.spend(m.LSN, m.Size)
 		bytes += int(m.Size)
 	}
-	s.able = append(s.able, c)
+	s.runnable = append(s.runnable, c)
 }
 
 // nextOf takes the next message for a consumer.
@@ -227,16 +227,14 @@ func (s *Stream) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, 
 	return m, offset, ok
 }
 
-// A delivery of a stream has its offset where others have numbers that mean nothing here, and one to an observer its record.
-
 // enqueue has the next dispatch serve a consumer.
-func (s *Stream) enqueue(c *Consumer) { s.able = append(s.able, c) }
+func (s *Stream) enqueue(c *Consumer) { s.runnable = append(s.runnable, c) }
 
 // reread has the next dispatch serve the consumers that a failed read of the index has stopped.
 func (s *Stream) reread() { s.end = 0 }
 
-func (s *Stream) isAtEnd(c *Consumer) bool { return slices.Contains(s.ended, c) }
-func (s *Stream) dropConsumers()           { s.able, s.ended, s.moved = nil, nil, nil }
+func (s *Stream) isAtEnd(c *Consumer) bool { return slices.Contains(s.atEnd, c) }
+func (s *Stream) dropConsumers()           { s.runnable, s.atEnd, s.moved = nil, nil, nil }
 
 // read appends the synced messages at a place, and advances it, until dst has limit messages.
 func (s *Stream) read(dst []Message, place *index.Reader, limit int) []Message {
@@ -253,8 +251,8 @@ func (s *Stream) read(dst []Message, place *index.Reader, limit int) []Message {
 // fillChoice gives an empty choice the next messages that its consumer's filter must test.
 func (s *Stream) fillChoice(choice *Choice) {
 	r := choice.Consumer.Reading
-	choice.Messages = s.read(choice.Messages, &r.place, chosenAtOnce)
-	if len(choice.Messages) < chosenAtOnce && r.place.Next() <= s.end && s.entries.Err() == nil {
+	choice.Messages = s.read(choice.Messages, &r.place, scanBatch)
+	if len(choice.Messages) < scanBatch && r.place.Next() <= s.end && s.entries.Err() == nil {
 		r.place = index.ReadFrom(s.end + 1)
 	}
 	for i := range choice.Messages {

@@ -12,7 +12,7 @@ import (
 // nearest mark. A stream has a mark for its first message, and one behind each place where messages were lost. A replay makes those when
 // a record states another offset than the count gives; checkpoints and topology snapshots keep them.
 //
-// No later message reveals the loss of the newest ones, so the log is also told where the stream ends: see StreamState.End.
+// No later message reveals the loss of the newest ones, so the stream's end is logged too: see StreamState.End.
 
 // Mark says that the first message behind the record After has the offset First.
 type Mark struct {
@@ -52,7 +52,7 @@ func (s *Stream) offsetAt(lsn segment.LSN) (uint64, error) {
 	return mark.First + uint64(n), err
 }
 
-// recordAt returns the record from which on the messages have at least an offset.
+// recordAt returns the LSN from which all messages have at least the given offset.
 func (s *Stream) recordAt(offset uint64) (segment.LSN, error) {
 	state := s.State()
 	mark, limit := Mark{state.After, state.First}, endOfLog
@@ -88,7 +88,7 @@ func (s *Stream) ClaimOffset() uint64 {
 	return s.claimed - 1
 }
 
-// Appended says that the log has the stream's next message. The append lock and the state lock are held, and Push follows.
+// Appended advances the tail past a logged message. The caller holds the append lock and the state lock, and calls Push next.
 func (s *Stream) Appended(lsn segment.LSN) {
 	s.tail = Mark{lsn, s.tail.First + 1}
 	if s.storeAt == 0 {
@@ -96,7 +96,7 @@ func (s *Stream) Appended(lsn segment.LSN) {
 	}
 }
 
-// endMoved reports whether the stream has grown since the log was told of its end.
+// endMoved reports whether the stream has grown since its end was logged.
 func (s *Stream) endMoved() bool { return s.tail.First > s.state.Load().End.First }
 
 // Apply is Change for a replay, or for a new stream that an undo fills. The state lock is held.

@@ -6,19 +6,18 @@ import (
 	"slices"
 )
 
-// ForgottenPlace is the offset that takes a consumer's place away.
+// ForgottenPlace is the offset that deletes a stored place.
 const ForgottenPlace = ^uint64(0)
 
-// placesEvery is how long the log knows nothing of the places that consumers have reached, in ms: so much may be delivered again after a
-// crash. When a subscription ends it is told at once.
-const placesEvery = 1000
+// placesInterval is how often places are logged, in ms. It bounds redelivery after a crash. A cancel logs the place at once.
+const placesInterval = 1000
 
-// toldSoon: the journal has been asked to take the places.
-const toldSoon = -1
+// storeRequested in Stream.storeAt means that the journal writer is about to take the places.
+const storeRequested = -1
 
-// mostPlaces is how many consumers' places a stream remembers. Beyond it those go that are furthest behind: many clients make a new tag for
-// each subscription. The places of subscribed consumers always stay.
-const mostPlaces = 1000
+// maxPlaces bounds a stream's stored places, because many clients make a new tag for each subscription. The lowest offsets are dropped
+// first, but never those of subscribed consumers.
+const maxPlaces = 1000
 
 // Enrol gives a new consumer's tag a place at the end of the stream, unless the tag has one or the stream will refuse the consumer. It
 // reports whether the log lacks the tag's place; the journal then writes it next.
@@ -27,60 +26,60 @@ func (s *Stream) Enrol(c *Consumer) (unlogged bool) {
 		return false
 	}
 	if _, ok := s.placeOf(c.Tag); !ok {
-		if s.fresh == nil {
-			s.fresh = make(map[string]uint64)
+		if s.enrolled == nil {
+			s.enrolled = make(map[string]uint64)
 		}
-		s.fresh[c.Tag] = s.tail.First
+		s.enrolled[c.Tag] = s.tail.First
 	} else if _, logged := s.State().Places[c.Tag]; logged {
 		return false
 	}
-	s.q.agenda.note(s.q)
+	s.q.agenda.scheduleJournal(s.q)
 	return true
 }
 
-// placeOf is where the next consumer of a tag goes on. The log may not know it yet.
+// placeOf returns the offset at which a consumer with this tag resumes. It may not be logged yet.
 func (s *Stream) placeOf(tag string) (at uint64, ok bool) {
 	for _, c := range slices.Backward(s.moved) {
-		if c.Tag == tag && c.Reading.left {
-			return c.Reading.resumes, true
+		if c.Tag == tag && c.Reading.cancelled {
+			return c.Reading.resumeAt, true
 		}
 		if c.Tag == tag {
 			return c.nextPlace(), true
 		}
 	}
-	if at, ok = s.fresh[tag]; ok {
+	if at, ok = s.enrolled[tag]; ok {
 		return at, true
 	}
-	if at, ok = s.told[tag]; !ok {
+	if at, ok = s.logging[tag]; !ok {
 		at, ok = s.State().Places[tag]
 	}
 	return at, ok && at != ForgottenPlace
 }
 
-// nextPlace is the offset from which on a consumer has not settled all: where the next of its tag goes on.
+// nextPlace returns the first offset that the consumer has not finished. The next consumer with its tag resumes there.
 func (c *Consumer) nextPlace() uint64 {
 	r := c.Reading
 	at := r.offset
-	if u, ok := c.Session.held.first(c); ok {
+	if u, ok := c.Session.unacked.first(c); ok {
 		at = uint64(u.entry.position)
 	} else if len(r.offsets) > 0 {
 		at = r.offsets[0]
 	}
-	if r.givenBack > 0 {
-		return min(at, r.givenBack-1)
+	if r.firstRequeued > 0 {
+		return min(at, r.firstRequeued-1)
 	}
 	return at
 }
 
-// unsubscribe notes the place of a consumer whose subscription ends, before its channel gives back what it holds.
+// unsubscribe removes a cancelled consumer, and notes its place before the channel requeues its deliveries.
 func (s *Stream) unsubscribe(c *Consumer) {
 	r := c.Reading
 	gone := func(other *Consumer) bool { return other == c }
-	s.able, s.ended = slices.DeleteFunc(s.able, gone), slices.DeleteFunc(s.ended, gone)
-	if r.left = true; r.settled {
-		r.resumes = c.nextPlace()
+	s.runnable, s.atEnd = slices.DeleteFunc(s.runnable, gone), slices.DeleteFunc(s.atEnd, gone)
+	if r.cancelled = true; r.settled {
+		r.resumeAt = c.nextPlace()
 		s.notePlace(c)
-		s.q.agenda.note(s.q)
+		s.q.agenda.scheduleJournal(s.q)
 	}
 }
 
@@ -93,19 +92,19 @@ func (s *Stream) notePlace(c *Consumer) {
 
 func (s *Stream) placesMoved() bool { return len(s.moved) > 0 }
 
-// TakePlaces returns the places that consumers have reached since the last call, and the stream's end, for the log; nil if there is
-// nothing new. When the log has them Change follows.
+// TakePlaces returns the changed places and the stream's end for the log, or nil if there is nothing new or s is nil. The caller calls
+// Change once they are logged.
 func (s *Stream) TakePlaces() *StreamState {
 	if s == nil || s.q.deleted {
 		return nil
 	}
-	s.told = nil
+	s.logging = nil
 	known, places := s.state.Load().Places, make(map[string]uint64, len(s.moved))
-	maps.Copy(places, s.fresh)
+	maps.Copy(places, s.enrolled)
 	for _, c := range s.moved {
 		r := c.Reading
-		at := r.resumes
-		if !r.left {
+		at := r.resumeAt
+		if !r.cancelled {
 			at = c.nextPlace()
 		}
 		r.moved = false
@@ -120,20 +119,20 @@ func (s *Stream) TakePlaces() *StreamState {
 		return nil
 	}
 	s.dropPlaces(known, places)
-	s.told, s.fresh = places, nil
+	s.logging, s.enrolled = places, nil
 	return &StreamState{End: s.tail, Places: places}
 }
 
-// dropPlaces adds to changed places which others are to be forgotten for them.
+// dropPlaces adds a ForgottenPlace to changed for each place beyond maxPlaces.
 func (s *Stream) dropPlaces(known, changed map[string]uint64) {
-	if len(known)+len(changed) <= mostPlaces {
+	if len(known)+len(changed) <= maxPlaces {
 		return
 	}
 	all := make(map[string]uint64, len(known)+len(changed))
 	maps.Copy(all, known)
 	maps.Copy(all, changed)
-	excess := max(0, len(all)-mostPlaces)
-	for tag := range s.fresh { // about to subscribe
+	excess := max(0, len(all)-maxPlaces)
+	for tag := range s.enrolled { // about to subscribe
 		delete(all, tag)
 	}
 	for c := range s.q.consumers.each {

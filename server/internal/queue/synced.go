@@ -6,25 +6,22 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A message may be handed out before the log is synced up to its record: at-least-once does not need that. A
-// queue whose rules say AfterSync waits for it. To its consumers it is like any other queue in which messages
-// arrive when they are synced: the next of them is the first of the highest lane in which one is there.
+// At-least-once delivery does not need to wait for a message's sync, but a queue with Rules.AfterSync does. Its consumers see each message
+// as if it had arrived when it was synced.
 //
-// How far the log is synced is a number that is told from outside. A queue that waits is on a list of the agenda
-// until the number has grown, and pays for nothing before it waits.
+// The broker reports the synced LSN to the agenda. A queue is listed there only while it waits.
 
-// ErrNotSynced: what is ready may be handed out only after the log is synced up to it; try again when the agenda
-// has been told so (see [Agenda.SyncedTo]).
+// ErrNotSynced: the next message is not synced yet. Retry after [Agenda.SyncedTo].
 var ErrNotSynced = errors.New("messages not yet synced")
 
-// syncing is how far the log of an agenda's queues is synced, and which of them wait for more.
-type syncing struct {
-	synced  segment.LSN // as far as told
-	awaited segment.LSN // up to here at least one of the queues waits for
+// syncState has the synced LSN, and the queues that wait for it to advance.
+type syncState struct {
+	synced  segment.LSN // as last reported
+	awaited segment.LSN // the highest LSN that a queue waits for
 	queues  []*Queue
 }
 
-// SyncedTo says how far the log is synced, and schedules the queues that waited for it. It never falls.
+// SyncedTo advances the synced LSN, and schedules the waiting queues. A lower value is ignored.
 func (a *Agenda) SyncedTo(lsn segment.LSN) {
 	s := &a.syncing
 	if lsn <= s.synced {
@@ -39,7 +36,7 @@ func (a *Agenda) SyncedTo(lsn segment.LSN) {
 	s.queues = s.queues[:0]
 }
 
-// AwaitsSync returns up to where the log must be synced for the next delivery that waits for that, 0 if none does.
+// AwaitsSync returns the highest LSN whose sync a delivery waits for, or 0.
 func (a *Agenda) AwaitsSync() segment.LSN { return a.syncing.awaited }
 
 // frontSynced is front for a queue that hands out only what is synced.
@@ -74,8 +71,8 @@ func (q *Queue) awaitSync(lsn segment.LSN) {
 	}
 }
 
-// holdsBack reports whether a consumer may be able to take more once what front gave as its reason is over.
-func (q *Queue) holdsBack(err error) bool {
+// waitsForLog reports whether an error of front means that a consumer may be waiting for a sync or for the horizon.
+func (q *Queue) waitsForLog(err error) bool {
 	// Some message nearly always waits for a sync, so that does not count if no consumer could take anything when last asked.
 	if err == ErrNotSynced && !q.stalled {
 		q.syncing = q.rules.SyncHoldsExpiry

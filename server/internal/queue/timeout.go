@@ -8,172 +8,169 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A delivery that is not settled in time is taken from its consumer (CONS-12). When that happens is looked
-// after from outside now and then: a delivery notes when it was made and costs nothing more. What is handed
-// out after a look cannot be overdue before the least patience that anybody has, so the time of the next
-// look is known.
+// A delivery that is not settled in time is taken from its consumer (CONS-12). Deliveries have no timers, only a timestamp that the broker
+// checks periodically. A later delivery cannot be overdue before the shortest timeout has passed, which bounds the next check.
 
-// lookPause is the longest time between the moment when a delivery is overdue and a look, in milliseconds, and
-// lookLeast the shortest between two looks: the least patience may be that of somebody who has long gone.
+// maxCheckDelay bounds how late a timeout is noticed. minCheckInterval bounds the rate of checks, because the shortest timeout may belong
+// to a consumer that has left. Both are in ms.
 const (
-	lookPause = 60_000
-	lookLeast = 100
+	maxCheckDelay    = 60_000
+	minCheckInterval = 100
 )
 
-// Overdue is a delivery that was not settled in time. If Consumer is nil, its channel must be closed.
-// Otherwise it was of a quorum queue: the subscription has been ended, and everything that it held has gone
-// back. A consumer that uses credit stays, and only the delivery with the Tag has gone back.
+// Overdue is a delivery that timed out. If Consumer is nil, the caller must close the channel. A consumer that uses credit stays, and only
+// the delivery with Tag is requeued. Any other is a quorum queue's consumer: it is cancelled, and all its deliveries are requeued.
 type Overdue struct {
 	Session  *Session
 	Consumer *Consumer
 	Tag      Tag
-	Timeout  int64 // that was at an end, in milliseconds
+	Timeout  int64 // the timeout that passed, in ms
 }
 
 // Late reports whether the consumer has yet to settle deliveries that have timed out.
 func (c *Consumer) Late() bool { return c.late > 0 }
 
-// watch notes how long somebody is ready to wait; 0 and less is for ever.
-func (a *Agenda) watch(patience int64) {
-	if patience > 0 && (a.patience == 0 || patience < a.patience) {
-		a.patience = patience
-		a.look = 1 // at once: what was handed out before may be overdue already
-		a.sooner = true
+// noteTimeout registers an ack timeout in ms; 0 or less is no limit.
+func (a *Agenda) noteTimeout(timeout int64) {
+	if timeout > 0 && (a.minTimeout == 0 || timeout < a.minTimeout) {
+		a.minTimeout = timeout
+		a.nextCheck = 1 // at once, because earlier deliveries may already be overdue
+		a.checkMoved = true
 	}
 }
 
-// NextTimeoutCheck is when Look should be called, in milliseconds; 0 is never.
-func (a *Agenda) NextTimeoutCheck() int64 { return a.look }
+// NextTimeoutCheck returns when to call CheckTimeouts, in ms; 0 is never.
+func (a *Agenda) NextTimeoutCheck() int64 { return a.nextCheck }
 
-// TakeSooner reports whether the time of the next look has come nearer since the last call.
-func (a *Agenda) TakeSooner() bool { return take(&a.sooner) }
+// TakeSooner reports whether NextTimeoutCheck has moved earlier since the last call.
+func (a *Agenda) TakeSooner() bool { return take(&a.checkMoved) }
 
-// takenBackAtOnce is how many deliveries a Look goes through to take them back: a consumer without a limit may hold millions.
-const takenBackAtOnce = 16 << 10
+// timeoutBatch bounds the deliveries that one check requeues. A consumer without a prefetch limit may have millions.
+const timeoutBatch = 16 << 10
 
-// CheckTimeouts finds what is overdue among what the channels hold, which must be all channels, and the time of the
-// next look. That is at once when there is more to be taken back than should be done while others wait.
+// CheckTimeouts handles the overdue deliveries of channels, which must yield all sessions. If it stops at timeoutBatch, the next check is
+// due at once.
 func (a *Agenda) CheckTimeouts(now int64, channels iter.Seq[*Session], late func(Overdue)) {
-	next, most := now+a.patience, takenBackAtOnce
+	next, limit := now+a.minTimeout, timeoutBatch
 	for s := range channels {
-		next = min(next, s.look(now, a.patience, late, &most))
-		if most <= 0 {
-			a.look = now
+		next = min(next, s.checkTimeouts(now, a.minTimeout, late, &limit))
+		if limit <= 0 {
+			a.nextCheck = now
 			return
 		}
 	}
-	a.look = max(next, now+min(max(a.patience/10+1, lookLeast), lookPause))
+	a.nextCheck = max(next, now+min(max(a.minTimeout/10+1, minCheckInterval), maxCheckDelay))
 }
 
-// look returns a time before which nothing more is overdue. It counts down most, and ends when that is at an end.
-func (s *Session) look(now, least int64, late func(Overdue), most *int) (next int64) {
+// checkTimeouts handles overdue deliveries until limit is used up. It returns the earliest time at which another can be overdue.
+func (s *Session) checkTimeouts(now, shortest int64, late func(Overdue), limit *int) (next int64) {
 	for {
-		if s.takeBack(most); *most <= 0 {
+		if s.requeueTimedOut(limit); *limit <= 0 {
 			return now
 		}
-		if next = s.find(now, least, late, most); *most <= 0 {
+		if next = s.findOverdue(now, shortest, late, limit); *limit <= 0 {
 			return now
 		}
-		if s.held.late == nil {
+		if s.unacked.timedOut == nil {
 			return next
 		}
 	}
 }
 
-// find looks for what is overdue, until a consumer turns out to be late or most has been counted down.
-func (s *Session) find(now, least int64, late func(Overdue), most *int) (next int64) {
-	next = now + least
-	goesOn := func() bool { return !s.doomed && s.held.late == nil && *most > 0 }
-	for _, p := range s.held.old {
+// findOverdue checks deliveries in order, until a consumer times out or limit is used up.
+func (s *Session) findOverdue(now, shortest int64, late func(Overdue), limit *int) (next int64) {
+	next = now + shortest
+	more := func() bool { return !s.closing && s.unacked.timedOut == nil && *limit > 0 }
+	for _, p := range s.unacked.old {
 		i := p.next(0, p.returned)
 		if i >= p.n {
 			continue
 		}
-		since, patience := int64(p.since.at(i)), p.patience()
+		since, timeout := int64(p.since.at(i)), p.minTimeout()
 		switch {
-		case since+least > now:
-			return min(next, since+least) // those behind it came later
-		case patience <= 0:
+		case since+shortest > now:
+			return min(next, since+shortest) // the remaining deliveries are newer
+		case timeout <= 0:
 			continue
-		case since+patience > now:
-			next = min(next, since+patience)
+		case since+timeout > now:
+			next = min(next, since+timeout)
 			continue
 		}
-		for ; i < p.n && goesOn(); i = p.next(i+1, p.returned) {
+		for ; i < p.n && more(); i = p.next(i+1, p.returned) {
 			u := p.unpack(i)
-			next = min(next, s.checkTimeout(&u, now, late, most))
+			next = min(next, s.checkTimeout(&u, now, late, limit))
 		}
 	}
-	for i := 0; i < s.held.recent.len() && goesOn(); i++ {
-		u := s.held.recent.at(i)
-		if u.since+least > now {
-			return min(next, u.since+least)
+	for i := 0; i < s.unacked.recent.len() && more(); i++ {
+		u := s.unacked.recent.at(i)
+		if u.since+shortest > now {
+			return min(next, u.since+shortest)
 		}
-		next = min(next, s.checkTimeout(u, now, late, most))
+		next = min(next, s.checkTimeout(u, now, late, limit))
 	}
 	return next
 }
 
 // checkTimeout handles an overdue delivery, or returns its deadline. Without one, it returns math.MaxInt64.
-func (s *Session) checkTimeout(u *unsettled, now int64, late func(Overdue), most *int) int64 {
+func (s *Session) checkTimeout(u *unsettled, now int64, late func(Overdue), limit *int) int64 {
 	if !u.outstanding() || u.returned {
 		return math.MaxInt64
 	}
-	patience := u.patience()
+	timeout := u.timeout()
 	switch {
-	case patience <= 0:
-	case u.since+patience > now:
-		return u.since + patience
+	case timeout <= 0:
+	case u.since+timeout > now:
+		return u.since + timeout
 	case u.consumer.UsesCredit():
-		*most--
-		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Timeout: patience})
-		s.held.one(u.tag, false, s.timeOut)
+		*limit--
+		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Timeout: timeout})
+		s.unacked.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum && u.consumer == nil: // by basic.get
-		s.held.one(u.tag, false, s.timeOut)
+		s.unacked.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum:
 		if u.consumer.queue != nil {
-			late(Overdue{Session: s, Consumer: u.consumer, Timeout: patience})
+			late(Overdue{Session: s, Consumer: u.consumer, Timeout: timeout})
 			u.consumer.Cancel()
 		}
-		s.held.late, s.held.lateTo = u.consumer, 0
+		s.unacked.timedOut, s.unacked.requeuedTo = u.consumer, 0
 	default:
-		s.doomed = true // said once: the channel is closed by its connection, in its own time
-		late(Overdue{Session: s, Timeout: patience})
+		s.closing = true // report it once; the connection closes the channel later
+		late(Overdue{Session: s, Timeout: timeout})
 	}
 	return math.MaxInt64
 }
 
-// takeBack returns what a late consumer held, whose subscription has ended.
-func (s *Session) takeBack(most *int) {
-	h := &s.held
-	if h.late == nil {
+// requeueTimedOut requeues the deliveries of a consumer that was cancelled for a timeout.
+func (s *Session) requeueTimedOut(limit *int) {
+	h := &s.unacked
+	if h.timedOut == nil {
 		return
 	}
 	var more bool
-	h.lateTo, more = h.behind(h.lateTo, *most, func(u *unsettled) {
-		*most--
-		if u.consumer == h.late {
+	h.requeuedTo, more = h.after(h.requeuedTo, *limit, func(u *unsettled) {
+		*limit--
+		if u.consumer == h.timedOut {
 			s.timeOut(u)
 		}
 	})
 	if !more {
-		h.late = nil
+		h.timedOut = nil
 	}
 }
 
-// patience is the least that there is for any of them, 0 if there is none.
-func (p *packed) patience() (least int64) {
+// minTimeout returns the shortest timeout of the packed deliveries, or 0 if none has one.
+func (p *packed) minTimeout() (shortest int64) {
 	for _, s := range p.from {
 		u := unsettled{queue: s.queue, consumer: s.consumer}
-		if patience := u.patience(); patience > 0 && (least == 0 || patience < least) {
-			least = patience
+		if timeout := u.timeout(); timeout > 0 && (shortest == 0 || timeout < shortest) {
+			shortest = timeout
 		}
 	}
-	return least
+	return shortest
 }
 
-// patience is how long a delivery that is outstanding may be unsettled, in milliseconds; 0 and less is for ever.
-func (u *unsettled) patience() int64 {
+// timeout returns the delivery's ack timeout in ms; 0 or less is no limit.
+func (u *unsettled) timeout() int64 {
 	if u.consumer != nil && u.consumer.AckTimeout != 0 {
 		return u.consumer.AckTimeout
 	}
@@ -191,7 +188,7 @@ func (s *Session) timeOut(u *unsettled) {
 	if u.returned {
 		return
 	}
-	o := s.judge(u, timedOut)
+	o := s.classify(u, timedOut)
 	if u.returned, u.late = true, true; u.consumer != nil {
 		u.consumer.late++
 	}
@@ -214,7 +211,7 @@ func (u *unsettled) settleLate(o Outcome) {
 
 // Reclaim takes the message of a late delivery from its queue again, unless another consumer has it. A transaction can then settle it.
 func (s *Session) Reclaim(tag Tag) {
-	s.held.one(tag, false, func(u *unsettled) { u.reclaim() })
+	s.unacked.one(tag, false, func(u *unsettled) { u.reclaim() })
 }
 
 // reclaimable reports whether the delivery is late, and its message waits for another delivery.

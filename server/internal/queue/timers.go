@@ -6,7 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 )
 
-// timers is a heap of the queues that want to be looked at at some time, the earliest first.
+// timers is a heap of the queues whose timers are set, the earliest first.
 type timers []*Queue
 
 func (t timers) Len() int           { return len(t) }
@@ -35,10 +35,10 @@ func (t *timers) Pop() any {
 // timer is a queue's place among the timers.
 type timer struct {
 	at    int64 // ms
-	place int   // in the heap, plus one; 0 is not in it
+	place int   // heap index plus one, or 0 if the timer is not set
 }
 
-// setTimer notes when the queue wants to be looked at.
+// setTimer sets, moves or removes the queue's timer.
 func (a *Agenda) setTimer(q *Queue) {
 	at := q.nextTime()
 	if q.deleted {
@@ -58,7 +58,7 @@ func (a *Agenda) setTimer(q *Queue) {
 	}
 }
 
-// NextTime is when Tick has something to do, in milliseconds; ok is false if never.
+// NextTime returns when to call Tick, in ms. ok is false if no timer is set.
 func (a *Agenda) NextTime() (at int64, ok bool) {
 	if len(a.timers) == 0 {
 		return 0, false
@@ -66,11 +66,10 @@ func (a *Agenda) NextTime() (at int64, ok bool) {
 	return a.timers[0].timer.at, true
 }
 
-// Tick lets messages and queues expire whose time is over, and queues go on that were busy when their turn was over.
-// If there is more than one turn permits, NextTime has passed already.
+// Tick expires messages and queues, and resumes busy queues. If it runs out of budget, NextTime stays in the past.
 func (a *Agenda) Tick(now int64) {
-	a.turn = turn
-	for len(a.timers) > 0 && a.timers[0].timer.at <= now && a.turn > 0 {
+	a.budget = turnBudget
+	for len(a.timers) > 0 && a.timers[0].timer.at <= now && a.budget > 0 {
 		q := a.timers[0]
 		if q.busy {
 			q.busy = false
@@ -86,14 +85,14 @@ func (a *Agenda) Tick(now int64) {
 			q.waits.endDue(now)
 			a.schedule(q)
 			if q.busy {
-				a.turn = 0 // others get the lock before it goes on
+				a.budget = 0 // yield the lock before the queue continues
 			}
 		}
 		q.expire(now)
 		q.demand.mayChange()
-		if q.mayExpire() && q.used+q.rules.Expires <= now && !q.deleted {
+		if q.mayExpire() && q.lastUsed+q.rules.Expires <= now && !q.deleted {
 			a.expired = append(a.expired, q)
-			q.used = now // should it not be deleted, it is asked again after another turn
+			q.lastUsed = now // if it is not deleted, it expires again after another period
 		}
 		a.setTimer(q)
 	}
@@ -102,7 +101,7 @@ func (a *Agenda) Tick(now int64) {
 // TakeExpired returns the queues that were unused for too long since the last call.
 func (a *Agenda) TakeExpired() []*Queue { return take(&a.expired) }
 
-// nextTime is when the queue wants to be looked at again, 0 for never.
+// nextTime returns when the queue's timer must fire, or 0 for never.
 func (q *Queue) nextTime() int64 {
 	if q.busy {
 		return 1 // at once
@@ -111,7 +110,7 @@ func (q *Queue) nextTime() int64 {
 		return q.stream.nextTime()
 	}
 	at, ok := q.lanes.nextDeadline()
-	if at = q.grace.expiryOf(at); !ok || q.holdsExpiry() || q.letters.waitedFor() {
+	if at = q.grace.expiryOf(at); !ok || q.expiryPaused() || q.letters.pausesTimer() {
 		at = 0
 	}
 	if len(q.postponed) > 0 {
@@ -121,7 +120,7 @@ func (q *Queue) nextTime() int64 {
 		at = earlier(at, q.waits.nextTime())
 	}
 	if q.mayExpire() {
-		at = earlier(at, q.used+q.rules.Expires)
+		at = earlier(at, q.lastUsed+q.rules.Expires)
 	}
 	return at
 }

@@ -6,12 +6,11 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// reservation is settlements that wait for their transaction to be committed, of deliveries that follow on each other.
-// These cannot be settled again meanwhile, and their credit is not given back yet.
+// reservation is a run of deliveries that an open transaction has settled. They cannot be settled again, and still use their credit.
 type reservation struct {
 	from, to Tag
 	outcome  Outcome
-	logged   Settlement // what the log says of them, if anything
+	logged   Settlement // zero unless the commit logs a settlement
 }
 
 // reservations are in the order in which they were made.
@@ -40,7 +39,7 @@ func (s *Session) eachReserved(do func(r *reservation, u *unsettled)) {
 	for i := range s.reserved {
 		r := &s.reserved[i]
 		for tag := r.from; tag <= r.to; tag++ {
-			s.held.one(tag, true, func(u *unsettled) { do(r, u) })
+			s.unacked.one(tag, true, func(u *unsettled) { do(r, u) })
 		}
 	}
 }
@@ -56,14 +55,14 @@ func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 		s.reserved.add(u.tag, o, unlogged)
 	}
 	if !multiple {
-		if !s.held.one(tag, false, reserve) {
+		if !s.unacked.one(tag, false, reserve) {
 			return ErrUnknownTag
 		}
 		return nil
 	}
 	upTo, err := s.UpTo(tag)
 	if err == nil {
-		s.held.upTo(upTo, math.MaxInt, reserve)
+		s.unacked.upTo(upTo, math.MaxInt, reserve)
 	}
 	return err
 }
@@ -84,8 +83,7 @@ func (s *Session) Reserved(yield func(q *Queue, by *ConsumerRef, what Settlement
 	s.reserved = known
 }
 
-// settlementOf returns what the log must say of an entry with this outcome so that a crash cannot undo it. That is nothing for a return that is
-// not counted.
+// settlementOf returns the settlement that a transaction must log to make an outcome durable. It is zero for an uncounted return.
 func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 	cause := CauseRejected
 	switch o {
@@ -126,10 +124,10 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 func (s *Session) Commit() {
 	s.eachReserved(func(r *reservation, u *unsettled) {
 		u.reserved = false
-		s.conclude(u, r.outcome, &r.logged) // the queue's rules may have changed since Reserved
+		s.settle(u, r.outcome, &r.logged) // the queue's rules may have changed since Reserved
 	})
 	s.reserved = s.reserved[:0]
-	s.held.trim()
+	s.unacked.trim()
 }
 
 // Rollback forgets the reserved settlements: the deliveries stay with the channel (TX-02).

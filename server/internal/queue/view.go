@@ -5,13 +5,13 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// View is how a queue is at a moment, for operators.
+// View is a snapshot of a queue, for operators.
 type View struct {
 	Declaration
 	Ready, Unsettled, Consumers int
 	Bytes, ReadyBytes           int64   // of bodies
 	Waiting                     Waiting // their bytes count in Bytes
-	Used                        int64   // when somebody last used it, in ms
+	Used                        int64   // time of the last use, in ms
 	Activity                    Activity
 	Paused                      bool
 	Oldest                      segment.LSN // see [Queue.Oldest]
@@ -22,11 +22,11 @@ type View struct {
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
 
-// View looks at the queue. The state lock is held.
+// View returns a snapshot of the queue. The state lock is held.
 func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers.len(),
-		Waiting: q.Waiting(), Used: q.used, Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
+		Waiting: q.Waiting(), Used: q.lastUsed, Activity: q.stats.Activity(now), Paused: q.Paused(), Deduplicated: q.stats.Deduplicated(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
@@ -45,7 +45,7 @@ func (q *Queue) Bytes() (all, ready int64) {
 // Head is the message at the head of a queue.
 type Head struct {
 	LSN         segment.LSN
-	Returns     Returns // where they are counted
+	Returns     Returns // 0 unless the queue counts returns
 	Redelivered bool
 }
 
@@ -59,7 +59,7 @@ func (q *Queue) Head() (next Head) {
 	return next
 }
 
-// Oldest returns the oldest message that the queue holds, be it with a consumer; 0 if there is none. The state lock is held.
+// Oldest returns the queue's oldest message, ready or not, or 0. The state lock is held.
 func (q *Queue) Oldest() (oldest segment.LSN) {
 	for lane := range q.lanes.each {
 		if lsn, ok := lane.Queue.Head(); ok && (oldest == 0 || lsn < oldest) {
@@ -90,24 +90,24 @@ func (q *Queue) OldestDue() (lsn segment.LSN, due int64) {
 	return oldest.LSN, due
 }
 
-// Held is a delivery that has not been settled for long.
+// Held describes an unsettled delivery.
 type Held struct {
 	Queue    *Queue
 	Consumer *Consumer // nil: by basic.get
 	Since    int64     // ms
-	Timeout  int64     // how long it may be held, in ms; 0 or less is for ever
+	Timeout  int64     // in ms; 0 or less is no limit
 }
 
 // Oldest returns the delivery that the channel has held for longest, if it holds any. The state lock is held.
 func (s *Session) Oldest() (h Held, ok bool) {
-	for _, p := range s.held.old {
+	for _, p := range s.unacked.old {
 		if i := p.next(0, p.returned); i < p.n {
 			u := p.unpack(i)
 			return heldSince(&u), true
 		}
 	}
-	for i := range s.held.recent.len() {
-		if u := s.held.recent.at(i); u.outstanding() && !u.returned {
+	for i := range s.unacked.recent.len() {
+		if u := s.unacked.recent.at(i); u.outstanding() && !u.returned {
 			return heldSince(u), true
 		}
 	}
@@ -115,5 +115,5 @@ func (s *Session) Oldest() (h Held, ok bool) {
 }
 
 func heldSince(u *unsettled) Held {
-	return Held{Queue: u.queue, Consumer: u.consumer, Since: u.since, Timeout: u.patience()}
+	return Held{Queue: u.queue, Consumer: u.consumer, Since: u.since, Timeout: u.timeout()}
 }

@@ -28,12 +28,12 @@ func (ws *Waits) inUse() bool { return ws.used }
 
 // recovered resumes a lane's waits after a replay.
 func (ws *Waits) recovered(l *lane) {
-	ws.used = ws.q.schedules() && l.HoldWaiting(ws.q.agenda.now()) || ws.used
+	ws.used = ws.q.allowsScheduling() && l.HoldWaiting(ws.q.agenda.now()) || ws.used
 }
 
 // schedule returns the wait of an arriving message until its due time, or 0 if it is not scheduled.
 func (ws *Waits) schedule(m *Message) segment.Wait {
-	if m.Due == 0 || !ws.q.schedules() {
+	if m.Due == 0 || !ws.q.allowsScheduling() {
 		return 0
 	}
 	ws.used = true
@@ -86,7 +86,7 @@ func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 		}
 	}
 	switch {
-	case m.Due != 0 && ws.q.schedules():
+	case m.Due != 0 && ws.q.allowsScheduling():
 		return ws.schedule(m)
 	case m.Time <= latestDue && latestDue != 0:
 		return segment.NewWait(segment.WaitNone, m.Time)
@@ -94,8 +94,8 @@ func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 	return 0
 }
 
-// schedules reports whether the queue heeds the due times of messages.
-func (q *Queue) schedules() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
+// allowsScheduling reports whether the queue honours the due times of messages.
+func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
 
 // start makes an entry wait that is in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (ws *Waits) start(e entry, w segment.Wait) {
@@ -128,7 +128,7 @@ func (ws *Waits) nextTime() (next int64) {
 	return next
 }
 
-// endDue ends the waits whose time has come, as many as this turn permits.
+// endDue ends the waits whose time has come, within the turn's budget.
 func (ws *Waits) endDue(now int64) {
 	for l := range ws.q.lanes.each {
 		woken := l.Wake(now)
@@ -139,7 +139,7 @@ func (ws *Waits) endDue(now int64) {
 				ws.q.makeReady(e, true)
 			}
 		}
-		if ws.q.agenda.turn -= len(woken); len(woken) > 0 {
+		if ws.q.agenda.budget -= len(woken); len(woken) > 0 {
 			ws.q.Use(now) // x-expires counts from the end of the last wait
 			ws.q.stats.changing()
 		}
@@ -196,10 +196,10 @@ type Waiter struct {
 	released entry        // set by BeginRelease
 }
 
-// List appends up to most messages after a record that wait for one of the given reasons, in log order.
-func (ws *Waits) List(dst []Waiter, in WaitStates, after segment.LSN, most int) ([]Waiter, error) {
+// List appends up to limit messages after a record that wait for one of the given reasons, in log order.
+func (ws *Waits) List(dst []Waiter, in WaitStates, after segment.LSN, limit int) ([]Waiter, error) {
 	if !ws.q.deleted {
-		for e := range ws.q.lanes.scan(after+1, in&index.StatesWaiting, most) {
+		for e := range ws.q.lanes.scan(after+1, in&index.StatesWaiting, limit) {
 			dst = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait})
 		}
 	}

@@ -173,9 +173,9 @@ func (ws *Waits) admitDue() {
 		}
 		from := &d.pending
 		if ws.deliversFromHead() {
-			from = &d.ready // the last selector has left, or the groups
+			from = &d.ready // the queue no longer has selectors or groups
 		}
-		for !from.empty() && (l.Ready() == 0 || ws.q.mayGoOn()) {
+		for !from.empty() && (l.Ready() == 0 || ws.q.spendBudget()) {
 			e, state := from.first(l)
 			if state == 0 {
 				break
@@ -245,8 +245,8 @@ type deferredMessage struct {
 	key Key // as in the heap that it came from
 }
 
-// mostDeferred bounds each list. Beyond it the earliest listed message goes next, even if an unlisted one was due before.
-const mostDeferred = 16 << 10
+// maxDeferred bounds each list. Beyond it the earliest listed message goes next, even if an unlisted one was due before.
+const maxDeferred = 16 << 10
 
 // add lists a message, and reports whether it was new.
 func (d *deferred) add(e *index.Entry, key Key) bool {
@@ -262,7 +262,7 @@ func (d *deferred) add(e *index.Entry, key Key) bool {
 
 func (d *deferred) pop() deferredMessage { return takeFirst((*[]deferredMessage)(d)) }
 
-func (d deferred) full() bool { return len(d) >= mostDeferred }
+func (d deferred) full() bool { return len(d) >= maxDeferred }
 
 // precedes reports whether the list has a message with an earlier turn than e.
 func (d deferred) precedes(e *index.Entry) bool {

@@ -40,20 +40,20 @@ type WaiterNames struct {
 
 // Candidates is like List, but leaves out messages that are known not to be named. The caller reads the ids of the others, and
 // reports them to NoteIDs. The search has come as far as reached, and goes on from there even if nothing was appended.
-func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, most int) (_ []Waiter, reached segment.LSN, _ error) {
+func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, limit int) (_ []Waiter, reached segment.LSN, _ error) {
 	if n, _ := ws.count(in & index.StatesWaiting); n == 0 || ws.q.deleted {
 		return dst, lastLSN, ws.q.Err()
 	}
 	x := ws.useIDs()
 	defer ws.q.agenda.setTimer(ws.q)
-	if after >= x.covered && !ws.extendIDs(most) {
-		all, err := ws.List(dst, in, after, most)
+	if after >= x.covered && !ws.extendIDs(limit) {
+		all, err := ws.List(dst, in, after, limit)
 		if len(all) == len(dst) {
 			return all, lastLSN, err
 		}
 		return all, all[len(all)-1].LSN, err
 	}
-	found, reached := x.find(names, in, after, most)
+	found, reached := x.find(names, in, after, limit)
 	for _, r := range found {
 		switch _, e, state := ws.q.lanes.lookup(r.lsn); {
 		case ws.q.Err() != nil:
@@ -68,14 +68,14 @@ func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, afte
 	return dst, max(reached, after), ws.q.Err()
 }
 
-// find returns the entries in (after, reached] that may be named, in log order. There are about most of them unless the index ends sooner.
+// find returns the entries in (after, reached] that may be named, in log order. There are about limit of them unless the index ends sooner.
 // Named records have the key 0.
-func (x *idIndex) find(names WaiterNames, in WaitStates, after segment.LSN, most int) (found []keyedRecord, reached segment.LSN) {
+func (x *idIndex) find(names WaiterNames, in WaitStates, after segment.LSN, limit int) (found []keyedRecord, reached segment.LSN) {
 	reached = x.covered
 	trim := func() {
 		slices.SortFunc(found, func(a, b keyedRecord) int { return cmp.Compare(a.lsn, b.lsn) })
-		if len(found) > most {
-			reached = found[most-1].lsn
+		if len(found) > limit {
+			reached = found[limit-1].lsn
 			found = slices.DeleteFunc(found, func(r keyedRecord) bool { return r.lsn > reached })
 		}
 	}
@@ -93,7 +93,7 @@ func (x *idIndex) find(names WaiterNames, in WaitStates, after segment.LSN, most
 			if r.lsn > reached {
 				break
 			}
-			if found = append(found, r); len(found) > 2*most {
+			if found = append(found, r); len(found) > 2*limit {
 				trim()
 			}
 		}
@@ -126,14 +126,14 @@ func (ws *Waits) useIDs() *idIndex {
 	return ws.ids
 }
 
-// extendIDs makes the id index cover up to most further messages, and reports whether it has grown.
-func (ws *Waits) extendIDs(most int) bool {
+// extendIDs makes the id index cover up to limit further messages, and reports whether it has grown.
+func (ws *Waits) extendIDs(limit int) bool {
 	x, before := ws.ids, ws.ids.covered
 	if !ws.q.agenda.withinKeyLimit(ws.q.agenda.idBytes / 3 * 4) { // leaves room for older messages that begin to wait
 		x.full, x.expires = true, min(x.expires, ws.q.agenda.now()+idIndexFullMillis)
 		return false
 	}
-	for e, state := range ws.q.lanes.scan(x.covered+1, index.StatesWaiting, most) {
+	for e, state := range ws.q.lanes.scan(x.covered+1, index.StatesWaiting, limit) {
 		x.records.add(keyedRecord{Key(state), e.LSN})
 		x.covered = e.LSN
 	}

@@ -59,7 +59,7 @@ func (ws *Waits) afterReturn(u *unsettled, returns uint32, failed bool) Settleme
 	if !ok {
 		return atOnce
 	}
-	delay := r.RetryMin * Returns(returns).Acquisitions() // far from an overflow: see Rules
+	delay := r.RetryMin * Returns(returns).Acquisitions() // cannot overflow: see Rules
 	if r.RetryMax > 0 {
 		delay = min(delay, r.RetryMax)
 	}
@@ -74,7 +74,7 @@ func (ws *Waits) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane
 	if ws.q.rules.Groups && ws.q.keys.of(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup
 	}
-	return e.Wait.Next(kind, ws.q.agenda.now()+delay+1, attempts) // the time was cut to milliseconds: never early
+	return e.Wait.Next(kind, ws.q.agenda.now()+delay+1, attempts) // now was truncated to ms; round up so that it is never early
 }
 
 // retryRejected makes a rejected message wait, and reports false if it is to die instead. logged is what a transaction has put in the log.

@@ -18,7 +18,7 @@ func TestHoldingAgainstASlice(t *testing.T) {
 		sources[i] = source{&Queue{}, &Consumer{}, byte(i % 3)}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		var h holding
+		var h unackedList
 		var model []unsettled
 		last := unsettled{since: 1 << 40, entry: entry{lsn: 1000, position: 1 << 20}}
 		compare := func(u *unsettled, want unsettled) {
@@ -38,7 +38,7 @@ func TestHoldingAgainstASlice(t *testing.T) {
 				back := rapid.SampledFrom([]index.Position{0, 0, 0, 1 << 19}).Draw(t, "back")
 				turns := rapid.IntRange(1, len(sources)).Draw(t, "turns")
 				n := rapid.SampledFrom([]int{1, 1000, 18_000}).Draw(t, "n")
-				if len(model) > packFrom {
+				if len(model) > packThreshold {
 					n = min(n, 1000)
 				}
 				for i := range n {

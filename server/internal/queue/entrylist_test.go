@@ -9,18 +9,18 @@ import (
 
 func TestDeathListGivesBackWhatItWasTold(t *testing.T) {
 	type death struct {
-		kind deathKind
+		kind entryKind
 		at   index.Position
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	takers := []*ConsumerRef{nil, {}, {}}
-	var list deathList
+	var list entryList
 	var simple []death
 	next := index.Position(5)
-	kind := deathKind{}
+	kind := entryKind{}
 	for step := range 200_000 {
 		if random.IntN(50) == 0 {
-			kind = deathKind{takers[random.IntN(len(takers))], byte(random.IntN(3)), Cause(random.IntN(4))}
+			kind = entryKind{takers[random.IntN(len(takers))], byte(random.IntN(3)), Cause(random.IntN(4))}
 		}
 		grows := step/20_000%2 == 0
 		if len(simple) == 0 || random.IntN(3) > 0 == grows {
@@ -48,10 +48,10 @@ func TestDeathListGivesBackWhatItWasTold(t *testing.T) {
 
 func TestDeathListNeedsFewBytesForEach(t *testing.T) {
 	for name, step := range map[string]index.Position{"neighbours": 1, "every third": 3} {
-		var list deathList
+		var list entryList
 		const n = 1 << 20
 		for i := range index.Position(n) {
-			list.add(deathKind{cause: CauseExpired}, i*step)
+			list.add(entryKind{cause: CauseExpired}, i*step)
 		}
 		if most := 3 * n * int(min(step-1, 1)); len(list.encoded) > most {
 			t.Errorf("%s: %d bytes for %d messages", name, len(list.encoded), n)
