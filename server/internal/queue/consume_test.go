@@ -238,7 +238,7 @@ func TestOutletWithoutRoomIsPassedOverUntilResume(t *testing.T) { // FLOW-03
 	wantCounts(t, q, 1, 0)
 }
 
-func TestGetIsNotHeldBackByRoomAndTellsWhatRemains(t *testing.T) { // CONS-11
+func TestGetIgnoresRoomAndReportsRemainingMessages(t *testing.T) { // CONS-11
 	f := newFixture(t)
 	q, out := f.transient(), newOutlet()
 	s := queue.NewSession(1, out)

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-func TestLogIsToldWhoHadAMessage(t *testing.T) {
+func TestJournalNamesTheConsumer(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	s := queue.NewSession(1, out)
@@ -24,7 +24,7 @@ func TestLogIsToldWhoHadAMessage(t *testing.T) {
 	want(t, "started", strings.Join(f.started, " "), "a b")
 }
 
-func TestConsumersWhoTakeTurnsHaveTheRangesOfTheirOwn(t *testing.T) {
+func TestAlternatingConsumersHaveSeparateRanges(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	one, two := queue.NewSession(1, out), queue.NewSession(2, out)
@@ -39,7 +39,7 @@ func TestConsumersWhoTakeTurnsHaveTheRangesOfTheirOwn(t *testing.T) {
 	want(t, "told", f.takeTold(q), "a: ack 1-3, b: ack 4-6")
 }
 
-func TestLogIsToldWhoTookByGet(t *testing.T) {
+func TestJournalNamesTheChannelOfAGet(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	s := queue.NewSession(1, out)
@@ -56,7 +56,7 @@ func TestLogIsToldWhoTookByGet(t *testing.T) {
 	want(t, "started", strings.Join(f.started, " "), "get")
 }
 
-func TestLogIsToldWhatCameBack(t *testing.T) {
+func TestJournalRecordsReturns(t *testing.T) {
 	f := newFixture(t)
 	q, s := consumed(f, "pptp")
 	f.settle(s, 2, true, queue.Returned) // and comes as 5 and 6
@@ -69,7 +69,7 @@ func TestLogIsToldWhatCameBack(t *testing.T) {
 	want(t, "at the end of a channel", f.takeTold(q), "c: return 6-6")
 }
 
-func TestWhatIsGivenUpNamesWhoHadIt(t *testing.T) {
+func TestDeadMessageNamesItsConsumer(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	r := queue.NoRules
@@ -87,7 +87,7 @@ func TestWhatIsGivenUpNamesWhoHadIt(t *testing.T) {
 	f.dispatch()
 	f.settle(s, 1, false, queue.Rejected)
 	deaths := f.agenda.TakeDeaths(nil, f.now)
-	if len(deaths) != 1 || takerName(deaths[0].By) != "c" {
+	if len(deaths) != 1 || consumerName(deaths[0].By) != "c" {
 		t.Fatalf("deaths %+v", deaths)
 	}
 	deaths[0].Drop()
@@ -125,7 +125,7 @@ func TestStartsAreTakenInPortions(t *testing.T) {
 }
 
 // While the disk is full nobody takes the journal, and a client can return the same message for ever.
-func TestJournalIsBoundedByWhatIsInTheQueue(t *testing.T) {
+func TestJournalIsBoundedByQueueLength(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	s := queue.NewSession(1, out)

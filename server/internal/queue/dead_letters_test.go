@@ -106,7 +106,7 @@ func (f *fixture) carry(q *queue.Queue) (lsns []segment.LSN) {
 }
 
 // DLX-12, and TTL-03 while there is more to give up than one turn permits.
-func TestWhatDiesTogetherIsCarriedInOrder(t *testing.T) {
+func TestSimultaneousDeathsAreDeadLetteredInOrder(t *testing.T) {
 	const n = 100_000
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
@@ -138,7 +138,7 @@ func TestWhatDiesTogetherIsCarriedInOrder(t *testing.T) {
 }
 
 // LEN-01: a consumer that comes while a queue is being shortened gets nothing of what is too much.
-func TestNobodyGetsWhatALimitHasCut(t *testing.T) {
+func TestMessagesBeyondALimitAreNotDelivered(t *testing.T) {
 	const n = 100_000
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()

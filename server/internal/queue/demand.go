@@ -46,7 +46,7 @@ type demand struct {
 	scratch  []*Consumer // reused by find
 }
 
-// DemandWatcher is told when a queue's demand changes.
+// DemandWatcher is notified when a queue's demand changes.
 type DemandWatcher struct {
 	queue    *Queue
 	upstream string

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 )
 
-func TestDeathListGivesBackWhatItWasTold(t *testing.T) {
+func TestEntryListRoundTrips(t *testing.T) {
 	type death struct {
 		kind entryKind
 		at   index.Position
@@ -46,7 +46,7 @@ func TestDeathListGivesBackWhatItWasTold(t *testing.T) {
 	}
 }
 
-func TestDeathListNeedsFewBytesForEach(t *testing.T) {
+func TestEntryListNeedsFewBytesPerEntry(t *testing.T) {
 	for name, step := range map[string]index.Position{"neighbours": 1, "every third": 3} {
 		var list entryList
 		const n = 1 << 20

@@ -119,13 +119,13 @@ func (f *fixture) write() {
 	}
 	var raises []raise
 	for _, t := range f.agenda.TakeStarts(nil, 1000) {
-		f.started = append(f.started, takerName(t))
+		f.started = append(f.started, consumerName(t))
 	}
 	for _, q := range f.agenda.TakeJournal(nil) {
 		f.scratch = q.TakeJournal(f.scratch, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
 			reason := what.Reason
 			for _, r := range ranges {
-				f.told[q.ID] = append(f.told[q.ID], fmt.Sprintf("%s: %s %d-%d", takerName(by), reasons[reason], r.From, r.To))
+				f.told[q.ID] = append(f.told[q.ID], fmt.Sprintf("%s: %s %d-%d", consumerName(by), reasons[reason], r.From, r.To))
 				if !reason.Removes() {
 					continue
 				}
@@ -165,8 +165,8 @@ var reasons = map[segment.SettleReason]string{
 	segment.SettleWait: "wait", segment.SettleReplace: "replace", segment.SettleCancel: "cancel",
 }
 
-// takerName is a subscription's tag, "get" for basic.get and "nobody" for nobody.
-func takerName(t *queue.ConsumerRef) string {
+// consumerName is a subscription's tag, "get" for basic.get and "nobody" for nobody.
+func consumerName(t *queue.ConsumerRef) string {
 	switch {
 	case t == nil:
 		return "nobody"

@@ -145,7 +145,7 @@ func TestHorizonRunsAheadInABacklog(t *testing.T) {
 	want(t, "journal", f.takeWritten(q), "horizon 2621440, horizon 4194304, horizon open")
 }
 
-func TestRecoveredQueueKnowsWhatMayHaveBeenHandedOut(t *testing.T) { // ACK-07, DUR-01
+func TestRecoveryMarksPossibleDeliveries(t *testing.T) { // ACK-07, DUR-01
 	f := newFixture(t)
 	d := queue.Declaration{ID: 77, Name: "q", Durable: true}
 	entries := f.store.NewQueue(d.ID)
@@ -166,7 +166,7 @@ func TestRecoveredQueueKnowsWhatMayHaveBeenHandedOut(t *testing.T) { // ACK-07, 
 	want(t, "beyond it", out.words(), "c:5 c:6")
 }
 
-func TestRecoveryFromAnOpenHorizonDoesNotTaintWhatComesLater(t *testing.T) { // ACK-07
+func TestRecoveredOpenHorizonDoesNotMarkLaterMessages(t *testing.T) { // ACK-07
 	f := newFixture(t)
 	d := queue.Declaration{ID: 78, Name: "q", Durable: true}
 	entries := f.store.NewQueue(d.ID)
@@ -186,7 +186,7 @@ func TestRecoveryFromAnOpenHorizonDoesNotTaintWhatComesLater(t *testing.T) { // 
 	want(t, "deliveries", out.words(), "c:1+ c:2")
 }
 
-func TestFallenHorizonDoesNotTaintWhatComesLater(t *testing.T) { // ACK-07
+func TestLoweredHorizonDoesNotMarkLaterMessages(t *testing.T) { // ACK-07
 	f := newFixture(t)
 	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()
 	s := queue.NewSession(1, out)

@@ -86,7 +86,7 @@ func TestNoAckDeliveriesAreWritten(t *testing.T) {
 	wantCounts(t, q, 0, 0)
 }
 
-func TestPurgeIsWrittenWithoutWhatIsHeld(t *testing.T) {
+func TestLoggedPurgeOmitsUnackedMessages(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.durable(), newOutlet()
 	s := queue.NewSession(1, out)

@@ -46,7 +46,7 @@ func TestChannelLimitIsSharedByItsConsumers(t *testing.T) { // QOS-03
 	want(t, "all acked", out.words(), "b:4")
 }
 
-func TestSharedLimitHoldsBackWhoDoesNotAcknowledge(t *testing.T) { // QOS-04
+func TestSharedLimitBlocksNoAckConsumers(t *testing.T) { // QOS-04
 	f := newFixture(t)
 	a, b, out := f.transient(), f.transient(), newOutlet()
 	s := queue.NewSession(1, out)

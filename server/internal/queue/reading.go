@@ -78,7 +78,8 @@ func (c *Consumer) copyOf(m *Message, offset uint64, now int64) Delivery {
 	c.queue.stats.countDelivery(c.Session, false, c.NoAck, false)
 	if !c.NoAck {
 		// The delivery is marked as returned, so settling it only restores credit (STR-05).
-		c.Session.addUnacked(unsettled{tag: tag, queue: c.queue, consumer: c, entry: entry{position: index.Position(offset), lsn: m.LSN}, since: now, returned: true})
+		e := entry{position: index.Position(offset), lsn: m.LSN}
+		c.Session.addUnacked(unsettled{tag: tag, queue: c.queue, consumer: c, entry: e, since: now, returned: true})
 	}
 	d := Delivery{Session: c.Session, Consumer: c, Tag: tag, LSN: m.LSN, Size: m.Size}
 	d.setOffset(offset)

@@ -31,8 +31,8 @@ type removedLane struct {
 // maxRemovalBytes bounds a record, and the time to make it with the state lock held: two million runs.
 const maxRemovalBytes = 4 << 20
 
-// Removal encodes the messages that are ready after PreparePurge, or with unsettled all. All records up to applied have been applied. It returns nil if the
-// messages are too scattered, or the index cannot be read. docs/format.md has the layout.
+// Removal encodes the messages that are ready after PreparePurge, or all messages if unsettled is set. applied is the last applied record.
+// It returns nil if the messages are too scattered, or the index cannot be read. docs/format.md has the layout.
 func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {

@@ -50,7 +50,7 @@ func pushed(q *queue.Queue, lsns ...segment.LSN) {
 	}
 }
 
-func TestNewTTLHoldsForWhatIsInTheQueue(t *testing.T) { // POL-04
+func TestNewTTLAppliesToQueuedMessages(t *testing.T) { // POL-04
 	f := newFixture(t)
 	q := f.durable()
 	f.withTTL(q, -1)

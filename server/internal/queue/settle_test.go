@@ -223,7 +223,7 @@ func TestRedeliveredIsOfTheMessageNotOfTheConsumer(t *testing.T) { // ACK-07
 }
 
 // What a policy changes between the two steps of a commit does not bring a message back.
-func TestTransactionSettlesWhatTheLogWasNotTold(t *testing.T) {
+func TestCommitAppliesUnloggedSettlements(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.durable()
 	r := queue.NoRules

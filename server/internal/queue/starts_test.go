@@ -3,7 +3,7 @@ package queue
 import "testing"
 
 // While the disk is full nobody takes the starts, and clients may come and go for ever.
-func TestStartsAreBoundedByWhoIsThere(t *testing.T) {
+func TestStartsAreBoundedByLiveConsumers(t *testing.T) {
 	var a Agenda
 	q := &Queue{}
 	there := &ConsumerRef{Queue: q, Session: &Session{}, Consumer: &Consumer{queue: q}}

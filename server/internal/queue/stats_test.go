@@ -25,7 +25,7 @@ func TestSamplesTellOfTheLastSeconds(t *testing.T) {
 	}
 }
 
-func TestWhatHappensInAQueueIsCounted(t *testing.T) {
+func TestQueueTrafficIsCounted(t *testing.T) {
 	f := newFixture(t)
 	q := f.durable()
 	s := queue.NewSession(1, &sink{})

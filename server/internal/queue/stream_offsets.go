@@ -157,7 +157,8 @@ func (s *Stream) ReplayLoss(lsn segment.LSN) error {
 		return err
 	}
 	// Marks behind the last message have no message to count for, so a run of losses needs only one.
-	state.Marks = slices.Concat(state.Marks[:marksBefore(state.Marks, s.entries.Last())], []Mark{{lsn, offset + 1}}, state.Marks[marksBefore(state.Marks, lsn):])
+	kept := state.Marks[:marksBefore(state.Marks, s.entries.Last())]
+	state.Marks = slices.Concat(kept, []Mark{{lsn, offset + 1}}, state.Marks[marksBefore(state.Marks, lsn):])
 	s.state.Store(&state)
 	return nil
 }

@@ -144,7 +144,7 @@ func TestStreamRemembersSoManyPlacesOnly(t *testing.T) {
 	}
 }
 
-func TestSlowConsumerGoesOnWithWhatIsLeft(t *testing.T) { // LEN-06
+func TestSlowConsumerResumesAfterRetention(t *testing.T) { // LEN-06
 	f := newFixture(t)
 	r := queue.NoRules
 	r.MaxBytes, r.SegmentBytes = 100, 30

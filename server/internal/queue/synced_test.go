@@ -18,7 +18,7 @@ func (f *fixture) afterSync(change ...func(*queue.Rules)) *queue.Queue {
 	return q
 }
 
-func TestWhatIsNotSyncedWaits(t *testing.T) {
+func TestUnsyncedMessagesWait(t *testing.T) {
 	f := newFixture(t)
 	q, other, out := f.afterSync(), f.durable(), newOutlet()
 	s := queue.NewSession(1, out)
@@ -45,7 +45,7 @@ func TestWhatIsNotSyncedWaits(t *testing.T) {
 	want(t, "what came back", out.words(), "c:1+")
 }
 
-func TestGetOfWhatIsNotSynced(t *testing.T) {
+func TestGetOfAnUnsyncedMessage(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.afterSync(), newOutlet()
 	s := queue.NewSession(1, out)
@@ -80,7 +80,7 @@ func TestLowerPriorityIsServedWhileAHigherIsNotSynced(t *testing.T) {
 	want(t, "all is synced", out.words(), "c:4 c:3 c:2")
 }
 
-func TestWhatWaitsIsHandedOutWhenTheRuleGoes(t *testing.T) {
+func TestUnsyncedMessagesAreDeliveredWhenTheRuleIsRemoved(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.afterSync(), newOutlet()
 	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)})

@@ -65,7 +65,7 @@ func TestChannelThatSettlesTooLateIsFound(t *testing.T) { // CONS-12
 	wantCounts(t, q, 1, 0)
 }
 
-func TestLooksAreRareWhileConsumersKeepUp(t *testing.T) {
+func TestTimeoutChecksAreRareWhileConsumersKeepUp(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.patient(f.transient(), 1_800_000)
 	s := queue.NewSession(1, out)
@@ -81,7 +81,7 @@ func TestLooksAreRareWhileConsumersKeepUp(t *testing.T) {
 	}
 }
 
-func TestShorterPatienceHoldsForWhatWasHandedOutBefore(t *testing.T) {
+func TestShorterTimeoutAppliesToEarlierDeliveries(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.patient(f.transient(), 1_800_000)
 	s := queue.NewSession(1, out)
@@ -93,7 +93,7 @@ func TestShorterPatienceHoldsForWhatWasHandedOutBefore(t *testing.T) {
 	want(t, "with little", f.look(s), "channel 1 after 1000")
 }
 
-func TestPatienceOfAConsumerGoesBeforeItsQueues(t *testing.T) { // CONS-05
+func TestConsumerTimeoutOverridesQueueTimeout(t *testing.T) { // CONS-05
 	for patience, found := range map[int64]string{0: "channel 1 after 1000", -1: "", 300: "channel 1 after 300"} {
 		f, out := newFixture(t), newOutlet()
 		q := f.patient(f.transient(), 1000)
@@ -140,7 +140,7 @@ func TestConsumerOfAQuorumQueueLosesWhatIsOverdue(t *testing.T) { // CONS-12, ch
 }
 
 // What is settled out of order stays among what the channel holds until those before it are settled too.
-func TestLooksPassOverWhatIsSettled(t *testing.T) { // CONS-12
+func TestTimeoutChecksSkipSettledDeliveries(t *testing.T) { // CONS-12
 	f, out := newFixture(t), newOutlet()
 	q := f.patient(f.transient(), 5000)
 	f.patient(f.transient(), 1000) // there are looks long before the first delivery is overdue
@@ -159,7 +159,7 @@ func TestLooksPassOverWhatIsSettled(t *testing.T) { // CONS-12
 	}
 }
 
-func TestLooksOfAQuorumQueuePassOverWhatIsSettled(t *testing.T) { // CONS-12
+func TestQuorumTimeoutChecksSkipSettledDeliveries(t *testing.T) { // CONS-12
 	f, out := newFixture(t), newOutlet()
 	q := f.patient(f.queue(queue.Declaration{Durable: true, Quorum: true}), 1000)
 	q.Horizon().Raise(openHorizon)
@@ -175,7 +175,7 @@ func TestLooksOfAQuorumQueuePassOverWhatIsSettled(t *testing.T) { // CONS-12
 	wantCounts(t, q, 2, 0)
 }
 
-func TestLooksAreNotToldToHurry(t *testing.T) {
+func TestTimeoutChecksKeepAMinimumInterval(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	f.patient(f.transient(), 1).Delete()
 	s := queue.NewSession(1, out)

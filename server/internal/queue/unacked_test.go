@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// TestHoldingAgainstASlice settles and reserves deliveries of which most are packed.
-func TestHoldingAgainstASlice(t *testing.T) {
+// TestUnackedListAgainstASlice settles and reserves deliveries of which most are packed.
+func TestUnackedListAgainstASlice(t *testing.T) {
 	sources := make([]source, 40)
 	for i := range sources {
 		sources[i] = source{&Queue{}, &Consumer{}, byte(i % 3)}

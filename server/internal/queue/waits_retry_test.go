@@ -7,7 +7,7 @@ import (
 )
 
 // What the disk did not give leaves its consumer and waits, and others are delivered meanwhile.
-func TestWhatCannotBeReadStaysInItsQueue(t *testing.T) {
+func TestUnreadableMessageStaysInItsQueue(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.durable()
 	q.Horizon().Raise(openHorizon)
