@@ -46,4 +46,10 @@
 //	r.Bind(router.Binding{Source: "logs", Destination: "errors", Key: "*.error.#"})
 //	var s router.Scratch[*Queue]
 //	queues, _, err := r.Route(nil, &router.Message{Exchange: []byte("logs"), Key: []byte("db.error")}, &s)
+//
+// # Adding an exchange type
+//
+// Implement matcher in a new file, as keyed.go does. Routing must not allocate, and may depend only on the message and the topology.
+// Register the type in exchange.go (newMatcherOf, Types, checkArguments), and put error texts in server/internal/topology/errors.go. Test it
+// against the naive matcher, add a scenario to internal/e2e, and its clauses to docs/conformance.md.
 package router

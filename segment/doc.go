@@ -44,4 +44,10 @@
 //	b.AppendBody(body)
 //	b.EndPublish()
 //	bytes := b.Seal(1, epoch, nowMs, 0)
+//
+// # Adding a record kind
+//
+// Give it a new number in types.go, and a file like horizon.go: an Append method of Batch, and a decoder that checks every bound and returns
+// ErrCorrupt. Add a fuzz target, a golden file and a section in docs/format.md. Apply the record, idempotently, in
+// server/internal/state/apply_record.go. If older versions must not skip it, add a required feature bit to the segment header.
 package segment

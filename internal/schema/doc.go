@@ -15,4 +15,9 @@
 // A [BranchRecord] is the body of a publish to the hidden queue of prepared transactions.
 //
 // All names and prefixes are stored in data folders. Never change or reuse one.
+//
+// # Adding a topology change
+//
+// It needs no new record kind. Add a row to operations.go. In package state, encode the operation in record.go and apply it in apply.go. If
+// its effect lasts, repeat it in snapshot.go.
 package schema

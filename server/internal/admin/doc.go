@@ -21,4 +21,9 @@
 // Objects are JSON with RabbitMQ's field names; package api declares Millrace's own answers.
 // A response without a body has status 201 if it created something,
 // otherwise 204. An error response has the fields "error" and "reason".
+//
+// # Adding a route
+//
+// Add it to endpoints.go with the tag that it needs, and add a row to permtest/rows_http_test.go. Declare an answer of our own in
+// internal/api.
 package admin

@@ -13,4 +13,9 @@
 // `go install` and `make run` do not need Node.
 //
 // Queue URLs match RabbitMQ's (/#/queues/%2F/NAME), so links in dashboards and alerts keep working.
+//
+// # Adding a page
+//
+// In ui, with Node.js 20 and npm 11, run `npm ci`. `MILLRACE_API=http://127.0.0.1:15672 npx vite` previews changes with a broker's data. Run
+// `make console` and commit the embedded files. `make console-test` checks them in Chromium; PICTURES=docs also renews the screenshots.
 package console

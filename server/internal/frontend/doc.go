@@ -36,4 +36,10 @@
 // publishers have priority ([Conn.Throttle]), for a rate limit ([Conn.KeepRate]), for an alarm ([Conn.AwaitAlarms]),
 // and for room in the log ([Conn.AwaitRoom]). Deliveries to a client that does not read stop at the broker's limit for
 // a connection.
+//
+// # Adding a protocol
+//
+// Add a package below this one. Its connection embeds [Conn], implements [Handler] and broker.Sink, and sends through [Writer] with its own
+// [Encoder]. Add its ports to server/listener.go and its call to role/term.go, and name it in role/relay and role/member_clients.go. Add it
+// to TestEveryProtocol and to package permtest, and give it a smoke test.
 package frontend
