@@ -115,7 +115,7 @@ type request struct {
 	api    *API
 	user   access.Login
 	client broker.Identity          // the zero value for the socket in the data folder
-	local  bool                     // who asks is trusted as the operator of the machine
+	local  bool                     // the caller is the owner of the data folder
 	names  map[string]string        // what stands for the braces in the endpoint's path
 	path   string                   // the endpoint's, for the log: a password may stand for the braces
 	ranges map[string]monitor.Range // for which the request wants samples, by the group of numbers
@@ -240,14 +240,7 @@ func (a *API) awaitLogin(ctx context.Context, peer string) bool {
 		return true
 	}
 	a.Logger.Info("delaying HTTP login after failed logins from the same address", "peer", peer, "wait", wait)
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return sleep(ctx, wait) == nil
 }
 
 const challenge = `Basic realm="RabbitMQ Management"`
@@ -347,7 +340,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 	}
 }
 
-// longestName is what a name may have: clients send its length in one byte.
+// longestName is the size limit of a name: clients send its length in one byte.
 const longestName = 255
 
 func tooLong(names map[string]string) *failure {

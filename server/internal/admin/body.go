@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,17 @@ import (
 type body struct {
 	fields object
 	fault  error
+}
+
+// withBody reads the body for a handler that has no permission to check first.
+func withBody(serve func(*request, *body) (any, error)) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		b, err := r.body()
+		if err != nil {
+			return nil, err
+		}
+		return serve(r, b)
+	}
 }
 
 // body reads the object; an empty body is an empty one.
@@ -71,9 +83,12 @@ func (f *field) UnmarshalJSON(data []byte) error {
 	return decoder.Decode(&f.value)
 }
 
+// fail records an error unless there is an earlier one. err may be nil.
+func (b *body) fail(err error) { b.fault = cmp.Or(b.fault, err) }
+
 func (b *body) wrong(name, want string) {
-	if b.fault == nil {
-		b.fault = badRequest(fmt.Sprintf("%s must be %s, not %s", name, want, shown(b.fields[name])))
+	if b.fault == nil { // shown is costly, and a list may have thousands of wrong items
+		b.fail(badRequest(fmt.Sprintf("%s must be %s, not %s", name, want, shown(b.fields[name]))))
 	}
 }
 
@@ -102,8 +117,8 @@ func (b *body) need(names ...string) {
 			missing = append(missing, "{key_missing,"+name+"}")
 		}
 	}
-	if missing != nil && b.fault == nil {
-		b.fault = badRequest("[" + strings.Join(missing, ",") + "]")
+	if missing != nil {
+		b.fail(badRequest("[" + strings.Join(missing, ",") + "]"))
 	}
 }
 
@@ -123,13 +138,11 @@ func (b *body) flag(name string, missing bool) bool {
 	if !b.has(name) {
 		return missing
 	}
-	switch v := b.fields[name].(type) {
-	case bool:
-		return v
-	case string:
-		if flag, err := strconv.ParseBool(v); err == nil && (v == "true" || v == "false") {
-			return flag
-		}
+	switch b.fields[name] {
+	case true, "true":
+		return true
+	case false, "false":
+		return false
 	}
 	b.wrong(name, "true or false")
 	return missing
@@ -156,20 +169,13 @@ func (b *body) number(name string, missing int64) int64 {
 
 // table reads arguments. Their numbers become what RabbitMQ makes of them.
 func (b *body) table(name string) amqp.Table {
-	if !b.has(name) {
-		return nil
-	}
-	if list, ok := b.fields[name].([]any); ok && len(list) == 0 { // as RabbitMQ writes empty ones
-		return nil
-	}
-	fields, ok := b.fields[name].(object)
-	if !ok {
-		b.wrong(name, "an object")
+	fields := b.nested(name).fields
+	if fields == nil {
 		return nil
 	}
 	table, err := tableOf(name, fields, 0)
-	if err != nil && b.fault == nil {
-		b.fault = badRequest(err.Error())
+	if err != nil {
+		b.fail(badRequest(err.Error()))
 	}
 	return table
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
 
@@ -79,29 +80,22 @@ func addMarks(c *api.Chart, at int64, e *timeline.Events, ofHosts bool) {
 	}
 	var consumers []string
 	if n := e[timeline.Joined]; n > 0 {
-		consumers = append(consumers, countOf(n, "consumer")+" started")
+		consumers = append(consumers, monitor.Counted(n, "consumer")+" started")
 	}
 	if n := e[timeline.Left]; n > 0 {
-		consumers = append(consumers, countOf(n, "consumer")+" stopped")
+		consumers = append(consumers, monitor.Counted(n, "consumer")+" stopped")
 	}
 	if consumers != nil {
 		add("consumers", strings.Join(consumers, ", "))
 	}
 	if n := e[timeline.Policies]; n > 0 && ofHosts {
-		add("policy", "Policy changed for "+countOf(n, "queue"))
+		add("policy", "Policy changed for "+monitor.Counted(n, "queue"))
 	} else if n > 0 {
 		add("policy", "Policy changed")
 	}
 	if n := e[timeline.Purged]; n > 0 {
-		add("purge", "Purged "+countOf(n, "message"))
+		add("purge", "Purged "+monitor.Counted(n, "message"))
 	}
-}
-
-func countOf(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }
 
 // deepestListed is how many of the deepest queues are listed.

@@ -8,11 +8,7 @@ import (
 // showDestinations tells how many messages a second go from an exchange to each queue. They are counted while somebody asks, so the first
 // answer has none.
 func showDestinations(r *request) (any, error) {
-	x, err := r.exchange()
-	if err != nil {
-		return nil, err
-	}
-	h, err := r.host()
+	h, x, err := r.exchange()
 	if err != nil {
 		return nil, err
 	}

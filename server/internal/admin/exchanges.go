@@ -50,24 +50,15 @@ var exchangeColumns = columns[exchange]{
 	},
 }
 
-// inventories are what the virtual hosts have that a request is about.
-func (r *request) inventories(each func(vhost string, i *state.Inventory)) {
-	for _, h := range r.api.Broker.Hosts() {
-		if r.seesVHost(h.Name) {
-			i := h.Inventory()
-			each(h.Name, &i)
-		}
-	}
-}
-
 func listExchanges(r *request) (any, error) {
 	var all []exchange
-	r.inventories(func(vhost string, i *state.Inventory) {
-		activity := r.api.Monitor.Exchanges(vhost)
+	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+		i := h.Inventory()
+		activity := r.api.Monitor.Exchanges(h.Name)
 		for x := range i.Exchanges() {
-			all = append(all, exchange{x, vhost, i, activity[x.Name]})
+			all = append(all, exchange{x, h.Name, &i, activity[x.Name]})
 		}
-	})
+	}
 	return listing[exchange]{all, exchangeColumns, func(x *exchange) string { return x.Name }}, nil
 }
 
@@ -79,24 +70,21 @@ func (r *request) exchangeName(part string) string {
 	return r.names[part]
 }
 
-func (r *request) exchange() (router.Exchange, error) {
+// exchange finds the exchange in the path, and its virtual host.
+func (r *request) exchange() (*state.Host, router.Exchange, error) {
 	h, err := r.host()
 	if err != nil {
-		return router.Exchange{}, err
+		return nil, router.Exchange{}, err
 	}
 	x, ok := h.ExchangeNamed(r.exchangeName("exchange"))
 	if !ok {
-		return x, notFound
+		return nil, x, notFound
 	}
-	return x, nil
+	return h, x, nil
 }
 
 func showExchange(r *request) (any, error) {
-	x, err := r.exchange()
-	if err != nil {
-		return nil, err
-	}
-	h, err := r.host()
+	h, x, err := r.exchange()
 	if err != nil {
 		return nil, err
 	}
@@ -116,25 +104,22 @@ func declareExchange(r *request) (any, error) {
 		return nil, err
 	}
 	d := topology.ExchangeDeclaration{
-		Name: r.exchangeName("exchange"), Type: b.text("type"), Durable: b.flag("durable", true), AutoDelete: b.flag("auto_delete", false),
-		Internal: b.flag("internal", false), Arguments: b.table("arguments"),
+		Name: r.exchangeName("exchange"), Type: cmp.Or(b.text("type"), router.Direct), Durable: b.flag("durable", true),
+		AutoDelete: b.flag("auto_delete", false), Internal: b.flag("internal", false), Arguments: b.table("arguments"),
 	}
-	if d.Type == "" {
-		d.Type = router.Direct
-	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil || b.fault != nil {
 		return nil, cmp.Or(b.fault, err)
 	}
-	_, missing := r.exchange()
+	_, _, missing := r.exchange()
 	return done{created: missing != nil}, c.DeclareExchange(d)
 }
 
 func deleteExchange(r *request) (any, error) {
-	if _, err := r.exchange(); err != nil {
+	if _, _, err := r.exchange(); err != nil {
 		return nil, err
 	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil {
 		return nil, err
 	}
@@ -172,18 +157,19 @@ var bindingColumns = columns[binding]{
 // bindings are those that pass. Each queue is bound to the default exchange by its name.
 func (r *request) bindings(pass func(*router.Binding) bool) listing[binding] {
 	var all []binding
-	r.inventories(func(vhost string, i *state.Inventory) {
+	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+		i := h.Inventory()
 		for name := range i.Queues() {
 			if b := (router.Binding{Destination: name, Key: name}); pass(&b) {
-				all = append(all, binding{b, vhost})
+				all = append(all, binding{b, h.Name})
 			}
 		}
 		for b := range i.Bindings() {
 			if pass(&b) {
-				all = append(all, binding{b, vhost})
+				all = append(all, binding{b, h.Name})
 			}
 		}
-	})
+	}
 	return listing[binding]{all, bindingColumns, func(b *binding) string { return b.Source + " " + b.Destination + " " + b.Key }}
 }
 
@@ -268,7 +254,7 @@ func bind(r *request) (any, error) {
 		return nil, err
 	}
 	ends.Key, ends.Arguments = b.text("routing_key"), b.table("arguments")
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil || b.fault != nil {
 		return nil, cmp.Or(b.fault, err)
 	}
@@ -317,7 +303,7 @@ func unbind(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil {
 		return nil, err
 	}

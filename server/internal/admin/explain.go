@@ -14,7 +14,7 @@ import (
 
 // explainRoute tells where a message would go, and through which bindings. Nothing is published.
 func explainRoute(r *request) (any, error) {
-	x, err := r.exchange()
+	host, x, err := r.exchange()
 	if err != nil {
 		return nil, err
 	}
@@ -30,10 +30,6 @@ func explainRoute(r *request) (any, error) {
 	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(payload)), &p))
 	if err != nil {
 		return nil, badRequest(err.Error())
-	}
-	host, err := r.host()
-	if err != nil {
-		return nil, err
 	}
 	var inquiry state.Inquiry
 	inquiry.Subject = &message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header, Body: [][]byte{payload}}

@@ -142,11 +142,7 @@ func showHost(r *request) (any, error) {
 	return r.hostColumns().object(r, &virtualHost{VHost: v}, nil), nil
 }
 
-func putHost(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func putHost(r *request, b *body) (_ any, err error) {
 	v, existed := r.api.Broker.Access().VHost(r.names["name"])
 	v.Name = r.names["name"]
 	if b.has("description") {

@@ -331,7 +331,10 @@ func (l listing[T]) named(text string, isExpression bool) ([]T, error) {
 	for i := range l.all {
 		name := l.name(&l.all[i])
 		if !isExpression {
-			name += "\x00" + l.clientName(&l.all[i])
+			name += "\x00"
+			if c, ok := any(&l.all[i]).(*monitor.Connection); ok { // also search the name that its client chose
+				name += clientName(c)
+			}
 		}
 		ok, err := matches(name)
 		if err != nil {
@@ -342,14 +345,6 @@ func (l listing[T]) named(text string, isExpression bool) ([]T, error) {
 		}
 	}
 	return found, nil
-}
-
-// clientName returns the name that a connection's client chose, which the parameter name also searches. Other objects have none.
-func (listing[T]) clientName(of *T) string {
-	if c, ok := any(of).(*monitor.Connection); ok {
-		return clientName(c)
-	}
-	return ""
 }
 
 // sort sorts by a field that is made once for each object. Samples are left to those that are shown: there may be 100,000 others.

@@ -82,11 +82,8 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 
 // write implements list. An error after the first line is reported in a final line.
 func (o toolOutput) write(w http.ResponseWriter, r *request) error {
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(r.api.streams, cancel)()
-	out := newLines(w)
-	defer out.end()
+	ctx, out, end := r.streamLines(w)
+	defer end()
 	err := r.api.runLogTool(ctx, out, o.args...)
 	if err == nil || ctx.Err() != nil {
 		out.begin()
@@ -106,14 +103,18 @@ type lines struct {
 	begun   bool
 }
 
-func newLines(w http.ResponseWriter) *lines {
-	l := &lines{w: w, control: http.NewResponseController(w)}
-	_ = l.control.SetReadDeadline(time.Time{}) // the server's deadline would end a long response
-	return l
+// streamLines prepares a response of JSON lines. The context ends with the request or the server. The caller must call end.
+func (r *request) streamLines(w http.ResponseWriter) (_ context.Context, out *lines, end func()) {
+	ctx, cancel := context.WithCancel(r.Context())
+	unwatch := context.AfterFunc(r.api.streams, cancel)
+	out = &lines{w: w, control: http.NewResponseController(w)}
+	_ = out.control.SetReadDeadline(time.Time{}) // the server's deadline would end a long response
+	return ctx, out, func() {
+		_ = out.control.SetWriteDeadline(time.Now().Add(liveWrites)) // for the rest of the response
+		unwatch()
+		cancel()
+	}
 }
-
-// end extends the deadline for the rest of the response.
-func (l *lines) end() { _ = l.control.SetWriteDeadline(time.Now().Add(liveWrites)) }
 
 // send writes a value as one line of JSON.
 func (l *lines) send(line any) error {

@@ -15,7 +15,7 @@ const loginPath = "/api/login"
 // maxForm is the largest such form; a token is the longest thing in it.
 const maxForm = 64 << 10
 
-// credentials reads who asks: a name and a password, or a token (API-02).
+// credentials reads the client's login: a name and a password, or a token (API-02).
 func credentials(r *http.Request) (with access.Credentials, ok bool) {
 	client := clientOf(r)
 	with.Protocol, with.Peer = "http", client.PeerHost()

@@ -63,11 +63,7 @@ func addFields(to, from object, names ...string) {
 // overviewTotals are the sections of the overview in which every number is summed, even one that only a newer node reports.
 var overviewTotals = []string{"message_stats", "queue_totals", "object_totals", "churn_rates"}
 
-func mergeOverview(r *request) (any, error) {
-	all, err := gather[object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 	base := all[own(r, all)]
 	for _, a := range all {
 		if a.group != base.group {
@@ -78,11 +74,7 @@ func mergeOverview(r *request) (any, error) {
 }
 
 // mergeNodes describes each node that leads a group as its own brokers see it.
-func mergeNodes(r *request) (any, error) {
-	all, err := gather[[]object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeNodes(r *request, all []answerFrom[[]object]) (any, error) {
 	counts := []string{"sockets_used"}
 	for name := range churnRates(r.api.Monitor.Churn()) {
 		counts = append(counts, name)
@@ -114,11 +106,7 @@ func mergeNodes(r *request) (any, error) {
 }
 
 // mergeLogins adds up the counts of the groups that a node leads.
-func mergeLogins(r *request) (any, error) {
-	all, err := gather[[]object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeLogins(r *request, all []answerFrom[[]object]) (any, error) {
 	rows, known := []object{}, make(map[string]object)
 	for _, a := range all {
 		for _, o := range a.body {
@@ -136,11 +124,7 @@ func mergeLogins(r *request) (any, error) {
 }
 
 // mergeAttention lists a finding once if several groups report it, as they do for their nodes.
-func mergeAttention(r *request) (any, error) {
-	all, err := gather[[]object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeAttention(r *request, all []answerFrom[[]object]) (any, error) {
 	found, seen := []object{}, make(map[api.Finding]bool)
 	for _, group := range r.missing {
 		f := monitor.MissingGroupFinding(group)
@@ -163,11 +147,7 @@ func mergeAttention(r *request) (any, error) {
 	return found, nil
 }
 
-func mergeAlarms(r *request) (any, error) {
-	all, err := gather[[]object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeAlarms(r *request, all []answerFrom[[]object]) (any, error) {
 	var alarms []object
 	for _, a := range all {
 		for _, o := range a.body {
@@ -180,11 +160,7 @@ func mergeAlarms(r *request) (any, error) {
 }
 
 // mergeChecks fails a health check if any group does.
-func mergeChecks(r *request) (any, error) {
-	all, err := gather[object](r, r.wholeQuery())
-	if err != nil {
-		return nil, err
-	}
+func mergeChecks(r *request, all []answerFrom[object]) (any, error) {
 	for _, a := range all {
 		if a.body["status"] != "ok" {
 			return unhealthy(fmt.Sprint(a.body["reason"]), a.body)

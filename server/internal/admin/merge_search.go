@@ -102,11 +102,8 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 	if err := r.memory.reserve(int64(len(s.next)) * partCost); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(r.api.streams, cancel)()
-	out := newLines(w)
-	defer out.end()
+	ctx, out, end := r.streamLines(w)
+	defer end()
 	lines, running := s.start(ctx, r)
 	ended := make(map[int]bool)
 	var faults []string

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -37,7 +36,7 @@ func (c *connection) Facts() *broker.Facts                        { return nil }
 func (r *request) connected(use func(*connection) error) error {
 	c := &connection{confirmed: make(chan bool, 1)}
 	user := broker.UserOf(r.user)
-	user.Peer, user.Connection = r.peer(), "HTTP API"
+	user.Peer, user.Connection = r.client.Peer, "HTTP API"
 	connect := r.api.Broker.Connect
 	if r.local {
 		connect = r.api.Broker.ConnectOperator
@@ -109,7 +108,7 @@ func (c *connection) publish(r *request, exchange, key string, p *amqp.Propertie
 }
 
 func publish(r *request) (any, error) {
-	if _, err := r.exchange(); err != nil {
+	if _, _, err := r.exchange(); err != nil {
 		return nil, err
 	}
 	if err := r.mayUse(access.Write, access.Exchange(r.exchangeName("exchange"))); err != nil {
@@ -127,17 +126,15 @@ func publish(r *request) (any, error) {
 	case "string":
 		content = []byte(payload)
 	case "base64":
-		if content, err = base64.StdEncoding.DecodeString(payload); err != nil && b.fault == nil {
-			b.fault = badRequest("payload is not base64: " + err.Error())
+		if content, err = base64.StdEncoding.DecodeString(payload); err != nil {
+			b.fail(badRequest("payload is not base64: " + err.Error()))
 		}
 	default:
-		if b.fault == nil {
-			b.fault = badRequest(fmt.Sprintf("payload_encoding is %.100q, not string or base64", encoding))
-		}
+		b.fail(badRequest(fmt.Sprintf("payload_encoding is %.100q, not string or base64", encoding)))
 	}
 	key := b.text("routing_key")
-	if len(key) > 255 && b.fault == nil {
-		b.fault = badRequest("routing_key is longer than 255 bytes")
+	if len(key) > 255 {
+		b.fail(badRequest("routing_key is longer than 255 bytes"))
 	}
 	if b.fault != nil {
 		return nil, b.fault
@@ -150,24 +147,18 @@ func publish(r *request) (any, error) {
 	return object{"routed": routed}, err
 }
 
-// properties parses message properties, named as in RabbitMQ's API.
-func (b *body) properties() (p amqp.Properties) {
-	fields, ok := b.fields["properties"].(object)
-	if list, isList := b.fields["properties"].([]any); isList && len(list) == 0 {
-		ok = true
-	}
-	if !ok {
-		if b.has("properties") {
-			b.wrong("properties", "an object")
-		}
-		return p
-	}
-	of := &body{fields: fields}
-	texts := map[string]*string{
+// textProperties returns the properties that are strings, by their names in the API.
+func textProperties(p *amqp.Properties) map[string]*string {
+	return map[string]*string{
 		"content_type": &p.ContentType, "content_encoding": &p.ContentEncoding, "correlation_id": &p.CorrelationID, "reply_to": &p.ReplyTo,
 		"expiration": &p.Expiration, "message_id": &p.MessageID, "type": &p.Type, "user_id": &p.UserID, "app_id": &p.AppID, "cluster_id": &p.ClusterID,
 	}
-	for name := range fields {
+}
+
+// properties parses message properties, named as in RabbitMQ's API.
+func (b *body) properties() (p amqp.Properties) {
+	of, texts := b.nested("properties"), textProperties(&p)
+	for name := range of.fields {
 		switch name {
 		case "headers":
 			p.Headers = of.table(name)
@@ -180,9 +171,7 @@ func (b *body) properties() (p amqp.Properties) {
 		default:
 			to := texts[name]
 			if to == nil {
-				if of.fault == nil {
-					of.fault = badRequest(fmt.Sprintf("%.100q is not a message property", name))
-				}
+				of.fail(badRequest(fmt.Sprintf("%.100q is not a message property", name)))
 				continue
 			}
 			if *to = of.text(name); len(*to) > 255 {
@@ -190,9 +179,7 @@ func (b *body) properties() (p amqp.Properties) {
 			}
 		}
 	}
-	if of.fault != nil && b.fault == nil {
-		b.fault = of.fault
-	}
+	b.fail(of.fault)
 	return p
 }
 
@@ -207,21 +194,11 @@ func (b *body) octet(name string) uint8 {
 // propertiesObject returns the properties that are set.
 func propertiesObject(p *amqp.Properties) object {
 	o := object{}
-	text := func(name, value string) {
-		if value != "" {
-			o[name] = strings.ToValidUTF8(value, "�")
+	for name, text := range textProperties(p) {
+		if *text != "" {
+			o[name] = plain(*text)
 		}
 	}
-	text("content_type", p.ContentType)
-	text("content_encoding", p.ContentEncoding)
-	text("correlation_id", p.CorrelationID)
-	text("reply_to", p.ReplyTo)
-	text("expiration", p.Expiration)
-	text("message_id", p.MessageID)
-	text("type", p.Type)
-	text("user_id", p.UserID)
-	text("app_id", p.AppID)
-	text("cluster_id", p.ClusterID)
 	if p.Headers != nil {
 		o["headers"] = plainTable(p.Headers)
 	}
@@ -241,7 +218,7 @@ func propertiesObject(p *amqp.Properties) object {
 func aliveness(r *request) (any, error) {
 	const name = "aliveness-test"
 	r.names["queue"] = name
-	caller, err := r.caller(r.names["vhost"])
+	caller, err := r.caller()
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ func deleteMQTTRetained(r *request) (any, error) {
 
 // deleteFromMQTT deletes what the query selects, by the given parameter or by prefix. It fails if the user may delete none of that.
 func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)) (any, error) {
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil || r.api.MQTT == nil {
 		return nil, notFound
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -176,7 +177,7 @@ func attention(r *request) (any, error) {
 }
 
 func hashPassword(r *request) (any, error) {
-	hash, err := access.HashPassword(random, access.SHA256, r.names["password"])
+	hash, err := access.HashPassword(rand.Reader, access.SHA256, r.names["password"])
 	if err != nil {
 		return nil, badRequest(fmt.Sprint(err))
 	}

@@ -30,10 +30,7 @@ func (r *request) parameters() []object {
 		all = append(all, object{"vhost": vhost, "component": component, "name": name, "value": value})
 	}
 	s := r.api.Broker.Access()
-	for _, h := range r.api.Broker.Hosts() {
-		if !r.seesVHost(h.Name) {
-			continue
-		}
+	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
 		if l := s.VHostLimits(h.Name); len(l) > 0 {
 			add(h.Name, hostLimits, hostLimitsName, limitsObject(l))
 		}
@@ -125,7 +122,7 @@ func clearParameter(r *request) (any, error) {
 	return done{}, r.changeChecked(access.SetVHostLimits{VHost: r.names["vhost"]})
 }
 
-// mayChangeParameters refuses components that there are not, and users who could not change the same thing at its own endpoint.
+// mayChangeParameters refuses unknown components, and users who could not change the same thing at its own endpoint.
 func (r *request) mayChangeParameters() error {
 	switch r.names["component"] {
 	case hostLimits, operatorPolicies:
@@ -246,11 +243,7 @@ func showClusterName(r *request) (any, error) {
 	return object{"name": r.api.Broker.Access().ClusterName()}, nil
 }
 
-func putClusterName(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func putClusterName(r *request, b *body) (any, error) {
 	b.need("name")
 	name := b.text("name")
 	if b.fault != nil {

@@ -10,11 +10,9 @@ func policyObject(p policy.Policy) object {
 
 func (r *request) policies(operator bool) (any, error) {
 	var all []object
-	for _, h := range r.api.Broker.Hosts() {
-		if r.seesVHost(h.Name) {
-			for _, p := range r.api.Broker.In(h).Policies(operator) {
-				all = append(all, policyObject(p))
-			}
+	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+		for _, p := range r.api.Broker.In(h).Policies(operator) {
+			all = append(all, policyObject(p))
 		}
 	}
 	return listingOf(all, "name"), nil
@@ -64,7 +62,7 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 		author := r.user.AsOwner()
 		p.Author = string(author.AppendTo(nil))
 	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil {
 		return err
 	}
@@ -78,7 +76,7 @@ func deletePolicy(r *request) (any, error)         { return r.dropPolicy(false) 
 func deleteOperatorPolicy(r *request) (any, error) { return r.dropPolicy(true) }
 
 func (r *request) dropPolicy(operator bool) (any, error) {
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil {
 		return nil, err
 	}

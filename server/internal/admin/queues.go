@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"crypto/rand"
 	"net/url"
 	"slices"
 	"time"
@@ -13,8 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
-
-var random = rand.Reader
 
 // seesVHost reports whether a list covers a virtual host: the one in the path, or else all that the user may see.
 func (r *request) seesVHost(vhost string) bool {
@@ -186,10 +183,7 @@ func showQueue(r *request) (any, error) {
 		consumers = append(consumers, consumerColumns.object(r, &c, nil))
 	}
 	o["consumer_details"], o["deliveries"], o["incoming"] = consumers, deliveries, []object{}
-	head, err := r.api.Monitor.Head(&q)
-	if err != nil {
-		return nil, err
-	}
+	head := r.api.Monitor.Head(&q)
 	left, drains := q.EmptyIn()
 	own := api.QueueDetails{
 		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns),
@@ -205,13 +199,13 @@ func showQueue(r *request) (any, error) {
 	return o, nil
 }
 
-// caller declares objects for the user. It cannot own exclusive queues, which would be deleted when the request ends.
-func (r *request) caller(vhost string) (*topology.Caller, error) {
-	h := r.api.Monitor.Host(vhost)
-	if h == nil {
-		return nil, notFound
+// caller acts for the user in the path's virtual host. It cannot own exclusive queues, which would be deleted when the request ends.
+func (r *request) caller() (*topology.Caller, error) {
+	h, err := r.host()
+	if err != nil {
+		return nil, err
 	}
-	return &topology.Caller{Host: r.api.Broker.In(h), Permits: r.permits(vhost), Owner: nobody{}, Peer: r.peer()}, nil
+	return &topology.Caller{Host: r.api.Broker.In(h), Permits: r.permits(h.Name), Owner: nobody{}, Peer: r.client.Peer}, nil
 }
 
 // queueCaller returns the caller for the path's virtual host, if the path's queue exists.
@@ -219,11 +213,8 @@ func (r *request) queueCaller() (*topology.Caller, error) {
 	if _, err := r.queue(); err != nil {
 		return nil, err
 	}
-	return r.caller(r.names["vhost"])
+	return r.caller()
 }
-
-// peer is the address that the request comes from, empty for the socket in the data folder.
-func (r *request) peer() string { return r.client.Peer }
 
 func (r *request) permits(vhost string) *access.Cache {
 	who := r.user.In(vhost)
@@ -256,7 +247,7 @@ func declareQueue(r *request) (any, error) {
 	if d.Exclusive {
 		return nil, badRequest("exclusive queues cannot be declared over HTTP")
 	}
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil || b.fault != nil {
 		return nil, cmp.Or(b.fault, err)
 	}

@@ -110,20 +110,15 @@ func (b *body) selection(name string) (args []string) {
 			args = append(args, "--"+flag+"="+value)
 		}
 	}
-	if b.fault == nil {
-		b.fault = of.fault
-	}
+	b.fail(of.fault)
 	return args
 }
 
 // write implements list. A dry run sends the first messages and a line with the totals. A real run sends the totals, and then a
 // progress line each second.
 func (p replay) write(w http.ResponseWriter, r *request) error {
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(r.api.streams, cancel)()
-	out := newLines(w)
-	defer out.end()
+	ctx, out, end := r.streamLines(w)
+	defer end()
 	var without foundMessages
 	if p.without != nil {
 		if err := r.api.findMessages(ctx, &without, nil, p.without); err != nil {

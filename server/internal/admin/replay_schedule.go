@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"maps"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
@@ -38,11 +39,7 @@ func (s *replaySchedule) dueTimes(ctx context.Context, b *broker.Broker, lsns []
 			return nil, err
 		}
 	}
-	for lsn := range times {
-		if s.released.Contains(uint64(lsn)) {
-			delete(times, lsn)
-		}
-	}
+	maps.DeleteFunc(times, func(lsn segment.LSN, _ int64) bool { return s.released.Contains(uint64(lsn)) })
 	return times, nil
 }
 

@@ -94,7 +94,7 @@ func rescue(r *request) (any, error) {
 
 // callerAndBody returns the request's user in the virtual host of its path, and its body.
 func (r *request) callerAndBody() (*topology.Caller, *body, error) {
-	c, err := r.caller(r.names["vhost"])
+	c, err := r.caller()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -45,6 +45,17 @@ var (
 
 func merged(merge func(*request) (any, error)) scope { return scope{atAny, merge} }
 
+// gathered is merged for a function that needs only the groups' whole answers.
+func gathered[T any](merge func(*request, []answerFrom[T]) (any, error)) scope {
+	return merged(func(r *request) (any, error) {
+		all, err := gather[T](r, r.wholeQuery())
+		if err != nil {
+			return nil, err
+		}
+		return merge(r, all)
+	})
+}
+
 // AnyGroup is the group of a request that the leader of every group can answer.
 const AnyGroup = -1
 

@@ -90,11 +90,9 @@ type searchedQueue struct {
 
 // write implements list.
 func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(r.api.streams, cancel)()
-	s.out = newLines(w)
-	defer s.out.end()
+	ctx, out, end := r.streamLines(w)
+	defer end()
+	s.out = out
 	ctx, release, err := r.api.takeSearchTurn(ctx)
 	if err != nil {
 		return err

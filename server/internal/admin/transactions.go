@@ -144,7 +144,7 @@ func (r *request) decideTransaction(commit bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, err := vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.peer(), Record: before.Record})
+	info, err := vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.client.Peer, Record: before.Record})
 	if err != nil && info.Record == before.Record && info.Outcome != broker.Undecided {
 		return nil, &failure{http.StatusConflict, "conflict", fmt.Sprintf("transaction %s has already been %s", info.ID.Text(), info.Outcome)}
 	} else if err != nil {
@@ -177,7 +177,7 @@ func releaseUnchecked(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	n, err := vh.ReleaseUnchecked(broker.Decider{Operator: r.user.Name, Peer: r.peer()})
+	n, err := vh.ReleaseUnchecked(broker.Decider{Operator: r.user.Name, Peer: r.client.Peer})
 	if n > 0 {
 		r.api.Logger.Info("held messages released", "vhost", vh.Name, "messages", n, "user", r.user.Name)
 	}

@@ -38,11 +38,7 @@ func Defer(r *http.Request) (_ *http.Request, finish func()) {
 	return r.WithContext(context.WithValue(r.Context(), deferredKey{}, &work)), func() { work() }
 }
 
-func transferLeadership(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func transferLeadership(r *request, b *body) (any, error) {
 	to, group := b.text("node"), b.number("group", 0)
 	switch {
 	case b.fault != nil:

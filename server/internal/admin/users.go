@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -54,11 +55,7 @@ func showUser(r *request) (any, error) {
 	return r.userObject(s, u), nil
 }
 
-func putUser(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func putUser(r *request, b *body) (_ any, err error) {
 	if !b.has("tags") {
 		return nil, badRequest("tags_not_present")
 	}
@@ -74,15 +71,12 @@ func putUser(r *request) (any, error) {
 		if password == "" {
 			return nil, badRequest(`password is empty; to create a user without a password, send "password_hash": ""`)
 		}
-		if u.PasswordHash, err = access.HashPassword(random, access.SHA256, password); err != nil {
+		if u.PasswordHash, err = access.HashPassword(rand.Reader, access.SHA256, password); err != nil {
 			return nil, err
 		}
 		u.Hashing = access.SHA256
 	case b.has("password_hash"):
-		u.PasswordHash, u.Hashing = hash, access.Hashing(b.text("hashing_algorithm"))
-		if u.Hashing == "" {
-			u.Hashing = access.HashingOf(hash)
-		}
+		u.PasswordHash, u.Hashing = hash, cmp.Or(access.Hashing(b.text("hashing_algorithm")), access.HashingOf(hash))
 	case existed: // only the tags change
 		u.PasswordHash, u.Hashing = before.PasswordHash, before.Hashing
 	}
@@ -125,15 +119,11 @@ func permissionOf(b *body, user, vhost string) access.Permission {
 // change changes users, permissions and virtual hosts.
 func (r *request) change(changes ...access.Change) error {
 	r.changed = append(r.changed, changes...)
-	return r.api.Broker.ChangeAccessBy(access.Author{User: r.user.Name, From: r.peer()}, changes...)
+	return r.api.Broker.ChangeAccessBy(access.Author{User: r.user.Name, From: r.client.Peer}, changes...)
 }
 
 // checkPassword answers whether somebody could log in from this machine.
-func checkPassword(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func checkPassword(r *request, b *body) (any, error) {
 	with := access.Credentials{Name: b.text("name"), Password: b.text("password")}
 	if b.fault != nil {
 		return nil, b.fault
@@ -242,11 +232,7 @@ func (r *request) inWords(err error) string {
 	return operationPrefix.ReplaceAllString(text, "")
 }
 
-func putPermission(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func putPermission(r *request, b *body) (any, error) {
 	p := permissionOf(b, r.names["user"], r.names["name"])
 	if b.fault != nil {
 		return nil, b.fault
@@ -278,11 +264,7 @@ func listTopicPermissions(r *request) (any, error) {
 	return listingOf(all, "user"), nil
 }
 
-func putTopicPermission(r *request) (any, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func putTopicPermission(r *request, b *body) (any, error) {
 	b.need("exchange", "write", "read")
 	p := access.TopicPermission{
 		User: r.names["user"], VHost: r.names["name"], Exchange: b.text("exchange"), Write: b.text("write"), Read: b.text("read"),

@@ -182,10 +182,8 @@ func (v view) objects(p *page, selected selection, inHost, isQueue func(string) 
 }
 
 func (v view) vhosts(pass func(string) bool) (names []string) {
-	for _, h := range v.Broker.Hosts() {
-		if pass(h.Name) {
-			names = append(names, h.Name)
-		}
+	for _, h := range v.Monitor.Hosts(pass) {
+		names = append(names, h.Name)
 	}
 	return names
 }
@@ -194,10 +192,7 @@ func (v view) vhosts(pass func(string) bool) (names []string) {
 func (v view) topology(p *page, selected selection, inHost func(string) bool) {
 	objects(p, vhostColumns, selected, func() []string { return v.vhosts(inHost) }, vhostLabels)
 	objects(p, declaredColumns, selected, func() (all []declared) {
-		for _, h := range v.Broker.Hosts() {
-			if !inHost(h.Name) {
-				continue
-			}
+		for _, h := range v.Monitor.Hosts(inHost) {
 			in, bindings := h.Inventory(), make(map[string]int)
 			for b := range in.Bindings() {
 				bindings[b.Source]++

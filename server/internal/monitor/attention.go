@@ -108,18 +108,12 @@ func UrgentFirst(all []Finding) []Finding {
 	return all
 }
 
-func counted(messages uint64) string {
-	if messages == 1 {
-		return "1 message"
+// Counted puts a number before a noun with a regular plural.
+func Counted[N int | int64 | uint64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
 	}
-	return fmt.Sprint(messages, " messages")
-}
-
-func connections(n int) string {
-	if n == 1 {
-		return "1 connection"
-	}
-	return fmt.Sprint(n, " connections")
+	return fmt.Sprintf("%d %s", n, noun)
 }
 
 func order(f Finding) int {
@@ -171,7 +165,7 @@ func parked(all []Queue) []Finding {
 	for _, q := range queues {
 		found = append(found, Finding{
 			Kind: ParkedMessages, VHost: q.VHost, Queue: q.Name,
-			Text:   counted(uint64(q.Waiting.Parked)) + " parked after the last retry",
+			Text:   Counted(q.Waiting.Parked, "message") + " parked after the last retry",
 			Advice: "inspect them with 'millrace queue waiting'; then use 'millrace queue release' or 'millrace queue cancel'",
 		})
 	}
@@ -261,7 +255,7 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 			exchange := cmp.Or(u.Exchange, "(the default exchange)")
 			found = append(found, Finding{
 				Kind: UnroutableKeys, VHost: h.Name, Exchange: new(u.Exchange), Key: new(strings.ToValidUTF8(u.Key, "\uFFFD")),
-				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", counted(u.Messages), exchange, u.Key),
+				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", Counted(u.Messages, "message"), exchange, u.Key),
 				Advice: "bind a queue with this key, or set an alternate exchange; then run 'millrace rescue' to route the messages that are still in the log",
 			})
 		}
@@ -303,7 +297,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 	}
 	for _, by := range slices.Sorted(maps.Keys(byLimit)) {
 		limited = append(limited, Finding{
-			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", connections(byLimit[by]), by),
+			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", Counted(byLimit[by], "connection"), by),
 			Advice: "'millrace connection ls' lists them; to allow more, raise the limit with 'millrace limits set'",
 		})
 	}
@@ -312,7 +306,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 
 // blockedText says how many publishers are blocked, and why; an alarm may have ended just now.
 func blockedText(blocked int, active alarm.Set) string {
-	text := connections(blocked) + " blocked from publishing"
+	text := Counted(blocked, "connection") + " blocked from publishing"
 	if active != 0 {
 		text += ": the broker is " + active.String()
 	}

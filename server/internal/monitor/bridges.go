@@ -106,7 +106,7 @@ func (b *Bridge) finding(now time.Time) (Finding, bool) {
 	}
 	failure := fmt.Sprintf("%s has been %s for %v", name, b.State, max(now.Sub(b.Since).Round(time.Second), time.Second))
 	if b.Backlog > 0 {
-		failure += fmt.Sprintf(", with %s waiting", counted(uint64(b.Backlog)))
+		failure += fmt.Sprintf(", with %s waiting", Counted(b.Backlog, "message"))
 	}
 	failure += ": " + b.Cause
 	switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 )
 
-// Cluster is the part of a [cluster.Node] that views read.
+// Cluster is the part of a cluster.Node that views read.
 type Cluster interface {
 	Status() api.ClusterStatus
 }

@@ -48,7 +48,7 @@ func Consumers(of []Channel) []Consumer {
 	return all
 }
 
-// ConsumersOf returns the subscriptions to a queue, who holds most first.
+// ConsumersOf returns the subscriptions to a queue, those with the most unacked messages first.
 func (m *Monitor) ConsumersOf(q *Queue) []Consumer {
 	all := slices.DeleteFunc(Consumers(Channels(m.Connections())), func(c Consumer) bool { return c.Queue != q.Name || c.Of.Of.VHost != q.VHost })
 	slices.SortStableFunc(all, func(a, b Consumer) int { return cmp.Compare(b.Unsettled, a.Unsettled) })

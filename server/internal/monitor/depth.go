@@ -17,10 +17,7 @@ type Depth = state.QueueDepth
 func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 	return func(yield func(*Depth) bool) {
 		now := m.broker.Now()
-		for _, h := range m.broker.Hosts() {
-			if !pass(h.Name) {
-				continue
-			}
+		for _, h := range m.Hosts(pass) {
 			for _, d := range h.QueueDepths(now) {
 				if !yield(d) {
 					return

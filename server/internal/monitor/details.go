@@ -10,10 +10,7 @@ type Flow struct {
 
 // Flows returns the flows in the virtual hosts that pass.
 func (m *Monitor) Flows(pass func(vhost string) bool) (all []Flow) {
-	for _, h := range m.broker.Hosts() {
-		if !pass(h.Name) {
-			continue
-		}
+	for _, h := range m.Hosts(pass) {
 		for q, sources := range h.QueueSources() {
 			for _, s := range *sources {
 				all = append(all, Flow{h.Name, s.Exchange.Value(), q.Name, s.Messages})

@@ -15,11 +15,11 @@ type Head struct {
 }
 
 // Head reads the queue's oldest message.
-func (m *Monitor) Head(q *Queue) (Head, error) {
+func (m *Monitor) Head(q *Queue) Head {
 	next, oldest, due := q.host.QueueHead(q.live)
 	h := Head{Returns: next.Returns.Acquisitions()}
 	if oldest == 0 {
-		return h, nil
+		return h
 	}
 	view := m.broker.NewView()
 	defer view.Release()
@@ -30,7 +30,7 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 	if err != nil { // the message has just left, or is damaged
 		h.Oldest = time.Time{}
 	}
-	return h, nil
+	return h
 }
 
 // Removed returns how many messages have left the queue since the broker started, for each cause that has occurred.

@@ -13,7 +13,7 @@ import (
 // misreadHeaders finds messages that are held or dropped because of headers that their publishers may not mean that way.
 func (m *Monitor) misreadHeaders(pass func(string) bool) []Finding {
 	var held, restarted []Finding
-	for _, h := range m.hosts(pass) {
+	for _, h := range m.Hosts(pass) {
 		held, restarted = append(held, m.heldByHeader(h, nil)...), append(restarted, m.restartedCounters(h)...)
 	}
 	return slices.Concat(some(held), some(restarted))
@@ -32,7 +32,7 @@ func (m *Monitor) heldByHeader(h *state.Host, q *queue.Queue) []Finding {
 	}
 	return []Finding{{
 		Kind: HeldByHeader, VHost: h.Name,
-		Text:   counted(uint64(n)) + " held because of the header x-transaction-id, and no client commits them",
+		Text:   Counted(n, "message") + " held because of the header x-transaction-id, and no client commits them",
 		Advice: "if it is a tracing header, run '" + h.IgnoreCommand(message.HeaderTransactionID) + "'",
 	}}
 }

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -94,11 +95,7 @@ func (h *history) of(now int64, name string) *series {
 			return nil
 		}
 		h.swept = now
-		for name, s := range h.series {
-			if now-s.asked > forgottenAfter {
-				delete(h.series, name)
-			}
-		}
+		maps.DeleteFunc(h.series, func(_ string, s *series) bool { return now-s.asked > forgottenAfter })
 		if len(h.series) >= mostSeries {
 			return nil
 		}

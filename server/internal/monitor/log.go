@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Log is how the log is.
+// Log is a snapshot of the log's statistics.
 type Log struct {
 	wal.Stats
 	broker.SerialTimes
@@ -33,7 +33,7 @@ const (
 	Spare         FileState = "spare"     // it will be used next
 )
 
-// Files are how many there are, and their size.
+// Files counts files and their bytes.
 type Files struct {
 	Number int
 	Bytes  int64

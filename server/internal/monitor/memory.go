@@ -30,10 +30,8 @@ func MemoryOf(h *state.Host) HostMemory {
 // Memory returns the accounts of the virtual hosts that pass.
 func (m *Monitor) Memory(pass func(vhost string) bool) []HostMemory {
 	var all []HostMemory
-	for _, h := range m.broker.Hosts() {
-		if pass(h.Name) {
-			all = append(all, MemoryOf(h))
-		}
+	for _, h := range m.Hosts(pass) {
+		all = append(all, MemoryOf(h))
 	}
 	return all
 }

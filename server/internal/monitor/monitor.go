@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// RabbitMQVersion is whose behaviour tools may expect.
+// RabbitMQVersion is the release of RabbitMQ whose behaviour tools may expect.
 const RabbitMQVersion = "4.1.0"
 
 // Monitor looks at a broker. Safe for concurrent use.
@@ -44,7 +44,7 @@ func New(b *broker.Broker) *Monitor {
 // Uptime is how long the broker has been running.
 func (m *Monitor) Uptime() time.Duration { return time.Since(m.start) }
 
-// Queue is how a queue is at a moment.
+// Queue is a snapshot of a queue.
 type Queue struct {
 	VHost string
 	queue.View
@@ -61,10 +61,7 @@ func (q *Queue) Messages() int { return q.Ready + q.Unsettled + q.Waiting.Total(
 func (m *Monitor) Queues(pass func(vhost string) bool) []Queue {
 	var all []Queue
 	now := m.broker.Now()
-	for _, h := range m.broker.Hosts() {
-		if !pass(h.Name) {
-			continue
-		}
+	for _, h := range m.Hosts(pass) {
 		in := h.Inventory()
 		all = slices.Grow(all, int(h.QueueCount.Load()))
 		for q, view := range h.QueueViews(now) {
@@ -112,7 +109,7 @@ func (m *Monitor) Exchanges(vhost string) map[string]broker.ExchangeActivity {
 	return vh.Exchanges()
 }
 
-// Connection is how a connection is at a moment.
+// Connection is a snapshot of a connection.
 type Connection struct {
 	*broker.Connection
 	*broker.Facts

@@ -22,7 +22,7 @@ func (m *Monitor) TrendHistory(t *Trend, age time.Duration) (*timeline.History, 
 
 // History returns the recorded past of the virtual hosts that pass.
 func (m *Monitor) History(pass func(vhost string) bool, age time.Duration) (*timeline.History, error) {
-	return m.broker.Timeline().Hosts(m.hosts(pass), age.Milliseconds())
+	return m.broker.Timeline().Hosts(m.Hosts(pass), age.Milliseconds())
 }
 
 // PastDepth is the depth of a queue at an earlier time.
@@ -35,7 +35,7 @@ type PastDepth struct {
 // have been deleted since.
 func (m *Monitor) DeepestAt(ctx context.Context, pass func(vhost string) bool, t int64, n int) ([]PastDepth, error) {
 	var all []PastDepth
-	for _, h := range m.hosts(pass) {
+	for _, h := range m.Hosts(pass) {
 		for q, length := range h.QueueLengths() {
 			if length.Holds != queue.ForConsumers {
 				continue

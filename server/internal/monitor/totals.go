@@ -62,9 +62,10 @@ func Rate(now, before uint64, span int64) float64 {
 func (m *Monitor) Of(h *state.Host) Trend { return m.trend([]*state.Host{h}) }
 
 // Totals returns the totals of the virtual hosts that pass.
-func (m *Monitor) Totals(pass func(vhost string) bool) Trend { return m.trend(m.hosts(pass)) }
+func (m *Monitor) Totals(pass func(vhost string) bool) Trend { return m.trend(m.Hosts(pass)) }
 
-func (m *Monitor) hosts(pass func(vhost string) bool) []*state.Host {
+// Hosts returns the virtual hosts that pass.
+func (m *Monitor) Hosts(pass func(vhost string) bool) []*state.Host {
 	return slices.DeleteFunc(slices.Clone(m.broker.Hosts()), func(h *state.Host) bool { return !pass(h.Name) })
 }
 
@@ -112,7 +113,7 @@ func (m *Monitor) trend(hosts []*state.Host) Trend {
 	return t
 }
 
-// Node is how the process and its machine are.
+// Node is a snapshot of the process and its machine.
 type Node struct {
 	alarm.Figures
 	Alarms      alarm.Set

@@ -69,7 +69,7 @@ func (m *Monitor) Transactions(q TransactionQuery) (page TransactionPage) {
 			page.Items, page.More, last = page.Items[:q.Count], true, page.Items[q.Count-1].Record
 		}
 	}
-	for _, h := range m.hosts(q.VHost) {
+	for _, h := range m.Hosts(q.VHost) {
 		for info := range h.Branches(q.Sets) {
 			t := m.Describe(h.Name, info)
 			if !q.Match(t) {
@@ -103,7 +103,7 @@ type HostTransactions struct {
 // OpenTransactions returns the sums of the virtual hosts that pass.
 func (m *Monitor) OpenTransactions(pass func(vhost string) bool) (all []HostTransactions) {
 	now := m.broker.Now()
-	for _, h := range m.hosts(pass) {
+	for _, h := range m.Hosts(pass) {
 		sums := HostTransactions{VHost: h.Name}
 		for info := range h.Branches(broker.XABranches | broker.OpenMessages) {
 			if info.Outcome != broker.Undecided {
@@ -148,7 +148,7 @@ func (m *Monitor) overdueTransactions(pass func(string) bool) []Finding {
 
 // missedQueues finds commits whose queue had been deleted.
 func (m *Monitor) missedQueues(pass func(string) bool) (found []Finding) {
-	for _, h := range m.hosts(pass) {
+	for _, h := range m.Hosts(pass) {
 		for _, q := range h.MissedQueues(m.broker.Now()) {
 			name := fmt.Sprintf("queue %q", q.Name)
 			if q.Name == "" {
