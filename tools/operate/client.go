@@ -14,18 +14,12 @@ import (
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 )
-
-// target holds the flags that select a broker.
-type target struct {
-	data    *string
-	url     string
-	isLocal func() bool // --data was given
-}
 
 // targetFlags adds --data and --url to a command.
 func targetFlags(c *cobra.Command) {
@@ -33,11 +27,6 @@ func targetFlags(c *cobra.Command) {
 	c.Flags().String("url", os.Getenv("MILLRACE_URL"),
 		"URL of a remote broker, as in http://user:password@host:15672; set MILLRACE_URL instead to keep the password out of process lists")
 	c.Flags().Lookup("url").DefValue = ""
-}
-
-// targetOf reads the flags of [targetFlags].
-func targetOf(c *cobra.Command) *target {
-	return &target{data: new(c.Flag("data").Value.String()), url: c.Flag("url").Value.String(), isLocal: func() bool { return c.Flags().Changed("data") }}
 }
 
 // client calls the management API.
@@ -49,32 +38,32 @@ type client struct {
 	missing  atomic.Value // the groups of the last warning that some are missing
 }
 
-// open selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
-func (t *target) open() (*client, error) {
-	if t.url == "" && !t.isLocal() {
+// connect selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
+func connect(flags *pflag.FlagSet) (*client, error) {
+	address, data := flags.Lookup("url").Value.String(), flags.Lookup("data").Value.String()
+	if address != "" {
+		return clientAt(address)
+	}
+	if !flags.Changed("data") {
 		all, err := readContexts()
 		if err != nil {
 			return nil, err
 		}
-		t.url = all.URLs[all.Current]
+		if saved := all.URLs[all.Current]; saved != "" {
+			return clientAt(saved)
+		}
+		data = command.RunningDataFolder()
 	}
-	if t.url == "" {
-		if !t.isLocal() {
-			*t.data = command.RunningDataFolder()
-		}
-		c, err := control.Dial(*t.data)
-		if errors.Is(err, os.ErrPermission) {
-			return nil, fmt.Errorf("permission denied for the broker in %s; use sudo, or connect with --url", *t.data)
-		}
-		if errors.Is(err, control.ErrNoBroker) {
-			return nil, fmt.Errorf("no broker is running in %s; specify its data folder with --data, or its address with --url", *t.data)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return &client{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
+	c, err := control.Dial(data)
+	switch {
+	case errors.Is(err, os.ErrPermission):
+		return nil, fmt.Errorf("permission denied for the broker in %s; use sudo, or connect with --url", data)
+	case errors.Is(err, control.ErrNoBroker):
+		return nil, fmt.Errorf("no broker is running in %s; specify its data folder with --data, or its address with --url", data)
+	case err != nil:
+		return nil, err
 	}
-	return clientAt(t.url)
+	return &client{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
 }
 
 // clientAt returns a client for a remote broker.
@@ -98,6 +87,17 @@ func path(names ...string) string {
 		b.WriteString("/" + url.PathEscape(name))
 	}
 	return b.String()
+}
+
+// pathIn returns the path of a collection in one virtual host, or in all if vhost is empty.
+func pathIn(kind, vhost string) string {
+	switch {
+	case vhost == "":
+		return path(kind)
+	case kind == "connections" || kind == "permissions" || kind == "topic-permissions":
+		return path("vhosts", vhost, kind)
+	}
+	return path(kind, vhost)
 }
 
 // do sends a request. in and out are encoded as JSON, except that a []byte and a *[]byte are passed unchanged.

@@ -128,10 +128,8 @@ func redundancy(mayFail int, t terminal.Terminal) string {
 		return t.Paint(terminal.Red, "This node has no leader, so it cannot serve clients.")
 	case mayFail == 0:
 		return t.Paint(terminal.Red, "No redundancy: one more node failure will stop the cluster.")
-	case mayFail == 1:
-		return "1 node may fail."
 	}
-	return fmt.Sprintf("%d nodes may fail.", mayFail)
+	return count(mayFail, "node") + " may fail."
 }
 
 func transferCommand() *cobra.Command {

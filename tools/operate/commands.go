@@ -59,7 +59,7 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *client, args []string) error) *cobra.Command {
 	targetFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		a, err := targetOf(c).open()
+		a, err := connect(c.Flags())
 		if err != nil {
 			return err
 		}

@@ -14,17 +14,17 @@ import (
 )
 
 // connectionState includes the limit that throttles the connection, if any.
-var connectionState = column[object]{title: "STATE", of: func(o object) string {
+var connectionState = left("STATE", func(o object) string {
 	if by := o.text("millrace_held_back_by"); by != "" {
 		return o.text("state") + ": " + by
 	}
 	return o.text("state")
-}}
+})
 
 // connectionClient is the name that a client has given its connection, or else its container id or MQTT client id.
-var connectionClient = column[object]{title: "CLIENT", of: func(o object) string {
+var connectionClient = left("CLIENT", func(o object) string {
 	return cmp.Or(o.text("user_provided_name"), o.text("container_id"), o.text("client_properties.client_id"))
-}}
+})
 
 func connectionCommands() []*cobra.Command {
 	return []*cobra.Command{

@@ -22,12 +22,8 @@ func definitionsCommands() []*cobra.Command {
 	vhost := export.Flags().StringP("vhost", "p", "", "export only this virtual `host`")
 	force := export.Flags().BoolP("force", "f", false, "overwrite an existing file")
 	run(export, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		at := path("definitions")
-		if *vhost != "" {
-			at = path("definitions", *vhost)
-		}
 		var data []byte
-		if err := a.do(ctx, http.MethodGet, at, nil, &data); err != nil {
+		if err := a.do(ctx, http.MethodGet, pathIn("definitions", *vhost), nil, &data); err != nil {
 			return err
 		}
 		return writeDefinitions(c, args, data, *force)
@@ -37,23 +33,22 @@ func definitionsCommands() []*cobra.Command {
 		Example: "\n  millrace definitions import definitions.json",
 	}
 	into := load.Flags().StringP("vhost", "p", "", "import into this virtual `host`")
-	run(load, func(ctx context.Context, c *cobra.Command, a *client, args []string) (err error) {
-		var data []byte
-		if len(args) == 1 && args[0] != "-" {
-			data, err = os.ReadFile(args[0])
-		} else {
-			data, err = io.ReadAll(c.InOrStdin())
-		}
+	run(load, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		data, err := readDefinitions(args, c.InOrStdin())
 		if err != nil {
 			return err
 		}
-		at := path("definitions")
-		if *into != "" {
-			at = path("definitions", *into)
-		}
-		return a.do(ctx, http.MethodPost, at, data, nil)
+		return a.do(ctx, http.MethodPost, pathIn("definitions", *into), data, nil)
 	})
 	return []*cobra.Command{export, load, mosquittoCommand()}
+}
+
+// readDefinitions reads the file that the arguments name, or standard input.
+func readDefinitions(args []string, stdin io.Reader) ([]byte, error) {
+	if len(args) > 0 && args[0] != "-" {
+		return os.ReadFile(args[0])
+	}
+	return io.ReadAll(stdin)
 }
 
 // writeDefinitions writes to the file that the arguments name, or to standard output.

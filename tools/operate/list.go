@@ -38,13 +38,7 @@ const maxPageSize = 500
 
 // get fetches a list. The result may be longer than the limit.
 func (l list) get(ctx context.Context, a *client, kind string) ([]object, error) {
-	at := path(kind)
-	if l.vhost != "" {
-		at = path(kind, l.vhost)
-		if kind == "connections" || kind == "permissions" || kind == "topic-permissions" {
-			at = path("vhosts", l.vhost, kind)
-		}
-	}
+	at := pathIn(kind, l.vhost)
 	query := url.Values{}
 	if l.filter != "" {
 		query.Set("name", l.filter)

@@ -18,7 +18,7 @@ import (
 
 // The columns of 'connection ls' that tell MQTT clients apart.
 var (
-	protocolColumn = column[object]{title: "PROTOCOL", of: func(o object) string {
+	protocolColumn = left("PROTOCOL", func(o object) string {
 		if version, ok := strings.CutPrefix(o.text("protocol"), "MQTT "); ok {
 			return "MQTT " + strings.ReplaceAll(version, "-", ".")
 		}
@@ -26,7 +26,7 @@ var (
 			return "AMQP 1.0"
 		}
 		return o.text("protocol")
-	}}
+	})
 	keepAliveColumn = column[object]{title: "KEEP-ALIVE", right: true, of: func(o object) string {
 		if o.number("timeout") == 0 {
 			return "off"

@@ -79,9 +79,8 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	c := &ctl{Context: ctx, streams: streams}
 	f := pflag.NewFlagSet(program, pflag.ContinueOnError)
 	f.SetOutput(io.Discard)
-	where := &target{url: os.Getenv("MILLRACE_URL"), isLocal: func() bool { return f.Changed("data") }}
-	where.data = f.String("data", command.DataFolder(), "")
-	f.StringVar(&where.url, "url", where.url, "")
+	f.String("data", command.DataFolder(), "")
+	f.String("url", os.Getenv("MILLRACE_URL"), "")
 	help := f.BoolP("help", "h", false, "")
 	c.declare(f)
 	err := f.Parse(args)
@@ -110,7 +109,7 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if slices.ContainsFunc(ctlUnsupported, func(u ctlCommand) bool { return u.name == name }) { // these need no broker
 		return c.exit(o.do(c))
 	}
-	if c.client, err = where.open(); err != nil {
+	if c.client, err = connect(f); err != nil {
 		return c.exit(failed(codeUnavailable, "%s", err))
 	}
 	c.client.warnings = streams.Err

@@ -107,31 +107,25 @@ func hashOf(c *ctl) error {
 	return saying(answer.OK)(c)
 }
 
-// ofUser fetches a list that belongs to the user in the first argument.
-func (c *ctl) ofUser(out any, what string) error {
-	err := c.get(out, "users", c.args[0], what)
-	if isMissing(err) {
+// userTable prints a list that belongs to the user in the first argument.
+func (c *ctl) userTable(kind string, fields ...string) error {
+	var all []object
+	if err := c.get(&all, "users", c.args[0], kind); isMissing(err) {
 		return failed(codeUnavailable, "{:no_such_user, %q}", c.args[0])
+	} else if err != nil {
+		return err
 	}
-	return err
+	c.args = nil // table would take them for columns
+	return c.table(all, fields...)
 }
 
 func permissionsOf(c *ctl) error {
-	var all []object
-	if err := c.ofUser(&all, "permissions"); err != nil {
-		return err
-	}
-	c.args = nil
-	return c.table(all, "vhost", "configure", "write", "read")
+	return c.userTable("permissions", "vhost", "configure", "write", "read")
 }
 
 func topicPermissionsOf(c *ctl) error {
-	var all []object
-	if err := c.ofUser(&all, "topic-permissions"); err != nil {
-		return err
-	}
-	c.args, c.flags.noHeaders = nil, true
-	return c.table(all, "vhost", "exchange", "write", "read")
+	c.flags.noHeaders = true
+	return c.userTable("topic-permissions", "vhost", "exchange", "write", "read")
 }
 
 // setLimits reads limits, a JSON object, and sets each.

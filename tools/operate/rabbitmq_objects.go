@@ -2,9 +2,7 @@ package operate
 
 import (
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
@@ -78,13 +76,8 @@ func exportDefinitions(c *ctl) error {
 	return err
 }
 
-func importDefinitions(c *ctl) (err error) {
-	var data []byte
-	if len(c.args) > 0 && c.args[0] != "-" {
-		data, err = os.ReadFile(c.args[0])
-	} else {
-		data, err = io.ReadAll(c.streams.In)
-	}
+func importDefinitions(c *ctl) error {
+	data, err := readDefinitions(c.args, c.streams.In)
 	if err != nil {
 		return failed(codeData, "%s", err)
 	}

@@ -39,12 +39,8 @@ var transactionTable = []column[api.Transaction]{
 
 // transactions fetches a page, and also returns its items as the broker has sent them. An empty vhost means all.
 func (a *client) transactions(ctx context.Context, vhost string, query url.Values) (page api.TransactionList, items []object, err error) {
-	at := path("transactions")
-	if vhost != "" {
-		at = path("transactions", vhost)
-	}
 	var answer object
-	err = a.do(ctx, http.MethodGet, at+"?"+query.Encode(), nil, &answer)
+	err = a.do(ctx, http.MethodGet, pathIn("transactions", vhost)+"?"+query.Encode(), nil, &answer)
 	return api.As[api.TransactionList](answer), answer.objects("items"), err
 }
 
