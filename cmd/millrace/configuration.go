@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -136,14 +135,8 @@ func blame(given []settings.Setting, faults []error) error {
 
 // printConfig is 'millrace serve --print-config'.
 func (f *configFlags) printConfig(c *cobra.Command, config configuration) error {
-	var text bytes.Buffer
-	show := settings.Print
 	if f.asJSON {
-		show = settings.PrintJSON
+		return settings.PrintJSON(c.OutOrStdout(), config.flags, config.places)
 	}
-	if err := show(&text, config.flags, config.places); err != nil {
-		return err
-	}
-	_, err := text.WriteTo(c.OutOrStdout())
-	return err
+	return settings.Print(c.OutOrStdout(), config.flags, config.places)
 }

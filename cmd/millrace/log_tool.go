@@ -29,7 +29,7 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		}
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // it only takes longer without
 		err = c.Wait()
-		if ended := (*exec.ExitError)(nil); errors.As(err, &ended) && told.Len() > 0 {
+		if _, exited := errors.AsType[*exec.ExitError](err); exited && told.Len() > 0 {
 			lines := strings.Split(strings.TrimSpace(told.String()), "\n")
 			return errors.New(strings.TrimPrefix(lines[0], "millrace log "+args[1]+": "))
 		}

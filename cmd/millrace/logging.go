@@ -7,11 +7,8 @@ import (
 )
 
 // newLogger returns the broker's logger. The level may change at any time; nil is info.
-func newLogger(out io.Writer, format string, level *slog.LevelVar) *slog.Logger {
-	options := new(slog.HandlerOptions)
-	if level != nil {
-		options.Level = level
-	}
+func newLogger(out io.Writer, format string, level slog.Leveler) *slog.Logger {
+	options := &slog.HandlerOptions{Level: level}
 	if format == "json" {
 		return slog.New(slog.NewJSONHandler(out, options))
 	}

@@ -47,7 +47,7 @@ func (r *reloader) setLevel(from configuration) {
 func (r *reloader) reload(s *server.Server) {
 	logger := r.started.Logger
 	clustered := r.started.Cluster.Peers != ""
-	if len(r.started.files) == 0 && r.inUse["definitions"] == "" && !r.secure() && !clustered {
+	if len(r.started.files) == 0 && r.inUse["definitions"] == "" && !r.started.UsesTLS() && !clustered {
 		logger.Info("nothing to reload: no configuration file, definitions or certificates are set")
 		return
 	}
@@ -57,7 +57,7 @@ func (r *reloader) reload(s *server.Server) {
 		next.logNotes(logger)
 		r.adopt(s, next)
 	}
-	if r.secure() {
+	if r.started.UsesTLS() {
 		if err := s.ReloadCertificates(); err != nil {
 			logger.Error("TLS certificates not reloaded; keeping the old ones", "error", command.Line(err))
 		} else {
@@ -78,12 +78,9 @@ func (r *reloader) reload(s *server.Server) {
 	}
 }
 
-// secure reports whether any port uses TLS.
-func (r *reloader) secure() bool { return r.started.UsesTLS() }
-
 // isLive reports whether a setting can change now. TLS settings can only if a port uses TLS.
 func (r *reloader) isLive(setting string) bool {
-	return slices.Contains(live, setting) && (r.secure() || !strings.HasPrefix(setting, "tls-")) &&
+	return slices.Contains(live, setting) && (r.started.UsesTLS() || !strings.HasPrefix(setting, "tls-")) &&
 		(r.started.HTTPSListen != "" || !strings.HasPrefix(setting, "https-"))
 }
 

@@ -171,16 +171,11 @@ func describe(addresses []net.Addr, format, rest string) (all []string) {
 
 // mqttLine reports the MQTT addresses; it is empty if there are none.
 func mqttLine(s *server.Server) string {
-	var where []string
 	plain, secure, web := s.MQTTAddrs()
-	for _, port := range []struct {
-		of   []net.Addr
-		form string
-	}{{plain, "on %s"}, {secure, "with TLS on %s"}, {web, "on ws://%s/ws"}, {s.MQTTSecureWebAddrs(), "on wss://%s/ws"}} {
-		for _, address := range port.of {
-			where = append(where, fmt.Sprintf(port.form, listenAddress(address)))
-		}
-	}
+	each := func(addresses []net.Addr, format string) []string { return describe(addresses, format, format) }
+	where := slices.Concat(
+		each(plain, "on %s"), each(secure, "with TLS on %s"), each(web, "on ws://%s/ws"), each(s.MQTTSecureWebAddrs(), "on wss://%s/ws"),
+	)
 	if len(where) == 0 {
 		return ""
 	}

@@ -172,18 +172,14 @@ func (f file) isOn(key string) bool {
 
 // withKeys returns the last line of each key that matches one of the patterns.
 func (f file) withKeys(patterns ...string) (found []line) {
-	for _, l := range f.lines {
-		if slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, strings.ToLower(l.key)) }) {
+	seen := make(map[string]bool)
+	for _, l := range slices.Backward(f.lines) {
+		key := strings.ToLower(l.key)
+		if !seen[key] && slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, key) }) {
+			seen[key] = true
 			found = append(found, l)
 		}
 	}
-	seen := make(map[string]bool)
-	slices.Reverse(found)
-	found = slices.DeleteFunc(found, func(l line) (repeated bool) {
-		key := strings.ToLower(l.key)
-		repeated, seen[key] = seen[key], true
-		return repeated
-	})
 	slices.Reverse(found)
 	return found
 }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"encoding/csv"
 	"maps"
 	"slices"
@@ -38,12 +39,7 @@ func ignoredBecause(why string) func(line, file) (string, error) {
 }
 
 // scopePrefix translates an empty prefix, which differs from the default.
-func scopePrefix(l line, _ file) (string, error) {
-	if l.value == "" {
-		return "none", nil
-	}
-	return l.value, nil
-}
+func scopePrefix(l line, _ file) (string, error) { return cmp.Or(l.value, "none"), nil }
 
 // words turns a space-separated value into a list.
 func words(l line, _ file) (string, error) { return joinList(strings.Fields(l.value)), nil }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -57,11 +58,7 @@ func Fill(flags *pflag.FlagSet, given []Setting) error {
 			continue
 		}
 		if err := set(f, s.Value); err != nil {
-			key := s.Flag
-			if s.From.Key != "" {
-				key = s.From.Key
-			}
-			faults = append(faults, at(s.From, key, err))
+			faults = append(faults, at(s.From, cmp.Or(s.From.Key, s.Flag), err))
 		}
 	}
 	return errors.Join(faults...)
