@@ -197,3 +197,11 @@ func listenAddress(a net.Addr) string {
 	}
 	return a.String()
 }
+
+// limitGarbage keeps garbage from raising the memory alarm, or from exhausting a control group between two checks of the alarm.
+func limitGarbage(limit server.MemoryLimit) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return // the operator has chosen
+	}
+	trim.SetLimit(limit.InBytes())
+}

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
+	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
@@ -61,4 +64,78 @@ func writeDefinitions(c *cobra.Command, args []string, data []byte, force bool) 
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), string(data))
 	return err
+}
+
+// mosquittoCommand needs no broker.
+func mosquittoCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "mosquitto [FILE]", Short: "convert Mosquitto's users, ACL and configuration", Args: command.Args("[FILE]"),
+		Long: "Convert Mosquitto's password and ACL files to a definitions file, and mosquitto.conf to a configuration file.\n" +
+			"Users keep their passwords. The definitions go to FILE or to standard output; load them with 'millrace definitions import'\n" +
+			"or 'millrace serve --definitions'. Anything that needs your attention is listed on standard error.",
+		Example: "\n  millrace definitions mosquitto --config /etc/mosquitto/mosquitto.conf --settings millrace.conf users.json" +
+			"\n  millrace definitions mosquitto --passwords passwd --acl acl users.json",
+	}
+	config := c.Flags().String("config", "", "Mosquitto's configuration `file`, which names the other two")
+	passwords := c.Flags().String("passwords", "", "Mosquitto's password `file`")
+	acl := c.Flags().String("acl", "", "Mosquitto's ACL `file`; without one, users may publish and subscribe to every topic")
+	settings := c.Flags().String("settings", "", "write the converted --config to this `file`, for 'millrace serve --config'")
+	anonymous := c.Flags().String("anonymous-user", "", "admit clients without a user name as this `user`, with the ACL's rules for them")
+	vhost := vhostFlag(c)
+	force := c.Flags().BoolP("force", "f", false, "overwrite existing files")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		switch {
+		case *config == "" && *passwords == "" && *acl == "":
+			return command.Usagef("specify --config, --passwords or --acl")
+		case *settings != "" && *config == "":
+			return command.Usagef("--settings requires --config")
+		case *settings != "" && len(args) == 1 && *settings == args[0]:
+			return command.Usagef("--settings and FILE must be different files")
+		}
+		source, err := readMosquitto(*config, *passwords, *acl)
+		if err != nil {
+			return err
+		}
+		source.VHost, source.AnonymousUser = *vhost, *anonymous
+		result, err := mosquitto.Migrate(source)
+		if err != nil {
+			return err
+		}
+		if info, err := os.Stat(*settings); err == nil && info.Size() > 0 && !*force {
+			return fmt.Errorf("%s already exists; use --force to overwrite it", *settings)
+		}
+		if err := writeDefinitions(c, args, result.Definitions, *force); err != nil {
+			return err
+		}
+		if *settings != "" {
+			err = wholefile.WriteSecret(*settings, result.Settings)
+		} else if *config != "" {
+			result.Notes = append(result.Notes, "add --settings FILE to get the settings that these definitions need")
+		}
+		for _, note := range result.Notes {
+			fmt.Fprintln(c.ErrOrStderr(), "note:", terminal.Safe(note))
+		}
+		return err
+	}
+	return c
+}
+
+// readMosquitto reads Mosquitto's files. Each path may be empty; the configuration then supplies the other two.
+func readMosquitto(config, passwords, acl string) (source mosquitto.Source, err error) {
+	if config != "" {
+		if source.Config, err = mosquitto.ReadConfig(config); err != nil {
+			return source, err
+		}
+		passwords, acl = cmp.Or(passwords, source.Config.PasswordFile), cmp.Or(acl, source.Config.ACLFile)
+	}
+	if passwords != "" {
+		if source.Passwords, err = os.ReadFile(passwords); err != nil {
+			return source, err
+		}
+	}
+	if acl != "" {
+		source.ACL, err = os.ReadFile(acl)
+		source.ACL = append(source.ACL, '\n') // not nil: an empty ACL allows nothing
+	}
+	return source, err
 }

@@ -8,11 +8,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 var (
@@ -111,4 +113,138 @@ func (a *client) eachTransaction(ctx context.Context, vhost string, query url.Va
 		query.Set("after", fmt.Sprint(page.Next))
 	}
 	return true, nil
+}
+
+func transactionShow() *cobra.Command {
+	c := &cobra.Command{
+		Use: "show [ID]", Short: "show what a prepared transaction holds",
+		Example: "\n  millrace transaction show order-17\n  millrace transaction show --record 4711 --json",
+	}
+	command.OnlyLooks(c)
+	return onTransaction(c, http.MethodGet, describeTransaction)
+}
+
+const decisionHelp = "Find out first what the producer or the transaction manager has decided: the broker cannot know, and a decision cannot be\n" +
+	"changed. Repeating it is harmless. It needs the administrator tag, and 'millrace audit' lists it."
+
+func transactionCommit() *cobra.Command {
+	return onTransaction(&cobra.Command{
+		Use: "commit [ID]", Short: "commit a prepared transaction",
+		Long:    "Commit a prepared transaction: its messages enter their queues, and the messages that it has acked are removed.\n\n" + decisionHelp,
+		Example: "\n  millrace transaction commit order-17\n  millrace transaction commit --record 4711",
+	}, http.MethodPost, describeDecision, "commit")
+}
+
+func transactionRollback() *cobra.Command {
+	return onTransaction(&cobra.Command{
+		Use: "rollback [ID]", Short: "roll back a prepared transaction",
+		Long:    "Roll back a prepared transaction: its messages are dropped, and the messages that it has acked are requeued.\n\n" + decisionHelp,
+		Example: "\n  millrace transaction rollback order-17 --user shop\n  millrace transaction rollback --record 4711",
+	}, http.MethodPost, describeDecision, "rollback")
+}
+
+// onTransaction makes c send one request about the transaction that its arguments name, and print the answer.
+func onTransaction(c *cobra.Command, method string, describe func(api.Transaction) string, action ...string) *cobra.Command {
+	c.Args, c.ValidArgsFunction = command.Args("[ID]"), completeTransaction
+	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	c.Flags().String("user", "", "the `user` who owns the transaction, if several use this ID")
+	record := c.Flags().Uint64("record", 0, "select the transaction by its record `number` instead of its ID")
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		if (len(args) == 1) == (*record != 0) {
+			return command.Usagef("give either a transaction's ID or --record")
+		}
+		if *record != 0 && c.Flags().Changed("user") {
+			return command.Usagef("--user needs an ID; --record alone names a transaction")
+		}
+		query, err := transactionFilters(c)
+		if err == nil && *record == 0 {
+			*record, err = a.findTransaction(ctx, *vhost, args[0], query)
+		}
+		if err != nil {
+			return err
+		}
+		var t object
+		if err := a.do(ctx, method, path(append([]string{"transactions", *vhost, fmt.Sprint(*record)}, action...)...), nil, &t); err != nil {
+			return err
+		}
+		return printAnswer(c.OutOrStdout(), *asJSON, t, describe(api.As[api.Transaction](t)))
+	})
+}
+
+// findTransaction returns the record of the only transaction with an id.
+func (a *client) findTransaction(ctx context.Context, vhost, id string, query url.Values) (record uint64, err error) {
+	query.Set("id", id)
+	query.Set("count", "5")
+	page, _, err := a.transactions(ctx, vhost, query)
+	switch {
+	case err != nil:
+		return 0, err
+	case len(page.Items) == 0:
+		return 0, fmt.Errorf("transaction '%s' not found in vhost %q", terminal.Safe(id), vhost)
+	case len(page.Items) == 1:
+		return page.Items[0].Record, nil
+	}
+	var choices []string
+	for _, t := range page.Items {
+		choices = append(choices, fmt.Sprintf("record %d of user %q (%s)", t.Record, t.User, t.State))
+	}
+	return 0, fmt.Errorf("%d transactions have the ID '%s'; choose one with --user or --record: %s", page.Total, terminal.Safe(id), strings.Join(choices, ", "))
+}
+
+// completionTimeout is how long a shell waits for the broker.
+const completionTimeout = 2 * time.Second
+
+// completeTransaction offers the ids of the oldest transactions that begin with what was typed.
+func completeTransaction(c *cobra.Command, args []string, begun string) (ids []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
+	defer cancel()
+	if a, err := connect(c.Flags()); err == nil && len(args) == 0 {
+		page, _, _ := a.transactions(ctx, c.Flag("vhost").Value.String(), url.Values{"prefix": {begun}}) // a shell cannot show an error
+		for _, t := range page.Items {
+			ids = append(ids, terminal.Safe(t.ID))
+		}
+	}
+	return ids, cobra.ShellCompDirectiveNoFileComp
+}
+
+// transactionTitle names a transaction.
+func transactionTitle(t api.Transaction) string {
+	kind := "Transaction"
+	if t.Kind == "xa" {
+		kind = "XA branch"
+	}
+	return terminal.Safe(fmt.Sprintf("%s %s in vhost %s", kind, t.ID, t.VHost))
+}
+
+func describeDecision(t api.Transaction) string {
+	return fmt.Sprintf("%s is %s\n", transactionTitle(t), terminal.Safe(strings.ReplaceAll(t.State, "-", " ")))
+}
+
+func describeTransaction(t api.Transaction) string {
+	var b strings.Builder
+	line := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "  %-12s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
+	}
+	b.WriteString(transactionTitle(t) + "\n")
+	line("state", "%s", t.State)
+	line("user", "%s", t.User)
+	line("prepared", "%s, record %d", t.PreparedAt, t.Record)
+	if n := t.Messages; n > 0 {
+		line("publishes", "%s, %s", messages(n), size(float64(t.Bytes)))
+	}
+	if n := t.Acks; n > 0 {
+		line("acks", "%s", messages(n))
+	}
+	if queues := strings.Join(t.Queues, ", "); queues != "" {
+		line("queues", "%s", queues)
+	}
+	if queue := t.CheckQueue; queue != "" {
+		line("check-backs", "%d sent to queue %s", t.Checks, queue)
+	}
+	for _, field := range [][2]string{{"next check", t.NextCheck}, {"decided", t.DecidedAt}, {"decided by", t.DecidedBy}} {
+		if value := field[1]; value != "" {
+			line(field[0], "%s", value)
+		}
+	}
+	return b.String()
 }

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"os"
@@ -128,4 +130,101 @@ func changeFailure(err error) *failure {
 		return &failure{http.StatusConflict, "refused", err.Error()}
 	}
 	return &failure{http.StatusServiceUnavailable, "outcome_unknown", err.Error() + "; check 'millrace cluster status' before trying again"}
+}
+
+// transfer is an authorized request to hand leadership to a node, or to the best one if the name is empty.
+type transfer struct{ to string }
+
+// deferredKey is the context key for the *func() in which a transfer leaves its work.
+type deferredKey struct{}
+
+// IsTransfer reports whether a request asks for a transfer of leadership. Its answer comes after the leader's term has ended.
+func IsTransfer(r *http.Request) bool {
+	if r.Method != post {
+		return false
+	}
+	segments, _ := split(r.URL.EscapedPath()) // a malformed path has none
+	return slices.Equal(segments, []string{"api", "cluster", "transfer"})
+}
+
+// Defer splits a transfer of leadership in two, because a transfer closes the broker, and the broker's owner waits for all requests
+// before it does that. The API only authorizes the returned request. The caller then releases the broker and calls finish, which runs
+// the transfer and writes the answer. For any other request, finish does nothing.
+func Defer(r *http.Request) (_ *http.Request, finish func()) {
+	work := func() {}
+	if !IsTransfer(r) {
+		return r, work
+	}
+	return r.WithContext(context.WithValue(r.Context(), deferredKey{}, &work)), func() { work() }
+}
+
+func transferLeadership(r *request, b *body) (any, error) {
+	to, group := b.text("node"), b.number("group", 0)
+	switch {
+	case b.fault != nil:
+		return nil, b.fault
+	case r.api.Cluster == nil:
+		return nil, errSingleNode
+	case group != int64(r.api.Group):
+		return nil, cmp.Or[error](r.api.checkGroup(group), errOtherGroup)
+	}
+	return transfer{strings.TrimPrefix(to, monitor.NodePrefix)}, nil
+}
+
+// start runs the transfer, or leaves it to the caller of [Defer].
+func (t transfer) start(w http.ResponseWriter, r *request) {
+	if work, ok := r.Context().Value(deferredKey{}).(*func()); ok {
+		*work = func() { t.run(w, r) }
+	} else {
+		t.run(w, r)
+	}
+}
+
+// run must not use the broker. It ignores the end of the request's context, which the end of the term may cause.
+func (t transfer) run(w http.ResponseWriter, r *request) {
+	r.api.Logger.Info("leadership transfer requested", "to", t.to, "user", r.user.Name)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
+	defer cancel()
+	if err := r.api.Cluster.Transfer(ctx, t.to); err != nil {
+		reply(w, changeFailure(err))
+		return
+	}
+	s := r.api.Cluster.Status()
+	answer := api.Transfer{Leader: s.Leader}
+	if r.api.Group < len(s.Groups) {
+		answer = api.Transfer{Leader: s.Groups[r.api.Group].Leader, Group: new(r.api.Group)}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(answer) // the client may have gone
+}
+
+// quorumStatus lists the replicas of a quorum queue. The queues of a group share its log, so an index is a record number.
+func quorumStatus(r *request) (any, error) {
+	q, err := r.queue()
+	if err != nil {
+		return nil, err
+	}
+	if !q.Quorum {
+		return &failure{http.StatusServiceUnavailable, "", object{"status": "failed", "reason": "classic_queue_not_supported"}}, nil
+	}
+	s, all := r.replicas(), []object{}
+	for _, m := range s.joined {
+		state, membership := "follower", "voter"
+		switch {
+		case !m.Up:
+			state = "noproc"
+		case m.Role == api.RoleLeader:
+			state = "leader"
+		case m.Role == api.RoleLearner:
+			membership = "promotable"
+		}
+		o := object{"Node Name": monitor.NodePrefix + m.Name, "Raft State": state, "Membership": membership, "Term": s.Term}
+		if r.user.MayMonitor() { // record numbers reveal the traffic of other virtual hosts
+			for _, name := range []string{"Last Log Index", "Last Written", "Last Applied", "Commit Index"} {
+				o[name] = s.Committed - min(m.Lag, s.Committed)
+			}
+		}
+		all = append(all, o)
+	}
+	return all, nil
 }

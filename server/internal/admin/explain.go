@@ -9,6 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -95,4 +97,22 @@ func (r *request) step(s *router.Step) object {
 		o["alternate"] = s.Alternate
 	}
 	return o
+}
+
+// showDestinations tells how many messages a second go from an exchange to each queue. They are counted while somebody asks, so the first
+// answer has none.
+func showDestinations(r *request) (any, error) {
+	h, x, err := r.exchange()
+	if err != nil {
+		return nil, err
+	}
+	vh := h.Leader().(*broker.VHost)
+	now, before, span := vh.Destinations(x.Name)
+	queues := object{}
+	for q, n := range now.To {
+		if rate := monitor.Rate(n, before.To[q], span); rate > 0 {
+			queues[q.Name] = rate
+		}
+	}
+	return object{"queues": queues, "unroutable": monitor.Rate(now.Nowhere, before.Nowhere, span)}, nil
 }

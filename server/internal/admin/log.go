@@ -3,12 +3,15 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
@@ -141,4 +144,16 @@ func (l *lines) Write(p []byte) (int, error) {
 	n, err := l.w.Write(p)
 	_ = l.control.Flush()
 	return n, err
+}
+
+// digest summarizes the durable state, for comparing it with a copy that was built from the log.
+func digest(r *request) (any, error) {
+	if _, err := r.groupOfLog(); err != nil {
+		return nil, err
+	}
+	d, err := r.api.Broker.Digest()
+	if errors.Is(err, broker.ErrBusy) {
+		return nil, &failure{http.StatusServiceUnavailable, "busy", err.Error()}
+	}
+	return d, err
 }

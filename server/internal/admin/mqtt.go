@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"fmt"
+
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -38,4 +41,41 @@ func listMQTTSubscriptions(r *request) (any, error) {
 	}
 	name := func(s *api.MQTTSubscription) string { return s.ClientID + " " + s.Filter }
 	return listing[api.MQTTSubscription]{all, columnsOf[api.MQTTSubscription](), name}, nil
+}
+
+func deleteMQTTSessions(r *request) (any, error) {
+	return deleteFromMQTT(r, "client_id", "sessions", (*mqtt.Server).DeleteSessions)
+}
+
+func deleteMQTTRetained(r *request) (any, error) {
+	r.user.ClientID = access.NoClientID
+	return deleteFromMQTT(r, "filter", "retained messages", (*mqtt.Server).DeleteRetained)
+}
+
+// deleteFromMQTT deletes what the query selects, by the given parameter or by prefix. It fails if the user may delete none of that.
+func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)) (any, error) {
+	c, err := r.caller()
+	if err != nil || r.api.MQTT == nil {
+		return nil, notFound
+	}
+	h, query := c.Host.Host, r.URL.Query()
+	if query.Has(parameter) == query.Has("prefix") {
+		return nil, badRequest("specify either " + parameter + " or prefix")
+	}
+	d := mqtt.Deletion{
+		Name: query.Get(parameter) + query.Get("prefix"), Prefix: query.Has("prefix"), Permits: c.Permits, DryRun: isTrue(query, "dry_run"),
+	}
+	bulk := c.BeginBulkDeletion(fmt.Sprintln(what, d.Prefix, d.Name), d.DryRun)
+	d.Includes = bulk.Includes
+	result, err := remove(r.api.MQTT, h, d)
+	if err == nil {
+		bulk.Finish()
+	}
+	switch {
+	case result.Count == 0 && result.Refused > 0 && err == nil:
+		err = result.Refusal
+	case result.Count > 0 && !d.DryRun:
+		r.api.Logger.Info("MQTT "+what+" deleted", "count", result.Count, "vhost", h.Name, "user", r.user.Name, "selected by", r.URL.RawQuery)
+	}
+	return api.MQTTDeletion{Deleted: result.Count, Refused: result.Refused, Skipped: bulk.Skipped}, err
 }

@@ -155,3 +155,9 @@ func (m *Monitor) Connections() []Connection {
 	}
 	return all
 }
+
+// Scope is the part of the broker that a user without the tag monitoring may see.
+type Scope struct {
+	VHost      func(name string) bool
+	Connection func(*Connection) bool
+}
