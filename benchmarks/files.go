@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -61,11 +62,7 @@ func create(path string, force bool) (*os.File, error) {
 	return os.Create(path)
 }
 
-func (f *files) keep(err error) {
-	if f.err == nil {
-		f.err = err
-	}
-}
+func (f *files) keep(err error) { f.err = cmp.Or(f.err, err) }
 
 // tick writes a line of the CSV file, at once: whoever looks at the file sees it grow.
 func (f *files) tick(workload string, t load.Tick) {

@@ -57,8 +57,7 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 			r.add(result)
 			files.result(result)
 		}
-		var unreachable *load.Unreachable
-		if errors.As(err, &unreachable) {
+		if _, ok := errors.AsType[*load.Unreachable](err); ok {
 			faults = append(faults, err) // the same for each other workload
 			break
 		}
@@ -88,16 +87,15 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 		return nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, broker.Stop()) }()
+	var meter load.Meter
+	if broker.Meter != nil {
+		meter = broker.Meter
+	}
 	if o.protocol.name == protocolMQTT {
-		m := o.mqttLoad(w, broker.Address, ticks)
-		if broker.Meter != nil {
-			m.Meter = broker.Meter
-		}
+		w.Name = fmt.Sprintf("MQTT QoS %d", o.protocol.qos)
+		m := load.MQTT{Workload: w, QoS: o.protocol.qos, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
 		return m.Run(ctx)
 	}
-	m := load.Measurement{Workload: w, Address: broker.Address, Patience: o.patience, Ticks: ticks}
-	if broker.Meter != nil {
-		m.Meter = broker.Meter
-	}
+	m := load.Measurement{Workload: w, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
 	return m.Run(ctx)
 }

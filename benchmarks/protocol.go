@@ -97,9 +97,3 @@ func (p *protocol) parseURL(text string, trust client.TLS) (client.Address, erro
 	}
 	return a, err
 }
-
-// mqttLoad is the load that a workload makes of MQTT.
-func (o *options) mqttLoad(w load.Workload, a client.Address, ticks func(load.Tick)) *load.MQTT {
-	w.Name = fmt.Sprintf("MQTT QoS %d", o.protocol.qos)
-	return &load.MQTT{Workload: w, QoS: o.protocol.qos, Address: a, Patience: o.patience, Ticks: ticks}
-}

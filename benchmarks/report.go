@@ -16,7 +16,6 @@ import (
 type report struct {
 	out     io.Writer
 	json    bool
-	headed  bool
 	results []load.Result
 	notes   []string // that were shown
 }
@@ -32,8 +31,7 @@ func (r *report) add(result load.Result) {
 	if r.json {
 		return
 	}
-	if !r.headed {
-		r.headed = true
+	if len(r.results) == 1 {
 		fmt.Fprintf(r.out, headFormat, "", "published", "delivered", "published", "broker", "generator", "peak", "w/o log", "")
 		fmt.Fprintf(r.out, headFormat, "workload", "msg/s", "msg/s", "MB/s", "µs/msg", "µs/msg", "MiB", "MiB", "faults")
 	}

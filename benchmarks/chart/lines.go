@@ -3,6 +3,7 @@ package chart
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
@@ -40,10 +41,7 @@ func (l *Lines) Write(w io.Writer, format Format) error {
 func (l *Lines) paint(c *canvas) {
 	c.heading(l.Title, l.Subtitle)
 	c.legend(l.Series, linesWidth-margin, 30)
-	var all []float64
-	for _, values := range l.Values {
-		all = append(all, values...)
-	}
+	all := slices.Concat(l.Values...)
 	for _, spans := range l.Spans {
 		all = append(all, ends(spans)...)
 	}
@@ -104,10 +102,5 @@ func (l *Lines) series(c *canvas, s scale, i int) {
 // lower says whether another series stands above this one: then its number goes below.
 func (l *Lines) lower(series, place int) bool {
 	own := l.Values[series][place]
-	for _, values := range l.Values {
-		if place < len(values) && values[place] > own {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.Values, func(values []float64) bool { return place < len(values) && values[place] > own })
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -77,7 +78,7 @@ func (l *burstLoad) run(ctx context.Context, d time.Duration) (messages int, err
 	for i, lanes := range l.hosts {
 		hosts.Go(func() {
 			for turn := 0; turn < turns && errs[i] == nil; turn++ {
-				if errs[i] = sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*len(l.hosts)+i)))); errs[i] == nil {
+				if errs[i] = driver.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*len(l.hosts)+i)))); errs[i] == nil {
 					errs[i] = lanes[(turn+i)%len(lanes)].burst(ctx)
 				}
 			}

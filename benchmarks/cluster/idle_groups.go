@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 )
 
 const (
@@ -58,14 +60,14 @@ func (b *bench) idleGroups(ctx context.Context) error {
 }
 
 func (b *bench) measureIdle(ctx context.Context, c *cluster) (cost idleCost, err error) {
-	if err := sleep(ctx, 10*time.Second); err != nil { // for the checkpoints that follow a start
+	if err := driver.Sleep(ctx, 10*time.Second); err != nil { // for the checkpoints that follow a start
 		return cost, err
 	}
 	m := newMeters(c.nodes.Processes())
 	if err := m.Begin(); err != nil {
 		return cost, err
 	}
-	interrupted := sleep(ctx, b.idleTime)
+	interrupted := driver.Sleep(ctx, b.idleTime)
 	if _, err := m.End(); err != nil || interrupted != nil {
 		return cost, errors.Join(interrupted, err)
 	}

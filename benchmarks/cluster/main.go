@@ -7,27 +7,19 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
-)
-
-// Exit codes.
-const (
-	exitMissed = 1
-	exitFailed = 2
 )
 
 // bench holds the flags, and the report's state.
 type bench struct {
 	millrace, data string
 	serveFlags     []string
-	parts          []part
+	parts          []driver.Part
 
 	rounds, failovers, queued, behind, catchUpRate int
 	runTime, loadTime, idleTime                    time.Duration
@@ -40,67 +32,37 @@ type bench struct {
 	progress io.Writer
 }
 
-// part is one measurement, which -only selects by name.
-type part struct {
-	name    string
-	measure func(*bench, context.Context) error
-}
-
-var parts = []part{
-	{"throughput", (*bench).throughput},
-	{"serial", (*bench).serial},
-	{"failover", (*bench).failover},
-	{"catchup", (*bench).catchUp},
-	{"elections", (*bench).elections},
-	{"idle", (*bench).idle},
-	{"idle-groups", (*bench).idleGroups},
-	{"groups", (*bench).groups},
-}
-
 func main() {
 	if d, err := time.ParseDuration(os.Getenv(spinVariable)); err == nil {
 		spin(d)
 		return
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
+	driver.Main(run)
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}, progress: errOut}
 	if !b.parse(args) {
-		return exitFailed
+		return driver.ExitFailed
 	}
 	scratch.Clear(b.data)
-	code := 0
-	for _, p := range b.parts {
-		began := time.Now()
-		if err := p.measure(b, ctx); err != nil {
-			fmt.Fprintf(errOut, "cluster: %s: %v\n", p.name, err)
-			code = exitFailed
-		}
-		if ctx.Err() != nil {
-			return exitFailed
-		}
-		fmt.Fprintf(errOut, "%s took %v\n", p.name, time.Since(began).Round(time.Second))
-	}
-	if code == 0 && b.Missed {
-		return exitMissed
-	}
-	return code
+	return driver.Run(ctx, "cluster", b.parts, &b.Card, errOut, errOut)
 }
 
 // parse reads the flags, and reports what is wrong with them.
 func (b *bench) parse(args []string) (ok bool) {
-	var names []string
-	for _, p := range parts {
-		names = append(names, p.name)
-	}
 	flags := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	flags.SetOutput(b.progress)
-	only := flags.String("only", strings.Join(names, ","), "parts to measure")
+	only := driver.OnlyFlag(flags, []driver.Part{
+		{Name: "throughput", Measure: b.throughput},
+		{Name: "serial", Measure: b.serial},
+		{Name: "failover", Measure: b.failover},
+		{Name: "catchup", Measure: b.catchUp},
+		{Name: "elections", Measure: b.elections},
+		{Name: "idle", Measure: b.idle},
+		{Name: "idle-groups", Measure: b.idleGroups},
+		{Name: "groups", Measure: b.groups},
+	})
 	serve := flags.String("serve", "", "more flags of millrace serve, separated by spaces")
 	flags.StringVar(&b.millrace, "millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
@@ -121,13 +83,7 @@ func (b *bench) parse(args []string) (ok bool) {
 	}
 	b.serveFlags = strings.Fields(*serve)
 	var err error
-	for name := range strings.SplitSeq(*only, ",") {
-		if i := slices.Index(names, name); i >= 0 {
-			b.parts = append(b.parts, parts[i])
-		} else {
-			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
-		}
-	}
+	b.parts, err = only()
 	if min(b.rounds, b.failovers, b.queued, b.behind, b.catchUpRate, b.groupsRate, b.groupsRounds) <= 0 ||
 		min(b.runTime, b.loadTime, b.idleTime, b.groupsTime) <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 )
 
 func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
@@ -13,7 +15,7 @@ func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 		"idle":             `unexpected argument "idle"`,
 	} {
 		var out, errOut strings.Builder
-		if code := run(t.Context(), strings.Fields(args), &out, &errOut); code != exitFailed || out.Len() > 0 || !strings.Contains(errOut.String(), want) {
+		if code := run(t.Context(), strings.Fields(args), &out, &errOut); code != driver.ExitFailed || out.Len() > 0 || !strings.Contains(errOut.String(), want) {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q", args, code, &out, &errOut)
 		}
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -18,15 +17,6 @@ import (
 func workIn(folder *scratch.Folder) func(*exec.Cmd) {
 	return func(cmd *exec.Cmd) {
 		cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{folder.Lease}, &syscall.SysProcAttr{Setpgid: true}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 

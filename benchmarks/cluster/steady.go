@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -77,14 +78,14 @@ func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *proc.Node, en
 // idle measures the CPU time of a cluster without clients.
 func (b *bench) idle(ctx context.Context) error {
 	return b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
-		if err := sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
+		if err := driver.Sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
 			return err
 		}
 		m := newMeters(c.leaderFirst(leader).Processes())
 		if err := m.Begin(); err != nil {
 			return err
 		}
-		interrupted := sleep(ctx, b.idleTime)
+		interrupted := driver.Sleep(ctx, b.idleTime)
 		if _, err := m.End(); err != nil || interrupted != nil {
 			return errors.Join(interrupted, err)
 		}

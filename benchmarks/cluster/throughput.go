@@ -77,7 +77,7 @@ func (b *bench) throughput(ctx context.Context) (err error) {
 		default:
 			defer func() { err = errors.Join(err, r.stop()) }()
 			// A quorum queue's leader is the node at which it was declared.
-			rabbit = &setup{name: r.version + ", clients at the leader", measure: func() (sample, error) { return b.sampleNodes(ctx, r.Nodes[0].AMQP, r.processes()) }}
+			rabbit = &setup{name: r.version + ", clients at the leader", measure: func() (sample, error) { return b.sample(ctx, asGuest(r.Nodes[0].AMQP), newMeters(r.processes())) }}
 			setups = append(setups, rabbit)
 		}
 	}
@@ -148,14 +148,10 @@ func (b *bench) withSingle(ctx context.Context, use func(*contender.Running) err
 func (b *bench) sampleCluster(ctx context.Context, entry int) (s sample, err error) {
 	err = b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) (err error) {
 		nodes := c.leaderFirst(leader)
-		s, err = b.sampleNodes(ctx, nodes[entry].AMQP, nodes.Processes())
+		s, err = b.sample(ctx, asGuest(nodes[entry].AMQP), newMeters(nodes.Processes()))
 		return err
 	})
 	return s, err
-}
-
-func (b *bench) sampleNodes(ctx context.Context, host string, nodes []*proc.Process) (sample, error) {
-	return b.sample(ctx, asGuest(host), newMeters(nodes))
 }
 
 // sample measures a publisher that waits for each confirm, and then one with a full window.

@@ -3,6 +3,7 @@ package contender
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,16 +49,12 @@ func startChild(ctx context.Context, executable string, s Settings) (*child, err
 }
 
 func (c *child) start(ctx context.Context, executable string, s Settings) error {
-	level := s.Sync
-	if level == "" {
-		level = "disk"
-	}
 	data := c.data()
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return err
 	}
 	c.cmd = exec.Command(executable, "serve", "--data", data, "--listen", "127.0.0.1:0",
-		"--sync", level, "--log-level", "warn")
+		"--sync", cmp.Or(s.Sync, "disk"), "--log-level", "warn")
 	scheme, trust := "amqp://", client.TLS{}
 	if s.TLS {
 		cert, key, err := writeCertificate(c.folder.Path)
@@ -91,8 +88,6 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 		readStart(stdout, s, ready)
 		c.ended <- c.cmd.Wait()
 	}()
-	timeout := time.NewTimer(startTimeout)
-	defer timeout.Stop()
 	select {
 	case found := <-ready:
 		c.version = found[1]
@@ -105,7 +100,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	case err := <-c.ended:
 		err = errors.Join(err, errors.New("it printed no listening address"))
 		return fmt.Errorf("it exited during startup: %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
-	case <-timeout.C:
+	case <-time.After(startTimeout):
 		err = errors.New("it is not listening")
 	case <-ctx.Done():
 		err = context.Cause(ctx)
@@ -153,14 +148,12 @@ func (c *child) pid() int { return c.cmd.Process.Pid }
 func (c *child) stop() (err error) {
 	defer func() { err = errors.Join(err, c.folder.Remove()) }()
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
-	timeout := time.NewTimer(stopTimeout)
-	defer timeout.Stop()
 	select {
 	case err := <-c.ended:
 		if err != nil {
 			return fmt.Errorf("broker exited with %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
 		}
-	case <-timeout.C:
+	case <-time.After(stopTimeout):
 		_ = c.cmd.Process.Kill()
 		<-c.ended
 		return fmt.Errorf("broker did not stop within %v: %s", stopTimeout, bytes.TrimSpace(c.stderr.Bytes()))

@@ -1,6 +1,7 @@
 package contender
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,9 +97,7 @@ func (c *Contender) locate(where string, trust client.TLS) error {
 	default:
 		return fmt.Errorf("invalid broker %q; expected amqp://host:port, %s, or the path of an executable", where, Itself)
 	}
-	if c.Name == "" {
-		c.Name = name
-	}
+	c.Name = cmp.Or(c.Name, name)
 	return nil
 }
 
@@ -195,9 +194,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		}
 		return r, nil
 	}
-	if c.sync != "" {
-		s.Sync = c.sync
-	}
+	s.Sync = cmp.Or(c.sync, s.Sync)
 	child, err := startChild(ctx, c.executable, s)
 	if err != nil {
 		return nil, err

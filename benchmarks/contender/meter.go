@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -187,15 +188,7 @@ func (m *Meter) memory(pids []int, field string) (sum int64, err error) {
 // gone says whether the file of a process could not be read because that one, a child, has ended: its
 // parent has its CPU time then. That one of the roots has ended is worth an error.
 func (m *Meter) gone(pid int, err error) bool {
-	if err == nil || !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errNoProcess) {
-		return false
-	}
-	for _, root := range m.roots {
-		if pid == root {
-			return false
-		}
-	}
-	return true
+	return (errors.Is(err, os.ErrNotExist) || errors.Is(err, errNoProcess)) && !slices.Contains(m.roots, pid)
 }
 
 func (m *Meter) file(pid int, name string) string {

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/limit"
 )
 
 // These rounds and scales keep the whole run near 35 minutes on two quiet CPUs. The scaling suite spends most of its time
@@ -38,25 +40,20 @@ func (f *figures) limit(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var limits []struct {
-		Name           string
-		BytesPerSecond float64 `json:"bytes_per_second"`
-		CPU            float64 `json:"cpu_us_per_kib"`
-		P50, P99, P999 time.Duration
-	}
+	var limits []limit.Result
 	if err := json.Unmarshal([]byte(out), &limits); err != nil {
 		return "", err
 	}
 	t := newTable("", "MB/s", "CPU µs/KiB", "p50 / p99 / p99.9")
 	for _, l := range limits {
 		cpu, latency := "", ""
-		if l.CPU > 0 {
-			cpu = fmt.Sprintf("%.2f", l.CPU)
+		if l.KiBCPU > 0 {
+			cpu = fmt.Sprintf("%.2f", l.KiBCPU)
 		}
 		if l.P50 > 0 {
 			latency = fmt.Sprintf("%s / %s / %s", short(l.P50), short(l.P99), short(l.P999))
 		}
-		t.row(l.Name, fmt.Sprintf("%.0f", l.BytesPerSecond/1e6), cpu, latency)
+		t.row(l.Name, fmt.Sprintf("%.0f", l.Bytes/1e6), cpu, latency)
 	}
 	return t.String(), nil
 }

@@ -4,5 +4,5 @@
 //
 //	results, err := limit.Measure(ctx, limit.Config{Data: "/var/lib", Time: 3 * time.Second})
 //
-// Each relay has three goroutines, which write, relay and read. Measure waits for them.
+// Each relay starts goroutines that write to it and read from it. Measure waits for them.
 package limit

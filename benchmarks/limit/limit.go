@@ -1,6 +1,7 @@
 package limit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,12 +41,8 @@ const (
 
 // Measure takes all measurements, one after another. The folder is left as it was.
 func Measure(ctx context.Context, cfg Config) (results []Result, err error) {
-	if cfg.Time == 0 {
-		cfg.Time = defaultTime
-	}
-	if cfg.Size == 0 {
-		cfg.Size = defaultSize
-	}
+	cfg.Time = cmp.Or(cfg.Time, defaultTime)
+	cfg.Size = cmp.Or(cfg.Size, defaultSize)
 	if cfg.Size < leastSize || cfg.Time < 0 {
 		return nil, fmt.Errorf("invalid file size (%d bytes) or duration (%v)", cfg.Size, cfg.Time)
 	}
@@ -74,10 +71,7 @@ func Measure(ctx context.Context, cfg Config) (results []Result, err error) {
 		r, err := measure()
 		watch.End(processors.Own() - before)
 		r.Machine = watch.Shared()
-		if err == nil {
-			err = ctx.Err()
-		}
-		if err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return results, err
 		}
 		results = append(results, r)

@@ -35,12 +35,7 @@ func relay(ctx context.Context, d time.Duration, to *ring) (Result, error) {
 	})
 	others.Go(func() { _, _ = io.Copy(io.Discard, into.far) })
 	start := time.Now()
-	var bytes int64
-	var cpu time.Duration
-	var passErr error
-	var relaying sync.WaitGroup
-	relaying.Go(func() { bytes, cpu, passErr = pass(from.near, into.near, to) })
-	relaying.Wait()
+	bytes, cpu, passErr := pass(from.near, into.near, to)
 	elapsed := time.Since(start)
 	ends.close()
 	others.Wait()

@@ -1,5 +1,7 @@
 package load
 
+import "slices"
+
 // Faults are what a broker must not do, counted in messages of a queue.
 type Faults struct {
 	Lost       uint64 `json:"lost"`
@@ -73,10 +75,7 @@ func (a *account) routedTo(queue, producer int) []bool {
 	routes := a.routing.of(producer)
 	var routed []bool
 	for i, r := range routes {
-		for _, q := range r.queues {
-			if q != queue {
-				continue
-			}
+		if slices.Contains(r.queues, queue) {
 			if routed == nil {
 				routed = make([]bool, len(routes))
 			}

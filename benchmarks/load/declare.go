@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -50,7 +51,7 @@ func (m *Measurement) declareEach(conn *client.Conn, result *Result) error {
 	start := m.clock.now()
 	last, told := start, uint64(0)
 	for i := range w.Queues {
-		if err := declareQueue(conn, w, w.queueName(i)); err != nil {
+		if _, err := call(conn, declaration(w, w.queueName(i)), amqp.QueueDeclareOkID); err != nil {
 			return fmt.Errorf("queue %d of %d: %w", i+1, w.Queues, err)
 		}
 		result.Declared++

@@ -225,15 +225,9 @@ func (m *Measurement) evenness(r *running) *Evenness {
 	switch {
 	case r.produce:
 		const each = 1 << 20
-		sent := make([]uint64, w.Producers)
-		for i := range sent {
-			sent[i] = each
-		}
-		supplies = m.routing.expected(sent)
+		supplies = m.routing.expected(slices.Repeat([]uint64{each}, w.Producers))
 	case w.Mode == ModeConsume && w.Duration > 0: // somebody else may publish to any of them
-		for q := range supplies {
-			supplies[q] = 1
-		}
+		supplies = slices.Repeat([]uint64{1}, w.Queues)
 	default:
 		for q, n := range m.backlog() {
 			supplies[q] = min(n, 1)

@@ -23,7 +23,7 @@ func newLink091(conn *client.Conn) *link {
 // openChannel opens a channel, unless the login has.
 func (l *link091) openChannel(channel uint16) (err error) {
 	if channel > client.FirstChannel {
-		_, err = l.call(channel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID)
+		err = l.call(channel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID)
 	}
 	return err
 }
@@ -31,7 +31,7 @@ func (l *link091) openChannel(channel uint16) (err error) {
 func (l *link091) openConsumer(c *consumer, w *Workload) error {
 	err := l.openChannel(c.channel)
 	if err == nil && !w.AutoAck && w.Prefetch > 0 {
-		_, err = l.call(c.channel, &amqp.BasicQos{PrefetchCount: uint16(w.Prefetch)}, amqp.BasicQosOkID)
+		err = l.call(c.channel, &amqp.BasicQos{PrefetchCount: uint16(w.Prefetch)}, amqp.BasicQosOkID)
 	}
 	return err
 }
@@ -40,7 +40,7 @@ func (l *link091) openProducer(p *producer, w *Workload, routes []route) error {
 	p.magazine = newMagazine(w, routes, p.first, encode091(w, p.channel, l.conn.FrameMax()))
 	err := l.openChannel(p.channel)
 	if err == nil && w.Window > 0 {
-		_, err = l.call(p.channel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID)
+		err = l.call(p.channel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID)
 	}
 	return err
 }
@@ -61,17 +61,17 @@ func encode091(w *Workload, channel uint16, frameMax uint32) encoder {
 }
 
 // call is for the time before run: what comes for other channels meanwhile goes there.
-func (l *link091) call(channel uint16, m amqp.Method, answer amqp.MethodID) (amqp.Method, error) {
+func (l *link091) call(channel uint16, m amqp.Method, answer amqp.MethodID) error {
 	l.conn.SetTimeout(client.CallTimeout)
 	defer l.conn.SetTimeout(0)
-	if err := l.conn.Send(channel, m); err != nil {
-		return nil, fmt.Errorf("%v: %w", m.ID(), err)
+	err := l.conn.Send(channel, m)
+	if err == nil {
+		_, err = l.await(answer)
 	}
-	got, err := l.await(answer)
 	if err != nil {
-		return nil, fmt.Errorf("%v: %w", m.ID(), err)
+		return fmt.Errorf("%v: %w", m.ID(), err)
 	}
-	return got, nil
+	return nil
 }
 
 func (l *link091) await(answer amqp.MethodID) (amqp.Method, error) {

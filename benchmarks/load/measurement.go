@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,9 +70,7 @@ func (m *Measurement) Run(ctx context.Context) ([]Result, error) {
 
 func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 	w := &m.Workload
-	if m.Patience == 0 {
-		m.Patience = DefaultPatience
-	}
+	m.Patience = cmp.Or(m.Patience, DefaultPatience)
 	if _, err := Reach(ctx, m.Address, m.Patience); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,16 +100,11 @@ func (m *MQTT) prepare() error {
 	if m.QoS > 2 {
 		return fmt.Errorf("QoS must be 0, 1 or 2, not %d", m.QoS)
 	}
-	if w.Window == 0 {
-		w.Window = defaultTopicWindow
-	}
-	w.Window = min(w.Window, maxTopicWindow)
+	w.Window = min(cmp.Or(w.Window, defaultTopicWindow), maxTopicWindow)
 	if err := w.Validate(); err != nil {
 		return err
 	}
-	if m.Patience == 0 {
-		m.Patience = DefaultPatience
-	}
+	m.Patience = cmp.Or(m.Patience, DefaultPatience)
 	m.clock, m.progress = newClock(), newProgress()
 	m.name = "millrace-bench-" + strconv.FormatInt(m.clock.epoch.UnixNano(), 36)
 	m.published = account{w.routing(), make([]uint64, w.Producers)}

@@ -26,14 +26,7 @@ func (m *Measurement) pace(r *running, result *Result) *Pace {
 
 // copies is how many deliveries a publish makes, on average.
 func (m *Measurement) copies() float64 {
-	var sent, deliveries uint64
-	for _, n := range m.published.sent {
-		sent += n
-	}
-	for _, n := range m.routing.expected(m.published.sent) {
-		deliveries += n
-	}
-	return float64(deliveries) / float64(max(sent, 1))
+	return float64(sum(m.routing.expected(m.published.sent))) / float64(max(sum(m.published.sent), 1))
 }
 
 // kept says whether n messages that were due at a rate were through in time. A broker that is too slow is late by more and

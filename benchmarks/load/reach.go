@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,10 +38,7 @@ func Reach(ctx context.Context, a client.Address, patience time.Duration) (ident
 }
 
 func reach(parent context.Context, a client.Address, patience time.Duration) (*client.Conn, error) {
-	if patience == 0 {
-		patience = reachTimeout
-	}
-	patience = min(max(patience, refusalTime), reachTimeout)
+	patience = min(max(cmp.Or(patience, reachTimeout), refusalTime), reachTimeout)
 	ctx, cancel := context.WithCancelCause(parent) // the connection lives as long as it does
 	silence := fmt.Errorf("connect to %s: no response within %v", a.Host, patience)
 	timer := time.AfterFunc(patience, func() { cancel(silence) })

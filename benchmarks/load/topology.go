@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"fmt"
+	"strconv"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -50,7 +51,7 @@ func (w *Workload) nameOf(i int) string {
 	if i < w.Queues {
 		return w.queueName(i)
 	}
-	return w.idleName(i - w.Queues)
+	return "millrace-bench." + w.Name + ".idle." + strconv.Itoa(i-w.Queues)
 }
 
 func declaration(w *Workload, name string) amqp.Method {
@@ -60,12 +61,6 @@ func declaration(w *Workload, name string) amqp.Method {
 		}}
 	}
 	return &amqp.QueueDeclare{Queue: name, Durable: true, Arguments: w.Arguments}
-}
-
-// declareQueue declares one queue and waits for the answer.
-func declareQueue(c *client.Conn, w *Workload, name string) error {
-	_, err := call(c, declaration(w, name), amqp.QueueDeclareOkID)
-	return err
 }
 
 // ready is how many messages are in each queue.

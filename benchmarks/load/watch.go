@@ -91,11 +91,8 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 
 // deliveries is how many there will be of all that was published and not refused.
 func (m *Measurement) deliveries() uint64 {
-	var sum uint64
-	for _, n := range m.routing.expected(m.published.sent) {
-		sum += n
-	}
-	return sum - min(sum, m.missing())
+	all := sum(m.routing.expected(m.published.sent))
+	return all - min(all, m.missing())
 }
 
 // aimAtWhatIsThere is for consuming alone: as much as was in the queues before it began, or as many

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -141,11 +142,7 @@ func (w *Workload) Validate() error {
 		between("prefetch", w.Prefetch, 0, math.MaxUint16)
 		between("consumer rate", w.ConsumerRate, 0, 1e9)
 		if !w.AutoAck {
-			most := w.Prefetch
-			if most == 0 {
-				most = math.MaxInt
-			}
-			between("ack every", w.AckEvery, 1, most)
+			between("ack every", w.AckEvery, 1, cmp.Or(w.Prefetch, math.MaxInt))
 		}
 	}
 	between("connections", w.Connections, 0, 1<<20)
@@ -262,12 +259,7 @@ func (w *Workload) discarding() (names []string) {
 }
 
 // consumerInterval is the time between two deliveries that one consumer takes; 0 is none.
-func (w *Workload) consumerInterval() time.Duration {
-	if w.ConsumerRate == 0 {
-		return 0
-	}
-	return max(time.Duration(float64(time.Second)*float64(w.Consumers)/float64(w.ConsumerRate)), 1)
-}
+func (w *Workload) consumerInterval() time.Duration { return intervalAt(w.ConsumerRate, w.Consumers) }
 
 // share is how many of a number of messages the producer sends.
 func (w *Workload) share(of, producer int) int {
@@ -279,11 +271,13 @@ func (w *Workload) share(of, producer int) int {
 }
 
 // interval is the time between two messages of one producer of a workload with a rate.
-func (w *Workload) interval() time.Duration {
-	if w.Rate == 0 {
+func (w *Workload) interval() time.Duration { return intervalAt(w.Rate, w.Producers) }
+
+func intervalAt(rate, clients int) time.Duration {
+	if rate == 0 {
 		return 0
 	}
-	return max(time.Duration(float64(time.Second)*float64(w.Producers)/float64(w.Rate)), 1)
+	return max(time.Duration(float64(time.Second)*float64(clients)/float64(rate)), 1)
 }
 
 func (w *Workload) queueName(queue int) string {
@@ -294,10 +288,6 @@ func (w *Workload) queueName(queue int) string {
 		return w.QueueName + "." + strconv.Itoa(queue)
 	}
 	return "millrace-bench." + w.Name + "." + strconv.Itoa(queue)
-}
-
-func (w *Workload) idleName(queue int) string {
-	return "millrace-bench." + w.Name + ".idle." + strconv.Itoa(queue)
 }
 
 func (w *Workload) exchangeName() string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
@@ -41,42 +42,26 @@ func compare(ctx context.Context, workloads []load.Workload, play round, progres
 	for n := 0; ; n++ {
 		played := false
 		for i, w := range workloads {
-			if n > 0 && allSettled(rows[i]) {
+			if n > 0 && !slices.ContainsFunc(rows[i], func(r *row) bool { return !r.interval().settled() }) {
 				continue
 			}
 			base, head, err := play(ctx, w, n%2 == 1)
 			if ctx.Err() != nil {
-				return flat(rows), nil // half a round tells nothing
+				return slices.Concat(rows...), nil // half a round tells nothing
 			}
 			if err != nil {
-				return flat(rows), fmt.Errorf("%s: %w", w.Name, err)
+				return slices.Concat(rows...), fmt.Errorf("%s: %w", w.Name, err)
 			}
 			if rows[i], err = add(rows[i], w, base, head); err != nil {
-				return flat(rows), err
+				return slices.Concat(rows...), err
 			}
 			progress(w, rows[i])
 			played = true
 		}
 		if !played {
-			return flat(rows), nil
+			return slices.Concat(rows...), nil
 		}
 	}
-}
-
-func allSettled(rows []*row) bool {
-	for _, r := range rows {
-		if !r.interval().settled() {
-			return false
-		}
-	}
-	return true
-}
-
-func flat(rows [][]*row) (all []*row) {
-	for _, of := range rows {
-		all = append(all, of...)
-	}
-	return all
 }
 
 // add enters a round into the rows of a workload.

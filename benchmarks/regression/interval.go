@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math"
 	"slices"
 )
@@ -78,6 +79,14 @@ const (
 	fine                  // not slower, or by no more than tolerance
 	slower                // by more than tolerance
 )
+
+// String words the interval itself.
+func (i interval) String() string {
+	if math.IsInf(i.high, 1) {
+		return "unknown"
+	}
+	return fmt.Sprintf("%.3f to %.3f", i.low, i.high)
+}
 
 // verdict judges by the median once that is known to within tolerance. Of eleven medians that are known so well one may
 // be above it by chance in a quarter of all comparisons; so what looks slower has to be known twice as well, or to have

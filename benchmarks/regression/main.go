@@ -8,29 +8,17 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/benchmarks/limit"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
 
-// Exit codes.
-const (
-	exitSlower = 1
-	exitFailed = 2
-)
-
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
-	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
-}
+func main() { driver.Main(run) }
 
 // options are the parsed flags.
 type options struct {
@@ -45,7 +33,7 @@ type options struct {
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	o, ok := parse(args, errOut)
 	if !ok {
-		return exitFailed
+		return driver.ExitFailed
 	}
 	scratch.Clear(o.brokers.settings.Data)
 	anySlower, err := o.measure(ctx, out, errOut)
@@ -55,9 +43,9 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	switch err = cmp.Or(err, context.Cause(ctx)); {
 	case err != nil:
 		fmt.Fprintln(errOut, "regression:", err)
-		return exitFailed
+		return driver.ExitFailed
 	case anySlower:
-		return exitSlower
+		return driver.ExitMissed
 	}
 	return 0
 }
@@ -160,14 +148,6 @@ func tell(out io.Writer, rows []*row) {
 		fmt.Fprintf(out, "%-5s %-20s round %-3d %8.3f µs  %8.3f µs  ratio %.3f  %s\n",
 			r.id, r.title, len(r.base), r.base[len(r.base)-1], r.head[len(r.head)-1], i.ratio, i)
 	}
-}
-
-// String words the interval itself.
-func (i interval) String() string {
-	if math.IsInf(i.high, 1) {
-		return "unknown"
-	}
-	return fmt.Sprintf("%.3f to %.3f", i.low, i.high)
 }
 
 // report writes the table and the verdicts, and returns whether anything is slower.

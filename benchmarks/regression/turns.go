@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
 
@@ -131,10 +131,8 @@ func (b *brokers) turn(ctx context.Context, w load.Workload, head bool) (samples
 			err = fmt.Errorf("%s: %w", build.Name, err)
 		}
 	}()
-	select {
-	case <-time.After(b.pause):
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := driver.Sleep(ctx, b.pause); err != nil {
+		return nil, err
 	}
 	if b.touch {
 		if err := touchMemory(logBytes(w)); err != nil {

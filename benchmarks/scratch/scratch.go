@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -85,9 +86,7 @@ func (f *Folder) Remove() error {
 // Clear deletes the folders below parent whose processes are gone. What cannot be deleted stays: it is no concern of who
 // measures now.
 func Clear(parent string) {
-	if parent == "" {
-		parent = os.TempDir()
-	}
+	parent = cmp.Or(parent, os.TempDir())
 	entries, _ := os.ReadDir(parent) // who cannot read it cannot make a folder either, and says so then
 	for _, entry := range entries {
 		if path := filepath.Join(parent, entry.Name()); names.MatchString(entry.Name()) && ours(path) {

@@ -85,12 +85,10 @@ func (b *beside) begun(ctx context.Context) error {
 func (b *beside) stop() (did *load.Neighbour, err error) {
 	defer func() { err = errors.Join(err, b.folder.Remove()) }()
 	_ = b.cmd.Process.Signal(syscall.SIGTERM)
-	timeout := time.NewTimer(besideTimeout)
-	defer timeout.Stop()
 	var ended error
 	select {
 	case ended = <-b.ended:
-	case <-timeout.C:
+	case <-time.After(besideTimeout):
 		_ = b.cmd.Process.Kill()
 		<-b.ended
 		return nil, fmt.Errorf("a neighbour did not end within %v", besideTimeout)
@@ -105,17 +103,9 @@ func (b *beside) stop() (did *load.Neighbour, err error) {
 
 // both measures a broker, if its processes are known, and beside it a neighbour.
 type both struct {
-	broker    load.Meter // nil: unknown
+	broker    *contender.Meter // nil: unknown
 	neighbour *contender.Meter
 	beside    *beside
-}
-
-func newBoth(broker *contender.Meter, b *beside) *both {
-	m := &both{neighbour: contender.NewMeter(b.cmd.Process.Pid), beside: b}
-	if broker != nil {
-		m.broker = broker
-	}
-	return m
 }
 
 func (m *both) Begin() error {
@@ -158,6 +148,6 @@ func (cfg *Config) measureBeside(ctx context.Context, m load.Measurement, meter 
 	if err := b.begun(ctx); err != nil {
 		return nil, err
 	}
-	m.Meter = newBoth(meter, b)
+	m.Meter = &both{broker: meter, neighbour: contender.NewMeter(b.cmd.Process.Pid), beside: b}
 	return m.Run(ctx)
 }

@@ -68,11 +68,7 @@ func median(values []float64) float64 {
 		return math.NaN()
 	}
 	values = slices.Sorted(slices.Values(values))
-	middle := len(values) / 2
-	if len(values)%2 == 1 {
-		return values[middle]
-	}
-	return (values[middle-1] + values[middle]) / 2
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
 
 // medians are those of all brokers.

@@ -25,32 +25,22 @@ type Report struct {
 func (r *Report) Markdown(charts bool) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\n", r.Title)
-	for _, note := range r.Notes {
-		fmt.Fprintf(&b, "- %s\n", note)
-	}
-	for _, broker := range r.versions() {
-		fmt.Fprintf(&b, "- %s\n", broker)
-	}
-	fmt.Fprintf(&b, "- %s\n", r.medianNote())
-	for _, note := range append(r.noTLSNotes(), r.shortenedNotes()...) {
+	for _, note := range slices.Concat(r.Notes, r.versions(), []string{r.medianNote()}, r.noTLSNotes(), r.shortenedNotes()) {
 		fmt.Fprintf(&b, "- %s\n", note)
 	}
 	if note := r.busyNote(); note != "" {
 		fmt.Fprintf(&b, "- %s\n", note)
 	}
 	pictures := r.charts()
-	picture := func(name string) {
-		if charts && pictures[name] != nil {
-			fmt.Fprintf(&b, "\n![%s](%s.svg)\n", name, name)
-		}
-	}
 	for _, s := range r.sections() {
 		fmt.Fprintf(&b, "\n## %s\n\n", s.title)
 		if s.text != "" {
 			fmt.Fprintf(&b, "%s\n\n", s.text)
 		}
 		b.WriteString(s.table.text.String())
-		picture(s.chart)
+		if charts && pictures[s.chart] != nil {
+			fmt.Fprintf(&b, "\n![%s](%s.svg)\n", s.chart, s.chart)
+		}
 	}
 	if faults := r.faults(); len(faults) > 0 {
 		b.WriteString("\n## Faults\n\n")
@@ -119,9 +109,9 @@ func (r *Report) versions() (lines []string) {
 }
 
 // faults are what went wrong, a line each.
-func (r *Report) faults() (lines []string) {
-	for _, row := range r.Rows {
-		for broker, name := range r.Brokers {
+func (o *Outcome) faults() (lines []string) {
+	for _, row := range o.Rows {
+		for broker, name := range o.Brokers {
 			if err := row.Errors[broker]; err != nil {
 				lines = append(lines, fmt.Sprintf("%s, %s: %s", name, row.Case.Workload.Name, strings.ReplaceAll(err.Error(), "\n", "; ")))
 			}

@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -232,9 +233,7 @@ func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Conten
 		return nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
-	if *version == "" {
-		*version = running.Version
-	}
+	*version = cmp.Or(*version, running.Version)
 	m := load.Measurement{Workload: c.Workload, Address: running.Address, Patience: cfg.Patience, Ticks: cfg.Ticks}
 	if c.Beside != nil {
 		return cfg.measureBeside(ctx, m, running.Meter, c.Beside)
@@ -246,18 +245,4 @@ func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Conten
 }
 
 // Failed says whether any measurement went wrong or found faults.
-func (o *Outcome) Failed() bool {
-	for _, row := range o.Rows {
-		if errors.Join(row.Errors...) != nil {
-			return true
-		}
-		for _, results := range row.Results {
-			for i := range results {
-				if results[i].Failed() {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
+func (o *Outcome) Failed() bool { return len(o.faults()) > 0 }

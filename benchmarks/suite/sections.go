@@ -17,11 +17,7 @@ type section struct {
 }
 
 func (r *Report) sections() []section {
-	var all []section
-	plain := r.rowsOn("")
-	if len(plain) > 0 {
-		all = append(all, r.compared(plain)...)
-	}
+	all := r.compared(r.rowsOn(""))
 	for _, axis := range r.axes() {
 		if axis == axisNeighbours {
 			all = append(all, r.neighbours()...)

@@ -69,14 +69,10 @@ func factor(v float64) string {
 }
 
 // table is one of markdown. Columns are aligned to the right, but for the first ones.
-type table struct {
-	text  strings.Builder
-	left  int // columns of words
-	title []string
-}
+type table struct{ text strings.Builder }
 
 func newTable(left int, title ...string) *table {
-	t := &table{left: left, title: title}
+	t := &table{}
 	t.row(title...)
 	marks := make([]string, len(title))
 	for i := range marks {

@@ -14,30 +14,21 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 	"github.com/millrace-mq/millrace/server/client"
-)
-
-// Exit codes.
-const (
-	exitMissed = 1
-	exitFailed = 2
 )
 
 // bench holds the flags and the report.
 type bench struct {
 	millrace    contender.Contender
 	data, match string
-	parts       []part
+	parts       []driver.Part
 
 	rounds, messages, backlog, open int
 	watch                           time.Duration
@@ -45,58 +36,28 @@ type bench struct {
 	scorecard.Card
 }
 
-// part is one table, which -only selects by name.
-type part struct {
-	name    string
-	measure func(*bench, context.Context) error
-}
-
-var parts = []part{
-	{"cpu", (*bench).cpu},
-	{"memory", (*bench).memory},
-	{"due", (*bench).due},
-	{"selector", (*bench).selector},
-	{"transactions", (*bench).transactions},
-}
-
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	stop()
-	os.Exit(code)
-}
+func main() { driver.Main(run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}}
 	if !b.parse(args, errOut) {
-		return exitFailed
+		return driver.ExitFailed
 	}
 	scratch.Clear(b.data)
-	code := 0
-	for _, p := range b.parts {
-		if err := p.measure(b, ctx); err != nil {
-			fmt.Fprintf(errOut, "workqueues: %s: %v\n", p.name, err)
-			code = exitFailed
-		}
-		if ctx.Err() != nil {
-			return exitFailed
-		}
-	}
-	if code == 0 && b.Missed {
-		return exitMissed
-	}
-	return code
+	return driver.Run(ctx, "workqueues", b.parts, &b.Card, errOut, io.Discard)
 }
 
 // parse reads the flags, and reports what is wrong with them.
 func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
-	var names []string
-	for _, p := range parts {
-		names = append(names, p.name)
-	}
 	flags := flag.NewFlagSet("workqueues", flag.ContinueOnError)
 	flags.SetOutput(errOut)
-	only := flags.String("only", strings.Join(names, ","), "parts to measure")
+	only := driver.OnlyFlag(flags, []driver.Part{
+		{Name: "cpu", Measure: b.cpu},
+		{Name: "memory", Measure: b.memory},
+		{Name: "due", Measure: b.due},
+		{Name: "selector", Measure: b.selector},
+		{Name: "transactions", Measure: b.transactions},
+	})
 	millrace := flags.String("millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.match, "match", "", "cpu, memory, due: measure only the rows whose name contains this text")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
@@ -112,13 +73,8 @@ func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 	if b.millrace, err = contender.Parse(*millrace, client.TLS{}); err == nil && (!b.millrace.Started() || *millrace == contender.Itself) {
 		err = fmt.Errorf("-millrace must be the path of an executable, not %q", *millrace)
 	}
-	for name := range strings.SplitSeq(*only, ",") {
-		if i := slices.Index(names, name); i >= 0 {
-			b.parts = append(b.parts, parts[i])
-		} else {
-			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
-		}
-	}
+	parts, unknown := only()
+	b.parts, err = parts, errors.Join(err, unknown)
 	if min(b.rounds, b.messages, b.open) <= 0 || b.watch <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -40,7 +41,7 @@ func (b *bench) selector(ctx context.Context) error {
 				return err
 			}
 		}
-		alone, err := probeDuring(ctx, broker.Address, func() error { return sleep(ctx, b.watch) })
+		alone, err := probeDuring(ctx, broker.Address, func() error { return driver.Sleep(ctx, b.watch) })
 		if err != nil {
 			return err
 		}
@@ -125,14 +126,5 @@ func probe(ctx context.Context, a client.Address, queue string, done <-chan stru
 		if err := c.ackEvery(1); err != nil {
 			return nil, err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }

@@ -79,9 +79,7 @@ func DataFolder() string { return cmp.Or(os.Getenv("MILLRACE_DATA"), defaultData
 
 // Folder lets shells complete a flag with folders.
 func Folder(c *cobra.Command, flag string) {
-	complete(c, flag, func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return nil, cobra.ShellCompDirectiveFilterDirs
-	})
+	complete(c, flag, cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs))
 }
 
 func complete(c *cobra.Command, flag string, with cobra.CompletionFunc) {

@@ -52,11 +52,10 @@ func Line(err error) string {
 
 // outcome returns the exit code for a command's error, and the message to print, if any.
 func outcome(path string, err error) (code int, line string) {
-	var usage usageError
 	switch {
 	case err == nil:
 		return ExitOK, ""
-	case errors.As(err, &usage):
+	case IsUsage(err):
 		return ExitUsage, fmt.Sprintf("%s: %s; see '%s --help'", path, Line(err), path)
 	case errors.Is(err, context.Canceled):
 		return ExitInterrupted, path + ": interrupted"

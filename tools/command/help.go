@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -14,10 +15,7 @@ import (
 func help(c *cobra.Command) string {
 	var b strings.Builder
 	width := terminal.Of(c.OutOrStdout()).Width()
-	text := c.Long
-	if text == "" {
-		text = sentence(c.Short)
-	}
+	text := cmp.Or(c.Long, sentence(c.Short))
 	fmt.Fprintf(&b, "%s\n\nUsage: %s\n", filled(strings.TrimSpace(text), width), usageLine(c))
 	children(&b, c, width)
 	if c.Example != "" {

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -36,10 +37,7 @@ func (v *vhost) all() []*Queue {
 	for _, q := range v.router.Queues() {
 		all = append(all, q)
 	}
-	for q := range v.holding {
-		all = append(all, q)
-	}
-	return all
+	return slices.AppendSeq(all, maps.Keys(v.holding))
 }
 
 // change applies an operation. It ignores those that affect neither routing nor the set of queues.

@@ -2,6 +2,7 @@ package render
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -62,9 +63,7 @@ func (r *Renderer) body(p *segment.Publish, flags segment.Flags) body {
 	}
 	text, note := inUTF8(contentType, contentEncoding, out.data)
 	out.data = text
-	if out.note == "" {
-		out.note = note
-	}
+	out.note = cmp.Or(out.note, note)
 	out.json = isJSON(contentType) && utf8.Valid(text) && json.Valid(text)
 	return out
 }

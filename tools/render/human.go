@@ -110,7 +110,6 @@ func (r *Renderer) humanMessage(e *Entry, p *segment.Publish, flags segment.Flag
 	if err != nil {
 		return err
 	}
-	showNative(properties, flags)
 	r.route(e, p, flags, queues)
 	r.print("\n")
 	for _, property := range properties {

@@ -214,8 +214,7 @@ func (r *Renderer) json(e *Entry) {
 		o.text("vhost", r.vhostName(id))
 	}
 	if e.VHostDeleted {
-		o.key("vhost_deleted")
-		o.buffer = append(o.buffer, "true"...)
+		o.flag("vhost_deleted")
 	}
 	if err := r.fields(o, e); err != nil {
 		o.text("error", err.Error())
@@ -353,7 +352,6 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	if err != nil {
 		return err
 	}
-	showNative(properties, flags)
 	exchange, key := amqp.Keys(p.Keys).Split()
 	o.text("exchange", string(exchange))
 	o.text("routing_key", string(key))

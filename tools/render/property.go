@@ -13,7 +13,7 @@ type property struct {
 	value any // as in a field table
 }
 
-// decodeProperties returns the properties that are there, in the order of the protocol. The sections of AMQP 1.0 are made readable.
+// decodeProperties returns the properties that are there, in the order of the protocol. Fields of other protocols are made readable.
 func decodeProperties(raw []byte, flags segment.Flags) ([]property, error) {
 	header, err := amqp.ParseHeader(raw)
 	if err != nil {
@@ -53,6 +53,7 @@ func decodeProperties(raw []byte, flags segment.Flags) ([]property, error) {
 			found = append(found, property{known.name, known.value})
 		}
 	}
+	showNative(found, flags)
 	return found, nil
 }
 
@@ -63,7 +64,6 @@ func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) (
 	if err != nil {
 		return nil, err
 	}
-	showNative(properties, flags)
 	var o object
 	o.open()
 	for _, p := range properties {

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -91,12 +92,8 @@ type Renderer struct {
 
 // New makes a Renderer. It writes once a record; who wants fewer writes gives it a buffered stream.
 func New(out io.Writer, cfg Config) *Renderer {
-	if cfg.MaxDecoded == 0 {
-		cfg.MaxDecoded = defaultMaxDecoded
-	}
-	if cfg.Zone == nil {
-		cfg.Zone = time.UTC
-	}
+	cfg.MaxDecoded = cmp.Or(cfg.MaxDecoded, defaultMaxDecoded)
+	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
 	return &Renderer{cfg: cfg, out: terminal.Of(out).Coloured(cfg.Color), bodies: bodies{limit: cfg.MaxDecoded}}
 }
 

@@ -1,6 +1,7 @@
 package republish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,9 +122,7 @@ const (
 
 // Open connects. The context ends only what Open and Send wait for: Finish can still tell what was confirmed.
 func Open(ctx context.Context, config Config) (*Sender, error) {
-	if config.Window == 0 {
-		config.Window = 1000
-	}
+	config.Window = cmp.Or(config.Window, 1000)
 	s := &Sender{config: config, schedule: schedule{pace: config.Pace}, progress: config.Begin, noted: time.Now()}
 	s.mu.unrouted = map[string]uint64{}
 	s.ctx, s.hangUp = context.WithCancel(context.WithoutCancel(ctx))
@@ -241,12 +240,10 @@ func (s *Sender) rest(ctx context.Context, recorded time.Time) error {
 		if err := s.publisher.Flush(); err != nil {
 			return s.explain(err)
 		}
-		timer := time.NewTimer(min(wait, noteEvery/2))
 		began := time.Now()
 		select {
-		case <-timer.C:
+		case <-time.After(min(wait, noteEvery/2)):
 		case <-ctx.Done():
-			timer.Stop()
 			return context.Cause(ctx)
 		}
 		wait -= time.Since(began)

@@ -1,0 +1,85 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
+)
+
+// Exit codes.
+const (
+	ExitMissed = 1 // a target was missed
+	ExitFailed = 2 // the flags are wrong, or a measurement failed
+)
+
+// Main calls run with a context that a signal cancels, and exits with its result.
+func Main(run func(ctx context.Context, args []string, out, errOut io.Writer) int) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+// Part is one measurement of a program.
+type Part struct {
+	Name    string
+	Measure func(context.Context) error
+}
+
+// OnlyFlag declares -only. The result returns the parts that it names, once the flags are parsed.
+func OnlyFlag(flags *flag.FlagSet, parts []Part) func() ([]Part, error) {
+	var names []string
+	for _, p := range parts {
+		names = append(names, p.Name)
+	}
+	only := flags.String("only", strings.Join(names, ","), "parts to measure")
+	return func() (chosen []Part, err error) {
+		for name := range strings.SplitSeq(*only, ",") {
+			if i := slices.Index(names, name); i >= 0 {
+				chosen = append(chosen, parts[i])
+			} else {
+				err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
+			}
+		}
+		return chosen, err
+	}
+}
+
+// Run measures the parts, which report to card, and returns the exit code. It writes errors to errOut, and durations to timings.
+func Run(ctx context.Context, program string, parts []Part, card *scorecard.Card, errOut, timings io.Writer) (code int) {
+	for _, p := range parts {
+		began := time.Now()
+		if err := p.Measure(ctx); err != nil {
+			fmt.Fprintf(errOut, "%s: %s: %v\n", program, p.Name, err)
+			code = ExitFailed
+		}
+		if ctx.Err() != nil {
+			return ExitFailed
+		}
+		fmt.Fprintf(timings, "%s took %v\n", p.Name, time.Since(began).Round(time.Second))
+	}
+	if code == 0 && card.Missed {
+		return ExitMissed
+	}
+	return code
+}
+
+// Sleep waits for d, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
