@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -288,3 +290,26 @@ func (f *loadFlags) apply(w *load.Workload) {
 
 // defaultDuration is how long a workload publishes if nothing says how much.
 const defaultDuration = 10 * time.Second
+
+// parseArguments reads NAME=VALUE of a flag for arguments. A value that is a whole number or true or false is sent as
+// such, any other as text.
+func parseArguments(flag string, fields []string) (amqp.Table, error) {
+	if len(fields) == 0 {
+		return nil, nil
+	}
+	table := amqp.Table{}
+	for _, field := range fields {
+		name, value, ok := strings.Cut(field, "=")
+		if !ok || name == "" {
+			return nil, fmt.Errorf("--%s: expected NAME=VALUE, got %q", flag, field)
+		}
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+			table[name] = n
+		} else if value == "true" || value == "false" {
+			table[name] = value == "true"
+		} else {
+			table[name] = value
+		}
+	}
+	return table, nil
+}

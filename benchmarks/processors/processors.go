@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Shared is what others took of the processors in some time. Durations are CPU time, in nanoseconds when it is encoded.
@@ -166,4 +168,13 @@ func kernelThread(file string) (cpu time.Duration, ok bool) {
 func ticks(field []byte) time.Duration {
 	n, _ := strconv.ParseInt(string(field), 10, 64) // it is the kernel's
 	return time.Duration(n) * clockTick
+}
+
+// Own is the CPU time that this process has used until now.
+func Own() time.Duration {
+	var used unix.Rusage
+	if err := unix.Getrusage(unix.RUSAGE_SELF, &used); err != nil {
+		return 0
+	}
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
 
 // Offline holds the server's operations on a data folder. They fail if a broker is running on it.
@@ -42,4 +44,70 @@ type Rebuilt struct {
 // warningLogger returns a logger that prints the server's warnings on a command's stderr.
 func warningLogger(c *cobra.Command) *slog.Logger {
 	return slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+// CompactCommand is 'millrace log compact'.
+func CompactCommand(offline Offline) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "compact",
+		Short: "remove consumed messages from the log; the broker must be stopped",
+		Long: `Remove all records that no queue needs, and compress the rest. A running broker compacts only the files where it
+pays off; this command compacts them all. It also removes history: consumed messages can no longer be searched or
+replayed.
+
+Like a restart, it deletes queues that do not survive one. It is safe to stop with Ctrl-C.`,
+		Example: `
+  millrace log compact --data /var/lib/millrace`,
+	}
+	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		done, err := offline.Compact(c.Context(), *data, warningLogger(c))
+		if err != nil {
+			return err
+		}
+		out := c.OutOrStdout()
+		if *asJSON {
+			return display.JSON(out, map[string]any{
+				"kind":         "compacted",
+				"files_before": done.FilesBefore, "bytes_before": done.BytesBefore, "files": done.FilesAfter, "bytes": done.BytesAfter,
+				"records_read": done.Records, "records_kept": done.Survivors,
+			})
+		}
+		return display.Printf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
+			logscan.LogDir(*data), done.BytesBefore, done.FilesBefore, done.BytesAfter, done.FilesAfter, done.Records, done.Survivors)
+	}
+	return c
+}
+
+// RebuildCommand is 'millrace log rebuild-index'.
+func RebuildCommand(offline Offline) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "rebuild-index",
+		Short: "rebuild the index from the log; the broker must be stopped",
+		Long: `Rebuild the index from the log. The old index is kept as index.before-TIME; you can delete it.
+
+If the start of the log is gone, some messages may be marked as redelivered although they were never delivered. Like
+a restart, this deletes queues that do not survive one.`,
+		Example: `
+  millrace log rebuild-index --data /var/lib/millrace`,
+	}
+	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		done, err := offline.RebuildIndex(*data, false, warningLogger(c))
+		if err != nil {
+			return err
+		}
+		out := c.OutOrStdout()
+		if *asJSON {
+			return display.JSON(out, map[string]any{
+				"kind":  "rebuilt",
+				"aside": done.Aside, "records_replayed": done.Replayed, "queues": done.Queues, "messages": done.Messages,
+			})
+		}
+		if done.Aside != "" {
+			_ = display.Printf(out, "old index kept as %s\n", done.Aside)
+		}
+		return display.Printf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
+	}
+	return c
 }
