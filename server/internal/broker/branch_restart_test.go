@@ -164,7 +164,7 @@ func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
 	vh := c.VHost()
 	vh.LockQueues()
 	vh.SweepBranches(f.broker.Now() + 25*time.Hour.Milliseconds())
-	vh.UnlockQuiet()
+	vh.UnlockUnchecked() // no dispatch: the log must not learn of the sweep before the crash
 	c.holdEach("q", "m")
 	f.crash()
 	c = f.client()

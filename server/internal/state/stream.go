@@ -44,7 +44,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	h.AppendStream(&batch, q, shed.After, now)
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
 		h.LockQueues()
-		defer h.UnlockQuiet()
+		defer h.UnlockUnchecked() // the caller dispatches when it has finished with the stream
 		h.ChangeStream(q, shed.After)
 		q.RemoveRange(gone.From, gone.To, cause)
 	})
