@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
@@ -168,42 +169,26 @@ func attributeText(a pkix.AttributeTypeAndValue) (string, error) {
 // attributeName returns the short name that RabbitMQ has for a type, or its number if it has none. It means to call a
 // street STREET, and looks for another number: users of it are called 2.5.4.9=….
 func attributeName(id asn1.ObjectIdentifier) string {
-	switch dotted := id.String(); dotted {
-	case "2.5.4.3":
-		return "CN"
-	case "2.5.4.4":
-		return "SN"
-	case "2.5.4.5":
-		return "SERIALNUMBER"
-	case "2.5.4.6":
-		return "C"
-	case "2.5.4.7":
-		return "L"
-	case "2.5.4.8":
-		return "ST"
-	case "2.5.4.10":
-		return "O"
-	case "2.5.4.11":
-		return "OU"
-	case "2.5.4.12":
-		return "TITLE"
-	case "2.5.4.42":
-		return "GIVENNAME"
-	case "2.5.4.43":
-		return "INITIALS"
-	case "2.5.4.44":
-		return "GENERATIONQUALIFIER"
-	case "2.5.4.65":
-		return "PSEUDONYM"
-	case "0.9.2342.19200300.100.1.1":
-		return "UID"
-	case "0.9.2342.19200300.100.1.25":
-		return "DC"
-	case "1.2.840.113549.1.9.1":
-		return "EMAILADDRESS"
-	default:
-		return dotted
-	}
+	return cmp.Or(attributeNames[id.String()], id.String())
+}
+
+var attributeNames = map[string]string{
+	"2.5.4.3":                    "CN",
+	"2.5.4.4":                    "SN",
+	"2.5.4.5":                    "SERIALNUMBER",
+	"2.5.4.6":                    "C",
+	"2.5.4.7":                    "L",
+	"2.5.4.8":                    "ST",
+	"2.5.4.10":                   "O",
+	"2.5.4.11":                   "OU",
+	"2.5.4.12":                   "TITLE",
+	"2.5.4.42":                   "GIVENNAME",
+	"2.5.4.43":                   "INITIALS",
+	"2.5.4.44":                   "GENERATIONQUALIFIER",
+	"2.5.4.65":                   "PSEUDONYM",
+	"0.9.2342.19200300.100.1.1":  "UID",
+	"0.9.2342.19200300.100.1.25": "DC",
+	"1.2.840.113549.1.9.1":       "EMAILADDRESS",
 }
 
 func escapeAttribute(value string) string {

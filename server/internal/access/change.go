@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -102,10 +103,7 @@ func (s *State) requireVHost(name string) error {
 }
 
 func (s *State) requireBoth(user, vhost string) error {
-	if err := s.requireVHost(vhost); err != nil {
-		return err
-	}
-	return s.requireUser(user)
+	return cmp.Or(s.requireVHost(vhost), s.requireUser(user))
 }
 
 func (c PutVHost) apply(d *draft) error {
@@ -124,7 +122,13 @@ func (c DeleteVHost) apply(d *draft) error {
 	if _, ok := d.vhosts[c.Name]; ok {
 		delete(d.changeVHosts(), c.Name)
 	}
-	d.dropVHost(c.Name)
+	for user := range d.users {
+		if d.MayEnter(user, c.Name) || d.anyTopics(user, c.Name) {
+			a := d.account(user)
+			delete(a.permissions, c.Name)
+			maps.DeleteFunc(a.topics, func(key topicKey, _ *topicPermission) bool { return key.vhost == c.Name })
+		}
+	}
 	return nil
 }
 

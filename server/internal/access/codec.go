@@ -37,7 +37,7 @@ func Encode(c Change) amqp.Table {
 func (c PutVHost) encode(t amqp.Table) {
 	t["name"], t["vhost"] = c.VHost.Name, c.VHost.ID
 	t["description"], t["default_queue_type"] = c.VHost.Description, c.VHost.DefaultQueueType
-	t["tags"] = encodeTags(c.VHost.Tags)
+	t["tags"] = EncodeTags(c.VHost.Tags)
 	t["tracing"], t["protected"] = c.VHost.Tracing, c.VHost.Protected
 	if c.VHost.Group != 0 || c.VHost.Remote {
 		t["group"], t["remote"] = int64(c.VHost.Group), c.VHost.Remote
@@ -57,7 +57,7 @@ func (c SetVHostLimits) encode(t amqp.Table) {
 }
 
 func (c PutUser) encode(t amqp.Table) {
-	t["name"], t["tags"] = c.User.Name, encodeTags(c.User.Tags)
+	t["name"], t["tags"] = c.User.Name, EncodeTags(c.User.Tags)
 	t["password_hash"], t["hashing_algorithm"] = c.User.PasswordHash, string(c.User.Hashing)
 	if c.User.ID != 0 {
 		t["user_id"] = int64(c.User.ID)
@@ -88,7 +88,8 @@ func (c ClearTopicPermission) encode(t amqp.Table) {
 
 func (c ClearTopicPermissions) encode(t amqp.Table) { t["user"], t["vhost_name"] = c.User, c.VHost }
 
-func encodeTags(tags []string) []any {
+// EncodeTags returns tags as a field array.
+func EncodeTags(tags []string) []any {
 	array := make([]any, len(tags))
 	for i, tag := range tags {
 		array[i] = tag

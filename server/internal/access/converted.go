@@ -23,7 +23,7 @@ func (p Permission) converted() bool {
 // sessions, because client identifiers are not known in advance. Over AMQP or the API the user could read those queues, or reach any
 // topic through a dead-letter exchange or an exchange binding. So outside MQTT it may only publish, which checks the topic.
 func (p *permission) exceedsACL(who Subject, o Operation, r Resource) bool {
-	return p != nil && who.ClientID == "" && p.converted() && (o != Write || r != Exchange(convertedExchange))
+	return who.ClientID == "" && p.converted() && (o != Write || r != Exchange(convertedExchange))
 }
 
 // Warning names users whose topic permissions need an operator's attention.

@@ -11,21 +11,21 @@ import (
 // Nothing else is an error, so that a log can be replayed over a state which has some of its effects
 // already. A change of something that does not exist has no effect; ValidWith finds these.
 func (s *State) With(changes ...Change) (*State, error) {
-	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters, revision: s.revision}
+	d := draft{State: *s}
 	for _, c := range changes {
 		if err := c.apply(&d); err != nil {
 			return nil, fmt.Errorf("%s: %w", c.Op(), err)
 		}
 	}
-	return d.state(), nil
+	return new(d.State), nil
 }
 
 // ValidWith is With for new changes, which are validated: the user or virtual host of each must exist after the
 // changes before it. If not, the error matches ErrNoUser or ErrNoVHost.
 func (s *State) ValidWith(changes ...Change) (*State, error) {
-	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters, revision: s.revision}
+	d := draft{State: *s}
 	for _, c := range changes {
-		err := c.validate(d.state())
+		err := c.validate(&d.State)
 		if err == nil {
 			err = c.apply(&d)
 		}
@@ -33,24 +33,16 @@ func (s *State) ValidWith(changes ...Change) (*State, error) {
 			return nil, fmt.Errorf("%s: %w", c.Op(), err)
 		}
 	}
-	return d.state(), nil
+	return new(d.State), nil
 }
 
 // draft is a new state while changes are applied. It copies each part before the first change.
 type draft struct {
-	users  map[string]*account
-	vhosts map[string]*vhostEntry
-
-	parameters map[string]string // replaced by each change
-	revision   Revision
+	State
 
 	ownUsers, ownVHosts bool
 	owned               map[*account]bool    // made by this draft
 	ownedVHosts         map[*vhostEntry]bool // whose parameters this draft has copied
-}
-
-func (d *draft) state() *State {
-	return &State{users: d.users, vhosts: d.vhosts, parameters: d.parameters, revision: d.revision}
 }
 
 // account returns a user's account to be changed, or nil.
@@ -77,10 +69,7 @@ func (d *draft) adopt(a *account) *account {
 // changeUsers returns the users, to be changed.
 func (d *draft) changeUsers() map[string]*account {
 	if !d.ownUsers {
-		d.ownUsers = true
-		if d.users = maps.Clone(d.users); d.users == nil {
-			d.users = make(map[string]*account)
-		}
+		d.users, d.ownUsers = writableCopy(d.users), true
 	}
 	return d.users
 }
@@ -88,10 +77,7 @@ func (d *draft) changeUsers() map[string]*account {
 // changeVHosts returns the virtual hosts, to be changed.
 func (d *draft) changeVHosts() map[string]*vhostEntry {
 	if !d.ownVHosts {
-		d.ownVHosts = true
-		if d.vhosts = maps.Clone(d.vhosts); d.vhosts == nil {
-			d.vhosts = make(map[string]*vhostEntry)
-		}
+		d.vhosts, d.ownVHosts = writableCopy(d.vhosts), true
 	}
 	return d.vhosts
 }
@@ -103,9 +89,7 @@ func (d *draft) vhostParameters(name string) map[parameterKey]VHostParameter {
 		return nil
 	}
 	if !d.ownedVHosts[entry] {
-		parameters := make(map[parameterKey]VHostParameter, len(entry.parameters)+1)
-		maps.Copy(parameters, entry.parameters)
-		entry = &vhostEntry{vhost: entry.vhost, limits: entry.limits, parameters: parameters}
+		entry = &vhostEntry{vhost: entry.vhost, limits: entry.limits, parameters: writableCopy(entry.parameters)}
 		if d.ownedVHosts == nil {
 			d.ownedVHosts = make(map[*vhostEntry]bool)
 		}
@@ -114,29 +98,10 @@ func (d *draft) vhostParameters(name string) map[parameterKey]VHostParameter {
 	return entry.parameters
 }
 
-// dropVHost takes all permissions in a virtual host away.
-func (d *draft) dropVHost(name string) {
-	for user, a := range d.users {
-		if a.knows(name) {
-			d.account(user).forget(name)
-		}
+// writableCopy is like maps.Clone, but never returns nil.
+func writableCopy[K comparable, V any](m map[K]V) map[K]V {
+	if m == nil {
+		return make(map[K]V)
 	}
-}
-
-// knows reports whether the user has any permission in a virtual host.
-func (a *account) knows(vhost string) bool {
-	if _, ok := a.permissions[vhost]; ok {
-		return true
-	}
-	for key := range a.topics {
-		if key.vhost == vhost {
-			return true
-		}
-	}
-	return false
-}
-
-func (a *account) forget(vhost string) {
-	delete(a.permissions, vhost)
-	maps.DeleteFunc(a.topics, func(key topicKey, _ *topicPermission) bool { return key.vhost == vhost })
+	return maps.Clone(m)
 }

@@ -38,12 +38,6 @@ var (
 // Limits says how many there may be: a negative number is no limit, as is a missing one; 0 is none at all.
 type Limits map[Limit]int64
 
-// Reached reports whether there is a limit that one more would exceed.
-func (l Limits) Reached(name Limit, have int) (limit int64, reached bool) {
-	limit, ok := l[name]
-	return limit, ok && limit >= 0 && int64(have) >= limit
-}
-
 // check refuses limits that are not among the known ones, in RabbitMQ's words.
 func (l Limits) check(known []Limit) error {
 	var unknown []string
@@ -80,21 +74,18 @@ func (s *State) CheckConnection(who Subject, open Connections, node NodeLimits) 
 	if node.Connections > 0 && open.OnNode >= node.Connections {
 		return refusal.AtLimit(refusal.NotAllowed, "connection refused: node connection limit (%d) is reached", node.Connections)
 	}
-	vhost, ok := s.vhosts[who.VHost]
-	if !ok {
-		return notOpened("vhost %s not found", who.VHost)
+	if _, ok := s.vhosts[who.VHost]; !ok {
+		return refusal.Errorf(refusal.NotAllowed, "vhost %s not found", who.VHost)
 	}
-	if limit, reached := vhost.limits.Reached(MaxConnections, open.InVHost); reached {
+	if limit, ok := s.VHostLimit(who.VHost, MaxConnections); ok && int64(open.InVHost) >= limit {
 		return refusal.AtLimit(refusal.NotAllowed,
 			"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", who.VHost, who.User, limit)
 	}
-	if user, ok := s.users[who.User]; ok {
-		if limit, reached := user.limits.Reached(MaxConnections, open.OfUser); reached {
-			return refusal.AtLimit(refusal.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached", who.User, limit)
-		}
+	if limit, ok := s.UserLimit(who.User, MaxConnections); ok && int64(open.OfUser) >= limit {
+		return refusal.AtLimit(refusal.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached", who.User, limit)
 	}
 	if who.Authority == nil && !s.MayEnter(who.User, who.VHost) { // another authority was asked before
-		return notOpened("access to vhost '%s' refused for user '%s'", who.VHost, who.User)
+		return refusal.Errorf(refusal.NotAllowed, "access to vhost '%s' refused for user '%s'", who.VHost, who.User)
 	}
 	if open.VHostDown {
 		return refusal.Errorf(refusal.Broken,
@@ -103,27 +94,19 @@ func (s *State) CheckConnection(who Subject, open Connections, node NodeLimits) 
 	return nil
 }
 
-func notOpened(format string, args ...any) error {
-	return refusal.Errorf(refusal.NotAllowed, format, args...)
-}
-
 // Channels counts the open channels, without the new one.
 type Channels struct{ InVHost, OfUser int }
 
 // CheckChannel refuses a channel if a limit of the user or of the virtual host is reached (CHAN-06). Errors are
 // *refusal.Error.
 func (s *State) CheckChannel(who Subject, open Channels) error {
-	if a, ok := s.users[who.User]; ok {
-		if limit, reached := a.limits.Reached(MaxChannels, open.OfUser); reached {
-			return refusal.AtLimit(refusal.NotAllowed,
-				"number of channels opened for user '%s' has reached the maximum allowed user limit of %d", who.User, limit)
-		}
+	if limit, ok := s.UserLimit(who.User, MaxChannels); ok && int64(open.OfUser) >= limit {
+		return refusal.AtLimit(refusal.NotAllowed,
+			"number of channels opened for user '%s' has reached the maximum allowed user limit of %d", who.User, limit)
 	}
-	if d, ok := s.vhosts[who.VHost]; ok {
-		if limit, reached := d.limits.Reached(MaxChannels, open.InVHost); reached {
-			return refusal.AtLimit(refusal.NotAllowed,
-				"number of channels opened in vhost '%s' has reached the maximum allowed limit of %d", who.VHost, limit)
-		}
+	if limit, ok := s.VHostLimit(who.VHost, MaxChannels); ok && int64(open.InVHost) >= limit {
+		return refusal.AtLimit(refusal.NotAllowed,
+			"number of channels opened in vhost '%s' has reached the maximum allowed limit of %d", who.VHost, limit)
 	}
 	return nil
 }
@@ -162,17 +145,13 @@ type Queues struct{ InVHost, OfUser int }
 
 // CheckQueue refuses a new queue if a limit of the virtual host or of the user is reached (QUEUE-17). Errors are *refusal.Error.
 func (s *State) CheckQueue(who Subject, queue string, declared Queues) error {
-	if d, ok := s.vhosts[who.VHost]; ok {
-		if limit, reached := d.limits.Reached(MaxQueues, declared.InVHost); reached {
-			return refusal.AtLimit(refusal.Precondition,
-				"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", queue, who.VHost, limit)
-		}
+	if limit, ok := s.VHostLimit(who.VHost, MaxQueues); ok && int64(declared.InVHost) >= limit {
+		return refusal.AtLimit(refusal.Precondition,
+			"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", queue, who.VHost, limit)
 	}
-	if a, ok := s.users[who.User]; ok {
-		if limit, reached := a.limits.Reached(MaxQueues, declared.OfUser); reached {
-			return refusal.AtLimit(refusal.Precondition,
-				"cannot declare queue '%s': queue limit of user '%s' (%d) is reached", queue, who.User, limit)
-		}
+	if limit, ok := s.UserLimit(who.User, MaxQueues); ok && int64(declared.OfUser) >= limit {
+		return refusal.AtLimit(refusal.Precondition,
+			"cannot declare queue '%s': queue limit of user '%s' (%d) is reached", queue, who.User, limit)
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -46,13 +45,7 @@ func (p Parameter) check() error {
 
 // Parameters yields all parameters by name.
 func (s *State) Parameters() iter.Seq[Parameter] {
-	return func(yield func(Parameter) bool) {
-		for _, name := range slices.Sorted(maps.Keys(s.parameters)) {
-			if !yield(Parameter{name, s.parameters[name]}) {
-				return
-			}
-		}
-	}
+	return byName(s.parameters, func(name string) Parameter { return Parameter{name, s.parameters[name]} })
 }
 
 // Parameter finds a parameter.
@@ -86,12 +79,8 @@ func (c SetParameter) apply(d *draft) error {
 	if err := c.Parameter.check(); err != nil {
 		return err
 	}
-	next := maps.Clone(d.parameters)
-	if next == nil {
-		next = make(map[string]string)
-	}
-	next[c.Parameter.Name] = c.Parameter.Value
-	d.parameters = next
+	d.parameters = writableCopy(d.parameters)
+	d.parameters[c.Parameter.Name] = c.Parameter.Value
 	return nil
 }
 

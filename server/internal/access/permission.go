@@ -93,23 +93,12 @@ func (p Permission) compile() (*permission, error) {
 }
 
 func compileAccess(source string) (*pattern.Pattern, error) {
-	if source == "" {
-		source = "^$"
-	}
+	source = cmp.Or(source, "^$")
 	made, err := pattern.Compile(source)
 	if err != nil {
 		return nil, fmt.Errorf("pattern %q: %w", source, err)
 	}
 	return made, nil
-}
-
-// allows reports whether an operation is permitted. Without a permission nothing is. An error means that matching took too long: then the
-// operation is not permitted.
-func (p *permission) allows(o Operation, r Resource) (bool, error) {
-	if p == nil {
-		return false, nil
-	}
-	return p.patterns[o%3].Test(r.shown().Name)
 }
 
 // Check refuses an operation that the subject has no permission for (AUTH-01). Errors are *refusal.Error.
@@ -127,15 +116,16 @@ func (p *permission) check(who Subject, o Operation, r Resource) error {
 		timeoutPrefix(err), o, r.Kind, r.Name, who.VHost, who.User)
 }
 
-// allowsTo asks who decides about somebody.
+// allowsTo asks the subject's authority, or else the permission. A nil permission allows nothing. An error means that matching took too
+// long, and comes with a refusal.
 func (p *permission) allowsTo(who Subject, o Operation, r Resource) (bool, error) {
 	if who.Authority != nil {
 		return who.Authority.Allows(who.VHost, o, r.shown()), nil
 	}
-	if p.exceedsACL(who, o, r) {
+	if p == nil || p.exceedsACL(who, o, r) {
 		return false, nil
 	}
-	return p.allows(o, r)
+	return p.patterns[o%3].Test(r.shown().Name)
 }
 
 // timeoutPrefix begins the text of a refusal if the permission's expression took too long to match. It comes first, because the name is

@@ -45,13 +45,7 @@ func (s *State) User(name string) (User, bool) {
 
 // Users yields all users.
 func (s *State) Users() iter.Seq[User] {
-	return func(yield func(User) bool) {
-		for _, a := range s.accounts() {
-			if !yield(a.user.clone()) {
-				return
-			}
-		}
-	}
+	return byName(s.users, func(name string) User { return s.users[name].user.clone() })
 }
 
 // VHost finds a virtual host.
@@ -65,13 +59,7 @@ func (s *State) VHost(name string) (VHost, bool) {
 
 // VHosts yields all virtual hosts.
 func (s *State) VHosts() iter.Seq[VHost] {
-	return func(yield func(VHost) bool) {
-		for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
-			if !yield(s.vhosts[name].vhost.clone()) {
-				return
-			}
-		}
-	}
+	return byName(s.vhosts, func(name string) VHost { return s.vhosts[name].vhost.clone() })
 }
 
 // UserLimits returns the limits of a user; there are none if there is no such user.
@@ -148,47 +136,35 @@ func (s *State) TopicPermissions() iter.Seq[TopicPermission] {
 // Changes yields the changes that make this state out of an empty one, in an order in which each is
 // valid. Equal states yield equal changes.
 func (s *State) Changes() iter.Seq[Change] {
-	return func(yield func(Change) bool) {
-		for v := range s.VHosts() {
-			if !yield(PutVHost{v}) {
-				return
-			}
-			if limits := s.VHostLimits(v.Name); len(limits) > 0 && !yield(SetVHostLimits{v.Name, limits}) {
-				return
-			}
-		}
-		for u := range s.Users() {
-			if !yield(PutUser{u}) {
-				return
-			}
-			if limits := s.UserLimits(u.Name); len(limits) > 0 && !yield(SetUserLimits{u.Name, limits}) {
-				return
-			}
-		}
-		for p := range s.Permissions() {
-			if !yield(SetPermission{p}) {
-				return
-			}
-		}
-		for p := range s.TopicPermissions() {
-			if !yield(SetTopicPermission{p}) {
-				return
-			}
-		}
-		for p := range s.Parameters() {
-			if !yield(SetParameter{p}) {
-				return
-			}
-		}
-		for p := range s.VHostParameters() {
-			if !yield(SetVHostParameter{p}) {
-				return
-			}
-		}
-		if s.revision != (Revision{}) {
-			yield(NoteDirectory{s.revision})
+	var all []Change
+	for v := range s.VHosts() {
+		all = append(all, PutVHost{v})
+		if limits := s.VHostLimits(v.Name); len(limits) > 0 {
+			all = append(all, SetVHostLimits{v.Name, limits})
 		}
 	}
+	for u := range s.Users() {
+		all = append(all, PutUser{u})
+		if limits := s.UserLimits(u.Name); len(limits) > 0 {
+			all = append(all, SetUserLimits{u.Name, limits})
+		}
+	}
+	for p := range s.Permissions() {
+		all = append(all, SetPermission{p})
+	}
+	for p := range s.TopicPermissions() {
+		all = append(all, SetTopicPermission{p})
+	}
+	for p := range s.Parameters() {
+		all = append(all, SetParameter{p})
+	}
+	for p := range s.VHostParameters() {
+		all = append(all, SetVHostParameter{p})
+	}
+	if s.revision != (Revision{}) {
+		all = append(all, NoteDirectory{s.revision})
+	}
+	return slices.Values(all)
 }
 
 func (s *State) accounts() []*account {
@@ -222,4 +198,15 @@ func (s *State) anyTopics(user, vhost string) bool {
 		}
 	}
 	return false
+}
+
+// byName yields the result of get for each key of m, in order.
+func byName[V, T any](m map[string]V, get func(name string) T) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for _, name := range slices.Sorted(maps.Keys(m)) {
+			if !yield(get(name)) {
+				return
+			}
+		}
+	}
 }

@@ -93,15 +93,11 @@ func (s *State) SortedParameters(vhost string) iter.Seq[VHostParameter] {
 
 // VHostParameters yields the parameters of all virtual hosts, host by host.
 func (s *State) VHostParameters() iter.Seq[VHostParameter] {
-	return func(yield func(VHostParameter) bool) {
-		for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {
-			for p := range s.SortedParameters(vhost) {
-				if !yield(p) {
-					return
-				}
-			}
-		}
+	var all []VHostParameter
+	for v := range s.VHosts() {
+		all = slices.AppendSeq(all, s.SortedParameters(v.Name))
 	}
+	return slices.Values(all)
 }
 
 // SetVHostParameter creates a parameter of a virtual host, or replaces its value and owner.

@@ -79,7 +79,7 @@ func rescue(r *request) (any, error) {
 	asked.Wanted = func(exchange, key []byte) bool {
 		return ofExchange(exchange, false) && ofKey(key, r.isMQTTExchange(string(exchange)))
 	}
-	found, err := c.RescueAsAsked(asked)
+	found, err := c.Rescue(asked)
 	if err != nil {
 		return nil, err
 	}

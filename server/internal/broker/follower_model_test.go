@@ -130,7 +130,7 @@ func (m *mixedLoad) operate() {
 	case 1:
 		_ = m.c.PauseQueue(m.name(), m.IntN(2) == 0)
 	case 2:
-		_, _ = m.c.Rescue(func(_, _ []byte) bool { return true }, false)
+		_, _ = m.c.Rescue(topology.RescueRequest{Wanted: everyMessage})
 	default:
 		m.replica.leader.succeeds(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
 			map[string]any{"max-length": int64(1 + m.IntN(9))}, map[string]any{"message-ttl": oneOf[int64](m, 1, 3_600_000)},

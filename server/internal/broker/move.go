@@ -335,12 +335,8 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 func (m *mover) logClaims(now int64) {
 	var left []segment.Range
 	for i := range m.claims {
-		switch claim := &m.claims[i]; {
-		case !claim.Logged():
-		case len(left) > 0 && left[len(left)-1].To+1 == claim.LSN:
-			left[len(left)-1].To++
-		default:
-			left = append(left, segment.Range{From: claim.LSN, To: claim.LSN})
+		if claim := &m.claims[i]; claim.Logged() {
+			left = state.AppendToRanges(left, claim.LSN)
 		}
 	}
 	if len(left) == 0 {

@@ -57,7 +57,7 @@ func (c *client) undoLast(name string, kind past.Kind) topology.Undone {
 
 func (c *client) rescueAll() *past.Unroutable {
 	c.f.Helper()
-	found, err := c.Rescue(func(_, _ []byte) bool { return true }, false)
+	found, err := c.Rescue(topology.RescueRequest{Wanted: everyMessage})
 	if err != nil {
 		c.f.Fatal(err)
 	}

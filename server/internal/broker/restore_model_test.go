@@ -151,7 +151,7 @@ func (m *restoreModel) rescue(bound *modelQueue) {
 	bound.keys[key] = true
 	m.succeeds(m.broker.Relocate()) // so the compactor has nothing left to do meanwhile
 	from, rescued := m.complete(), lsnSet{}
-	_, err := m.c.Rescue(func(_, _ []byte) bool { return true }, false)
+	_, err := m.c.Rescue(topology.RescueRequest{Wanted: everyMessage})
 	m.succeeds(err)
 	for _, q := range m.queues {
 		if found := m.missed(q, from, func(message *modelMessage) bool { return message.unroutable && q.keys[message.key] }); len(found) > 0 {

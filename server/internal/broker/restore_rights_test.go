@@ -145,7 +145,7 @@ func TestRescueGivesNothingToAnotherUsersQueue(t *testing.T) {
 	found := admin.rescueAll()
 	want(t, "left and withheld", fmt.Sprint(found.Left, found.Withheld), "1 1")
 	want(t, "messages", fmt.Sprint(admin.ready("own"), admin.ready("taken"), admin.ready("new")), "1 0 1")
-	_, err := admin.RescueAsAsked(topology.RescueRequest{Wanted: everyMessage, Force: true})
+	_, err := admin.Rescue(topology.RescueRequest{Wanted: everyMessage, Force: true})
 	want(t, "forced", fmt.Sprint(admin.ready("taken"), err), fmt.Sprint(1, nil))
 }
 
@@ -191,7 +191,7 @@ func TestRestoresCheckTheTopicOfEachMessage(t *testing.T) {
 	want(t, "backfill behind another exchange", bob.drain("behind"), "public copied")
 	want(t, "bind", bob.BindQueue("amq.topic", bob.durable("rescued"), "#", amqp.Table{"x-rescue": true}), nil)
 	want(t, "rescue by a binding", bob.drain("rescued"), "public copied")
-	found, err := bob.Rescue(everyMessage, true)
+	found, err := bob.Rescue(topology.RescueRequest{Wanted: everyMessage, DryRun: true})
 	want(t, "rescue", fmt.Sprint(len(found.ByQueue), found.Forbidden, err), fmt.Sprint(0, 2, nil))
 }
 

@@ -205,12 +205,12 @@ func TestRescueKeepsToItsDryRun(t *testing.T) {
 	c.sendTransient("other", "m")
 	c.durable("q")
 	all := func(_, _ []byte) bool { return true }
-	found, err := c.Rescue(all, true)
+	found, err := c.Rescue(topology.RescueRequest{Wanted: all, DryRun: true})
 	want(t, "dry run", err, nil)
 	f := found.Forecasts[c.VHost().QueueNamed("q")]
 	want(t, "staying and expired", []int{f.Staying, f.Expired}, []int{1, 1})
 	c.durable("other")
-	if _, err := c.Rescue(all, false); err == nil || c.ready("q") != 0 {
+	if _, err := c.Rescue(topology.RescueRequest{Wanted: all}); err == nil || c.ready("q") != 0 {
 		t.Errorf("a rescue into a queue that the dry run did not show: %v", err)
 	}
 }

@@ -3,7 +3,6 @@ package deadletter
 import (
 	"errors"
 
-	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -44,8 +43,11 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 		if b.DestinationKind == router.ToQueue {
 			p.Forward("")
 			r = h.RouteTo(destination)
-		} else if r, err = f.again(h, b.Destination, &p); err != nil {
-			continue // the exchange has just been deleted
+		} else {
+			p.Forward(b.Destination)
+			if r, err = f.route(h, &p, false); err != nil {
+				continue // the exchange has just been deleted
+			}
 		}
 		if r, _ = batch.Admitted(h, r, &p); len(r.Queues) > 0 {
 			batch.Publish(h, &p, r)
@@ -58,12 +60,6 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 		}
 	}
 	return w.publish(&batch, h)
-}
-
-// again finds the way of a message that an exchange remembers from another exchange on.
-func (f *Forwarder) again(h *state.Host, exchange string, p *message.Message) (*state.Route, error) {
-	p.Forward(exchange)
-	return f.route(h, p, false)
 }
 
 // publish brings messages to the log and to their queues, and empties the batch.

@@ -11,9 +11,7 @@ import (
 // Rejected adds the dead letter of a message that a full queue refused to a batch, if the queue wants that (LEN-04). A
 // letter that cannot be made is none: the publisher has its nack.
 func (f *Forwarder) Rejected(batch *state.Batch, h *state.Host, p *message.Message, q *queue.Queue) {
-	h.LockQueues()
-	rules := q.Rules()
-	h.UnlockQuiet()
+	rules := h.QueueRules(q)
 	if !rules.LettersRejected || !rules.DeadLetters {
 		return
 	}

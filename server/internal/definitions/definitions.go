@@ -82,28 +82,23 @@ type VHost struct {
 // ApplyTo returns present with the defined settings.
 func (v *VHost) ApplyTo(present access.VHost) access.VHost {
 	present.Name = v.Name
-	if v.Description != nil && (!v.OnlyUnset || present.Description == "") {
-		present.Description = *v.Description
-	}
 	if v.Tags != nil && (!v.OnlyUnset || len(present.Tags) == 0) {
 		present.Tags = v.Tags
 	}
-	if v.DefaultQueueType != nil && (!v.OnlyUnset || present.DefaultQueueType == "") {
-		present.DefaultQueueType = *v.DefaultQueueType
-	}
-	if v.Tracing != nil && (!v.OnlyUnset || !present.Tracing) {
-		present.Tracing = *v.Tracing
-	}
-	if v.Protected != nil && (!v.OnlyUnset || !present.Protected) {
-		present.Protected = *v.Protected
-	}
-	if v.IgnoreTransactionID != nil && (!v.OnlyUnset || !present.Ignores.TransactionID) {
-		present.Ignores.TransactionID = *v.IgnoreTransactionID
-	}
-	if v.IgnoreSequence != nil && (!v.OnlyUnset || !present.Ignores.Sequence) {
-		present.Ignores.Sequence = *v.IgnoreSequence
-	}
+	applySetting(&present.Description, v.Description, v.OnlyUnset)
+	applySetting(&present.DefaultQueueType, v.DefaultQueueType, v.OnlyUnset)
+	applySetting(&present.Tracing, v.Tracing, v.OnlyUnset)
+	applySetting(&present.Protected, v.Protected, v.OnlyUnset)
+	applySetting(&present.Ignores.TransactionID, v.IgnoreTransactionID, v.OnlyUnset)
+	applySetting(&present.Ignores.Sequence, v.IgnoreSequence, v.OnlyUnset)
 	return present
+}
+
+func applySetting[T comparable](present, defined *T, onlyUnset bool) {
+	var unset T
+	if defined != nil && (!onlyUnset || *present == unset) {
+		*present = *defined
+	}
 }
 
 // Changes reports whether ApplyTo would change an existing host.
@@ -218,7 +213,9 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 	r.markKnown("vhosts", "users", "permissions", "topic_permissions", "global_parameters")
 	defs.readPolicies(r)
 	defs.readParameters(r)
-	defs.readTopology(r)
+	defs.readExchanges(r)
+	defs.readQueues(r)
+	defs.readBindings(r)
 	r.reportNested()
 	r.reportUnknown()
 	defs.Notes = d.notes.format(maxFaultsShown)

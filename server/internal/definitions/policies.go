@@ -106,8 +106,7 @@ func (r *record) checkPolicy(p policy.Policy, definition place) {
 }
 
 func faultsOf(p policy.Policy) []string {
-	var invalid *policy.Invalid
-	if errors.As(p.Validate(), &invalid) {
+	if invalid, ok := errors.AsType[*policy.Invalid](p.Validate()); ok {
 		return invalid.Faults
 	}
 	return nil

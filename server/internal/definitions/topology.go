@@ -9,12 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 )
 
-func (d *Definitions) readTopology(r *record) {
-	d.readExchanges(r)
-	d.readQueues(r)
-	d.readBindings(r)
-}
-
 // exchangeArguments are those that mean something to some type of exchange.
 var exchangeArguments = []string{
 	"alternate-exchange", "x-delayed-type", "hash-header", "hash-property", "x-recent-history-length", "x-recent-history-no-store",

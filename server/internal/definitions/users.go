@@ -62,18 +62,15 @@ func (v *VHost) readGroup(r *record) {
 }
 
 func (v *VHost) readSettings(r *record) {
-	if m, ok := r.field("tracing"); ok && m.is(boolean) {
-		v.Tracing = new(m.value.text == "true")
+	readFlag := func(name string, into **bool) {
+		if m, ok := r.field(name); ok && m.is(boolean) {
+			*into = new(m.value.text == "true")
+		}
 	}
-	if m, ok := r.field("protected_from_deletion"); ok && m.is(boolean) {
-		v.Protected = new(m.value.text == "true")
-	}
-	if m, ok := r.field("ignore_transaction_id"); ok && m.is(boolean) {
-		v.IgnoreTransactionID = new(m.value.text == "true")
-	}
-	if m, ok := r.field("ignore_sequence"); ok && m.is(boolean) {
-		v.IgnoreSequence = new(m.value.text == "true")
-	}
+	readFlag("tracing", &v.Tracing)
+	readFlag("protected_from_deletion", &v.Protected)
+	readFlag("ignore_transaction_id", &v.IgnoreTransactionID)
+	readFlag("ignore_sequence", &v.IgnoreSequence)
 	if description, ok := r.optionalText("description"); ok {
 		v.Description = &description
 	}
@@ -94,7 +91,10 @@ func (v *VHost) readSettings(r *record) {
 func (d *Definitions) readUsers(r *record) {
 	seen := make(seen)
 	for item := range each(r, "users") {
-		u := User{Where: item.where(), Limits: item.limits("limits")}
+		u := User{Where: item.where()}
+		if m, ok := item.field("limits"); ok {
+			u.Limits = m.limits()
+		}
 		u.Name = item.text("name")
 		u.Tags, _ = item.tags("tags")
 		if item.flagText("administrator") { // before there were tags
@@ -250,15 +250,6 @@ func (r *record) tags(name string) ([]string, bool) {
 		}
 	}
 	return tags, true
-}
-
-// limits reads limits; nil if there is no such field.
-func (r *record) limits(name string) access.Limits {
-	m, ok := r.field(name)
-	if !ok {
-		return nil
-	}
-	return m.limits()
 }
 
 func (p place) limits() access.Limits {

@@ -63,8 +63,7 @@ func scan(data []byte) (value, int, error) {
 	var whole json.RawMessage
 	if err := json.Unmarshal(data, &whole); err != nil {
 		at := len(data)
-		var syntax *json.SyntaxError
-		if errors.As(err, &syntax) {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			at = max(int(syntax.Offset)-1, 0) // Offset is after the offending byte
 		}
 		return value{}, at, fmt.Errorf("invalid JSON: %w", err)

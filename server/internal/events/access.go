@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -26,8 +27,8 @@ func (p *Publisher) ofAccess(before *access.State, change access.Change, by acce
 			return nil
 		}
 		return one("vhost.created", amqp.Table{
-			"name": c.VHost.Name, "description": c.VHost.Description, "tags": texts(c.VHost.Tags), "tracing": c.VHost.Tracing,
-			"default_queue_type": orUndefined(c.VHost.DefaultQueueType), "cluster_state": amqp.Table{p.node: "running"},
+			"name": c.VHost.Name, "description": c.VHost.Description, "tags": access.EncodeTags(c.VHost.Tags), "tracing": c.VHost.Tracing,
+			"default_queue_type": cmp.Or(c.VHost.DefaultQueueType, "undefined"), "cluster_state": amqp.Table{p.node: "running"},
 			"protected_from_deletion": c.VHost.Protected,
 		})
 	case access.DeleteVHost:
@@ -85,7 +86,7 @@ func (p *Publisher) ofUser(before *access.State, u *access.User, by access.Autho
 		tell("user.password.changed", amqp.Table{})
 	}
 	if !slices.Equal(u.Tags, present.Tags) {
-		tell("user.tags.set", amqp.Table{"tags": texts(u.Tags)})
+		tell("user.tags.set", amqp.Table{"tags": access.EncodeTags(u.Tags)})
 	}
 	return all
 }
@@ -104,19 +105,4 @@ func limits(l access.Limits, headers amqp.Table) amqp.Table {
 		headers[string(name)] = n
 	}
 	return headers
-}
-
-func texts(words []string) []any {
-	all := make([]any, len(words))
-	for i, word := range words {
-		all[i] = word
-	}
-	return all
-}
-
-func orUndefined(text string) string {
-	if text == "" {
-		return "undefined"
-	}
-	return text
 }

@@ -172,9 +172,6 @@ func table(t map[string]any) amqp.Table {
 
 // event is an event that somebody caused.
 func (p *Publisher) event(key string, by access.Author, headers amqp.Table) Event {
-	headers["user_who_performed_action"] = by.User
-	if by.User == "" {
-		headers["user_who_performed_action"] = Internal
-	}
+	headers["user_who_performed_action"] = cmp.Or(by.User, Internal)
 	return Event{Key: key, Headers: headers}
 }

@@ -84,9 +84,7 @@ func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, chann
 	headers["properties"] = properties
 	headers["node"], headers["vhost"] = t.of.node, t.host.Name
 	headers["connection"], headers["channel"], headers["user"] = t.connection, int32(channel), t.user
-	if len(key) > math.MaxUint8 {
-		key = key[:math.MaxUint8]
-	}
+	key = key[:min(len(key), math.MaxUint8)]
 	m, err := newMessage(router.TraceExchange, key, p.Time, uint64(p.Size()), &amqp.Properties{Headers: headers})
 	missed := false
 	if err == nil {

@@ -147,10 +147,9 @@ func (h History) identify(q *Query) error {
 		if told.Kind = seriesKind(view, &s); s.Reason == segment.SettlePurge {
 			told.Kind = Purge
 		}
-		h.Host.LockQueues()
-		defer h.Host.UnlockQuiet()
-		if told.Queue = q.Queue; h.Host.Queues.ByID[s.Queue] != nil {
-			told.Queue = h.Host.Queues.ByID[s.Queue].Name
+		told.Queue = q.Queue
+		if live := h.Host.QueueWithID(s.Queue); live != nil {
+			told.Queue = live.Name
 		}
 		return nil
 	})

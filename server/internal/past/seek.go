@@ -71,9 +71,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if gone.IsEmpty() {
 		return found, nil
 	}
-	h.Host.LockQueues()
-	expired := q.Rules().ExpiredBy(now)
-	h.Host.UnlockQuiet()
+	expired := h.Host.QueueRules(q).ExpiredBy(now)
 	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		c.dues.apply(p, had.lineage)
 		switch {
@@ -207,12 +205,7 @@ func (h History) leaving(q *queue.Queue, within segment.Range, narrow func(*roar
 		return l, refusal.Errorf(refusal.Precondition, "cannot remove more than %d messages at once; seek to an earlier time first", MaxMessages)
 	}
 	for it := all.Iterator(); it.HasNext(); {
-		lsn := segment.LSN(it.Next())
-		if n := len(l.Ranges); n > 0 && l.Ranges[n-1].To+1 == lsn {
-			l.Ranges[n-1].To = lsn
-		} else {
-			l.Ranges = append(l.Ranges, segment.Range{From: lsn, To: lsn})
-		}
+		l.Ranges = state.AppendToRanges(l.Ranges, segment.LSN(it.Next()))
 	}
 	return l, nil
 }

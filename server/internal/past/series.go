@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -204,11 +205,7 @@ func (h History) findLetter(found *Lost, letter *published, holders []segment.Qu
 		}
 		taken--
 		found.LettersFound++
-		if ranges := found.Letters[q]; ranges != nil && ranges[len(ranges)-1].To+1 == letter.LSN {
-			ranges[len(ranges)-1].To++
-		} else {
-			found.Letters[q] = append(ranges, segment.Range{From: letter.LSN, To: letter.LSN})
-		}
+		found.Letters[q] = state.AppendToRanges(found.Letters[q], letter.LSN)
 	}
 	found.LettersTaken += max(taken, 0)
 }

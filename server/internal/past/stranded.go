@@ -42,7 +42,7 @@ func (l *ledger) missedQueues(p *published) (missed []missedQueue) {
 		switch deletion, known := l.deleted[id]; {
 		case known && deletion < p.LSN && !l.restoredFor(id, p.LSN):
 			missed = append(missed, missedQueue{id, l.deletedNames[id], deletion})
-		case !known && heldForLong && l.delays[id] == nil && !l.history.hasQueue(id):
+		case !known && heldForLong && l.delays[id] == nil && l.history.Host.QueueWithID(id) == nil:
 			missed = append(missed, missedQueue{id: id, deleted: held})
 		}
 	}
@@ -60,12 +60,6 @@ func (l *ledger) restoredFor(deleted segment.QueueID, lsn segment.LSN) bool {
 		}
 	}
 	return false
-}
-
-func (h History) hasQueue(id segment.QueueID) bool {
-	h.Host.LockQueues()
-	defer h.Host.UnlockQuiet()
-	return h.Host.Queues.ByID[id] != nil
 }
 
 // replacements returns those of the queues that a stranded message reaches today which replace a missed one. Such a queue has its name.

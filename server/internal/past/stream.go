@@ -21,11 +21,9 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 		return s, err
 	}
 	missing := removal.Messages
-	for i := range messages.Lists {
-		for m := range messages.Lists[i].All {
-			if m.LSN <= removal.AsOf {
-				missing--
-			}
+	for m := range messages.All {
+		if m.LSN <= removal.AsOf {
+			missing--
 		}
 	}
 	view := h.Log.NewView()

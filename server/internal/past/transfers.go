@@ -80,9 +80,7 @@ func (r *repeats) findTakenBack(l *Loss) error {
 
 // predecessorsOf returns the predecessors of a queue, or nil if it has been deleted.
 func (h History) predecessorsOf(id segment.QueueID) []segment.QueueID {
-	h.Host.LockQueues()
-	defer h.Host.UnlockQuiet()
-	if q := h.Host.Queues.ByID[id]; q != nil {
+	if q := h.Host.QueueWithID(id); q != nil {
 		return q.Restores().Predecessors()
 	}
 	return nil

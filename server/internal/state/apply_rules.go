@@ -99,7 +99,7 @@ func (h *Host) ApplyRules(at int64, pause func()) {
 func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 	var rules [rulesBatch]queue.Rules
 	for i, q := range queues {
-		rules[i] = h.rulesOf(&q.Declaration)
+		rules[i] = h.RulesOf(&q.Declaration)
 	}
 	h.LockQueues()
 	for i, q := range queues {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -142,10 +143,7 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 		t.lastDecision, t.lastDecisionForgotten = lsn, false
 		t.sawDecision.Store(true)
 	}
-	record := c.record
-	if record == 0 {
-		record = br.record
-	}
+	record := cmp.Or(c.record, br.record)
 	*br = branch{
 		id: br.id, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
 		outcome: outcome, last: lsn, at: c.at, operator: c.operator,

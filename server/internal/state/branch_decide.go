@@ -273,11 +273,7 @@ func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 	for _, from := range order {
 		ranges = ranges[:0]
 		for _, lsn := range slices.Sorted(slices.Values(lsns[from])) {
-			if last := len(ranges) - 1; last >= 0 && ranges[last].To+1 == lsn {
-				ranges[last].To = lsn
-			} else {
-				ranges = append(ranges, segment.Range{From: lsn, To: lsn})
-			}
+			ranges = AppendToRanges(ranges, lsn)
 		}
 		b.Settled(h, segment.SettleHead{Time: now, Queue: from.queue.ID, Reason: segment.SettleAck}, from.by, ranges)
 	}

@@ -153,17 +153,11 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 		return nil
 	}
 	var lsns []segment.LSN
-	for level := range s.queue.Levels() {
-		for from := segment.LSN(1); ; from = lsns[len(lsns)-1] + 1 {
-			n := len(lsns)
-			var err error
-			if lsns, err = level.LiveIn(lsns, from, ^segment.LSN(0)); err != nil {
-				return err
-			}
-			if len(lsns) == n {
-				break
-			}
-		}
+	if err := eachEntry(s.queue, func(lsn segment.LSN) error {
+		lsns = append(lsns, lsn)
+		return nil
+	}); err != nil {
+		return err
 	}
 	slices.Sort(lsns)
 	for _, lsn := range lsns {

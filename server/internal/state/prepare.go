@@ -21,7 +21,7 @@ func (h *Host) prepare(c *Change) {
 	case schema.DeclareExchange:
 		c.prepared.exchange = new(h.WithPolicies(c.Exchange))
 	case schema.DeclareQueue:
-		c.prepared.rules = new(h.rulesOf(&c.Queue))
+		c.prepared.rules = new(h.RulesOf(&c.Queue))
 	case schema.PutPolicy:
 		c.Policy.VHost = h.Name
 		c.prepared.policy, _ = c.Policy.Compile() // applyPolicy reports the error

@@ -8,6 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
+// QueueWithID returns the queue with the given id, or nil.
+func (h *Host) QueueWithID(id segment.QueueID) *queue.Queue {
+	h.LockQueues()
+	defer h.UnlockQuiet()
+	return h.Queues.ByID[id]
+}
+
 // QueueRules returns a queue's current rules.
 func (h *Host) QueueRules(q *queue.Queue) queue.Rules {
 	h.LockQueues()

@@ -94,9 +94,6 @@ func (m *Messages) Span() segment.Range {
 	return segment.Range{From: m.Lists[0].Span().From, To: m.Lists[len(m.Lists)-1].Span().To}
 }
 
-// RulesOf returns the rules that a queue would have if it were declared now. The topology lock is held.
-func (h *Host) RulesOf(d *queue.Declaration) queue.Rules { return h.rulesOf(d) }
-
 // appendRecords adds the records that follow the batch's topology records.
 func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q segment.QueueID) {
 	for i := range r.Messages.Lists {

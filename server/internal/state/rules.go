@@ -72,9 +72,9 @@ func (h *Host) WithDefaultType(args amqp.Table, t policy.Type) amqp.Table {
 	return args
 }
 
-// rulesOf returns the rules of a queue: what its arguments ask for, which were checked when it was declared,
+// RulesOf returns the rules of a queue: what its arguments ask for, which were checked when it was declared,
 // and what policies make of that. The topology may be read.
-func (h *Host) rulesOf(d *queue.Declaration) queue.Rules {
+func (h *Host) RulesOf(d *queue.Declaration) queue.Rules {
 	settings, _ := h.Topology.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
 	h.tellOverruns()
 	r := rules(&settings)

@@ -39,3 +39,12 @@ func readSeek(f *schema.Fields) *SeekDetails {
 	}
 	return &SeekDetails{To: f.Text("seek_to"), Removed: int(f.Int("messages_removed")), Delivered: segment.LSN(f.Int("delivered"))}
 }
+
+// AppendToRanges adds a record to a list of ranges. It extends the last range if the record follows it directly.
+func AppendToRanges(ranges []segment.Range, lsn segment.LSN) []segment.Range {
+	if last := len(ranges) - 1; last >= 0 && ranges[last].To+1 == lsn {
+		ranges[last].To = lsn
+		return ranges
+	}
+	return append(ranges, segment.Range{From: lsn, To: lsn})
+}

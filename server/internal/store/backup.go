@@ -94,7 +94,7 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 }
 
 func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to string) (done Backup, err error) {
-	remove, err := makeEmpty(data, to)
+	remove, err := makeTarget(data, to)
 	if err != nil {
 		return Backup{}, notStarted{err}
 	}
@@ -126,8 +126,8 @@ func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to 
 	return done, syncFolders(to)
 }
 
-// makeEmpty creates a folder or checks that it is empty. The returned function removes what the backup put there.
-func makeEmpty(data, to string) (remove func() error, err error) {
+// makeTarget is [MakeEmpty] for a folder that must be outside the data folder.
+func makeTarget(data, to string) (remove func() error, err error) {
 	if !filepath.IsAbs(to) {
 		return nil, fmt.Errorf("%s is not an absolute path", to)
 	}
@@ -146,12 +146,13 @@ func makeEmpty(data, to string) (remove func() error, err error) {
 	if parent != filepath.Join(own, Outgoing) && (within == own || strings.HasPrefix(within, own+string(filepath.Separator))) {
 		return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
 	}
-	err = os.Mkdir(to, 0o750)
-	if err == nil {
-		return func() error { return os.RemoveAll(to) }, nil
-	}
-	if !errors.Is(err, fs.ErrExist) {
-		return nil, err
+	return MakeEmpty(to)
+}
+
+// MakeEmpty creates a folder or checks that it is empty. The returned function removes the log and index that a backup put there.
+func MakeEmpty(to string) (remove func() error, err error) {
+	if err := os.Mkdir(to, 0o750); !errors.Is(err, fs.ErrExist) {
+		return func() error { return os.RemoveAll(to) }, err
 	}
 	entries, err := os.ReadDir(to)
 	if err != nil {

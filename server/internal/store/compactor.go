@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -277,11 +278,7 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, u
 	if err != nil {
 		return err
 	}
-	for first := range r.files {
-		if v.from <= first && first <= v.to {
-			delete(r.files, first)
-		}
-	}
+	maps.DeleteFunc(r.files, func(first segment.LSN, _ compactedFile) bool { return v.from <= first && first <= v.to })
 	r.files[v.from] = compactedFile{last: v.to, asOf: live.asOf, needed: live.needed}
 	r.mu.Lock()
 	stats := &r.mu.stats

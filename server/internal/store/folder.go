@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/filelock"
@@ -91,12 +92,8 @@ func restrictAccess(data string) error {
 // ownedByBroker reports whether Millrace created an entry of the data folder: the log and the index (also set aside or unfinished), the
 // files kept by a repair, and the lock.
 func ownedByBroker(name string) bool {
-	for _, prefix := range []string{"log", "index", "quarantine-", "LOCK"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	return false
+	prefixes := []string{"log", "index", "quarantine-", "LOCK"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
 func restrictEntry(path string, entry fs.DirEntry, err error) error {

@@ -257,8 +257,7 @@ func definedBinding(d *definitions.Binding) router.Binding {
 
 // textOf returns an error's text without its reply code.
 func textOf(err error) string {
-	var refused *refusal.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		return refused.Text
 	}
 	return err.Error()

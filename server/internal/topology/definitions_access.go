@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"crypto/rand"
 	"maps"
 	"slices"
@@ -48,11 +49,7 @@ type accessPlan struct {
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
 
 func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int, skipped *definitions.Faults) {
-	known := false
-	for range a.state.VHosts() {
-		known = true
-	}
-	if !known && len(d.VHosts) == 0 {
+	if len(d.VHosts) == 0 && len(slices.Collect(a.state.VHosts())) == 0 {
 		a.add(access.PutVHost{VHost: first})
 	}
 	for i := range d.VHosts {
@@ -113,9 +110,7 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 // userOf converts a defined user. It hashes a plain-text password, unless the user already has that password.
 func userOf(u *definitions.User, present access.User, samePassword bool) (access.User, error) {
 	next := u.User
-	if next.Hashing == "" {
-		next.Hashing = access.SHA256
-	}
+	next.Hashing = cmp.Or(next.Hashing, access.SHA256)
 	if u.Password == "" {
 		return next, nil
 	}

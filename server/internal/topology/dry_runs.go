@@ -25,7 +25,7 @@ const (
 	maxDeletionRuns = 8
 )
 
-// dryRuns has the recent dry runs. The zero value is empty.
+// dryRuns has the recent dry runs.
 type dryRuns struct {
 	mu    sync.Mutex // a leaf
 	byKey map[dryRunKey]dryRun
@@ -64,9 +64,6 @@ func (c *Caller) noteDryRun(cause state.Cause, subject string, run dryRun) {
 	run.at = c.Host.of.cfg.Now()
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.byKey == nil {
-		all.byKey = make(map[dryRunKey]dryRun)
-	}
 	key := c.dryRunKey(cause, subject)
 	maps.DeleteFunc(all.byKey, func(k dryRunKey, other dryRun) bool { return k == key || run.at-other.at > dryRunLife })
 	if cause == bulkDeletion {

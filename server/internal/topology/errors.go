@@ -9,12 +9,10 @@ import (
 
 // exchangeError words a router's error about an exchange as RabbitMQ does (chapter 27).
 func (h *Host) exchangeError(err error, name string) error {
-	var mismatch router.Mismatch
-	var wrongType router.WrongType
-	switch {
-	case errors.As(err, &mismatch):
+	if mismatch, ok := errors.AsType[router.Mismatch](err); ok {
 		return h.inequivalent("exchange", name, mismatch)
-	case errors.As(err, &wrongType): // EXCH-08
+	}
+	if wrongType, ok := errors.AsType[router.WrongType](err); ok { // EXCH-08
 		return refusal.InvalidArgument.Errorf(
 			"invalid type '%s' for arg '%s' in exchange '%s' in vhost '%s'", wrongType.Type, wrongType.Arg, name, h.Name)
 	}

@@ -53,7 +53,7 @@ func (r *Registry) checkLevel(changes []access.Change) error {
 			"ignoring a header needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
 	}
 	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
-	if cluster := r.cfg.Term.Cluster(); sets && cluster != nil && cluster.Level() < group.LevelBridges {
+	if sets && !r.HasLevel(group.LevelBridges) {
 		return refusal.Errorf(refusal.Precondition,
 			"shovels and federation need the cluster's feature level %d; upgrade and start all nodes", group.LevelBridges)
 	}

@@ -33,11 +33,16 @@ func (c *Caller) mayCreateQueue(d *QueueDeclaration) error {
 	if err := c.checkQueueLimits(d.Name); err != nil {
 		return err
 	}
-	exchange, ok := d.Arguments["x-dead-letter-exchange"].(string)
+	return c.mayForward(access.Queue(d.Name), d.Arguments["x-dead-letter-exchange"])
+}
+
+// mayForward checks an argument by which a queue or an exchange passes its messages on to another exchange.
+func (c *Caller) mayForward(from access.Resource, argument any) error {
+	exchange, ok := argument.(string)
 	if !ok {
 		return nil
 	}
-	if err := c.MayUse(access.Read, access.Queue(d.Name)); err != nil {
+	if err := c.MayUse(access.Read, from); err != nil {
 		return err
 	}
 	return c.MayUse(access.Write, access.Exchange(router.CleanName(exchange)))
@@ -83,14 +88,7 @@ func (c *Caller) mayCreateExchange(x *router.Exchange) error {
 	if err := c.Host.of.cfg.Limits.Load().CheckExchange(c.Host.Name, x.Name, declared); err != nil {
 		return err
 	}
-	alternate, ok := x.Arguments["alternate-exchange"].(string)
-	if !ok {
-		return nil
-	}
-	if err := c.MayUse(access.Read, access.Exchange(x.Name)); err != nil {
-		return err
-	}
-	return c.MayUse(access.Write, access.Exchange(router.CleanName(alternate)))
+	return c.mayForward(access.Exchange(x.Name), x.Arguments["alternate-exchange"])
 }
 
 // mayBind refuses to bind or unbind: that writes to the destination and reads from the source, and the topic

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -174,10 +175,7 @@ func (c *Caller) redeclare(q *queue.Queue, d QueueDeclaration) error {
 // checkEquivalent compares a queue with what a declaration says it should be (QUEUE-07, QUEUE-08). Errors are
 // *refusal.Error.
 func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
-	err := router.EquivalentFlag("durable", q.Durable, d.Durable)
-	if err == nil {
-		err = router.EquivalentFlag("auto_delete", q.AutoDelete, d.AutoDelete)
-	}
+	err := cmp.Or(router.EquivalentFlag("durable", q.Durable, d.Durable), router.EquivalentFlag("auto_delete", q.AutoDelete, d.AutoDelete))
 	if err == nil {
 		f := state.Facts(h.Name, &q.Declaration)
 		var now policy.Settings
@@ -185,8 +183,7 @@ func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
 			err = policy.Equivalent(now.Type, amqp.Table(q.Arguments), h.WishAgain(&q.Declaration), amqp.Table(d.Arguments))
 		}
 	}
-	var mismatch router.Mismatch
-	if errors.As(err, &mismatch) {
+	if mismatch, ok := errors.AsType[router.Mismatch](err); ok {
 		return h.inequivalent("queue", q.Name, mismatch)
 	}
 	return err
@@ -258,7 +255,7 @@ func (c *Caller) Purge(name string) (int, error) {
 	h.UnlockUnchecked() // the dispatch comes below, so that in a quiet broker the purge's record precedes its settle records
 	h.Topology.RUnlock()
 	if n > 0 {
-		c.logPurge(q, n, removal)
+		c.audit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Messages: n, Removal: removal}, "purge not recorded; it cannot be undone")
 	}
 	h.LockQueues()
 	h.UnlockAndDispatch()
@@ -273,27 +270,21 @@ func (c *Caller) Purge(name string) (int, error) {
 	return n, h.of.settle(true, h.of.cfg.Log().Last())
 }
 
-// logPurge records who purged a queue, and of which messages. Only the audit trail and undo need that, so an error does not fail the purge.
-func (c *Caller) logPurge(q *queue.Queue, n int, removal []byte) {
+// audit logs who has done something to a queue. Only the audit trail and undo need that record, so a failure is only a warning.
+func (c *Caller) audit(change *state.Change, warning string) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	_, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Messages: n, Removal: removal, By: c.author()})
-	if err != nil && !errors.Is(err, group.ErrNotLeader) {
-		h.of.cfg.Logger.Warn("purge not recorded; it cannot be undone", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
+	change.By = c.author()
+	if _, err := h.commit(change); err != nil && !errors.Is(err, group.ErrNotLeader) {
+		h.of.cfg.Logger.Warn(warning, "queue", change.Queue.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
 
 // LogWaiting records who released or cancelled n waiting messages; op says which. Only the audit trail needs that, so an error is only
 // logged.
 func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
-	h := c.Host
-	h.Topology.Lock()
-	defer h.Topology.Unlock()
-	_, err := h.commit(&state.Change{Op: op, Queue: q.Declaration, Messages: n, By: c.author()})
-	if err != nil && !errors.Is(err, group.ErrNotLeader) {
-		h.of.cfg.Logger.Warn(op+" not recorded in the audit trail", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
-	}
+	c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, op+" not recorded in the audit trail")
 }
 
 // PauseQueue stops or resumes the deliveries to a queue's consumers. A pause survives a restart.

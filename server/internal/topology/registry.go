@@ -62,7 +62,9 @@ type Registry struct {
 
 // New makes a registry of what a state has.
 func New(cfg Config) *Registry {
-	return &Registry{cfg: cfg, Restored: map[state.Cause]*atomic.Uint64{state.Undo: {}, state.Backfill: {}, state.Rescue: {}, state.Seek: {}}}
+	r := &Registry{cfg: cfg, Restored: map[state.Cause]*atomic.Uint64{state.Undo: {}, state.Backfill: {}, state.Rescue: {}, state.Seek: {}}}
+	r.searches.byHost, r.dryRuns.byKey = make(map[*state.Host]*searchLine), make(map[dryRunKey]dryRun)
+	return r
 }
 
 // Host is a virtual host whose topology can be changed.

@@ -12,12 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Rescue gives messages that no binding matched to the queues that they reach now, each once. wanted chooses among them. With dryRun
-// it only tells what it would do. Errors are *refusal.Error unless the log fails.
-func (c *Caller) Rescue(wanted func(exchange, key []byte) bool, dryRun bool) (*past.Unroutable, error) {
-	return c.RescueAsAsked(RescueRequest{Wanted: wanted, DryRun: dryRun})
-}
-
 // RescueRequest holds the options of a rescue.
 type RescueRequest struct {
 	Wanted  func(exchange, key []byte) bool
@@ -26,8 +20,9 @@ type RescueRequest struct {
 	Force, DryRun bool
 }
 
-// RescueAsAsked is Rescue with all options.
-func (c *Caller) RescueAsAsked(asked RescueRequest) (*past.Unroutable, error) {
+// Rescue gives messages that no binding matched to the queues that they reach now, each once. A dry run only reports what it would do.
+// Errors are *refusal.Error unless the log fails.
+func (c *Caller) Rescue(asked RescueRequest) (*past.Unroutable, error) {
 	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
 	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds}
 	if asked.Force {
@@ -35,11 +30,7 @@ func (c *Caller) RescueAsAsked(asked RescueRequest) (*past.Unroutable, error) {
 		r.Succeeds = func(_, _ access.Identity) bool { return true }
 		asked.Filters += " force"
 	}
-	return c.rescue(r, asked.Filters, asked.DryRun)
-}
-
-func (c *Caller) rescue(r past.Rescue, filters string, dryRun bool) (*past.Unroutable, error) {
-	h := c.Host
+	h, filters, dryRun := c.Host, asked.Filters, asked.DryRun
 	defer h.of.cfg.KeepHistory()()
 	found, err := h.history().Unroutable(r)
 	if err != nil {

@@ -78,9 +78,7 @@ func (h *Host) pauseTransfers() (resume func(), err error) {
 func (h *Host) targetOf(q *queue.Queue, d *queue.Declaration) past.Target {
 	t := past.Target{Queue: q, Rules: queue.NoRules, Now: h.of.cfg.Now()}
 	if q != nil {
-		h.LockQueues()
-		defer h.UnlockQuiet()
-		t.Rules = q.Rules()
+		t.Rules = h.QueueRules(q)
 	} else if !d.Stream { // whose limits are its retention
 		h.Topology.Lock()
 		defer h.Topology.Unlock()
@@ -91,9 +89,7 @@ func (h *Host) targetOf(q *queue.Queue, d *queue.Declaration) past.Target {
 
 // fits reports whether a queue stays within its length limits if it gets some messages and loses others.
 func (h *Host) fits(q *queue.Queue, m *state.Messages, leaving []segment.Range) bool {
-	h.LockQueues()
-	rules := q.Rules()
-	h.UnlockQuiet()
+	rules := h.QueueRules(q)
 	if rules.MaxLength < 0 && rules.MaxBytes < 0 {
 		return true
 	}
@@ -116,14 +112,10 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
 	case m.Count > 0 && !q.Admits(m.Count, m.Bytes):
-		return h.noRoom(q, m)
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
+			"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
 	}
 	return nil
-}
-
-func (h *Host) noRoom(q *queue.Queue, m *state.Messages) error {
-	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
-		"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
 }
 
 // restoreLocked returns the change that makes a restore, which cannot fail once the log has it.

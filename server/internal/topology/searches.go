@@ -26,9 +26,6 @@ type searchLine struct {
 func (h *Host) awaitTurn() (end func(), err error) {
 	s := &h.of.searches
 	s.mu.Lock()
-	if s.byHost == nil {
-		s.byHost = make(map[*state.Host]*searchLine)
-	}
 	line := s.byHost[h.Host]
 	if line == nil {
 		line = new(searchLine)

@@ -96,11 +96,9 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 	bind := &state.Change{Op: schema.Bind, Binding: *b, By: c.author()}
 	switch {
 	case !exists:
-	case (IsPrepared(q) || q.Arguments[argSubscriptionAddress] == s.Address) && len(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, 1)) == 0:
-		lsn, err := h.commit(bind) // it was never bound, or its exchange was deleted and declared again
-		return q, lsn, err
-	case h.wasUnboundLocked(q, s):
-		lsn, err := h.commit(bind)
+	case (IsPrepared(q) || q.Arguments[argSubscriptionAddress] == s.Address) && len(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, 1)) == 0,
+		h.wasUnboundLocked(q, s):
+		lsn, err := h.commit(bind) // it was never bound, was unbound, or its exchange was deleted and declared again
 		return q, lsn, err
 	case IsPrepared(q):
 		return nil, 0, refusal.Errorf(refusal.Precondition,

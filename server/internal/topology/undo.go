@@ -232,8 +232,8 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	if now, _ := h.Topology.Router.Queue(u.Queue.Name); now != q {
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just been declared or deleted; try again", u.Queue.Name, h.Name)
 	}
-	if err := h.checkStillFits(u); err != nil {
-		return err
+	if q != nil && !h.fits(q, &u.Messages, nil) { // publishers have taken the room since fitUndo
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just filled up; try again", u.Queue.Name, h.Name)
 	}
 	if q == nil {
 		declaration := u.Queue

@@ -22,7 +22,7 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	case past.Seek: // all must fit, in place of those that leave: see checkRoom
 		t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1
 	case past.Expiry:
-		if cluster := h.of.cfg.Term.Cluster(); cluster != nil && cluster.Level() < group.LevelConservation {
+		if !h.of.HasLevel(group.LevelConservation) {
 			return refusal.Errorf(refusal.Precondition, "undoing an expiry needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
 		}
 		u.Edit(func(m *segment.Restored) bool {
@@ -49,12 +49,4 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 			"move their copies back with 'millrace queue move', which starts the TTL again", u.Loss)
 	}
 	return nil
-}
-
-// checkStillFits refuses an undo if publishers have taken its room since fitUndo.
-func (h *Host) checkStillFits(u *Undone) error {
-	if u.Into == nil || h.fits(u.Into, &u.Messages, nil) {
-		return nil
-	}
-	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just filled up; try again", u.Queue.Name, h.Name)
 }

@@ -1,6 +1,7 @@
 package backoff
 
 import (
+	"cmp"
 	"net/netip"
 	"sync"
 	"time"
@@ -54,26 +55,20 @@ type failures struct {
 	last  time.Time
 }
 
-func (l *Logins) longest() time.Duration {
-	if l.Longest == 0 {
-		return LongestWait
-	}
-	return l.Longest
-}
-
 // Wait returns how long to delay the next login from an address before checking it.
 func (l *Logins) Wait(from Address, now time.Time) time.Duration {
 	l.mu.Lock()
 	f := l.failuresLocked(from, now)
 	l.mu.Unlock()
-	if f.count < freeFailures || l.longest() < 0 {
+	longest := cmp.Or(l.Longest, LongestWait)
+	if f.count < freeFailures || longest < 0 {
 		return 0
 	}
 	wait := firstWait
-	for i := freeFailures; i < f.count && wait < l.longest(); i++ {
+	for i := freeFailures; i < f.count && wait < longest; i++ {
 		wait *= 2
 	}
-	return min(wait, l.longest())
+	return min(wait, longest)
 }
 
 // Ended records the result of a login.

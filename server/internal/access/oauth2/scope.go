@@ -233,11 +233,10 @@ func (p pattern) matches(name string) bool {
 	}
 	name = name[:len(name)-len(last)]
 	for _, part := range p.parts[1 : len(p.parts)-1] {
-		at := strings.Index(name, part) // the leftmost match leaves the most room for the rest
-		if at < 0 {
+		var found bool
+		if _, name, found = strings.Cut(name, part); !found { // the leftmost match leaves the most room for the rest
 			return false
 		}
-		name = name[at+len(part):]
 	}
 	return true
 }

@@ -115,14 +115,5 @@ func makeFolder(data, to string) (remove func() error, err error) {
 			return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
 		}
 	}
-	if err := os.Mkdir(to, 0o750); !errors.Is(err, fs.ErrExist) {
-		return func() error { return os.RemoveAll(to) }, err
-	}
-	entries, err := os.ReadDir(to)
-	if len(entries) > 0 {
-		err = fmt.Errorf("%s is not empty: it contains %s", to, entries[0].Name())
-	}
-	return func() error {
-		return errors.Join(os.RemoveAll(filepath.Join(to, "log")), os.RemoveAll(filepath.Join(to, "index")))
-	}, err
+	return store.MakeEmpty(to)
 }
