@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/console"
 	"github.com/millrace-mq/millrace/server/internal/role"
 )
@@ -87,7 +88,7 @@ func (s *Server) serveHTTP(handler http.Handler, w http.ResponseWriter, r *http.
 	case <-s.web.stopping:
 	case <-r.Context().Done():
 	}
-	if !isClosed(s.web.serving) || isClosed(s.web.stopping) {
+	if !chans.Closed(s.web.serving) || chans.Closed(s.web.stopping) {
 		role.NotServing(w)
 		return
 	}

@@ -3,6 +3,8 @@ package server
 import (
 	"io"
 	"net/http"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // probes maps the path of each probe to the check that it makes. A check returns why it fails, or "". Probes need no login, so they
@@ -29,9 +31,9 @@ func (s *Server) whyNotReady() string {
 
 func (s *Server) whyNotServing() string {
 	switch {
-	case isClosed(s.web.stopping):
+	case chans.Closed(s.web.stopping):
 		return "stopping"
-	case !isClosed(s.web.serving): // the role may not be open yet
+	case !chans.Closed(s.web.serving): // the role may not be open yet
 		return "starting"
 	}
 	return ""
@@ -53,13 +55,4 @@ func (s *Server) answerProbe(w http.ResponseWriter, r *http.Request) bool {
 		_, _ = io.WriteString(w, "ok\n") // the client may have gone
 	}
 	return true
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // Set is a set of alarms; zero is none.
@@ -182,10 +184,7 @@ const idlePace = 4
 // Notice says that something happens again.
 func (w *Watch) Notice() {
 	if w.idle.Load() && w.idle.CompareAndSwap(true, false) {
-		select {
-		case w.noticed <- struct{}{}:
-		default:
-		}
+		chans.Signal(w.noticed)
 	}
 }
 

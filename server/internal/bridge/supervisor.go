@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -78,7 +79,7 @@ func (s *Supervisor) Start() {
 	}
 	s.cfg.Broker.WatchTopology(broker.TopologyWatcher{Changed: s.topologyChanged, AccessChanged: s.accessChanged})
 	s.mu.started, s.mu.allStale = true, true
-	signal(s.wake)
+	chans.Signal(s.wake)
 	s.workers.Go(s.run)
 }
 
@@ -150,7 +151,7 @@ func (s *Supervisor) topologyChanged(vh *broker.VHost, c *state.Change) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.stale[vh] = struct{}{}
-	signal(s.wake)
+	chans.Signal(s.wake)
 }
 
 func (s *Supervisor) accessChanged(before, after *access.State) {
@@ -160,7 +161,7 @@ func (s *Supervisor) accessChanged(before, after *access.State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.allStale = true
-	signal(s.wake)
+	chans.Signal(s.wake)
 }
 
 // restShare is how many times longer the supervisor rests than it has planned. A burst of declarations then costs little.
@@ -286,12 +287,4 @@ func (s *Supervisor) forget(r *runner) bool {
 	}
 	delete(s.mu.runners, r.key)
 	return true
-}
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -254,7 +255,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.alarms.Check() // alarms must apply to the first client
 	if cfg.Cluster != nil {
-		signal(b.clusterNews) // the other nodes may have been full before the term began
+		chans.Signal(b.clusterNews) // the other nodes may have been full before the term began
 	}
 	b.workers.Go(b.watchAlarms)
 	return b, nil
@@ -429,12 +430,4 @@ func (b *Broker) logFailed(err error) {
 	b.failed.Unlock()
 	close(b.broken) // the log reports only one failure
 	b.logger.Error("the log has stopped: messages are no longer stored or confirmed; fix the cause and restart", "error", err)
-}
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -3,6 +3,8 @@ package broker
 import (
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // clock wakes the queues whose messages, or who themselves, expire, and looks for deliveries that were not
@@ -26,7 +28,7 @@ func newClock(b *Broker) *clock {
 // for alarms, so an idle broker does not wake more often for it.
 func (c *clock) look() {
 	if c.time.look() {
-		signal(c.kick)
+		chans.Signal(c.kick)
 	}
 	c.time.compare(c.broker.logger)
 }
@@ -40,7 +42,7 @@ func (c *clock) before(at int64) {
 	}
 	c.mu.Unlock()
 	if earlier {
-		signal(c.kick)
+		chans.Signal(c.kick)
 	}
 }
 

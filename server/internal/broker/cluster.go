@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -23,7 +24,7 @@ func (b *Broker) TermDone() <-chan struct{} { return b.term.Done() }
 // clusterChanged is called when the lease is back, or the cluster's disks have filled up or got room. It does not block.
 func (b *Broker) clusterChanged() {
 	b.syncedDispatcher.wake()
-	signal(b.clusterNews)
+	chans.Signal(b.clusterNews)
 }
 
 // watchCluster connects the disk alarm and the cluster. It stops the broker when the term ends, which ends every wait for the broker's

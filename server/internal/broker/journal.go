@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -79,11 +80,11 @@ func (w *journalWriter) nextWrite() <-chan struct{} {
 	return w.mu.written
 }
 
-func (w *journalWriter) wake() { signal(w.kick) }
+func (w *journalWriter) wake() { chans.Signal(w.kick) }
 
 // hurry is like wake, but skips the pause between two writes.
 func (w *journalWriter) hurry() {
-	signal(w.urge)
+	chans.Signal(w.urge)
 	w.wake()
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -92,7 +93,7 @@ func newStreamReader(b *Broker) *streamReader {
 	return &streamReader{broker: b, kick: make(chan struct{}, 1)}
 }
 
-func (r *streamReader) wake() { signal(r.kick) }
+func (r *streamReader) wake() { chans.Signal(r.kick) }
 
 func (r *streamReader) run(stop <-chan struct{}) {
 	r.view = r.broker.log.NewView()

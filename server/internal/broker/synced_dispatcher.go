@@ -1,6 +1,10 @@
 package broker
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
+)
 
 // syncedDispatcher delivers the messages that waited until they were safe (Rules.AfterSync), or for a leader's lease. It is a goroutine of
 // its own, because neither the log's syncer nor the cluster may wait for a state lock. It runs only while a virtual host is waiting.
@@ -18,7 +22,7 @@ func newSyncedDispatcher(b *Broker) *syncedDispatcher {
 // wake is called after Safe has moved or the lease is back. It does not block.
 func (f *syncedDispatcher) wake() {
 	if f.waits.Load() {
-		signal(f.kick)
+		chans.Signal(f.kick)
 	}
 }
 

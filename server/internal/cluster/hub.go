@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // Hub makes idle groups cheap. Their cost is mostly that of waking the process, so the replicas of a hub tick together, and their
@@ -131,7 +133,7 @@ func (r *replica) visit(fn func()) bool {
 	tell := r.notify || r.notifyLeased
 	r.mu.Unlock()
 	if tell { // the term calls the broker, which may wait
-		signal(r.wakeVisitor)
+		chans.Signal(r.wakeVisitor)
 	}
 	return true
 }

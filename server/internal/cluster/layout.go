@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
@@ -136,7 +137,7 @@ func (n *Node) Guide(layout *Layout, leader string) {
 	defer n.mu.Unlock()
 	if layout != n.mu.layout || leader != n.mu.announced {
 		n.mu.layout, n.mu.announced = layout, leader
-		signal(n.guided)
+		chans.Signal(n.guided)
 	}
 }
 

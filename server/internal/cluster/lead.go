@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -80,7 +81,7 @@ func (o *opening) manage() {
 		_ = o.change(func() (change, error) { // it is tried again at the next report
 			joining := slices.Collect(maps.Values(o.joining))
 			if c, ok := o.nextLocked(joining); ok {
-				signal(o.wakeManager)
+				chans.Signal(o.wakeManager)
 				return c, nil
 			}
 			return change{}, ErrRefused

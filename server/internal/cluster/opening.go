@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
@@ -82,7 +83,7 @@ func (o *opening) appended(b wal.Stored) {
 	case b.Index == o.member.Next: // raft has had this entry since the election
 		r.commitLocked(r.commit)
 		for _, s := range o.senders {
-			signal(s.wake)
+			chans.Signal(s.wake)
 		}
 	default:
 		o.queueProposalLocked(b)

@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -26,7 +27,7 @@ func (o *opening) queueProposalLocked(b wal.Stored) {
 		r.spawnLocked(o.runProposer)
 	}
 	if len(o.proposals) == 1 {
-		signal(o.wakeProposer)
+		chans.Signal(o.wakeProposer)
 	}
 }
 

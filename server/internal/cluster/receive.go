@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -20,7 +21,7 @@ func (r *replica) serve(name string, theirs *greeting, c *conn) {
 	admitted := r.cfg.Group > 0 || slices.Equal(theirs.Peers, r.cfg.Peers) // the other groups go by their seats
 	if o := r.leading; o != nil && theirs.For == forProbe && !theirs.Member && admitted {
 		o.joining[name] = member{ID: theirs.ID, Name: name}
-		signal(o.wakeManager)
+		chans.Signal(o.wakeManager)
 	}
 	if r.raft == nil || theirs.For == forProbe || theirs.ID == r.id || slices.Contains(r.state.Membership.removed(), theirs.ID) {
 		r.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -250,7 +251,7 @@ func (r *replica) noteRoleLocked() {
 	if deposed {
 		r.leading.cancel()
 		r.leading = nil
-		signal(r.wakeWriter)
+		chans.Signal(r.wakeWriter)
 	}
 	if r.lead == r.id && r.leading == nil {
 		r.leading = r.newOpening(r.term)

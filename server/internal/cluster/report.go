@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // report is what each member tells the others regularly.
@@ -77,7 +78,7 @@ func (r *replica) reportLocked() {
 		own.Members = o.membersLocked()
 		o.noteRoomLocked()
 		o.checkFitLocked()
-		signal(o.wakeManager)
+		chans.Signal(o.wakeManager)
 	}
 	r.sendReportLocked(&own)
 }

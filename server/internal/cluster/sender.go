@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -67,7 +68,7 @@ func (s *sender) addLocked(m *pb.Message) {
 	case n < maxSpans:
 		s.queue = append(s.queue, span{appendHead{m.GetTerm(), m.GetCommit(), m.GetIndex(), m.GetLogTerm()}, count})
 	}
-	signal(s.wake)
+	chans.Signal(s.wake)
 }
 
 func (s *sender) run() {
@@ -158,7 +159,7 @@ func (s *sender) locate() error {
 		log, written, origin := o.log, r.written.Index, r.state.Origin
 		r.mu.Unlock()
 		if log != nil && written >= max(s.next, o.member.Next) {
-			signal(s.wake) // for what was queued meanwhile
+			chans.Signal(s.wake) // for what was queued meanwhile
 			first, err := log.Locate(origin, s.next)
 			if err == nil {
 				s.entries = log.Entries(first)

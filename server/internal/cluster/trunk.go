@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // trunk is the connection to one node that all replicas of a hub share. Frames collect until flush sends them in one write.
@@ -59,7 +61,7 @@ func (t *trunk) add(kind byte, to address, payload []byte) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.conn == nil {
-		signal(t.wake)
+		chans.Signal(t.wake)
 		return false
 	}
 	at := len(t.pending)
@@ -85,7 +87,7 @@ func (t *trunk) flush() {
 		}
 	}
 	t.writing = true
-	signal(t.wake)
+	chans.Signal(t.wake)
 }
 
 // run is the trunk's goroutine. It dials when a replica has found no connection.

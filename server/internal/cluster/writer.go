@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -48,7 +49,7 @@ func (r *replica) enqueueLocked(m *pb.Message, in input) {
 		return
 	}
 	r.writes = append(r.writes, w)
-	signal(r.wakeWriter)
+	chans.Signal(r.wakeWriter)
 }
 
 func (r *replica) changesVote(m *pb.Message) bool {

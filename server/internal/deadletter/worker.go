@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -72,12 +73,7 @@ func New(cfg Config) *Worker {
 }
 
 // Wake says that a queue has dead messages. It does not wait.
-func (w *Worker) Wake() {
-	select {
-	case w.kick <- struct{}{}:
-	default:
-	}
-}
+func (w *Worker) Wake() { chans.Signal(w.kick) }
 
 // Run carries messages until stop is closed.
 func (w *Worker) Run(stop <-chan struct{}) {
@@ -123,10 +119,8 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 	for more := true; more; {
 		more, refused = false, false
 		for _, h := range w.cfg.State.Hosts() {
-			select {
-			case <-stop:
+			if chans.Closed(stop) {
 				return false // the next start finds what is left
-			default:
 			}
 			if !begin(h) {
 				refused = true

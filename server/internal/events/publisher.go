@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -215,12 +216,7 @@ func (p *Publisher) drop(n int) {
 	p.wake() // to report it
 }
 
-func (p *Publisher) wake() {
-	select {
-	case p.kick <- struct{}{}:
-	default:
-	}
-}
+func (p *Publisher) wake() { chans.Signal(p.kick) }
 
 // Dropped returns how many events and traces were dropped since the start, or missed a queue that should have had them.
 func (p *Publisher) Dropped() uint64 {

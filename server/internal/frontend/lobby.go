@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -152,6 +154,6 @@ func (l *Lobby) leaveLocked(tcp *net.TCPConn) {
 	if place := l.places[tcp]; place != nil {
 		l.order.Remove(place)
 		delete(l.places, tcp)
-		signal(l.left)
+		chans.Signal(l.left)
 	}
 }

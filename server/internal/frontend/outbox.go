@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -194,7 +195,7 @@ func (o *Outbox) take(out *sequence) (open bool) {
 	o.takeLocked(out)
 	open = !o.mu.closed
 	o.mu.Unlock()
-	signal(o.drained)
+	chans.Signal(o.drained)
 	return open
 }
 

@@ -5,6 +5,8 @@ import (
 	"net"
 	"os"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // longAgo is a deadline that has passed. Setting it makes a blocked read return.
@@ -14,7 +16,7 @@ var longAgo = time.Unix(1, 0)
 func (c *Conn) Wake() {
 	c.woken.Store(true) // before the deadline: see SetReadDeadline
 	c.net.SetReadDeadline(longAgo)
-	signal(c.wakeupChannel())
+	chans.Signal(c.wakeupChannel())
 	if c.parks {
 		c.handler.(Parker).Woken()
 	}
@@ -133,13 +135,6 @@ func (c *Conn) wakeupChannel() chan struct{} {
 			return *wakeups
 		}
 		c.wakeups.CompareAndSwap(nil, new(make(chan struct{}, 1)))
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

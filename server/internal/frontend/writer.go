@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -149,7 +150,7 @@ func (w *Writer) drain() (open bool) {
 
 // SendLater implements [broker.Sender].
 func (w *Writer) SendLater() {
-	signal(w.wake)
+	chans.Signal(w.wake)
 	if !w.started.Load() && w.started.CompareAndSwap(false, true) {
 		go w.run()
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
@@ -172,7 +173,7 @@ func (m *member) watchNode() {
 func (m *member) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !isClosed(m.failed) {
+	if !chans.Closed(m.failed) {
 		m.mu.failure = err
 		close(m.failed)
 	}
@@ -193,11 +194,11 @@ func (m *member) reconfigure(cfg *Settings) {
 
 func (m *member) WhyNotReady() string {
 	switch {
-	case isClosed(m.failed):
+	case chans.Closed(m.failed):
 		return "the node has failed"
 	case !m.groups.Status().Ready:
 		return "waiting for the cluster; 'millrace cluster status' says why"
-	case !isClosed(m.defined):
+	case !chans.Closed(m.defined):
 		return "applying the definitions"
 	}
 	return ""
@@ -211,7 +212,7 @@ func (m *member) WhyNotLeader() string {
 }
 
 func (m *member) WhyNotStop() string {
-	if !isClosed(m.opened) || !m.groups.Status().MayStop {
+	if !chans.Closed(m.opened) || !m.groups.Status().MayStop {
 		return "the other nodes are not known to be a majority that has caught up"
 	}
 	return ""

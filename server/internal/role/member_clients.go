@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
@@ -84,7 +85,7 @@ func (m *member) Serve(at Endpoint, conn net.Conn) {
 // place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
 // neither if the client must be rejected.
 func (m *member) place(at Endpoint, conn net.Conn) (own *term, link *relay.Link) {
-	if t, _ := m.serving(0); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
+	if t, _ := m.serving(0); t != nil && chans.Closed(m.defined) && t.enter(&t.clients) {
 		return t, nil
 	}
 	origin, ok := m.identify(conn)

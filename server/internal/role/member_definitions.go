@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -37,7 +38,7 @@ func (m *member) defineFirst() {
 		if m.running.Err() != nil {
 			return
 		}
-		if !isClosed(m.defined) && m.directory.Control() != nil && m.groups.Count() > 1 {
+		if !chans.Closed(m.defined) && m.directory.Control() != nil && m.groups.Count() > 1 {
 			m.node.logger.Warn("definitions not applied yet, because a group has no leader; the other groups serve meanwhile")
 			admit()
 		}

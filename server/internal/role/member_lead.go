@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -36,7 +37,7 @@ func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, err
 		open.NoFirstStart, open.NewClusterName = true, ""
 	}
 	t, err := n.openTerm(cfg, open, m, func(t *term) error {
-		if group == 0 && isClosed(m.defined) { // otherwise the warnings follow the definitions, which may remove their cause
+		if group == 0 && chans.Closed(m.defined) { // otherwise the warnings follow the definitions, which may remove their cause
 			t.logAccessWarnings()
 		}
 		return nil

@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/reception"
@@ -67,7 +68,7 @@ func (m *member) receive(at Endpoint, conn net.Conn) (arrival *frontend.Arrival)
 
 // awaitDirectory returns this node's copy of the directory once it has the initial definitions, or nil if the client has timed out.
 func (m *member) awaitDirectory(conn net.Conn) *access.Control {
-	if known := m.directory.Control(); known != nil && isClosed(m.defined) {
+	if known := m.directory.Control(); known != nil && chans.Closed(m.defined) {
 		return known
 	}
 	if _, ok := m.identify(conn); !ok {

@@ -141,12 +141,3 @@ func (n *Node) Close() error {
 	defer n.cancel()
 	return n.close()
 }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}

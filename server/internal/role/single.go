@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
@@ -72,7 +73,7 @@ func (s *single) Operator() control.Operator {
 }
 
 func (s *single) WhyNotReady() string {
-	if isClosed(s.Failed()) {
+	if chans.Closed(s.Failed()) {
 		return "the log has failed"
 	}
 	return ""

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // State is what a log's records describe: users, virtual hosts, exchanges, queues and their messages. A leader changes it after each append
@@ -115,12 +116,7 @@ func (s *State) Applied() (lsn segment.LSN) {
 func (s *State) Activity() <-chan struct{} { return s.activity }
 
 // NoteActivity wakes the receiver of [State.Activity]. It never blocks.
-func (s *State) NoteActivity() {
-	select {
-	case s.activity <- struct{}{}:
-	default:
-	}
-}
+func (s *State) NoteActivity() { chans.Signal(s.activity) }
 
 // Hosts returns the virtual hosts. The slice is immutable.
 func (s *State) Hosts() []*Host { return *s.all.Load() }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -79,7 +80,7 @@ func (c *Checkpointer) Run(stop <-chan struct{}) {
 // Notice wakes an idle checkpointer, which has no timer, if there is work again. Call it after each sync and each check for alarms.
 func (c *Checkpointer) Notice() {
 	if c.asleep.Load() && c.hasWork() && c.asleep.CompareAndSwap(true, false) {
-		signal(c.kick)
+		chans.Signal(c.kick)
 	}
 }
 

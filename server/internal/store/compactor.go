@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -65,15 +66,7 @@ func newCompactor(s *Store) *Compactor {
 	}
 }
 
-func (r *Compactor) wake() { signal(r.kick) }
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (r *Compactor) wake() { chans.Signal(r.kick) }
 
 func (r *Compactor) Run(stop <-chan struct{}) {
 	ctx, cancel := contextUntil(context.Background(), stop)

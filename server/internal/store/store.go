@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
@@ -132,7 +133,7 @@ func (s *Store) openLog() (err error) {
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
-		signal(s.Compactor.full)
+		chans.Signal(s.Compactor.full)
 		s.cfg.Log.OnSegment()
 	}
 	if !s.cfg.Offline {
@@ -181,11 +182,4 @@ func (s *Store) KeepHistory() (release func()) {
 	}
 }
 
-func (s *Store) stopping() bool {
-	select {
-	case <-s.cfg.Stop:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Store) stopping() bool { return chans.Closed(s.cfg.Stop) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -28,7 +29,7 @@ func newTTLUpdater(s *Store) *TTLUpdater {
 }
 
 // Wake tells the updater that a host has queues with outdated deadlines.
-func (r *TTLUpdater) Wake() { signal(r.kick) }
+func (r *TTLUpdater) Wake() { chans.Signal(r.kick) }
 
 // Run updates deadlines whenever it is woken, until stop is closed.
 func (r *TTLUpdater) Run(stop <-chan struct{}) {
@@ -42,10 +43,8 @@ func (r *TTLUpdater) Run(stop <-chan struct{}) {
 		}
 		for _, h := range r.store.Hosts() {
 			for r.step(h) {
-				select {
-				case <-stop:
+				if chans.Closed(stop) {
 					return
-				default:
 				}
 			}
 		}

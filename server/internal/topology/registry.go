@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -139,14 +140,7 @@ type Owner interface {
 	Own(*queue.Queue)
 }
 
-func (r *Registry) stopping() bool {
-	select {
-	case <-r.cfg.Stop:
-		return true
-	default:
-		return false
-	}
-}
+func (r *Registry) stopping() bool { return chans.Closed(r.cfg.Stop) }
 
 // settle waits until a change of something durable is safe: its -ok is a promise like a confirm, and stands on the sync that
 // AwaitSafe waits for.

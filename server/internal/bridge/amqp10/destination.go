@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/amqp1client"
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -208,10 +209,7 @@ func (d *destination) takeFlow(f *wire.Flow) {
 		d.mu.limit = f.DeliveryCount.Value + min(f.LinkCredit.Value, most)
 	}
 	d.mu.Unlock()
-	select {
-	case d.flowed <- struct{}{}:
-	default:
-	}
+	chans.Signal(d.flowed)
 }
 
 // settle passes the broker's outcome on.

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -67,12 +68,7 @@ func (w *bindingWatch) Deleted() {
 	w.signal()
 }
 
-func (w *bindingWatch) signal() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
+func (w *bindingWatch) signal() { chans.Signal(w.wake) }
 
 // take returns the changes since the last call, and whether the exchange is gone.
 func (w *bindingWatch) take() (changes []bindingChange, deleted bool) {

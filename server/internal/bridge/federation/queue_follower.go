@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -29,26 +30,19 @@ func newDemandFollower() *demandFollower {
 	return &demandFollower{changed: make(chan struct{}, 1), arrived: make(chan struct{}, 1)}
 }
 
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // start starts the goroutine for a consumer that is paused. It may be called once.
 func (f *demandFollower) start(l link, consumer *forward.Consumer, r requester) {
 	f.unwatch = l.host.WatchDemand(l.queue, r.there, func(d queue.Demand) {
 		f.demand.Store(&d)
-		notify(f.changed)
+		chans.Signal(f.changed)
 	})
 	f.running.Go(func() { f.run(consumer, r) })
 }
 
 // noteArrival is called for each message, with the number of times that it has crossed the link. It must not follow stop.
 func (f *demandFollower) noteArrival(visits int64) {
-	if notify(f.arrived); visits > 2 && !f.bounces.Swap(true) {
-		notify(f.changed)
+	if chans.Signal(f.arrived); visits > 2 && !f.bounces.Swap(true) {
+		chans.Signal(f.changed)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -63,9 +65,6 @@ func (l *lobby) leave(c *conn) bool {
 		l.guests = slices.Delete(l.guests, i, i+1)
 	}
 	l.mu.Unlock()
-	select {
-	case l.left <- struct{}{}:
-	default:
-	}
+	chans.Signal(l.left)
 	return i >= 0
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
@@ -112,7 +113,7 @@ func (s *Set) refresh() {
 	}
 	close(s.mu.turned)
 	s.mu.turned = make(chan struct{})
-	signal(s.wakeSteward)
+	chans.Signal(s.wakeSteward)
 }
 
 // rebalanceLocked returns the leadership of a group that this node leads to the preferred node, when that is due.
@@ -180,8 +181,8 @@ func (s *Set) tell(peer string, news *cluster.News) {
 	s.mu.Lock()
 	s.mu.asked = true
 	s.mu.Unlock()
-	signal(s.wake)
-	signal(s.redial[peer]) // it may just have started
+	chans.Signal(s.wake)
+	chans.Signal(s.redial[peer]) // it may just have started
 	for sent := (*bulletin)(nil); ; {
 		s.mu.Lock()
 		own, revised := s.mu.own, s.mu.revised
@@ -210,7 +211,7 @@ func (s *Set) listen(peer string) {
 		if s.mu.heard[peer] = b; b == nil {
 			delete(s.mu.heard, peer)
 		}
-		signal(s.wake)
+		chans.Signal(s.wake)
 	}
 	for {
 		if news, err := cluster.DialNews(s.ctx, &s.cfg.Node, peer); err == nil {

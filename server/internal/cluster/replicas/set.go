@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
@@ -128,7 +129,7 @@ func (s *Set) path(group int) string { return groupdir.Path(s.cfg.Node.Follower.
 func (s *Set) nodeConfig(group int, layout *cluster.Layout) cluster.Config {
 	cfg := s.cfg.Node
 	cfg.Lead = func(takeover cluster.Takeover) (cluster.Leader, error) { return s.cfg.Lead(group, takeover) }
-	cfg.Changed = func() { signal(s.wake) }
+	cfg.Changed = func() { chans.Signal(s.wake) }
 	if group > 0 {
 		cfg.Group, cfg.Layout, cfg.Joins, cfg.Follower.Data = group, layout, s.joins, s.path(group)
 		cfg.Logger = cfg.Logger.With("group", group)
@@ -157,7 +158,7 @@ func (s *Set) hostLocked(group int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		g.node, g.hosted = node, hosted
-		signal(s.wake)
+		chans.Signal(s.wake)
 	}
 	s.hosts.Go(func() {
 		node, err := cluster.Start(s.nodeConfig(group, layout))
@@ -272,12 +273,4 @@ func (s *Set) Transfer(ctx context.Context, group int, to string) error {
 
 func refuse(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", cluster.ErrRefused, fmt.Sprintf(format, args...))
-}
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

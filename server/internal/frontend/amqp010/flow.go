@@ -4,6 +4,7 @@ import (
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -90,10 +91,7 @@ func (u *subscription) flush() error {
 func (c *conn) ReportCredit(r queue.CreditReport) {
 	if r.Drained {
 		c.draining.Store(false)
-		select {
-		case c.drained <- struct{}{}:
-		default:
-		}
+		chans.Signal(c.drained)
 	}
 }
 

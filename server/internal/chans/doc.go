@@ -1,0 +1,2 @@
+// Package chans signals and polls channels without blocking.
+package chans
