@@ -92,11 +92,7 @@ func loadAuthorities(file string) (*x509.CertPool, error) {
 		return nil, nil
 	}
 	authorities, err := loadFile(file, certfile.Certificates)
-	pool := x509.NewCertPool()
-	for _, authority := range authorities {
-		pool.AddCert(authority)
-	}
-	return pool, err
+	return certfile.Pool(authorities), err
 }
 
 func loadKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {

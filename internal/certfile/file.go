@@ -34,6 +34,15 @@ func Certificates(name string, data []byte) ([]*x509.Certificate, error) {
 	return certificates, nil
 }
 
+// Pool returns a pool of the given certificates.
+func Pool(certificates []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certificates {
+		pool.AddCert(c)
+	}
+	return pool
+}
+
 // Key returns the first private key in a file, in PEM.
 func Key(name string, data []byte) ([]byte, error) {
 	blocks, err := read(name, data)

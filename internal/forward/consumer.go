@@ -33,7 +33,6 @@ type ConsumerConfig struct {
 	Tag       string // "" is "millrace"
 	Prefetch  int    // 0 is DefaultPrefetch
 	NoAck     bool
-	Exclusive bool
 	Arguments amqp.Table
 	Transfer  bool // adds amqp.TransferArgument and amqp.OriginArgument if the broker has them
 	Paused    bool // nothing is consumed before Resume
@@ -72,8 +71,7 @@ type Consumer struct {
 // Consume takes over a connection, also if it fails, and consumes on its first channel.
 func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 	c := &Consumer{conn: conn, backlog: config.Backlog, reading: make(chan struct{}, 1), consume: amqp.BasicConsume{
-		Queue: config.Queue, ConsumerTag: cmp.Or(config.Tag, "millrace"), NoAck: config.NoAck, Exclusive: config.Exclusive,
-		Arguments: config.Arguments,
+		Queue: config.Queue, ConsumerTag: cmp.Or(config.Tag, "millrace"), NoAck: config.NoAck, Arguments: config.Arguments,
 	}}
 	if c.transfers = config.Transfer && conn.Transfers(); c.transfers {
 		c.consume.Arguments = amqp.Table{amqp.TransferArgument: true}

@@ -56,10 +56,8 @@ func (b *backoff) reset() { b.last = 0 }
 // wait makes the next pause, and reports whether ctx has outlasted it.
 func (b *backoff) wait(ctx context.Context) bool {
 	b.last = min(max(2*b.last, b.first), b.longest)
-	timer := time.NewTimer(b.last)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(b.last):
 		return true
 	case <-ctx.Done():
 		return false

@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net"
 	"net/url"
@@ -38,10 +38,7 @@ func ParseURL(text string, trust TLS) (Address, error) {
 	if port == "" || u.Hostname() == "" {
 		return Address{}, fmt.Errorf("invalid broker URL %q; expected amqp://host:port or amqps://host:port", text)
 	}
-	if u.Port() != "" {
-		port = u.Port()
-	}
-	a := Address{Host: net.JoinHostPort(u.Hostname(), port), User: "guest", Password: "guest", VHost: "/"}
+	a := Address{Host: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), User: "guest", Password: "guest", VHost: "/"}
 	if u.User != nil {
 		a.User = u.User.Username()
 		a.Password, _ = u.User.Password()
@@ -85,9 +82,6 @@ func (t TLS) config(host string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("trusted certificates: %w", err)
 	}
-	config.RootCAs = x509.NewCertPool()
-	for _, authority := range authorities {
-		config.RootCAs.AddCert(authority)
-	}
+	config.RootCAs = certfile.Pool(authorities)
 	return config, nil
 }

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -39,10 +39,7 @@ const (
 // NewConn makes a connection of one that has been logged in already, or that is the other side of one. frameMax is the
 // limit of a frame, readSize the read buffer's in octets, which grows to what a frame needs; 0 is the usual one.
 func NewConn(nc net.Conn, frameMax uint32, readSize int) *Conn {
-	if readSize == 0 {
-		readSize = usualReadSize
-	}
-	return &Conn{net: nc, frameMax: frameMax, readMax: frameMax, buf: make([]byte, readSize)}
+	return &Conn{net: nc, frameMax: frameMax, readMax: frameMax, buf: make([]byte, cmp.Or(readSize, usualReadSize))}
 }
 
 // FrameMax is the limit of a frame that both sides agreed to.
@@ -129,21 +126,17 @@ func (c *Conn) Await(answer amqp.MethodID, other func(amqp.Frame) error) (amqp.M
 		f, ok, err := c.Next()
 		switch {
 		case err != nil:
-			return nil, err
 		case !ok:
-			if err := c.Fill(); err != nil {
-				return nil, err
-			}
+			err = c.Fill()
 		case f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == answer:
 			return amqp.DecodeMethod(f.Payload)
 		case other != nil:
-			if err := other(f); err != nil {
-				return nil, err
-			}
+			err = other(f)
 		default:
-			if err := CloseOf(f); err != nil {
-				return nil, err
-			}
+			err = CloseOf(f)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 }
@@ -193,9 +186,4 @@ func (c *Conn) HangUp() {
 // Goodbye is the method that ends a connection in good order.
 func Goodbye() amqp.Method {
 	return &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess, ReplyText: "done"}
-}
-
-// hangUpWith lets a context end the connection.
-func (c *Conn) hangUpWith(ctx context.Context) {
-	c.release = context.AfterFunc(ctx, func() { _ = c.net.Close() })
 }

@@ -45,7 +45,7 @@ func DialWith(ctx context.Context, a Address, config Config, connect func(contex
 		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
 	}
 	c := NewConn(nc, MaxFrame, config.ReadSize)
-	c.hangUpWith(ctx)
+	c.release = context.AfterFunc(ctx, func() { _ = nc.Close() })
 	if err := c.logIn(a, config); err != nil {
 		c.HangUp()
 		return nil, fmt.Errorf("log in at %s: %w", a.Host, err)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,12 +9,12 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // pulse is the state of a connection's heartbeats.
 type pulse struct {
 	silence time.Duration // after which the broker counts as gone
-	stopped chan struct{}
 	stop    func()
 
 	mu    sync.Mutex // a leaf; held while the read deadline is set
@@ -22,19 +23,13 @@ type pulse struct {
 
 // startHeartbeats sends heartbeats until the connection ends, whether or not it is read.
 func (c *Conn) startHeartbeats(interval time.Duration) {
-	p := &pulse{silence: 2 * interval, stopped: make(chan struct{})}
-	p.stop = sync.OnceFunc(func() { close(p.stopped) })
-	c.pulse = p
+	ctx, stop := context.WithCancel(context.Background())
+	c.pulse = &pulse{silence: 2 * interval, stop: stop}
 	go func() {
 		frame := amqp.AppendHeartbeat(nil)
 		ticker := time.NewTicker(interval / 2)
 		defer ticker.Stop()
-		for {
-			select {
-			case <-p.stopped:
-				return
-			case <-ticker.C:
-			}
+		for chans.Await(ctx, ticker.C) {
 			if err := c.Write(frame); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 				return // the reader learns of it too
 			}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,9 +82,7 @@ const flushSize = 128 << 10
 
 // NewPublisher asks for confirms on [FirstChannel] and takes the connection over.
 func NewPublisher(conn *Conn, config PublisherConfig) (*Publisher, error) {
-	if config.Window == 0 {
-		config.Window = 1000
-	}
+	config.Window = cmp.Or(config.Window, 1000)
 	if _, err := conn.Call(FirstChannel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID); err != nil {
 		return nil, err
 	}
@@ -220,8 +219,5 @@ func (p *Publisher) wait(ctx context.Context, holds func() bool) error {
 func (p *Publisher) failure(other error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.err != nil {
-		return p.mu.err
-	}
-	return other
+	return cmp.Or(p.mu.err, other)
 }

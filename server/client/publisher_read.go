@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // read is the publisher's goroutine: it takes what the broker sends until the connection ends.
@@ -14,7 +15,7 @@ func (p *Publisher) read() {
 	defer p.conn.HangUp() // a writer may be stuck
 	for {
 		done, err := p.frames()
-		p.signal() // before the next read, which may be the last for long
+		chans.Signal(p.moved) // before the next read, which may be the last for long
 		if err == nil && !done {
 			if err = p.conn.Fill(); err == io.EOF {
 				err = errors.New("the broker disconnected without closing the connection")
@@ -22,9 +23,7 @@ func (p *Publisher) read() {
 		}
 		if err != nil {
 			p.mu.Lock()
-			if p.mu.err == nil {
-				p.mu.err = err
-			}
+			p.mu.err = cmp.Or(p.mu.err, err)
 			p.mu.Unlock()
 			if p.config.Ended != nil {
 				p.config.Ended(err)
@@ -33,13 +32,6 @@ func (p *Publisher) read() {
 		if done || err != nil {
 			return // what waits sees that nothing is read any more
 		}
-	}
-}
-
-func (p *Publisher) signal() {
-	select {
-	case p.moved <- struct{}{}:
-	default: // it has not seen the last one yet
 	}
 }
 

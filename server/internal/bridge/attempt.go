@@ -3,7 +3,6 @@ package bridge
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -63,9 +62,6 @@ func (s *Supervisor) ownerOf(p *Plan) (access.Login, error) {
 	return login, err
 }
 
-// Owner returns the user as whom the link acts at this broker.
-func (a *Attempt) Owner() access.Login { return a.owner }
-
 // Link returns the link that makes the attempt.
 func (a *Attempt) Link() Link { return a.job.Link }
 
@@ -79,16 +75,13 @@ func (a *Attempt) Options(mode spec.AckMode, prefetch int) forward.Options {
 
 var ackModes = map[spec.AckMode]forward.AckMode{spec.OnConfirm: forward.OnConfirm, spec.OnPublish: forward.OnPublish, spec.NoAck: forward.NoAck}
 
-// Logger returns a logger that names the link.
-func (a *Attempt) Logger() *slog.Logger { return a.job.log.logger }
-
 // Warn sets a cause that is shown while the link runs, for a fault that does not stop it. An empty text clears it, and so does a new attempt.
 func (a *Attempt) Warn(text string) {
 	a.job.mu.Lock()
 	a.job.mu.warning = text
 	a.job.mu.Unlock()
 	if text != "" && a.job.log.noteWarning(text) {
-		a.Logger().Warn("bridge has a fault", "cause", text)
+		a.job.log.logger.Warn("bridge has a fault", "cause", text)
 	}
 }
 

@@ -126,9 +126,7 @@ func (a *Attempt) Siblings(yield func(*Attempt) bool) {
 		if renamed.Name = a.job.Name; renamed != a.job.Key || r.key == a.job.Key {
 			continue
 		}
-		r.mu.Lock()
-		j := r.mu.job
-		r.mu.Unlock()
+		j := r.wantedJob()
 		if j == nil {
 			continue
 		}

@@ -22,13 +22,17 @@ import (
 // readSize is the read buffer of a connection, which grows to what a frame needs.
 const readSize = 64 << 10
 
-// Dial connects to the first of the alternatives that lets the link log in with AMQP 0-9-1. The connection ends with ctx, or with the
-// attempt.
-func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (*client.Conn, error) {
-	return TryEach(ctx, uris, func(u spec.URI) (*client.Conn, error) { return a.DialOne(ctx, side, u) })
+// Dial connects to the first of the alternatives that lets the link log in with AMQP 0-9-1, and returns which one that is. The
+// connection ends with ctx, or with the attempt.
+func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (conn *client.Conn, uri spec.URI, err error) {
+	conn, err = tryEach(ctx, uris, func(u spec.URI) (*client.Conn, error) {
+		uri = u
+		return a.DialOne(ctx, side, u)
+	})
+	return conn, uri, err
 }
 
-// DialOne is Dial for one of the alternatives. Its error does not name the side.
+// DialOne is Dial for one of the alternatives.
 func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.Conn, error) {
 	address := client.Address{Host: "this broker", User: u.User, Password: u.Password, VHost: u.VHost}
 	config := client.Config{Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize, FrameMax: u.FrameMax}
@@ -45,13 +49,8 @@ func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.C
 	return conn, err
 }
 
-// DialLocal is Dial for the link's own virtual host.
-func (a *Attempt) DialLocal(ctx context.Context, side Side) (*client.Conn, error) {
-	return a.Dial(ctx, side, []spec.URI{{VHost: a.job.VHost}})
-}
-
-// TryEach calls open for one alternative after the other, until it succeeds. Its error has the causes of all.
-func TryEach[T any](ctx context.Context, uris []spec.URI, open func(spec.URI) (T, error)) (opened T, err error) {
+// tryEach calls open for one alternative after the other, until it succeeds. Its error has the causes of all.
+func tryEach[T any](ctx context.Context, uris []spec.URI, open func(spec.URI) (T, error)) (opened T, err error) {
 	var all error
 	for _, u := range uris {
 		if opened, err = open(u); err == nil || ctx.Err() != nil {

@@ -54,12 +54,6 @@ func (r *runner) want(plan *Plan) {
 	r.mu.interrupt()
 }
 
-func (r *runner) wanted() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.mu.job != nil
-}
-
 // restart reports whether the link is wanted.
 func (r *runner) restart() bool {
 	r.mu.Lock()
@@ -143,6 +137,13 @@ func (r *runner) attempt(ctx context.Context, j *job) error {
 		defer time.AfterFunc(left, func() { r.restart() }).Stop()
 	}
 	return r.supervisor.contain(func() error { return j.Link.Run(ctx, a) })
+}
+
+// wantedJob returns the link's job, or nil if the link is no longer wanted.
+func (r *runner) wantedJob() *job {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.job
 }
 
 func (r *runner) setAttempt(a *Attempt) {

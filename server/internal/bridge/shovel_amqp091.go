@@ -35,11 +35,7 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 
 func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, config forward.ConsumerConfig) (forward.Source, error) {
 	from := &s.Source
-	var uri spec.URI
-	conn, err := TryEach(ctx, from.URIs, func(u spec.URI) (*client.Conn, error) {
-		uri = u
-		return a.DialOne(ctx, Source, u)
-	})
+	conn, uri, err := a.Dial(ctx, Source, from.URIs)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +69,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
 	to := &s.Destination
 	return func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
-		conn, err := a.Dial(ctx, Destination, to.URIs)
+		conn, _, err := a.Dial(ctx, Destination, to.URIs)
 		if err != nil {
 			return nil, err
 		}

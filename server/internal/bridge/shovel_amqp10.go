@@ -22,7 +22,7 @@ func (s *shovel) source10(a *Attempt) forward.OpenSource {
 		if err := a.Meter().AwaitRequeue(ctx, s.ReconnectDelay); err != nil {
 			return nil, err
 		}
-		return TryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
+		return tryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
 			return s.receive(ctx, a, u, config)
 		})
 	}
@@ -79,7 +79,7 @@ func (s *shovel) destination10(a *Attempt, onlyUser string) forward.OpenDestinat
 	}
 	config.Edits.OnlyUser = onlyUser
 	return func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
-		return TryEach(ctx, to.URIs, func(u spec.URI) (forward.Destination, error) {
+		return tryEach(ctx, to.URIs, func(u spec.URI) (forward.Destination, error) {
 			socket, err := a.Connect(ctx, Destination, u)
 			if err != nil {
 				return nil, err

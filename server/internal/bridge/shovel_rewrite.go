@@ -46,7 +46,7 @@ func (s *shovel) rewriter(a *Attempt) *rewriter {
 	}
 	sum := sha256.Sum256(fmt.Append(nil, a.job.ID(), " ", s.parameter.ID))
 	r.scope = amqp.Token(sum[:])
-	asOwner := !slices.ContainsFunc(to.URIs, func(u spec.URI) bool { return !u.IsLocal() || u.HasCredentials })
+	asOwner := !slices.ContainsFunc(to.URIs, func(u spec.URI) bool { return !u.ActsAsOwner() })
 	if asOwner && !a.owner.MayImpersonate() {
 		r.onlyUser = a.owner.Name
 	}
@@ -57,7 +57,7 @@ func (s *shovel) rewriter(a *Attempt) *rewriter {
 func (s *shovel) staysInVHost() bool {
 	return slices.ContainsFunc(s.Source.URIs, func(from spec.URI) bool {
 		return slices.ContainsFunc(s.Destination.URIs, func(to spec.URI) bool {
-			return from.VHost == to.VHost && from.IsLocal() == to.IsLocal() && (from.IsLocal() || from.Address() == to.Address())
+			return from.VHost == to.VHost && brokerOf(from) == brokerOf(to)
 		})
 	})
 }

@@ -82,9 +82,7 @@ type Status struct {
 
 // status returns false for a link that has been removed.
 func (r *runner) status() (Status, bool) {
-	r.mu.Lock()
-	j := r.mu.job
-	r.mu.Unlock()
+	j := r.wantedJob()
 	if j == nil {
 		return Status{}, false
 	}

@@ -168,18 +168,10 @@ func (s *Supervisor) accessChanged(before, after *access.State) {
 const restShare = 10
 
 func (s *Supervisor) run() {
-	for {
-		select {
-		case <-s.serving.Done():
-			return
-		case <-s.wake:
-		}
+	for chans.Await(s.serving, s.wake) {
 		start := time.Now()
 		s.replan()
-		select {
-		case <-s.serving.Done():
-		case <-time.After(min(restShare*time.Since(start), time.Second)):
-		}
+		chans.Sleep(s.serving, min(restShare*time.Since(start), time.Second))
 	}
 }
 
@@ -282,7 +274,7 @@ func (s *Supervisor) startLocked(r *runner, plan *Plan) {
 func (s *Supervisor) forget(r *runner) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.wanted() {
+	if r.wantedJob() != nil {
 		return false
 	}
 	delete(s.mu.runners, r.key)

@@ -24,10 +24,7 @@ func tlsConfig(o *spec.TLS) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cacertfile: %w", err)
 		}
-		config.RootCAs = x509.NewCertPool()
-		for _, authority := range authorities {
-			config.RootCAs.AddCert(authority)
-		}
+		config.RootCAs = certfile.Pool(authorities)
 	}
 	if o.CertFile != "" {
 		own, err := readKeyPair(o.CertFile, o.KeyFile)
@@ -44,11 +41,7 @@ func tlsConfig(o *spec.TLS) (*tls.Config, error) {
 
 // verifyChain verifies a server's certificate, whatever name it has. The handshake has made sure that there is one.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		options.Intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(options)
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: certfile.Pool(chain[1:])})
 	return err
 }
 

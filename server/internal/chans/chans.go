@@ -1,5 +1,10 @@
 package chans
 
+import (
+	"context"
+	"time"
+)
+
 // Signal sends on a channel of capacity 1, unless a signal is already pending.
 func Signal(c chan<- struct{}) {
 	select {
@@ -17,3 +22,16 @@ func Closed(c <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Await waits until c has a value or is closed. It reports false if ctx ends first.
+func Await[T any](ctx context.Context, c <-chan T) bool {
+	select {
+	case <-c:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Sleep waits for d. It reports false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return Await(ctx, time.After(d)) }

@@ -1,2 +1,2 @@
-// Package chans signals and polls channels without blocking.
+// Package chans signals, polls and waits for channels.
 package chans

@@ -77,15 +77,12 @@ func IsEmpty(data string) bool {
 // StartAfresh lets an empty folder found its group again, as one with data would.
 func StartAfresh(data string) error {
 	f := folder{path: data}
-	lock, err := f.lock()
-	if err != nil {
-		return err
-	}
-	defer lock.Close()
-	if !IsEmpty(data) {
-		return fmt.Errorf("%s is not empty; nothing was changed", data)
-	}
-	return errors.Join(os.WriteFile(f.join(groupdir.Afresh), nil, 0o640), groupdir.Sync(data))
+	return WhileStopped(data, func() error {
+		if !IsEmpty(data) {
+			return fmt.Errorf("%s is not empty; nothing was changed", data)
+		}
+		return errors.Join(os.WriteFile(f.join(groupdir.Afresh), nil, 0o640), groupdir.Sync(data))
+	})
 }
 
 // Discard deletes the folder of a replica for which [HasLeft] holds. The member file says that it was removed, and goes last, so a start
@@ -190,19 +187,16 @@ func Recover(data string) error {
 	if !groupdir.IsMember(data) {
 		return fmt.Errorf("%s does not belong to a cluster", data)
 	}
-	lock, err := f.lock()
-	if err != nil {
-		return err
-	}
-	defer lock.Close()
-	s, err := f.load()
-	if err == nil && s.Installing {
-		err = f.install(s)
-	}
-	if err != nil && !errors.Is(err, ErrMemberFile) {
-		return err
-	}
-	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
+	return WhileStopped(data, func() error {
+		s, err := f.load()
+		if err == nil && s.Installing {
+			err = f.install(s)
+		}
+		if err != nil && !errors.Is(err, ErrMemberFile) {
+			return err
+		}
+		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
+	})
 }
 
 // WhileStopped calls fn with a node's folder locked. It fails if the node runs.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // answer is a peer's reply to a probe.
@@ -112,7 +114,7 @@ func (n *Node) form() (*memberState, error) {
 		default:
 			n.setWaiting(p.waiting)
 		}
-		if !sleep(n.ctx, probePause) {
+		if !chans.Sleep(n.ctx, probePause) {
 			return nil, context.Cause(n.ctx)
 		}
 	}
@@ -153,7 +155,7 @@ func (n *Node) awaitRepair(cluster string, damage *damageError) error {
 	n.logger.Error("this node's data is damaged; it will get a new copy from the others", "error", damage)
 	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
-	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); sleep(n.ctx, pause); pause = probePause {
+	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); chans.Sleep(n.ctx, pause); pause = probePause {
 		if slices.ContainsFunc(n.probe(cluster), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
 			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
 			return n.folder.setAside()
@@ -229,16 +231,4 @@ func (n *Node) recoverCommand() string {
 		return "'millrace cluster recover'"
 	}
 	return fmt.Sprintf("'millrace cluster recover --group %d'", n.cfg.Group)
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

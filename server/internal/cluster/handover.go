@@ -7,6 +7,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -91,10 +93,7 @@ func (r *replica) leave() {
 	successor, ok := o.successorLocked("")
 	o.handOverLocked(successor, "the node is stopping")
 	r.mu.Unlock()
-	select {
-	case <-o.serving.Done():
-	case <-ctx.Done():
-	}
+	chans.Await(ctx, o.serving.Done())
 	if ok { // the successor may need this node's vote
 		ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 		defer cancel()
@@ -158,7 +157,7 @@ func (o *opening) transfer(to memberID) {
 			r.stepLocked(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: &self, To: &self, Term: new(r.term + 1)}, input{})
 		}
 		r.unlock()
-		if !sleep(o.ctx, r.tickLength()) {
+		if !chans.Sleep(o.ctx, r.tickLength()) {
 			return
 		}
 	}

@@ -89,12 +89,7 @@ func (run *hubRun) stop() {
 func (h *Hub) tickAll(run *hubRun) {
 	timer := time.NewTimer(run.tick)
 	defer timer.Stop()
-	for skip := false; ; {
-		select {
-		case <-run.ctx.Done():
-			return
-		case <-timer.C:
-		}
+	for skip := false; chans.Await(run.ctx, timer.C); {
 		all, t := h.all(), tick{number: int64(time.Since(run.began) / run.tick), afterSkip: skip}
 		skip = len(all) > 1 && t.number%heartbeatTicks == 0
 		for _, r := range all {
@@ -166,7 +161,7 @@ func (r *replica) finishVisits() {
 
 // rest waits until the next multiple of d by the hub's clock, so that all replicas wake together. It returns false if the replica ends.
 func (r *replica) rest(d time.Duration) bool {
-	return sleep(r.ctx, d-time.Since(r.hub.began)%d)
+	return chans.Sleep(r.ctx, d-time.Since(r.hub.began)%d)
 }
 
 // settings is a reading of the settings that should be equal on all nodes.

@@ -158,7 +158,7 @@ func (n *Node) seats() []string { return n.Layout().Place(n.cfg.Group).Seats }
 func (r *replica) favour() {
 	wait := r.cfg.ElectionTimeout // before its restart this node may have renewed a lease
 	for range 4 * electionTicks {
-		if !sleep(r.ctx, wait) {
+		if !chans.Sleep(r.ctx, wait) {
 			return
 		}
 		r.mu.Lock()

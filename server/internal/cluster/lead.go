@@ -50,7 +50,7 @@ func (o *opening) serve(leader Leader) {
 	r.spawnLocked(o.manage)
 	r.mu.Unlock()
 	for !r.proven() {
-		if !sleep(o.serving, r.tickLength()) {
+		if !chans.Sleep(o.serving, r.tickLength()) {
 			return
 		}
 	}
@@ -72,12 +72,7 @@ func (r *replica) proven() bool {
 
 // manage adds, promotes and replaces members, and raises the feature level.
 func (o *opening) manage() {
-	for {
-		select {
-		case <-o.serving.Done():
-			return
-		case <-o.wakeManager:
-		}
+	for chans.Await(o.serving, o.wakeManager) {
 		_ = o.change(func() (change, error) { // it is tried again at the next report
 			joining := slices.Collect(maps.Values(o.joining))
 			if c, ok := o.nextLocked(joining); ok {
@@ -110,7 +105,7 @@ func (o *opening) change(decide func() (change, error)) error {
 	batch.Append(segment.KindMembers, 0, 0, o.leader.Now(), c.payload())
 	var lsn segment.LSN
 	if err := o.handle.AppendIf(&batch, nil, func(first segment.LSN) { lsn = first }); err != nil {
-		sleep(o.serving, fullPause)
+		chans.Sleep(o.serving, fullPause)
 		return err
 	}
 	return o.handle.AwaitSafe(lsn)

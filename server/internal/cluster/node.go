@@ -96,6 +96,8 @@ func Start(cfg Config) (*Node, error) {
 func (c Config) withDefaults() Config {
 	c.Peers = slices.Sorted(slices.Values(c.Peers))
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
+	c.Hub = cmp.Or(c.Hub, new(Hub))
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.level = cmp.Or(c.level, featureLevel)
 	c.Follower.SegmentSize = cmp.Or(c.Follower.SegmentSize, 64<<20)
 	c.Follower.CheckpointBytes = cmp.Or(c.Follower.CheckpointBytes, 32<<20) // a new leader replays this much before it serves
@@ -108,17 +110,11 @@ func (c Config) withDefaults() Config {
 	if c.Settings == nil {
 		c.Settings = func() map[string]string { return nil }
 	}
-	if c.Hub == nil {
-		c.Hub = new(Hub)
-	}
 	if c.Changed == nil {
 		c.Changed = func() {}
 	}
 	if c.Wall == nil {
 		c.Wall = time.Now
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
 }
@@ -306,11 +302,7 @@ func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs 
 		return nil, theirs, err
 	}
 	c = newConn(ctx, raw)
-	defer time.AfterFunc(greetingTimeout, func() { raw.Close() }).Stop()
-	if err = c.writeJSON(n.greeting(purpose)); err == nil {
-		err = c.readJSON(&theirs)
-	}
-	if err == nil && theirs.Group != n.cfg.Group {
+	if theirs, err = c.greet(n.greeting(purpose)); err == nil && theirs.Group != n.cfg.Group {
 		err = fmt.Errorf("group %d has answered for group %d", theirs.Group, n.cfg.Group)
 	}
 	if err != nil {

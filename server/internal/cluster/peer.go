@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // peer is what a replica knows of another member, and its control connection to that member.
@@ -151,10 +152,8 @@ func (l *link) write(ctx context.Context, p []byte) error {
 }
 
 func (l *link) connect(ctx context.Context) error {
-	select {
-	case <-l.broken:
+	if chans.Closed(l.broken) {
 		l.close()
-	default:
 	}
 	if l.conn != nil {
 		return nil

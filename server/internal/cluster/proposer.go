@@ -33,12 +33,7 @@ func (o *opening) queueProposalLocked(b wal.Stored) {
 
 func (o *opening) runProposer() {
 	r := o.replica
-	for {
-		select {
-		case <-o.wakeProposer:
-		case <-o.serving.Done():
-			return
-		}
+	for chans.Await(o.serving, o.wakeProposer) {
 		runtime.Gosched() // connections that have input append first
 		r.mu.Lock()
 		o.proposeLocked()

@@ -176,10 +176,7 @@ func (r *replica) awaitWriter(ctx context.Context) {
 		}
 		drained := r.drained
 		r.mu.Unlock()
-		select {
-		case <-drained:
-		case <-ctx.Done():
-		}
+		chans.Await(ctx, drained)
 		r.mu.Lock()
 	}
 }

@@ -91,14 +91,7 @@ func (s *sender) run() {
 	}
 }
 
-func (s *sender) wait() bool {
-	select {
-	case <-s.wake:
-		return true
-	case <-s.ctx.Done():
-		return false
-	}
-}
+func (s *sender) wait() bool { return chans.Await(s.ctx, s.wake) }
 
 // send sends a span in frames of limited length.
 //
@@ -215,7 +208,7 @@ func (s *sender) copyFolder() {
 	r.mu.Unlock()
 	if err != nil {
 		s.copyPause = min(2*s.copyPause+r.tickLength(), 5*time.Second)
-		sleep(s.ctx, s.copyPause)
+		chans.Sleep(s.ctx, s.copyPause)
 	}
 	r.mu.Lock()
 	defer r.unlock()

@@ -3,10 +3,8 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
@@ -92,37 +90,21 @@ func (t *trunk) flush() {
 
 // run is the trunk's goroutine. It dials when a replica has found no connection.
 func (t *trunk) run(run *hubRun) {
-	for ok := true; ok; ok = sleep(run.ctx, reportEvery) {
-		select {
-		case <-run.ctx.Done():
+	for ok := true; ok; ok = chans.Sleep(run.ctx, reportEvery) {
+		if !chans.Await(run.ctx, t.wake) {
 			return
-		case <-t.wake:
 		}
-		if c, err := t.dial(run); err == nil { // the replicas' own connections show what is wrong
+		raw, err := run.dial(run.ctx, t.name)
+		if err != nil { // the replicas' own connections show what is wrong
+			continue
+		}
+		c := newConn(run.ctx, raw)
+		if theirs, err := c.greet(greeting{For: forTrunk}); err == nil && theirs.Hub {
 			t.use(c)
+		} else {
+			c.close()
 		}
 	}
-}
-
-func (t *trunk) dial(run *hubRun) (*conn, error) {
-	raw, err := run.dial(run.ctx, t.name)
-	if err != nil {
-		return nil, err
-	}
-	c := newConn(run.ctx, raw)
-	defer time.AfterFunc(greetingTimeout, func() { raw.Close() }).Stop()
-	var theirs greeting
-	if err = c.writeJSON(greeting{For: forTrunk}); err == nil {
-		err = c.readJSON(&theirs)
-	}
-	if err == nil && !theirs.Hub {
-		err = errors.New("the node has no hub")
-	}
-	if err != nil {
-		c.close()
-		return nil, err
-	}
-	return c, nil
 }
 
 // use offers a connection to the replicas, and does the writes that have to wait, until it breaks.

@@ -142,6 +142,15 @@ func (c *conn) writeJSON(v any) error {
 	return err
 }
 
+// greet sends the dialing node's greeting, and returns the answer.
+func (c *conn) greet(own greeting) (theirs greeting, err error) {
+	defer time.AfterFunc(greetingTimeout, func() { c.Close() }).Stop()
+	if err = c.writeJSON(own); err == nil {
+		err = c.readJSON(&theirs)
+	}
+	return theirs, err
+}
+
 var errFrame = errors.New("malformed frame")
 
 // envelope accompanies a raft message.

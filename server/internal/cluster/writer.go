@@ -74,10 +74,7 @@ func (r *replica) writeAll() (err error) {
 		case deposed:
 			err = r.reopen(r.newOpening(0), r.storage.last)
 		default:
-			select {
-			case <-r.wakeWriter:
-			case <-r.ctx.Done():
-			}
+			chans.Await(r.ctx, r.wakeWriter)
 		}
 	}
 	return err
@@ -189,7 +186,7 @@ func (r *replica) takeWhenRoom(batch wal.Entry, err error) error {
 	r.logger.Warn("the disk is full; this node falls behind until it has room, or is started with an empty folder", "error", err)
 	for errors.Is(err, wal.ErrFull) && r.ctx.Err() == nil {
 		stall(true)
-		sleep(r.ctx, fullPause)
+		chans.Sleep(r.ctx, fullPause)
 		err = r.opening.follower.Take(batch)
 	}
 	return err

@@ -39,10 +39,7 @@ func newClient(trust *tls.Config, provider *Config, ownCAs bool) (*http.Client, 
 		if err != nil {
 			return nil, err
 		}
-		trust.RootCAs = x509.NewCertPool()
-		for _, a := range authorities {
-			trust.RootCAs.AddCert(a)
-		}
+		trust.RootCAs = certfile.Pool(authorities)
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig, transport.MaxResponseHeaderBytes, transport.IdleConnTimeout = trust, 64<<10, 10*time.Second

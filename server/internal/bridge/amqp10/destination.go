@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
@@ -49,11 +50,11 @@ type destination struct {
 		transfers, windowEnd uint32 // the session's next-outgoing-id, and the id at which the broker's window ends
 		count                uint64 // messages whose first frame has been written
 		limit                uint32 // the count at which the credit is used up
-		closing              bool
 	}
-	flowed chan struct{} // signals that the credit or the window has changed
-	done   chan struct{} // closed when the reader has returned
-	err    error         // why it has; set before done is closed
+	closing atomic.Bool
+	flowed  chan struct{} // signals that the credit or the window has changed
+	done    chan struct{} // closed when the reader has returned
+	err     error         // why it has; set before done is closed
 }
 
 // Send logs in and attaches a sending link. It takes over the socket, also if it fails.
@@ -170,10 +171,7 @@ func (d *destination) read() {
 	for d.err == nil {
 		d.err = forward.Contain(d.readFrame)
 	}
-	d.mu.Lock()
-	closing := d.mu.closing
-	d.mu.Unlock()
-	if !closing {
+	if !d.closing.Load() {
 		d.feedback.Fail(d.err)
 	}
 	d.HangUp() // which ends a write
@@ -249,9 +247,7 @@ func refusalOf(s *wire.State) error {
 
 // Close implements [forward.Destination]. It waits for the broker's close, so that messages that were sent settled are not cut off.
 func (d *destination) Close() {
-	d.mu.Lock()
-	d.mu.closing = true
-	d.mu.Unlock()
+	d.closing.Store(true)
 	d.closeWithin(func() {
 		if d.Conn.Send(0, &wire.Close{}) != nil {
 			d.HangUp()

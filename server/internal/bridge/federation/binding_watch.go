@@ -1,6 +1,8 @@
 package federation
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/millrace-mq/millrace/router"
@@ -76,8 +78,5 @@ func (w *bindingWatch) take() (changes []bindingChange, deleted bool) {
 	taken, deleted := w.mu.changes, w.mu.deleted
 	w.mu.changes = nil
 	w.mu.Unlock()
-	for _, change := range taken {
-		changes = append(changes, change)
-	}
-	return changes, deleted
+	return slices.Collect(maps.Values(taken)), deleted
 }

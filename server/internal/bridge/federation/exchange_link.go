@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -50,14 +51,11 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	}
 
 	pump := exchangePump{link: l.link, attempt: a, uri: uri, queue: s.queue, here: s.bindings.local, there: s.bindings.upstream}
-	pumped := make(chan struct{})
-	go func() {
-		defer close(pumped)
-		stop(pump.run(ctx))
-	}()
+	var pumping sync.WaitGroup
+	pumping.Go(func() { stop(pump.run(ctx)) })
 	defer func() { // also after a panic
 		stop(nil)
-		<-pumped
+		pumping.Wait()
 	}()
 	stop(keepUp(ctx, s, watch, a.Warn))
 	return context.Cause(ctx)
@@ -70,7 +68,7 @@ const farewell = time.Second
 func (l exchangeLink) connect(ctx context.Context, a *bridge.Attempt, uris []spec.URI) (s *site, uri spec.URI, err error) {
 	lasting, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { time.AfterFunc(farewell, hangUp) })
-	conn, uri, err := dialUpstream(lasting, a, uris)
+	conn, uri, err := a.Dial(lasting, bridge.Source, uris)
 	if err != nil {
 		return nil, uri, err
 	}

@@ -24,12 +24,12 @@ type exchangePump struct {
 func (p exchangePump) run(ctx context.Context) error {
 	options := p.attempt.Options(p.upstream.AckMode, p.upstream.Prefetch)
 	options.Rewrite = p.rewriter()
-	source, destination := p.attempt.ExactlyOnce(p.openSource, p.openDestination, &options)
+	source, destination := p.attempt.ExactlyOnce(p.openSource, p.destination(p.attempt), &options)
 	return forward.Run(ctx, source, destination, options)
 }
 
 func (p exchangePump) openSource(ctx context.Context) (forward.Source, error) {
-	conn, err := p.attempt.Dial(ctx, bridge.Source, []spec.URI{p.uri})
+	conn, err := p.attempt.DialOne(ctx, bridge.Source, p.uri)
 	if err != nil {
 		return nil, err
 	}
@@ -41,15 +41,6 @@ func (p exchangePump) openSource(ctx context.Context) (forward.Source, error) {
 		return nil, fmt.Errorf("%s: %w", bridge.Source, err)
 	}
 	return consumer, nil
-}
-
-// openDestination publishes without mandatory. A message may be on its way when its binding goes, and must not block the link then.
-func (p exchangePump) openDestination(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
-	conn, err := p.attempt.DialLocal(ctx, bridge.Destination)
-	if err != nil {
-		return nil, err
-	}
-	return forward.Publish(conn, feedback, forward.PublisherConfig{NoConfirm: p.upstream.AckMode != spec.OnConfirm})
 }
 
 // rewriter returns the hook that addresses a message to the local exchange, and notes where it came from.

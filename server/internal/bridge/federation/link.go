@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
@@ -98,17 +99,21 @@ func (l link) checkDeclaration(uri spec.URI, what access.Resource) error {
 	return nil
 }
 
-// dialUpstream connects to the first of an upstream's URIs that works, and returns that too.
-func dialUpstream(ctx context.Context, a *bridge.Attempt, uris []spec.URI) (conn *client.Conn, uri spec.URI, err error) {
-	conn, err = bridge.TryEach(ctx, uris, func(u spec.URI) (*client.Conn, error) {
-		uri = u
-		return a.DialOne(ctx, bridge.Source, u)
-	})
-	return conn, uri, err
-}
-
 // clusterOf returns the cluster name of the broker at the other end, or "" if it gives none.
 func clusterOf(conn *client.Conn) string {
 	name, _ := conn.Server()["cluster_name"].(string)
 	return name
+}
+
+// destination publishes to the link's own virtual host. A queue's messages are mandatory, so that they stay at the upstream if the queue
+// is deleted while they are on their way. An exchange's are not: one whose binding has just been removed must not block the link.
+func (l link) destination(a *bridge.Attempt) forward.OpenDestination {
+	config := forward.PublisherConfig{Mandatory: l.Kind == bridge.FederatedQueue, NoConfirm: l.upstream.AckMode != spec.OnConfirm}
+	return func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
+		conn, err := a.DialOne(ctx, bridge.Destination, spec.URI{VHost: l.VHost})
+		if err != nil {
+			return nil, err
+		}
+		return forward.Publish(conn, feedback, config)
+	}
 }

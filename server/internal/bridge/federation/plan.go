@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -156,12 +157,8 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 
 // remoteName returns what a federated exchange or queue is called at the upstream.
 func (c *choice) remoteName(kind bridge.Kind, local string) string {
-	remote := c.upstream.Exchange
 	if kind == bridge.FederatedQueue {
-		remote = c.upstream.Queue
+		return cmp.Or(c.upstream.Queue, local)
 	}
-	if remote == "" {
-		return local
-	}
-	return remote
+	return cmp.Or(c.upstream.Exchange, local)
 }

@@ -49,7 +49,7 @@ func (l queueLink) Run(ctx context.Context, a *bridge.Attempt) error {
 		return err
 	}
 	source := func(ctx context.Context) (forward.Source, error) {
-		conn, uri, err := dialUpstream(ctx, a, l.upstream.URIs)
+		conn, uri, err := a.Dial(ctx, bridge.Source, l.upstream.URIs)
 		if err != nil {
 			return nil, err
 		}
@@ -60,19 +60,11 @@ func (l queueLink) Run(ctx context.Context, a *bridge.Attempt) error {
 		}
 		follower.start(l.link, consumer, requester{ // the engine opens the source once
 			here: queueID(l.broker.Access().ClusterName(), l.VHost, l.Local), there: queueID(clusterOf(conn), uri.VHost, l.Remote),
-			selects: conn.Server()[amqp.BridgeProperty] == true, renames: l.Local != l.Remote, room: int(conn.FrameMax()) * 3 / 4,
+			selects: conn.Bridges(), renames: l.Local != l.Remote, room: int(conn.FrameMax()) * 3 / 4,
 		})
 		return consumer, nil
 	}
-	destination := func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
-		conn, err := a.DialLocal(ctx, bridge.Destination)
-		if err != nil {
-			return nil, err
-		}
-		// Mandatory, so that messages stay at the upstream if the queue is deleted while they are on their way.
-		return forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: true, NoConfirm: l.upstream.AckMode != spec.OnConfirm})
-	}
-	source, destination = a.ExactlyOnce(source, destination, &options)
+	source, destination := a.ExactlyOnce(source, l.destination(a), &options)
 	return forward.Run(ctx, source, destination, options)
 }
 

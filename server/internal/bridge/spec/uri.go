@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -209,10 +210,7 @@ func (u *URI) readVHost(path, defaultVHost string) (err error) {
 }
 
 func (u *URI) readOptions(query string) error {
-	tls := u.TLS
-	if tls == nil {
-		tls = new(TLS) // as in RabbitMQ, these options have no effect without TLS
-	}
+	tls := cmp.Or(u.TLS, new(TLS)) // as in RabbitMQ, these options have no effect without TLS
 	for option := range strings.SplitSeq(query, "&") {
 		name, escaped, _ := strings.Cut(option, "=")
 		value, err := url.PathUnescape(escaped)
@@ -226,9 +224,7 @@ func (u *URI) readOptions(query string) error {
 	if tls.KeyFile != "" && tls.CertFile == "" {
 		return errors.New("option keyfile needs certfile")
 	}
-	if tls.KeyFile == "" {
-		tls.KeyFile = tls.CertFile // one file may hold both
-	}
+	tls.KeyFile = cmp.Or(tls.KeyFile, tls.CertFile) // one file may hold both
 	return nil
 }
 

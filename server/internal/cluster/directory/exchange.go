@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // message is both the question and the answer of an exchange between two nodes.
@@ -45,7 +46,7 @@ func (v *View) Run(ctx context.Context) {
 		running.Go(func() {
 			for ctx.Err() == nil && v.await(ctx, func() bool { return p.done < p.wanted || !p.held.Covers(v.revision()) && v.Control() != nil }) {
 				if !v.exchange(ctx, p) {
-					pause(ctx, retryPause)
+					chans.Sleep(ctx, retryPause)
 				}
 			}
 		})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // Config connects a View to its node.
@@ -109,9 +110,7 @@ func (v *View) await(ctx context.Context, done func() bool) bool {
 		if ok {
 			return true
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Await(ctx, changed) {
 			return false
 		}
 	}
@@ -150,7 +149,7 @@ func (v *View) follow(ctx context.Context, l *leader, store func(*access.State) 
 	for failures := 0; ctx.Err() == nil && v.await(ctx, func() bool { return l.holds != v.revision() }); {
 		s := v.control.State()
 		if err := store(s); err != nil {
-			if failures++; pause(ctx, retryPause) && failures%240 == 1 { // once a minute
+			if failures++; chans.Sleep(ctx, retryPause) && failures%240 == 1 { // once a minute
 				v.cfg.Logger.Error("a group cannot store the latest users, permissions and virtual hosts; trying again", "error", err)
 			}
 			continue
@@ -199,14 +198,4 @@ func (v *View) Spread(ctx context.Context, s *access.State, leads func(node stri
 		return nil
 	}
 	return fmt.Errorf("%w: %s did not confirm it in time", ErrNotHeld, strings.Join(late, " and "))
-}
-
-// pause returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

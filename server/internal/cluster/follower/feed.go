@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -56,10 +57,8 @@ func (f *Feed) Run(ctx context.Context, pause time.Duration) error {
 		if err := f.CatchUp(); err != nil && !errors.Is(err, wal.ErrFull) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

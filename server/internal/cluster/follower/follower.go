@@ -55,9 +55,7 @@ func (c Config) withDefaults() Config {
 	if c.Disk.Free == nil {
 		c.Disk.Free = wal.Free
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

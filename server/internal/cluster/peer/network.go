@@ -99,14 +99,12 @@ func (n *Network) isLoopbackByAccident(host string) bool {
 }
 
 func (n *Network) addressOf(name string) (string, error) {
-	var names []string
 	for _, p := range n.peers {
 		if p.Name == name {
 			return p.HostPort, nil
 		}
-		names = append(names, p.Name)
 	}
-	return "", fmt.Errorf("%q is not in --cluster-peers, which names %s", name, strings.Join(names, ", "))
+	return "", fmt.Errorf("%q is not in --cluster-peers, which names %s", name, strings.Join(Names(n.peers), ", "))
 }
 
 // Addr returns the address of the cluster port.

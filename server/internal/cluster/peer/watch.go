@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -45,12 +47,7 @@ func (c *conn) watchAs(service Service) error {
 func (n *Network) watch() {
 	ticker := time.NewTicker(checkEvery)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-n.closed.Done():
-			return
-		case <-ticker.C:
-		}
+	for chans.Await(n.closed, ticker.C) {
 		for _, c := range n.connections() {
 			if c.skipChecks > 0 {
 				c.skipChecks--

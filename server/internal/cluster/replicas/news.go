@@ -39,9 +39,7 @@ const (
 // run is the set's goroutine. It does nothing before there is a sign of several groups.
 func (s *Set) run() {
 	for s.first.Layout() == nil && max(s.cfg.Groups, s.holds) == 1 && !s.wasAsked() {
-		select {
-		case <-s.wake:
-		case <-s.ctx.Done():
+		if !chans.Await(s.ctx, s.wake) {
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/placement"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -14,12 +15,7 @@ import (
 
 // steward changes the layout while this node leads group 0. It retries a failed change after the next refresh.
 func (s *Set) steward() {
-	for {
-		select {
-		case <-s.wakeSteward:
-		case <-s.ctx.Done():
-			return
-		}
+	for chans.Await(s.ctx, s.wakeSteward) {
 		if s.first.Standing().Leader != s.cfg.Node.Name {
 			continue
 		}
