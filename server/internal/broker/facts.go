@@ -3,7 +3,9 @@ package broker
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -91,11 +93,7 @@ func (b *Broker) Connections() []*Connection {
 	p := &b.connected
 	p.Lock()
 	defer p.Unlock()
-	all := make([]*Connection, 0, len(p.connections))
-	for c := range p.connections {
-		all = append(all, c)
-	}
-	return all
+	return slices.AppendSeq(make([]*Connection, 0, len(p.connections)), maps.Keys(p.connections))
 }
 
 // CountConnected returns how many connections and channels are open.

@@ -1,6 +1,11 @@
 package broker
 
 import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -65,4 +70,89 @@ func (b *Broker) mayEnterElsewhere(who access.Subject) error {
 
 func mayNotEnter(user, vhost string) error {
 	return refusal.Errorf(refusal.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, user)
+}
+
+// LoginCount counts the logins of a protocol since the start or the last reset.
+type LoginCount struct {
+	Protocol          string // amqp091, amqp10, mqtt or http
+	Succeeded, Failed uint64
+}
+
+// Attempted is how many there were.
+func (c LoginCount) Attempted() uint64 { return c.Succeeded + c.Failed }
+
+// LoginSource is where logins came from, and in whose name.
+type LoginSource struct{ Protocol, Peer, User string }
+
+// maxLoginSources is how many sources are remembered: whoever tries names and passwords could make up any number.
+const maxLoginSources = 1000
+
+// loginCounts counts logins. Its lock is a leaf.
+type loginCounts struct {
+	sync.Mutex
+	protocols map[string]LoginCount
+	sources   map[LoginSource]LoginCount
+	order     []LoginSource // of sources, as a ring
+	oldest    int           // in order, once that is full
+}
+
+// count notes a login. Those without a protocol are no client's.
+func (l *loginCounts) count(with access.Credentials, succeeded bool) {
+	if with.Protocol == "" {
+		return
+	}
+	// Without the copy, the name would keep the whole header or frame that it came in.
+	from := LoginSource{with.Protocol, with.Peer, strings.Clone(with.Name[:min(len(with.Name), 255)])}
+	l.Lock()
+	defer l.Unlock()
+	if l.protocols == nil {
+		l.protocols, l.sources = make(map[string]LoginCount), make(map[LoginSource]LoginCount)
+	}
+	l.protocols[from.Protocol] = l.protocols[from.Protocol].plus(from.Protocol, succeeded)
+	if _, known := l.sources[from]; !known {
+		l.makeRoomLocked(from)
+	}
+	l.sources[from] = l.sources[from].plus(from.Protocol, succeeded)
+}
+
+// makeRoomLocked notes a new source in place of the oldest, if there are enough.
+func (l *loginCounts) makeRoomLocked(from LoginSource) {
+	if len(l.order) < maxLoginSources {
+		l.order = append(l.order, from)
+		return
+	}
+	delete(l.sources, l.order[l.oldest])
+	l.order[l.oldest] = from
+	l.oldest = (l.oldest + 1) % maxLoginSources
+}
+
+func (c LoginCount) plus(protocol string, succeeded bool) LoginCount {
+	c.Protocol = protocol
+	if succeeded {
+		c.Succeeded++
+	} else {
+		c.Failed++
+	}
+	return c
+}
+
+// LoginCounts returns how many logins there were by each protocol.
+func (b *Broker) LoginCounts() []LoginCount {
+	b.logins.Lock()
+	defer b.logins.Unlock()
+	return slices.SortedFunc(maps.Values(b.logins.protocols), func(x, y LoginCount) int { return cmp.Compare(x.Protocol, y.Protocol) })
+}
+
+// LoginSources returns where the latest logins came from, at most a thousand sources.
+func (b *Broker) LoginSources() map[LoginSource]LoginCount {
+	b.logins.Lock()
+	defer b.logins.Unlock()
+	return maps.Clone(b.logins.sources)
+}
+
+// ResetLoginCounts begins to count anew.
+func (b *Broker) ResetLoginCounts() {
+	b.logins.Lock()
+	defer b.logins.Unlock()
+	b.logins.protocols, b.logins.sources, b.logins.order, b.logins.oldest = nil, nil, nil, 0
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,10 +38,7 @@ func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
 	err = b.compact(ctx)
 	stats := b.CompactionStats()
 	done.Records, done.Survivors = stats.Records, stats.Survivors
-	if closed := b.Close(); err == nil {
-		err = closed
-	}
-	if err != nil {
+	if err = cmp.Or(err, b.Close()); err != nil {
 		return done, fmt.Errorf("compact %s: %w", cfg.Data, err)
 	}
 	done.FilesAfter, done.BytesAfter, err = logSize(cfg.Data)

@@ -60,9 +60,6 @@ func (b *Broker) ReclaimHosts(lost []access.VHost) error { return b.registry.Rec
 // ImportEvents calls [events.Publisher.Import].
 func (b *Broker) ImportEvents(e []events.Exported) (heard bool, err error) { return b.events.Import(e) }
 
-// TermEnded is closed when the broker may append no more.
-func (b *Broker) TermEnded() <-chan struct{} { return b.term.Done() }
-
 // Log returns the log, for monitoring. Front ends use Synced and AwaitSafe instead.
 func (b *Broker) Log() *wal.Log { return b.log }
 

@@ -113,10 +113,8 @@ func (r *streamReader) run(stop <-chan struct{}) {
 				more = r.readKeys(vh) || more
 			}
 			more = r.observe() || more
-			select {
-			case <-stop:
+			if chans.Closed(stop) {
 				return
-			default:
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,9 +86,7 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 		return true, nil
 	})
 	if n > 0 {
-		if settled := vh.broker.awaitSafeSettlements(); err == nil { // an undo takes the audit record as the end of this cancel
-			err = settled
-		}
+		err = cmp.Or(err, vh.broker.awaitSafeSettlements()) // an undo takes the audit record as the end of this cancel
 		c.LogWaiting(schema.CancelWaiting, from, n)
 	}
 	if err != nil {

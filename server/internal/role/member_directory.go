@@ -72,7 +72,7 @@ func (m *member) joinDirectory(t *term) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.clients.Go(func() {
 		defer cancel()
-		<-t.broker.TermEnded()
+		<-t.broker.TermDone()
 	})
 	m.directory.Offer(t.broker.Access())
 	if first, _ := m.serving(0); first == nil || !first.broker.Leads() {
