@@ -19,13 +19,6 @@ func (q *Queue) Attach() *Channel {
 	return c
 }
 
-// spend uses one credit.
-func (l *Link) spend() {
-	if l != nil {
-		l.Credit--
-	}
-}
-
 func (q *Queue) endDrain() {
 	if c := q.consumer(); c != nil && c.Link != nil && c.Link.Drain {
 		q.host.unspecifiedIf(len(q.host.deaths) > 0, "a dead letter races with a drain")

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -141,10 +142,7 @@ func (b *Broker) DeleteUser(name string) {
 
 // Permits reports whether an expression of a permission covers a name. The empty name is the default exchange.
 func Permits(expression, name string) bool {
-	if name == "" {
-		name = "amq.default"
-	}
-	return expression != "" && regexp.MustCompile(expression).MatchString(name)
+	return expression != "" && regexp.MustCompile(expression).MatchString(cmp.Or(name, "amq.default"))
 }
 
 // Settle does what a broker does by itself after a change: it delivers, expires, drops and dead-letters until nothing is left to do.

@@ -65,8 +65,7 @@ func (q *Queue) Take() (e Entry, ok bool) {
 // Get gives the channel the next message, as basic.get does.
 func (c *Channel) Get() (e Entry, ok bool) {
 	if e, ok = c.Queue.next(""); ok {
-		c.Held = append(c.Held, e.Seq)
-		c.Queue.hold(e.Seq)
+		c.Acquire(e.Seq)
 	}
 	return e, ok
 }
@@ -174,7 +173,9 @@ func (q *Queue) receiver() func(Seq) {
 	case q.Paused:
 	case c != nil && len(c.Held) < c.Prefetch && (c.Link == nil || c.Link.Credit > 0):
 		return func(seq Seq) {
-			c.Link.spend()
+			if c.Link != nil {
+				c.Link.Credit--
+			}
 			c.Held = append(c.Held, seq)
 			h.deliver(Delivery{Entry: q.hold(seq), Channel: c.ID})
 		}
@@ -187,4 +188,44 @@ func (q *Queue) receiver() func(Seq) {
 func (h *Host) deliver(d Delivery) {
 	d.Host = h.Name
 	h.broker.effects.Deliveries = append(h.broker.effects.Deliveries, d)
+}
+
+// Acquire gives the channel a ready message, wherever it stands in the queue.
+func (c *Channel) Acquire(seq Seq) {
+	c.Held = append(c.Held, seq)
+	c.Queue.hold(seq)
+}
+
+// Release puts a message back as it was before the channel got it. It is neither marked as redelivered nor counted.
+func (c *Channel) Release(before Entry) {
+	c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == before.Seq })
+	e := c.Queue.entry(before.Seq)
+	e.held, e.Delivered = false, before.Delivered
+}
+
+// noteProgress is called for each message that the channel settles, before it leaves Held.
+func (c *Channel) noteProgress(seq Seq, v Verdict) {
+	if v == Ack || v == Reject {
+		c.finished, c.prefetched = true, nil
+	} else if v != untouched {
+		c.prefetched = slices.Clone(c.Held[slices.Index(c.Held, seq)+1:])
+	}
+}
+
+// returnHeld returns the messages of a channel that ends. Of a consumer's messages, only the oldest can fail (QQ-04).
+func (c *Channel) returnHeld(lost bool) {
+	q := c.Queue
+	if len(c.Held) == 0 || c.Prefetch == 0 && !c.Subscribes {
+		c.Settle(c.Held, Fail)
+		return
+	}
+	q.lostConsumer = q.lostConsumer || lost
+	switch oldest := c.Held[0]; {
+	case slices.Contains(c.prefetched, oldest):
+	case lost || !c.finished || slices.Contains(q.excused, oldest):
+		c.Settle(c.Held[:1], Fail)
+	default:
+		q.excused = append(q.excused, oldest)
+	}
+	c.Settle(c.Held, untouched)
 }

@@ -60,9 +60,8 @@ func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 
 // noticesBatches reports whether it matters if the next message comes together with the previous ones, or after the queue has dispatched them.
 func (q *Queue) noticesBatches() bool {
-	_, letters := q.text("dead-letter-exchange")
 	if q.receiver() != nil {
 		return q.prioritized() || q.exceeds(1)
 	}
-	return q.exceeds(1) && !q.rejects() && (q.prioritized() || letters)
+	return q.exceeds(1) && !q.rejects() && (q.prioritized() || q.DeadLetters())
 }

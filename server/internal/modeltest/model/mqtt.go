@@ -111,7 +111,7 @@ func (s *Session) TakeOver() {
 
 func (s *Session) end() {
 	delete(s.host.Sessions, s.ID)
-	if s.queue != nil && s.host.Queues[s.queue.Name] == s.queue {
+	if s.queue != nil && s.queue.exists() {
 		s.queue.Delete()
 	}
 	for _, filter := range slices.Sorted(maps.Keys(s.Subscriptions)) {

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -97,11 +98,7 @@ func (q *Queue) Delete() *Loss {
 		}
 		return own
 	})
-	for id, c := range h.Channels {
-		if c.Queue == q {
-			delete(h.Channels, id)
-		}
-	}
+	maps.DeleteFunc(h.Channels, func(_ Seq, c *Channel) bool { return c.Queue == q })
 	delete(h.Queues, q.Name)
 	q.endSubscribers()
 	return loss
@@ -239,7 +236,6 @@ func (q *Queue) dispatch() {
 	}
 	h := q.host
 	_, limited := q.number("max-length")
-	_, letters := q.text("dead-letter-exchange")
 	h.unspecifiedIf(q.Grouped() && q.selector() != "", "a policy has given groups to a queue with a selector")
 	h.unspecifiedIf(q.Grouped() && len(q.declined()) > 0, "the model does not set declined messages of groups aside")
 	q.dropReplaced()
@@ -249,7 +245,7 @@ func (q *Queue) dispatch() {
 		h.unspecifiedIf(e.due != 0 && q.expires(&Message{}), "a new TTL may count from a release")
 		if !e.released && q.expires(e.Message) {
 			expired++
-			h.unspecifiedIf(limited || q.receiver() != nil || letters && expired > 1, "expiry races with something else")
+			h.unspecifiedIf(limited || q.receiver() != nil || q.DeadLetters() && expired > 1, "expiry races with something else")
 			q.die(e, "expired")
 		}
 	}

@@ -44,7 +44,7 @@ func (h *Host) Restart(crash bool) {
 			s.end()
 		}
 	}
-	endedGroup := func(q *Queue) bool { return q.OfMQTT() && q.session == nil && h.Queues[q.Name] != q }
+	endedGroup := func(q *Queue) bool { return q.OfMQTT() && q.session == nil && !q.exists() }
 	h.unspecifiedIf(slices.ContainsFunc(reached, endedGroup), "a will may reach a shared queue before that ends with another session")
 	for _, q := range Sorted(h.Queues) {
 		q.restart(crash)
@@ -63,8 +63,7 @@ func (h *Host) publishLateWill(c *Connection, alone bool) {
 		h.unspecifiedIf(q.exceeds(0), "a will races with a length limit")
 	}
 	for _, q := range h.Queues {
-		_, letters := q.text("dead-letter-exchange")
-		h.unspecifiedIf(letters && q.Drops(), "a will races with dead letters")
+		h.unspecifiedIf(q.DeadLetters() && q.Drops(), "a will races with dead letters")
 	}
 	h.PublishMQTT(will, c.RetainWill)
 }

@@ -58,8 +58,7 @@ func (q *Queue) postpone(e Entry, state WaitState) {
 // parks reports whether the queue has retries and no dead-letter exchange.
 func (q *Queue) parks() bool {
 	_, retries := q.text("retry-delays")
-	_, letters := q.text("dead-letter-exchange")
-	return retries && !letters
+	return retries && !q.DeadLetters()
 }
 
 // protects reports whether a message that dies is parked unless another queue takes it.
