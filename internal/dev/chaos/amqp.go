@@ -83,9 +83,9 @@ func (l *load) declareQueues(via *node) error {
 	return nil
 }
 
-func publishing(f *flow, s sending) amqp.Publishing {
+func publishing(s sending) amqp.Publishing {
 	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: s.body()}
-	if f.transient {
+	if s.ledger.transient {
 		p.DeliveryMode = amqp.Transient
 	}
 	if s.number%2 == 0 {
@@ -113,7 +113,7 @@ func (l *load) publisher(f *flow, queue string) session {
 		defer func() { // the last confirms before a failure are the most likely to be wrong
 			for _, u := range pending {
 				if u.Acked() {
-					l.check(f.confirm(u.sending))
+					l.confirm(u.sending)
 				}
 			}
 		}()
@@ -127,13 +127,13 @@ func (l *load) publisher(f *flow, queue string) session {
 				return fmt.Errorf("closed: %v", err)
 			case <-answered:
 				if pending[0].Acked() {
-					l.check(f.confirm(pending[0].sending))
+					l.confirm(pending[0].sending)
 				}
 				pending = pending[1:]
 			case <-ticks:
 				for n := l.burst(); n > 0 && len(pending) < window && !f.full(); n-- {
 					s := f.send(via, count)
-					confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, publishing(f, s))
+					confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, publishing(s))
 					if err != nil {
 						return err
 					}
@@ -154,7 +154,6 @@ func (l *load) transactor(left, right *flow) session {
 		if err := ch.Tx(); err != nil {
 			return err
 		}
-		flows := []*flow{left, right}
 		for sleep(ctx, tick) {
 			if left.full() || right.full() {
 				continue
@@ -168,21 +167,19 @@ func (l *load) transactor(left, right *flow) session {
 			if !commit {
 				end = ch.TxRollback
 			}
-			for i, s := range messages {
+			for _, s := range messages {
 				if !commit {
-					flows[i%2].rollBack(s)
+					s.ledger.rollBack(s)
 				}
-				if err := ch.PublishWithContext(ctx, "", s.flow, false, false, publishing(flows[i%2], s)); err != nil {
+				if err := ch.PublishWithContext(ctx, "", s.flow, false, false, publishing(s)); err != nil {
 					return err
 				}
 			}
 			if err := end(); err != nil {
 				return err
 			}
-			for i, s := range messages {
-				if commit {
-					l.check(flows[i%2].confirm(s))
-				}
+			if commit {
+				l.confirm(messages...)
 			}
 		}
 		return ctx.Err()

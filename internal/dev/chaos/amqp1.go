@@ -90,7 +90,7 @@ func (l *load) publisher1(f *flow, queue string) session {
 			for id, s := range pending {
 				if d := c.Answered(id); d != nil {
 					if delete(pending, id); d.State.Code == amqp1.CodeAccepted {
-						l.check(f.confirm(s))
+						l.confirm(s)
 					}
 				}
 			}
@@ -109,7 +109,7 @@ func (l *load) publisher1(f *flow, queue string) session {
 // transactor1 is like transactor, on an anonymous link.
 func (l *load) transactor1(left, right *flow) session {
 	return l.overAMQP1(func(c client1, via *node, count uint32) {
-		link, coordinator, flows := c.Sender(""), c.Coordinator(), []*flow{left, right}
+		link, coordinator := c.Sender(""), c.Coordinator()
 		for c.tick(link, coordinator) {
 			if left.full() || right.full() {
 				continue
@@ -119,9 +119,9 @@ func (l *load) transactor1(left, right *flow) session {
 			for range l.burst() {
 				messages = append(messages, left.send(via, count), right.send(via, count))
 			}
-			for i, s := range messages {
+			for _, s := range messages {
 				if !commit {
-					flows[i%2].rollBack(s)
+					s.ledger.rollBack(s)
 				}
 				// A commit would store the transaction's other messages, so a refusal ends the connection instead.
 				if link.Outcome(link.SendIn(txn, encode1(s, amqp1test.Queue(s.flow)))).Code != amqp1.CodeAccepted {
@@ -131,10 +131,8 @@ func (l *load) transactor1(left, right *flow) session {
 			if coordinator.Discharge(txn, !commit).Code != amqp1.CodeAccepted {
 				return
 			}
-			for i, s := range messages {
-				if commit {
-					l.check(flows[i%2].confirm(s))
-				}
+			if commit {
+				l.confirm(messages...)
 			}
 		}
 	})

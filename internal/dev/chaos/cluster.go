@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -154,11 +155,5 @@ func (c *cluster) close() error {
 
 // others returns all members but one.
 func (c *cluster) others(but *node) []*node {
-	var others []*node
-	for _, n := range c.members {
-		if n != but {
-			others = append(others, n)
-		}
-	}
-	return others
+	return slices.DeleteFunc(slices.Clone(c.members), func(n *node) bool { return n == but })
 }

@@ -79,6 +79,7 @@ func (f *flow) String() string { return f.name + " in " + f.host }
 // sending is a message that waits for its confirm.
 type sending struct {
 	message
+	ledger   *flow
 	via      *node
 	minority uint64 // via.minority before the message was sent
 }
@@ -88,7 +89,7 @@ func (f *flow) send(via *node, connection uint32) sending {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.sent++
-	return sending{message{f.name, f.host, f.sent, connection}, via, via.minority[f.group].Load()}
+	return sending{message{f.name, f.host, f.sent, connection}, f, via, via.minority[f.group].Load()}
 }
 
 // full reports whether the publisher must wait for the consumer.

@@ -21,7 +21,6 @@ type heldTransaction struct {
 // holder sends two flows to the queues of their names as transactional messages. It decides a tick after their confirms, so most faults
 // meet an open transaction, which it decides on its next connection. It rolls some back.
 func (l *load) holder(left, right *flow) session {
-	flows := [2]*flow{left, right}
 	var open *heldTransaction
 	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
 		ch, err := l.openChannel(conn, "")
@@ -38,10 +37,8 @@ func (l *load) holder(left, right *flow) session {
 				if err != nil && !errors.Is(err, errOutcomeForgotten) {
 					return err
 				}
-				for i, s := range open.messages {
-					if open.commit {
-						l.check(flows[i%2].confirm(s))
-					}
+				if open.commit {
+					l.confirm(open.messages...)
 				}
 				if open = nil; err != nil {
 					return err
@@ -56,10 +53,10 @@ func (l *load) holder(left, right *flow) session {
 				open.messages = append(open.messages, left.send(via, count), right.send(via, count))
 			}
 			open.id = fmt.Sprint(left.name, "-", open.messages[0].number)
-			err := open.hold(ctx, ch, flows)
+			err := open.hold(ctx, ch)
 			if open.commit = err == nil && rand.N(10) > 0; !open.commit {
-				for i, s := range open.messages {
-					flows[i%2].rollBack(s)
+				for _, s := range open.messages {
+					s.ledger.rollBack(s)
 				}
 			}
 			if err != nil {
@@ -71,10 +68,10 @@ func (l *load) holder(left, right *flow) session {
 }
 
 // hold publishes the messages and waits for their confirms.
-func (t *heldTransaction) hold(ctx context.Context, ch *amqp.Channel, flows [2]*flow) error {
+func (t *heldTransaction) hold(ctx context.Context, ch *amqp.Channel) error {
 	var confirmations []*amqp.DeferredConfirmation
-	for i, s := range t.messages {
-		p := publishing(flows[i%2], s)
+	for _, s := range t.messages {
+		p := publishing(s)
 		p.Headers = amqp.Table{"x-transaction-id": t.id}
 		c, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", s.flow, false, false, p)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -80,4 +81,29 @@ func (r *run) recreateHost() {
 	former.stop()
 	r.loads, r.deleted = r.loads[:len(r.loads)-1], append(r.deleted, former)
 	r.addHost(roamingHost, (former.group+1+r.rand.IntN(r.groups-1))%r.groups)
+}
+
+// Each shovel has a flow, which is published to the queue of its name and consumed from that name with shovelled appended. Both promise to
+// forward each message once.
+const (
+	localShovel  = "local-shovel"  // moves a message in one batch of the log
+	remoteShovel = "remote-shovel" // publishes over the network, through any node, with sequence numbers
+	shovelled    = "-out"
+)
+
+// createShovels creates the shovels through a node. The queues have been declared.
+func (l *load) createShovels(ctx context.Context, via *node) error {
+	remote, vhost := "", url.PathEscape(l.vhost)
+	for _, n := range l.nodes {
+		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%s?heartbeat=2&connection_timeout=2000"`, user, password, n.AMQP, vhost)
+	}
+	local := `"amqp:///` + vhost + `"` // without a name it would be the virtual host "/", not that of the shovel
+	for name, to := range map[string]string{localShovel: local, remoteShovel: "[" + remote[1:] + "]"} {
+		value := fmt.Sprintf(`{"value": {"src-uri": %s, "src-queue": %q, "dest-uri": %s, "dest-queue": %q, "reconnect-delay": 1}}`,
+			local, name, to, name+shovelled)
+		if _, err := via.Request(ctx, http.MethodPut, "/api/parameters/shovel/"+vhost+"/"+name, value); err != nil {
+			return err
+		}
+	}
+	return nil
 }

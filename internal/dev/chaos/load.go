@@ -142,6 +142,13 @@ func (l *load) check(err error) {
 	}
 }
 
+// confirm records that the broker has confirmed messages.
+func (l *load) confirm(messages ...sending) {
+	for _, s := range messages {
+		l.check(s.ledger.confirm(s))
+	}
+}
+
 // reportGone ends the run because a queue or session is missing, unless the host is being deleted.
 func (l *load) reportGone(what string) {
 	if !l.deleted.Load() {

@@ -152,9 +152,8 @@ func launchCluster(ctx context.Context, o options, work string) error {
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
 	inner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
 	inner.Cancel = func() error { return inner.Process.Signal(syscall.SIGTERM) }
-	var exit *exec.ExitError
 	err := inner.Run()
-	if errors.As(err, &exit) && exit.Exited() {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return exitCode(exit.ExitCode())
 	}
 	return err

@@ -111,7 +111,7 @@ func (l *load) mqttPublisher(f *flow, subscribed *atomic.Bool) session {
 			case p.Type == mqtt.PUBCOMP:
 				open = slices.Delete(open, i, i+1)
 			default:
-				l.check(f.confirm(open[i]))
+				l.confirm(open[i])
 				c.send(result.Reply)
 			}
 		}
