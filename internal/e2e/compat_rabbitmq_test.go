@@ -47,7 +47,8 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	stdout, err := cmd.Output()
 	results := readResults(stdout)
 	if results.passed == 0 {
-		t.Fatalf("no scenario passed on RabbitMQ: %v\n%s", err, brokertest.FirstLine(stderr.Bytes()))
+		reason, _, _ := strings.Cut(strings.TrimSpace(stderr.String()), "\n")
+		t.Fatalf("no scenario passed on RabbitMQ: %v\n%s", err, reason)
 	}
 	for _, name := range results.broken {
 		t.Errorf("package %s did not end in good order on RabbitMQ", name)

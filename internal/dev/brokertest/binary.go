@@ -9,10 +9,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/invariants"
 )
 
 // Timeout is how long a test waits for an event that must happen. A test that passes never waits this long.
 const Timeout = 20 * time.Second
+
+// RaceEnabled reports whether the tests, and so the binary, are built with the race detector.
+const RaceEnabled = invariants.Enabled
 
 // scratch is the folder that holds the binary. Main creates and removes it.
 var scratch string
@@ -51,9 +56,7 @@ func Binary(t testing.TB) string {
 	t.Helper()
 	SkipIfShort(t)
 	path, err := buildOnce()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return path
 }
 

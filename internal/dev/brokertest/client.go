@@ -37,9 +37,7 @@ func (b *Broker) Connect(t testing.TB) *Client {
 func (b *Broker) ConnectWith(t testing.TB, config amqp.Config) *Client {
 	t.Helper()
 	conn, err := amqp.DialConfig(b.URL, config)
-	if err != nil {
-		t.Fatalf("dial %s: %v", b.URL, err)
-	}
+	checkf(t, err, "dial %s", b.URL)
 	t.Cleanup(func() { _ = conn.Close() })
 	c := &Client{Conn: conn, Closed: conn.NotifyClose(make(chan *amqp.Error, 1))}
 	c.Chan = c.open(t, b)
@@ -49,9 +47,7 @@ func (b *Broker) ConnectWith(t testing.TB, config amqp.Config) *Client {
 func (c *Client) open(t testing.TB, b *Broker) *Chan {
 	t.Helper()
 	ch, err := c.Conn.Channel()
-	if err != nil {
-		t.Fatalf("channel.open: %v", err)
-	}
+	checkf(t, err, "channel.open")
 	return &Chan{Channel: ch, T: t, broker: b, ChanClosed: ch.NotifyClose(make(chan *amqp.Error, 1))}
 }
 
@@ -64,17 +60,13 @@ func (c *Client) NewChannel() *Chan {
 // Disconnect closes the connection and waits for the server's close-ok.
 func (c *Client) Disconnect() {
 	c.T.Helper()
-	if err := c.Conn.Close(); err != nil {
-		c.T.Fatalf("connection.close: %v", err)
-	}
+	checkf(c.T, c.Conn.Close(), "connection.close")
 }
 
 // Must fails the test if err is not nil.
 func (c *Chan) Must(err error) {
 	c.T.Helper()
-	if err != nil {
-		c.T.Fatal(err)
-	}
+	check(c.T, err)
 }
 
 // Name returns a name that is unique to the test, so that tests can share a broker.
@@ -96,9 +88,7 @@ func (c *Chan) Queue(word string, spec QueueSpec) string {
 func (c *Chan) Declare(name string, spec QueueSpec) string {
 	c.T.Helper()
 	queue, err := c.QueueDeclare(name, spec.Durable, spec.AutoDelete, spec.Exclusive, false, spec.Args)
-	if err != nil {
-		c.T.Fatalf("queue.declare %q: %v", name, err)
-	}
+	checkf(c.T, err, "queue.declare %q", name)
 	c.AtEnd(func(ch *amqp.Channel) { _, _ = ch.QueueDelete(queue.Name, false, false, false) })
 	return queue.Name
 }
@@ -113,9 +103,7 @@ type ExchangeSpec struct {
 func (c *Chan) Exchange(word, kind string, spec ExchangeSpec) string {
 	c.T.Helper()
 	name := c.Name(word)
-	if err := c.ExchangeDeclare(name, kind, spec.Durable, spec.AutoDelete, spec.Internal, false, spec.Args); err != nil {
-		c.T.Fatalf("exchange.declare %q: %v", name, err)
-	}
+	checkf(c.T, c.ExchangeDeclare(name, kind, spec.Durable, spec.AutoDelete, spec.Internal, false, spec.Args), "exchange.declare %q", name)
 	c.AtEnd(func(ch *amqp.Channel) { _ = ch.ExchangeDelete(name, false, false) })
 	return name
 }
@@ -141,9 +129,7 @@ func (c *Chan) AtEnd(undo func(*amqp.Channel)) {
 // Bind binds a queue to an exchange.
 func (c *Chan) Bind(queue, key, exchange string, args amqp.Table) {
 	c.T.Helper()
-	if err := c.QueueBind(queue, key, exchange, false, args); err != nil {
-		c.T.Fatalf("queue.bind %q to %q: %v", queue, exchange, err)
-	}
+	checkf(c.T, c.QueueBind(queue, key, exchange, false, args), "queue.bind %q to %q", queue, exchange)
 }
 
 // Send publishes a transient message with the given body.
@@ -163,18 +149,14 @@ func (c *Chan) SendAll(exchange, key string, bodies ...string) {
 // SendMessage publishes a message without waiting for a confirm.
 func (c *Chan) SendMessage(exchange, key string, message amqp.Publishing) {
 	c.T.Helper()
-	if err := c.PublishWithContext(context.Background(), exchange, key, false, false, message); err != nil {
-		c.T.Fatalf("basic.publish to %q: %v", exchange, err)
-	}
+	checkf(c.T, c.PublishWithContext(context.Background(), exchange, key, false, false, message), "basic.publish to %q", exchange)
 }
 
 // SendConfirmed publishes on a channel in confirm mode and waits for the ack.
 func (c *Chan) SendConfirmed(exchange, key string, message amqp.Publishing) {
 	c.T.Helper()
 	confirmation, err := c.PublishWithDeferredConfirmWithContext(context.Background(), exchange, key, false, false, message)
-	if err != nil {
-		c.T.Fatalf("basic.publish to %q: %v", exchange, err)
-	}
+	checkf(c.T, err, "basic.publish to %q", exchange)
 	c.WantConfirmed(confirmation)
 }
 
@@ -189,26 +171,20 @@ func (c *Chan) WantConfirmed(confirmation *amqp.DeferredConfirmation) {
 // ConfirmMode puts the channel in confirm mode.
 func (c *Chan) ConfirmMode() {
 	c.T.Helper()
-	if err := c.Confirm(false); err != nil {
-		c.T.Fatalf("confirm.select: %v", err)
-	}
+	checkf(c.T, c.Confirm(false), "confirm.select")
 }
 
 // Prefetch sets the prefetch count of new consumers.
 func (c *Chan) Prefetch(prefetch int) {
 	c.T.Helper()
-	if err := c.Qos(prefetch, 0, false); err != nil {
-		c.T.Fatalf("basic.qos: %v", err)
-	}
+	checkf(c.T, c.Qos(prefetch, 0, false), "basic.qos")
 }
 
 // Ready returns the number of ready messages in the queue. The count reflects everything sent earlier on this channel.
 func (c *Chan) Ready(queue string) int {
 	c.T.Helper()
 	state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
-	if err != nil {
-		c.T.Fatalf("passive queue.declare %q: %v", queue, err)
-	}
+	checkf(c.T, err, "passive queue.declare %q", queue)
 	return state.Messages
 }
 
@@ -230,9 +206,7 @@ func (c *Chan) Fetch(queue string) amqp.Delivery {
 	deadline := time.Now().Add(Timeout)
 	for time.Now().Before(deadline) {
 		message, ok, err := c.Get(queue, false)
-		if err != nil {
-			c.T.Fatalf("basic.get %q: %v", queue, err)
-		}
+		checkf(c.T, err, "basic.get %q", queue)
 		if ok {
 			return message
 		}

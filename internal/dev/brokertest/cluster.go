@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/proc"
@@ -151,17 +152,15 @@ func (c *Cluster) checkWait(t testing.TB, what string, err error) {
 // Stop stops all running nodes at the same time, and fails the test unless each stops cleanly.
 func (c *Cluster) Stop(t testing.TB) {
 	t.Helper()
-	running := c.running()
-	codes := make([]chan int, len(running))
-	for i, n := range running {
-		codes[i] = make(chan int, 1)
-		go func() { codes[i] <- n.Stop() }()
+	var stops sync.WaitGroup
+	for _, n := range c.running() {
+		stops.Go(func() {
+			if code := n.Stop(); code != 0 {
+				t.Errorf("clean stop of node %s: exit code %d", n.Name, code)
+			}
+		})
 	}
-	for i, n := range running {
-		if code := <-codes[i]; code != 0 {
-			t.Errorf("clean stop of node %s: exit code %d", n.Name, code)
-		}
-	}
+	stops.Wait()
 }
 
 // Kill kills all running nodes.

@@ -2,14 +2,14 @@ package brokertest
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
 // Result is the outcome of a finished command.
@@ -39,21 +39,15 @@ func Run(t *testing.T, args ...string) Result {
 func RunBinary(t *testing.T, path string, args ...string) Result {
 	t.Helper()
 	cmd := exec.Command(path, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = environment()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	timer := time.AfterFunc(commandTimeout, func() { _ = cmd.Process.Kill() })
-	err := cmd.Wait()
+	p, err := proc.Start(cmd)
+	check(t, err)
+	timer := time.AfterFunc(commandTimeout, p.Kill)
+	<-p.Exited
 	if !timer.Stop() {
 		t.Fatalf("millrace %s did not end; stdout %q, stderr %q", strings.Join(args, " "), &stdout, &stderr)
-	}
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
 	}
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }

@@ -23,9 +23,7 @@ type Consumer struct {
 func (c *Chan) NewConsumer(queue string, spec ConsumerSpec) *Consumer {
 	c.T.Helper()
 	deliveries, err := c.Consume(queue, spec.Tag, spec.NoAck, spec.Exclusive, false, false, spec.Args)
-	if err != nil {
-		c.T.Fatalf("basic.consume %q: %v", queue, err)
-	}
+	checkf(c.T, err, "basic.consume %q", queue)
 	return &Consumer{T: c.T, Deliveries: deliveries}
 }
 

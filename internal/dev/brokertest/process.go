@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"fmt"
 	"os/exec"
 	"testing"
 
@@ -48,5 +49,13 @@ func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// checkf is like check, and also says what has failed.
+func checkf(t testing.TB, err error, format string, args ...any) {
+	if err != nil {
+		t.Helper()
+		t.Fatalf("%s: %v", fmt.Sprintf(format, args...), err)
 	}
 }

@@ -36,9 +36,7 @@ type Proxy struct {
 func StartProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	p := &Proxy{Address: listener.Addr().String(), target: target, open: map[net.Conn]bool{}, budget: math.MaxInt}
 	p.changed.L = &p.mu
 	p.running.Go(func() {

@@ -1,7 +1,6 @@
 package brokertest
 
 import (
-	"bytes"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -68,14 +67,4 @@ func pluginsIn(home string) []string {
 		found, _ := filepath.Glob(filepath.Join(home, "plugins", name+"-*"))
 		return len(found) == 0
 	})
-}
-
-// FirstLine returns the first non-blank line of text.
-func FirstLine(text []byte) string {
-	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 {
-			return string(line)
-		}
-	}
-	return ""
 }

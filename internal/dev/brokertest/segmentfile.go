@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -32,7 +31,6 @@ func SegmentFiles(t testing.TB, dir string) []string {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("log of %s: %d segments, %v", dir, len(files), err)
 	}
-	slices.Sort(files)
 	return files
 }
 
@@ -40,9 +38,7 @@ func SegmentFiles(t testing.TB, dir string) []string {
 func OldFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "log", "*.old"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return files
 }
 
@@ -68,22 +64,16 @@ func EditHeader(t testing.TB, path string, edit func(header []byte)) {
 func EditFile(t testing.TB, path string, edit func(data []byte)) {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	edit(data)
-	if err := os.WriteFile(path, data, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(path, data, 0o644))
 }
 
 // DescribeFiles describes the segments of a folder: names, sizes and contents.
 func DescribeFiles(t testing.TB, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	var text strings.Builder
 	for _, entry := range entries {
 		data, _ := os.ReadFile(filepath.Join(dir, entry.Name()))

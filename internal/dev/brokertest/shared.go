@@ -25,9 +25,7 @@ func Shared(t testing.TB) *Broker {
 	}
 	path := Binary(t)
 	shared.once.Do(func() { shared.broker, shared.err = Launch(path, filepath.Join(scratch, "shared")) })
-	if shared.err != nil {
-		t.Fatal(shared.err)
-	}
+	check(t, shared.err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("stderr of the shared broker:\n%s", &shared.broker.Stderr)

@@ -37,9 +37,7 @@ func NewAuthority(t *testing.T) *Authority {
 func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(12*time.Hour) // outlasts `make bench-compare`
 	parent, by := a.Certificate, a.key
@@ -47,13 +45,9 @@ func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certi
 		parent, by = template, key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), by)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	certificate, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return certificate, key
 }
 
@@ -61,9 +55,7 @@ func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certi
 func (*Authority) Write(t *testing.T, name, kind string, der []byte) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), name) // a separate file per broker: several may start at once
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
 	return file
 }
 
@@ -84,9 +76,7 @@ func (a *Authority) ServerFiles(t *testing.T) (certFile, keyFile string) {
 		Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	})
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return a.Write(t, "server.pem", "CERTIFICATE", certificate.Raw), a.Write(t, "server.key", "PRIVATE KEY", pkcs8)
 }
 
