@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -22,59 +23,68 @@ const (
 type types uint8
 
 const (
-	onClassic  types = 1 << Classic
-	onQuorum   types = 1 << Quorum
-	onStream   types = 1 << Stream
-	everywhere       = onClassic | onQuorum | onStream
+	onClassic   types = 1 << Classic
+	onQuorum    types = 1 << Quorum
+	onStream    types = 1 << Stream
+	notOnStream       = onClassic | onQuorum
+	everywhere        = notOnStream | onStream
 )
 
 func (set types) has(t Type) bool { return set&(1<<t) != 0 }
 
-// argument is an argument of queue.declare that means something, to us or to RabbitMQ.
+// argument is an argument of queue.declare that we or RabbitMQ know.
 type argument struct {
 	name  string
 	types types
 	set   setter
+	// policy, unless nil, makes the name without its "x-" a policy key with the same types and values. Other keys are listed in [keys].
+	policy *keyUse
 }
 
-// arguments are all of them, in the order in which they are checked, and compared at a redeclaration. Read
-// only. x-queue-type is here for its place: queueType has read it before.
+// arguments lists the arguments in the order in which they are checked, and compared at a redeclaration. It is read-only.
+// x-queue-type is listed only for that comparison, because queueType parses it first.
 var arguments = append([]argument{
-	{"x-expires", onClassic | onQuorum, atMost(maxExpiry, "value_too_large", duration(1, expires))},
-	{"x-message-ttl", onClassic | onQuorum, atMost(maxExpiry, "value_too_large", duration(0, messageTTL))},
-	{argDeadLetterExchange, onClassic | onQuorum, name(deadLetterExchange)},
-	{argDeadLetterKey, onClassic | onQuorum, name(deadLetterRoutingKey)},
-	{"x-dead-letter-strategy", onQuorum, choice("invalid_dlx_strategy", deadLetterStrategy, AtMostOnce, AtLeastOnce)},
-	{"x-max-length", onClassic | onQuorum, integer(0, setMaxLength)},
-	{"x-max-length-bytes", everywhere, integer(0, setMaxLengthBytes)},
-	{"x-max-in-memory-length", onQuorum, integer(0, forget)},
-	{"x-max-in-memory-bytes", onQuorum, integer(0, forget)},
-	{"x-max-priority", onClassic, atMost(255, "max_value_exceeded", integer(0, setMaxPriority))},
-	{"x-overflow", onClassic | onQuorum, choice("invalid_overflow", overflow, DropHead, RejectPublish, RejectPublishDLX, DropLowestPriority)},
-	{"x-queue-mode", onClassic, oneOf(unsupportedMode, "default", "lazy")},
-	{"x-queue-version", onClassic, queueVersion},
-	{"x-queue-master-locator", onClassic, oneOf(constant("invalid_queue_locator_arg"), "client-local", "min-masters", "random")},
-	{"x-single-active-consumer", onClassic | onQuorum, boolean(func(s *Settings, v bool) { s.SingleActiveConsumer = v })},
-	{"x-deliver-after-sync", onClassic | onQuorum, boolean(setDeliverAfterSync)}, // ours
-	{argType, everywhere, ignored},
-	{"x-quorum-initial-group-size", onQuorum, integer(1, forget)},
-	{"x-quorum-target-group-size", onQuorum, integer(0, forget)},
-	{"x-member-placement-tag", onQuorum, text(anyText)},
-	{"x-delivery-limit", onQuorum, deliveryLimit},
-	{"x-delayed-retry-type", onClassic | onQuorum, choice("invalid_delayed_retry_type", delayedRetry, RetryDisabled, RetryAll, RetryFailed, RetryReturned)},
-	{"x-delayed-retry-min", onClassic | onQuorum, duration(0, delayedRetryMin)},
-	{"x-delayed-retry-max", onClassic | onQuorum, duration(0, delayedRetryMax)},
-	{argRetryDelays, onClassic | onQuorum, retryDelays},
-	{argGroups, onClassic | onQuorum, messageGroups},
-	{argPlainGroups, onClassic | onQuorum, messageGroups},
-	{argLastValueKey, onClassic | onQuorum, lastValueKey},
-	{"x-consumer-timeout", onClassic | onQuorum, duration(0, consumerTimeout)},
-	{"x-consumer-disconnected-timeout", onClassic | onQuorum, integer(0, forget)},
-	{"x-max-age", onStream, text(maxAge)},
-	{argSegmentBytes, onStream, integer(0, setMaxSegmentBytes)},
-	{argFilterBytes, onStream, integer(0, setFilterBytes)},
-	{"x-initial-cluster-size", onStream, integer(1, forget)},
-	{"x-queue-leader-locator", everywhere, oneOf(constant("invalid_queue_locator_arg"), leaderLocators...)},
+	{"x-expires", notOnStream, atMost(maxExpiry, "value_too_large", duration(1, expires)), nil},
+	{"x-message-ttl", notOnStream, atMost(maxExpiry, "value_too_large", duration(0, messageTTL)), nil},
+	{argDeadLetterExchange, notOnStream, name(deadLetterExchange), userKey("dead letter exchange name")},
+	{argDeadLetterKey, notOnStream, name(deadLetterRoutingKey), userKey("dead letter routing key")},
+	{"x-dead-letter-strategy", onQuorum, choice("invalid_dlx_strategy", deadLetterStrategy, AtMostOnce, AtLeastOnce), userKey("dead letter strategy")},
+	{"x-max-length", notOnStream, integer(0, func(s *Settings, n int64) { s.MaxLength = n }), operatorKey("maximum length")},
+	{"x-max-length-bytes", everywhere, integer(0, func(s *Settings, n int64) { s.MaxLengthBytes = n }), operatorKey("maximum length in bytes")},
+	{"x-max-in-memory-length", onQuorum, integer(0, forget), nil},
+	{"x-max-in-memory-bytes", onQuorum, integer(0, forget), nil},
+	{"x-max-priority", onClassic, atMost(255, "max_value_exceeded", integer(0, func(s *Settings, n int64) { s.MaxPriority = uint8(n) })), nil},
+	{
+		"x-overflow", notOnStream, choice("invalid_overflow", overflow, DropHead, RejectPublish, RejectPublishDLX, DropLowestPriority),
+		operatorKey("overflow value"),
+	},
+	{"x-queue-mode", onClassic, oneOf(unsupportedMode, "default", "lazy"), nil},
+	{"x-queue-version", onClassic, queueVersion, nil},
+	{"x-queue-master-locator", onClassic, oneOf(constant("invalid_queue_locator_arg"), "client-local", "min-masters", "random"), userKey("queue master locator")},
+	{"x-single-active-consumer", notOnStream, boolean(func(s *Settings, v bool) { s.SingleActiveConsumer = v }), nil},
+	{"x-deliver-after-sync", notOnStream, boolean(func(s *Settings, v bool) { s.DeliverAfterSync = v }), operatorKey("deliver-after-sync value")}, // ours
+	{argType, everywhere, ignored, nil},
+	{"x-quorum-initial-group-size", onQuorum, integer(1, forget), nil},
+	{"x-quorum-target-group-size", onQuorum, integer(0, forget), nil},
+	{"x-member-placement-tag", onQuorum, text(anyText), nil},
+	{"x-delivery-limit", onQuorum, integer(math.MinInt64, setDeliveryLimit), nil},
+	{
+		"x-delayed-retry-type", notOnStream, choice("invalid_delayed_retry_type", delayedRetry, RetryDisabled, RetryAll, RetryFailed, RetryReturned),
+		operatorKey("delayed retry type"),
+	},
+	{"x-delayed-retry-min", notOnStream, duration(0, delayedRetryMin), operatorKey("delayed retry minimum")},
+	{"x-delayed-retry-max", notOnStream, duration(0, delayedRetryMax), operatorKey("delayed retry maximum")},
+	{argRetryDelays, notOnStream, retryDelays, operatorKey("list of retry delays; " + delaysExpected)},
+	{argGroups, notOnStream, messageGroups, userKey("message-groups value; expected true or false")},
+	{argPlainGroups, notOnStream, messageGroups, nil},
+	{argLastValueKey, notOnStream, lastValueKey, userKey("last-value key; expected the name of a header")},
+	{"x-consumer-timeout", notOnStream, duration(0, consumerTimeout), operatorKey("consumer timeout")},
+	{"x-consumer-disconnected-timeout", notOnStream, integer(0, forget), operatorKey("consumer disconnected timeout")},
+	{"x-max-age", onStream, text(maxAge), userKey("max age")},
+	{argSegmentBytes, onStream, integer(0, func(s *Settings, n int64) { s.MaxSegmentBytes = some(n) }), userKey("segment size")},
+	{argFilterBytes, onStream, integer(0, setFilterBytes), nil},
+	{"x-initial-cluster-size", onStream, integer(1, forget), nil},
+	{"x-queue-leader-locator", everywhere, oneOf(constant("invalid_queue_locator_arg"), leaderLocators...), userKey("queue leader locator value")},
 }, deduplicationArguments()...)
 
 // Arguments returns the names of those that mean something, to queues of any type.
@@ -105,9 +115,7 @@ func delayedRetry(s *Settings) *Optional[DelayedRetry]     { return &s.DelayedRe
 
 func deadLetterStrategy(s *Settings) *Optional[DeadLetterStrategy] { return &s.DeadLetterStrategy }
 
-func setMaxLength(s *Settings, n int64)       { s.MaxLength = n }
-func setMaxLengthBytes(s *Settings, n int64)  { s.MaxLengthBytes = n }
-func setMaxPriority(s *Settings, n int64)     { s.MaxPriority = uint8(n) }
-func setDeliverAfterSync(s *Settings, v bool) { s.DeliverAfterSync = v }
-func setMaxSegmentBytes(s *Settings, n int64) { s.MaxSegmentBytes = some(n) }
-func setFilterBytes(s *Settings, n int64)     { s.FilterBytes = some(n) }
+func setFilterBytes(s *Settings, n int64) { s.FilterBytes = some(n) }
+
+// setDeliveryLimit takes every negative value for no limit.
+func setDeliveryLimit(s *Settings, n int64) { s.DeliveryLimit = some(max(n, NoLimit)) }

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"math"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/selector"
@@ -65,19 +66,19 @@ const OffsetTimeArgument = "x-amqp1-offset-time"
 
 // consumerArguments are all of them, in the order in which they are checked (CONS-05). Read only.
 var consumerArguments = []consumerArgument{
-	{"x-priority", everywhere, setPriority},
-	{"x-cancel-on-ha-failover", everywhere, checkBool},
-	{"x-consumer-timeout", onClassic | onQuorum, setTimeout},
-	{"x-replay-from", onClassic | onQuorum, setReplayFrom}, // ours, as the next three
-	{"x-replay-ends", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.ReplayEnds })},
-	{"x-browse", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Browse })},
-	{amqp.TransferArgument, onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Transfer })},
+	{"x-priority", everywhere, integer(math.MinInt64, func(c *Consumer, n int64) { c.Priority = int(n) })},
+	{"x-cancel-on-ha-failover", everywhere, boolean(func(*Consumer, bool) {})},
+	{"x-consumer-timeout", notOnStream, duration(0, func(c *Consumer) *Optional[time.Duration] { return &c.Timeout })},
+	{"x-replay-from", notOnStream, setReplayFrom}, // ours, as the next three
+	{"x-replay-ends", notOnStream, boolean(func(c *Consumer, v bool) { c.ReplayEnds = v })},
+	{"x-browse", notOnStream, boolean(func(c *Consumer, v bool) { c.Browse = v })},
+	{amqp.TransferArgument, notOnStream, boolean(func(c *Consumer, v bool) { c.Transfer = v })},
 	{"x-selector", everywhere, setSelector},
-	{amqp.DemandArgument, onClassic | onQuorum, setDemand},
+	{amqp.DemandArgument, notOnStream, setDemand},
 	{"x-stream-offset", onStream, setOffset},
-	{OffsetTimeArgument, onStream, setOffsetTime},
+	{OffsetTimeArgument, onStream, integer(math.MinInt64, setOffsetTime)},
 	{"x-stream-filter", onStream, setFilter},
-	{"x-stream-match-unfiltered", onStream, setMatchUnfiltered},
+	{"x-stream-match-unfiltered", onStream, boolean(func(c *Consumer, v bool) { c.MatchUnfiltered = v })},
 }
 
 // ParseConsumer reads the arguments of a subscription to a queue with the settings (CONS-05). Arguments that
@@ -87,8 +88,7 @@ func ParseConsumer(q Queue, s Settings, args amqp.Table) (Consumer, error) {
 	if len(args) == 0 {
 		return c, nil
 	}
-	for i := range consumerArguments {
-		a := &consumerArguments[i]
+	for _, a := range consumerArguments {
 		value, ok := args[a.name]
 		if !ok || !a.types.has(s.Type) {
 			continue
@@ -97,8 +97,7 @@ func ParseConsumer(q Queue, s Settings, args amqp.Table) (Consumer, error) {
 			return Consumer{}, q.invalid(a.name, reason)
 		}
 	}
-	for i := range consumerArguments {
-		a := &consumerArguments[i]
+	for _, a := range consumerArguments {
 		if _, ok := args[a.name]; ok && !a.types.has(s.Type) {
 			return Consumer{}, q.wrongType(a.name, s.Type)
 		}
@@ -120,22 +119,6 @@ func ConsumerSelector(args amqp.Table) *selector.Selector {
 	return selector.And(selector.And(own, wanted), filters)
 }
 
-func setPriority(c *Consumer, value any) string {
-	n, ok := amqp.Int(value)
-	if !ok {
-		return notInteger(value)
-	}
-	c.Priority = int(n)
-	return ""
-}
-
-func setTimeout(c *Consumer, value any) string {
-	var s Settings
-	reason := duration(0, consumerTimeout)(&s, value)
-	c.Timeout = s.ConsumerTimeout
-	return reason
-}
-
 func setSelector(c *Consumer, value any) string {
 	text, ok := value.(string)
 	if !ok {
@@ -146,25 +129,6 @@ func setSelector(c *Consumer, value any) string {
 		return err.Error()
 	}
 	return ""
-}
-
-func checkBool(_ *Consumer, value any) string {
-	if _, ok := value.(bool); !ok {
-		return unacceptable(value)
-	}
-	return ""
-}
-
-func setMatchUnfiltered(c *Consumer, value any) string {
-	c.MatchUnfiltered, _ = value.(bool)
-	return checkBool(c, value)
-}
-
-func consumerFlag(of func(*Consumer) *bool) func(*Consumer, any) string {
-	return func(c *Consumer, value any) string {
-		*of(c), _ = value.(bool)
-		return checkBool(c, value)
-	}
 }
 
 func setReplayFrom(c *Consumer, value any) string {
@@ -195,13 +159,8 @@ func setOffset(c *Consumer, value any) string {
 	return ""
 }
 
-func setOffsetTime(c *Consumer, value any) string {
-	ms, ok := amqp.Int(value)
-	if !ok {
-		return notInteger(value)
-	}
+func setOffsetTime(c *Consumer, ms int64) {
 	c.Offset = StreamOffset{Kind: FromTime, Time: time.UnixMilli(ms)}
-	return ""
 }
 
 func parseOffset(value any) (StreamOffset, bool) {

@@ -68,21 +68,10 @@ var deduplicationSettings = []deduplicationSetting{
 // deduplicationArguments returns the settings as arguments of queues.
 func deduplicationArguments() (all []argument) {
 	for _, d := range deduplicationSettings {
-		all = append(all, argument{d.name, everywhere, d.set})
+		noun := d.name[len("x-"):] + " value; " + d.set(&Settings{}, nil)
+		all = append(all, argument{d.name, everywhere, d.set, userKey(noun)})
 	}
 	return all
-}
-
-// withDeduplication adds the settings to the policy keys.
-func withDeduplication(keys map[string]key) map[string]key {
-	for _, d := range deduplicationSettings {
-		name := d.name[len("x-"):]
-		keys[name] = key{everywhere, false, name + " value; " + d.set(&Settings{}, nil), d.set}
-		if d.plugIn {
-			keys[d.name] = keys[name]
-		}
-	}
-	return keys
 }
 
 // wants replaces a setter's reason by a description of what would work.

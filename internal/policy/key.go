@@ -18,81 +18,77 @@ const (
 
 // key is something that a policy may define.
 type key struct {
-	// types are the types of queues that can have it; none if only exchanges can.
-	types types
-	// operator: an operator policy may define it too.
-	operator bool
-	// noun is what a bad value is not, in the reply.
-	noun string
-	set  setter
+	types types // none if only exchanges can have it
+	set   setter
+	*keyUse
 }
 
-// keys are all of them (chapter POL), by name. Read only.
-var keys = withDeduplication(map[string]key{
-	"message-ttl":      {onClassic | onQuorum, true, "message TTL", duration(0, messageTTL)},
-	"expires":          {onClassic | onQuorum, true, "queue expiry", duration(1, expires)},
-	"max-length":       {onClassic | onQuorum, true, "maximum length", integer(0, setMaxLength)},
-	"max-length-bytes": {everywhere, true, "maximum length in bytes", integer(0, setMaxLengthBytes)},
-	"overflow":         {onClassic | onQuorum, true, "overflow value", choice("overflow", overflow, DropHead, RejectPublish, RejectPublishDLX, DropLowestPriority)},
-	keyDeliveryLimit:   {onQuorum, true, "delivery limit", integer(NoLimit, setDeliveryLimit)},
-	keyConsumerTimeout: {onClassic | onQuorum, true, "consumer timeout", duration(0, consumerTimeout)},
+// keyUse holds what a policy key has beyond an argument.
+type keyUse struct {
+	operator bool   // an operator policy may define it too
+	noun     string // completes "... is not a valid" in a refusal
+}
 
-	"deliver-after-sync": {onClassic | onQuorum, true, "deliver-after-sync value", boolean(setDeliverAfterSync)}, // ours
-	keyJMSDestination:    {onClassic | onQuorum, true, "jms-destination value; expected true or false", boolean(func(*Settings, bool) {})},
+func userKey(noun string) *keyUse     { return &keyUse{false, noun} }
+func operatorKey(noun string) *keyUse { return &keyUse{true, noun} }
 
-	"dead-letter-exchange":    {onClassic | onQuorum, false, "dead letter exchange name", name(deadLetterExchange)},
-	"dead-letter-routing-key": {onClassic | onQuorum, false, "dead letter routing key", name(deadLetterRoutingKey)},
-	"dead-letter-strategy":    {onQuorum, false, "dead letter strategy", choice("strategy", deadLetterStrategy, AtMostOnce, AtLeastOnce)},
+// keys holds all policy keys by name (chapter POL). It is read-only. Most keys of queues come from [arguments].
+var keys = withArguments(map[string]key{
+	// These accept other values than their arguments.
+	"message-ttl":              {notOnStream, duration(0, messageTTL), operatorKey("message TTL")},
+	"expires":                  {notOnStream, duration(1, expires), operatorKey("queue expiry")},
+	keyDeliveryLimit:           {onQuorum, integer(NoLimit, setDeliveryLimit), operatorKey("delivery limit")},
+	"stream-filter-size-bytes": {onStream, atMost(255, "value_too_large", integer(16, setFilterBytes)), userKey("filter size. Valid range is 16-255")},
 
-	"delayed-retry-type": {onClassic | onQuorum, true, "delayed retry type", choice("type", delayedRetry, RetryDisabled, RetryAll, RetryFailed, RetryReturned)},
-	"delayed-retry-min":  {onClassic | onQuorum, true, "delayed retry minimum", duration(0, delayedRetryMin)},
-	"delayed-retry-max":  {onClassic | onQuorum, true, "delayed retry maximum", duration(0, delayedRetryMax)},
-
-	"retry-delays":   {onClassic | onQuorum, true, "list of retry delays; " + delaysExpected, retryDelays},
-	"message-groups": {onClassic | onQuorum, false, "message-groups value; expected true or false", messageGroups},
-	"last-value-key": {onClassic | onQuorum, false, "last-value key; expected the name of a header", lastValueKey},
-
-	"max-age":                       {onStream, false, "max age", text(maxAge)},
-	"stream-max-segment-size-bytes": {onStream, false, "segment size", integer(0, setMaxSegmentBytes)},
-	"stream-filter-size-bytes":      {onStream, false, "filter size. Valid range is 16-255", atMost(255, "value_too_large", integer(16, setFilterBytes))},
+	keyJMSDestination: {notOnStream, boolean(func(*Settings, bool) {}), operatorKey("jms-destination value; expected true or false")},
 
 	// Of exchanges.
-	keyAlternateExchange: {0, false, "alternate exchange name", name(func(*Settings) *Optional[string] { return new(Optional[string]) })},
-	keyDelayedMessage:    {0, false, "delayed message value", boolean(func(*Settings, bool) {})},
+	keyAlternateExchange: {0, name(func(*Settings) *Optional[string] { return new(Optional[string]) }), userKey("alternate exchange name")},
+	keyDelayedMessage:    {0, boolean(func(*Settings, bool) {}), userKey("delayed message value")},
 
 	// Package federation reads these in Applied.Definition.
-	KeyUpstream:        {everywhere, false, "federation upstream name", text(anyText)},
-	KeyUpstreamSet:     {everywhere, false, "federation upstream set name", text(anyText)},
-	KeyUpstreamPattern: {everywhere, false, "federation upstream pattern; expected a regular expression", text(upstreamPattern)},
+	KeyUpstream:        {everywhere, text(anyText), userKey("federation upstream name")},
+	KeyUpstreamSet:     {everywhere, text(anyText), userKey("federation upstream set name")},
+	KeyUpstreamPattern: {everywhere, text(upstreamPattern), userKey("federation upstream pattern; expected a regular expression")},
 
 	// Without effect here.
-	"member-placement-tag":          {onQuorum, true, "member-placement-tag value. Must be a non-empty string", text(notEmpty)},
-	"shards-per-node":               {0, false, "number of shards", number},
-	"routing-key":                   {0, false, "routing key of shards", text(anyText)},
-	"consumer-disconnected-timeout": {onClassic | onQuorum, true, "consumer disconnected timeout", integer(0, forget)},
-	"initial-cluster-size":          {everywhere, false, "cluster size", integer(0, forget)},
-	"target-group-size":             {everywhere, true, "target group size", integer(0, forget)},
-	"queue-leader-locator":          {everywhere, false, "queue leader locator value", oneOf(constant("locator"), leaderLocators...)},
-	"queue-master-locator":          {onClassic, false, "queue master locator", oneOf(constant("locator"), "client-local", "min-masters", "random")},
-	"queue-mode":                    {onClassic | onQuorum, false, "queue-mode value", oneOf(constant("mode"), "default", "lazy")},
-	"queue-version":                 {onClassic | onQuorum, true, "queue-version value", queueVersion},
-	"max-in-memory-length":          {onClassic | onQuorum, true, "maximum memory in bytes", integer(0, forget)},
-	"max-in-memory-bytes":           {onClassic | onQuorum, true, "maximum memory in bytes", integer(0, forget)},
-	"ha-mode":                       {everywhere, true, "", ignored},
-	"ha-params":                     {everywhere, true, "", ignored},
-	"ha-sync-mode":                  {everywhere, true, "", ignored},
-	"ha-sync-batch-size":            {everywhere, true, "", ignored},
-	"ha-promote-on-failure":         {everywhere, true, "", ignored},
-	"ha-promote-on-shutdown":        {everywhere, true, "", ignored},
+	"member-placement-tag":   {onQuorum, text(notEmpty), operatorKey("member-placement-tag value. Must be a non-empty string")},
+	"shards-per-node":        {0, number, userKey("number of shards")},
+	"routing-key":            {0, text(anyText), userKey("routing key of shards")},
+	"initial-cluster-size":   {everywhere, integer(0, forget), userKey("cluster size")},
+	"target-group-size":      {everywhere, integer(0, forget), operatorKey("target group size")},
+	"queue-mode":             {notOnStream, oneOf(constant("mode"), "default", "lazy"), userKey("queue-mode value")},
+	"queue-version":          {notOnStream, queueVersion, operatorKey("queue-version value")},
+	"max-in-memory-length":   {notOnStream, integer(0, forget), operatorKey("maximum memory in bytes")},
+	"max-in-memory-bytes":    {notOnStream, integer(0, forget), operatorKey("maximum memory in bytes")},
+	"ha-mode":                {everywhere, ignored, operatorKey("")},
+	"ha-params":              {everywhere, ignored, operatorKey("")},
+	"ha-sync-mode":           {everywhere, ignored, operatorKey("")},
+	"ha-sync-batch-size":     {everywhere, ignored, operatorKey("")},
+	"ha-promote-on-failure":  {everywhere, ignored, operatorKey("")},
+	"ha-promote-on-shutdown": {everywhere, ignored, operatorKey("")},
 })
+
+// withArguments adds the keys that correspond to arguments.
+func withArguments(keys map[string]key) map[string]key {
+	for _, a := range arguments {
+		if a.policy != nil {
+			keys[a.name[len("x-"):]] = key{a.types, a.set, a.policy}
+		}
+	}
+	for _, d := range deduplicationSettings {
+		if d.plugIn {
+			keys[d.name] = keys[d.name[len("x-"):]]
+		}
+	}
+	return keys
+}
 
 // Known reports whether policies, or operator policies, can have a key.
 func Known(name string, operator bool) bool {
 	k, ok := keys[name]
 	return ok && (k.operator || !operator)
 }
-
-func setDeliveryLimit(s *Settings, n int64) { s.DeliveryLimit = some(n) }
 
 // Keys returns what policies can have, sorted.
 func Keys() []string { return slices.Sorted(maps.Keys(keys)) }

@@ -24,11 +24,7 @@ const (
 )
 
 func (a ApplyTo) valid() bool {
-	switch a {
-	case "", ApplyToAll, ApplyToQueues, ApplyToExchanges, ApplyToClassicQueues, ApplyToQuorumQueues, ApplyToStreams:
-		return true
-	}
-	return false
+	return a.exchanges() || a.queues(Classic) || a.queues(Quorum) || a.queues(Stream)
 }
 
 func (a ApplyTo) exchanges() bool { return a == "" || a == ApplyToAll || a == ApplyToExchanges }

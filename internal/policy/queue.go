@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"unicode/utf8"
 
@@ -38,11 +39,9 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 		if t != Classic { // QUEUE-04
 			return Settings{}, refuse("Cannot declare a server-named queue for type %s", t.module())
 		}
-		prefix, err := NamePrefix(q, args)
-		if err != nil {
+		if s.NamePrefix, err = NamePrefix(q, args); err != nil {
 			return Settings{}, err
 		}
-		s.NamePrefix = prefix
 	}
 	if err := q.parseArguments(&s, args); err != nil {
 		return Settings{}, err
@@ -50,13 +49,7 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 	if err := q.parseRefinements(&s, args); err != nil {
 		return Settings{}, err
 	}
-	if err := q.checkProperties(t); err != nil {
-		return Settings{}, err
-	}
-	if err := q.checkWorkQueue(&s, args); err != nil {
-		return Settings{}, err
-	}
-	if err := checkStream(&s); err != nil {
+	if err := cmp.Or(q.checkProperties(t), q.checkWorkQueue(&s, args), checkStream(&s)); err != nil {
 		return Settings{}, err
 	}
 	return s, nil
@@ -113,8 +106,7 @@ func (q Queue) parseArguments(s *Settings, args amqp.Table) error {
 		return refusal.InvalidArgument.Errorf("invalid type '%s' for arg '%s' in queue '%s' in vhost '%s'",
 			amqp.TypeName(exchange), argDeadLetterExchange, q.Name, q.VHost)
 	}
-	for i := range arguments {
-		a := &arguments[i]
+	for _, a := range arguments {
 		value, ok := args[a.name]
 		if !ok || !a.types.has(s.Type) {
 			continue
@@ -127,8 +119,7 @@ func (q Queue) parseArguments(s *Settings, args amqp.Table) error {
 			return q.invalid(a.name, reason)
 		}
 	}
-	for i := range arguments {
-		a := &arguments[i]
+	for _, a := range arguments {
 		if _, ok := args[a.name]; ok && !a.types.has(s.Type) {
 			return q.wrongType(a.name, s.Type)
 		}

@@ -14,14 +14,13 @@ const (
 )
 
 var refinements = []argument{
-	{ArgMinPriority, onClassic, atMost(255, "max_value_exceeded", integer(0, func(s *Settings, n int64) { s.MinPriority = uint8(n) }))},
-	{ArgGroupHeader, onClassic | onQuorum, name(func(s *Settings) *Optional[string] { return &s.GroupHeader })},
-	{ArgDeadLetterOnDelete, onClassic | onQuorum, boolean(func(s *Settings, v bool) { s.DeadLetterOnDelete = v })},
+	{ArgMinPriority, onClassic, atMost(255, "max_value_exceeded", integer(0, func(s *Settings, n int64) { s.MinPriority = uint8(n) })), nil},
+	{ArgGroupHeader, notOnStream, name(func(s *Settings) *Optional[string] { return &s.GroupHeader }), nil},
+	{ArgDeadLetterOnDelete, notOnStream, boolean(func(s *Settings, v bool) { s.DeadLetterOnDelete = v }), nil},
 }
 
 func (q Queue) parseRefinements(s *Settings, args amqp.Table) error {
-	for i := range refinements {
-		a := &refinements[i]
+	for _, a := range refinements {
 		value, ok := args[a.name]
 		if !ok {
 			continue

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -13,9 +14,9 @@ import (
 // term, as RabbitMQ gives it when it refuses an argument, and nothing has been stored.
 type setter func(s *Settings, value any) (reason string)
 
-// integer reads an integer of any width that is at least least, and calls store.
-func integer(least int64, store func(*Settings, int64)) setter {
-	return func(s *Settings, value any) string {
+// integer reads an integer of any width that is at least least, and calls store. S is Settings or Consumer.
+func integer[S any](least int64, store func(*S, int64)) func(*S, any) string {
+	return func(s *S, value any) string {
 		n, ok := amqp.Int(value)
 		switch {
 		case !ok:
@@ -41,13 +42,13 @@ func atMost(most int64, reason string, set setter) setter {
 }
 
 // duration reads milliseconds.
-func duration(least int64, field func(*Settings) *Optional[time.Duration]) setter {
-	return integer(least, func(s *Settings, n int64) { *field(s) = some(milliseconds(n)) })
+func duration[S any](least int64, field func(*S) *Optional[time.Duration]) func(*S, any) string {
+	return integer(least, func(s *S, n int64) { *field(s) = some(milliseconds(n)) })
 }
 
 // boolean reads a bool.
-func boolean(store func(*Settings, bool)) setter {
-	return func(s *Settings, value any) string {
+func boolean[S any](store func(*S, bool)) func(*S, any) string {
+	return func(s *S, value any) string {
 		b, ok := value.(bool)
 		if !ok {
 			return unacceptable(value)
@@ -140,16 +141,6 @@ func queueVersion(_ *Settings, value any) string {
 	return fmt.Sprintf(`"unsupported queue version '%d'"`, n)
 }
 
-// deliveryLimit reads a limit of which every negative value means none.
-func deliveryLimit(s *Settings, value any) string {
-	n, ok := amqp.Int(value)
-	if !ok {
-		return notInteger(value)
-	}
-	s.DeliveryLimit = some(max(n, NoLimit))
-	return ""
-}
-
 func maxAge(s *Settings, value string) string {
 	age, ok := parseAge(value)
 	if !ok || age == 0 {
@@ -159,34 +150,18 @@ func maxAge(s *Settings, value string) string {
 	return ""
 }
 
+// ageUnits holds the seconds in each unit of an age.
+var ageUnits = map[byte]int64{'Y': 365 * 24 * 3600, 'M': 30 * 24 * 3600, 'D': 24 * 3600, 'h': 3600, 'm': 60, 's': 1}
+
 // parseAge reads a number and a unit: years and months have 365 and 30 days. Ages that a Duration cannot
 // hold are the longest it can.
 func parseAge(value string) (time.Duration, bool) {
 	if len(value) < 2 {
 		return 0, false
 	}
-	var seconds int64
-	switch value[len(value)-1] {
-	case 'Y':
-		seconds = 365 * 24 * 3600
-	case 'M':
-		seconds = 30 * 24 * 3600
-	case 'D':
-		seconds = 24 * 3600
-	case 'h':
-		seconds = 3600
-	case 'm':
-		seconds = 60
-	case 's':
-		seconds = 1
-	default:
+	digits, seconds := value[:len(value)-1], ageUnits[value[len(value)-1]]
+	if seconds == 0 || strings.Trim(digits, "0123456789") != "" {
 		return 0, false
-	}
-	digits := value[:len(value)-1]
-	for i := range len(digits) {
-		if digits[i] < '0' || digits[i] > '9' {
-			return 0, false
-		}
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || n > maxMilliseconds/1000/seconds {
