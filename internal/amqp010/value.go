@@ -1,6 +1,7 @@
 package amqp010
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
 	"math"
@@ -136,10 +137,7 @@ func (v Value) check(depth int) error {
 		}
 		return inner == nil
 	})
-	if inner != nil {
-		return inner
-	}
-	return err
+	return cmp.Or(inner, err)
 }
 
 // Elements iterates over a list or an array.

@@ -58,28 +58,17 @@ func Visible(raw []byte, flags segment.Flags) []byte {
 	return header.AppendWithHeaders(visible, rest)
 }
 
-// Copies returns the further routing keys of a message that was checked before, first those of its CC
-// header, which are so many. A header of another type names no queue.
-func Copies(h *amqp.Header) (keys [][]byte, visible int, err error) {
-	table, ok := h.Headers()
-	if !ok {
-		return nil, 0, nil
-	}
-	keys, _, err = AppendCopies(nil, table, HeaderCopies)
-	visible = len(keys)
-	if err == nil {
-		keys, _, err = AppendCopies(keys, table, HeaderBlindCopies)
-	}
-	return keys, visible, err
-}
-
 // RoutedCopies returns the keys of the CC and BCC headers by which a stored message is routed. A moved message has none, and in other protocols
 // headers of these names mean nothing.
 func (m *Message) RoutedCopies() ([][]byte, error) {
 	if m.Flags&(segment.FlagMoved|segment.FlagNative) != 0 {
 		return nil, nil
 	}
-	keys, _, err := Copies(&m.Header)
+	table, _ := m.Header.Headers()
+	keys, _, err := AppendCopies(nil, table, HeaderCopies)
+	if err == nil {
+		keys, _, err = AppendCopies(keys, table, HeaderBlindCopies)
+	}
 	return keys, err
 }
 

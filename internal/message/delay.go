@@ -16,10 +16,7 @@ func DelayOf(h *amqp.Header) int64 {
 
 // Delay is how long an exchange shall hold a message, in ms; 0 is not at all (chapter 7.6).
 func Delay(h *amqp.Header) (ms int64, err error) {
-	raw, ok := h.Headers()
-	if !ok {
-		return 0, nil
-	}
+	raw, _ := h.Headers()
 	value, ok, err := raw.Lookup(headerDelay)
 	if err != nil || !ok {
 		return 0, err

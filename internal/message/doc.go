@@ -6,5 +6,5 @@
 // borrow from the message.
 //
 //	m, err := message.Stored(record) // ready to be published again
-//	keys, _, err := message.Copies(&m.Header)
+//	keys, err := m.RoutedCopies()
 package message

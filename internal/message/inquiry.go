@@ -51,10 +51,7 @@ func (i *Inquiry) trail(cluster, vhost string) (hops int, visited bool) {
 
 // headerValue finds one header for an exchange that hashes it.
 func (i *Inquiry) headerValue(name string) ([]byte, bool, error) {
-	raw, ok := i.Subject.Header.Headers()
-	if !ok {
-		return nil, false, nil
-	}
+	raw, _ := i.Subject.Header.Headers()
 	value, ok, err := raw.Lookup(name)
 	return value.Data, ok, err
 }

@@ -16,10 +16,7 @@ const (
 // CheckSchedule sets Due from the headers of a new message. Errors are *refusal.Error.
 func (m *Message) CheckSchedule() error {
 	m.Due = 0
-	table, ok := m.Header.Headers()
-	if !ok {
-		return nil
-	}
+	table, _ := m.Header.Headers()
 	var at, delay amqp.Value
 	for s := table.Scan(); s.Next(); {
 		switch string(s.Key()) {
