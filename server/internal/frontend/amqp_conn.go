@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // AMQPConn is the part of a connection that all versions of AMQP share: the read loop, the idle timeout and the closing handshake.
@@ -153,3 +154,12 @@ func (c *AMQPConn) ExtendDeadline() {
 		c.SetReadDeadline(earliest.Add(c.idleSlack))
 	}
 }
+
+// Deliver implements [broker.Sink].
+func (c *AMQPConn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
+
+// SendLater implements [broker.Sender].
+func (c *AMQPConn) SendLater() { c.Out.SendLater() }
+
+// SendNow implements [broker.Sender].
+func (c *AMQPConn) SendNow(syncer bool) { c.Out.SendNow(syncer) }

@@ -173,10 +173,10 @@ func (o *Outbox) Full() bool {
 	return (len(o.mu.frames)+o.mu.blockBytes > MaxReplyBytes || len(o.mu.items) > maxItems) && !o.mu.closed
 }
 
-// AwaitDrain makes c's reader wait while the outbox is full.
-func (o *Outbox) AwaitDrain(c *Conn) (err error) {
+// AwaitDrain makes the reader wait while the outbox is full.
+func (o *Outbox) AwaitDrain() (err error) {
 	for err == nil && o.Full() {
-		err = c.Wait(o.drained, time.Hour)
+		err = o.conn.Wait(o.drained, time.Hour)
 	}
 	return err
 }

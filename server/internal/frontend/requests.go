@@ -13,8 +13,9 @@ type Requests struct {
 	list []func() error
 }
 
-// Add has the reader of c call do. Any goroutine may call it, with any lock held.
-func (r *Requests) Add(c *Conn, do func() error) {
+// Request has the reader call do. Any goroutine may call it, with any lock held.
+func (c *AMQPConn) Request(do func() error) {
+	r := &c.Requests
 	r.mu.Lock()
 	r.list = append(r.list, do)
 	first := !r.any.Swap(true)

@@ -55,7 +55,7 @@ func (s *session) decodeAndExecute(a *wire.Assembly) (sync bool, err error) {
 	result, err := s.execute(m)
 	if c.ExpectsReply = c.ExpectsReply || sync; err == nil && result != nil {
 		s.sendCommand(&wire.ExecutionResult{CommandID: s.completion.next, Value: result})
-		err = c.Out.AwaitDrain(&c.Conn) // a result can be far larger than its command
+		err = c.Out.AwaitDrain() // a result can be far larger than its command
 	}
 	return sync, err
 }

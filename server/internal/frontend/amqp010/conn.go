@@ -189,7 +189,7 @@ func (c *conn) FinishInput() error {
 		c.ExpectMore()
 	}
 	c.Recount(&c.In, c.held+c.PostponedBytes()+max(pending-c.reserved, 0))
-	return c.Out.AwaitDrain(&c.Conn)
+	return c.Out.AwaitDrain()
 }
 
 // flush passes the staged work to the broker. If the log has no room, it waits.

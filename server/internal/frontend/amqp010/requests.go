@@ -20,7 +20,7 @@ func (s *session) endSoon(why error) {
 	if s.endRequested.Swap(true) {
 		return
 	}
-	s.conn.Requests.Add(&s.conn.Conn, func() error {
+	s.conn.Request(func() error {
 		if s.ended {
 			return nil
 		}
@@ -43,7 +43,7 @@ func (c *conn) TakenBack(of *queue.Consumer, _ queue.Tag) {
 
 // Cancel implements [broker.Sink]. The channel and the destination may have been reused, so the reader asks whether the consumer has ended.
 func (c *conn) Cancel(channel uint16, destination string) {
-	c.Requests.Add(&c.Conn, func() error {
+	c.Request(func() error {
 		s := c.session(channel)
 		if s == nil {
 			return nil

@@ -105,15 +105,6 @@ var _ interface {
 	frontend.Encoder
 } = (*conn)(nil)
 
-// Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
-
-// SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.Out.SendLater() }
-
-// SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
-
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte {
 	return wire.Framer{}.Append(dst, &wire.ConnectionHeartbeat{})
@@ -122,7 +113,7 @@ func (c *conn) AppendHeartbeat(dst []byte) []byte {
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing, and gets its credit back.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 	u, unsent := subscriptionOf(d.Consumer), run{ref: uint64(d.Tag), n: 1, size: d.Size}
-	c.Requests.Add(&c.Conn, func() error {
+	c.Request(func() error {
 		u.giveBack(unsent)
 		return c.flush()
 	})

@@ -1,7 +1,6 @@
 package amqp010
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -147,9 +146,6 @@ func (s *session) fail(err error) error {
 func (s *session) exception(err error) *wire.ExecutionException {
 	if s.conn.dropped || err == s.conn.Interrupted() { // these may be refusals too
 		return nil
-	}
-	if e, ok := errors.AsType[*wire.ExecutionException](err); ok {
-		return new(*e) // the caller completes it
 	}
 	if code, text, ok := entity.Code(err); ok {
 		return &wire.ExecutionException{ErrorCode: code, Description: text}

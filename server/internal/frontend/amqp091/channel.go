@@ -130,8 +130,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 		method = amqp.PeekMethod(f.Payload)
 	}
 	err = asReplyError(err, method)
-	var protocol *amqp.Error
-	if errors.As(err, &protocol) {
+	if protocol, ok := errors.AsType[*amqp.Error](err); ok {
 		return &channelError{channel: ch.Number, err: protocol}
 	}
 	return err

@@ -102,12 +102,8 @@ func Serve(cfg *Config, front *frontend.AMQPConn) {
 	}
 }
 
-const (
-	// initialFrameMax limits frames before tune-ok (WIRE-03).
-	initialFrameMax = 8192
-	// minFrameMax is the smallest frame_max that a client may request (CONN-12).
-	minFrameMax = amqp.MinFrameMax
-)
+// initialFrameMax limits frames before tune-ok (WIRE-03).
+const initialFrameMax = 8192
 
 // BeginInput implements [frontend.Protocol]. The TCP ack waits for the end of HandleInput, because a reply may carry it.
 func (c *conn) BeginInput(needsAck bool) {
@@ -140,7 +136,7 @@ func (c *conn) HandleWakeup() error {
 }
 
 // FinishInput implements [frontend.Protocol].
-func (c *conn) FinishInput() error { return c.afterFrame(c.Out.AwaitDrain(&c.Conn)) }
+func (c *conn) FinishInput() error { return c.afterFrame(c.Out.AwaitDrain()) }
 
 // gatherAcks lets the next read wait for several acks, if the bytes just handled were nothing else.
 func (c *conn) gatherAcks(handled int) {

@@ -146,8 +146,8 @@ func (c *conn) tuneOk(m *amqp.ConnectionTuneOk) error {
 		return tuneRefused("frame_max = 0 (no limit) is higher than the maximum allowed value (%d)", frameMax)
 	case frameMax > 0 && m.FrameMax > frameMax:
 		return tuneRefused("frame_max = %d is higher than the maximum allowed value (%d)", m.FrameMax, frameMax)
-	case m.FrameMax > 0 && m.FrameMax < minFrameMax:
-		return tuneRefused("frame_max = %d is lower than the minimum allowed value (%d)", m.FrameMax, minFrameMax)
+	case m.FrameMax > 0 && m.FrameMax < amqp.MinFrameMax:
+		return tuneRefused("frame_max = %d is lower than the minimum allowed value (%d)", m.FrameMax, amqp.MinFrameMax)
 	}
 	c.channelMax = int(m.ChannelMax)
 	c.frameMax = m.FrameMax

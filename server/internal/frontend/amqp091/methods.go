@@ -69,6 +69,12 @@ func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
 	}
 }
 
+// replyIfOK calls replyUnless if err is nil. It returns err.
+func (ch *channel) replyIfOK(err error, noWait bool, m amqp.Method) error {
+	ch.replyUnless(noWait || err != nil, m)
+	return err
+}
+
 // close handles channel.close (ERR-06).
 func (ch *channel) close() error {
 	ch.ClosedByClient = true

@@ -11,41 +11,26 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 		Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable,
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	})
-	if err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.ExchangeDeclareOk{})
-	return nil
+	return ch.replyIfOK(err, m.NoWait, &amqp.ExchangeDeclareOk{})
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
-	if err := ch.conn.Client.DeleteExchange(m.Exchange, m.IfUnused); err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.ExchangeDeleteOk{})
-	return nil
+	err := ch.conn.Client.DeleteExchange(m.Exchange, m.IfUnused)
+	return ch.replyIfOK(err, m.NoWait, &amqp.ExchangeDeleteOk{})
 }
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
 	err := ch.changeBinding(m.NoWait, m.Arguments, func() error {
 		return ch.conn.Client.BindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
 	})
-	if err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.ExchangeBindOk{})
-	return nil
+	return ch.replyIfOK(err, m.NoWait, &amqp.ExchangeBindOk{})
 }
 
 func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
 	err := ch.changeBinding(m.NoWait, m.Arguments, func() error {
 		return ch.conn.Client.UnbindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
 	})
-	if err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.ExchangeUnbindOk{})
-	return nil
+	return ch.replyIfOK(err, m.NoWait, &amqp.ExchangeUnbindOk{})
 }
 
 // changeBinding does not wait for the disk if a federation link asks for no answer. A link may send 100,000 bindings at once, and it sends

@@ -42,10 +42,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 func (ch *channel) awaitSettlements(m *amqp.QueueDeclare) error {
 	// The answer is a promise like a confirm: it stands on the sync of the acknowledgements that came before.
 	err := ch.conn.Config.Broker.AwaitSettlements()
-	if err == nil {
-		ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{})
-	}
-	return err
+	return ch.replyIfOK(err, m.NoWait, &amqp.QueueDeclareOk{})
 }
 
 // queueName resolves an empty name to the last queue declared on the channel (QUEUE-02).
@@ -68,11 +65,8 @@ func (ch *channel) queueBind(m *amqp.QueueBind) error {
 	if m.Queue == "" && key == "" {
 		key = name // QUEUE-02
 	}
-	if err := ch.conn.Client.BindQueue(m.Exchange, name, key, m.Arguments); err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.QueueBindOk{})
-	return nil
+	err = ch.conn.Client.BindQueue(m.Exchange, name, key, m.Arguments)
+	return ch.replyIfOK(err, m.NoWait, &amqp.QueueBindOk{})
 }
 
 func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
@@ -80,11 +74,8 @@ func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.Client.UnbindQueue(m.Exchange, name, m.RoutingKey, m.Arguments); err != nil {
-		return err
-	}
-	ch.reply(&amqp.QueueUnbindOk{})
-	return nil
+	err = ch.conn.Client.UnbindQueue(m.Exchange, name, m.RoutingKey, m.Arguments)
+	return ch.replyIfOK(err, false, &amqp.QueueUnbindOk{})
 }
 
 func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
@@ -93,11 +84,7 @@ func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
 		return err
 	}
 	n, err := ch.conn.Client.Purge(name)
-	if err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
-	return nil
+	return ch.replyIfOK(err, m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
 }
 
 func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
@@ -106,9 +93,5 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 		return err
 	}
 	n, err := ch.conn.Client.DeleteQueue(name, m.IfUnused, m.IfEmpty)
-	if err != nil {
-		return err
-	}
-	ch.replyUnless(m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
-	return nil
+	return ch.replyIfOK(err, m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
 }

@@ -35,7 +35,7 @@ func (ch *channel) reject(m *amqp.BasicReject) {
 	}
 	w.channel, w.tags = ch, append(w.tags, queue.Tag(m.DeliveryTag))
 	if w.timer == nil {
-		w.timer = time.AfterFunc(cancelWait, func() { c.Requests.Add(&c.Conn, c.flush) })
+		w.timer = time.AfterFunc(cancelWait, func() { c.Request(c.flush) })
 	}
 	w.timer.Reset(cancelWait)
 }

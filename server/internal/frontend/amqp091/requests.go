@@ -18,7 +18,7 @@ func (c *conn) Revoke(channel uint16, consumer string) bool {
 
 // CloseSession implements [broker.Sink]. The channel's number may be reused before the reader sees the request.
 func (c *conn) CloseSession(s *queue.Session, why *refusal.Error) {
-	c.Requests.Add(&c.Conn, func() error {
+	c.Request(func() error {
 		ch, err := c.channels[s.Number], replyError(why, 0)
 		switch {
 		case ch == nil || ch.Session.Session != s:

@@ -22,12 +22,6 @@ func (c *conn) send(channel uint16, m amqp.Method) {
 	c.Out.Add(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, m) })
 }
 
-// SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.Out.SendLater() }
-
-// SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
-
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte { return amqp.AppendHeartbeat(dst) }
 
@@ -130,9 +124,6 @@ func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 	}
 	return amqp.AppendMethod(dst, d.Session.Number, &amqp.BasicGetEmpty{})
 }
-
-// Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
 
 // Confirm implements [broker.Sink].
 func (c *conn) Confirm(channel uint16, seq uint64, multiple bool) {

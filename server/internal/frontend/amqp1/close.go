@@ -40,7 +40,7 @@ func (c *conn) IsProtocolError(err error) bool { return node.Condition(err) != n
 // Explain implements [frontend.Protocol].
 func (c *conn) Explain(e frontend.Ending, err error) error {
 	switch e {
-	case frontend.Refused, frontend.DiskFull:
+	case frontend.Refused: // includes a full disk
 		return node.Condition(err)
 	case frontend.Idle:
 		return wire.Errorf(wire.ResourceLimitExceeded, "no frame received from client within idle timeout threshold")

@@ -29,12 +29,11 @@ type conn struct {
 	frameMax, peerFrameMax uint32
 	channelMax             uint16
 
-	step      step
-	mechanism wire.Symbol // while a challenge waits for its response
-	login     access.Login
-	nodes     *node.Client
-	recent    *session // the session used last, nil or in sessions
-	mustPay   bool     // the rate limits must be checked before the next frame
+	step    step
+	login   access.Login
+	nodes   *node.Client
+	recent  *session // the session used last, nil or in sessions
+	mustPay bool     // the rate limits must be checked before the next frame
 
 	confirming []*session // have publishes that the next flush confirms
 	deferred   *deferral  // nil unless the log has refused the staged publishes
@@ -140,7 +139,7 @@ func (c *conn) FinishInput() error {
 	if err := c.checkStorage(); err != nil {
 		return err
 	}
-	if err := c.Out.AwaitDrain(&c.Conn); err != nil {
+	if err := c.Out.AwaitDrain(); err != nil {
 		return err
 	}
 	if c.partial+len(c.In.Unread()) > 0 {

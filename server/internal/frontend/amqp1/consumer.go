@@ -112,7 +112,7 @@ func (l *link) consume(properties wire.Map, answer *wire.Attach) error {
 			}
 		}
 	}
-	if err := l.session.conn.Reserve(&l.reserved, consumerMemory(k.source, arguments)); err != nil {
+	if err := c.Reserve(&l.reserved, consumerMemory(k.source, arguments)); err != nil {
 		return err
 	}
 	if err := c.Client.Rights.MayConsume(k.source.Queue, s.countConsumers); err != nil {

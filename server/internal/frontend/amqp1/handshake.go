@@ -66,7 +66,7 @@ func (c *conn) answer(p wire.Performative) {
 }
 
 func (c *conn) saslInit(init *wire.SASLInit) error {
-	if c.mechanism = init.Mechanism; init.InitialResponse != nil || c.mechanism != wire.Symbol(access.Plain) {
+	if c.Facts().Mechanism = string(init.Mechanism); init.InitialResponse != nil || init.Mechanism != wire.Symbol(access.Plain) {
 		return c.authenticate(init.InitialResponse)
 	}
 	c.answer(&wire.SASLChallenge{}) // A1-SASL-02
@@ -76,7 +76,6 @@ func (c *conn) saslInit(init *wire.SASLInit) error {
 
 func (c *conn) authenticate(response []byte) error {
 	facts := c.Facts()
-	facts.Mechanism = string(c.mechanism)
 	response = frontend.WithoutOwnIdentity(facts.Mechanism, response)
 	credentials, err := c.cfg.SASL.Credentials(c.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
 	credentials.Protocol = "amqp10"

@@ -56,7 +56,7 @@ func (s *session) attach(a *wire.Attach, size int, invalid error) error {
 		return s.fail(errAttachTooLarge)
 	}
 	l := &link{session: s, handle: a.Handle, name: a.Name}
-	if err := l.session.conn.Reserve(&l.reserved, linkBytes+len(a.Name)); err != nil { // a refused link stays until the client detaches it
+	if err := c.Reserve(&l.reserved, linkBytes+len(a.Name)); err != nil { // a refused link stays until the client detaches it
 		return s.fail(node.Condition(err))
 	}
 	err := invalid

@@ -54,7 +54,7 @@ func (l *link) awaitFirstFlow(payload []byte) bool {
 		_ = request.Parse(payload) // it was parsed when it arrived
 		return l.manage(&request)
 	}
-	time.AfterFunc(earlyRequestWait, func() { l.session.conn.request(to.consumer.resumeRequest) })
+	time.AfterFunc(earlyRequestWait, func() { l.session.conn.Request(to.consumer.resumeRequest) })
 	return true
 }
 

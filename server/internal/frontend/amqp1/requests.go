@@ -10,11 +10,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// request has the reader call do. There is at most one request for each link, session, transaction or delivery.
-func (c *conn) request(do func() error) { c.Requests.Add(&c.Conn, do) }
+// A connection has at most one request for each link, session, transaction or delivery.
 
 // gone detaches the link because its node has gone. Any goroutine may call it.
-func (l *link) gone(why *wire.Error) { l.session.conn.request(func() error { return l.fail(why) }) }
+func (l *link) gone(why *wire.Error) { l.session.conn.Request(func() error { return l.fail(why) }) }
 
 var _ broker.Revoker = (*conn)(nil)
 
@@ -40,7 +39,7 @@ func (c *conn) Revoke(channel uint16, tag string) bool {
 // endConsumer detaches the link of a consumer that the broker has ended. The handle may have been reused, so it asks whether it has.
 func (c *conn) endConsumer(channel uint16, tag string, why func(*consumer) *wire.Error) {
 	handle, _ := strconv.ParseUint(tag, 10, 32)
-	c.request(func() error {
+	c.Request(func() error {
 		s := c.mu.sessions[channel]
 		if s == nil {
 			return nil
@@ -54,7 +53,7 @@ func (c *conn) endConsumer(channel uint16, tag string, why func(*consumer) *wire
 
 // CloseSession implements [broker.Sink].
 func (c *conn) CloseSession(closed *queue.Session, why *refusal.Error) {
-	c.request(func() error {
+	c.Request(func() error {
 		if s := c.mu.sessions[closed.Number]; s != nil && !s.ended && s.Session.Session == closed {
 			return s.fail(node.Condition(why))
 		}

@@ -75,15 +75,6 @@ var _ interface {
 	frontend.Encoder
 } = (*conn)(nil)
 
-// Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.Out.Deliver(ds) }
-
-// SendLater implements [broker.Sender].
-func (c *conn) SendLater() { c.Out.SendLater() }
-
-// SendNow implements [broker.Sender].
-func (c *conn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
-
 // AppendHeartbeat implements [frontend.Encoder].
 func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.AppendHeartbeat(dst) }
 
@@ -98,7 +89,7 @@ func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
 // skip notes that a delivery was not sent, and so has used no credit.
 func (l *link) skip() {
 	l.consumer.unsent.Add(1)
-	l.session.conn.request(l.refund)
+	l.session.conn.Request(l.refund)
 }
 
 // tooLarge reports whether a message exceeds the client's max-message-size.
@@ -191,7 +182,7 @@ func (s *session) sendUnqueued(out *output, l *link, message []byte) {
 func (s *session) began(l *link, tag queue.Tag) {
 	l.count.Add(1)
 	if s.sending.ids.assign(tag) {
-		s.conn.request(s.pruneIDs)
+		s.conn.Request(s.pruneIDs)
 	}
 }
 

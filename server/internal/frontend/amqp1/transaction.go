@@ -130,7 +130,7 @@ func (l *link) declare() error {
 	t := &transaction{coordinator: l}
 	rand.Read(t.id[:])
 	if ts.byID[t.id] = t; c.cfg.TransactionTimeout > 0 {
-		t.timer = time.AfterFunc(c.cfg.TransactionTimeout, func() { c.request(func() error { return s.expire(t) }) })
+		t.timer = time.AfterFunc(c.cfg.TransactionTimeout, func() { c.Request(func() error { return s.expire(t) }) })
 	}
 	l.answerWith(wire.State{Code: wire.CodeDeclared, TxnID: t.id[:]})
 	return nil

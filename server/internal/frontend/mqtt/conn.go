@@ -148,9 +148,7 @@ func (c *conn) read() error {
 		if c.in.keep(rest); len(rest) > 0 && c.Client != nil {
 			c.ExpectMore()
 		}
-		if err == nil || c.Client != nil {
-			err = cmp.Or(err, c.flush())
-		}
+		err = cmp.Or(err, c.flush())
 		if err == nil && c.Client != nil {
 			if len(data) > 2*len(readBuffer{}) {
 				c.published = nil // it points into the input
@@ -261,10 +259,10 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 		return c.publish(p)
 	case mqtt.PUBACK, mqtt.PUBREC, mqtt.PUBREL, mqtt.PUBCOMP:
 		ack, err := mqtt.ParseAck(p, c.version)
-		if err != nil {
-			return err
+		if err == nil {
+			c.handleAck(ack)
 		}
-		return c.handleAck(ack)
+		return err
 	case mqtt.SUBSCRIBE:
 		if err := c.subscribe(p); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -36,18 +37,13 @@ func (c *conn) first(data []byte) (n int, err error) {
 		return n, c.refuseMalformed(err)
 	}
 	packet, err := mqtt.ParseConnect(p)
-	var level *mqtt.UnsupportedLevel
-	switch {
-	case errors.As(err, &level):
-		if c.version = mqtt.V311; level.Modern {
+	if level, ok := errors.AsType[*mqtt.UnsupportedLevel](err); ok {
+		if level.Modern {
 			c.version = mqtt.V5
 		}
 		return 0, c.refuse(mqtt.UnsupportedVersion, err.Error())
-	case packet.Version == mqtt.V5:
-		c.version = mqtt.V5
-	case packet.Version != 0:
-		c.version = packet.Version
 	}
+	c.version = cmp.Or(packet.Version, c.version)
 	if err != nil {
 		return 0, c.refuseMalformed(err)
 	}
@@ -56,15 +52,14 @@ func (c *conn) first(data []byte) (n int, err error) {
 
 // refuseMalformed handles a malformed CONNECT. Only MQTT 5.0 has a reason code for it; other clients get no reply.
 func (c *conn) refuseMalformed(err error) error {
-	var fault *mqtt.Error
-	if err == nil || err == error(mqtt.ErrNotMQTT) || !errors.As(err, &fault) || c.version != mqtt.V5 {
-		if err != nil {
-			c.Logger().Warn("malformed CONNECT", "error", err)
-			return frontend.ErrEnd
-		}
+	if err == nil {
 		return nil
 	}
-	return c.refuse(fault.Code, fault.Text)
+	if fault, ok := errors.AsType[*mqtt.Error](err); ok && fault != mqtt.ErrNotMQTT && c.version == mqtt.V5 {
+		return c.refuse(fault.Code, fault.Text)
+	}
+	c.Logger().Warn("malformed CONNECT", "error", err)
+	return frontend.ErrEnd
 }
 
 // refuse replies to a CONNECT with an error code and ends the connection.
@@ -144,8 +139,7 @@ func (c *conn) begin() (err error) {
 	if c.channel, err = c.Client.OpenSession(1); err == nil {
 		err = c.channel.SelectConfirms()
 	}
-	var refused *refusal.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		c.channel = nil
 		return mqtt.Errorf(mqtt.QuotaExceeded, "%s", refused.Text)
 	}

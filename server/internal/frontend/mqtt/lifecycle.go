@@ -37,15 +37,8 @@ const (
 // housekeeping is a placeholder connection that owns a session while the timer reviews it or an operator deletes it.
 var housekeeping = &conn{}
 
-// enter makes a connection the owner of its client's session, which may be empty. It first closes the session's current connection and
-// waits for it. fresh tells that connection that the client wants a new session.
-// It returns errUserChanged if the session's user is no longer last.
-func (s *Server) enter(c *conn, id string, fresh bool, last userHash) (*session, error) {
-	return s.acquire(sessionKey{c.Client.VHost(), id}, c, last, func(other *conn) { c.takeOver(other, id, fresh) })
-}
-
 // acquire gives a session, which may be empty, to a new owner. If a connection has it, acquire calls evict and waits for it to close.
-// last is as for enter, and is ignored for housekeeping.
+// It returns errUserChanged if the session's user is no longer last, unless the owner is housekeeping.
 func (s *Server) acquire(key sessionKey, owner *conn, last userHash, evict func(*conn)) (*session, error) {
 	var user userHash
 	if owner != housekeeping {

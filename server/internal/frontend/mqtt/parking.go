@@ -25,7 +25,7 @@ type parking struct {
 	mu struct {
 		sync.Mutex
 		byFD map[int32]*conn
-		due  keepAliveHeap
+		due  dueHeap[*conn]
 	}
 }
 
@@ -84,7 +84,7 @@ func (r *parking) run(s *Server) {
 			}
 		}
 		now := s.broker.Now()
-		for len(r.mu.due) > 0 && r.mu.due[0].keepAliveAt() <= now {
+		for len(r.mu.due) > 0 && r.mu.due[0].dueAt() <= now {
 			r.wakeLocked(r.mu.due[0]) // its reader detects the timeout
 		}
 		r.setDeadlineLocked(s)
@@ -96,7 +96,7 @@ func (r *parking) run(s *Server) {
 func (r *parking) setDeadlineLocked(s *Server) {
 	var next time.Time
 	if len(r.mu.due) > 0 {
-		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].keepAliveAt()-s.broker.Now())) * time.Millisecond)
+		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].dueAt()-s.broker.Now())) * time.Millisecond)
 	}
 	_ = r.file.SetReadDeadline(next)
 }
@@ -113,9 +113,7 @@ func (r *parking) wake(c *conn) {
 func (r *parking) wakeLocked(c *conn) {
 	fd := c.parkedFD - 1
 	delete(r.mu.byFD, fd)
-	if c.place > 0 {
-		heap.Remove(&r.mu.due, c.place-1)
-	}
+	r.mu.due.remove(c)
 	c.parkedFD = 0
 	_ = r.raw.Control(func(epoll uintptr) { _ = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_DEL, int(fd), nil) })
 	go c.serveWoken()
@@ -186,33 +184,7 @@ func (o *outbox) rest(c *conn) bool {
 	return true
 }
 
-// keepAliveHeap is a heap of parked connections, earliest keep-alive deadline first.
-type keepAliveHeap []*conn
+// dueAt returns the keep-alive deadline in ms. It does not change while the connection is parked.
+func (c *conn) dueAt() int64 { return c.lastInput + c.keepAlive.Milliseconds() }
 
-func (s keepAliveHeap) Len() int           { return len(s) }
-func (s keepAliveHeap) Less(i, j int) bool { return s[i].keepAliveAt() < s[j].keepAliveAt() }
-
-func (s keepAliveHeap) Swap(i, j int) {
-	s[i], s[j] = s[j], s[i]
-	s[i].place, s[j].place = i+1, j+1
-}
-
-// Push implements heap.Interface.
-func (s *keepAliveHeap) Push(x any) {
-	c := x.(*conn)
-	*s = append(*s, c)
-	c.place = len(*s)
-}
-
-// Pop implements heap.Interface.
-func (s *keepAliveHeap) Pop() any {
-	last := len(*s) - 1
-	c := (*s)[last]
-	(*s)[last] = nil
-	*s = (*s)[:last]
-	c.place = 0
-	return c
-}
-
-// keepAliveAt returns the keep-alive deadline in ms. It does not change while the connection is parked.
-func (c *conn) keepAliveAt() int64 { return c.lastInput + c.keepAlive.Milliseconds() }
+func (c *conn) heapPlace() *int { return &c.place }

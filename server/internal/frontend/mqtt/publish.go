@@ -24,29 +24,23 @@ func (c *conn) publish(p mqtt.Packet) error {
 	if c.server.received.message(len(m.Payload)); m.QoS == 0 {
 		return c.publishOnce(&m)
 	}
-	if c.addPendingAck() > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
+	if c.addPendingAcks(1) > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
 		return mqtt.Errorf(mqtt.ReceiveMaximumExceeded, "more than %d unacked messages in flight", c.server.cfg.ReceiveMaximum)
 	}
 	if m.QoS == 2 && slices.Contains(c.session.received, m.ID) { // a duplicate
-		c.dropPendingAck()
+		c.addPendingAcks(-1)
 		c.resendAck(mqtt.Ack{Type: mqtt.PUBREC, ID: m.ID})
 		return nil
 	}
 	return c.publishOnce(&m)
 }
 
-// addPendingAck counts a publish that needs an ack, and returns the number outstanding.
-func (c *conn) addPendingAck() int {
+// addPendingAcks changes the number of publishes that need an ack, and returns it.
+func (c *conn) addPendingAcks(n int) int {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.mu.pendingAcks++
+	c.out.mu.pendingAcks += n
 	return c.out.mu.pendingAcks
-}
-
-func (c *conn) dropPendingAck() {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	c.out.mu.pendingAcks--
 }
 
 // resendAck resends an ack, unless the same ack is still waiting for a sync. What the ack promises is safe: the first one was sent
@@ -92,8 +86,7 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 		return c.refusePublish(m, fault)
 	}
 	routed, err := c.stage(m)
-	var refused *refusal.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		return c.refusePublish(m, refusalError(refused))
 	}
 	if err != nil {
@@ -290,7 +283,7 @@ func refusalError(e *refusal.Error) *mqtt.Error {
 }
 
 // handleAck handles PUBACK, PUBREC, PUBREL and PUBCOMP.
-func (c *conn) handleAck(a mqtt.Ack) error {
+func (c *conn) handleAck(a mqtt.Ack) {
 	switch a.Type {
 	case mqtt.PUBREL:
 		c.release(a.ID)
@@ -303,7 +296,6 @@ func (c *conn) handleAck(a mqtt.Ack) error {
 	case mqtt.PUBCOMP:
 		c.handlePubcomp(a.ID)
 	}
-	return nil
 }
 
 // settle reports a message's outcome to its queue. An ack with a failure code is still an ack: the message is not sent

@@ -29,7 +29,7 @@ type Server struct {
 		groups    map[sessionKey]int // member counts of shared subscriptions, by virtual host and queue
 		conns     int
 		peakConns int // peak number of connections
-		due       dueSessions
+		due       dueHeap[*session]
 		timer     *time.Timer // fires when the first session is due
 	}
 	ticking  sync.Mutex // held by tick; taken before the broker's locks

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"container/heap"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -235,37 +234,5 @@ func (s *session) readGroups(value []byte) error {
 	}
 }
 
-// dueSessions is a heap of offline sessions, earliest due time first.
-type dueSessions []*session
-
-func (d dueSessions) Len() int           { return len(d) }
-func (d dueSessions) Less(i, j int) bool { return d[i].due < d[j].due }
-
-func (d dueSessions) Swap(i, j int) {
-	d[i], d[j] = d[j], d[i]
-	d[i].place, d[j].place = i+1, j+1
-}
-
-// Push implements heap.Interface.
-func (d *dueSessions) Push(x any) {
-	s := x.(*session)
-	*d = append(*d, s)
-	s.place = len(*d)
-}
-
-// Pop implements heap.Interface.
-func (d *dueSessions) Pop() any {
-	last := len(*d) - 1
-	s := (*d)[last]
-	(*d)[last] = nil
-	*d = (*d)[:last]
-	s.place = 0
-	return s
-}
-
-// remove removes a session whose client has reconnected.
-func (d *dueSessions) remove(s *session) {
-	if s.place > 0 {
-		heap.Remove(d, s.place-1)
-	}
-}
+func (s *session) dueAt() int64    { return s.due }
+func (s *session) heapPlace() *int { return &s.place }

@@ -30,13 +30,15 @@ var (
 )
 
 // enterIfAllowed makes the connection the owner of its client's session, unless the user may not have that session. Then refused says why.
+// fresh tells the session's current connection that the client wants a new session.
 func (c *conn) enterIfAllowed(id string, fresh bool) (one *session, refused, err error) {
+	evict := func(other *conn) { c.takeOver(other, id, fresh) }
 	for {
 		last, refused := c.mayTakeOver(id)
 		if refused != nil {
 			return nil, refused, nil
 		}
-		if one, err = c.server.enter(c, id, fresh, last); err != errUserChanged {
+		if one, err = c.server.acquire(sessionKey{c.Client.VHost(), id}, c, last, evict); err != errUserChanged {
 			return one, nil, err
 		}
 	}

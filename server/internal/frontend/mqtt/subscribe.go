@@ -158,8 +158,7 @@ func (c *conn) filterError(err error) error {
 	if err != nil && c.server.termEnding() {
 		return shuttingDown
 	}
-	var refused *refusal.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
 		return refusalError(refused)
 	}
 	return err

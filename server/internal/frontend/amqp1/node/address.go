@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -95,10 +96,7 @@ func parseV1(text string, topic bool) (a address, err error) {
 			if a.exchange != "" { // version 1 may name the default exchange
 				err = checkName(a.exchange)
 			}
-			if err == nil {
-				err = checkKey(a.key)
-			}
-			return a, err
+			return a, cmp.Or(err, checkKey(a.key))
 		default:
 			return a, errUnknownForm
 		}

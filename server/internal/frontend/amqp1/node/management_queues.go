@@ -12,6 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
+const argQueueType = "x-queue-type"
+
 // getQueue describes a queue, even another connection's exclusive one (A1-MGMT-10).
 func (c *Client) getQueue(r *request) (int, any, error) {
 	name, err := r.pathName()

@@ -76,7 +76,7 @@ func (s *Source) subscribe(a *wire.Attach, from *address, gone func(*wire.Error)
 		return err
 	}
 	s.Queue, s.Stream, s.Quorum = s.joined.Name, s.joined.Stream, s.joined.Quorum
-	s.Exclusive = sub.Durable && !sub.Shared && !c.hasSingleActiveConsumer(s.joined)
+	s.Exclusive = sub.Durable && !sub.Shared && !c.vhost.QueueRules(s.joined).SingleActive // such a queue refuses exclusive consumers
 	s.Arguments = amqp.Table{broker.SubscribedExchange: sub.Exchange, broker.SubscribedKey: sub.Key}
 	maps.Copy(s.Arguments, filters.Consumer)
 	s.Terminus.Filter, s.Terminus.DistributionMode = filters.InForce, modeCopy
@@ -85,11 +85,6 @@ func (s *Source) subscribe(a *wire.Attach, from *address, gone func(*wire.Error)
 		s.Terminus.ExpiryPolicy, s.Terminus.Timeout = "never", 0
 	}
 	return nil
-}
-
-// hasSingleActiveConsumer reports whether a queue serves one consumer at a time. Such a queue refuses exclusive consumers.
-func (c *Client) hasSingleActiveConsumer(q *queue.Queue) bool {
-	return c.vhost.QueueRules(q).SingleActive
 }
 
 // lookUpSubscription answers a link without a source, by which a client finds a durable subscription to delete it (A1-SUB-07).
