@@ -15,9 +15,6 @@ import (
 // With [segment.FlagAMQP1] the broker has written those headers, and a delivery copies them. Without it they come from a client, which may
 // have changed the message since, or made them up: see amqp1_merge.go.
 
-// HeaderOrigin is the header that identifies a publisher of AMQP 1.0. No consumer sees it.
-const HeaderOrigin = sections.HeaderOrigin
-
 // The annotations that stand for properties and headers of AMQP 0-9-1, and those that only the broker sets.
 const (
 	annotationCopies     = "x-cc"

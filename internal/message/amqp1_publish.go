@@ -13,7 +13,7 @@ import (
 )
 
 // Message fills p with the stored form of a message (A1-CONV-01 to A1-CONV-14). p borrows from s, keys and a until the next call. Unless
-// origin is empty, it is stored in [HeaderOrigin]. Errors are *wire.Error.
+// origin is empty, it is stored in [sections.HeaderOrigin]. Errors are *wire.Error.
 func (a *AMQP1) Message(p *Message, s *wire.Sections, keys amqp.Keys, origin string, now int64) error {
 	*p = Message{Keys: keys, Body: p.Body[:0], Time: now, Flags: segment.FlagAMQP1}
 	last := &a.published
