@@ -159,7 +159,7 @@ func (a *AMQP010) appendTable(dst []byte, headers amqp010.Map) (_ []byte, rest a
 	for name, v := range headers.All() {
 		hasCopies = hasCopies || string(name) == HeaderCopies || string(name) == HeaderBlindCopies
 		field, ok := appendField010(dst, name, v)
-		if !ok || !a.comesBack(field[len(dst):], v) {
+		if !ok || !a.roundTrips(field[len(dst):], v) {
 			rest = rest.Add(name, v)
 		}
 		if ok {
@@ -172,8 +172,8 @@ func (a *AMQP010) appendTable(dst []byte, headers amqp010.Map) (_ []byte, rest a
 	return endSize(dst, start), rest, hasCopies
 }
 
-// comesBack reports whether the field that v converts to is converted back to v.
-func (a *AMQP010) comesBack(field amqp.RawTable, v amqp010.Value) bool {
+// roundTrips reports whether converting v to a field and back gives v.
+func (a *AMQP010) roundTrips(field amqp.RawTable, v amqp010.Value) bool {
 	if fieldTypes[v.Type] != 0 {
 		return true
 	}

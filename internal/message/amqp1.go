@@ -67,8 +67,8 @@ func isDeathSummary(name []byte) bool {
 	return hasPrefix(name, "x-first-death-") || hasPrefix(name, "x-last-death-")
 }
 
-// isBrokers reports whether only the broker may set an annotation (A1-MSG-05).
-func isBrokers(name []byte) bool {
+// isBrokerOnly reports whether only the broker may set an annotation (A1-MSG-05).
+func isBrokerOnly(name []byte) bool {
 	switch string(name) {
 	case annotationExchange, annotationRoutingKey, annotationDeaths, headerDeliveryCount, headerAcquiredCount, headerRetryCount,
 		headerStreamOffset:

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// The beginnings of addresses (A1-ADDR-01, A1-ADDR-02).
+// Address prefixes (A1-ADDR-01, A1-ADDR-02).
 const (
 	queuesPrefix    = "/queues/"
 	exchangesPrefix = "/exchanges/"

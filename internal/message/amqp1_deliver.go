@@ -122,8 +122,8 @@ func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, s *secti
 	return w.end()
 }
 
-// addEdited handles an annotation whose header the broker may have changed or removed when it published the message again. It reports
-// false if the annotation stands.
+// addEdited handles an annotation whose header the broker may have changed or removed when it published the message again. It reports false
+// if the annotation is unchanged.
 func (w *mapWriter) addEdited(key wire.Value, table amqp.RawTable) bool {
 	switch name, _ := key.Text(); string(name) {
 	case annotationCopies:

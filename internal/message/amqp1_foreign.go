@@ -140,7 +140,7 @@ func (f *foreign) extension(name []byte, v amqp.Value) bool {
 		f.claims = true
 		return false
 	}
-	return !isBrokers(name) && isASCII(name)
+	return !isBrokerOnly(name) && isASCII(name)
 }
 
 func (f *foreign) annotate(name []byte, v amqp.Value) {

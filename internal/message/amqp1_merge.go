@@ -12,8 +12,8 @@ import (
 )
 
 // A client of AMQP 0-9-1 may publish a message again together with the headers that hold its sections, and may have changed it first. The
-// sections are therefore merged three ways. The base is what the sections alone would convert to, there and back. Where the message
-// converts to the same, the sections stand. Where it differs, the client has made a change, and that wins.
+// sections are therefore merged three ways. The base is what the sections alone would convert to, after a round trip. Where the message
+// converts to the same, the sections are kept. Where it differs, the client has made a change, and that wins.
 
 // merge returns the sections of a message whose headers claim to hold them. current is the conversion of its other headers and properties.
 func merge(claimed, current sections.Stored, keys amqp.Keys, flags segment.Flags, encoded bool) sections.Stored {
@@ -114,7 +114,7 @@ type editedMap struct {
 	edited bool
 }
 
-// keep begins a section with the entries of own, as far as the client has left them. It adds their names to placed.
+// keep begins a section with the entries of own that the client has not removed. It adds their names to placed.
 func (m *merger) keep(own wire.Value, code wire.Code, placed map[string]bool) editedMap {
 	w := editedMap{mapWriter: beginMap(nil, code)}
 	for it := own.Content().Items(); it.Len() > 0; {

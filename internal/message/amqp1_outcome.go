@@ -22,7 +22,7 @@ func OutcomeAnnotations(added wire.Value) []byte {
 		case HeaderDeliveryTime:
 			return !validTime
 		}
-		return isBrokers(name) || hasPrefix(name, "x-basic-") || sections.IsHeader(name)
+		return isBrokerOnly(name) || hasPrefix(name, "x-basic-") || sections.IsHeader(name)
 	})
 }
 

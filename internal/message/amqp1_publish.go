@@ -163,19 +163,19 @@ func (c *conversion) headers(keys amqp.Keys) error {
 		key, value := it.Next(), it.Next()
 		name, _ := key.Text()
 		c.fromJMS = c.fromJMS || string(name) == "x-opt-jms-msg-type"
-		if isBrokers(name) {
+		if isBrokerOnly(name) {
 			forged = true
 		} else if err := c.annotation(name, value); err != nil {
 			return err
 		}
 	}
 	if forged {
-		c.stored.Annotations = withoutKeys(c.stored.Annotations, isBrokers)
+		c.stored.Annotations = withoutKeys(c.stored.Annotations, isBrokerOnly)
 	}
 	return nil
 }
 
-// header appends a field, and reports whether it says all that the value does.
+// header appends a field, and reports whether the conversion is lossless.
 func (c *conversion) header(name []byte, v wire.Value) (exact bool) {
 	if mayBeHeader(name) {
 		c.buf, exact = c.values.appendField(c.buf, name, v)
@@ -188,7 +188,7 @@ func (c *conversion) readProperties(keys amqp.Keys) error {
 	c.messageID = c.id(f[wire.MessageID], headerMessageID)
 	c.correlationID = c.id(f[wire.CorrelationID], headerCorrelationID)
 	if user := f[wire.UserID]; user != nil {
-		// Every name must reach the property, for that is where the broker compares it with the login (A1-MSG-14).
+		// Every name must reach the property, because that is where the broker compares it with the login (A1-MSG-14).
 		if _, isText := user.Text(); !isText && user.Kind() != wire.KindBinary {
 			return wire.Errorf(wire.InvalidField, "user-id must be binary, not %s", user.Kind())
 		}

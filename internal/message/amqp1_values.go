@@ -27,7 +27,7 @@ type valueConverter struct {
 	inexact bool // convert has lost something
 }
 
-// appendField appends a field, unless its value has no counterpart. exact reports whether the field says all that the value does.
+// appendField appends a field, unless its value has no counterpart. exact reports whether the conversion is lossless.
 func (c *valueConverter) appendField(table, name []byte, v wire.Value) (_ []byte, exact bool) {
 	be := binary.BigEndian
 	dst := append(append(table, byte(len(name))), name...)
@@ -114,7 +114,7 @@ func (c *valueConverter) convert(value any) (field any, ok bool) {
 		field, ok = string(sections.AppendUUID(nil, v[:])), true
 	case wire.Decimal:
 	case wire.Described:
-		c.convert(v.Descriptor) // it counts
+		c.convert(v.Descriptor) // its items count towards the limit
 		field, ok = c.convert(v.Value)
 	case wire.Array:
 		return c.convert(wire.List(v))

@@ -15,7 +15,7 @@ var storedHeaders = []string{
 }
 
 // appendShown appends the headers with the sections that consumers of AMQP 0-9-1 get (A1-CONV-14). If the conversion loses nothing, there
-// are none. Otherwise there are also those without which a client could not pass on the bare message byte for byte.
+// are none. Otherwise it also adds those that a client needs to forward the bare message byte for byte.
 func appendShown(dst []byte, h *amqp.Header) []byte {
 	table, _ := h.Headers()
 	s := sections.In(table)

@@ -23,8 +23,8 @@ func HasHidden(flags segment.Flags) bool { return flags&hidden != 0 }
 // VisibleHeader is the header as clients of AMQP 0-9-1 may see it.
 func (m *Message) VisibleHeader() []byte { return Visible(m.Header.Raw, m.Flags) }
 
-// Visible returns the payload of a content header without the blind copies (CC-02) and without what is for another protocol. Headers
-// that have nothing else stay, empty, if a client of AMQP 0-9-1 sent them. What cannot be decoded is returned as it is.
+// Visible returns the payload of a content header without BCC (CC-02) and the headers of other protocols. A table that becomes empty is
+// kept if an AMQP 0-9-1 client sent it. A header that cannot be decoded is returned unchanged.
 func Visible(raw []byte, flags segment.Flags) []byte {
 	if !HasHidden(flags) {
 		return raw
@@ -72,7 +72,7 @@ func (m *Message) RoutedCopies() ([][]byte, error) {
 	return keys, err
 }
 
-// AppendCopies appends the keys that a header names, borrowed from the table. found says that it is there.
+// AppendCopies appends the keys that a header names, borrowed from the table. found reports whether the header exists.
 func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, found bool, err error) {
 	value, found, err := table.Lookup(name)
 	if err != nil {
@@ -87,7 +87,7 @@ func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, 
 			"invalid message: {unacceptable_type_in_header,%q,%s}", name, value.TypeName())
 	}
 	for array.Next() {
-		if key, ok := array.Value().Longstr(); ok { // all else is ignored
+		if key, ok := array.Value().Longstr(); ok { // other types are ignored
 			keys = append(keys, key)
 		}
 	}
@@ -97,7 +97,7 @@ func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, 
 	return keys, true, nil
 }
 
-// Undecodable is the error of headers that the broker must read and cannot (WIRE-14).
+// Undecodable returns the error for headers that the broker needs but cannot decode (WIRE-14).
 func Undecodable(err error) *refusal.Error {
 	text := err.Error()
 	if protocol, ok := errors.AsType[*refusal.Error](err); ok {

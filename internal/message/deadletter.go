@@ -13,7 +13,7 @@ import (
 // headerDeaths is the header that lists a message's deaths, the newest first.
 const headerDeaths = "x-death"
 
-// Rejected is the cause of death that a client has decided upon.
+// Rejected is the cause of death of a message that a client rejected.
 const Rejected = "rejected"
 
 // Destination is where a queue sends its dead messages.
@@ -56,7 +56,7 @@ func (l *DeadLetter) Set(dead *Message, name, cause string, to Destination, now 
 		copies   amqp.Value
 		hasFirst [len(firstDeath)]bool
 	)
-	if dead.Flags&segment.FlagDeadLettered != 0 { // a publisher's own deaths mean nothing (DLX-09)
+	if dead.Flags&segment.FlagDeadLettered != 0 { // ignore an x-death header from a publisher (DLX-09)
 		earlier, _, _ = table.Lookup(headerDeaths)
 	}
 	s := table.Scan()

@@ -5,16 +5,16 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// headerDelay is the header that tells how many milliseconds an x-delayed-message exchange holds a message.
+// headerDelay is the header that says how many milliseconds an x-delayed-message exchange holds a message.
 const headerDelay = "x-delay"
 
-// DelayOf is how long an exchange holds a message that was checked once, in ms; 0 is not at all.
+// DelayOf is Delay for a message that has already been validated.
 func DelayOf(h *amqp.Header) int64 {
-	delay, _ := Delay(h) // an error was one when it was published
+	delay, _ := Delay(h) // an invalid header was refused at the publish
 	return delay
 }
 
-// Delay is how long an exchange shall hold a message, in ms; 0 is not at all (chapter 7.6).
+// Delay returns how long an exchange must hold a message, in ms, or 0 for no delay (chapter 7.6).
 func Delay(h *amqp.Header) (ms int64, err error) {
 	raw, _ := h.Headers()
 	value, ok, err := raw.Lookup(headerDelay)

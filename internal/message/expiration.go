@@ -11,7 +11,7 @@ import (
 // maxExpiration is the longest time to live, in milliseconds (PUB-07).
 const maxExpiration = 315360000000
 
-// CheckExpiration refuses what is no time and notes what is (PUB-07). Errors are *refusal.Error.
+// CheckExpiration validates the expiration property and sets Expiration (PUB-07). Errors are *refusal.Error.
 func (m *Message) CheckExpiration() error {
 	m.Expiration = -1
 	if !m.Header.Has(amqp.PropertyExpiration) {
@@ -26,8 +26,8 @@ func (m *Message) CheckExpiration() error {
 	return nil
 }
 
-// parseExpiration reads milliseconds as RabbitMQ does: a sign and leading zeroes are welcome, anything
-// behind the digits is not. reason is not empty if the text is refused, and says why in RabbitMQ's terms.
+// parseExpiration reads milliseconds as RabbitMQ does: it allows a sign and leading zeros, but nothing after the digits. reason is not
+// empty if the text is refused, and says why in RabbitMQ's terms.
 func parseExpiration(text string) (ms uint64, reason string) {
 	digits := strings.TrimLeft(text, "+-")
 	if len(text)-len(digits) > 1 {
@@ -54,7 +54,7 @@ func parseExpiration(text string) (ms uint64, reason string) {
 	return ms, ""
 }
 
-// ExpirationOf is what a message that was checked once says of its expiration, negative for nothing.
+// ExpirationOf returns the TTL of a validated message in ms, or a negative value if it has none.
 func ExpirationOf(h *amqp.Header) int64 {
 	if !h.Has(amqp.PropertyExpiration) {
 		return -1

@@ -12,8 +12,7 @@ import (
 
 // Message is a message as a client or the broker publishes it.
 type Message struct {
-	// Keys are exchange and routing key, Header is the payload of the content header frame: both go to the log as they
-	// came.
+	// Keys holds the exchange and the routing key, and Header the payload of the content header frame. Both are logged as received.
 	Keys   amqp.Keys
 	Header amqp.Header
 	// Body is the content, in the pieces it came in.
@@ -23,8 +22,8 @@ type Message struct {
 
 	// ExtraKeys are further routing keys, beside those that its headers name.
 	ExtraKeys [][]byte
-	// StateKey is under which the virtual host keeps the message as state of a client, until another takes its place; empty is not at
-	// all. The native part of the header must have it too: see [Native].
+	// StateKey, unless empty, is the key under which the virtual host keeps the message as client state until another replaces it. The
+	// header's native part must have the same key: see [Native].
 	StateKey string
 	// Link names the record that the message is a copy of; it is zero for a new message.
 	Link segment.Link
@@ -36,7 +35,7 @@ type Message struct {
 
 	// Sequenced says that the headers may name a producer: see [ProducerOf].
 	Sequenced bool
-	// Numbered says that a producer and a sequence number came beside the message, which is checked although it is moved.
+	// Numbered says that a producer and a sequence number were sent outside the message, so it is deduplicated although it is moved.
 	Numbered bool
 	// Bridged says that a bridge has brought the message, which is deduplicated although it is moved.
 	Bridged bool
@@ -48,7 +47,7 @@ type Message struct {
 	KeyMayBeTopic bool
 }
 
-// Size is that of the body, in bytes.
+// Size returns the size of the body in bytes.
 func (m *Message) Size() (size int) {
 	for _, piece := range m.Body {
 		size += len(piece)
@@ -56,7 +55,7 @@ func (m *Message) Size() (size int) {
 	return size
 }
 
-// Clone copies what is borrowed.
+// Clone returns a copy with its own Keys, Header and Body.
 func (m *Message) Clone() *Message {
 	c := *m
 	c.Keys = slices.Clone(m.Keys)
@@ -65,7 +64,7 @@ func (m *Message) Clone() *Message {
 	return &c
 }
 
-// Forward notes that the routing of a copy begins at another exchange than that of its keys. The empty name means that it goes straight
+// Forward notes that the routing of a copy begins at an exchange other than the one in its keys. The empty name means that it goes straight
 // to a queue.
 func (m *Message) Forward(exchange string) {
 	m.Flags |= segment.FlagForwarded
@@ -98,8 +97,8 @@ func AsRouted(record segment.Record) (Message, error) {
 	return m, err
 }
 
-// Stored is a message that the log holds. It borrows from the record. Its link names that record, so every caller that publishes it
-// again logs a copy.
+// Stored returns the message in a record. It borrows from the record. Its link names that record, so every caller that publishes it again
+// logs a copy.
 func Stored(record segment.Record) (Message, error) {
 	stored, err := record.Publish()
 	if err != nil {

@@ -27,12 +27,12 @@ type MQTT struct {
 	QoS    uint8
 	Retain bool
 	Topic  []byte
-	// Exact says that the routing key does not tell the topic.
+	// Exact is set if the topic cannot be derived from the routing key.
 	Exact bool
 	// Verbatim is the routing key of a message from AMQP, if that has dots and slashes. Subscribers whose filter matches it get it as the
 	// topic, and others get Topic.
 	Verbatim []byte
-	// Origin tells whose message it is to those who do not want their own back; 0 is nobody's.
+	// Origin identifies the publisher for subscriptions with No Local. It is 0 if there is none.
 	Origin uint64
 	// Properties are those of MQTT 5.0, without topic aliases and subscription identifiers.
 	Properties mqtt.Properties
@@ -44,15 +44,15 @@ type MQTT struct {
 
 // The first byte of the native part of a message that came by MQTT.
 const (
-	nativeQoS     = 3 // bits
+	nativeQoS     = 3 // mask
 	nativeRetain  = 4
-	nativeTopic   = 8  // the topic follows, for the routing key does not say it
+	nativeTopic   = 8  // the topic follows, because the routing key is ambiguous
 	nativeOrigin  = 16 // eight bytes follow
 	nativePresent = 32 // properties follow
 	// 64 is xnative.AMQP010.
 )
 
-// RoutingKey appends the key that clients of AMQP know a topic by.
+// RoutingKey appends the AMQP routing key of a topic.
 func RoutingKey(dst []byte, topic []byte) []byte {
 	start := len(dst)
 	dst = append(dst, topic...)
@@ -64,8 +64,8 @@ func RoutingKey(dst []byte, topic []byte) []byte {
 	return dst
 }
 
-// BindingKey returns the key by which the exchange finds the messages of a topic filter. It differs from what RoutingKey makes of
-// a topic where a level has dots or is an asterisk: such topics are routed by this key too.
+// BindingKey returns the binding key of a topic filter. For a topic, it differs from RoutingKey if a level has dots or is an asterisk. Such
+// topics are routed by both keys.
 func BindingKey(filter string) string { return routingkey.OfFilter(filter) }
 
 // FilterArgument is the binding argument that holds the topic filter for which a binding was made.
@@ -93,7 +93,7 @@ func replyTopic(key []byte) []byte {
 	return bytes.ReplaceAll(key, []byte("."), []byte("/"))
 }
 
-// Message makes the message that is published to an exchange. What m has is borrowed by p until it is published.
+// Message fills p with the stored form of m, for an exchange. p borrows from m until it is published.
 func (m *MQTT) Message(p *Message, exchange string, payload []byte, now int64, stateKey string) error {
 	mode := byte(1)
 	if m.QoS > 0 {
@@ -145,7 +145,7 @@ func (m *MQTT) Message(p *Message, exchange string, payload []byte, now int64, s
 func (m *MQTT) headers(to *amqp.Properties) (table amqp.RawTable) {
 	var names []string
 	add := func(name string, value []byte) {
-		if len(name) <= 255 && name != headerNative && !slices.Contains(names, name) { // of double names the first
+		if len(name) <= 255 && name != headerNative && !slices.Contains(names, name) { // of duplicate names, the first wins
 			names = append(names, name)
 			table = amqp.AppendField(table, name, string(value))
 		}
@@ -220,7 +220,7 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	return true
 }
 
-// readTopic makes the topic of the routing key.
+// readTopic derives the topic from the routing key.
 func (m *MQTT) readTopic(p *segment.Publish) bool {
 	_, key, err := p.Names()
 	m.topic = append(m.topic[:0], key...)
@@ -233,7 +233,7 @@ func (m *MQTT) readTopic(p *segment.Publish) bool {
 	return err == nil
 }
 
-// readNative reads what a message that came by MQTT says there.
+// readNative decodes the native part of a message from MQTT.
 func (m *MQTT) readNative(data []byte, header *amqp.Header, waited int64, properties bool) bool {
 	if len(data) == 0 {
 		return false
@@ -262,7 +262,7 @@ func (m *MQTT) readNative(data []byte, header *amqp.Header, waited int64, proper
 	m.converted = m.converted[:0]
 	for p := range m.Properties.All() {
 		if p.ID == mqtt.MessageExpiry {
-			if !header.Has(amqp.PropertyExpiration) && p.Number <= maxExpiration/1000 { // it is a dead letter, which lives on without
+			if !header.Has(amqp.PropertyExpiration) && p.Number <= maxExpiration/1000 { // a dead letter no longer expires
 				continue
 			}
 			p.Number = uint32(max(1, int64(p.Number)-waited/1000))
@@ -273,8 +273,8 @@ func (m *MQTT) readNative(data []byte, header *amqp.Header, waited int64, proper
 	return true
 }
 
-// convert makes properties of those of AMQP 0-9-1. A message from AMQP 1.0 may also have a value for its body, and a response topic.
-// isNative says that x-native is the broker's header.
+// convert derives MQTT properties from those of AMQP 0-9-1. A message from AMQP 1.0 may also have a value for its body, and a response
+// topic. isNative says that x-native is the broker's header.
 func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response []byte, isNative bool) {
 	p := mqtt.Properties(m.converted[:0])
 	if ms := ExpirationOf(h); ms >= 0 {
@@ -326,7 +326,7 @@ func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response [
 	m.Properties, m.converted = p, p
 }
 
-// plainText is a header's value as text; ok is false for what has none: arrays, tables and binary data.
+// plainText returns a header's value as text. ok is false for arrays, tables and binary data.
 func plainText(v amqp.Value) (text []byte, ok bool) {
 	if text, ok := v.Longstr(); ok {
 		return text, true

@@ -8,15 +8,14 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Each message is stored with a content header of AMQP 0-9-1, whatever protocol it came by: so routing, expiry, dead letters and the
-// tools of the log need to know no other. What that header cannot say is in one more field of its table, of which only the front end
-// of the protocol, MQTT or AMQP 0-10, knows what it means. Records with such a field have [segment.FlagNative], for a client of AMQP 0-9-1
-// may send a header of the same name, which is then an ordinary one.
+// Every message is stored with an AMQP 0-9-1 content header, so routing, expiry, dead-lettering and the log tools need only one format.
+// MQTT and AMQP 0-10 keep the data that this header cannot express in an extra field of its table. Records with that field have
+// [segment.FlagNative], because an AMQP 0-9-1 client may send an ordinary header with the same name.
 
 // headerNative is the name of that field.
 const headerNative = xnative.Name
 
-// Native is what a message says in its own protocol. Data is the front end's; both are borrowed.
+// Native is the protocol-specific part of a message. The protocol defines the format of Data. Both fields are borrowed.
 type Native struct {
 	StateKey []byte // as [Message.StateKey]
 	Data     []byte
@@ -30,7 +29,7 @@ func (n Native) AppendTo(table amqp.RawTable) amqp.RawTable {
 	return amqp.AppendField(table, headerNative, string(value))
 }
 
-// NativeOf returns what a message with these flags says in its own protocol; ok is false if it is nothing more than the header says.
+// NativeOf returns the native part of a message with these flags. ok is false if it has none.
 func NativeOf(h *amqp.Header, flags segment.Flags) (n Native, ok bool) {
 	n.StateKey, n.Data, ok = xnative.Of(h, flags)
 	return n, ok

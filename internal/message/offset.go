@@ -5,26 +5,26 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// The headers that streams know (chapter 22).
+// The headers of streams (chapter 22).
 const (
 	headerStreamOffset = "x-stream-offset"
 	headerFilterValue  = "x-stream-filter-value"
 )
 
-// The headers of copies that consumers get who leave a queue as it is.
+// The headers that are added for consumers that replay or browse a queue.
 const (
 	headerRecord   = "x-record"
 	headerReplayed = "x-replayed"
 )
 
-// WithOffset makes a copy of a stored content header that tells the message's offset in its stream. It is made in buffer, which is
-// returned for the next. A header that cannot be read goes out as it came (WIRE-14).
+// WithOffset returns a copy of a stored content header with the message's stream offset. It builds the copy in buffer, and returns that for
+// reuse. A header that cannot be decoded is returned unchanged (WIRE-14).
 func WithOffset(buffer, stored []byte, offset uint64) (header, grown []byte) {
 	field := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerStreamOffset, int64(offset))
-	return withFields(buffer, stored, field, headerStreamOffset) // instead of one that another broker's stream gave it
+	return withFields(buffer, stored, field, headerStreamOffset) // replaces an offset from another broker's stream
 }
 
-// WithRecord is WithOffset for a copy: it tells the number of the message's record, and whether it was there before the consumer.
+// WithRecord is like WithOffset for a replay or a browse. It adds the message's LSN, and whether the message predates the consumer.
 func WithRecord(buffer, stored []byte, record segment.LSN, replayed bool) (header, grown []byte) {
 	fields := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerRecord, int64(record))
 	if replayed {
@@ -33,10 +33,10 @@ func WithRecord(buffer, stored []byte, record segment.LSN, replayed bool) (heade
 	return withFields(buffer, stored, fields, headerRecord, headerReplayed)
 }
 
-// fieldsSize is room for the fields of either, which then stay on the stack.
+// fieldsSize fits the fields that WithOffset or WithRecord adds, so that they stay on the stack.
 const fieldsSize = 32
 
-// withFields makes a copy of a content header with more fields in its table, and without some.
+// withFields returns a copy of a content header with the given fields added and the named ones removed.
 func withFields(buffer, stored []byte, fields amqp.RawTable, without ...string) (header, grown []byte) {
 	if grown, ok := amqp.AppendWithFields(buffer[:0], stored, fields, without...); ok {
 		return grown, grown

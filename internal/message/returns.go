@@ -4,13 +4,13 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// The headers that tell of the deliveries before this one (QQ-02).
+// The headers that count earlier deliveries (QQ-02).
 const (
 	headerDeliveryCount = "x-delivery-count"
 	headerAcquiredCount = "x-acquired-count"
 )
 
-// headerRetryCount tells how many retry steps a rejected message has waited for.
+// headerRetryCount counts the retry steps that a rejected message has waited for.
 const headerRetryCount = "x-retry-count"
 
 // WithRetries is like WithReturns, for the number of retries.
@@ -19,8 +19,8 @@ func WithRetries(stored []byte, retries uint8) []byte {
 	return header
 }
 
-// WithReturns returns a copy of a stored content header that says how often the message came back. A header
-// that cannot be read goes out as it came (WIRE-14).
+// WithReturns returns a copy of a stored content header that says how often the message was requeued. A header that cannot be decoded is
+// returned unchanged (WIRE-14).
 func WithReturns(stored []byte, acquisitions, failures int64) []byte {
 	fields := amqp.AppendField(nil, headerAcquiredCount, acquisitions)
 	if failures > 0 {

@@ -83,7 +83,7 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 	case ms > maxExpiration:
 		return 0, refusal.InvalidMessage.Errorf("invalid header '%s': expected %s, at most ten years ahead", name, expected)
 	case at.Type == 0 && ms > 0:
-		ms++ // the message's time was cut to milliseconds, and it must not come early
+		ms++ // Time was truncated to ms; round up so that the message is never early
 	}
 	return ms, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 )
 
-// The arguments that are treated apart from the others.
+// The arguments that need special handling.
 const (
 	argType               = "x-queue-type"
 	argDeadLetterExchange = "x-dead-letter-exchange"
@@ -32,7 +32,7 @@ const (
 
 func (set types) has(t Type) bool { return set&(1<<t) != 0 }
 
-// argument is an argument of queue.declare that we or RabbitMQ know.
+// argument is an argument of queue.declare that Millrace or RabbitMQ recognizes.
 type argument struct {
 	name  string
 	types types
@@ -62,7 +62,7 @@ var arguments = append([]argument{
 	{"x-queue-version", onClassic, queueVersion, nil},
 	{"x-queue-master-locator", onClassic, oneOf(constant("invalid_queue_locator_arg"), "client-local", "min-masters", "random"), userKey("queue master locator")},
 	{"x-single-active-consumer", notOnStream, boolean(func(s *Settings, v bool) { s.SingleActiveConsumer = v }), nil},
-	{"x-deliver-after-sync", notOnStream, boolean(func(s *Settings, v bool) { s.DeliverAfterSync = v }), operatorKey("deliver-after-sync value")}, // ours
+	{"x-deliver-after-sync", notOnStream, boolean(func(s *Settings, v bool) { s.DeliverAfterSync = v }), operatorKey("deliver-after-sync value")}, // an extension
 	{argType, everywhere, ignored, nil},
 	{"x-quorum-initial-group-size", onQuorum, integer(1, forget), nil},
 	{"x-quorum-target-group-size", onQuorum, integer(0, forget), nil},
@@ -87,7 +87,7 @@ var arguments = append([]argument{
 	{"x-queue-leader-locator", everywhere, oneOf(constant("invalid_queue_locator_arg"), leaderLocators...), userKey("queue leader locator value")},
 }, deduplicationArguments()...)
 
-// Arguments returns the names of those that mean something, to queues of any type.
+// Arguments returns the names of the recognized arguments of all queue types.
 func Arguments() []string {
 	var names []string
 	for _, a := range slices.Concat(arguments, refinements) {
@@ -96,7 +96,7 @@ func Arguments() []string {
 	return names
 }
 
-// leaderLocators are those of RabbitMQ 4 and, behind them, what RabbitMQ 3.9 had instead.
+// leaderLocators lists the values of RabbitMQ 4, followed by those of RabbitMQ 3.9.
 var leaderLocators = []string{"client-local", "balanced", "random", "least-leaders"}
 
 func unsupportedMode(mode string) string {

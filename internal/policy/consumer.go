@@ -9,16 +9,16 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// OffsetKind says how a consumer of a stream names the place where it begins; the zero value is FromNext.
+// OffsetKind selects where a stream consumer starts. The zero value is FromNext.
 type OffsetKind uint8
 
 // The kinds of offsets (STR-03).
 const (
-	FromNext   OffsetKind = iota // what is published from now on
-	FromFirst                    // the first message there is
+	FromNext   OffsetKind = iota // the next message to be published
+	FromFirst                    // the oldest message
 	FromLast                     // the last chunk of messages
-	FromNumber                   // Number
-	FromTime                     // Time
+	FromNumber                   // the offset in Number
+	FromTime                     // the time in Time
 	FromAge                      // Age ago
 )
 
@@ -30,22 +30,22 @@ type StreamOffset struct {
 	Age    time.Duration
 }
 
-// Consumer is what the arguments of basic.consume say.
+// Consumer holds the parsed arguments of basic.consume.
 type Consumer struct {
-	// Priority is x-priority, of any sign.
+	// Priority is x-priority. It may be negative.
 	Priority int
-	// Timeout is x-consumer-timeout; 0 is for ever.
+	// Timeout is x-consumer-timeout; 0 means no limit.
 	Timeout Optional[time.Duration]
-	// Offset, Filter and MatchUnfiltered are of streams. A nil Filter lets everything pass.
+	// Offset, Filter and MatchUnfiltered apply to streams. A nil Filter matches every message.
 	Offset          StreamOffset
 	Filter          []string
 	MatchUnfiltered bool
-	// ReplayFrom is where a replay of the queue begins, in numbers of records; ReplayEnds says that it does not go on with what is
-	// published. Browse asks for what is in the queue. All of these are ours, and take nothing.
+	// ReplayFrom is where a replay of the queue begins; its Number is an LSN. ReplayEnds stops the replay before live messages. Browse
+	// shows the messages in the queue. These are Millrace extensions, and remove no messages.
 	ReplayFrom Optional[StreamOffset]
 	ReplayEnds bool
 	Browse     bool
-	// Transfer is x-transfer, also ours: the consumer moves or copies messages to another broker.
+	// Transfer is x-transfer, also an extension: the consumer moves or copies messages to another broker.
 	Transfer bool
 	// Federates is set if there is an [amqp.DemandArgument], which is then part of Selector.
 	Federates bool
@@ -53,8 +53,7 @@ type Consumer struct {
 	Selector *selector.Selector
 }
 
-// consumerArgument is an argument of basic.consume that means something. set returns the reason to refuse a
-// value, as a setter does.
+// consumerArgument is a recognized argument of basic.consume. set returns the reason to refuse a value, as a setter does.
 type consumerArgument struct {
 	name  string
 	types types
@@ -64,12 +63,12 @@ type consumerArgument struct {
 // OffsetTimeArgument is x-stream-offset for a time in milliseconds since 1970, which a timestamp of AMQP 0-9-1 cannot hold.
 const OffsetTimeArgument = "x-amqp1-offset-time"
 
-// consumerArguments are all of them, in the order in which they are checked (CONS-05). Read only.
+// consumerArguments lists the recognized arguments in the order in which they are checked (CONS-05). Read only.
 var consumerArguments = []consumerArgument{
 	{"x-priority", everywhere, integer(math.MinInt64, func(c *Consumer, n int64) { c.Priority = int(n) })},
 	{"x-cancel-on-ha-failover", everywhere, boolean(func(*Consumer, bool) {})},
 	{"x-consumer-timeout", notOnStream, duration(0, func(c *Consumer) *Optional[time.Duration] { return &c.Timeout })},
-	{"x-replay-from", notOnStream, setReplayFrom}, // ours, as the next three
+	{"x-replay-from", notOnStream, setReplayFrom}, // this and the next three are Millrace extensions
 	{"x-replay-ends", notOnStream, boolean(func(c *Consumer, v bool) { c.ReplayEnds = v })},
 	{"x-browse", notOnStream, boolean(func(c *Consumer, v bool) { c.Browse = v })},
 	{amqp.TransferArgument, notOnStream, boolean(func(c *Consumer, v bool) { c.Transfer = v })},
@@ -81,8 +80,8 @@ var consumerArguments = []consumerArgument{
 	{"x-stream-match-unfiltered", onStream, boolean(func(c *Consumer, v bool) { c.MatchUnfiltered = v })},
 }
 
-// ParseConsumer reads the arguments of a subscription to a queue with the settings (CONS-05). Arguments that
-// nobody knows are accepted. Errors are *refusal.Error. Only the queue's names are used.
+// ParseConsumer reads the arguments of a subscription to a queue with the given settings (CONS-05). Unknown arguments are accepted. Errors
+// are *refusal.Error. Only the queue's names are used.
 func ParseConsumer(q Queue, s Settings, args amqp.Table) (Consumer, error) {
 	var c Consumer
 	if len(args) == 0 {
@@ -140,10 +139,10 @@ func setReplayFrom(c *Consumer, value any) string {
 	return ""
 }
 
-// LogPlaces tells users what ParseLogPlace takes.
+// LogPlaces describes the values that ParseLogPlace accepts, for error messages.
 const LogPlaces = `"first", a record number, a timestamp, or an age such as "10m"`
 
-// ParseLogPlace takes what an offset of a stream can be, but for the places that have no meaning in a log.
+// ParseLogPlace parses a position in the log. It accepts the forms of a stream offset, except those that have no meaning in a log.
 func ParseLogPlace(value any) (StreamOffset, bool) {
 	from, ok := parseOffset(value)
 	n, _ := amqp.Int(value)

@@ -48,7 +48,7 @@ type deduplicationSetting struct {
 	set       setter
 }
 
-// What the settings accept, for refusals.
+// Descriptions of valid values, for error messages.
 const (
 	wantsBool     = "true or false"
 	wantsCount    = "an integer of 0 or more"
@@ -74,7 +74,7 @@ func deduplicationArguments() (all []argument) {
 	return all
 }
 
-// wants replaces a setter's reason by a description of what would work.
+// wants replaces a setter's reason with a description of the valid values.
 func wants(what string, set setter) setter {
 	return func(s *Settings, value any) string {
 		if set(s, value) != "" {

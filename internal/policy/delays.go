@@ -10,7 +10,7 @@ import (
 // maxRetrySteps is how many steps x-retry-delays may have.
 const maxRetrySteps = 100
 
-// ParseDelays reads a list of retry delays such as "500ms,10s,1m". The error says what would work.
+// ParseDelays reads a list of retry delays such as "500ms,10s,1m". The error describes the valid form.
 func ParseDelays(text string) ([]time.Duration, error) {
 	if n := strings.Count(text, ",") + 1; n > maxRetrySteps {
 		return nil, fmt.Errorf("%d steps are too many; the limit is %d", n, maxRetrySteps)

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// EffectiveQueue returns the settings of a queue whose arguments ask for the ones given, and the policies
-// that had a hand in it. It holds for every queue, exclusive and server-named ones included (POL-05).
+// EffectiveQueue merges the settings from a queue's arguments with its policies, and returns the result and those policies. Policies also
+// apply to exclusive and server-named queues (POL-05).
 func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied) {
 	applied := s.apply(name, func(p *Policy) bool {
 		return p.ApplyTo.queues(arguments.Type) && (fits(p.Definition, arguments.Type) || p.CoversJMS && fitsJMS(p.Definition, &arguments))
@@ -15,7 +15,7 @@ func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied
 	granted := Defaults(arguments.Type)
 	for key, value := range applied.Definition {
 		if k, ok := keys[key]; ok {
-			k.set(&granted, value) // what is not valid any more has no effect
+			k.set(&granted, value) // a value that is no longer valid has no effect
 		}
 	}
 	granted.grantDeduplication(applied.Definition)
@@ -44,7 +44,7 @@ func merge(arguments, granted Settings) Settings {
 	m.RetryDelays = either(arguments.RetryDelays, granted.RetryDelays)
 	m.MessageGroups = either(arguments.MessageGroups, granted.MessageGroups)
 	m.LastValueKey = either(arguments.LastValueKey, granted.LastValueKey)
-	m.DeliverAfterSync = arguments.DeliverAfterSync || granted.DeliverAfterSync // nobody can take it away
+	m.DeliverAfterSync = arguments.DeliverAfterSync || granted.DeliverAfterSync // neither can turn it off
 	// A stream's policy wins, as on RabbitMQ. Arguments never change, so nothing else could make a stream keep more.
 	if m.Type == Stream && granted.MaxLengthBytes >= 0 {
 		m.MaxLengthBytes = granted.MaxLengthBytes
@@ -56,7 +56,7 @@ func merge(arguments, granted Settings) Settings {
 	return m
 }
 
-// resolve takes back what a quorum queue accepts and does not do.
+// resolve resets the settings that a quorum queue accepts but does not implement.
 func resolve(s Settings) Settings {
 	if s.Type != Quorum {
 		return s
@@ -70,7 +70,7 @@ func resolve(s Settings) Settings {
 	return s
 }
 
-// either returns the first of the two that somebody asked for.
+// either returns the first value that is set.
 func either[T any](a, b Optional[T]) Optional[T] {
 	if a.OK {
 		return a
@@ -78,7 +78,7 @@ func either[T any](a, b Optional[T]) Optional[T] {
 	return b
 }
 
-// both joins the two if somebody asked for each of them.
+// both combines the two values if both are set.
 func both[T any](a, b Optional[T], join func(a, b T) T) Optional[T] {
 	if a.OK && b.OK {
 		return some(join(a.Value, b.Value))
@@ -98,8 +98,7 @@ func leastLimit(a, b int64) int64 {
 	return min(a, b)
 }
 
-// leastTimeout returns the lesser of two timeouts; 0 is for ever, so that no argument lifts the limit that
-// an operator has set.
+// leastTimeout returns the lesser of two timeouts; 0 means no limit, so an argument cannot lift an operator's limit.
 func leastTimeout[T ~int64](a, b T) T {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -107,8 +106,8 @@ func leastTimeout[T ~int64](a, b T) T {
 	return min(a, b)
 }
 
-// EffectiveExchange returns the settings of an exchange with the arguments, and the policies that had a hand
-// in it. The default exchange has no settings (ROUTE-05).
+// EffectiveExchange returns the settings of an exchange with the given arguments, and the policies that apply to it. The default exchange
+// has no settings (ROUTE-05).
 func (s *Set) EffectiveExchange(name string, arguments amqp.Table) (ExchangeSettings, Applied) {
 	if name == "" {
 		return ExchangeSettings{}, Applied{}

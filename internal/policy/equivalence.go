@@ -7,8 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// ComparedArguments returns the arguments in which a redeclaration of a queue of the type must agree, in the
-// order in which they are compared (QUEUE-08). Others are kept and ignored.
+// ComparedArguments returns the arguments that must match when a queue of the given type is redeclared, in the order of comparison
+// (QUEUE-08). Other arguments are stored but not compared.
 func ComparedArguments(t Type) []string {
 	var names []string
 	for i := range arguments {
@@ -19,14 +19,13 @@ func ComparedArguments(t Type) []string {
 	return names
 }
 
-// Equivalent compares the arguments of a redeclaration with those of a queue of the type, and returns a
-// router.Mismatch or nil. Whoever does not say a type has said the one that ParseQueue would give the queue:
-// Classic, or the virtual host's default (QUEUE-18).
+// Equivalent compares the arguments of a redeclaration with those of a queue of the given type, and returns a router.Mismatch or nil. A
+// missing type counts as the one that ParseQueue would give the queue: Classic, or the virtual host's default (QUEUE-18).
 func Equivalent(t Type, current amqp.Table, q Queue, received amqp.Table) error {
 	return router.EquivalentArguments(withType(current, t), withType(received, q.defaultType()), ComparedArguments(t)...)
 }
 
-// withType returns the arguments with a type, unless they have one: by the name that everybody has for it.
+// withType returns the arguments with the canonical name of their queue type, or with the given type if they have none.
 func withType(args amqp.Table, t Type) amqp.Table {
 	if name, ok := args[argType].(string); ok {
 		given, known := ParseType(name)

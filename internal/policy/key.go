@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// The policy keys that are treated apart from the others.
+// The policy keys that need special handling.
 const (
 	keyAlternateExchange = "alternate-exchange"
 	keyConsumerTimeout   = "consumer-timeout"
@@ -16,7 +16,7 @@ const (
 	keyDeliveryLimit     = "delivery-limit"
 )
 
-// key is something that a policy may define.
+// key describes a key of a policy's definition.
 type key struct {
 	types types // none if only exchanges can have it
 	set   setter
@@ -42,7 +42,7 @@ var keys = withArguments(map[string]key{
 
 	keyJMSDestination: {notOnStream, boolean(func(*Settings, bool) {}), operatorKey("jms-destination value; expected true or false")},
 
-	// Of exchanges.
+	// Keys for exchanges.
 	keyAlternateExchange: {0, name(func(*Settings) *Optional[string] { return new(Optional[string]) }), userKey("alternate exchange name")},
 	keyDelayedMessage:    {0, boolean(func(*Settings, bool) {}), userKey("delayed message value")},
 
@@ -51,7 +51,7 @@ var keys = withArguments(map[string]key{
 	KeyUpstreamSet:     {everywhere, text(anyText), userKey("federation upstream set name")},
 	KeyUpstreamPattern: {everywhere, text(upstreamPattern), userKey("federation upstream pattern; expected a regular expression")},
 
-	// Without effect here.
+	// Accepted but ignored.
 	"member-placement-tag":   {onQuorum, text(notEmpty), operatorKey("member-placement-tag value. Must be a non-empty string")},
 	"shards-per-node":        {0, number, userKey("number of shards")},
 	"routing-key":            {0, text(anyText), userKey("routing key of shards")},
@@ -90,11 +90,11 @@ func Known(name string, operator bool) bool {
 	return ok && (k.operator || !operator)
 }
 
-// Keys returns what policies can have, sorted.
+// Keys returns the names of all policy keys, sorted.
 func Keys() []string { return slices.Sorted(maps.Keys(keys)) }
 
-// invalidDefinition returns what is wrong with a definition, or nothing. As RabbitMQ does, it looks at the
-// values of known keys first, in the order of their names, and reports the first fault.
+// invalidDefinition describes a definition's error, if it has one. As RabbitMQ does, it checks the values of known keys first, in the order
+// of their names, and reports the first fault.
 func invalidDefinition(definition amqp.Table, operator bool) string {
 	if len(definition) == 0 {
 		return "no policy provided"
@@ -124,8 +124,7 @@ func invalidDefinition(definition amqp.Table, operator bool) string {
 	return ""
 }
 
-// fits reports whether queues of the type could have every key of the definition that is not of exchanges
-// alone.
+// fits reports whether the queue type supports every key of the definition, ignoring keys that only exchanges have.
 func fits(definition amqp.Table, t Type) bool {
 	for name := range definition {
 		if k, ok := keys[name]; ok && k.types != 0 && !k.types.has(t) {

@@ -10,10 +10,10 @@ import (
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// ApplyTo says what a policy is for; the empty string is ApplyToAll (POL-02).
+// ApplyTo selects the objects that a policy applies to. The empty string means ApplyToAll (POL-02).
 type ApplyTo string
 
-// What policies can be for.
+// The values of ApplyTo.
 const (
 	ApplyToAll           ApplyTo = "all"
 	ApplyToQueues        ApplyTo = "queues"
@@ -46,14 +46,13 @@ func (a ApplyTo) queues(t Type) bool {
 // Policy gives settings to all objects of a virtual host whose names match. Immutable once it is in a Set.
 type Policy struct {
 	VHost, Name string
-	// Pattern is a regular expression that may match anywhere in an object's name. Its dialect is Go's: see
-	// the package's words on patterns.
+	// Pattern is a regular expression that may match anywhere in an object's name. Package pattern defines its syntax.
 	Pattern  string
 	ApplyTo  ApplyTo
 	Priority int64
 	// Definition holds the values by key. Whole numbers must be integers, of any width.
 	Definition amqp.Table
-	// Operator policies are a list of their own, with fewer keys, and limit what the others grant.
+	// Operator marks an operator policy. These form a separate list, allow fewer keys, and limit the values of other policies.
 	Operator bool
 	// Author is the encoded access.SavedLogin of the user who set a policy that federates: its links may do no more than that user. It is
 	// empty for other policies, for those of administrators, and for definitions that name no owner.
@@ -63,15 +62,15 @@ type Policy struct {
 	CoversJMS bool
 }
 
-// Invalid says what is wrong with a policy, in the words of the management API.
+// Invalid is a policy's validation error, worded for the management API.
 type Invalid struct{ Faults []string }
 
 func (e *Invalid) Error() string {
 	return "Validation failed\n\n" + strings.Join(e.Faults, "\n") + "\n"
 }
 
-// Validate returns an *Invalid with all that is wrong, or nil. Policies that come back from the log need not
-// pass: what was valid once may be so no more.
+// Validate returns an *Invalid that lists the policy's errors, or nil. Policies read from the log need not pass, because the rules may have
+// changed since they were logged.
 func (p Policy) Validate() error {
 	var faults []string
 	if _, err := pattern.Compile(p.Pattern); err != nil {
@@ -105,7 +104,7 @@ func (p Policy) Table() amqp.Table {
 	return t
 }
 
-// FromTable reads back what Table returned. Fields that it does not know are left alone.
+// FromTable is the inverse of Table. It ignores unknown fields.
 func FromTable(vhost string, t amqp.Table) (Policy, error) {
 	f := &schema.Fields{Table: t}
 	p := Policy{

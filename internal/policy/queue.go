@@ -10,24 +10,23 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Queue is what a declaration says about a queue besides its arguments.
+// Queue holds the fields of a queue declaration other than its arguments.
 type Queue struct {
 	VHost string
-	// Name is the name the queue will have, be it that the broker made it.
+	// Name is the queue's final name, which the broker may have generated.
 	Name        string
 	ServerNamed bool
 	// Durable, Exclusive and AutoDelete are as the client sent them.
 	Durable, Exclusive, AutoDelete bool
-	// DefaultType is the virtual host's: it applies to durable queues that are shared and stay (QUEUE-18).
+	// DefaultType is the virtual host's default. It applies to durable queues that are neither exclusive nor auto-delete (QUEUE-18).
 	DefaultType Type
 }
 
-// ParseQueue reads the arguments of a declaration. Arguments that nobody knows are accepted. The Settings
-// are what the arguments say; what applies is for Set.EffectiveQueue to tell. Errors are *refusal.Error.
+// ParseQueue parses the arguments of a declaration, and accepts unknown ones. The result ignores policies: see Set.EffectiveQueue. Errors
+// are *refusal.Error.
 //
-// Of several faults one is reported: the type's first, then a name that the type cannot have, then those of
-// the arguments' values, then arguments of another type, each in a fixed order, then those of the
-// properties.
+// Only the first error is reported. The checks run in a fixed order: the type, the name, the arguments' values, arguments of other queue
+// types, and the properties.
 func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 	t, err := q.queueType(args)
 	if err != nil {
@@ -55,8 +54,8 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 	return s, nil
 }
 
-// NamePrefix returns x-name-prefix, with which the name of a server-named queue begins. ParseQueue refuses
-// the same prefixes; this is for those who have to make the name first. Errors are *refusal.Error.
+// NamePrefix returns x-name-prefix, with which the name of a server-named queue begins. ParseQueue refuses the same prefixes; NamePrefix is
+// for callers that must generate the name first. Errors are *refusal.Error.
 func NamePrefix(q Queue, args amqp.Table) (Optional[string], error) {
 	value, ok := args[argNamePrefix]
 	if !ok {
@@ -74,8 +73,8 @@ func NamePrefix(q Queue, args amqp.Table) (Optional[string], error) {
 	return some(prefix), nil
 }
 
-// defaultType is the type of a queue whose arguments do not say (QUEUE-18). A name that the broker makes
-// keeps it Classic too, as no other type could have it.
+// defaultType returns the type of a queue without x-queue-type (QUEUE-18). A server-named queue is Classic, because no other type allows
+// such a name.
 func (q Queue) defaultType() Type {
 	if !q.Durable || q.Exclusive || q.AutoDelete || q.ServerNamed {
 		return Classic
@@ -99,7 +98,7 @@ func (q Queue) queueType(args amqp.Table) (Type, error) {
 	return t, nil
 }
 
-// parseArguments stores what the arguments of the type say, then refuses arguments of another (QARG-01).
+// parseArguments stores the arguments that the queue's type supports, and then refuses those of other types (QARG-01).
 func (q Queue) parseArguments(s *Settings, args amqp.Table) error {
 	exchange, hasExchange := args[argDeadLetterExchange]
 	if _, ok := exchange.(string); hasExchange && !ok {
@@ -127,7 +126,7 @@ func (q Queue) parseArguments(s *Settings, args amqp.Table) error {
 	return nil
 }
 
-// checkProperties refuses what quorum queues and streams cannot be (QARG-02).
+// checkProperties refuses the properties that quorum queues and streams do not support (QARG-02).
 func (q Queue) checkProperties(t Type) error {
 	if t == Classic {
 		return nil
@@ -146,8 +145,7 @@ func (q Queue) checkProperties(t Type) error {
 	return refusal.InvalidArgument.Errorf("invalid property '%s' for queue '%s' in vhost '%s'", property, q.Name, q.VHost)
 }
 
-// checkStream refuses sizes that a stream cannot have. RabbitMQ's texts name no queue; the second has a space
-// too many.
+// checkStream refuses sizes that a stream cannot have. RabbitMQ's texts name no queue; the second has an extra space.
 func checkStream(s *Settings) error {
 	const maxSegmentBytes, minFilterBytes, maxFilterBytes = 3000000000, 16, 255
 	if s.MaxSegmentBytes.Value > maxSegmentBytes {
@@ -163,13 +161,13 @@ func refuse(format string, args ...any) *refusal.Error {
 	return refusal.Errorf(refusal.Precondition, format, args...)
 }
 
-// invalid is the answer to an argument with a value that it cannot have; the reason is an Erlang term.
+// invalid returns the error for an argument with an invalid value. The reason is an Erlang term.
 func (q Queue) invalid(arg, reason string) *refusal.Error {
 	return refusal.InvalidArgument.Errorf("invalid arg '%s' for queue '%s' in vhost '%s': %s",
 		arg, q.Name, q.VHost, reason)
 }
 
-// wrongType is the answer to an argument that queues of the type do not have.
+// wrongType returns the error for an argument that the queue's type does not support.
 func (q Queue) wrongType(arg string, t Type) *refusal.Error {
 	if isForWorkQueues(arg) {
 		return q.invalid(arg, "a stream keeps every message in its place; use a classic or quorum queue")

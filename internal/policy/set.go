@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// Set holds the policies of one virtual host. The zero value is empty. Put and Delete need to be alone;
-// whatever only reads may be called concurrently. A copy of a Set stays as it is, whatever becomes of the Set.
+// Set holds the policies of one virtual host. The zero value is empty. Put and Delete need exclusive access; reads may be concurrent.
+// Changing a Set does not affect its copies.
 type Set struct {
 	user, operator []Compiled // in the order of precedence: the first that matches applies
 }
@@ -48,16 +48,16 @@ func (s *Set) PutCompiled(c *Compiled) (replaced bool) {
 	replaced = s.Delete(c.Name, c.Operator)
 	list := s.list(c.Operator)
 	at, _ := slices.BinarySearchFunc(*list, *c, precedence)
-	*list = slices.Insert(slices.Clip(*list), at, *c) // which makes another array
+	*list = slices.Insert(slices.Clip(*list), at, *c) // allocates, so copies of the Set are unaffected
 	return replaced
 }
 
-// precedence puts the highest priority first; of two alike the smallest name (POL-01).
+// precedence orders policies by descending priority, and then by name (POL-01).
 func precedence(a, b Compiled) int {
 	return cmp.Or(-cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Name, b.Name))
 }
 
-// Delete takes away a policy and reports whether it was there.
+// Delete removes a policy and reports whether it existed.
 func (s *Set) Delete(name string, operator bool) bool {
 	list := s.list(operator)
 	before := len(*list)
@@ -92,11 +92,11 @@ func (s *Set) list(operator bool) *[]Compiled {
 	return &s.user
 }
 
-// Applied tells which policies apply to an object.
+// Applied names the policies that apply to an object.
 type Applied struct {
 	// Policy and OperatorPolicy are their names, empty if there is none.
 	Policy, OperatorPolicy string
-	// Definition is what both define together, nil if there is none. Read only.
+	// Definition is their merged definition, or nil. Read only.
 	Definition amqp.Table
 }
 
@@ -126,7 +126,7 @@ func first(list []Compiled, name string, covers func(*Policy) bool) *Policy {
 	return nil
 }
 
-// mergeDefinitions takes the least of two numbers and else the operator's value (POL-03).
+// mergeDefinitions takes the smaller of two numbers, and otherwise the operator's value (POL-03).
 func mergeDefinitions(user, operator amqp.Table) amqp.Table {
 	merged := maps.Clone(user)
 	if merged == nil {
@@ -160,14 +160,14 @@ func mergeValues(key string, user, operator any) any {
 	return operator
 }
 
-// Overrun tells of a policy that was not applied to a name, for its pattern took too long.
+// Overrun reports that a policy was not applied to a name because matching its pattern took too long.
 type Overrun struct {
 	Policy   string
 	Operator bool
 	Name     string
 }
 
-// Overruns returns what has happened since it was asked last: for each policy the last name.
+// Overruns returns each policy's latest overrun since the last call.
 func (s *Set) Overruns() []Overrun {
 	var found []Overrun
 	for _, list := range [][]Compiled{s.user, s.operator} {

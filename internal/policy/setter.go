@@ -10,11 +10,11 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// setter checks a value and stores it. The reason is empty when the value is welcome; else it is an Erlang
-// term, as RabbitMQ gives it when it refuses an argument, and nothing has been stored.
+// setter validates and stores a value. For an invalid value it stores nothing, and returns RabbitMQ's reason as an Erlang term. Otherwise
+// the reason is empty.
 type setter func(s *Settings, value any) (reason string)
 
-// integer reads an integer of any width that is at least least, and calls store. S is Settings or Consumer.
+// integer reads an integer of any width, checks its lower bound, and calls store. S is Settings or Consumer.
 func integer[S any](least int64, store func(*S, int64)) func(*S, any) string {
 	return func(s *S, value any) string {
 		n, ok := amqp.Int(value)
@@ -46,7 +46,6 @@ func duration[S any](least int64, field func(*S) *Optional[time.Duration]) func(
 	return integer(least, func(s *S, n int64) { *field(s) = some(milliseconds(n)) })
 }
 
-// boolean reads a bool.
 func boolean[S any](store func(*S, bool)) func(*S, any) string {
 	return func(s *S, value any) string {
 		b, ok := value.(bool)
@@ -69,7 +68,7 @@ func text(store func(s *Settings, value string) (reason string)) setter {
 	}
 }
 
-// name reads the name of an exchange or a routing key. Longer ones than AMQP can carry could never be used.
+// name reads the name of an exchange or a routing key. It refuses those that are too long for AMQP.
 func name(field func(*Settings) *Optional[string]) setter {
 	return text(func(s *Settings, value string) string {
 		if len(value) > maxShortstr {
@@ -108,7 +107,7 @@ func constant(reason string) func(string) string { return func(string) string { 
 // ignored accepts every value.
 func ignored(*Settings, any) string { return "" }
 
-// forget does not store an integer.
+// forget discards an integer.
 func forget(*Settings, int64) {}
 
 func anyText(*Settings, string) string { return "" }
@@ -153,8 +152,7 @@ func maxAge(s *Settings, value string) string {
 // ageUnits holds the seconds in each unit of an age.
 var ageUnits = map[byte]int64{'Y': 365 * 24 * 3600, 'M': 30 * 24 * 3600, 'D': 24 * 3600, 'h': 3600, 'm': 60, 's': 1}
 
-// parseAge reads a number and a unit: years and months have 365 and 30 days. Ages that a Duration cannot
-// hold are the longest it can.
+// parseAge reads a number and a unit: years and months have 365 and 30 days. The result is capped at the longest Duration.
 func parseAge(value string) (time.Duration, bool) {
 	if len(value) < 2 {
 		return 0, false

@@ -15,7 +15,7 @@ const (
 	Stream
 )
 
-// String returns the name that x-queue-type has for the type.
+// String returns the value of x-queue-type.
 func (t Type) String() string {
 	switch t {
 	case Quorum:
@@ -26,11 +26,11 @@ func (t Type) String() string {
 	return "classic"
 }
 
-// module is the name that RabbitMQ's replies have for the type.
+// module returns the type's name in RabbitMQ's error texts.
 func (t Type) module() string { return "rabbit_" + t.String() + "_queue" }
 
-// ParseType reads the name of a type, as x-queue-type and a virtual host's default_queue_type have it. RabbitMQ knows the
-// types by the names of their modules too, and takes for classic what some of its versions write when there is none.
+// ParseType parses a value of x-queue-type or default_queue_type. Like RabbitMQ, it also accepts module names, and treats the placeholder
+// that some versions write for a missing type as classic.
 func ParseType(name string) (Type, bool) {
 	for _, t := range []Type{Classic, Quorum, Stream} {
 		if name == t.String() || name == t.module() {
@@ -40,8 +40,7 @@ func ParseType(name string) (Type, bool) {
 	return Classic, name == "" || name == "undefined"
 }
 
-// Overflow is what a queue at its limit does with one message more (chapter LEN); the zero value is
-// DropHead.
+// Overflow selects how a full queue handles a new message (chapter LEN). The zero value is DropHead.
 type Overflow uint8
 
 // The kinds of overflow.
@@ -52,7 +51,7 @@ const (
 	DropLowestPriority
 )
 
-// String returns the name that x-overflow has for it.
+// String returns the value of x-overflow.
 func (o Overflow) String() string {
 	switch o {
 	case RejectPublish:
@@ -65,7 +64,7 @@ func (o Overflow) String() string {
 	return "drop-head"
 }
 
-// DeadLetterStrategy says how sure a dead-lettered message is to arrive; the zero value is AtMostOnce.
+// DeadLetterStrategy is the delivery guarantee for dead letters. The zero value is AtMostOnce.
 type DeadLetterStrategy uint8
 
 // The strategies.
@@ -74,7 +73,7 @@ const (
 	AtLeastOnce
 )
 
-// String returns the name that x-dead-letter-strategy has for it.
+// String returns the value of x-dead-letter-strategy.
 func (s DeadLetterStrategy) String() string {
 	if s == AtLeastOnce {
 		return "at-least-once"
@@ -93,7 +92,7 @@ const (
 	RetryReturned
 )
 
-// String returns the name that x-delayed-retry-type has for it.
+// String returns the value of x-delayed-retry-type.
 func (r DelayedRetry) String() string {
 	switch r {
 	case RetryAll:
@@ -106,7 +105,7 @@ func (r DelayedRetry) String() string {
 	return "disabled"
 }
 
-// Optional is a value that nobody may have asked for. Value is the default if not OK.
+// Optional is a setting that may be unset. Value is the default if OK is false.
 type Optional[T any] struct {
 	Value T
 	OK    bool
@@ -115,13 +114,13 @@ type Optional[T any] struct {
 func some[T any](value T) Optional[T] { return Optional[T]{Value: value, OK: true} }
 
 const (
-	// NoLimit is the value of a limit that there is not.
+	// NoLimit disables a limit.
 	NoLimit = -1
-	// DefaultDeliveryLimit is how often a quorum queue delivers a message again if nobody says.
+	// DefaultDeliveryLimit is how often a quorum queue redelivers a message by default.
 	DefaultDeliveryLimit = 20
-	// maxNamePrefix is how many octets x-name-prefix may have (QUEUE-03).
+	// maxNamePrefix is the maximum length of x-name-prefix in bytes (QUEUE-03).
 	maxNamePrefix = 64
-	// maxShortstr is how many octets a name or a key may have in AMQP.
+	// maxShortstr is the maximum length of an AMQP name or key in bytes.
 	maxShortstr = 255
 	// maxExpiry is the longest time to live, in milliseconds: ten years.
 	maxExpiry = 315360000000
@@ -129,9 +128,8 @@ const (
 	maxMilliseconds = math.MaxInt64 / int64(time.Millisecond)
 )
 
-// Settings are the settings of a queue: those its arguments ask for, as ParseQueue returns them, or those
-// that apply, as Set.EffectiveQueue does. They can be compared with ==. The zero value has limits of 0:
-// begin with Defaults.
+// Settings are a queue's settings, either from its arguments alone (ParseQueue) or merged with policies (Set.EffectiveQueue). They can be
+// compared with ==. Start from Defaults, because the zero value has limits of 0.
 type Settings struct {
 	Type Type
 
@@ -139,7 +137,7 @@ type Settings struct {
 	// Expires is how long the queue lives unused (TTL-06).
 	Expires Optional[time.Duration]
 
-	// MaxLength and MaxLengthBytes limit the ready messages and the octets of their bodies; NoLimit does not.
+	// MaxLength and MaxLengthBytes limit the number of ready messages and the bytes of their bodies. Either may be NoLimit.
 	MaxLength, MaxLengthBytes int64
 	Overflow                  Optional[Overflow]
 
@@ -147,7 +145,7 @@ type Settings struct {
 	DeadLetterRoutingKey Optional[string]
 	// DeadLetterOnDelete: the queue's messages are dead-lettered when it is deleted.
 	DeadLetterOnDelete bool
-	// DeadLetterStrategy is of quorum queues.
+	// DeadLetterStrategy applies to quorum queues.
 	DeadLetterStrategy Optional[DeadLetterStrategy]
 
 	// MaxPriority is the highest priority of a classic queue, 0 if it has no priorities.
@@ -155,13 +153,13 @@ type Settings struct {
 	// MinPriority is the priority that lower ones count as.
 	MinPriority          uint8
 	SingleActiveConsumer bool
-	// DeliverAfterSync: a message is delivered only when the log is synced up to it. RabbitMQ has no such thing.
+	// DeliverAfterSync: a message is delivered only when the log is synced up to it. It is a Millrace extension.
 	DeliverAfterSync bool
-	// DeliveryLimit is how many deliveries may fail (QQ-03), or NoLimit. It is OK when somebody asked for it.
+	// DeliveryLimit is how many deliveries may fail (QQ-03), or NoLimit. OK is true if it was set explicitly.
 	DeliveryLimit Optional[int64]
 	// JMSDestination reports that a policy can give the queue a delivery limit even if it is classic.
 	JMSDestination bool
-	// ConsumerTimeout is how long a consumer may take to acknowledge; 0 is for ever.
+	// ConsumerTimeout is how long a consumer may take to acknowledge; 0 means no limit.
 	ConsumerTimeout Optional[time.Duration]
 
 	// DelayedRetry and its bounds are for messages that are requeued.
@@ -177,18 +175,18 @@ type Settings struct {
 	// LastValueKey names a header. It has no effect with MessageGroups.
 	LastValueKey Optional[string]
 
-	// MaxAge, MaxSegmentBytes and FilterBytes are of streams.
+	// MaxAge, MaxSegmentBytes and FilterBytes apply to streams.
 	MaxAge          Optional[time.Duration]
 	MaxSegmentBytes Optional[int64]
 	FilterBytes     Optional[int64]
 
 	Deduplication Deduplication
 
-	// NamePrefix replaces amq.gen- in a name that the broker makes (QUEUE-03).
+	// NamePrefix replaces amq.gen- in a generated name (QUEUE-03).
 	NamePrefix Optional[string]
 }
 
-// Defaults returns the settings of a queue that neither its arguments nor a policy say anything about.
+// Defaults returns the settings of a queue without arguments or policies.
 func Defaults(t Type) Settings {
 	s := Settings{Type: t, MaxLength: NoLimit, MaxLengthBytes: NoLimit}
 	s.DeliveryLimit.Value = NoLimit
@@ -200,7 +198,7 @@ func Defaults(t Type) Settings {
 
 // ExchangeSettings are the settings of an exchange.
 type ExchangeSettings struct {
-	// AlternateExchange is the name of the exchange that takes what cannot be routed. It need not exist.
+	// AlternateExchange is the name of the exchange that receives unroutable messages. It need not exist.
 	AlternateExchange Optional[string]
 	// DelayedMessage makes the exchange hold back messages with a header x-delay, whatever its type.
 	DelayedMessage bool

@@ -9,22 +9,22 @@ import (
 type Error struct {
 	Cause Cause
 	Text  string
-	Limit bool // there are too many of something, which some protocols have a code for
+	Limit bool // a limit was reached; some protocols have a code for that
 	Kind  Kind `json:",omitempty"`
 }
 
-// Cause is what a program can branch on.
+// Cause classifies a refusal for programs.
 type Cause uint8
 
 const (
-	NotFound       Cause = iota + 1 // the thing does not exist
-	Forbidden                       // the user may not do this, or nobody may
-	Locked                          // the thing is another connection's alone
-	Precondition                    // what was asked does not fit what is there, or is not valid
-	NotAllowed                      // the connection may not go on like this
-	NotImplemented                  // the broker cannot do this
+	NotFound       Cause = iota + 1 // the resource does not exist
+	Forbidden                       // the user lacks permission, or the action is never permitted
+	Locked                          // the resource is exclusive to another connection
+	Precondition                    // the request is invalid or conflicts with the current state
+	NotAllowed                      // the request is not allowed on this connection
+	NotImplemented                  // the broker does not support the request
 	Malformed                       // a message cannot be read
-	Broken                          // a part of the broker does not work
+	Broken                          // a part of the broker has failed
 	Gone                            // the user or virtual host of the connection has been deleted
 )
 
@@ -34,7 +34,7 @@ type Kind uint8
 const (
 	InvalidArgument Kind = iota + 1 // of a declaration, binding or consumer; or a message's expiration
 	InvalidMessage                  // a header, key or body that the broker must interpret is not valid
-	WrongUserID                     // a message names another user than its publisher
+	WrongUserID                     // a message's user id is not its publisher's
 	ExclusiveUse                    // a consumer conflicts with an exclusive one
 )
 
@@ -52,7 +52,7 @@ func Errorf(cause Cause, format string, args ...any) *Error {
 	return &Error{Cause: cause, Text: fmt.Sprintf(format, args...)}
 }
 
-// AtLimit makes a refusal for a limit that is reached.
+// AtLimit returns a refusal with Limit set.
 func AtLimit(cause Cause, format string, args ...any) *Error {
 	return &Error{Cause: cause, Text: fmt.Sprintf(format, args...), Limit: true}
 }

@@ -12,35 +12,35 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Contents is what queues hold at a place of the log. Make it with NewContents. One goroutine uses it.
+// Contents tracks the messages in each queue at a point in the log. Create it with NewContents. It is not safe for concurrent use.
 //
-// It is as exact as the log: see [Held.Transient] and [Queue.Durable] for what the log does not tell.
+// It is only as exact as the log: see [Held.Transient] and [Queue.Durable] for what the log omits.
 type Contents struct {
-	// InLog reports whether the log still has a record of a range; nil stands for a log that has all. A restored message that it has
-	// given up has left its queue, whether or not the record of that is still there.
+	// InLog reports whether the log still has any record of a range; nil means that the log is complete. A restored message whose record is
+	// gone has left its queue, even if its settle record is gone too.
 	InLog  func(segment.Range) bool
 	queues map[segment.QueueID]*Held
-	last   *Held // the queue of the last record, for most name the same
+	last   *Held // the last record's queue, which the next record usually names too
 	sizes  sizes
 }
 
-// Held is what a queue holds, and what went through it in the records that were applied.
+// Held tracks the messages in one queue, and counts its traffic in the records applied so far.
 type Held struct {
 	ID segment.QueueID
 	// Published counts the messages that entered the queue. Left counts those that left it for the first few reasons: see [Held.AllLeft].
 	Published uint64
 	Left      [segment.SettleTransfer + 1]uint64
-	// Horizon is up to which record messages may have been handed to a client.
+	// Horizon is the highest LSN that may have been delivered.
 	Horizon segment.LSN
 
 	left     [segment.SettleSeek + 1]uint64
 	lsns     roaring64.Bitmap
 	sizes    *sizes
 	restored segment.LSN // the newest message that was restored
-	until    segment.LSN // publishes up to here are in lsns if they are held: see Restore
+	until    segment.LSN // Hold supplies the messages up to here, so Apply does not add them: see Restore
 }
 
-// NewContents returns the contents as of before the first record.
+// NewContents returns empty contents.
 func NewContents() *Contents {
 	return &Contents{queues: make(map[segment.QueueID]*Held), sizes: sizes{chunks: make(map[uint64]*chunk)}}
 }
@@ -116,7 +116,7 @@ func (c *Contents) publish(r segment.Record, queues []segment.QueueID) error {
 	return nil
 }
 
-// applyRestore adds older messages to a queue. Where the length of a record is not known any more, that of its body stands for it.
+// applyRestore adds older messages to a queue. If a record's length is no longer known, it uses the size of the body.
 func (c *Contents) applyRestore(r segment.Record) error {
 	restore, err := r.Restore()
 	for m := range restore.Messages.All {
@@ -134,8 +134,8 @@ func (c *Contents) inLog(lsn segment.LSN) bool {
 	return c.InLog == nil || c.InLog(segment.Range{From: lsn, To: lsn})
 }
 
-// Restore says what a queue holds as of a record, before the records behind it are applied: until is the last that came to
-// the queue then, horizon as in Held. For each message Hold is called.
+// Restore initializes a queue from saved state, before later records are applied. until is the last message that had entered the queue, and
+// horizon is as in Held. The caller then calls Hold for each message.
 func (c *Contents) Restore(id segment.QueueID, until, horizon segment.LSN) {
 	h := c.held(id)
 	h.until, h.Horizon = max(h.until, until), max(h.Horizon, horizon)
@@ -187,7 +187,7 @@ func (c *Contents) restart(t *Topology) {
 	}
 }
 
-// Fleeting yields the transient messages that a start of the broker drops, with their queues.
+// Fleeting yields the transient messages that a restart drops, with their queues.
 func (c *Contents) Fleeting(t *Topology) iter.Seq2[segment.QueueID, segment.LSN] {
 	return func(yield func(segment.QueueID, segment.LSN) bool) {
 		for id, h := range c.queues {
@@ -228,8 +228,7 @@ func (c *Contents) held(id segment.QueueID) *Held {
 	return h
 }
 
-// Queue returns what a queue holds, which is nothing for one that the log has told nothing of, or that was deleted. It
-// changes with the next Apply.
+// Queue returns a queue's contents, which are empty if the queue is unknown or deleted. The next Apply may change the result.
 func (c *Contents) Queue(id segment.QueueID) *Held {
 	if h := c.queues[id]; h != nil {
 		return h
@@ -237,7 +236,7 @@ func (c *Contents) Queue(id segment.QueueID) *Held {
 	return &Held{ID: id, sizes: &c.sizes}
 }
 
-// Queues yields what queues hold, in the order of their ids, those that hold nothing too.
+// Queues yields the contents of all queues, including empty ones, ordered by id.
 func (c *Contents) Queues() iter.Seq[*Held] {
 	return func(yield func(*Held) bool) {
 		for _, h := range c.sorted() {
@@ -252,13 +251,13 @@ func (c *Contents) sorted() []*Held {
 	return slices.SortedFunc(maps.Values(c.queues), func(a, b *Held) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// Count is how many messages the queue holds.
+// Count returns the number of messages in the queue.
 func (h *Held) Count() uint64 { return h.lsns.GetCardinality() }
 
-// Delivered is how many of the messages may have been handed to a client.
+// Delivered returns how many of the messages may have been delivered.
 func (h *Held) Delivered() uint64 { return h.lsns.Rank(uint64(h.Horizon)) }
 
-// Ends are the oldest of the messages and the newest; 0 if there are none.
+// Ends returns the oldest and the newest message, or zeros if the queue is empty.
 func (h *Held) Ends() (oldest, newest segment.LSN) {
 	if h.lsns.IsEmpty() {
 		return 0, 0
@@ -269,8 +268,7 @@ func (h *Held) Ends() (oldest, newest segment.LSN) {
 // Contains reports whether the queue holds the message.
 func (h *Held) Contains(lsn segment.LSN) bool { return h.lsns.Contains(uint64(lsn)) }
 
-// LSNs yields the messages that the queue holds, in the order in which they were published. What the queue holds may
-// change meanwhile; the messages yielded are those from before.
+// LSNs yields the queue's messages in publish order. Changes during the iteration do not affect it.
 func (h *Held) LSNs() iter.Seq[segment.LSN] { return each(h.lsns.Clone()) }
 
 func each(b *roaring64.Bitmap) iter.Seq[segment.LSN] {
@@ -287,7 +285,7 @@ func each(b *roaring64.Bitmap) iter.Seq[segment.LSN] {
 	}
 }
 
-// Bytes is the length of the records that the queue holds, with their headers and bodies.
+// Bytes returns the total length of the queue's records, including headers and bodies.
 func (h *Held) Bytes() uint64 {
 	total := uint64(0)
 	for lsn := range each(&h.lsns) {
@@ -303,8 +301,7 @@ func (h *Held) IsTransient(lsn segment.LSN) bool {
 	return transient
 }
 
-// Transient is how many of the messages are transient. The log need not say when such a message leaves its queue, and so
-// some may have: a restart drops those that have not.
+// Transient returns the number of transient messages. Some may already have left the queue, because the log need not record that.
 func (h *Held) Transient() uint64 {
 	total := uint64(0)
 	for lsn := range each(&h.lsns) {

@@ -12,8 +12,8 @@ import (
 // Duplicate is the note that the broker logs when it drops a message as a duplicate.
 type Duplicate struct {
 	MessageID string
-	Queues    []segment.QueueID // that did not get the message
-	// Headers are those by which it was recognized. If there are none, its message id was.
+	Queues    []segment.QueueID // the queues that dropped the message
+	// Headers are the headers that identified the duplicate. If there are none, its message id did.
 	Headers amqp.Table
 }
 

@@ -6,15 +6,15 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Kind is what users call a kind of records. The log has one kind for all that ends a message's stay in a queue; for
-// users an ack, a purge and a dead letter are different things.
+// Kind is a kind of record as users see it. The log stores acks, purges and dead letters all as settle records, but users need to tell them
+// apart.
 type Kind struct {
 	Name    string
 	Record  segment.Kind
 	Reasons []segment.SettleReason // of segment.KindSettle; nil is any
 }
 
-// Kinds are all kinds, what happens to messages first.
+// Kinds lists all kinds, starting with those about messages.
 var Kinds = []Kind{
 	{"publish", segment.KindPublish, nil},
 	{"deliver", segment.KindHorizon, nil},
@@ -39,7 +39,7 @@ var Kinds = []Kind{
 	{"members", segment.KindMembers, nil},
 }
 
-// KindOf returns the name of a record's kind. What is malformed, or of a newer version, has the log's own name for it.
+// KindOf returns the name of a record's kind. For a malformed record, or one from a newer version, it returns the log's own name.
 func KindOf(r segment.Record) string {
 	kind, reason := r.Kind(), reasonOf(r)
 	for i := range Kinds {
@@ -57,7 +57,7 @@ func (k *Kind) is(kind segment.Kind, reason segment.SettleReason) bool {
 	return kind == k.Record && (k.Reasons == nil || slices.Contains(k.Reasons, reason))
 }
 
-// reasonOf is 0 for records that have none.
+// reasonOf returns a record's settle reason, or 0 if it has none.
 func reasonOf(r segment.Record) segment.SettleReason {
 	if r.Kind() != segment.KindSettle {
 		return 0

@@ -9,33 +9,33 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Moment is a place of the log and when it was written.
+// Moment is a position in the log and its time.
 type Moment struct {
 	LSN  segment.LSN // 0: never, or not known
-	Time time.Time   // when the log took the record in
+	Time time.Time   // when the record was appended
 }
 
-// Queue is a queue that is or was there. One that was deleted and declared again is another, with another ID. It
-// belongs to the Topology that gave it; only Deleted changes.
+// Queue is an existing or deleted queue. A queue that is deleted and declared again gets a new Queue and ID. The Topology owns it, and
+// changes it only to record its deletion.
 type Queue struct {
 	ID    segment.QueueID // the number of the record that declared it
 	VHost uint32
 	Host  string // the virtual host's name
-	Name  string // of an exchange's own queue: that of the exchange
+	Name  string // for a holding queue, the name of its exchange
 
 	Durable, Exclusive, AutoDelete, ServerNamed bool
 	Arguments                                   amqp.Table
-	// Quorum says that it is a quorum queue, which keeps transient messages through a restart.
+	// Quorum is set for a quorum queue, which keeps transient messages across a restart.
 	Quorum bool
-	// Stream says that it is a stream, which keeps them too.
+	// Stream is set for a stream, which keeps them too.
 	Stream bool
-	// Keeps is what an exchange's own queue is for: "delayed", "history", "client-state", "deduplication" or "prepared
-	// transactions"; empty for all others.
+	// Keeps is the purpose of a holding queue: "delayed", "history", "client-state", "deduplication" or "prepared transactions"; empty for
+	// all others.
 	Keeps string
 
-	// Declared is when, if the log still has that record; else its Time is zero and its LSN is the ID.
+	// Declared is when the queue was declared. If that record is gone, its Time is zero and its LSN is the ID.
 	Declared Moment
-	// Deleted is when; its LSN is 0 while the queue exists.
+	// Deleted is when the queue was deleted. Its LSN is 0 while the queue exists.
 	Deleted Moment
 	// DeletedBy is the user who deleted it; empty if the broker did, or the log does not say.
 	DeletedBy string
@@ -45,7 +45,7 @@ type Queue struct {
 	Bound []router.Binding
 }
 
-// Exists reports whether the queue is there.
+// Exists reports whether the queue has not been deleted.
 func (q *Queue) Exists() bool { return q.Deleted.LSN == 0 }
 
 // HoldsClientState reports whether the queue is the hidden one for MQTT sessions, wills and retained messages.
@@ -54,7 +54,7 @@ func (q *Queue) HoldsClientState() bool { return q.Keeps == keepsState }
 // HoldsDelayed reports whether the queue is the one in which a delayed exchange holds its messages.
 func (q *Queue) HoldsDelayed() bool { return q.Keeps == keepsDelayed }
 
-// String returns what people call the queue.
+// String returns the queue's display name.
 func (q *Queue) String() string {
 	if q.HoldsClientState() {
 		return "client state"
@@ -71,26 +71,26 @@ func (q *Queue) String() string {
 	return q.Name
 }
 
-// survives reports whether the queue has a transient message after a restart.
+// survives reports whether the queue keeps transient messages across a restart.
 func (q *Queue) survives() bool {
 	return q.Quorum || q.Stream || q.Keeps == keepsDelayed || q.Keeps == keepsState
 }
 
-// The purposes of exchanges' own queues that keep transient messages too: until they are due, or as state of a client.
+// The purposes of the holding queues that keep transient messages across a restart.
 const (
 	keepsDelayed = "delayed"
 	keepsState   = "client-state"
 )
 
-// Consumer is one that took messages from a queue, a basic.get among them.
+// Consumer is a subscription to a queue, or a channel that uses basic.get.
 type Consumer struct {
 	Started    Moment
 	Queue      segment.QueueID
 	Tag        string // empty for basic.get, a move and most MQTT subscribers
 	User       string
-	Connection string // its name
+	Connection string // the connection's name
 	Channel    uint16
 	NoAck      bool
 	Exclusive  bool
-	Fields     amqp.Table // all that the record says
+	Fields     amqp.Table // all fields of the record
 }

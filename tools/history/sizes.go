@@ -6,18 +6,18 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// sizes remembers the lengths of records that queues may hold, and which are transient: four bytes a record, in chunks
-// that go when nothing in them is held.
+// sizes stores the length and the transient flag of each record that a queue may hold, in four bytes. A chunk is freed once no queue holds
+// any of its records.
 type sizes struct {
-	chunks map[uint64]*chunk // by the number of the first record, over perChunk
-	at     uint64            // of latest
+	chunks map[uint64]*chunk // by LSN / perChunk
+	at     uint64            // the key of latest
 	latest *chunk
 	kept   int // chunks that the last sweep left
 }
 
 const (
 	perChunk  = 1024
-	transient = 1 << 31 // no record is as long
+	transient = 1 << 31 // a flag bit above any record length
 	fewChunks = 4096    // 16 MiB are not worth a sweep
 )
 
@@ -52,10 +52,10 @@ func (s *sizes) of(lsn segment.LSN) (size uint32, isTransient bool) {
 	return size &^ transient, size&transient != 0
 }
 
-// full reports whether a sweep is due: so that it costs little, what was left must have doubled.
+// full reports whether the number of chunks has doubled since the last sweep, which keeps the cost of sweeps low.
 func (s *sizes) full() bool { return len(s.chunks) >= max(fewChunks, 2*s.kept) }
 
-// sweep lets go of the chunks of which nothing is live.
+// sweep frees the chunks that have no live record.
 func (s *sizes) sweep(live *roaring64.Bitmap) {
 	kept := make(map[uint64]*chunk)
 	for it := live.Iterator(); it.HasNext(); {

@@ -9,46 +9,46 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Happening is what happens to a message.
+// Happening is the type of an Event.
 type Happening string
 
-// What happens to a message. Those from Acked to Skipped are the reasons of settlements.
+// The types of events. Those from Acked to Skipped are settle reasons.
 const (
-	Published     Happening = "published"     // it came to the queue
-	Restored      Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill, a rescue or a seek
+	Published     Happening = "published"     // it entered the queue
+	Restored      Happening = "restored"      // an undo, a backfill, a rescue or a seek added it to the queue
 	Scheduled     Happening = "scheduled"     // it is not due yet
 	Retrying      Happening = "retry"         // it waits for its next attempt
 	Parked        Happening = "parked"        // it failed its last attempt, and waits for an operator
 	Released      Happening = "released"      // an operator ended its wait
-	HandedOut     Happening = "handed-out"    // it may have been handed to a client, from here on
-	Returned      Happening = "return"        // a consumer gave it back, or was gone
+	HandedOut     Happening = "handed-out"    // from here on it may have been delivered
+	Returned      Happening = "return"        // a consumer requeued it or disconnected
 	PreparedAck   Happening = "prepared-ack"  // a prepared transaction has acknowledged it, and keeps it until its outcome
 	AckRolledBack Happening = "ack-rollback"  // that transaction was rolled back
 	Acked         Happening = "ack"           // a consumer has acknowledged it
-	NoAcked       Happening = "no-ack"        // it was handed to a consumer that acknowledges nothing
+	NoAcked       Happening = "no-ack"        // it was delivered to a no-ack consumer
 	Rejected      Happening = "reject"        // a consumer refused it
-	Expired       Happening = "expire"        // its time to live was over
+	Expired       Happening = "expire"        // its TTL ended
 	Purged        Happening = "purge"         // the queue was purged
-	Dropped       Happening = "drop"          // the queue was full, or nobody took the dead letter
+	Dropped       Happening = "drop"          // the queue was full, or no queue accepted the dead letter
 	Replaced      Happening = "replace"       // a newer message had the same last-value key
 	Cancelled     Happening = "cancel"        // an operator deleted it while it waited
-	Transferred   Happening = "transfer"      // it went on as another record: dead-lettered, or its delay was over
+	Transferred   Happening = "transfer"      // it was republished as a dead letter or after its delay
 	Skipped       Happening = "seek"          // a seek, or the undo of one, removed it
-	QueueDeleted  Happening = "queue-deleted" // the queue went, and the message with it
-	Restarted     Happening = "restart"       // the broker started anew, and the message is transient
+	QueueDeleted  Happening = "queue-deleted" // it was deleted with its queue
+	Restarted     Happening = "restart"       // it was transient, and the broker restarted
 )
 
 // Event is something that happened to a message in a queue.
 type Event struct {
 	What  Happening
-	LSN   segment.LSN // of the record that tells
-	Time  time.Time   // when the log took that in
+	LSN   segment.LSN // the event's record
+	Time  time.Time   // when that record was appended
 	Queue segment.QueueID
-	// Successor is the record as which a transferred message went on; 0 if the log does not tell.
+	// Successor is the new record of a transferred message, or 0 if unknown.
 	Successor segment.LSN
 	// Cause is why the message left the queue; [segment.RemovedOther] if it did not, or the log does not say.
 	Cause segment.RemovalCause
-	// Consumer is who, if the log tells.
+	// Consumer is the consumer involved, if the log names it.
 	Consumer *Consumer
 	// Seek is the seek that restored or removed the message, if the log has it.
 	Seek *Seek
@@ -59,8 +59,8 @@ type Event struct {
 	Transaction string
 }
 
-// Story gathers what became of one message. Make it with NewStory, and apply all records from the message's own on. One
-// goroutine uses it.
+// Story collects the events of one message. Create it with NewStory, and apply every record, starting with the message's own. It is not
+// safe for concurrent use.
 type Story struct {
 	lsn       segment.LSN
 	events    []Event
@@ -78,14 +78,14 @@ type Story struct {
 type republished struct {
 	lsn   segment.LSN
 	host  uint32
-	queue string // that the message has left; empty for one whose delay is over
+	queue string // the queue that the message left; empty for a delayed message
 	taken bool
 }
 
 // maxRepublished is more than the broker republishes in one batch.
 const maxRepublished = 1 << 15
 
-// NewStory makes a story of the message of a record.
+// NewStory returns an empty story for the message in a record.
 func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
 
 // Found reports whether the message's record has been applied, and is a publish.
@@ -94,13 +94,13 @@ func (s *Story) Found() bool { return s.found }
 // Ended reports whether no queue holds the message any more, so that nothing but a restore can happen to it.
 func (s *Story) Ended() bool { return s.found && len(s.holding) == 0 }
 
-// Holding are the queues that hold the message.
+// Holding returns the queues that hold the message.
 func (s *Story) Holding() []segment.QueueID { return s.holding }
 
-// Transient reports whether the message is transient: the log need not tell how it leaves its queues.
+// Transient reports whether the message is transient, in which case it may leave its queues without a record.
 func (s *Story) Transient() bool { return s.transient }
 
-// Events are what happened, in the order of the log.
+// Events returns the events in log order.
 func (s *Story) Events() []Event { return s.events }
 
 // Apply applies the next record, with its time and the queues of a publish. The topology must have applied it first. An error means that
@@ -250,12 +250,12 @@ func (s *Story) horizon(e Event, h segment.Horizon) {
 	if !s.holds(h.Queue) {
 		return
 	}
-	told := func(have Event) bool { return have.What == HandedOut && have.Queue == h.Queue }
-	if h.LSN < s.lsn { // it falls back to what was handed out when the last consumer has gone
-		s.events = slices.DeleteFunc(s.events, told)
+	isHandOut := func(have Event) bool { return have.What == HandedOut && have.Queue == h.Queue }
+	if h.LSN < s.lsn { // the horizon falls to the last delivery when the last consumer leaves
+		s.events = slices.DeleteFunc(s.events, isHandOut)
 		return
 	}
-	if !slices.ContainsFunc(s.events, told) && !s.isScheduled(h.Queue, e.Time) {
+	if !slices.ContainsFunc(s.events, isHandOut) && !s.isScheduled(h.Queue, e.Time) {
 		s.addEvent(e, HandedOut, h.Queue)
 	}
 }

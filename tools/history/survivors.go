@@ -14,7 +14,7 @@ type entry struct {
 	lsn   segment.LSN
 }
 
-// NewSurvivors returns those of a file's records.
+// NewSurvivors returns an empty set for a file's records.
 func NewSurvivors(span Span) *Survivors { return &Survivors{span, make(map[entry]struct{})} }
 
 // Add adds a message of the file, with its queues.

@@ -16,16 +16,16 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Topology is the virtual hosts, exchanges, queues and bindings at a point in the log. It also remembers deleted queues. Make it with
-// NewTopology. One goroutine uses it.
+// Topology is the virtual hosts, exchanges, queues and bindings at a point in the log. It also remembers deleted queues. Create it with
+// NewTopology. It is not safe for concurrent use.
 type Topology struct {
 	restored  segment.LSN
-	seek      *Seek             // of the last restore; nil if that was no seek
+	seek      *Seek             // of the last restore; nil if that was not a seek
 	seekEnd   segment.LSN       // the last record of its batch so far
-	hosts     map[uint32]*vhost // that exist
-	hostNames map[uint32]string // of all that were seen
+	hosts     map[uint32]*vhost // existing hosts only
+	hostNames map[uint32]string // includes deleted hosts
 	queues    map[segment.QueueID]*Queue
-	byName    map[queueName][]*Queue // by age
+	byName    map[queueName][]*Queue // oldest first
 	consumers map[segment.LSN]*Consumer
 	started   Moment
 	unknown   map[string]int
@@ -44,7 +44,7 @@ type Topology struct {
 
 type queueName struct{ host, name string }
 
-// NewTopology returns a Topology as of before the first record.
+// NewTopology returns an empty Topology.
 func NewTopology() *Topology {
 	return &Topology{
 		hosts: make(map[uint32]*vhost), hostNames: make(map[uint32]string), queues: make(map[segment.QueueID]*Queue),
@@ -71,7 +71,7 @@ func (t *Topology) Apply(r segment.Record, when time.Time) error {
 			t.at = Moment{r.LSN(), when}
 			t.endSnapshot()
 		}
-		if name := kind.String(); name == "consumer" || name == "start" { // tables as well
+		if name := kind.String(); name == "consumer" || name == "start" { // these hold field tables too
 			t.at = Moment{r.LSN(), when}
 			return t.entry(r.Payload(), r.LSN())
 		}
@@ -118,7 +118,7 @@ func (t *Topology) applySnapshot(r segment.Record) error {
 // endSnapshot is called with the first record after a snapshot. It deletes the queues that the snapshot did not name.
 func (t *Topology) endSnapshot() {
 	if t.untouched {
-		t.untouched, t.missed = false, t.missed && t.inSnapshot // a log that begins with another record has had nothing before
+		t.untouched, t.missed = false, t.missed && t.inSnapshot // a log that does not begin with a snapshot began empty
 	}
 	if !t.inSnapshot {
 		return
@@ -224,7 +224,7 @@ func (t *Topology) addQueue(q Queue) *Queue {
 	return made
 }
 
-// retire notes that a queue is gone.
+// retire marks a queue as deleted.
 func (t *Topology) retire(q *Queue) {
 	if q.Exists() {
 		q.Deleted = t.at
@@ -235,14 +235,12 @@ func (t *Topology) retire(q *Queue) {
 // Queue returns the queue with an id, even if it was deleted, or nil if it is unknown.
 func (t *Topology) Queue(id segment.QueueID) *Queue { return t.queues[id] }
 
-// Find returns the queues of a name in a virtual host, given by its name, those that were deleted too, the oldest
-// first.
+// Find returns the queues with a name in the named virtual host, oldest first. It includes deleted queues.
 func (t *Topology) Find(host, name string) []*Queue {
 	return slices.SortedFunc(slices.Values(t.byName[queueName{host, name}]), func(a, b *Queue) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// Queues yields all queues that were seen, those that were deleted and exchanges' own too, in the order of their
-// ids.
+// Queues yields all known queues, ordered by id. It includes deleted queues and holding queues.
 func (t *Topology) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
 		for _, id := range slices.Sorted(maps.Keys(t.queues)) {
@@ -253,7 +251,7 @@ func (t *Topology) Queues() iter.Seq[*Queue] {
 	}
 }
 
-// Deleted returns the queues that the last record deleted; it holds until the next.
+// Deleted returns the queues that the last record deleted. The result is valid until the next Apply.
 func (t *Topology) Deleted() []*Queue { return t.deleted }
 
 // has reports whether a queue may exist. Only a snapshot proves that an unknown queue does not.
@@ -275,16 +273,16 @@ func (t *Topology) deletedBefore(r segment.Record, id segment.QueueID) bool {
 // Consumer returns the consumer that a record started, or nil if it is unknown.
 func (t *Topology) Consumer(lsn segment.LSN) *Consumer { return t.consumers[lsn] }
 
-// Restored is the record of the last restore that the log tells of, 0 if there is none. The messages follow it, in the same batch.
+// Restored returns the record of the last restore, or 0. Its messages follow in the same batch.
 func (t *Topology) Restored() segment.LSN { return t.restored }
 
-// Started is the last start of the broker that the log tells of.
+// Started returns the broker's last logged start.
 func (t *Topology) Started() Moment { return t.started }
 
 // Unknown counts the operations of newer versions, which were ignored.
 func (t *Topology) Unknown() map[string]int { return maps.Clone(t.unknown) }
 
-// VHosts yields the virtual hosts that exist, by number and name, in the order of their numbers.
+// VHosts yields the id and name of each existing virtual host, ordered by id.
 func (t *Topology) VHosts() iter.Seq2[uint32, string] {
 	return func(yield func(uint32, string) bool) {
 		for _, id := range slices.Sorted(maps.Keys(t.hosts)) {
@@ -301,7 +299,7 @@ func (t *Topology) HostGroups() map[string]int { return maps.Clone(t.groups) }
 // Directory is the record of group 0 up to which this group has copied the users and virtual hosts, or 0.
 func (t *Topology) Directory() segment.LSN { return t.directory }
 
-// QueueName returns what people call a queue; ok is false if it is not known.
+// QueueName returns a queue's display name. ok is false if the queue is unknown.
 func (t *Topology) QueueName(id segment.QueueID) (name string, ok bool) {
 	if q := t.queues[id]; q != nil {
 		return q.String(), true
@@ -309,7 +307,7 @@ func (t *Topology) QueueName(id segment.QueueID) (name string, ok bool) {
 	return strconv.FormatUint(uint64(id), 10), false
 }
 
-// VHostName returns the name of a virtual host, also of one that was deleted.
+// VHostName returns the name of a virtual host, even a deleted one.
 func (t *Topology) VHostName(id uint32) (name string, ok bool) {
 	name, ok = t.hostNames[id]
 	return name, ok
@@ -321,7 +319,7 @@ func (t *Topology) HadQueue(id uint32, before segment.LSN) bool {
 	return host != nil && host.oldest != 0 && segment.LSN(host.oldest) < before
 }
 
-// Router is a virtual host's router, read only; nil if there is none of that number.
+// Router returns a virtual host's router, or nil if the host does not exist. The caller must not modify it.
 func (t *Topology) Router(id uint32) *router.Router[*Queue] {
 	if host := t.hosts[id]; host != nil {
 		return host.router

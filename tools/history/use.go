@@ -8,14 +8,14 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Span is the records of a file, First to Last.
+// Span is the range of records in a file, from First to Last.
 type Span struct{ First, Last segment.LSN }
 
-// Use is what of a file queues still hold.
+// Use describes the records of a file that queues still hold.
 type Use struct {
-	Records uint64 // that a queue holds, each counted once
-	Bytes   uint64 // of them
-	Pins    []Pin  // by queue, in the order of their ids
+	Records uint64 // each counts once, however many queues hold it
+	Bytes   uint64 // their total length
+	Pins    []Pin  // ordered by queue id
 }
 
 // Pin is a queue that holds records of a file.
@@ -24,7 +24,7 @@ type Pin struct {
 	Records uint64
 }
 
-// Use returns what is held of each of the spans, which are in order and do not overlap.
+// Use returns the use of each span. The spans must be sorted and must not overlap.
 func (c *Contents) Use(spans []Span) []Use {
 	uses := make([]Use, len(spans))
 	for _, h := range c.sorted() {
@@ -47,7 +47,7 @@ func (c *Contents) Use(spans []Span) []Use {
 	return uses
 }
 
-// pin adds the queue to the uses of the spans that it holds records of: it jumps from one to the next.
+// pin adds the queue to the use of each span in which it holds records.
 func (h *Held) pin(spans []Span, uses []Use) {
 	for it := h.lsns.Iterator(); it.HasNext(); {
 		lsn := segment.LSN(it.PeekNext())
@@ -67,7 +67,7 @@ func (h *Held) pin(spans []Span, uses []Use) {
 	}
 }
 
-// union is what any queue holds.
+// union returns the records that at least one queue holds.
 func (c *Contents) union() *roaring64.Bitmap {
 	all := make([]*roaring64.Bitmap, 0, len(c.queues))
 	for _, h := range c.queues {

@@ -20,8 +20,8 @@ type vhost struct {
 	name     string
 	router   *router.Router[*Queue]
 	policies policy.Set
-	holding  map[*Queue]struct{} // exchanges' own queues
-	oldest   segment.QueueID     // of all its queues that were seen; 0 is none
+	holding  map[*Queue]struct{} // the holding queues
+	oldest   segment.QueueID     // the lowest id of its known queues, or 0
 }
 
 func newVHost(t *Topology, id uint32, name string) *vhost {
@@ -32,7 +32,7 @@ func newVHost(t *Topology, id uint32, name string) *vhost {
 	return v
 }
 
-// all are the queues of the host.
+// all returns the host's queues.
 func (v *vhost) all() []*Queue {
 	var all []*Queue
 	for _, q := range v.router.Queues() {

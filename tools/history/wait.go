@@ -13,7 +13,7 @@ type Wait struct {
 	Retries int       // the steps of x-retry-delays that are used up, this one included; 0 after a requeue
 }
 
-// WaitOf interprets a settle record with the reason wait. An operator's release is logged as a wait that is already over.
+// WaitOf interprets a settle record with the reason wait. An operator's release is logged as a wait that has already ended.
 func WaitOf(r segment.Record, s *segment.Settle) Wait {
 	w := Wait{What: Retrying, Retries: int(s.Wait.Attempts())}
 	if s.Mark != 0 { // the new delivery counts of a requeued message

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OnTerminal calls run with a terminal of 80 columns at which typed has been entered, and returns what the terminal shows.
+// OnTerminal calls run with an 80-column terminal whose input is typed, and returns the terminal's output.
 func OnTerminal(t testing.TB, typed string, run func(terminal *os.File)) string {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

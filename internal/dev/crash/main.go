@@ -28,7 +28,7 @@ func main() {
 	}
 }
 
-// run runs the parts, prints the table and reports whether all is well.
+// run runs the parts, prints the table and reports whether all passed.
 func run(out io.Writer, parts []part, only string) bool {
 	var done []outcome
 	for _, p := range parts {

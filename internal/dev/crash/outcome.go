@@ -10,17 +10,17 @@ import (
 	"time"
 )
 
-// sum is what tests say of themselves.
+// sum adds up the numbers that tests report.
 type sum struct{ rounds, cuts, faults, looked, lost int }
 
-// outcome is what became of a part.
+// outcome is the result of one part.
 type outcome struct {
 	name    string
 	took    time.Duration
-	tests   int      // that passed, with those within others
-	skipped []string // tests that looked for nothing: what they need is not there
+	tests   int      // passed tests, including subtests
+	skipped []string // tests that this machine cannot run
 	sum     sum
-	fault   string // "" = it passed
+	fault   string // empty if the part passed
 }
 
 var (
@@ -29,7 +29,7 @@ var (
 	timedOut = regexp.MustCompile(`panic: test timed out .*\s+running tests:\s+(\S+)`)
 )
 
-// judge reads the output of `go test -v`, whose error is given.
+// judge derives an outcome from the output and the error of `go test -v`.
 func judge(name, text string, err error) outcome {
 	o := outcome{name: name}
 	var failed []string
@@ -67,7 +67,7 @@ func judge(name, text string, err error) outcome {
 	return o
 }
 
-// report prints the table, and reports whether all is well.
+// report prints the table, and reports whether all parts passed.
 func report(out io.Writer, done []outcome) bool {
 	row := func(name string, cells ...any) {
 		fmt.Fprintf(out, "%-28s %6v %6v %7v %7v %10v %8v %14v %5v  %v\n", append([]any{name}, cells...)...)

@@ -13,8 +13,8 @@ type part struct {
 	special bool
 }
 
-// parts are all of them. From fifty rounds on it is the long form: damage of single files is tried several times, for
-// some of it is by chance, and what is used after its release is looked for with the race detector too.
+// parts returns all parts. Fifty rounds or more select the long form, which repeats the partly random tests of file damage, and runs the
+// use-after-release tests with the race detector too.
 func parts(rounds int) []part {
 	long := rounds >= 50
 	again, race, timeout := 1, []string{}, "8m"
@@ -49,7 +49,7 @@ func parts(rounds int) []part {
 		test("full disk", "FullDisk", again, []string{"./wal", "./index", broker, session, black}),
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),
 		test("relocation", "Relocat|Victims|OldFile", again, []string{"./wal", broker}),
-		// Mappings are kept for ever here, so a file that is deleted gives no room back: full disks have a part of their own.
+		// This build never unmaps files, so deleting one frees no space. Full disks are therefore tested in a separate part.
 		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session), true},
 	}
 }

@@ -10,21 +10,21 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
-// Disk is a mounted file system of its own for one test. Its methods are those of [Volume], and end the test if they fail.
+// Disk is a file system mounted for one test. Its methods wrap those of [Volume], and fail the test on an error.
 type Disk struct {
 	Kind
-	Folder string // where it is mounted, empty but for what mkfs makes
+	Folder string // the mount point
 
 	t      *testing.T
 	volume *Volume
 }
 
-// Each runs test on a disk of each of the kinds that brokers mostly run on, in subtests of their names.
+// Each runs test on ext4, XFS and btrfs, in a subtest for each.
 func Each(t *testing.T, test func(t *testing.T, disk *Disk)) {
 	EachOf(t, []Kind{Ext4, XFS, Btrfs}, test)
 }
 
-// EachOf is Each with kinds of the caller's choice. The smallest size of test run takes only the first kind.
+// EachOf is Each with kinds of the caller's choice. The smallest test size uses only the first kind.
 func EachOf(t *testing.T, kinds []Kind, test func(t *testing.T, disk *Disk)) {
 	for _, kind := range testsize.Pick(kinds[:1], kinds, kinds) {
 		t.Run(kind.Name, func(t *testing.T) { test(t, New(t, kind)) })
@@ -49,27 +49,27 @@ func New(t *testing.T, kind Kind) *Disk {
 	return d
 }
 
-// Fill takes room until leave bytes are free for files. With 0 not one more block can be had.
+// Fill uses up disk space until leave bytes are free. With 0, no further block can be allocated.
 func (d *Disk) Fill(leave int64) {
 	d.t.Helper()
 	d.check(d.volume.Fill(leave))
 }
 
-// Empty gives back all that Fill took.
+// Empty frees the space that Fill used.
 func (d *Disk) Empty() {
 	d.t.Helper()
 	d.check(d.volume.Empty())
 }
 
-// CutPower makes the file system lose what it has only in memory, and mounts it again. What it has sent to its device stays, whether or
-// not it was flushed. No file on it may be open. The test is skipped if the kernel cannot shut the file system down.
+// CutPower discards the file system's cached writes, and mounts it again. Writes that reached the device survive, flushed or not. No file
+// on it may be open. The test is skipped if the kernel cannot shut the file system down.
 func (d *Disk) CutPower() {
 	d.t.Helper()
 	d.check(d.volume.Shutdown())
 	d.check(d.volume.Remount())
 }
 
-// Free is how many bytes are free.
+// Free returns the free space in bytes.
 func (d *Disk) Free() int64 {
 	d.t.Helper()
 	free, err := d.volume.Free()

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrUnavailable is matched by errors that come from what this machine or user cannot do.
+// ErrUnavailable matches errors caused by a missing feature or privilege.
 var ErrUnavailable = errors.New("not possible here")
 
-// Kind is a file system, as it is made and mounted.
+// Kind is a type of file system with its mkfs and mount options.
 type Kind struct {
 	Name    string
 	mkfs    []string
@@ -25,19 +25,19 @@ type Kind struct {
 	size    int64 // of the disk; its file is sparse
 }
 
-// The first three are what Each takes. The others differ from them in what a log must not rely on.
+// Each uses the first three. The others lack features that a log must not rely on.
 var (
 	Ext4  = Kind{"ext4", []string{"mkfs.ext4", "-q", "-F", "-m", "0"}, "loop", 320 << 20}
 	XFS   = Kind{"xfs", []string{"mkfs.xfs", "-q", "-f"}, "loop", 320 << 20}
 	Btrfs = Kind{"btrfs", []string{"mkfs.btrfs", "-q", "-f"}, "loop", 320 << 20}
 
-	// Compressed stores zeros in next to no room, so written zeros reserve none.
+	// Compressed compresses its data, so writing zeros reserves almost no space.
 	Compressed = Kind{"btrfs-compressed", Btrfs.mkfs, "loop,compress-force=zstd", 320 << 20}
-	// Blocks knows no fallocate.
+	// Blocks does not support fallocate.
 	Blocks = Kind{"ext4-without-extents", append(Ext4.mkfs[:len(Ext4.mkfs):len(Ext4.mkfs)], "-O", "^extent,^64bit"), "loop", 128 << 20}
 )
 
-// Sized is a kind on a disk of another size.
+// Sized returns the kind with a different disk size.
 func (k Kind) Sized(megabytes int64) Kind {
 	k.Name, k.size = fmt.Sprintf("%s-of-%d-MiB", k.Name, megabytes), megabytes<<20
 	return k
@@ -46,17 +46,18 @@ func (k Kind) Sized(megabytes int64) Kind {
 // Volume is a small mounted file system. Tests use it through [Disk].
 type Volume struct {
 	Kind
-	Folder string // where it is mounted, empty but for what mkfs makes
+	Folder string // the mount point
 
-	keeper *exec.Cmd // runs the script mounting
-	image  *os.File  // the device's contents
-	input  io.Closer
-	stderr strings.Builder
+	mounter *exec.Cmd // runs mountScript
+	image   *os.File  // the device's contents
+	input   io.Closer
+	stderr  strings.Builder
 }
 
-// mounting gets the disk's file, its folder and the mount options. It says "mounted", and unmounts when its input ends: at Close, or when
-// the process ends in any way. The file needs no name once it is mounted. A frozen file system would outlive its mount, so it is thawed.
-const mounting = `trap '' INT TERM HUP PIPE
+// mountScript takes the disk's file, its folder and the mount options. It prints "mounted", and unmounts when its input ends: at Close, or
+// when the process ends in any way. The file needs no name once it is mounted. A frozen file system would outlive its mount, so it is
+// thawed.
+const mountScript = `trap '' INT TERM HUP PIPE
 mount -o "$3" "$1" "$2" && rm "$1" && echo mounted && cat >/dev/null
 mountpoint -q "$2" && fsfreeze -u "$2" 2>/dev/null
 umount "$2" 2>/dev/null || umount -l "$2"`
@@ -76,27 +77,27 @@ func Mount(dir string, kind Kind) (*Volume, error) {
 		return nil, fmt.Errorf("%v: %w: %s", kind.mkfs, err, out)
 	}
 
-	v := &Volume{Kind: kind, Folder: folder, keeper: exec.Command("sh", "-c", mounting, "sh", image, folder, kind.options)}
-	v.keeper.Stderr = &v.stderr
-	v.keeper.SysProcAttr = &unix.SysProcAttr{Setpgid: true} // it must outlive a kill of our process group
+	v := &Volume{Kind: kind, Folder: folder, mounter: exec.Command("sh", "-c", mountScript, "sh", image, folder, kind.options)}
+	v.mounter.Stderr = &v.stderr
+	v.mounter.SysProcAttr = &unix.SysProcAttr{Setpgid: true} // it must outlive a kill of our process group
 	var err error
-	if v.input, err = v.keeper.StdinPipe(); err != nil {
+	if v.input, err = v.mounter.StdinPipe(); err != nil {
 		return nil, err
 	}
-	output, err := v.keeper.StdoutPipe()
+	output, err := v.mounter.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
 	if v.image, err = os.OpenFile(image, os.O_RDWR, 0); err != nil {
 		return nil, err
 	}
-	if err := v.keeper.Start(); err != nil {
+	if err := v.mounter.Start(); err != nil {
 		v.image.Close()
 		return nil, err
 	}
 	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
 		v.image.Close()
-		_ = v.keeper.Wait() // its output says more than its exit code
+		_ = v.mounter.Wait() // its output says more than its exit code
 		return nil, fmt.Errorf("%w: mount a small %s: %s", ErrUnavailable, kind.Name, strings.TrimSpace(v.stderr.String()))
 	}
 	return v, nil
@@ -106,13 +107,13 @@ func Mount(dir string, kind Kind) (*Volume, error) {
 func (v *Volume) Close() error {
 	v.image.Close()
 	v.input.Close()
-	if err := v.keeper.Wait(); err != nil {
+	if err := v.mounter.Wait(); err != nil {
 		return fmt.Errorf("unmount the small %s: %w: %s", v.Name, err, v.stderr.String())
 	}
 	return nil
 }
 
-// Fill takes room until leave bytes are free for files. With 0 not one more block can be had.
+// Fill uses up disk space until leave bytes are free. With 0, no further block can be allocated.
 func (v *Volume) Fill(leave int64) error {
 	file, err := os.OpenFile(v.filler(), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
 	if err != nil {
@@ -126,7 +127,7 @@ func (v *Volume) Fill(leave int64) error {
 			return fmt.Errorf("fill the disk: %w", err)
 		}
 	}
-	// Blocks that are given back are really free. Those that the file system reports as free may be for its own use.
+	// Space that is freed by truncation is usable. Space that the file system merely reports as free may be reserved for its own use.
 	info, err := file.Stat()
 	if err == nil && leave > 0 {
 		err = file.Truncate(max(info.Size()-leave, 0))
@@ -137,7 +138,7 @@ func (v *Volume) Fill(leave int64) error {
 	return v.sync()
 }
 
-// Empty gives back all that Fill took.
+// Empty frees the space that Fill used.
 func (v *Volume) Empty() error {
 	if err := os.Remove(v.filler()); err != nil {
 		return fmt.Errorf("empty the disk: %w", err)
@@ -145,8 +146,8 @@ func (v *Volume) Empty() error {
 	return v.sync()
 }
 
-// Shutdown makes the file system lose what it has only in memory, as in a power cut. What it has sent to its device stays, whether or not
-// it was flushed. All I/O fails until Remount.
+// Shutdown discards the file system's cached writes, as in a power cut. Writes that reached the device survive, flushed or not. All I/O
+// fails until Remount.
 func (v *Volume) Shutdown() error {
 	const shutdown, withoutFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 and newer btrfs have too
 	err := v.control("shut down", func(fd int) error { return unix.IoctlSetPointerInt(fd, shutdown, withoutFlush) })
@@ -168,7 +169,7 @@ device=$(findmnt -n -o SOURCE "$1") && exec 3<"$device" && umount "$1" && mount 
 	return nil
 }
 
-// Freeze makes all writes wait until Thaw, like a disk that hangs. A process that waits so cannot be killed.
+// Freeze makes all writes wait until Thaw, like a disk that hangs. A process blocked in such a write cannot be killed.
 func (v *Volume) Freeze() error {
 	const freeze = 0xc0045877 // FIFREEZE
 	return v.control("freeze", func(fd int) error { return unix.IoctlSetInt(fd, freeze, 0) })
@@ -180,7 +181,7 @@ func (v *Volume) Thaw() error {
 	return v.control("thaw", func(fd int) error { return unix.IoctlSetInt(fd, thaw, 0) })
 }
 
-// Free is how many bytes are free.
+// Free returns the free space in bytes.
 func (v *Volume) Free() (int64, error) {
 	var stat unix.Statfs_t
 	err := v.control("measure", func(fd int) error { return unix.Fstatfs(fd, &stat) })
@@ -189,7 +190,7 @@ func (v *Volume) Free() (int64, error) {
 
 func (v *Volume) filler() string { return filepath.Join(v.Folder, "filler") }
 
-// grow makes file size bytes longer, with bytes that no file system stores in less room.
+// grow extends file by size bytes that take up real disk space.
 func grow(file *os.File, size int64) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -202,7 +203,7 @@ func grow(file *os.File, size int64) error {
 	return err
 }
 
-// sync waits until the file system counts what has been taken and given back: some do so when they write it.
+// sync brings the count of free space up to date. Some file systems update it only when they write.
 func (v *Volume) sync() error { return v.control("sync", unix.Syncfs) }
 
 // control calls do with a descriptor of the file system's root. It never acts on the file system around it, which the folder belongs to

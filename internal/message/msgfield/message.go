@@ -112,7 +112,7 @@ func (m Message) Property(p selector.Property) (v selector.Value, work int) {
 	return v, work
 }
 
-// basicProperty returns a property as far as it does not come from the properties section of AMQP 1.0.
+// basicProperty returns a property, ignoring the properties section of AMQP 1.0.
 func (m *Message) basicProperty(p selector.Property, work *int) (v selector.Value) {
 	h := &m.header
 	switch {
@@ -135,7 +135,7 @@ func (m *Message) basicProperty(p selector.Property, work *int) (v selector.Valu
 			v = m.basicProperty(selector.AppID, work) // as RabbitMQ shows it to AMQP 1.0
 		}
 	case p == selector.DeliveryCount:
-		var before int64 // it was dead-lettered
+		var before int64 // failures before it was dead-lettered
 		if m.isAMQP1() {
 			before, _ = m.lookup(sections.HeaderFailures, work).Int()
 		}

@@ -23,7 +23,7 @@ const maxShown = 1 << 20
 const ShownAs = "x-amqp-1.0"
 
 // Show returns what the sections of a stored message say beyond its other headers and properties. The keys are message_annotations,
-// properties, application_properties and footer, as far as there is anything to show. Times and UUIDs are text.
+// properties, application_properties and footer; empty ones are omitted. Times and UUIDs are text.
 func Show(h *amqp.Header) amqp.Table {
 	table, _ := h.Headers()
 	s := In(table)

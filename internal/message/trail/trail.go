@@ -5,7 +5,7 @@ import "github.com/millrace-mq/millrace/server/amqp"
 // Header is an array with one table for each link that a message has crossed, the latest first.
 const Header = "x-received-from"
 
-// BindingArgument is the like for a binding that links have passed upstream.
+// BindingArgument is the equivalent of Header for a binding that links have passed upstream.
 const BindingArgument = "x-bound-from"
 
 // The fields by which an entry names the broker that the message or the binding came from.

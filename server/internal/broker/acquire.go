@@ -9,8 +9,8 @@ import (
 )
 
 // Acquire takes messages that a browser of the session was shown, even if its subscription has ended since. It returns one tag for each
-// message, by which the session settles it; with noAck the message has already left its queue. The tag is 0 if the message is gone or held by
-// somebody else. The sink gets no deliveries. Staged work should be flushed first.
+// message, by which the session settles it; with noAck the message has already left its queue. The tag is 0 if the message is gone or held
+// by another consumer. The sink gets no deliveries. Staged work should be flushed first.
 //
 // Errors are *refusal.Error unless the log fails. The tags that come with an error are valid, but there may be fewer than messages.
 func (s *Session) Acquire(browser *queue.Consumer, lsns []segment.LSN, noAck bool) ([]queue.Tag, error) {

@@ -51,7 +51,7 @@ func MessageID(user access.Identity, id string) BranchID {
 // errVHostGone refuses new branches in a virtual host that has been deleted.
 var errVHostGone = &refusal.Error{Cause: refusal.NotFound, Text: "the virtual host has been deleted"}
 
-// holdBranches makes the virtual host fit to keep branches. In a cluster, every node must be able to read their records.
+// holdBranches prepares the virtual host to store branches. In a cluster, every node must be able to read their records.
 func (vh *VHost) holdBranches() error {
 	if vh.HoldsBranches() {
 		return nil
@@ -104,10 +104,9 @@ func (s *heldStore) stage(batch *state.Batch, d *state.Decision) error {
 	return refusal.Errorf(refusal.Broken, "transaction %s cannot be committed, and stays open: the held message in record %d cannot be read", d.ID, unread.LSN)
 }
 
-// Decide commits a prepared branch or rolls it back, and returns the branch once that is safe. A decision that has been made before is no
-// error. Errors are *refusal.Error, and those of the log: NotFound for an unknown branch, and Precondition, together with the branch, if it
-// has the other outcome. [wal.ErrFull] means that the branch is still open, because the disk and the log's reserve are too full for its
-// messages.
+// Decide commits a prepared branch or rolls it back, and returns the branch once that is safe. Repeating a decision is not an error. Errors
+// are *refusal.Error, and those of the log: NotFound for an unknown branch, and Precondition, together with the branch, if it has the other
+// outcome. [wal.ErrFull] means that the branch is still open, because the disk and the log's reserve are too full for its messages.
 func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, err error) {
 	store := vh.newHeldStore()
 	for {
@@ -134,7 +133,7 @@ func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, 
 	}
 }
 
-// decided describes a branch after a decision. Of an XA branch that its owner has decided, the table has nothing.
+// decided describes a branch after a decision. The table keeps no entry for an XA branch that its owner has decided.
 func (vh *VHost) decided(before *BranchInfo, d *state.Decision) BranchInfo {
 	info, ok := vh.Branch(d.ID)
 	if !ok || info.Outcome == Undecided {
@@ -191,8 +190,8 @@ func (vh *VHost) commitDecisions(batch *state.Batch) (state.Committed, error) {
 
 // finishBatch releases the state lock after a batch that ends with record last, and waits until the batch is safe.
 func (vh *VHost) finishBatch(last segment.LSN, now int64) error {
-	vh.unlockAndDispatchAt(now) // at which all of it can still be delivered (TTL-04)
+	vh.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	vh.CheckIndex()
-	// The caller's answer is a promise. It stands on the sync of the batch.
+	// The caller's answer is a promise. It relies on the sync of the batch.
 	return vh.broker.term.AwaitSafe(last)
 }

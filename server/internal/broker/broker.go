@@ -114,7 +114,7 @@ type Config struct {
 
 	offline    bool   // no clients, so compaction is not throttled: see offline.go
 	indexAside string // see store.Config.MoveIndexTo
-	keepsFloor bool   // no history is given up
+	keepsFloor bool   // no history is discarded
 }
 
 // writeBufferShare bounds the log's write buffer by a fraction of the memory limit at the start. The buffer is not part of Go's heap, so it

@@ -38,7 +38,7 @@ func (vh *VHost) checkBackAt(at int64) {
 	}
 	c.Unlock()
 	if earlier {
-		vh.broker.clock.before(at)
+		vh.broker.clock.wakeAt(at)
 	}
 }
 
@@ -55,7 +55,7 @@ func (vh *VHost) tickCheckBacks(now int64) {
 	if start {
 		vh.broker.workers.Go(vh.checkBack)
 	} else if due > now {
-		vh.broker.clock.before(due)
+		vh.broker.clock.wakeAt(due)
 	}
 }
 
@@ -72,7 +72,7 @@ func (vh *VHost) checkBack() {
 	c.running = false
 	c.Unlock()
 	if due != 0 { // the clock may have passed that time during the round
-		vh.broker.clock.before(due)
+		vh.broker.clock.wakeAt(due)
 	}
 }
 
@@ -157,8 +157,8 @@ func (r *checkRound) stage(info *BranchInfo) {
 	}
 }
 
-// mayWrite reports whether a user may still write to a check queue. The permissions of a token or a login service cannot be asked for
-// without a login, so the check at the publish stands for them.
+// mayWrite reports whether a user may still write to a check queue. The permissions of a token or a login service cannot be queried without
+// a login, so they are checked only at the publish.
 func (r *checkRound) mayWrite(to checkTarget) bool {
 	may, known := r.permitted[to]
 	if !known {

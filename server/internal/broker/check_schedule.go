@@ -26,7 +26,7 @@ func (c *Config) checkSchedule() checkSchedule {
 	return checkSchedule{first: max(cmp.Or(c.CheckAfter, DefaultCheckAfter).Milliseconds(), 1), checks: cmp.Or(c.Checks, DefaultChecks)}
 }
 
-// interval returns the time before the next check-back, in ms, if sent were sent.
+// interval returns the time before the next check-back, in ms, given the number already sent.
 func (s checkSchedule) interval(sent int) int64 {
 	if s.first >= longestCheckInterval {
 		return s.first

@@ -147,7 +147,7 @@ func (vh *VHost) emitCancelled(of *queue.Queue, consumers []*queue.Consumer) {
 		if from == nil {
 			from = consumer.Queue()
 		}
-		if from != nil && c.emitsEvents() { // else it has ended before
+		if from != nil && c.emitsEvents() { // otherwise the consumer has already ended
 			c.emit("consumer.deleted", amqp.Table{"consumer_tag": consumer.Tag, "queue": from.Name, "channel": ChannelName(c.Name(), consumer.Session.Number)})
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // removed. Calls come in log order with the virtual host's state lock held, so the watcher must not block.
 type StateWatcher func(vh *VHost, key string, lsn segment.LSN)
 
-// WatchClientState sets the watcher for the keys with a registered prefix. The watcher is not told of earlier changes.
+// WatchClientState sets the watcher for the keys with a registered prefix. The watcher is not called for earlier changes.
 func (b *Broker) WatchClientState(prefix schema.KeyPrefix, w StateWatcher) {
 	b.stateWatchers[prefix].Store(&w)
 }

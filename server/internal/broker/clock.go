@@ -7,16 +7,15 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
-// clock wakes the queues whose messages, or who themselves, expire, and looks for deliveries that were not
-// settled in time. It is a goroutine of its own that sleeps until the earliest of these times.
+// clock is the goroutine that expires messages and queues, and checks for ack timeouts. It sleeps until the earliest deadline.
 type clock struct {
 	broker *Broker
-	kick   chan struct{} // capacity 1: an earlier time than the one slept for
+	kick   chan struct{} // capacity 1; makes the goroutine reset its timer
 	time   *brokerTime
 
 	mu struct {
 		sync.Mutex
-		until int64 // ms; what is slept for, 0 for nothing
+		until int64 // the next wake-up in ms, or 0 for none
 	}
 }
 
@@ -24,17 +23,17 @@ func newClock(b *Broker) *clock {
 	return &clock{broker: b, kick: make(chan struct{}, 1), time: newBrokerTime(b.cfg.Clock)}
 }
 
-// look accounts for the time for which the machine was suspended, in which timers stand still. It comes with each look
-// for alarms, so an idle broker does not wake more often for it.
-func (c *clock) look() {
-	if c.time.look() {
+// checkSystemTime detects a suspension of the machine, during which timers stop, and a change of the system clock. It runs with each alarm
+// check, so it costs an idle broker no extra wake-ups.
+func (c *clock) checkSystemTime() {
+	if c.time.addSuspension() {
 		chans.Signal(c.kick)
 	}
-	c.time.compare(c.broker.logger)
+	c.time.warnIfChanged(c.broker.logger)
 }
 
-// before says that something is to be done at a time.
-func (c *clock) before(at int64) {
+// wakeAt requests a tick no later than the given time in ms.
+func (c *clock) wakeAt(at int64) {
 	c.mu.Lock()
 	earlier := c.mu.until == 0 || at < c.mu.until
 	if earlier {
@@ -47,9 +46,9 @@ func (c *clock) before(at int64) {
 }
 
 // WakeAt implements [state.Leader].
-func (vh *VHost) WakeAt(ms int64) { vh.broker.clock.before(ms) }
+func (vh *VHost) WakeAt(ms int64) { vh.broker.clock.wakeAt(ms) }
 
-// longestSleep is how long the clock sleeps at most, in ms: it is a number that a duration can hold.
+// longestSleep caps a sleep, in ms, so that it cannot overflow a time.Duration.
 const longestSleep = 24 * 60 * 60 * 1000
 
 func (c *clock) run(stop <-chan struct{}) {
@@ -73,7 +72,7 @@ func (c *clock) run(stop <-chan struct{}) {
 	}
 }
 
-// tick lets expire what is due, and finds the next time.
+// tick runs the work that is due, and schedules the next tick.
 func (c *clock) tick(now int64) {
 	c.mu.Lock()
 	c.mu.until = 0
@@ -81,22 +80,22 @@ func (c *clock) tick(now int64) {
 	for vh := range c.broker.hosts {
 		vh.LockQueues()
 		vh.Queues.Agenda.Tick(now)
-		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
+		expired, check := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
 		sweep := vh.SweepWindows(now)
 		forget := vh.SweepBranches(now)
-		vh.unlockAndDispatchAt(now) // says the next time
+		vh.unlockAndDispatchAt(now) // also schedules the queues' next timer
 		if sweep != 0 {
-			c.before(sweep)
+			c.wakeAt(sweep)
 		}
 		if forget != 0 {
-			c.before(forget)
+			c.wakeAt(forget)
 		}
 		vh.tickCheckBacks(now)
-		if look != 0 && look <= now {
-			look = vh.look(now)
+		if check != 0 && check <= now {
+			check = vh.checkTimeouts(now)
 		}
-		if look != 0 {
-			c.before(look)
+		if check != 0 {
+			c.wakeAt(check)
 		}
 		vh.expireXA(now)
 		vh.DeleteUnused(expired)

@@ -87,7 +87,7 @@ func (b *Broker) replayFloor() segment.LSN {
 }
 
 // AwaitsRepair is called after a record that is still needed could not be read. It reports whether only this node's copy is at fault. If
-// so, the cluster has been told, and the caller must leave the message for the next leader: logging its removal would delete the sound
+// so, the cluster has been notified, and the caller must leave the message for the next leader: logging its removal would delete the intact
 // copies too. The result is always false on a single node. The caller may hold any lock.
 //
 // It reads the record again. A record with a valid checksum is the same on all nodes, so a failure to decode it calls for no repair.
@@ -95,12 +95,12 @@ func (b *Broker) AwaitsRepair(lsn segment.LSN) bool {
 	return b.cfg.Cluster != nil && b.reportFault(b.verify(lsn))
 }
 
-// mayBeReadLater reports whether reading a record has failed with an error that the disk or a repair may mend.
+// mayBeReadLater reports whether a failed read may succeed after a retry or a repair.
 func (b *Broker) mayBeReadLater(lsn segment.LSN, err error) bool {
 	return err != nil && (b.historyAwaitsRepair(lsn) || errors.Is(err, wal.ErrUnreadable))
 }
 
-// historyAwaitsRepair is AwaitsRepair for a record that the log may have given up.
+// historyAwaitsRepair is AwaitsRepair for a record that the log may have retired.
 func (b *Broker) historyAwaitsRepair(lsn segment.LSN) bool {
 	if b.cfg.Cluster == nil {
 		return false

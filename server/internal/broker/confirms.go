@@ -181,7 +181,7 @@ func (cf *Confirms) register(first segment.LSN) {
 	}
 }
 
-// Await returns when the sink has been told the outcome of every publish that was flushed.
+// Await returns when the sink has received the outcome of every publish that was flushed.
 func (cf *Confirms) Await() error {
 	b := cf.conn.vhost.broker
 	last := b.log.Last()

@@ -154,8 +154,8 @@ func (sc *SessionConfirms) confirm(safe []pendingConfirm) {
 		return
 	}
 	seq := safe[len(safe)-1].seq
-	// This is the promise. It stands on the term's Safe: every record of a persistent message among these has been covered by an
-	// fdatasync that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
+	// This is the promise. It relies on the term's Safe: every record of a persistent message among these has been covered by an fdatasync
+	// that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
 	s.connection.publishing.Load().countConfirmed(seq - sc.last) // first: a client that has the confirm may ask for the count
 	s.connection.sink.Confirm(s.Number, seq, seq > sc.last+1)
 	sc.last = seq

@@ -22,7 +22,7 @@ type connected struct {
 	sessions    int
 	churn       Churn
 	rates       map[rateKey]*rateLimit
-	ratesAsOf   uint64 // generation of access when rates was cleared of limits that are no more
+	ratesAsOf   uint64 // the generation of access at which removed limits were last pruned from rates
 
 	since time.Time // immutable; rate limits count time from then
 }
@@ -41,7 +41,7 @@ func (b *Broker) Churn() Churn {
 	return c
 }
 
-// ConnectionLimit returns how many connections are open, and how many may be; 0 is no limit.
+// ConnectionLimit returns the number of open connections and their limit; 0 is no limit.
 func (b *Broker) ConnectionLimit() (open, limit int) {
 	open, _ = b.CountConnected()
 	return open, b.limits.Load().Connections
@@ -94,7 +94,7 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	p := &b.connected
 	p.Lock()
 	defer p.Unlock()
-	// A change that comes now waits for the lock and finds the client.
+	// A concurrent change of access waits for the lock, and then sees this connection.
 	vh, state := b.VHost(vhost), b.state.Control.State()
 	open := access.Connections{OnNode: len(p.connections)}
 	if here := p.inVHost[vh]; here != nil {
@@ -180,7 +180,7 @@ func (p *connected) leaveSession(c *Connection) {
 // NodeName is the name of a single node: see [Broker.NodeName].
 const NodeName = events.Node
 
-// closeGone asks the connections to end whose virtual host or user has been deleted (chapter 4.5).
+// closeGone closes the connections whose virtual host or user has been deleted (chapter 4.5).
 func (b *Broker) closeGone(users map[string]bool, hosts []*state.Host) {
 	b.counted.leave(hosts)
 	b.hostsDeleted(hosts)

@@ -16,9 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
-// Consume starts a subscription. started is called when it is certain, before the first delivery is
-// made. The consumer gets a few messages at once, and more when [Connection.Handled] is called. Errors are *refusal.Error
-// unless the log fails.
+// Consume starts a subscription. started is called once it can no longer fail, before the first delivery is made. The consumer gets a few
+// messages at once, and more when [Connection.Handled] is called. Errors are *refusal.Error unless the log fails.
 func (c *Connection) Consume(name string, consumer *queue.Consumer, started func()) error {
 	vh := c.vhost
 	name = router.CleanName(name)
@@ -102,27 +101,27 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	case q.Stream:
 		settings.Type = policy.Stream
 	}
-	said, err := policy.ParseConsumer(state.Facts(vh.Name, &q.Declaration), settings, amqp.Table(c.Arguments))
+	args, err := policy.ParseConsumer(state.Facts(vh.Name, &q.Declaration), settings, amqp.Table(c.Arguments))
 	if err != nil {
 		return err
 	}
-	c.Priority, c.Federates = said.Priority, said.Federates
-	if said.Selector != nil {
-		c.Selector = said.Selector
+	c.Priority, c.Federates = args.Priority, args.Federates
+	if args.Selector != nil {
+		c.Selector = args.Selector
 	}
-	if said.Timeout.OK {
-		c.AckTimeout = cmp.Or(said.Timeout.Value.Milliseconds(), -1)
+	if args.Timeout.OK {
+		c.AckTimeout = cmp.Or(args.Timeout.Value.Milliseconds(), -1)
 	}
-	if c.Transfers = said.Transfer; c.Transfers {
+	if c.Transfers = args.Transfer; c.Transfers {
 		c.AckTimeout = -1 // it waits as long as its destination blocks publishers
 	}
 	switch {
 	case q.Stream:
-		c.Reading, err = vh.reading(q, c, &said)
+		c.Reading, err = vh.streamReading(q, c, &args)
 	case c.Browses:
-		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector, follows: c}}
+		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: args.Selector, follows: c}}
 	default:
-		c.Reading, err = vh.observing(q, &said)
+		c.Reading, err = vh.observerReading(q, &args)
 	}
 	return err
 }
@@ -197,7 +196,7 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 				"basic.get operations are not supported by quorum queues with single active consumer", name, vh.Name)
 		}
 		if errors.Is(err, queue.ErrBusy) && !vh.broker.stopping.Load() {
-			continue // others have had the lock
+			continue // releasing the lock has let other goroutines run
 		}
 		if errors.Is(err, queue.ErrFrozen) && !vh.broker.stopping.Load() {
 			time.Sleep(time.Millisecond) // the seek needs the locks

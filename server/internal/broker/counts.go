@@ -45,7 +45,7 @@ func (n *clientCounts) add(c *Connection) {
 type counted struct {
 	sync.Mutex
 	hosts []*VHost // replaced, never changed
-	past  Counts   // of those that are deleted
+	past  Counts   // totals of deleted hosts
 }
 
 func (c *counted) enter(vh *VHost) {

@@ -14,7 +14,7 @@ type Creditor interface {
 }
 
 // ChangeCredit calls change with a consumer's credit, under the state lock, and makes the deliveries that the result allows. If report is
-// true, the sink is told the credit that is left after them. A drain is always reported when it ends. Staged work should be flushed first.
+// true, the sink then receives the remaining credit. A drain is always reported when it ends. Staged work should be flushed first.
 func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change func(*queue.Credit)) {
 	vh := c.vhost
 	vh.LockQueues()

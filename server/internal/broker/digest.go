@@ -9,7 +9,8 @@ import (
 // ErrBusy is returned by [Broker.Digest] if the log kept growing.
 var ErrBusy = errors.New("the log kept growing while the digest was computed; try again when clients are idle")
 
-// Digest returns the digest of the state, and in it the record for which it holds. It holds up no client, and so needs a quiet moment.
+// Digest returns the digest of the state, including the LSN at which it was taken. It blocks no client, so it needs the log to be briefly
+// idle.
 //
 // Messages leave their queues before the log says so. A digest is therefore valid only if the log has not grown by the time the journal
 // has been written once more: every change that the digest may have seen would have added a record by then.

@@ -16,32 +16,31 @@ type exchangeCounts struct {
 	in, out, awaited, returned, dropped atomic.Uint64
 	earnedAt                            int64 // as in unroutableShare, which guards it
 
-	samples *queue.Samples[ExchangeCounts] // nil while nobody has looked; guarded by the exchanges
+	samples *queue.Samples[ExchangeCounts] // nil until an operator asks; guarded by VHost.exchanges
 }
 
-// ExchangeCounts is what was published to an exchange.
+// ExchangeCounts counts the publishes to an exchange.
 type ExchangeCounts struct {
 	In       uint64 // messages
-	Out      uint64 // copies of them that queues got
+	Out      uint64 // copies routed to queues
 	Awaited  uint64 // messages published in confirm mode
 	Returned uint64 // unroutable and returned to the publisher
 	Dropped  uint64 // unroutable and dropped
 }
 
-// ExchangeActivity is what was published to an exchange, and before the last Span ms; without an earlier look that is 0.
+// ExchangeActivity holds an exchange's counts now and Span ms ago. Span is 0 if there is no earlier sample.
 type ExchangeActivity struct {
 	Now, Before ExchangeCounts
 	Span        int64
 }
 
-// exchanges has the counts of the exchanges of a virtual host to which somebody has published. Its lock is a leaf, but for that of the
-// topology.
+// exchanges holds the counts of a virtual host's exchanges that have had a publish. Only the topology lock is taken under its lock.
 type exchanges struct {
 	sync.Mutex
 	byName map[string]*exchangeCounts
 }
 
-// countsOf finds the counts of an exchange, which exists. Those of exchanges that are gone are forgotten when there are many.
+// countsOf returns the counts of an existing exchange. It prunes the counts of deleted exchanges when there are many.
 func (vh *VHost) countsOf(name string) *exchangeCounts {
 	const few = 64
 	x := &vh.exchanges
@@ -61,7 +60,7 @@ func (vh *VHost) countsOf(name string) *exchangeCounts {
 	return counts
 }
 
-// forgetExchangesLocked forgets the counts of exchanges that are gone; the exchanges are locked.
+// forgetExchangesLocked drops the counts of deleted exchanges. The caller holds the lock of vh.exchanges.
 func (vh *VHost) forgetExchangesLocked() {
 	vh.Topology.RLock()
 	defer vh.Topology.RUnlock()
@@ -72,7 +71,7 @@ func (vh *VHost) forgetExchangesLocked() {
 	}
 }
 
-// Exchanges returns what was published to each exchange, by name. One to which nobody has published is missing.
+// Exchanges returns the activity of each exchange that has had a publish, by name.
 func (vh *VHost) Exchanges() map[string]ExchangeActivity {
 	vh.connections.Lock()
 	for c := range vh.connections.open {

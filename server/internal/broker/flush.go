@@ -137,8 +137,8 @@ func (c *Connection) fullQueueLocked() *queue.Queue {
 	return nil
 }
 
-// Drop gives up the publishes that are staged: they are not stored and will not be confirmed. Later publishes on their
-// sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
+// Drop discards the staged publishes: they are not stored and will not be confirmed. Later publishes on their sessions are not confirmed
+// either, because a confirm covers all earlier numbers. The caller is about to close.
 func (c *Connection) Drop() {
 	c.replies.flush()
 	c.batch.Reset()

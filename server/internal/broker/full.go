@@ -7,8 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 
-// What happens when memory or disk is low (FLOW-02): package alarm finds out, connections that publish are
-// blocked by their sessions, and what the broker itself has to write waits for room.
+// Package alarm detects low memory and disk space (FLOW-02). Front ends then block publishing connections, and the broker's own writes wait
+// for disk space.
 
 func (b *Broker) newAlarms() *alarm.Watch {
 	c := b.cfg.Alarms
@@ -25,7 +25,7 @@ func (b *Broker) watchAlarms() {
 	b.alarms.Run(b.stop, func() bool {
 		b.alarms.WorkOff()
 		b.store.Reread()
-		b.clock.look()
+		b.clock.checkSystemTime()
 		b.handOverIfFull() // at every check, because no other node may have been ready before
 		if b.alarms.Active()&alarm.Disk != 0 || b.voterIsFull() {
 			b.store.DiskIsLow()
@@ -37,7 +37,7 @@ func (b *Broker) watchAlarms() {
 	})
 }
 
-// SetLimits changes the limits of the whole broker while it runs. What exceeds a new one already may stay.
+// SetLimits changes the broker-wide limits at run time. Existing usage above a new limit is not affected.
 func (b *Broker) SetLimits(limits access.NodeLimits, memory alarm.Limit, diskFree uint64) {
 	b.limits.Store(&limits)
 	b.alarms.SetLimits(memory, diskFree)

@@ -15,12 +15,11 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// journalWriter puts what left the queues, who took it, and the horizons of deliveries, into the log. It is a
-// goroutine of its own because both are decided under the state lock, which stands behind the append
-// lock; and being the only one it keeps the horizons in order.
+// journalWriter logs settlements, their consumers and delivery horizons. It has its own goroutine because these are decided under the state
+// lock, which ranks below the append lock. Having a single writer also keeps the horizons in order.
 //
-// Nobody is promised that an acknowledgement is on disk: its record waits for the next sync that
-// something else causes, at the latest the next checkpoint's. Losing it costs a redelivery.
+// An ack is not guaranteed to be on disk. Its record is synced with the next sync, at the latest that of the next checkpoint. Losing it
+// costs a redelivery.
 type journalWriter struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
@@ -33,20 +32,20 @@ type journalWriter struct {
 	mu struct {
 		sync.Mutex
 		written chan struct{} // closed after the next write
-		failed  error         // why the last write did not work; for good if the log has stopped
+		failed  error         // the error of the last write; permanent if the log has stopped
 	}
 
-	// Owned by the goroutine. What has left a queue's journal is nowhere else, so a batch that the log did not take
-	// is kept, of the host it is of, and written before anything else is gathered.
-	host   *VHost
-	batch  segment.Batch
-	queues []*queue.Queue // of the host, that have something for the log
-	asked  int            // how many of them have been asked for it
-	ranges []segment.Range
-	raises []raise
-	places []places
-	starts []*queue.ConsumerRef
-	names  state.ConsumerNames // in the batch
+	// Owned by the goroutine. The batch has the only copy of the entries taken from the queues' journals. If the log refuses it, it is kept
+	// with its host, and retried before anything else is gathered.
+	host     *VHost
+	batch    segment.Batch
+	queues   []*queue.Queue // the host's queues with pending journals
+	gathered int            // how many of them have been gathered
+	ranges   []segment.Range
+	raises   []raise
+	places   []places
+	starts   []*queue.ConsumerRef
+	names    state.ConsumerNames // in the batch
 }
 
 type raise struct {
@@ -54,16 +53,16 @@ type raise struct {
 	to    segment.LSN
 }
 
-// places are how far consumers of a stream have come.
+// places holds the changed consumer offsets of a stream.
 type places struct {
 	stream *queue.Queue
 	change *queue.StreamState
 }
 
 const (
-	journalPause = 10 * time.Millisecond // between two writes that nobody waits for, which gathers settlements: one record for many
-	journalRetry = time.Second           // before what the log did not take is tried again
-	journalMost  = 1024                  // queues in one batch: so many are asked with the state lock held
+	journalPause     = 10 * time.Millisecond // between writes that are not urgent, so that settlements share records
+	journalRetry     = time.Second           // before a refused batch is retried
+	maxJournalQueues = 1024                  // per batch; bounds the time under the state lock
 )
 
 func newJournalWriter(b *Broker) *journalWriter {
@@ -73,7 +72,7 @@ func newJournalWriter(b *Broker) *journalWriter {
 	return w
 }
 
-// nextWrite returns a channel that is closed when the journal has been written the next time.
+// nextWrite returns a channel that is closed after the next write.
 func (w *journalWriter) nextWrite() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,7 +87,7 @@ func (w *journalWriter) hurry() {
 	w.wake()
 }
 
-// Await waits until the journal has been written as it is now. It returns false after the timeout, or if the writer has stopped.
+// Await waits until the journal's current contents are in the log. It returns false after the timeout, or if the writer has stopped.
 func (w *journalWriter) Await(timeout time.Duration) bool {
 	written, _ := w.await(timeout, func() bool { return true })
 	return written
@@ -106,7 +105,7 @@ func (w *journalWriter) awaitUnlessFull() (ok bool, err error) {
 func (w *journalWriter) await(interval time.Duration, giveUp func() bool) (ok bool, err error) {
 	check := time.NewTicker(interval)
 	defer check.Stop()
-	for range 2 { // a write that is under way may have begun before
+	for range 2 { // the first write may have begun before this call
 		written := w.nextWrite()
 		for w.hurry(); written != nil; {
 			select {
@@ -162,10 +161,10 @@ func (w *journalWriter) run(stop <-chan struct{}) {
 	}
 }
 
-// writeAll brings the journals of all virtual hosts to the log, and reports whether nothing is left to be tried again.
+// writeAll logs the journals of all virtual hosts. It returns false if a batch must be retried.
 func (w *journalWriter) writeAll() bool {
 	err := w.write()
-	if w.asked < len(w.queues) && w.batch.Count() == 0 { // the log did not take it all the last time
+	if w.gathered < len(w.queues) && w.batch.Count() == 0 { // finish the host whose last write was refused
 		err = errors.Join(err, w.writeHost(w.host))
 	}
 	for vh := range w.broker.hosts {
@@ -175,7 +174,7 @@ func (w *journalWriter) writeAll() bool {
 		err = errors.Join(err, w.writeHost(vh))
 	}
 	w.mu.Lock()
-	if !final(w.mu.failed) {
+	if !isPermanent(w.mu.failed) {
 		w.mu.failed = err
 	}
 	close(w.mu.written)
@@ -184,15 +183,15 @@ func (w *journalWriter) writeAll() bool {
 	return w.batch.Count() == 0
 }
 
-// writeHost brings the journals of a virtual host to the log, a batch after the other, until the log does not take one.
+// writeHost logs the journals of a virtual host in batches, and stops at the first error.
 func (w *journalWriter) writeHost(vh *VHost) error {
 	for {
 		w.gather(vh)
 		err := w.write()
-		if err != nil && w.batch.Count() == 0 { // the log has stopped: nobody will ask for the rest
+		if err != nil && w.batch.Count() == 0 { // the log has stopped, so the rest cannot be written
 			w.forgetQueues()
 		}
-		if err != nil || w.asked == len(w.queues) {
+		if err != nil || w.gathered == len(w.queues) {
 			return err
 		}
 	}
@@ -200,16 +199,16 @@ func (w *journalWriter) writeHost(vh *VHost) error {
 
 func (w *journalWriter) forgetQueues() {
 	clear(w.queues)
-	w.queues, w.asked = w.queues[:0], 0
+	w.queues, w.gathered = w.queues[:0], 0
 }
 
-// final reports whether the log will take nothing more from this term.
-func final(err error) bool {
+// isPermanent reports whether err means that the log accepts no more appends in this term.
+func isPermanent(err error) bool {
 	return errors.Is(err, wal.ErrStopped) || errors.Is(err, wal.ErrClosed) || errors.Is(err, group.ErrNotLeader)
 }
 
-// gather makes a batch of what has left the queues of a virtual host, at most journalMost of them. A queue that is asked
-// in a later batch tells then what has left it meanwhile, too.
+// gather fills the batch from the journals of up to maxJournalQueues queues of a virtual host. The remaining queues keep adding to their
+// journals until a later batch takes them.
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
@@ -218,12 +217,12 @@ func (w *journalWriter) gather(vh *VHost) {
 	for _, t := range w.starts {
 		w.names.Name(&w.batch, vh.ID, t, now)
 	}
-	if w.asked == len(w.queues) {
+	if w.gathered == len(w.queues) {
 		w.forgetQueues()
 		w.queues = vh.Queues.Agenda.TakeJournal(w.queues)
 	}
-	some := w.queues[w.asked:min(w.asked+journalMost, len(w.queues))]
-	w.asked += len(some)
+	some := w.queues[w.gathered:min(w.gathered+maxJournalQueues, len(w.queues))]
+	w.gathered += len(some)
 	for _, q := range some {
 		w.ranges = q.TakeJournal(w.ranges, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
 			w.batch.AppendSettled(segment.SettleHead{
@@ -245,13 +244,13 @@ func (w *journalWriter) gather(vh *VHost) {
 	clear(w.starts)
 }
 
-// write brings the batch to the log, and keeps it if the log may take it later.
+// write appends the batch, and keeps it for a retry after a temporary error.
 func (w *journalWriter) write() error {
 	if w.batch.Count() == 0 {
 		return nil
 	}
 	first, err := w.append()
-	if err != nil && !final(err) {
+	if err != nil && !isPermanent(err) {
 		w.broker.logger.Warn("acknowledgements are not in the log yet", "error", err)
 		return err
 	}
@@ -260,12 +259,13 @@ func (w *journalWriter) write() error {
 	clear(w.places)
 	w.places = w.places[:0]
 	if err == nil && len(w.raises) > 0 && !w.broker.handover.closed.Load() {
-		// A delivery may survive a power cut that its horizon would not. Rises are rare. A handover delivers nothing more, and waits once.
+		// The horizon must be safe before its deliveries, or a power cut could lose their redelivered flags. Rises are rare. A handover
+		// delivers nothing more, and waits once at its end.
 		err = w.broker.term.AwaitSafe(last)
 	}
 	if err != nil {
-		// The log has stopped for good: the settlements are lost to it, which costs redeliveries at the next
-		// start, and what waits behind a horizon stays.
+		// The log has stopped permanently. The lost settlements cause redeliveries after the next start, and messages beyond a horizon stay
+		// undelivered.
 		w.raises = w.raises[:0]
 		w.names.Reset()
 		return err
@@ -285,7 +285,7 @@ func (w *journalWriter) write() error {
 	return nil
 }
 
-// append brings the batch to the log and returns the number of its first record.
+// append appends the batch, waiting for disk space if necessary, and returns its first LSN.
 func (w *journalWriter) append() (first segment.LSN, err error) {
 	w.batch.Vital = true // settlements make room
 	w.blocked.Store(true)

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// readKeys reads the groups or last-value keys that a queue lacks. It returns false when there is nothing to do. A message that is
-// damaged for good gets NoKey, so that it replaces nothing and its delivery reports the fault.
+// readKeys reads the groups or last-value keys that a queue lacks. It returns false when there is nothing to do. A permanently damaged
+// message gets NoKey, so that it replaces nothing and its delivery reports the fault.
 func (r *streamReader) readKeys(vh *VHost) bool {
 	var request queue.KeyRequest
 	vh.LockQueues()

@@ -25,7 +25,7 @@ func UserOf(login access.Login) *User {
 	return &User{User: queue.User{Name: login.Name}, login: login}
 }
 
-// Identity tells the user from others of the same name.
+// Identity distinguishes users with the same name.
 func (u *User) Identity() access.Identity { return u.login.Identity() }
 
 // deletedIn reports whether the user was one of the broker's own and no longer is. Another user may have the name.
@@ -78,13 +78,13 @@ type LoginCount struct {
 	Succeeded, Failed uint64
 }
 
-// Attempted is how many there were.
+// Attempted returns the total number of logins.
 func (c LoginCount) Attempted() uint64 { return c.Succeeded + c.Failed }
 
-// LoginSource is where logins came from, and in whose name.
+// LoginSource identifies the origin and the user name of logins.
 type LoginSource struct{ Protocol, Peer, User string }
 
-// maxLoginSources is how many sources are remembered: whoever tries names and passwords could make up any number.
+// maxLoginSources bounds the remembered sources, because a client that guesses names could create any number.
 const maxLoginSources = 1000
 
 // loginCounts counts logins. Its lock is a leaf.
@@ -92,11 +92,11 @@ type loginCounts struct {
 	sync.Mutex
 	protocols map[string]LoginCount
 	sources   map[LoginSource]LoginCount
-	order     []LoginSource // of sources, as a ring
-	oldest    int           // in order, once that is full
+	order     []LoginSource // the keys of sources, as a ring buffer
+	oldest    int           // index in order, once the ring is full
 }
 
-// count notes a login. Those without a protocol are no client's.
+// count counts a login. It ignores internal logins, which have no protocol.
 func (l *loginCounts) count(with access.Credentials, succeeded bool) {
 	if with.Protocol == "" {
 		return
@@ -115,7 +115,7 @@ func (l *loginCounts) count(with access.Credentials, succeeded bool) {
 	l.sources[from] = l.sources[from].plus(from.Protocol, succeeded)
 }
 
-// makeRoomLocked notes a new source in place of the oldest, if there are enough.
+// makeRoomLocked adds a new source to the ring, and evicts the oldest if the ring is full.
 func (l *loginCounts) makeRoomLocked(from LoginSource) {
 	if len(l.order) < maxLoginSources {
 		l.order = append(l.order, from)
@@ -136,21 +136,21 @@ func (c LoginCount) plus(protocol string, succeeded bool) LoginCount {
 	return c
 }
 
-// LoginCounts returns how many logins there were by each protocol.
+// LoginCounts returns the login counts by protocol.
 func (b *Broker) LoginCounts() []LoginCount {
 	b.logins.Lock()
 	defer b.logins.Unlock()
 	return slices.SortedFunc(maps.Values(b.logins.protocols), func(x, y LoginCount) int { return cmp.Compare(x.Protocol, y.Protocol) })
 }
 
-// LoginSources returns where the latest logins came from, at most a thousand sources.
+// LoginSources returns the sources of recent logins, up to a thousand.
 func (b *Broker) LoginSources() map[LoginSource]LoginCount {
 	b.logins.Lock()
 	defer b.logins.Unlock()
 	return maps.Clone(b.logins.sources)
 }
 
-// ResetLoginCounts begins to count anew.
+// ResetLoginCounts clears the login counts.
 func (b *Broker) ResetLoginCounts() {
 	b.logins.Lock()
 	defer b.logins.Unlock()

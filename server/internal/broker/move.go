@@ -22,7 +22,7 @@ type Address struct {
 	Queue, Exchange, Key string
 	// Bridged says that the message is new to the virtual host, so it is deduplicated.
 	Bridged bool
-	// FollowsCopies has its CC and BCC followed after all.
+	// FollowsCopies routes the message by its CC and BCC headers too.
 	FollowsCopies bool
 }
 
@@ -95,10 +95,10 @@ const movedAtOnce = 256
 // errDestinationChanged refuses a batch: one of its queues has filled up or been deleted since the batch was staged.
 var errDestinationChanged = errors.New("destination has changed")
 
-// Move moves the messages that are ready in a queue, in their order, until it has tried most of them. A message leaves the queue and
-// enters all queues at its address in one batch of the log. If any of them refuses, or there is none but the source, the message stays
-// untouched, and so does the rest of its group.
-// proceed is called before each batch and ends the move with an error. The result is valid with an error too.
+// Move moves a queue's ready messages in order. The argument most limits how many it tries. A message leaves the queue and enters all
+// queues at its address in one batch of the log. If any of them refuses, or there is none but the source, the message stays untouched, and
+// so does the rest of its group. proceed is called before each batch and ends the move with an error. The result is valid with an error
+// too.
 func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
 	vh := s.connection.vhost
 	source, err := s.connection.findReadable(router.CleanName(name))
@@ -192,7 +192,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 		return done, nil
 	}
 	unlock()
-	// The count of moved messages is a promise like a confirm: it stands on the sync of the batch.
+	// The count of moved messages is a promise like a confirm: it relies on the sync of the batch.
 	return done, c.vhost.broker.term.AwaitSafe(last)
 }
 
@@ -326,7 +326,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 			r.Overflowed = append(r.Overflowed, q.Name)
 		}
 	}
-	c.vhost.unlockAndDispatchAt(now) // at which all of them can still be delivered (TTL-04)
+	c.vhost.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	c.Throttle.countBatch(m.batch.Len(), true, now)
 	return stored.Last, nil
 }

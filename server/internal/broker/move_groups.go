@@ -42,7 +42,8 @@ func (g *stayingGroups) has(record segment.Record) bool {
 	return found || key != queue.NoKey && g.full()
 }
 
-// findHeldGroups begins a move. The message that holds a group need not be its oldest, so the move cannot wait until it meets that.
+// findHeldGroups finds the held groups before a move starts. The message that holds a group need not be its oldest, so the move itself
+// might reach it too late.
 func (m *mover) findHeldGroups() error {
 	vh := m.session.connection.vhost
 	vh.LockQueues()
@@ -71,7 +72,8 @@ func (m *mover) findHeldGroups() error {
 	return nil
 }
 
-// passOver is called for a message that the move could not take. Its group stays if the message holds that, or has just become ready again.
+// passOver is called for a message that the move could not take. Its group stays if the message holds the group, or has just become ready
+// again.
 func (m *mover) passOver(view *wal.View, lsn segment.LSN) error {
 	if m.staying.keys == nil {
 		return nil

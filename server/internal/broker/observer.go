@@ -18,44 +18,45 @@ import (
 
 // finder finds messages for an observer of a queue (see package queue), for the stream reader.
 type finder interface {
-	// find appends some messages. It is called without a lock. Without any, and without an error, it is to be called again: at once, or
-	// when the log is synced further if waits is true. After the last it returns errSeen.
+	// find appends the next messages, and returns errNoMoreMessages after the last. No lock is held. If it returns neither messages nor an
+	// error, the caller retries: after the next sync if waits is true, and otherwise at once.
 	find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error)
 }
 
-// errSeen ends an observer: it has seen all.
-var errSeen = errors.New("no more messages")
+// errNoMoreMessages ends an observer that has seen every message.
+var errNoMoreMessages = errors.New("no more messages")
 
-// errCaughtUp says that a browser has seen all for now. Its queue asks for it again.
+// errCaughtUp reports that a browser has seen all current messages. Its queue schedules it again when more arrive.
 var errCaughtUp = errors.New("no more messages yet")
 
-// The most messages that are found, and the most records that are read, in one turn of an observer.
+// Limits on the messages found and the records read in one turn of an observer.
 const (
-	foundAtOnce  = 2048
-	lookedAtOnce = 16 << 10
+	foundAtOnce   = 2048
+	scannedAtOnce = 16 << 10
 )
 
-// observing is what a consumer asks for that leaves its queue as it is; nil if it is like others. Errors are *refusal.Error.
-func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Reading, error) {
+// observerReading returns the state for a consumer that browses or replays its queue, or nil for any other consumer. Errors are
+// *refusal.Error.
+func (vh *VHost) observerReading(q *queue.Queue, args *policy.Consumer) (*queue.Reading, error) {
 	switch {
-	case said.Browse && said.ReplayFrom.OK:
+	case args.Browse && args.ReplayFrom.OK:
 		return nil, refusal.Errorf(refusal.Precondition, "x-browse and x-replay-from cannot be used together for queue '%s' in vhost '%s'", q.Name, vh.Name)
-	case said.Browse:
-		return &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector}}, nil
-	case !said.ReplayFrom.OK:
+	case args.Browse:
+		return &queue.Reading{Finder: &browser{host: vh, queue: q, selector: args.Selector}}, nil
+	case !args.ReplayFrom.OK:
 		return nil, nil
 	}
 	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
 	lineage := append(slices.Clone(q.Restores().Predecessors()), q.ID)
-	asked, now := said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now())
+	asked, now := args.ReplayFrom.Value, time.UnixMilli(vh.broker.Now())
 	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), asked, now, segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
 	}
-	last := vh.broker.log.Barrier() // what came up to here is replayed, what comes later is live
+	last := vh.broker.log.Barrier() // messages up to here are replayed; later ones are live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
-	r := &replay{lineage: lineage, start: past.Start{Record: from}, selector: said.Selector, anywhere: asked.Kind == policy.FromFirst}
+	r := &replay{lineage: lineage, start: past.Start{Record: from}, selector: args.Selector, fromOldest: asked.Kind == policy.FromFirst}
 	switch asked.Kind {
 	case policy.FromTime:
 		r.start.Time = asked.Time.UnixMilli()
@@ -67,59 +68,60 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 		from = min(from, max(whole, segment.LSN(lineage[0])))
 	}
 	r.next, r.cursor = from, vh.broker.log.Cursor(from)
-	if said.ReplayEnds {
+	if args.ReplayEnds {
 		r.until = last
 	}
 	return &queue.Reading{Record: last + 1, Finder: r}, nil
 }
 
-// replay finds what was routed to a queue, and then what is. It is one walk through the log, so there is no seam between the two.
+// replay finds the messages routed to a queue, first past ones and then live ones. It is a single scan of the log, so none is missed or
+// repeated in between.
 type replay struct {
 	lineage  []segment.QueueID // the queue and its predecessors, ascending
-	start    past.Start        // of the records before it, only messages count that are due at its time or later
+	start    past.Start        // earlier records count only if their messages are due at its time or later
 	next     segment.LSN
-	until    segment.LSN // 0: it goes on
+	until    segment.LSN // the last record to replay, or 0 to continue with live messages
 	cursor   *wal.Cursor
 	selector *selector.Selector // nil takes every message
 	queues   []segment.QueueID  // scratch
 	failed   error
-	// anywhere: the consumer has got nothing yet and asked for all there is. So it does not matter if the oldest goes meanwhile.
-	anywhere bool
+	// fromOldest is set while a consumer that asked for the whole history has received nothing. It may then skip retired records.
+	fromOldest bool
 }
 
 func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	if p.failed != nil {
 		return dst, false, p.failed
 	}
-	defer p.cursor.Close() // it goes on later; until then it keeps no file
-	if found, waits, p.failed = p.walk(dst, r); p.failed != nil && !errors.Is(p.failed, errSeen) && r.broker.historyAwaitsRepair(p.next) {
+	defer p.cursor.Close() // releases the cursor's file until the next call
+	if found, waits, p.failed = p.walk(dst, r); p.failed != nil && !errors.Is(p.failed, errNoMoreMessages) && r.broker.historyAwaitsRepair(p.next) {
 		p.failed = ErrNotLeader
 	}
-	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
+	if p.fromOldest && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
 		whole, _ := past.Complete(r.broker.log, r.broker.replayFloor())
 		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.log.Cursor(max(whole, p.next)), nil
 	}
-	if p.failed != nil && p.next < p.start.Record && !errors.Is(p.failed, errSeen) && !errors.Is(p.failed, ErrNotLeader) {
+	if p.failed != nil && p.next < p.start.Record && !errors.Is(p.failed, errNoMoreMessages) && !errors.Is(p.failed, ErrNotLeader) {
 		// Records that are missing or damaged before the start must not end the replay.
 		whole, _ := past.Complete(r.broker.log, r.broker.replayFloor())
 		p.next = min(max(whole, p.next+1), p.start.Record)
 		p.cursor, p.failed = r.broker.log.Cursor(p.next), nil
 	}
-	p.anywhere = p.anywhere && len(found) == 0
+	p.fromOldest = p.fromOldest && len(found) == 0
 	return found, waits, p.failed
 }
 
 func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	synced := r.broker.term.Safe()
 	t := turn{now: r.broker.Now()}
-	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
+	for looked := 0; looked < scannedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:
 			if len(dst) == 0 {
-				err = errSeen
+				err = errNoMoreMessages
 			}
 			return dst, false, err
-		case p.next > synced: // what a power cut takes back was never delivered
+		case p.next > synced: // never deliver a message that a power cut could lose
 			return dst, true, nil
 		case !p.cursor.Next():
 			if err := p.cursor.Err(); err != nil {
@@ -156,20 +158,20 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 	return dst, false, nil
 }
 
-// messageOf is what a queue is told of a message that it does not get.
+// messageOf converts a record to the form in which a queue shows it to an observer.
 func messageOf(record segment.Record) (queue.Message, error) {
 	p, err := record.Publish()
 	return queue.Message{LSN: record.LSN(), Size: uint32(len(p.Body)), Due: p.Due()}, err
 }
 
-// browser finds what is in a queue.
+// browser finds the messages that are in a queue.
 type browser struct {
 	host     *VHost
 	queue    *queue.Queue
 	selector *selector.Selector // nil takes every message
 	far      queue.Browsing
 	follows  *queue.Consumer // set if it is shown only ready messages, and stays for later ones; far is then unused
-	lsns     []segment.LSN   // scratch, and those that are still to be looked at
+	lsns     []segment.LSN   // the messages still to be examined
 	rest     []segment.LSN
 }
 
@@ -200,7 +202,7 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 		if err != nil && r.broker.historyAwaitsRepair(lsn) {
 			return dst[:0], false, ErrNotLeader
 		}
-		if err != nil && !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt) { // it has left the queue meanwhile, or nobody will get it
+		if err != nil && !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt) { // skip a message that is gone or damaged
 			return dst, false, fmt.Errorf("record %d: %w", lsn, err)
 		}
 	}
@@ -217,7 +219,7 @@ func (b *browser) refill() (err error) {
 			err = errCaughtUp
 		}
 	} else if b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far); err == nil && len(b.lsns) == 0 {
-		err = errSeen
+		err = errNoMoreMessages
 	}
 	b.rest = b.lsns
 	return err
@@ -248,13 +250,13 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 	}, nil
 }
 
-// observed is an observer for whom messages are to be found.
+// observed is an observer that waits for messages.
 type observed struct {
 	host   *VHost
 	choice queue.Choice
 }
 
-// logGrows has observers looked after again that wait for it. The log's syncer calls it.
+// logGrows wakes the reader if observers wait for the log to grow. The log's syncer calls it.
 func (r *streamReader) logGrows() {
 	if r.follows.Load() {
 		r.wake()
@@ -268,7 +270,7 @@ func (r *streamReader) observe() (more bool) {
 	if len(observers) == 0 {
 		return false
 	}
-	r.follows.Store(true) // from now on, so that none of them misses that the log has grown
+	r.follows.Store(true) // set first, so that no observer misses a sync
 	r.observers = nil
 	for _, o := range observers {
 		c := o.choice.Consumer
@@ -291,7 +293,7 @@ func (r *streamReader) observe() (more bool) {
 			}
 			continue
 		}
-		o.host.LockQueues() // an error comes again with the next call of find
+		o.host.LockQueues() // the next call of find repeats any error
 		o.choice.Show(found)
 		o.host.UnlockAndDispatch()
 	}
@@ -299,10 +301,10 @@ func (r *streamReader) observe() (more bool) {
 	return more
 }
 
-// endObserver ends an observer that has seen all, or cannot go on.
+// endObserver ends an observer that has finished or failed.
 func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 	reason := "its next messages are no longer in the log"
-	if !errors.Is(why, errSeen) && !errors.Is(why, wal.ErrGone) && !errors.Is(why, ErrNotLeader) {
+	if !errors.Is(why, errNoMoreMessages) && !errors.Is(why, wal.ErrGone) && !errors.Is(why, ErrNotLeader) {
 		reason = "a message cannot be read; the broker's log has the details"
 		vh.broker.logger.Warn("cannot replay or browse a queue", "vhost", vh.Name, "consumer", c.Tag, "error", why)
 	}
@@ -316,7 +318,7 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 		client.End("this node's copy of a message is damaged; reconnect to read it from another node")
 		return
 	}
-	if !errors.Is(why, errSeen) {
+	if !errors.Is(why, errNoMoreMessages) {
 		client.sink.CloseSession(c.Session, refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' cannot be replayed any further: %s", c.QueueName(), vh.Name, reason))
 		return
 	}

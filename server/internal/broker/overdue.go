@@ -5,9 +5,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// look finds the deliveries that were not settled in time, and returns when to look again (CONS-12).
-func (vh *VHost) look(now int64) int64 {
-	clients := vh.openConnections() // later ones hold nothing yet
+// checkTimeouts handles the deliveries that were not settled in time, and returns the time of the next check (CONS-12).
+func (vh *VHost) checkTimeouts(now int64) int64 {
+	clients := vh.openConnections() // newer connections have no overdue deliveries
 	vh.LockQueues()
 	defer vh.unlockAndDispatchAt(now)
 	vh.Queues.Agenda.CheckTimeouts(now, func(yield func(*queue.Session) bool) {
@@ -22,8 +22,8 @@ func (vh *VHost) look(now int64) int64 {
 	return vh.Queues.Agenda.NextTimeoutCheck()
 }
 
-// overdueLocked tells a client that it took too long: its channel ends, or with a quorum queue its consumer
-// (chapter 26). A consumer that uses credit loses only the delivery.
+// overdueLocked reports an ack timeout to the client. It closes the channel, or for a quorum queue cancels the consumer (chapter 26). A
+// consumer that uses credit loses only the delivery.
 func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
 	sink := connectionOf(s).sink

@@ -89,7 +89,7 @@ func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
 // CopyIndex calls [store.Store.CopyIndex].
 func (b *Broker) CopyIndex(name string) error { return b.store.CopyIndex(name) }
 
-// SerialTimes are the times of the broker's parts that one goroutine at a time runs. Those of the append lock are in [wal.Stats].
+// SerialTimes holds the time spent in the broker's serial sections. The times of the append lock are in [wal.Stats].
 type SerialTimes struct{ StateHeld, StateWaited, Confirming time.Duration }
 
 // SerialTimes returns the sums since the start.

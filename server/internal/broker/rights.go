@@ -258,7 +258,7 @@ func (r *Rights) MayStay() error {
 }
 
 // mayUseBranchOf reports whether the user may join, list and decide the branches of a user. A branch can publish to any exchange and accept
-// from any queue that its owner may use, so anybody else needs permission for all of them.
+// from any queue that its owner may use, so any other user needs permission for all of them.
 func (r *Rights) mayUseBranchOf(owner access.Identity) bool {
 	return owner == r.conn.user.Identity() || r.conn.Permits.UsesEverything()
 }

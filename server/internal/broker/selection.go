@@ -38,7 +38,7 @@ func (r *streamReader) testSelector(vh *VHost) {
 	t := turn{now: r.broker.Now()}
 	retest := false
 	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
-		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a message that is damaged for good reports the fault
+		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a permanently damaged message reports the fault
 		err := r.view.Read(lsn, func(record segment.Record) error {
 			matches = t.matches(s, record, r.choice.Failures(len(r.wanted))) &&
 				(!r.choice.MayBounce(len(r.wanted)) || t.matches(untravelled, record, 0))

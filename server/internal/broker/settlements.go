@@ -45,7 +45,7 @@ func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
 	st.staged = append(st.staged, stagedSettle{session: s, tag: tag, outcome: o, lenient: true})
 }
 
-// SettleSafely is Settle for an outcome that the client is told is final. Unlike other settlements, it is in the log by the time it is
+// SettleSafely is Settle for an outcome that the broker confirms as final. Unlike other settlements, it is in the log by the time it is
 // confirmed. It ignores a delivery that the session does not hold.
 func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
 	s.Confirms.number()

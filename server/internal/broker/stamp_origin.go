@@ -18,7 +18,7 @@ import (
 type lenders struct {
 	sync.Mutex // a leaf
 	byToken    map[amqp.Token]*lender
-	// prefix begins every token. It tells a channel that has ended from one of another broker, or of an earlier start.
+	// prefix begins every token. It distinguishes this broker's closed channels from those of another broker or an earlier start.
 	prefix [6]byte
 }
 

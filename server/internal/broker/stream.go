@@ -21,8 +21,8 @@ import (
 // generatedTag begins the consumer tags that the broker makes (CONS-01).
 const generatedTag = "amq.ctag-"
 
-// reading is what a consumer of a stream asks for. Errors are *refusal.Error unless the log cannot be read.
-func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consumer) (*queue.Reading, error) {
+// streamReading returns the state for a new consumer of a stream. Errors are *refusal.Error unless the log cannot be read.
+func (vh *VHost) streamReading(q *queue.Queue, c *queue.Consumer, args *policy.Consumer) (*queue.Reading, error) {
 	switch {
 	case c.UsesCredit():
 	case c.NoAck: // STR-02
@@ -30,14 +30,14 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	case c.Limit == 0:
 		return nil, refusal.Errorf(refusal.Precondition, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, vh.Name)
 	}
-	r := &queue.Reading{Filter: said.Filter, Unfiltered: said.MatchUnfiltered}
-	if said.Selector != nil {
-		r.Selector = said.Selector
+	r := &queue.Reading{Filter: args.Filter, Unfiltered: args.MatchUnfiltered}
+	if args.Selector != nil {
+		r.Selector = args.Selector
 	}
 	_, asked := c.Arguments["x-stream-offset"]
 	r.Remembered = !asked && !c.UsesCredit() && !strings.HasPrefix(c.Tag, generatedTag)
 	var err error
-	switch offset := &said.Offset; offset.Kind {
+	switch offset := &args.Offset; offset.Kind {
 	case policy.FromFirst:
 		r.Start = queue.StartFirst
 	case policy.FromLast:
@@ -72,8 +72,8 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 	return b.AwaitAllSafe() // also if another consumer of the tag has just logged the place
 }
 
-// streamReader reads for streams what stands in the log and not in the index: which messages a consumer wants that has given a
-// filter, and how old the oldest are. It is a goroutine of its own, for the log is not read with a state lock held.
+// streamReader reads the data that only the log has, such as the filter values and ages of a stream's messages. It has its own goroutine,
+// because the log must not be read under a state lock.
 type streamReader struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
@@ -84,7 +84,7 @@ type streamReader struct {
 	wanted []bool
 	view   *wal.View
 
-	observers []observed // for whom messages are to be found
+	observers []observed // waiting for messages
 	found     []queue.Message
 	follows   atomic.Bool // some of them wait for the log to grow
 }
@@ -175,10 +175,10 @@ func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
 	return wanted
 }
 
-// shedRetry is how long a stream keeps messages that the log did not let go, in ms: a full disk is the usual reason.
+// shedRetry is the delay in ms before a failed removal of a stream's messages is retried. The usual cause is a full disk.
 const shedRetry = 5000
 
-// shed has a stream give up its oldest messages as far as they are too many or too old. It returns false when there is nothing to do.
+// shed removes a stream's oldest messages if they exceed its size or age limit. It returns false when there is nothing to do.
 func (r *streamReader) shed(vh *VHost) bool {
 	vh.LockQueues()
 	q := vh.Queues.Agenda.TakeShedding()

@@ -51,7 +51,7 @@ func (d *drainRate) rate(now time.Duration, lowest int64, syncs func() wal.Distr
 	return int64(d.factor * float64(lowest))
 }
 
-// rested records that a writer was to rest for the wanted time, and continued after took.
+// rested records how long a writer wanted to sleep, and how long the sleep took.
 func (d *drainRate) rested(wanted, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -8,12 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clock is where the broker's time comes from, beside Go's monotonic clock. Zero fields stand for the machine's; tests
-// set clocks of their own.
+// Clock supplies the broker's time, together with Go's monotonic clock. Zero fields select the machine's clocks; tests set their own.
 type Clock struct {
-	// Wall is the time of day, which somebody may set at any moment.
+	// Wall returns the time of day, which may jump at any moment.
 	Wall func() time.Time
-	// Suspended is for how long the machine was suspended since it started.
+	// Suspended returns the total time for which the machine has been suspended since it booted.
 	Suspended func() time.Duration
 	// Start, unless zero, is the time from which the broker continues instead of the time of day. A new leader passes its cluster's time.
 	Start time.Time
@@ -29,28 +28,27 @@ func (c Clock) withDefaults() Clock {
 	return c
 }
 
-// brokerTime is the one clock by which lifetimes, delays and time-outs are reckoned, in milliseconds since 1970. It reads
-// the time of day once, when the broker starts, and counts elapsed time from then on, including the time for which the
-// machine is suspended. So nothing expires early or late because somebody sets the machine's clock.
+// brokerTime is the clock for all lifetimes, delays and timeouts, in milliseconds since 1970. It reads the time of day once, when the
+// broker starts, and counts elapsed time from then on, including the time for which the machine is suspended. So nothing expires early or
+// late when the system clock is changed.
 //
-// What must survive a restart is stored as broker time: deadlines in the index, times in the log. The next broker goes on
-// from the time of day or from the newest time in the log, whichever is later: a clock that was ahead and has been set
-// back makes nothing younger.
+// Deadlines in the index and times in the log are stored as broker time. After a restart the broker continues from the time of day or the
+// newest time in the log, whichever is later. Setting the clock back therefore makes no message younger.
 //
 // The price: if the clock is set while the broker runs, times in the log differ from the time of day until the next
 // start, or until the time of day has caught up. The broker logs that. Times of day that clients and operators read elsewhere
 // come from the machine's clock: those in x-death and on standard error, and in the names of folders set aside.
 //
-// Heartbeats, time-outs of sockets, pauses between attempts and measured durations use Go's monotonic clock, which stands
-// still while the machine is suspended. Afterwards a client has the rest of its time to send something.
+// Heartbeats, socket timeouts, retry delays and measured durations use Go's monotonic clock, which stops while the machine is suspended.
+// Afterwards a client has the rest of its time to send something.
 type brokerTime struct {
 	clock   Clock
 	started time.Time    // only its monotonic reading counts
 	origin  atomic.Int64 // the broker's time at started, plus the time for which the machine was suspended since
 
 	// Owned by the goroutine that watches for alarms.
-	slept time.Duration // what clock.Suspended said last
-	told  time.Duration // the difference from the time of day that was logged last
+	slept  time.Duration // the suspended time already accounted for
+	warned time.Duration // the last logged difference from the time of day
 }
 
 func newBrokerTime(c Clock) *brokerTime {
@@ -69,13 +67,13 @@ func (t *brokerTime) now() int64 { return t.origin.Load() + t.elapsed().Millisec
 // elapsed is the time since the start, without suspensions.
 func (t *brokerTime) elapsed() time.Duration { return time.Since(t.started) }
 
-// notBefore goes on from a time in the log, if that is later. It is called before the broker serves anybody.
+// notBefore advances the broker's time to a time from the log, if that is later. It is called before clients are served.
 func (t *brokerTime) notBefore(newest time.Time) {
 	t.origin.Add(max(0, newest.UnixMilli()-t.now()))
 }
 
-// look adds the time for which the machine was suspended since the last look, and reports whether it was.
-func (t *brokerTime) look() (resumed bool) {
+// addSuspension adds the time for which the machine was suspended since the last call, and reports whether there was any.
+func (t *brokerTime) addSuspension() (resumed bool) {
 	missed := (t.clock.Suspended() - t.slept).Truncate(time.Millisecond)
 	if missed < leastSuspension {
 		return false
@@ -85,24 +83,24 @@ func (t *brokerTime) look() (resumed bool) {
 	return true
 }
 
-// compare logs when the machine's clock has been set.
-func (t *brokerTime) compare(logger *slog.Logger) {
+// warnIfChanged logs a warning if the system clock has been changed.
+func (t *brokerTime) warnIfChanged(logger *slog.Logger) {
 	off := time.Duration(t.clock.Wall().UnixMilli()-t.now()) * time.Millisecond
-	if (off - t.told).Abs() < leastDifference {
+	if (off - t.warned).Abs() < leastDifference {
 		return
 	}
-	t.told = off
+	t.warned = off
 	logger.Warn("the system clock has changed; the broker adopts the new time at its next start. "+
 		"Until then, delays and timeouts are correct, but timestamps in the log are off", "difference", off.Round(time.Second))
 }
 
 const (
 	leastSuspension = 5 * time.Millisecond // anything less may come from reading two clocks one after the other
-	leastDifference = time.Minute          // worth a line in the log
+	leastDifference = time.Minute          // smaller changes are not logged
 )
 
-// suspended compares the clock that goes on while the machine is suspended with the one that does not, which Go uses.
-// They are read in this order so that a pause in between makes the result smaller, never larger: the next reading puts it right.
+// suspended returns the difference between CLOCK_BOOTTIME, which runs during a suspension, and CLOCK_MONOTONIC, which does not. In this
+// order, a pause between the two reads can only make the result too small, and the next call corrects that.
 func suspended() time.Duration {
 	var boot, monotonic unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &boot) != nil || unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) != nil {
@@ -111,5 +109,5 @@ func suspended() time.Duration {
 	return time.Duration(boot.Nano() - monotonic.Nano())
 }
 
-// Now is the broker's time in milliseconds since 1970. Lifetimes, delays and time-outs are reckoned by it, not by time.Now.
+// Now returns the broker's time in milliseconds since 1970. Lifetimes, delays and timeouts must use it instead of time.Now.
 func (b *Broker) Now() int64 { return b.clock.time.now() }

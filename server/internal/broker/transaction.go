@@ -134,11 +134,11 @@ func (s *Session) commit() error {
 	}
 	c.endRationsLocked() // as Flush does
 	s.Session.Commit()
-	c.vhost.unlockAndDispatchAt(now) // at which all of it can still be delivered (TTL-04)
+	c.vhost.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	if tx.batch.Messages() > 0 {
 		c.Throttle.countBatch(tx.batch.Len(), true, c.vhost.broker.Now())
 	}
-	// commit-ok is a promise like a confirm, for settlements too: it stands on the sync of the batch.
+	// commit-ok is a promise like a confirm, for settlements too: it relies on the sync of the batch.
 	return c.vhost.broker.term.AwaitSafe(stored.Last)
 }
 

@@ -118,8 +118,8 @@ type heldUnder struct {
 	checkQueue string
 }
 
-// PublishHeld is [Session.Publish] for a message that stays invisible until its branch is committed. Further messages with the ID of an open
-// branch join it. If one of its queues is full, no queue will get the message, and the session is told by [Sink.Refuse].
+// PublishHeld is [Session.Publish] for a message that stays invisible until its branch is committed. Further messages with the ID of an
+// open branch join it. If one of its queues is full, no queue will get the message, and [Sink.Refuse] is called.
 func (s *Session) PublishHeld(id BranchID, checkQueue string, p *message.Message) (routed bool, err error) {
 	return s.publish(p, heldUnder{id, checkQueue})
 }
@@ -144,9 +144,9 @@ func (u heldUnder) hold(s *Session, p *message.Message, r *state.Route, _ [][]by
 	return nil
 }
 
-// StageDecision stages the owner's decision of a transactional message. Its confirm says that the outcome is safe, also if it repeats an
-// earlier decision. If another connection changes the branch before the flush, the session may be told by [Sink.Refuse] instead. Errors
-// are those of [VHost.Decide].
+// StageDecision stages the owner's decision of a transactional message. Its confirm says that the outcome is safe, even if it repeats an
+// earlier decision. If another connection changes the branch before the flush, [Sink.Refuse] may be called instead. Errors are those of
+// [VHost.Decide].
 func (s *Session) StageDecision(id BranchID, commit bool) error {
 	c, t := s.connection, s.connection.useTransactional()
 	if t.heldStore == nil {

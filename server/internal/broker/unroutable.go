@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// A message that no binding matches is written to the log as history, from where it can be rescued. But exchanges that nobody listens
-// to are common, and must not push all other history out. So each such byte has to be earned by some bytes of the log, and can be
-// advanced as far as the history is long. That leaves them an eighth of the log in the long run, and a quarter of the history at most.
+// A message that no binding matches is logged as history, so that it can be rescued. But exchanges without bindings are common, and must
+// not displace all other history. So each unroutable byte must be earned by several bytes of log growth, with credit up to the size of the
+// history. That limits such messages to an eighth of the log in the long run, and to a quarter of the history.
 const (
 	unroutablePrice = 8
 	exchangePrice   = 10 // one exchange alone cannot use up the share
@@ -19,7 +19,7 @@ const (
 // unroutableShare tracks the share of the log that unroutable messages use. Its lock is a leaf.
 type unroutableShare struct {
 	sync.Mutex
-	earnedAt      int64 // the log has so many bytes when all that was written is earned
+	earnedAt      int64 // the value of the log's Written at which all kept messages are earned
 	kept, omitted uint64
 }
 
@@ -40,7 +40,7 @@ func (b *Broker) markUnroutable(p *message.Message) {
 	b.unroutable.kept++
 }
 
-// keepsDue is keepsUnroutable for a message whose delay is over.
+// keepsDue is keepsUnroutable for a message whose delay has ended.
 func (b *Broker) keepsDue(h *state.Host, p *message.Message) bool {
 	vh, ok := h.Leader().(*VHost)
 	return ok && b.cfg.KeepUnroutable && b.earnUnroutable(vh.countsOf(string(p.Keys.Exchange())), p)
@@ -64,9 +64,9 @@ func (b *Broker) earnUnroutable(exchange *exchangeCounts, p *message.Message) bo
 
 // HistoryCounts are numbers of messages since the start.
 type HistoryCounts struct {
-	// Kept are unroutable ones that were written to the log, Omitted those that were beyond their share.
+	// Kept counts the unroutable messages that were logged, and Omitted those that exceeded their share.
 	Kept, Omitted uint64
-	// These came to a queue by a restore.
+	// Messages that a restore added to a queue.
 	Undone, Backfilled, Rescued, Sought uint64
 	// Duplicates were dropped by at least one of their queues.
 	Duplicates uint64

@@ -17,7 +17,7 @@ type VHost struct {
 	*topology.Host // its topology and queues
 	broker         *Broker
 
-	nextTracingWarning atomic.Int64 // the earliest time for it, in ms
+	nextTracingWarning atomic.Int64 // in ms
 	awaitsSync         atomic.Bool  // queues may wait for Safe or the lease: set under the state lock, for the synced dispatcher
 
 	connections struct {
@@ -126,7 +126,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
-		vh.broker.clock.before(s.Agenda.NextTimeoutCheck())
+		vh.broker.clock.wakeAt(s.Agenda.NextTimeoutCheck())
 	}
 	vh.UnlockUnchecked() // this is the dispatch
 	for _, c := range first {
@@ -147,6 +147,6 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 		vh.broker.store.TTLUpdater.Wake()
 	}
 	if timed {
-		vh.broker.clock.before(next)
+		vh.broker.clock.wakeAt(next)
 	}
 }

@@ -36,8 +36,8 @@ type WaitingMessage struct {
 	Attempts int   // retry steps that it has used
 }
 
-// WaitingQuery selects the messages after a record that wait for one of some reasons. If it has message ids or records, it selects only
-// messages that one of them names.
+// WaitingQuery selects the messages after a record that wait for one of the given reasons. If it has message ids or records, it selects
+// only messages that one of them names.
 type WaitingQuery struct {
 	States     WaitState
 	MessageIDs []string
@@ -120,7 +120,7 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 	if n > 0 {
 		c.LogWaiting(schema.ReleaseWaiting, from, n)
 	}
-	if b.Now() == now { // what the caller publishes next must come behind the released messages
+	if b.Now() == now { // the caller's next publish must follow the released messages
 		time.Sleep(time.Millisecond)
 	}
 	return n, err
@@ -135,8 +135,8 @@ func (b *Broker) awaitSafeSettlements() error {
 	return b.term.AwaitSafe(last)
 }
 
-// eachWaiting calls do, without a lock, with the messages that a query selects, some at a time and while it returns true. Messages that
-// are published meanwhile are left out.
+// eachWaiting calls do, without a lock, with the messages that a query selects, in batches and for as long as it returns true. Messages
+// that are published meanwhile are left out.
 func (c *Connection) eachWaiting(ctx context.Context, name string, query WaitingQuery, do func(*queue.Queue, []queue.Waiter) (bool, error)) error {
 	vh := c.vhost
 	name = router.CleanName(name)

@@ -116,17 +116,17 @@ func (x *XA) addToBranch(add func(*xaBranch) error) error {
 	return err
 }
 
-// Prepare prepares a branch that all sessions have ended. The status OK is a promise that stands on the sync in [Work.Prepare].
+// Prepare prepares a branch that all sessions have ended. The status OK is a promise that relies on the sync in [Work.Prepare].
 func (x *XA) Prepare(id BranchID) (xa.Status, error) {
 	return x.complete(id, xa.Branch.Prepare)
 }
 
-// Commit commits a branch. The status OK stands on the sync in [VHost.Decide] or [Work.Commit].
+// Commit commits a branch. The status OK relies on the sync in [VHost.Decide] or [Work.Commit].
 func (x *XA) Commit(id BranchID, onePhase bool) (xa.Status, error) {
 	return x.complete(id, func(b xa.Branch) (xa.Step, error) { return b.Commit(onePhase) })
 }
 
-// Rollback rolls a branch back. If it was prepared, the status OK stands on the sync in [VHost.Decide].
+// Rollback rolls a branch back. If it was prepared, the status OK relies on the sync in [VHost.Decide].
 func (x *XA) Rollback(id BranchID) (xa.Status, error) {
 	return x.complete(id, xa.Branch.Rollback)
 }

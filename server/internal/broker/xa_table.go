@@ -187,7 +187,7 @@ func (vh *VHost) expireXAAt(at int64) {
 	}
 	t.Unlock()
 	if earlier {
-		vh.broker.clock.before(at)
+		vh.broker.clock.wakeAt(at)
 	}
 }
 
@@ -219,6 +219,6 @@ func (vh *VHost) expireXA(now int64) {
 	next := t.next
 	t.Unlock()
 	if next != 0 {
-		vh.broker.clock.before(next)
+		vh.broker.clock.wakeAt(next)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // A branch of a distributed transaction outlives its sessions, and once it is prepared, the process too. The deliveries that it
 // acknowledges therefore leave their sessions. They stay in flight in their queues, where no rule and no operator touches them.
 
-// ErrTakenBack refuses to accept a delivery that has gone back to its queue.
+// ErrTakenBack reports that a delivery cannot be accepted because it has been requeued.
 var ErrTakenBack = errors.New("the delivery has gone back to its queue")
 
 // Accepted is an entry that a branch has acknowledged. It is in flight until Finish or Return.
@@ -117,7 +117,8 @@ func (q *Queue) Promised() int { return q.agenda.promised[q].messages }
 // session that holds it, which may belong to another connection. The delivery stays there and keeps its credit, but settling it has no
 // effect on the queue any more.
 
-// Lend gives away the entry of a delivery until [Accepted.Remove] or [Session.Regain]. It reports false if the session does not have it.
+// Lend lends a delivery's entry to a publish until [Accepted.Remove] or [Session.Regain]. It reports false if the session does not hold the
+// delivery.
 func (s *Session) Lend(tag Tag) (a Accepted, ok bool) {
 	s.unacked.one(tag, false, func(u *unsettled) {
 		if ok = !u.returned && !u.queue.deleted; ok {

@@ -30,8 +30,8 @@ type annotated struct {
 	due map[segment.LSN]int64 // of deliveries that are about to return
 }
 
-// Annotate replaces the annotations of a delivery that is about to be settled by what edit makes of them, unless edit is nil. Unless due is
-// 0, a return of the delivery makes the message wait until then. If the result exceeds a limit, the former annotations stay and Annotate
+// Annotate replaces the annotations of a delivery that is about to be settled with the result of edit, unless edit is nil. Unless due is 0,
+// a return of the delivery makes the message wait until then. If the result exceeds a limit, the former annotations stay and Annotate
 // reports false. A delivery that is not outstanding, or is from a stream, is ignored.
 func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64) (kept bool) {
 	var q *Queue

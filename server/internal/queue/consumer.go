@@ -31,7 +31,7 @@ type Consumer struct {
 	Reading *Reading
 	// Gate is asked before each delivery, unless it is nil.
 	Gate Gate
-	// Selector, unless nil, says which messages the consumer wants. Only the owner can evaluate it: see [Agenda.TakeChoosing].
+	// Selector, unless nil, says which messages the consumer wants. Only the broker can evaluate it: see [Agenda.TakeChoosing].
 	Selector any
 	// Browses: the consumer is shown the ready messages, later ones too, and takes none.
 	Browses bool

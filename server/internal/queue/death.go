@@ -128,7 +128,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	q.stats.countDead(cause)
 }
 
-// expire lets the ready messages die whose TTL has passed, within the turn's budget.
+// expire dead-letters, parks or drops the ready messages whose TTL has passed, within the turn's budget.
 func (q *Queue) expire(now int64) {
 	if q.rules.Holds == ForLater {
 		if at, ok := q.lanes.base.NextDeadline(); ok && at <= now { // without priorities
@@ -178,8 +178,8 @@ func (q *Queue) NeedsEvacuation() bool {
 	return !q.deleted && q.rules.DeadLetters && q.rules.LettersOnDelete && q.lanes.live() > 0
 }
 
-// Take appends the next messages to dst, in the order of their arrival, and reports whether the pass is over. It is over only if Take
-// has appended nothing. An error means that the index cannot be read.
+// Take appends the next messages to dst, in the order of their arrival, and reports whether the pass has ended. It ends only if Take has
+// appended nothing. An error means that the index cannot be read.
 func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 	q, before := v.Queue, len(dst)
 	if !q.NeedsEvacuation() {

@@ -137,7 +137,7 @@ func (q *Queue) OfferAgain(c *Consumer) {
 
 func (d *declines) setAside(e entry) { d.aside.add(entryKind{level: e.level}, e.position) }
 
-// restoreAside offers the messages again that were set aside or redirected. d may be nil.
+// restoreAside offers the set-aside and redirected messages again. d may be nil.
 func (d *declines) restoreAside() {
 	if d == nil || d.aside.count == 0 && (!d.q.rules.Groups || len(d.blocks) == 0) {
 		return

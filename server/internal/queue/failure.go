@@ -12,9 +12,9 @@ import (
 // A delivery has failed if its client says so, or stops while it works on it. The broker cannot see which message that is, and takes it to
 // be the consumer's oldest. The others are prefetch, and must not die with a poison message that is ahead of them.
 
-// progress is what a consumer's settlements tell about the deliveries that it still holds.
+// progress records a consumer's settlements, from which the queue infers which of its deliveries are only prefetched.
 type progress struct {
-	// The deliveries in (stoppedAt, prefetchedTo] are behind one that has gone back, and the consumer has finished none since.
+	// The deliveries in (stoppedAt, prefetchedTo] follow a requeued one, and the consumer has finished none since.
 	stoppedAt, prefetchedTo Tag
 	finished                bool // it has acked or rejected a delivery
 	oldestAtCancel          Tag  // see CancelByClient

@@ -12,7 +12,7 @@ import (
 // grace is the state of a queue in which a consumer with room waits for the broker.
 type grace struct {
 	from  segment.LSN // the oldest message that it may yet take
-	since int64       // it has not waited for any of them since before this time, in ms
+	since int64       // the earliest time at which it may have begun to wait for one, in ms
 
 	// The messages after mark have arrived at markedAt or later.
 	mark     segment.LSN

@@ -1,7 +1,7 @@
 package queue
 
-// Holder is a session that has queues to itself for a while. Unlike [Declaration.Exclusive], that is no part of a declaration: it is not
-// logged, and the queue may outlive it. A held queue is in use, so it neither expires nor is auto-deleted.
+// Holder is a session that has temporary exclusive use of queues. Unlike [Declaration.Exclusive], that is not part of a declaration: it is
+// not logged, and the queue may outlive it. A held queue is in use, so it neither expires nor is auto-deleted.
 type Holder struct {
 	// Owner is the session's connection.
 	Owner Owner

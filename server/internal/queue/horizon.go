@@ -180,8 +180,8 @@ func (q *Queue) Rest() {
 	q.horizon.requestFall()
 }
 
-// HandOver puts into the journal what the next leader needs: how far deliveries have come, the places of a stream's consumers, and the
-// deaths that still wait. Deliveries and the dead-letter worker have stopped for good, but consumers may still be subscribed.
+// HandOver journals the state that the next leader needs: the delivery horizon, the places of a stream's consumers, and pending deaths.
+// Deliveries and the dead-letter worker have stopped permanently, but consumers may still be subscribed.
 func (q *Queue) HandOver() {
 	q.horizon.stop()
 	q.Rest()

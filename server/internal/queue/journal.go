@@ -37,9 +37,8 @@ type journalGroup struct {
 // but a message can return any number of times, and the journal is not drained while the disk is full.
 const maxReturns = 1 << 16
 
-// add notes a settled or returned entry and reports whether there is something to write. Transient entries need no
-// record (recovery drops them), unless they are lost, which can be undone. One that continues a run is taken along, which keeps the
-// run whole.
+// add notes a settled or returned entry and reports whether there is something to write. Transient entries need no record (recovery drops
+// them), unless they are lost, which can be undone. One that continues a run is included, which keeps the run whole.
 //
 // Entries that are adjacent in the queue form a range, even if other records lie between them. Up to exactTo they must be adjacent in the
 // log.

@@ -13,7 +13,7 @@ import (
 // its maps in memory: see keys_groups.go and dropReplaced. They are not stored, and rescan may discard them at any time.
 //
 // Messages get their keys when they arrive. If the scan meets one without, because a policy has changed or the message was restored, it
-// stops until the owner has read the key from the log: see [Agenda.TakeKeyRequest].
+// stops until the broker has read the key from the log: see [Agenda.TakeKeyRequest].
 
 // Key stands for the value of the header that Rules.KeyHeader names. 0 is a key that is not known.
 type Key uint64
@@ -172,7 +172,7 @@ type keyless struct {
 	in    index.States
 }
 
-// KeyRequest is some messages of a queue whose keys must be read from the log.
+// KeyRequest lists messages of a queue whose keys must be read from the log.
 type KeyRequest struct {
 	Header   string
 	Messages []segment.LSN

@@ -48,7 +48,7 @@ type streak struct {
 	length int
 }
 
-// longStreak is the length from which on a group gives every other turn to the others.
+// longStreak is the length at which a group gives every other turn to the others.
 const longStreak = 64
 
 // Estimates of memory, in bytes.

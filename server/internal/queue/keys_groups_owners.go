@@ -6,8 +6,9 @@ import "github.com/millrace-mq/millrace/segment"
 type owners struct {
 	// slots are shared by all groups, and only a preference.
 	slots [256]*Consumer
-	// bound has the groups of no-ack consumers. Such a consumer keeps its groups even while it cannot take a message, because nothing tells
-	// when it is done with the last one. To bound the map, a group is released once its consumer has had many messages of other groups.
+	// bound has the groups of no-ack consumers. Such a consumer keeps its groups even while it cannot take a message, because the queue
+	// cannot know when it is done with the last one. To bound the map, a group is released once its consumer has had many messages of other
+	// groups.
 	bound map[Key]binding
 	given map[*Consumer]uint64 // counts the messages of bound groups
 }

@@ -13,7 +13,7 @@ type groupRest struct {
 	late    lsnHeap  // became ready behind the scan, and are older than the head or the last of scanned
 	due     deferred // taken from those two: see replaceHead
 	size    int      // of all three
-	gone    int      // about this many of them have left the queue
+	gone    int      // an estimate of how many have left the queue
 	// cut: the messages after the last of scanned are not listed, to save memory. A rescan finds them when the list has run out.
 	cut bool
 }

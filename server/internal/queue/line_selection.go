@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A consumer with a selector has its own place in each lane. The owner tests the ready messages from there on against the log, some at a
-// time and without the state lock: see [Agenda.TakeChoosing]. The messages stay ready meanwhile, and line.go says who else may
-// take them. A message that becomes ready behind the place is tested again.
+// A consumer with a selector has its own place in each lane. The broker tests the ready messages from there on against the log, in batches
+// and without the state lock: see [Agenda.TakeChoosing]. The messages stay ready meanwhile, and line.go says who else may take them. A
+// message that becomes ready behind the place is tested again.
 
 // selection is the state of a consumer with a selector.
 type selection struct {
@@ -20,7 +20,7 @@ type selection struct {
 	costly   bool            // the last Choice was so slow that consumers of the same priority do not wait for the next
 }
 
-// minTests is the number of messages that a selector must test in one turn of the owner, or it is costly.
+// minTests is the number of messages that a selector must test in one turn of the broker's stream reader, or it is costly.
 const minTests = 16
 
 // place is a consumer's position in a lane. retest and matches have only messages before next, so that none overtakes an untested one.

@@ -137,7 +137,7 @@ func (b *Browsing) nextInLogOrder(dst []segment.LSN, q *Queue) ([]segment.LSN, e
 	return dst, nil
 }
 
-// following is how far a consumer that [Consumer.Browses] has come, by level.
+// following is the position in each level of a consumer that [Consumer.Browses].
 type following map[byte]followedLane
 
 type followedLane struct {

@@ -30,7 +30,8 @@ func (c *Consumer) Browsed() *Queue {
 }
 
 // Acquire takes ready messages for the session of a browser, wherever they stand, and makes no deliveries. It appends one tag for each
-// message, which is 0 if the message cannot be had. After an error, which is one of Take's, the caller may go on with the remaining messages.
+// message, which is 0 if the message is unavailable. After an error, which is one of Take's, the caller may continue with the remaining
+// messages.
 func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool, now int64) ([]Tag, error) {
 	if q.deleted || q.exclusive != nil || q.rules.SingleActive && q.consumers.len() > 0 {
 		return append(tags, make([]Tag, len(lsns))...), nil

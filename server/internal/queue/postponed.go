@@ -6,7 +6,7 @@ package queue
 // postponed is the part of a queue that has these messages, the earliest first.
 type postponed []postponedBatch
 
-// postponedBatch is messages that are ready again at the same time. A queue has at most one batch for each second.
+// postponedBatch holds messages that become ready again at the same time. A queue has at most one batch for each second.
 type postponedBatch struct {
 	until int64 // ms
 	list  entryList
@@ -23,7 +23,7 @@ func (p *postponed) add(q *Queue, e entry) {
 	}
 }
 
-// rescanLater makes sure that a batch ends after unreadWait. Its end has groups and selectors look at all messages again.
+// rescanLater makes sure that a batch ends after unreadWait. Groups and selectors then rescan all messages.
 func (p *postponed) rescanLater(q *Queue) {
 	const batchSpan = 1000 // ms
 	until := q.agenda.now() + unreadWait

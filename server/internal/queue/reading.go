@@ -44,8 +44,8 @@ type Reading struct {
 	settled   bool   // it has settled a delivery, so its place is worth storing
 	cancelled bool   // the subscription has ended at the offset resumeAt
 	resumeAt  uint64
-	// firstRequeued is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next consumer of
-	// its tag does: libraries requeue what they have fetched ahead when a subscription ends.
+	// firstRequeued is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next
+	// consumer of its tag does: libraries requeue their prefetched messages when a subscription ends.
 	firstRequeued uint64
 
 	// caughtUp says that a browser has been shown all that was ready when newest was the queue's newest message.

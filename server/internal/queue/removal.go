@@ -91,7 +91,7 @@ func DecodeRemoval(p []byte) (*Removal, error) {
 	return r, nil
 }
 
-// First is the oldest of the messages, or the record behind AsOf if there are none.
+// First returns the oldest message, or the record after AsOf if there are none.
 func (r *Removal) First() segment.LSN {
 	first := r.AsOf + 1
 	for _, l := range r.lanes {
@@ -102,7 +102,7 @@ func (r *Removal) First() segment.LSN {
 	return first
 }
 
-// Last is the newest of the messages, or 0 if there are none.
+// Last returns the newest message, or 0 if there are none.
 func (r *Removal) Last() (last segment.LSN) {
 	for _, l := range r.lanes {
 		if len(l.runs) > 0 {

@@ -115,8 +115,8 @@ func (q *Queue) Marked(from, to segment.LSN, f Settlement) {
 	}
 }
 
-// NeedsMark reports whether a settle record that removes nothing still tells the current state of an entry within [from, to]. If the
-// index cannot be read, it reports true.
+// NeedsMark reports whether a settle record that removes nothing still holds the current state of an entry within [from, to]. If the index
+// cannot be read, it reports true.
 func (q *Queue) NeedsMark(from, to segment.LSN, f Settlement) bool {
 	for l := range q.lanes.each {
 		for e := range l.Returned(from, to) {

@@ -94,7 +94,7 @@ var purposeNames = [...]string{"consumers", "delayed", "history", "client-state"
 // String returns the purpose as the log names it; ParsePurpose reads it.
 func (k HoldingPurpose) String() string { return purposeNames[k] }
 
-// ParsePurpose reads the purpose of an exchange's own queue; false for any other text.
+// ParsePurpose parses the purpose of a holding queue. It returns false for any other text.
 func ParsePurpose(text string) (HoldingPurpose, bool) {
 	i := slices.Index(purposeNames[:], text)
 	return HoldingPurpose(max(i, 0)), i > 0

@@ -10,7 +10,7 @@ import (
 // A seek moves a queue to a time, by a restore and a removal in one log batch. Packages past and topology do that while the queue is
 // paused.
 
-// SeekPhase is how far a seek has come.
+// SeekPhase is the phase of a seek.
 type SeekPhase uint8
 
 // The phases of a seek.

@@ -5,9 +5,9 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Some protocols count byte credit in what they send, headers included. The index knows only the size of a body, so the owner measures the
-// next messages in the log, without the state lock: see [Agenda.TakeSizeRequest]. The messages stay ready meanwhile, and other consumers may
-// take them first. Nothing is measured while the byte credit is unlimited, as it is for most clients.
+// Some protocols count byte credit in what they send, headers included. The index knows only the size of a body, so the broker measures the
+// next messages in the log, without the state lock: see [Agenda.TakeSizeRequest]. The messages stay ready meanwhile, and other consumers
+// may take them first. Nothing is measured while the byte credit is unlimited, as it is for most clients.
 
 // sentSizes is the state of a consumer that counts bytes as sent.
 type sentSizes struct {
@@ -59,10 +59,10 @@ func (q *Queue) oldestUnmeasured() segment.LSN {
 	return oldest
 }
 
-// SizeRequest is some messages that must be measured for a consumer.
+// SizeRequest lists messages that must be measured for a consumer.
 type SizeRequest struct {
 	Measure func(segment.Record) uint32
-	// Messages have the sizes of their bodies. The owner replaces the size of each message that it can read.
+	// Messages have the sizes of their bodies. The broker replaces the size of each message that it can read.
 	Messages []Message
 
 	consumer *Consumer

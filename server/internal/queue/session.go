@@ -53,10 +53,10 @@ const (
 	Filtered                     // not sent, because the subscriber that owns the queue does not want it; otherwise like Acked
 	Undeliverable                // it can never be sent to the subscriber that owns the queue; like Rejected, without retries
 	Untouched                    // back to the queue at once; it counts as a delivery, but never as a failure
-	Closed                       // the client closed in order without settling it; see failure.go
+	Closed                       // the client closed cleanly without settling it; see failure.go
 	Abandoned                    // the client was lost or cut off before it settled it; likewise
 	Declined                     // the client cannot take it, but others may: see declines.go
-	Unsent                       // like Declined, but the broker has found that out, and has sent nothing
+	Unsent                       // like Declined, but the broker decided that before sending it
 	timedOut                     // the client did not settle it in time; see failure.go
 )
 

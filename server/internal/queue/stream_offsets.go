@@ -8,13 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// An offset names one message for ever. The message's record states it, but the index does not: there, offsets are counted from the
-// nearest mark. A stream has a mark for its first message, and one behind each place where messages were lost. A replay makes those when
-// a record states another offset than the count gives; checkpoints and topology snapshots keep them.
+// An offset names one message for ever. The message's record states it, but the index does not: there, offsets are counted from the nearest
+// mark. A stream has a mark for its first message, and one after each place where messages were lost. A replay makes those when a record
+// states an offset that differs from the count; checkpoints and topology snapshots keep them.
 //
 // No later message reveals the loss of the newest ones, so the stream's end is logged too: see StreamState.End.
 
-// Mark says that the first message behind the record After has the offset First.
+// Mark says that the first message after the record After has the offset First.
 type Mark struct {
 	After segment.LSN
 	First uint64
@@ -82,7 +82,7 @@ func (r *Reading) pass(s *StreamState, lsn segment.LSN) uint64 {
 // BeginOffsets prepares the stream for a batch that is about to be appended. The append lock is held.
 func (s *Stream) BeginOffsets() { s.claimed = s.tail.First }
 
-// ClaimOffset returns the offset for that batch's next message. It is given again unless Appended follows. The append lock is held.
+// ClaimOffset returns the offset for that batch's next message. The offset is reused unless Appended follows. The append lock is held.
 func (s *Stream) ClaimOffset() uint64 {
 	s.claimed++
 	return s.claimed - 1
@@ -112,7 +112,7 @@ func (s *Stream) Apply(c *StreamState) {
 	}
 }
 
-// nextOffset is offsetAt for a record behind all messages of the stream. It counts only if the last message's offset is not known.
+// nextOffset is offsetAt for a record after all messages of the stream. It counts only if the last message's offset is not known.
 func (s *Stream) nextOffset(lsn segment.LSN) (uint64, error) {
 	last := s.entries.Last()
 	if mark := s.State().MarkBefore(lsn); mark.After >= last {
@@ -156,7 +156,7 @@ func (s *Stream) ReplayLoss(lsn segment.LSN) error {
 	if err != nil {
 		return err
 	}
-	// Marks behind the last message have no message to count for, so a run of losses needs only one.
+	// Marks after the last message apply to no message, so a run of losses needs only one.
 	kept := state.Marks[:marksBefore(state.Marks, s.entries.Last())]
 	state.Marks = slices.Concat(kept, []Mark{{lsn, offset + 1}}, state.Marks[marksBefore(state.Marks, lsn):])
 	s.state.Store(&state)
@@ -191,8 +191,8 @@ func (s *Stream) findTail() error {
 	return err
 }
 
-// MarkLosses adds a mark behind each run of messages that the index has and the log has lost. An index made from the log then gives the
-// same offsets, even to messages whose records state none.
+// MarkLosses adds a mark after each run of messages that the index has and the log has lost. An index made from the log then gives the same
+// offsets, even to messages whose records state none.
 func (s *Stream) MarkLosses(inLog func(segment.LSN) bool) error {
 	state := s.State()
 	r := Reading{place: index.ReadFrom(state.After + 1), offset: state.First}

@@ -133,8 +133,7 @@ func earlier(a, b int64) int64 {
 	return min(a, b)
 }
 
-// mayExpire reports whether the time of x-expires is running. It stands still while the queue has messages that no consumer could have
-// taken yet.
+// mayExpire reports whether the x-expires period is running. It pauses while the queue has messages that no consumer could have taken yet.
 func (q *Queue) mayExpire() bool {
 	if q.rules.Expires <= 0 || !q.Unused() {
 		return false

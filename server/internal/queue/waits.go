@@ -65,7 +65,7 @@ func (q *Queue) Waiting() (w Waiting) {
 	return w
 }
 
-// count returns the number and the bytes of the messages that wait or are due, as far as they are in the given states.
+// count returns the number and the bytes of the waiting or due messages in the given states.
 func (ws *Waits) count(in index.States) (messages int, bytes int64) {
 	if !ws.used {
 		return 0, 0
@@ -97,7 +97,7 @@ func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 // allowsScheduling reports whether the queue honours the due times of messages.
 func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
 
-// start makes an entry wait that is in flight. If the index cannot be read, the entry is ready as soon as it can.
+// start begins the wait of an entry in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (ws *Waits) start(e entry, w segment.Wait) {
 	l := ws.q.lanes.of(e.level)
 	if _, ok := l.Entry(e.position); !ok {
@@ -151,7 +151,7 @@ func (ws *Waits) endDue(now int64) {
 	ws.expireIDs(now)
 }
 
-// PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
+// PreparePurge readies the messages that a purge must also remove: those that wait, and those that all consumers have declined. The purge
 // must follow before the state lock is released.
 func (q *Queue) PreparePurge() {
 	q.declines.restoreAside()

@@ -164,7 +164,7 @@ func (ws *Waits) listIfDue(l *lane, p index.Position) {
 	}
 }
 
-// admitDue makes the due messages ready that may be delivered next.
+// admitDue readies the due messages that may be delivered next.
 func (ws *Waits) admitDue() {
 	for l := range ws.q.lanes.each {
 		d := l.due

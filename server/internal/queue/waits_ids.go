@@ -38,8 +38,8 @@ type WaiterNames struct {
 	Records []segment.LSN
 }
 
-// Candidates is like List, but leaves out messages that are known not to be named. The caller reads the ids of the others, and
-// reports them to NoteIDs. The search has come as far as reached, and goes on from there even if nothing was appended.
+// Candidates is like List, but leaves out messages that are known not to be named. The caller reads the ids of the others, and reports them
+// to NoteIDs. The caller continues the search from reached, even if nothing was appended.
 func (ws *Waits) Candidates(dst []Waiter, names WaiterNames, in WaitStates, after segment.LSN, limit int) (_ []Waiter, reached segment.LSN, _ error) {
 	if n, _ := ws.count(in & index.StatesWaiting); n == 0 || ws.q.deleted {
 		return dst, lastLSN, ws.q.Err()

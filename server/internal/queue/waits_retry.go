@@ -162,5 +162,5 @@ func (ws *Waits) park(e entry, cause Cause, by *ConsumerRef) bool {
 // revive returns the counts of an entry that is parked after it was marked as dead. The mark has overwritten them, so they start over.
 func revive(uint32) uint32 { return countOther(0) }
 
-// revives reports whether a settlement takes back the mark of a death.
+// revives reports whether a settlement clears an entry's dead mark.
 func (s Settlement) revives() bool { return s.Wait.Kind() == segment.WaitParked && s.Mark == revive(0) }

@@ -20,7 +20,7 @@ type leader struct {
 	member   *member
 	term     *term
 	starting *sync.WaitGroup    // the goroutine of Serve, which ends with the term at the latest
-	cancel   context.CancelFunc // ends the term's waits for other groups
+	cancel   context.CancelFunc // cancels the term's waits for other groups
 }
 
 // lead opens a group's folder as a broker.

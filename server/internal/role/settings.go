@@ -52,7 +52,7 @@ type Ports struct {
 	Certificates func() []monitor.Certificate
 	// ProxiesListed is set if only trusted proxies can send a PROXY header.
 	ProxiesListed bool
-	// AdmitRequest keeps new connections from displacing that of a request, until ended is called.
+	// AdmitRequest keeps new connections from displacing a request's connection, until ended is called.
 	AdmitRequest func(*http.Request) (ended func())
 	// NewHTTPServer returns a server with the limits of the API's port.
 	NewHTTPServer func(http.HandlerFunc) *http.Server

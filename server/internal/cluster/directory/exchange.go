@@ -77,7 +77,7 @@ func (v *View) Refresh(ctx context.Context, decisive string) {
 	})
 }
 
-// exchange asks a node once, and reports whether that has brought either of the two forward.
+// exchange sends one request to a node, and reports whether either side made progress.
 func (v *View) exchange(ctx context.Context, p *peer) (progress bool) {
 	v.mu.Lock()
 	before := *p
@@ -98,7 +98,7 @@ func (v *View) exchange(ctx context.Context, p *peer) (progress bool) {
 	defer v.mu.Unlock()
 	defer v.notifyLocked()
 	if p.done, p.unreachable = before.wanted, err != nil; err != nil {
-		if v.Control() == nil || !p.answered { // the node may have a revision that no other will tell of
+		if v.Control() == nil || !p.answered { // it may be the only node with a newer revision
 			p.wanted++
 		}
 		return false
@@ -123,7 +123,7 @@ func (v *View) Answer(ctx context.Context, from string, text []byte) ([]byte, er
 	}
 	v.mu.Unlock()
 	answer := v.messageFor(question.Has)
-	if answer.Has != question.Has { // the other node must not wait for its news, and asks again if it needs Held
+	if answer.Has != question.Has { // answer at once; the other node asks again if it needs Held
 		return json.Marshal(answer)
 	}
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// ErrDigestsDiffer is matched by the error of [Feed.Compare] if leader and follower have made different states of the same records.
+// ErrDigestsDiffer is matched by the error of [Feed.Compare] if leader and follower have derived different states from the same records.
 var ErrDigestsDiffer = errors.New("the digests of leader and follower differ")
 
 // Feed gives a follower the batches of a data folder on this machine. A broker may run there, stop or restart meanwhile. The feed changes

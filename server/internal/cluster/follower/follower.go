@@ -72,7 +72,7 @@ type Follower struct {
 	taking struct {
 		sync.Mutex
 		replayer *state.Replayer
-		cursor   *wal.Cursor // on the follower's own log, behind the last record applied
+		cursor   *wal.Cursor // on the follower's own log, after the last record applied
 		closed   bool
 	}
 	// applied is held while a batch is applied. The log's goroutines may wait for it, so it is never held while a batch is written.

@@ -14,8 +14,8 @@
 //
 // # A new connection
 //
-// ALPN names the [Service]. After the TLS handshake the dialer sends the name that it wants to reach, behind a byte with its length, and
-// the acceptor answers with its own name in the same form. In TLS 1.3 the dialer finishes first, so only this answer tells it that its
+// ALPN names the [Service]. After the TLS handshake the dialer sends the name that it wants to reach, prefixed by a length byte, and the
+// acceptor answers with its own name in the same form. In TLS 1.3 the dialer finishes first, so only this answer tells it that its
 // certificate was accepted.
 //
 // # Dead connections

@@ -33,7 +33,7 @@ const handshakeTimeout = 5 * time.Second
 var (
 	// ErrWrongSecret says that one of the two nodes does not trust the other's first secret.
 	ErrWrongSecret = errors.New("wrong secret: the two nodes have different secrets in their --cluster-secret-file")
-	// ErrWrongName says that an address leads to another node than the list of peers states.
+	// ErrWrongName reports that the node at an address is not the one that the list of peers names.
 	ErrWrongName = errors.New("wrong node name")
 
 	errNotANode = errors.New("the other side does not speak Millrace's cluster protocol; check the ports in --cluster-peers")

@@ -14,7 +14,7 @@ const (
 	checkEvery = time.Second
 	// maxSilence is how many checks or probes in a row may go unanswered.
 	maxSilence = 4
-	// idleSkips is how many checks a relayed connection without output sits out.
+	// idleSkips is how many checks a relayed connection without output skips.
 	idleSkips = 3
 	// Keep-alive probes begin after this much idle time. Relayed connections are many, so they send fewer.
 	raftIdle    = time.Second

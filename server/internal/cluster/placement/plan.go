@@ -10,8 +10,8 @@ const Voters = 3
 
 // Plan returns the seats of each group, with its preferred leader first. It changes little of current, which has the same form.
 //
-// The nodes differ by at most one in their numbers of seats and of preferred leaders. That also holds without group 0, which is often
-// idle. Group 0 keeps its seats and its preferred leader, as far as these are among the nodes.
+// The nodes differ by at most one in their numbers of seats and of preferred leaders. That also holds without group 0, which is often idle.
+// Group 0 keeps its seats and its preferred leader, if they are among the nodes.
 func Plan(current [][]string, nodes []string, groups int) [][]string {
 	nodes = slices.Sorted(slices.Values(nodes))
 	seats, load := make([][]string, max(groups, len(current))), make(map[string]int)

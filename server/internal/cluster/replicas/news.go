@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
-// bulletin is what a node tells all others. It is sent when it changes, and counts until its connection breaks or falls silent.
+// bulletin is the state that a node broadcasts. It is sent when it changes, and is valid until its connection breaks or times out.
 type bulletin struct {
 	Cluster string `json:"cluster"` // group 0's id
 	// Asks is the node's Config.Groups, and Holds its Set.holds.
@@ -30,10 +30,10 @@ type announcement struct {
 }
 
 const (
-	// beat is the time between two signs of life, and between two checks of the groups that a node leads.
-	beat = time.Second
-	// lapse is how long a bulletin counts without a sign of life.
-	lapse = 3 * beat
+	// heartbeatInterval is the time between two heartbeats, and between two checks of the groups that a node leads.
+	heartbeatInterval = time.Second
+	// bulletinTimeout is how long a bulletin stays valid without a heartbeat.
+	bulletinTimeout = 3 * heartbeatInterval
 )
 
 // run is the set's goroutine. It does nothing before there is a sign of several groups.
@@ -44,10 +44,10 @@ func (s *Set) run() {
 		}
 	}
 	for peer := range s.redial {
-		s.workers.Go(func() { s.listen(peer) })
+		s.workers.Go(func() { s.receiveBulletins(peer) })
 	}
 	s.workers.Go(s.steward)
-	ticker := time.NewTicker(beat)
+	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
 	for {
 		s.refresh()
@@ -109,8 +109,8 @@ func (s *Set) refresh() {
 			node.Guide(s.mu.layout, a.Leader)
 		}
 	}
-	close(s.mu.turned)
-	s.mu.turned = make(chan struct{})
+	close(s.mu.refreshed)
+	s.mu.refreshed = make(chan struct{})
 	chans.Signal(s.wakeSteward)
 }
 
@@ -159,7 +159,7 @@ func (s *Set) announcedLocked(group int) (best announcement, ok bool) {
 func (s *Set) findLeaderLocked(group int) {
 	g := &s.mu.groups[group]
 	a, _ := s.announcedLocked(group)
-	if a.Leader == s.cfg.Node.Name { // the replica knows better
+	if a.Leader == s.cfg.Node.Name { // the local replica is more up to date
 		a = announcement{}
 	}
 	if g.node != nil {
@@ -173,8 +173,8 @@ func (s *Set) findLeaderLocked(group int) {
 	}
 }
 
-// tell sends this node's bulletins to a peer. A null says that the last one still holds.
-func (s *Set) tell(peer string, news *cluster.News) {
+// sendBulletins sends this node's bulletins to a peer. A null is a heartbeat: the last bulletin is still valid.
+func (s *Set) sendBulletins(peer string, news *cluster.News) {
 	defer news.Close()
 	s.mu.Lock()
 	s.mu.asked = true
@@ -194,15 +194,15 @@ func (s *Set) tell(peer string, news *cluster.News) {
 		}
 		select {
 		case <-revised:
-		case <-time.After(beat - time.Since(s.started)%beat): // with the set's other timers
+		case <-time.After(heartbeatInterval - time.Since(s.started)%heartbeatInterval): // with the set's other timers
 		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
-// listen receives a peer's bulletins.
-func (s *Set) listen(peer string) {
+// receiveBulletins reads a peer's bulletins from a connection.
+func (s *Set) receiveBulletins(peer string) {
 	note := func(b *bulletin) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -213,7 +213,7 @@ func (s *Set) listen(peer string) {
 	}
 	for {
 		if news, err := cluster.DialNews(s.ctx, &s.cfg.Node, peer); err == nil {
-			for b := (*bulletin)(nil); news.Receive(&b, lapse) == nil; b = nil {
+			for b := (*bulletin)(nil); news.Receive(&b, bulletinTimeout) == nil; b = nil {
 				if b != nil {
 					note(b)
 				}
@@ -223,7 +223,7 @@ func (s *Set) listen(peer string) {
 		}
 		select {
 		case <-s.redial[peer]:
-		case <-time.After(beat):
+		case <-time.After(heartbeatInterval):
 		case <-s.ctx.Done():
 			return
 		}

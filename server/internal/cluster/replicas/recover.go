@@ -56,7 +56,7 @@ func Lacking(data string) (groups []int, count int, err error) {
 	return groups, max(count, 1), nil
 }
 
-// Recover lets a stopped node found one group again, from its own replica or with empty from nothing. The node does that once all other
+// Recover lets a stopped node recreate one group from its own replica, or from scratch if empty is set. The node does that once all other
 // nodes answer and have no replica of the group.
 func Recover(data string, group int, empty bool) error {
 	count, err := cluster.CountGroups(data)

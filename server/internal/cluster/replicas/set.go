@@ -55,15 +55,15 @@ type Set struct {
 	// mu ranks above the locks of the nodes.
 	mu struct {
 		sync.Mutex
-		layout  *cluster.Layout // as the replicas were told
-		grown   time.Time       // when layout last got more groups, or the start
-		groups  [groupdir.Max]groupState
-		asked   bool // a peer has asked for news
-		own     *bulletin
-		revised chan struct{} // closed when own is replaced
-		heard   map[string]*bulletin
-		turned  chan struct{} // closed by each refresh
-		err     error
+		layout    *cluster.Layout // as last passed to the replicas
+		grown     time.Time       // when layout last got more groups, or the start
+		groups    [groupdir.Max]groupState
+		asked     bool // a peer has asked for bulletins
+		own       *bulletin
+		revised   chan struct{} // closed when own is replaced
+		heard     map[string]*bulletin
+		refreshed chan struct{} // closed by each refresh
+		err       error
 	}
 }
 
@@ -89,7 +89,7 @@ func Start(cfg Config) (*Set, error) {
 		cfg: cfg, started: time.Now(), joins: make(chan struct{}, maxJoins), redial: make(map[string]chan struct{}),
 		wake: make(chan struct{}, 1), wakeSteward: make(chan struct{}, 1), failed: make(chan struct{}),
 	}
-	s.mu.own, s.mu.heard, s.mu.revised, s.mu.turned = new(bulletin), make(map[string]*bulletin), make(chan struct{}), make(chan struct{})
+	s.mu.own, s.mu.heard, s.mu.revised, s.mu.refreshed = new(bulletin), make(map[string]*bulletin), make(chan struct{}), make(chan struct{})
 	for g := range s.mu.groups {
 		s.mu.groups[g].changed = make(chan struct{})
 	}
@@ -212,7 +212,7 @@ func (s *Set) Serve(peer string, conn net.Conn) {
 		return
 	}
 	if news := in.News(s.ctx); news != nil {
-		s.tell(peer, news)
+		s.sendBulletins(peer, news)
 		return
 	}
 	if in.Group() < 0 || in.Group() >= groupdir.Max {
@@ -225,7 +225,7 @@ func (s *Set) Serve(peer string, conn net.Conn) {
 	switch {
 	case g.node != nil:
 		g.node.ServeIncoming(in)
-	case g.hosted: // it is not known what the folder holds
+	case g.hosted: // the folder's contents are not known yet
 		conn.Close()
 	default:
 		in.Decline(s.ctx, layout)

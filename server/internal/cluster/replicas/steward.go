@@ -30,7 +30,8 @@ func (s *Set) steward() {
 	}
 }
 
-// target returns how many groups the nodes that are heard ask for, and whether those are all peers. Files of a group ask for it too.
+// target returns how many groups the reachable nodes ask for, and whether all peers are reachable. A node that has a group's files also
+// asks for that group.
 func (s *Set) target() (groups int, all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,7 @@ func isUp(members []api.MemberStatus, name string) bool {
 	return slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == name && m.Up })
 }
 
-// needs reports whether the other voters that have caught up are no majority. With gone, the node's own vote no longer counts.
+// needs reports whether the other voters that have caught up fall short of a majority. With gone, the node's own vote no longer counts.
 func needs(members []api.MemberStatus, name string, gone bool) bool {
 	voters, good, voter := 0, 0, false
 	for _, m := range members {
@@ -142,8 +143,8 @@ func (s *Set) neededBy(layout *cluster.Layout, status *api.ClusterStatus, name s
 	return 0
 }
 
-// mayLeave reports whether all groups go on without the node that is leaving. views has each group's members as its leader sees them, or
-// nil if it has no leader.
+// mayLeave reports whether all groups can continue without the node that is leaving. views has each group's members as its leader sees
+// them, or nil if it has no leader.
 //
 // A node that is up stays until other nodes have replaced its replicas, so that no group loses redundancy. It does not wait for a group
 // with a seat on a node that is down. A node is down only if no leader reaches it: one broken connection must not end its replicas.
@@ -214,13 +215,13 @@ func (s *Set) Remove(ctx context.Context, name string) error {
 func (s *Set) until(ctx context.Context, holds func() bool) error {
 	for {
 		s.mu.Lock()
-		turned := s.mu.turned
+		refreshed := s.mu.refreshed
 		s.mu.Unlock()
 		if holds() {
 			return nil
 		}
 		select {
-		case <-turned:
+		case <-refreshed:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-s.hosting.Done():

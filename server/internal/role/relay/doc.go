@@ -1,8 +1,8 @@
 // Package relay passes the clients of a node that does not lead on to the leader.
 //
-// The node that accepts a client ends TLS, WebSocket and the PROXY protocol, and describes the client in a [Client]. The leader believes
-// that description, so it reads one only from a connection that another node has authenticated, and it never relays such a connection
-// again.
+// The node that accepts a client terminates TLS, WebSocket and the PROXY protocol, and describes the client in a [Client]. The leader
+// trusts that description, so it reads one only from a connection that another node has authenticated, and it never relays such a
+// connection again.
 //
 // # AMQP and MQTT
 //

@@ -240,5 +240,5 @@ func Unwrap(r *http.Request) (*http.Request, Client, error) {
 	return frontend.RelayedRequest(r, c.Origin), c, nil
 }
 
-// Refuse answers a request from another node with the news that this one does not lead.
+// Refuse answers a relayed request with an error that says this node is not the leader.
 func Refuse(w http.ResponseWriter) { w.WriteHeader(http.StatusMisdirectedRequest) }

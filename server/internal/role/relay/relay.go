@@ -16,7 +16,7 @@ type Config struct {
 	Logger               *slog.Logger
 }
 
-// Leader is another node for as long as it leads.
+// Leader identifies another node during one term of its leadership.
 type Leader struct {
 	Name string
 	// Group is the raft group that it leads.
@@ -25,7 +25,7 @@ type Leader struct {
 	Changed <-chan struct{}
 }
 
-// changeGrace is how long the last words of a former leader may take to arrive and to reach their client.
+// changeGrace is how long a former leader's final output may take to reach its client.
 const changeGrace = 100 * time.Millisecond
 
 // Relay is the relaying side of a node. It is safe for concurrent use.
