@@ -202,12 +202,7 @@ func (s *Store) value(key []byte) (value []byte, err error) {
 
 // isExhausted reports whether err means that descriptors or memory have run out, and not that the disk is bad.
 func isExhausted(err error) bool {
-	for _, want := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
-		if errors.Is(err, want) {
-			return true
-		}
-	}
-	return false
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
 // Commit replaces the old view by the new one, and returns the entries that could not be read.

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -73,11 +74,7 @@ func (m *topicMatcher[Q]) child(at *topicNode[Q], word string) *topicNode[Q] {
 }
 
 func (m *topicMatcher[Q]) remove(b *binding[Q]) {
-	var words []string
-	for word := range patternWords(b.declared.Key) {
-		words = append(words, word)
-	}
-	m.removeBelow(&m.root, words, b)
+	m.removeBelow(&m.root, slices.Collect(patternWords(b.declared.Key)), b)
 }
 
 // removeBelow removes b, whose pattern continues with words from node at on, and prunes nodes that are no longer needed.

@@ -288,8 +288,7 @@ func (s *scanner) beforeBatch(before mark, batch BatchView) mark {
 }
 
 func reasonOf(err error) string {
-	var c *CorruptError
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[*CorruptError](err); ok {
 		return c.Reason
 	}
 	return "batch out of sequence"

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -122,12 +123,8 @@ func (c Config) Validate() error {
 }
 
 func (c Config) withDefaults() Config {
-	if c.SegmentSize == 0 {
-		c.SegmentSize = defaultSegmentSize
-	}
-	if c.WriteBuffer == 0 {
-		c.WriteBuffer = DefaultWriteBuffer
-	}
+	c.SegmentSize = cmp.Or(c.SegmentSize, defaultSegmentSize)
+	c.WriteBuffer = cmp.Or(c.WriteBuffer, DefaultWriteBuffer)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

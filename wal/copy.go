@@ -115,12 +115,7 @@ func (p part) copyTo(ctx context.Context, path string) (linked bool, err error) 
 
 // notLinkable reports whether a file must be copied because a hard link is impossible there.
 func notLinkable(err error) bool {
-	for _, why := range []error{unix.EXDEV, unix.EMLINK, unix.EPERM, unix.EOPNOTSUPP, unix.ENOSYS} {
-		if errors.Is(err, why) {
-			return true
-		}
-	}
-	return false
+	return isAny(err, unix.EXDEV, unix.EMLINK, unix.EPERM, unix.EOPNOTSUPP, unix.ENOSYS)
 }
 
 func (p part) copyBytes(ctx context.Context, path string) (err error) {

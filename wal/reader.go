@@ -143,7 +143,7 @@ func (r *Reader) passedOver(s *segmentFile, from, to segment.LSN, cause error) {
 	if s != nil {
 		f.Path = s.path
 	}
-	if c := (*segment.CorruptError)(nil); errors.As(cause, &c) {
+	if c, ok := errors.AsType[*segment.CorruptError](cause); ok {
 		f.Offset, f.Reason = c.Offset, c.Reason
 	}
 	if to > from {

@@ -81,7 +81,7 @@ func UnimplementedMethod(method MethodID) *Error {
 	return &Error{Code: CommandInvalid, Text: "unimplemented method", Method: method}
 }
 
-// truncate cuts text to so many octets, between two characters. Text that is not UTF-8 in the first place is
+// truncate cuts text to the given number of bytes, between two characters. Text that is not UTF-8 in the first place is
 // cut at the limit.
 func truncate(text string, most int) string {
 	if len(text) <= most {

@@ -20,8 +20,8 @@ const timeLimit = 250 * time.Millisecond
 // errAlternative is said of a look-ahead with an alternative outside of a group behind it.
 var errAlternative = errors.New("error parsing regexp: a look-ahead followed by an alternative is not supported")
 
-// perls reports whether an expression may be one of Perl's that package regexp does not take, and not just a wrong one.
-func perls(err error) bool {
+// mayBePerl reports whether a compile error may come from valid Perl syntax that package regexp does not support.
+func mayBePerl(err error) bool {
 	if errors.Is(err, errAlternative) {
 		return true
 	}

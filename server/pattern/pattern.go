@@ -34,7 +34,7 @@ func Compile(source string) (*Pattern, error) {
 	if err == nil {
 		p.main, err = regexp.Compile(rest)
 	}
-	if err != nil && perls(err) {
+	if err != nil && mayBePerl(err) {
 		p.main, p.lookaheads, p.backtracking = nil, nil, backtrack(source)
 	}
 	if p.main == nil && p.backtracking == nil {
