@@ -18,7 +18,7 @@ func (p *peer) retain(topics ...string) (code mqtt.ReasonCode) {
 	p.t.Helper()
 	for i, topic := range topics {
 		m := mqtt.Publish{Topic: []byte(topic), Payload: []byte("x"), Retain: true}
-		if i == len(topics)-1 {
+		if i == len(topics)-1 || i%500 == 499 { // one timeout must not cover thousands of messages
 			m.QoS = 1
 		}
 		code = p.Publish(m)

@@ -270,7 +270,7 @@ func TestEstimatesMatchTheHeap(t *testing.T) {
 				return heapBytes(), objects + clients
 			}
 			for range 4 { // what an earlier test or a closed connection has left may be freed between two measurements
-				s := newTimedSite(t)
+				s := newSiteWithSegments(t, 32<<20) // one file holds it all, so no compaction allocates meanwhile
 				fill(s)
 				heap, counted := measure(s)
 				s.deleteAll("")

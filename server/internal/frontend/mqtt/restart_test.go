@@ -21,17 +21,20 @@ import (
 // timedSite is a broker with only an MQTT port, whose clock a test moves forward at each start.
 type timedSite struct {
 	*site
-	data   string
-	ahead  time.Duration
-	logins []access.Step // for the next start
-	grace  time.Duration // if it is not 0, the next start is that of a cluster's new leader
-	broker *broker.Broker
-	mqtt   *frontmqtt.Server
-	close  func()
+	segmentSize int64
+	data        string
+	ahead       time.Duration
+	logins      []access.Step // for the next start
+	grace       time.Duration // if it is not 0, the next start is that of a cluster's new leader
+	broker      *broker.Broker
+	mqtt        *frontmqtt.Server
+	close       func()
 }
 
-func newTimedSite(t *testing.T) *timedSite {
-	s := &timedSite{site: &site{t: t}, data: t.TempDir()}
+func newTimedSite(t *testing.T) *timedSite { return newSiteWithSegments(t, 0) }
+
+func newSiteWithSegments(t *testing.T, size int64) *timedSite {
+	s := &timedSite{site: &site{t: t}, data: t.TempDir(), segmentSize: size}
 	s.open(0)
 	t.Cleanup(func() { s.close() })
 	return s
@@ -49,7 +52,7 @@ func (s *timedSite) open(downtime time.Duration) {
 	s.ahead += downtime
 	ahead := s.ahead
 	b, err := broker.Open(broker.Config{
-		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Replicate: grouptest.Lag(), TopicQueues: frontmqtt.Config{}.TopicQueues(),
+		Data: s.data, SegmentSize: max(s.segmentSize, 1<<20), Logins: s.logins, Replicate: grouptest.Lag(), TopicQueues: frontmqtt.Config{}.TopicQueues(),
 		Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }},
 	})
 	s.check(err)
