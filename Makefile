@@ -23,12 +23,14 @@ ARGS      =
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
 BLACK_BOX  = ./cmd/millrace ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
-SLOWEST    = ./server/internal/frontend/... ./server/internal/broker ./benchmarks/load
+SLOWEST    = $(addprefix ./server/internal/,permtest broker frontend/... queue) ./wal
 IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
+# 'make lint' runs vet. Test binaries link much faster without a debugger's tables.
+quick test: OVERLAP += -vet=off -ldflags=-w
 
 ### Every day
 
