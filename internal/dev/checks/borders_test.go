@@ -31,7 +31,7 @@ func typeCheck(t *testing.T, dir string) (*types.Package, *types.Info) {
 			syntax = append(syntax, f.syntax)
 		}
 	}
-	info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
+	info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
 	pkg, _ := (&types.Config{Error: func(error) {}}).Check(dir, goFiles(t)[0].fset, syntax, info)
 	return pkg, info
 }
@@ -40,10 +40,18 @@ func typeCheck(t *testing.T, dir string) (*types.Package, *types.Info) {
 var centralTypes = []struct {
 	dir, name  string
 	maxMethods int
-	parts      map[string]string // by type, the prefixes of the files that own its fields
+	parts      map[string]string // by type, the prefix of the files that own its fields
 }{
-	{"server/internal/queue", "Queue", 200, map[string]string{}},
-	{"server/internal/broker", "Connection", 120, map[string]string{}},
+	{"server/internal/queue", "Queue", 200, map[string]string{
+		"annotated": "annotations", "consumerSet": "consumer_set", "deadLetters": "dead_letters", "declines": "declines", "demand": "demand",
+		"grace": "grace", "Horizon": "horizon", "journal": "journal", "keys": "keys", "groups": "keys", "line": "line",
+		"Restores": "restores", "retiming": "retime", "Stats": "stats", "Stream": "stream", "Waits": "waits",
+	}},
+	{"server/internal/broker", "Connection", 120, map[string]string{
+		"Confirms": "confirms", "SessionConfirms": "confirms", "Memory": "memory", "Outlet": "outlet", "routeCounts": "published", "Quota": "quota",
+		"Replies": "replies", "replySender": "replies", "Rights": "rights", "routes": "routes", "settlements": "settlements", "borrowed": "stamp",
+		"Throttle": "throttle", "Traces": "traces", "transaction": "transaction", "transactional": "transactional", "XA": "xa", "Work": "xa",
+	}},
 }
 
 func TestCentralTypesAreMadeOfParts(t *testing.T) {
@@ -60,11 +68,10 @@ func TestCentralTypesAreMadeOfParts(t *testing.T) {
 				partOf[field] = part
 			}
 		}
-		for name, field := range info.Uses {
-			part, at := partOf[field], goFiles(t)[0].fset.Position(name.Pos())
-			owns := func(prefix string) bool { return strings.HasPrefix(path.Base(at.Filename), prefix) }
-			if part != "" && !slices.ContainsFunc(strings.Fields(central.parts[part]), owns) {
-				t.Errorf("%s uses the field %s.%s; call a method of that part", at, part, name.Name)
+		for use, field := range info.Selections {
+			part, at := partOf[field.Obj()], goFiles(t)[0].fset.Position(use.Pos())
+			if part != "" && !strings.HasPrefix(path.Base(at.Filename), central.parts[part]) {
+				t.Errorf("%s uses the field %s.%s; call a method of that part", at, part, use.Sel.Name)
 			}
 		}
 	}
