@@ -34,12 +34,12 @@ type step struct {
 // steps are in the order in which they are measured: machine and latency are told by the runs of compare.
 var steps = []step{
 	{"limit", (*figures).limit},
-	{"compare", (*figures).compare},
+	{"compare", besideOthers("compare", compareScale)}, // every workload
 	{"machine", (*figures).machine},
 	{"latency", (*figures).latency},
 	{"interleaved", figuresOf("^TestScaleOfInterleavedBacklogs$", "messages/s", "CPU µs", "KiB read")},
-	{"ordinary", (*figures).ordinary},
-	{"amqp1", (*figures).amqp1},
+	{"ordinary", besideOthers("ordinary", ordinaryScale)}, // moderate rates, and publishers that wait
+	{"amqp1", besideOthers("amqp1", 1)},                   // one workload over both versions of AMQP
 	{"scaling", (*figures).scaling},
 	{"neighbours", (*figures).neighbours},
 	{"restarts", (*figures).restarts},

@@ -58,37 +58,26 @@ func (f *figures) limit(ctx context.Context) (string, error) {
 	return t.String(), nil
 }
 
-// compare measures every workload.
-func (f *figures) compare(ctx context.Context) (string, error) {
-	return f.besideOthers(ctx, "compare", compareScale)
-}
-
-// ordinary measures moderate rates, and publishers that wait.
-func (f *figures) ordinary(ctx context.Context) (string, error) {
-	return f.besideOthers(ctx, "ordinary", ordinaryScale)
-}
-
-// amqp1 measures one workload over both versions of AMQP.
-func (f *figures) amqp1(ctx context.Context) (string, error) { return f.besideOthers(ctx, "amqp1", 1) }
-
-// besideOthers runs a suite on Millrace, and on RabbitMQ and LavinMQ if they are installed.
-func (f *figures) besideOthers(ctx context.Context, suite string, scale float64) (string, error) {
-	folder, err := filepath.Abs(filepath.Join(f.reports, suite))
-	if err != nil {
-		return "", err
+// besideOthers returns a step that runs a suite on Millrace, and on RabbitMQ and LavinMQ if they are installed.
+func besideOthers(suite string, scale float64) func(*figures, context.Context) (string, error) {
+	return func(f *figures, ctx context.Context) (string, error) {
+		folder, err := filepath.Abs(filepath.Join(f.reports, suite))
+		if err != nil {
+			return "", err
+		}
+		// The test starts the brokers.
+		if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./internal/e2e",
+			"-args", "-compare", "-compare.suite", suite, "--",
+			"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale),
+			"--run-time", runTime.String()); err != nil {
+			return "", err
+		}
+		r, err := readReport(folder)
+		if err != nil {
+			return "", err
+		}
+		return comparison(r.tables["Rate"], r.tables["Broker CPU time"]), nil
 	}
-	// The test starts the brokers.
-	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./internal/e2e",
-		"-args", "-compare", "-compare.suite", suite, "--",
-		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale),
-		"--run-time", runTime.String()); err != nil {
-		return "", err
-	}
-	r, err := readReport(folder)
-	if err != nil {
-		return "", err
-	}
-	return comparison(r.tables["Rate"], r.tables["Broker CPU time"]), nil
 }
 
 // latency is of the runs of compare.

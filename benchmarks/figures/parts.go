@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"regexp"
 	"strconv"
 	"strings"
@@ -54,14 +55,10 @@ func benchPattern(parts []part) string {
 
 // measured finds the number of a part in what 'go test -bench' printed.
 func measured(out string, p part) string {
-	line := regexp.MustCompile(`(?m)^Benchmark` + regexp.QuoteMeta(p.benchmark) + `(?:-\d+)?\s.*?\s([0-9.]+) ` + regexp.QuoteMeta(p.unit) + `(?:\s|$)`)
-	found := line.FindStringSubmatch(out)
-	if found == nil {
-		return "?"
-	}
-	n, err := strconv.ParseFloat(found[1], 64)
+	found := first(out, `(?m)^Benchmark`+regexp.QuoteMeta(p.benchmark)+`(?:-\d+)?\s.*?\s([0-9.]+) `+regexp.QuoteMeta(p.unit)+`(?:\s|$)`)
+	n, err := strconv.ParseFloat(found, 64)
 	if err != nil {
-		return found[1]
+		return cmp.Or(found, "?")
 	}
 	switch {
 	case strings.HasPrefix(p.unit, "ns/"):

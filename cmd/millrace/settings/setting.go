@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -137,11 +138,7 @@ func text(f *pflag.Flag) string {
 // isSecret reports whether a flag's name marks its value as secret.
 func isSecret(flag string) bool {
 	last := flag[strings.LastIndexByte(flag, '-')+1:]
-	switch last {
-	case "pass", "password", "passphrase", "secret", "token":
-		return true
-	}
-	return false
+	return slices.Contains([]string{"pass", "password", "passphrase", "secret", "token"}, last)
 }
 
 // maxFaults limits the errors reported: a file that is not a configuration has one in each line.

@@ -63,8 +63,7 @@ func buckets(counts []uint64, limit func(i int) float64, sum float64, names ...s
 	for i, n := range counts {
 		all += n
 		if i < len(counts)-1 {
-			upTo, so := limit(i), all
-			h.Bucket = append(h.Bucket, &dto.Bucket{UpperBound: &upTo, CumulativeCount: &so})
+			h.Bucket = append(h.Bucket, &dto.Bucket{UpperBound: new(limit(i)), CumulativeCount: new(all)})
 		}
 	}
 	h.SampleCount = &all

@@ -61,15 +61,11 @@ func confirms(url string) (string, error) {
 	const tries = 50
 	results := make(chan error, tries)
 	for range tries {
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
+		// The next try need not wait for one that hangs.
+		_ = within(patience/20, func() error {
 			results <- confirmAfterAnswer(url)
-		}()
-		select {
-		case <-done:
-		case <-time.After(patience / 20): // the next try need not wait for one that hangs
-		}
+			return nil
+		})
 	}
 	hung := 0
 	for range tries {
