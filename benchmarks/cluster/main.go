@@ -19,7 +19,6 @@ import (
 type bench struct {
 	millrace, data string
 	serveFlags     []string
-	parts          []driver.Part
 
 	rounds, failovers, queued, behind, catchUpRate int
 	runTime, loadTime, idleTime                    time.Duration
@@ -42,15 +41,6 @@ func main() {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}, progress: errOut}
-	if !b.parse(args) {
-		return driver.ExitFailed
-	}
-	scratch.Clear(b.data)
-	return driver.Run(ctx, "cluster", b.parts, &b.Card, errOut, errOut)
-}
-
-// parse reads the flags, and reports what is wrong with them.
-func (b *bench) parse(args []string) (ok bool) {
 	flags := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	flags.SetOutput(b.progress)
 	only := driver.OnlyFlag(flags, []driver.Part{
@@ -79,11 +69,10 @@ func (b *bench) parse(args []string) (ok bool) {
 	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups: number of rounds, in which the sizes take turns")
 	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups: duration of each load")
 	if flags.Parse(args) != nil {
-		return false
+		return driver.ExitFailed
 	}
 	b.serveFlags = strings.Fields(*serve)
-	var err error
-	b.parts, err = only()
+	parts, err := only()
 	if min(b.rounds, b.failovers, b.queued, b.behind, b.catchUpRate, b.groupsRate, b.groupsRounds) <= 0 ||
 		min(b.runTime, b.loadTime, b.idleTime, b.groupsTime) <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))
@@ -93,6 +82,8 @@ func (b *bench) parse(args []string) (ok bool) {
 	}
 	if err != nil {
 		fmt.Fprintln(b.progress, "cluster:", err)
+		return driver.ExitFailed
 	}
-	return err == nil
+	scratch.Clear(b.data)
+	return driver.Run(ctx, "cluster", parts, &b.Card, errOut, errOut)
 }

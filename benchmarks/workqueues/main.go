@@ -28,7 +28,6 @@ import (
 type bench struct {
 	millrace    contender.Contender
 	data, match string
-	parts       []driver.Part
 
 	rounds, messages, backlog, open int
 	watch                           time.Duration
@@ -40,15 +39,6 @@ func main() { driver.Main(run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}}
-	if !b.parse(args, errOut) {
-		return driver.ExitFailed
-	}
-	scratch.Clear(b.data)
-	return driver.Run(ctx, "workqueues", b.parts, &b.Card, errOut, io.Discard)
-}
-
-// parse reads the flags, and reports what is wrong with them.
-func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 	flags := flag.NewFlagSet("workqueues", flag.ContinueOnError)
 	flags.SetOutput(errOut)
 	only := driver.OnlyFlag(flags, []driver.Part{
@@ -67,14 +57,14 @@ func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 	flags.IntVar(&b.open, "open", 100_000, "transactions: how many are left open")
 	flags.DurationVar(&b.watch, "watch", 10*time.Second, "due, selector: how long delays are measured")
 	if flags.Parse(args) != nil {
-		return false
+		return driver.ExitFailed
 	}
 	var err error
 	if b.millrace, err = contender.Parse(*millrace, client.TLS{}); err == nil && (!b.millrace.Started() || *millrace == contender.Itself) {
 		err = fmt.Errorf("-millrace must be the path of an executable, not %q", *millrace)
 	}
 	parts, unknown := only()
-	b.parts, err = parts, errors.Join(err, unknown)
+	err = errors.Join(err, unknown)
 	if min(b.rounds, b.messages, b.open) <= 0 || b.watch <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))
 	}
@@ -86,8 +76,10 @@ func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 	}
 	if err != nil {
 		fmt.Fprintln(errOut, "workqueues:", err)
+		return driver.ExitFailed
 	}
-	return err == nil
+	scratch.Clear(b.data)
+	return driver.Run(ctx, "workqueues", parts, &b.Card, errOut, io.Discard)
 }
 
 // wanted reports whether -match selects a row.
