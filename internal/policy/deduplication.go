@@ -129,8 +129,8 @@ func mergeDeduplication(arguments, granted Deduplication) Deduplication {
 	}
 }
 
-// WithoutDeduplication returns a queue's arguments without those for duplicates. Older versions stored any value for them.
-func WithoutDeduplication(args amqp.Table) amqp.Table {
+// withoutDeduplication returns a queue's arguments without those for duplicates. Older versions stored any value for them.
+func withoutDeduplication(args amqp.Table) amqp.Table {
 	args = maps.Clone(args)
 	for _, d := range deduplicationSettings {
 		delete(args, d.name)

@@ -408,3 +408,14 @@ func TestPoliciesAreReplacedByName(t *testing.T) {
 		t.Error("a deleted policy is still there")
 	}
 }
+
+func TestInvalidStoredArgumentLeavesTheOthersInForce(t *testing.T) {
+	for _, name := range []string{"x-retry-delays", "x-message-deduplication", "x-min-priority", "x-max-age"} {
+		args := amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": "key", "x-delivery-limit": int32(3)}
+		want := parse(t, args)
+		args[name] = "nonsense"
+		if got := policy.ParseStored(queue, args); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+}

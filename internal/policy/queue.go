@@ -3,6 +3,8 @@ package policy
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -52,6 +54,31 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 		return Settings{}, err
 	}
 	return s, nil
+}
+
+// ParseStored parses the arguments of an existing queue. A version that did not know an argument accepted any value for it, so an invalid
+// one is ignored, and the others still apply.
+func ParseStored(q Queue, args amqp.Table) Settings {
+	if s, err := ParseQueue(q, args); err == nil {
+		return s
+	}
+	if s, err := ParseQueue(q, withoutDeduplication(args)); err == nil { // these only make sense together
+		return s
+	}
+	valid, names := maps.Clone(args), append([]string{argType}, Arguments()...)
+	maps.DeleteFunc(valid, func(name string, _ any) bool { return slices.Contains(names, name) })
+	settings := Defaults(Classic)
+	for _, name := range names {
+		if value, ok := args[name]; ok {
+			valid[name] = value
+		}
+		if s, err := ParseQueue(q, valid); err == nil {
+			settings = s
+		} else {
+			delete(valid, name)
+		}
+	}
+	return settings
 }
 
 // NamePrefix returns x-name-prefix, with which the name of a server-named queue begins. ParseQueue refuses the same prefixes; NamePrefix is

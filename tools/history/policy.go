@@ -43,10 +43,7 @@ func (v *vhost) applyPolicies() {
 
 // queueSettings returns a queue's effective settings, and the policies that apply to it.
 func (v *vhost) queueSettings(q *Queue) (policy.Settings, policy.Applied) {
-	arguments, err := policy.ParseQueue(policy.Queue{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete}, q.Arguments)
-	if err != nil { // an older version accepted them
-		arguments = policy.Defaults(policy.Classic)
-	}
+	arguments := policy.ParseStored(policy.Queue{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete}, q.Arguments)
 	return v.policies.EffectiveQueue(q.Name, arguments)
 }
 

@@ -102,14 +102,7 @@ func (h *Host) tellOverruns() {
 
 // settingsOf returns what a queue's arguments ask for.
 func (h *Host) settingsOf(d *queue.Declaration) policy.Settings {
-	settings, err := policy.ParseQueue(Facts(h.Name, d), amqp.Table(d.Arguments))
-	if err != nil {
-		settings, err = policy.ParseQueue(Facts(h.Name, d), policy.WithoutDeduplication(d.Arguments))
-	}
-	if err != nil {
-		return policy.Defaults(policy.Classic) // an older millrace let them pass
-	}
-	return settings
+	return policy.ParseStored(Facts(h.Name, d), d.Arguments)
 }
 
 // defaultSegmentBytes is how much of a stream goes together if nobody says (x-stream-max-segment-size-bytes).
