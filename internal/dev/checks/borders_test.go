@@ -23,6 +23,17 @@ func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 	}
 }
 
+func TestTestsUseTheKitsClients(t *testing.T) {
+	framing := regexp.MustCompile(`\b(mqtt\.ParsePacket|amqp\.ParseFrame)\(`)
+	for _, f := range goFiles(t) {
+		exempt := within(f.dir, "internal/dev/mqtttest", "internal/dev/amqp091test", "server/amqp", "server/mqtt", "benchmarks/load") ||
+			f.path == "server/internal/frontend/amqp091/external_test.go"
+		if (f.test || within(f.dir, "internal/dev")) && !exempt && framing.Match(f.text) {
+			t.Errorf("%s reads frames itself; use mqtttest or amqp091test", f.path)
+		}
+	}
+}
+
 // typeCheck resolves the names that a package declares itself. Its imports stay unresolved, so nothing is compiled.
 func typeCheck(t *testing.T, dir string) (*types.Package, *types.Info) {
 	var syntax []*ast.File
@@ -65,7 +76,9 @@ func TestCentralTypesAreMadeOfParts(t *testing.T) {
 		partOf := map[types.Object]string{}
 		for part := range central.parts {
 			for field := range pkg.Scope().Lookup(part).Type().Underlying().(*types.Struct).Fields() {
-				partOf[field] = part
+				if field.Name() != "conn" && field.Name() != "session" { // a constructor sets these pointers to the whole
+					partOf[field] = part
+				}
 			}
 		}
 		for use, field := range info.Selections {

@@ -55,7 +55,7 @@ func sendOnFailedDisk(t *testing.T, p protocol, id string, request []byte) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	devices, err := mqtt.New(mqtt.Config{}, b)
+	devices, err := mqtt.New(mqtt.Config{Anonymous: access.Credentials{Name: "guest", Password: "guest"}}, b)
 	if err != nil {
 		t.Fatal(err)
 	}

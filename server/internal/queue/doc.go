@@ -7,7 +7,7 @@
 //   - [Session] has the delivery tags and unacked deliveries of one channel.
 //   - [Agenda] lists the pending work of a virtual host's queues. The caller dispatches it before releasing the lock.
 //
-// A message enters in queue.go, is delivered in deliver.go, is settled in session.go and leaves in remove.go:
+// A consumer joins in consumer.go. A message enters in queue.go, is delivered in deliver.go, is settled in session.go and leaves in remove.go:
 //
 //	agenda := &queue.Agenda{}
 //	q := queue.New(declaration, entries, agenda)

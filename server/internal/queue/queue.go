@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Front ends translate these errors for their protocols.
+// The broker turns these errors into refusals. Any other error reaches a client as an internal error.
 var (
 	// ErrExclusiveUse: an exclusive consumer conflicts with another consumer (CONS-04).
 	ErrExclusiveUse = errors.New("queue in exclusive use")
