@@ -1,9 +1,13 @@
 package main
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -70,3 +74,123 @@ func lastValueKept(w *load.Workload) {
 func lastValueReplaced(w *load.Workload) {
 	w.Arguments, w.Label, w.Mode = amqp.Table{"x-last-value-key": "key"}, cycle("key", 10_000), load.ModePublish
 }
+
+// maxRatio is the target for a feature's CPU time per message, as a multiple of W3's.
+const maxRatio = 1.5
+
+var cpuRows = []struct {
+	name string
+	use  feature
+}{
+	{"scheduled, after 100 ms", delayed(100*time.Millisecond, 100*time.Millisecond)},
+	{"scheduled, at random within 1 s", delayed(time.Millisecond, time.Second)},
+	{"retry, 1 message in 10", retried(10)},
+	{"deduplication by header", deduplicatedByHeader},
+	{"deduplication by message id", deduplicatedByID},
+	{"deduplication by sequence", deduplicatedBySequence},
+	{"groups, 100,000", grouped(100_000)},
+	{"groups, 1,000", grouped(1000)},
+	{"consumer selector", selected},
+	{"selector exchange, 10 bindings", routedBySelector(10)},
+	{"last value, all delivered", lastValueKept},
+	{"last value, all replaced", lastValueReplaced},
+}
+
+// cpu compares each feature with W3.
+func (b *bench) cpu(ctx context.Context) error {
+	b.Table("Broker CPU time per message; medians", "feature", "W3 µs", "µs", "ratio", "range")
+	var missed []string
+	for _, row := range cpuRows {
+		if !b.wanted(row.name) {
+			continue
+		}
+		w := w3(b.messages)
+		row.use(&w)
+		ratio, err := b.compare(ctx, row.name, func() (float64, error) { return b.cost(ctx, w) })
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
+		}
+		if ratio > maxRatio {
+			missed = append(missed, row.name)
+		}
+	}
+	b.noneMissed(fmt.Sprintf("at most %g times W3's CPU time", maxRatio), missed)
+	return nil
+}
+
+// compare measures W3 and another cost in pairs of runs, one after the other. The order within a pair alternates. It prints a row, and
+// returns the median of the ratios.
+func (b *bench) compare(ctx context.Context, name string, other func() (float64, error)) (float64, error) {
+	pair := [2]func() (float64, error){func() (float64, error) { return b.cost(ctx, w3(b.messages)) }, other}
+	var costs [2][]float64
+	var ratios []float64
+	for round := range b.rounds {
+		for _, side := range []int{round % 2, 1 - round%2} {
+			cost, err := pair[side]()
+			if err != nil {
+				return 0, err
+			}
+			costs[side] = append(costs[side], cost)
+		}
+		ratios = append(ratios, costs[1][round]/costs[0][round])
+	}
+	b.Row(name, median(costs[0]), median(costs[1]), median(ratios), fmt.Sprintf("%.2f to %.2f", slices.Min(ratios), slices.Max(ratios)))
+	return scorecard.Percentile(ratios, 50), nil
+}
+
+// cost returns the broker's CPU time per message of a workload, in µs.
+func (b *bench) cost(ctx context.Context, w load.Workload) (float64, error) {
+	result, err := b.runAlone(ctx, w)
+	if err != nil {
+		return 0, err
+	}
+	return result.PerMessage(result.Broker.CPU), nil
+}
+
+func median(values []float64) string { return fmt.Sprintf("%.2f", scorecard.Percentile(values, 50)) }
+
+// maxMemory is the target for the broker's peak memory, including mapped files.
+const maxMemory = 200 << 20
+
+// memory fills a queue, and reports the broker's peak memory meanwhile.
+func (b *bench) memory(ctx context.Context) error {
+	groups := b.backlog / 10
+	b.Table("Peak memory of the broker", "queue", "messages", "MiB", "without mapped files")
+	var missed []string
+	for _, row := range []struct {
+		name     string
+		messages int
+		use      feature
+	}{
+		{"ordinary messages", b.backlog, func(*load.Workload) {}},
+		{"scheduled, after a day", b.backlog, delayed(24*time.Hour, 24*time.Hour)},
+		{"scheduled, at random within 30 days", b.backlog, delayed(time.Hour, 30*24*time.Hour)},
+		{"ids in the deduplication window, messages queued", b.backlog, deduplicatedByID},
+		{"ids in the deduplication window, messages consumed", b.backlog, func(w *load.Workload) {
+			deduplicatedByID(w)
+			w.Mode = load.ModeFlow
+		}},
+		{"groups of two messages, then drained", 2 * groups, func(w *load.Workload) {
+			grouped(groups)(w)
+			w.Mode = load.ModeBacklog
+		}},
+	} {
+		if !b.wanted(row.name) {
+			continue
+		}
+		w := backlog("jobs", row.messages)
+		row.use(&w)
+		result, err := b.runAlone(ctx, w)
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.name, err)
+		}
+		b.Row(row.name, fmt.Sprint(row.messages), mebibytes(result.Broker.PeakRSS), mebibytes(result.Broker.PeakAnon))
+		if result.Broker.PeakRSS > maxMemory {
+			missed = append(missed, row.name)
+		}
+	}
+	b.noneMissed("at most "+mebibytes(maxMemory)+" MiB", missed)
+	return nil
+}
+
+func mebibytes(n int64) string { return fmt.Sprintf("%.0f", float64(n)/(1<<20)) }
