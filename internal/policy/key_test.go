@@ -8,7 +8,7 @@ import (
 func TestMergeKnowsEveryPolicyKey(t *testing.T) {
 	for name, k := range keys {
 		defaults, valid := Defaults(Classic), false
-		for _, value := range []any{int64(20), true, "1s", "reject-publish", "at-least-once", "all", "random", "lazy", int64(1)} {
+		for _, value := range []any{int64(20), true, "1s", "reject-publish", "at-least-once", "all", "random", "lazy", "disk", int64(1)} {
 			granted := defaults
 			if k.set(&granted, value) != "" {
 				continue
