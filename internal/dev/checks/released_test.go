@@ -59,8 +59,8 @@ var movedTypes = map[string]string{
 	"Rebuilt":   "tools/internal/maintain.Rebuilt",
 }
 
-// movedRig matches the removal of a test rig that is now in internal/dev. These were commands, or exported no name.
-var movedRig = regexp.MustCompile(`package \S+/tools/(chaos|crash|clients)\S*: removed`)
+// movedRig matches the removal of the root package or a test rig, which are now in internal/dev. These were commands, or exported no name.
+var movedRig = regexp.MustCompile(`package \S+/millrace(/tools/(chaos|crash|clients)\S*)?: removed`)
 
 // withoutMovedTypes removes the findings that report nothing but a move in movedTypes or movedRig.
 func withoutMovedTypes(found string) (rest string) {

@@ -55,7 +55,7 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	vh := &VHost{broker: b}
 	connect := func() *Connection {
 		c := &Connection{vhost: vh, reader: &reader{}}
-		c.Throttle.conn = c
+		c.Throttle.conn, c.Confirms.conn = c, c
 		return c
 	}
 	light, heavy, equal := connect(), connect(), connect()
