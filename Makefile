@@ -23,14 +23,14 @@ ARGS      =
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
 BLACK_BOX  = ./cmd/millrace ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
-SLOWEST    = $(addprefix ./server/internal/,permtest broker frontend/... queue) ./wal
+SLOWEST    = $(addprefix ./server/internal/,broker frontend/... queue) ./wal
 IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
 # 'make lint' runs vet. Test binaries link much faster without a debugger's tables.
-quick test: OVERLAP += -vet=off -ldflags=-w
+quick test models: OVERLAP += -vet=off -ldflags=-w
 
 ### Every day
 
@@ -58,14 +58,14 @@ quick: ## the tests that start no process or load generator, at their smallest s
 
 # The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test
-test: ## the tests of every package, and one end-to-end path for each protocol; needs only Go
+test: ## the tests of every package except those of 'make models', and one end-to-end path for each protocol; needs only Go
 	go build ./...
 	{
-		go test $(OVERLAP) -count=1 ./cmd/millrace ./server/internal/modeltest
+		go test $(OVERLAP) -count=1 ./cmd/millrace
 		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
 	} &
 	status=0
-	go test $(OVERLAP) $(IN_PROCESS) || status=$$?
+	go test $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /permtest) || status=$$?
 	wait $$!
 	exit $$status
 
@@ -85,7 +85,11 @@ fmt: ## format the code
 ### More tests
 
 .PHONY: check
-check: lint test lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+check: lint test models lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+
+.PHONY: models
+models: ## the model test, the conservation check and the permission matrix; needs only Go
+	go test $(OVERLAP) -count=1 ./server/internal/modeltest ./server/internal/permtest
 
 # Package checks only reads source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
