@@ -1,3 +1,5 @@
+//go:build ignore
+
 // A round with librabbitmq: librabbitmq_client HOST PORT
 #include <amqp.h>
 #include <amqp_tcp_socket.h>
