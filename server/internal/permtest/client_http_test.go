@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // fetch sends a request as the cell's user and records the answer. authorize adds the credentials.
@@ -77,7 +78,9 @@ type eventStream struct {
 func (c *cell) stream(path string) *eventStream {
 	r := c.request(c.t, "http", "GET /api/live?get="+url.QueryEscape(c.expand(path)), "")
 	c.basicAuth(r)
-	response, err := c.client.Do(r)
+	client := *c.client
+	client.Timeout = 0 // it would also count the time that the cell waits for a processor; next limits each read
+	response, err := client.Do(r)
 	check(c.t, err)
 	return &eventStream{cell: c, body: response.Body, lines: bufio.NewReader(response.Body)}
 }
@@ -87,7 +90,15 @@ func (s *eventStream) next() bool {
 	for {
 		var line string
 		var err error
-		idle(func() { line, err = s.lines.ReadString('\n') })
+		read := func() {
+			defer time.AfterFunc(s.client.Timeout, func() { s.body.Close() }).Stop()
+			line, err = s.lines.ReadString('\n')
+		}
+		if s.begun {
+			idle(read)
+		} else {
+			read() // the first event comes at once, and the stream must still be open when the user loses rights
+		}
 		s.received = append(s.received, line...)
 		if err == io.EOF {
 			s.refuse("the event stream has ended")
