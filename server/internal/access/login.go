@@ -2,6 +2,7 @@ package access
 
 import (
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -97,4 +98,14 @@ func (f FirstStart) Changes(random io.Reader) ([]Change, error) {
 			Configure: f.Permission.Configure, Write: f.Permission.Write, Read: f.Permission.Read,
 		}},
 	}, nil
+}
+
+// PublicReason describes a failed login without a backend's error text, which may name internal hosts and files.
+func PublicReason(name string, err error) string {
+	for _, reason := range []error{ErrWrongPassword, ErrBlankPassword, ErrNoPassword, ErrLoopbackOnly, ErrNoUser} {
+		if errors.Is(err, reason) {
+			return fmt.Sprintf("login of %.255q: %v", name, reason)
+		}
+	}
+	return fmt.Sprintf("login of %.255q: refused; the broker's log has the reason", name)
 }

@@ -238,3 +238,13 @@ func TestLengthOfAHashTellsItsAlgorithm(t *testing.T) { // AUTH-07
 		}
 	}
 }
+
+func TestPublicReasonHidesBackendErrors(t *testing.T) {
+	internal := errors.New("dial tcp auth.internal:443: connection refused")
+	if got := access.PublicReason("app", internal); strings.Contains(got, "auth.internal") {
+		t.Error(got)
+	}
+	if got := access.PublicReason("app", errors.Join(internal, access.ErrWrongPassword)); got != `login of "app": wrong password` {
+		t.Error(got)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -96,7 +97,7 @@ func (b *Broker) LoggedIn(f *Facts, name string, err error) {
 	t["name"], t["connection_name"], t["connection_type"] = name, f.Name(), "network"
 	key := "user.authentication.success"
 	if err != nil {
-		key, t["error"] = "user.authentication.failure", err.Error()
+		key, t["error"] = "user.authentication.failure", access.PublicReason(name, err)
 	}
 	b.events.Tell(events.Event{Key: key, Headers: t})
 }
