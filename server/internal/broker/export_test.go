@@ -285,13 +285,13 @@ func (b *Broker) AgesAt(shed *queue.Shed) int64 {
 	return r.agesAt(shed)
 }
 
-// AwaitAppend returns when nobody holds the log's append lock.
+// AwaitAppend returns once the append lock is free.
 func (b *Broker) AwaitAppend() { b.log.Barrier() }
 
 // Stating is how many files of the log begin with a topology snapshot.
 func (b *Broker) Stating() int { return len(b.log.Segments()) - b.Continuing() }
 
-// Routing reports whether somebody looks at the topology of a virtual host right now.
+// Routing reports whether the topology lock of a virtual host is held.
 func (b *Broker) Routing(vhost string) bool {
 	for vh := range b.hosts {
 		if vh.Name == vhost {
@@ -309,4 +309,12 @@ func (vh *VHost) PlansCheckBacks() bool {
 	vh.checkBacks.Lock()
 	defer vh.checkBacks.Unlock()
 	return vh.checkBacks.due != 0
+}
+
+// DeclareUnchecked creates a durable queue as a version would that does not know its arguments.
+func (vh *VHost) DeclareUnchecked(name string, arguments map[string]any) error {
+	vh.Topology.Lock()
+	defer vh.Topology.Unlock()
+	_, err := vh.Commit(vh.broker.term, nil, &state.Change{Op: schema.DeclareQueue, Queue: queue.Declaration{Name: name, Durable: true, Arguments: arguments}})
+	return err
 }

@@ -432,3 +432,18 @@ type silent struct{}
 func (silent) Infof(string, ...any)  {}
 func (silent) Errorf(string, ...any) {}
 func (silent) Fatalf(string, ...any) {}
+
+func TestQueueWithAnInvalidStoredArgumentKeepsWorking(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	arguments := amqp.Table{"x-max-length": int32(1), "x-message-ttl": "soon"}
+	if err := f.broker.VHost("/").DeclareUnchecked("q", arguments); err != nil {
+		t.Fatal(err)
+	}
+	f.restart()
+	c := f.client()
+	c.durableWith("q", arguments)
+	c.send("q", "one")
+	c.send("q", "two")
+	want(t, "bodies", c.drain("q"), "two")
+}

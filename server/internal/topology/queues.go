@@ -83,7 +83,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 		return nil, false, err
 	}
 	if lsn == 0 {
-		lsn = segment.LSN(q.ID) // somebody else's declaration may not be on disk yet
+		lsn = segment.LSN(q.ID) // another client's declaration may not be on disk yet
 	}
 	return q, !exists, h.of.settle(q.Durable, lsn)
 }
@@ -96,7 +96,7 @@ func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 }
 
 // lockSettled takes the state lock when the queue has given up all messages that it should: many may have expired at
-// once, and whoever asks how many there are is not told of those. Others get the lock in between.
+// once, and the message count must not include them. Others get the lock in between.
 func (h *Host) lockSettled(q *queue.Queue) {
 	h.LockQueues()
 	for q.Busy() && !h.of.stopping() {
@@ -177,11 +177,8 @@ func (c *Caller) redeclare(q *queue.Queue, d QueueDeclaration) error {
 func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
 	err := cmp.Or(router.EquivalentFlag("durable", q.Durable, d.Durable), router.EquivalentFlag("auto_delete", q.AutoDelete, d.AutoDelete))
 	if err == nil {
-		f := state.Facts(h.Name, &q.Declaration)
-		var now policy.Settings
-		if now, err = policy.ParseQueue(f, amqp.Table(q.Arguments)); err == nil {
-			err = policy.Equivalent(now.Type, amqp.Table(q.Arguments), h.WishAgain(&q.Declaration), amqp.Table(d.Arguments))
-		}
+		stored := policy.ParseStored(state.Facts(h.Name, &q.Declaration), amqp.Table(q.Arguments))
+		err = policy.Equivalent(stored.Type, amqp.Table(q.Arguments), h.WishAgain(&q.Declaration), amqp.Table(d.Arguments))
 	}
 	if mismatch, ok := errors.AsType[router.Mismatch](err); ok {
 		return h.inequivalent("queue", q.Name, mismatch)
@@ -189,7 +186,7 @@ func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
 	return err
 }
 
-// use says that somebody asked for the queue (TTL-06).
+// use restarts the queue's expiry timer (TTL-06).
 func (h *Host) use(q *queue.Queue) {
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
@@ -359,7 +356,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	return n, h.of.settle(q.Durable, lsn)
 }
 
-// generateName makes a name that nobody has used (QUEUE-01). Errors are *refusal.Error.
+// generateName returns a unique name (QUEUE-01). Errors are *refusal.Error.
 func (d *QueueDeclaration) generateName(vhost string) error {
 	prefix, err := policy.NamePrefix(policy.Queue{VHost: vhost}, d.Arguments)
 	if err != nil {
@@ -372,7 +369,7 @@ func (d *QueueDeclaration) generateName(vhost string) error {
 	return nil
 }
 
-// RandomName returns 22 characters that nobody has used.
+// RandomName returns 22 random characters.
 func RandomName() string {
 	var b [16]byte
 	rand.Read(b[:])
