@@ -1,6 +1,8 @@
 package state
 
 import (
+	"iter"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -147,24 +149,26 @@ func (h *Host) Count() {
 	}
 }
 
+// currentQueues returns the queues that exist now, including holding queues. Iterating needs no lock.
+func (h *Host) currentQueues() iter.Seq[*queue.Queue] {
+	all := slices.Values([]*queue.Queue(nil))
+	h.of.cfg.Pause(func(segment.LSN) {
+		if !h.Topology.Deleted {
+			all = new(h.viewLocked()).queues
+		}
+	})
+	return all
+}
+
 // QueuesInTurn yields every queue, including holding queues, with the state lock held. It releases the lock periodically to keep waits
 // short. The caller may do so too, but must hold it again before continuing. Queues deleted meanwhile are skipped.
 func (h *Host) QueuesInTurn(yield func(*queue.Queue) bool) {
 	const atOnce = 64
-	var all hostView
-	deleted := false
-	h.of.cfg.Pause(func(segment.LSN) {
-		if deleted = h.Topology.Deleted; !deleted {
-			all = h.viewLocked()
-		}
-	})
-	if deleted {
-		return
-	}
+	all := h.currentQueues()
 	h.LockQueues()
 	defer h.UnlockQuiet()
 	i := 0
-	for q := range all.queues {
+	for q := range all {
 		if i++; i%atOnce == 0 {
 			h.UnlockQuiet()
 			h.LockQueues()

@@ -138,11 +138,11 @@ func snapshots[T any](h *Host, withHolding bool, read func(*queue.Queue) T) iter
 	const atOnce = 64
 	return func(yield func(*queue.Queue, *T) bool) {
 		var values []T
-		for queues := range slices.Chunk(slices.Collect(h.QueuesInTurn), atOnce) {
+		for queues := range slices.Chunk(slices.Collect(h.currentQueues()), atOnce) {
 			values = values[:0]
 			h.LockQueues()
 			queues = slices.DeleteFunc(queues, func(q *queue.Queue) bool {
-				return q.Deleted() || !withHolding && q.Rules().Holds != queue.ForConsumers
+				return h.Queues.ByID[q.ID] != q || q.Deleted() || !withHolding && q.Rules().Holds != queue.ForConsumers
 			})
 			for _, q := range queues {
 				values = append(values, read(q))
