@@ -22,7 +22,7 @@ type Groups struct {
 
 // ReadGroups finds the groups of a folder. Only a cluster node's folder, or one with the subfolder groups, can be part of several.
 func ReadGroups(c *cobra.Command, data string) (g Groups, err error) {
-	if !exists(GroupsDir(data)) && !exists(filepath.Join(data, "member")) {
+	if !exists(GroupsDir(data)) && !exists(filepath.Join(data, groupdir.MemberFile)) {
 		return Groups{Present: []int{0}}, nil
 	}
 	if g.Present, err = groupdir.List(data); err != nil {
