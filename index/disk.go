@@ -249,7 +249,7 @@ func (d *disk) releaseRemovals() {
 	}
 }
 
-// Rename renames a file on the disk. Files in memory keep their names: nobody reads renamed ones.
+// Rename renames a file on the disk. Files in memory keep their names: renamed ones are never read.
 func (d *disk) Rename(old, name string) error {
 	if !d.holds(name) {
 		return d.FS.Rename(old, name)

@@ -15,7 +15,7 @@ import (
 // that match it match segment.ErrCorrupt too.
 var ErrCorrupt error = corrupt{}
 
-// RebuildMarker is the path of the file that marks the view in a folder as damaged, beside that folder. It holds the error. Whoever finds
+// RebuildMarker is the path of the file that marks the view in a folder as damaged, beside that folder. It holds the error. A process that finds
 // the damage writes it; it is removed when the view is rebuilt.
 func RebuildMarker(dir string) string { return dir + ".rebuild" }
 

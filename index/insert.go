@@ -179,7 +179,7 @@ func (q *Queue) movedTo(p Position) (lsn segment.LSN, ok bool) {
 	return lsn, ok
 }
 
-// forgetInserts drops what an Insert has left and nobody needs any more.
+// forgetInserts drops the state of an Insert once it is no longer needed.
 func (q *Queue) forgetInserts() {
 	if q.inserted == nil {
 		return

@@ -15,7 +15,7 @@ type Reader struct {
 	base    segment.LSN
 	entries []entry // of a chunk, those that were not passed
 	of      *chunk  // whose entries they are; nil if they are a copy
-	number  uint64  // of that chunk: one that has run empty begins anew
+	number  uint64  // of that chunk: numbering restarts when a chunk runs empty
 }
 
 // ReadFrom returns a place before the first entry whose LSN is at least lsn.

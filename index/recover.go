@@ -6,7 +6,7 @@ package index
 func (q *Queue) Recover(clean bool) {
 	q.discardReadySummary()
 	// The horizon may have been set ahead: entries that come after this
-	// recovery were handed to nobody.
+	// recovery were never delivered.
 	if h := min(q.horizon, q.last); !clean && h > q.redeliveredTo {
 		q.redeliveredTo = h
 		q.dirty = true

@@ -16,7 +16,7 @@ import (
 // checkpoints can be stored, after which the log deletes files.
 //
 // Disk space is reserved as spare files: allocated blocks without contents. When a new file finds no room, a spare is renamed to it, so
-// nobody else can take the space in between. Reserved descriptors are closed when one is needed.
+// no other writer can take the space in between. Reserved descriptors are closed when one is needed.
 type reserve struct {
 	fs  vfs.FS
 	dir string

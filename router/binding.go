@@ -37,7 +37,7 @@ func (b *Binding) Same(other *Binding) bool {
 	return b.Source == other.Source && b.identity() == other.identity()
 }
 
-// touchesDefault tells whether either end is the default exchange, which has no bindings of anybody's (EXCH-03).
+// touchesDefault tells whether either end is the default exchange, which has no explicit bindings (EXCH-03).
 func (b *Binding) touchesDefault() bool {
 	return b.Source == "" || b.DestinationKind == ToExchange && b.Destination == ""
 }

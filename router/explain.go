@@ -20,7 +20,7 @@ type Step struct {
 	// Matched are the bindings that the message takes, sorted. The default exchange has no bindings; a binding from ""
 	// to the queue of that name stands for them. Bindings to one destination may be several.
 	Matched []Binding
-	// Chance says that the exchange sends the message through one of Matched only, nobody knows which.
+	// Chance says that the exchange sends the message through only one of Matched, chosen at random.
 	Chance bool
 	// Held says that the exchange keeps the message until its delay is over: it has gone no further.
 	Held bool

@@ -12,7 +12,7 @@ type marking struct {
 // of devices, each with a queue and a connection that publishes, would take memory by the square of its size.
 const ownMarks = 128
 
-// spareMarkings are those that nobody has borrowed. There are as many as routings have run at once, up to the length. Safe for concurrent use.
+// spareMarkings are the markings not in use. There are as many as routings have run at once, up to the length. Safe for concurrent use.
 type spareMarkings [64]atomic.Pointer[marking]
 
 func (s *spareMarkings) take() *marking {

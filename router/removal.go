@@ -32,7 +32,7 @@ func (m *removal[Q]) report(asked int) Removed {
 }
 
 // removeBinding takes a binding out of both ends and of the matcher, then lets its source delete
-// itself. A source that is being deleted already is off the map, and left to whoever deletes it.
+// itself. A source that is being deleted already is off the map, and left to that deletion.
 func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 	x := b.source
 	if r.exchanges[x.declared.Name] == x {

@@ -135,7 +135,7 @@ func (s *Scratch[Q]) step(n *topicNode[Q], set, places int) {
 	w.sets = w.sets[:next]
 }
 
-// prepareWalk finds out where the words of the key stand, if nobody has yet, and returns the set of all numbers from one on.
+// prepareWalk indexes the words of the key, once, and returns the set of all numbers from one on.
 func (s *Scratch[Q]) prepareWalk(from int) int {
 	w := &s.walk
 	if !w.ready {
@@ -158,7 +158,7 @@ func (s *Scratch[Q]) prepareWalk(from int) int {
 			}
 			w.places[(int(at)+1)*w.size+i/64] |= 1 << (i % 64)
 		}
-		s.round += uint64(len(w.distinct)) // so that nobody else marks with these
+		s.round += uint64(len(w.distinct)) // reserves these marks
 	}
 	set := w.push()
 	w.sets[set+from/64] = ^uint64(0) << (from % 64)

@@ -27,7 +27,7 @@ var (
 // The big part of each record is hashed when the record ends; Seal, which runs under the log's lock,
 // adds twelve bytes a record.
 type Batch struct {
-	// Durable says that somebody waits until the batch is synced.
+	// Durable says that a caller waits until the batch is synced.
 	Durable bool
 	// Vital says that the batch may use the segment that the log reserves for a full disk. Such batches are small, and free space
 	// or cannot be refused.

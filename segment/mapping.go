@@ -55,7 +55,7 @@ func (m *Mapping) Release() {
 	}
 }
 
-// ReleaseLast gives the caller's lease back only when it is the last, and unmaps then; true means that nobody can read
+// ReleaseLast gives the caller's lease back only when it is the last, and unmaps then; true means that no goroutine can read
 // the memory any more, so the file's bytes may be reused.
 func (m *Mapping) ReleaseLast() bool {
 	if !m.leases.CompareAndSwap(1, 0) {

@@ -3,7 +3,7 @@ package wal
 import "github.com/millrace-mq/millrace/segment"
 
 // Barrier returns the number of the last record for which Append's applied has returned. If applied takes a lock and applies records
-// under it, then whoever gets that lock after Barrier finds all records up to this number applied.
+// under it, then a goroutine that gets that lock after Barrier finds all records up to this number applied.
 func (l *Log) Barrier() segment.LSN {
 	l.mu.Lock()
 	defer l.mu.Unlock()

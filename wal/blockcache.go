@@ -34,7 +34,7 @@ type blockKey struct {
 	crc    uint32
 }
 
-// cachedBlock is decompressed by whoever asks first; others wait.
+// cachedBlock is decompressed by its first reader; others wait.
 type cachedBlock struct {
 	key  blockKey
 	size int

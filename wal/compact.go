@@ -377,7 +377,7 @@ func (l *Log) replaceFiles(inputs []*segmentFile, fresh *segmentFile, temporary 
 		return err
 	}
 	if err := l.disk.sync(l.dir); err != nil {
-		// Nobody knows whether the new name is on disk. Old files or new, those that are there are complete, and the
+		// The new name may or may not be on disk. Old files or new, those that are there are complete, and the
 		// next start finds out.
 		l.fail(err)
 		return err

@@ -72,7 +72,7 @@ type Config struct {
 	// GiveRoom is called by a Start that finds no disk space for a segment. It frees space that was reserved for something else, and
 	// reports whether it did. May be nil.
 	GiveRoom func() bool
-	// NeededFrom returns the oldest record that somebody may still read soon. Memory of the kernel's that holds older ones may go
+	// NeededFrom returns the oldest record that may be read soon. Page cache that holds older ones may go
 	// to new files. It is called without a lock. May be nil: then all are needed.
 	NeededFrom func() segment.LSN
 	// OnSegment is called under the append lock when a segment has begun, before there is a record in it. It must not

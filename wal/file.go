@@ -187,7 +187,7 @@ func (s *segmentFile) faulted(at int64) {
 const recent = 1 << 20
 
 // dirty reports whether a record was appended by this process and is not synced yet. It is false once the log has stopped: then
-// nobody knows what was written.
+// the file's contents are unknown.
 func (l *Log) dirty(lsn segment.LSN) bool {
 	return lsn > segment.LSN(l.durable.Load()) && lsn > l.recovery.Last && !l.broken.Load()
 }

@@ -15,7 +15,7 @@ type fileList struct {
 	// Immutable.
 	logger *slog.Logger
 	cache  *blockCache // of old-generation files
-	reader *Reader     // nil = a Log's: nobody else writes to the files
+	reader *Reader     // nil for a Log, which is the files' only writer
 
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner

@@ -20,7 +20,7 @@ import (
 // sealAgain is how long the preallocator waits before it retries a footer that found no room.
 const sealAgain = 500 * time.Millisecond
 
-// full marks an error as ErrFull. It must not be used for a failed sync: after that nobody knows what is on disk.
+// full marks an error as ErrFull. It must not be used for a failed sync: after that the disk's contents are unknown.
 func full(cause error) error { return fmt.Errorf("%w: %w", ErrFull, cause) }
 
 // asFull marks an error as ErrFull if it says that there is no room.

@@ -81,7 +81,7 @@ type Log struct {
 	// syncing passes requests from SyncTo's callers to the syncer.
 	syncing struct {
 		sync.Mutex
-		wanted  segment.LSN   // highest record that somebody wants on disk
+		wanted  segment.LSN   // highest record for which a sync was requested
 		changed chan struct{} // closed when durable moved or the log stopped; made on demand
 		synced  Distribution  // records of each round of syncs
 		due     time.Duration // when syncTimer fires, since Open; 0 = it is stopped

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Member makes a log that of a cluster member, in which each batch is a raft entry. A leader opens its log anew for each term, so all
+// Member makes a log that of a cluster member, in which each batch is a raft entry. A leader reopens its log for each term, so all
 // batches of a segment have the same term.
 type Member struct {
 	// Term is the leader's term, and Next the index of its first batch. A follower's batches keep those that they arrive with.

@@ -31,7 +31,7 @@ func (f *fileList) markRead(s *segmentFile) {
 	}
 }
 
-// releasePages is the page releaser's goroutine. It sleeps while nobody reads.
+// releasePages is the page releaser's goroutine. It sleeps while the log is not being read.
 func (l *Log) releasePages() {
 	read, due := l.wakePageReleaser, (<-chan time.Time)(nil)
 	drained, rested := l.wakeUncacher, (<-chan time.Time)(nil)

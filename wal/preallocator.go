@@ -134,7 +134,7 @@ func (l *Log) makeSpare(size int64, recycled string, number uint64) (*spare, err
 	}
 	file, err := os.OpenFile(path, flags, 0o640)
 	if recycled != "" && errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // somebody has made room
+		return nil, nil // space was freed meanwhile
 	}
 	if err != nil {
 		if recycled != "" && noRoom(err) { // for a descriptor; the file is as good as before

@@ -101,7 +101,7 @@ func (l *Log) dropPreparedLocked() {
 	a.spare.discard()
 }
 
-// discard deletes a spare that nobody needs. If that fails, the next start finds the file.
+// discard deletes an unneeded spare. If that fails, the next start finds the file.
 func (s *spare) discard() {
 	s.mapping.Release()
 	s.file.Close()
@@ -175,7 +175,7 @@ func (l *Log) spareForSnapshot(snapshot *segment.Batch) *spare {
 // planSpareLocked does.
 func (l *Log) planSnapshotSpareLocked(bytes int64) (ready *spare, size int64, recycled string, number uint64) {
 	switch {
-	case l.mu.wanted > l.cfg.SegmentSize: // somebody waits for another one
+	case l.mu.wanted > l.cfg.SegmentSize: // an append waits for another one
 		return nil, 0, "", 0
 	case bytes <= l.cfg.SegmentSize/2:
 		if ready = l.takeSpareLocked(l.cfg.SegmentSize, readyReserve); ready == nil {

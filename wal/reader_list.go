@@ -234,7 +234,7 @@ func (r *Reader) releaseDroppedLocked() {
 }
 
 // refreshFor lists the directory again after a file turned out to be removed, or with nil, to be missing. It returns false for a Log,
-// whose files nobody else writes, and after an error.
+// whose files have no other writer, and after an error.
 func (f *fileList) refreshFor(gone *segmentFile) bool {
 	r := f.reader
 	if r == nil {

@@ -76,7 +76,7 @@ func (l *Log) retireTogether(files []*segmentFile) error {
 	l.dropOldest(len(files))
 	err := l.disk.sync(l.dir)
 	if err != nil {
-		l.fail(err) // which of the names the disk has, nobody knows
+		l.fail(err) // the disk may have either name
 	}
 	for _, s := range files[1:] {
 		path := ""

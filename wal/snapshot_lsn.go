@@ -7,7 +7,7 @@ import (
 )
 
 // SnapshotLSN is the first record of the newest whole topology snapshot that no crash can destroy any more; 0 if there is none.
-// Whoever rebuilds everything from the log reads the topology from there on. So compaction keeps only the messages of older
+// A full rebuild reads the topology from there on. So compaction keeps only the messages of older
 // files, and it never removes this snapshot.
 //
 // If the newest file holds nothing but a topology snapshot, Open does not trust that (see holdsOnlySnapshot). So the newest file

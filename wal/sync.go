@@ -44,7 +44,7 @@ func (l *Log) AwaitSafe(lsn segment.LSN) error {
 // SyncSoon requests a sync of everything written so far, like a durable batch, and does not wait. It syncs only as the level asks.
 func (l *Log) SyncSoon() { wake(l.wakeSyncer) }
 
-// SyncWithin is SyncSoon for a caller that can wait: the sync begins after about that time, unless somebody needs one earlier.
+// SyncWithin is SyncSoon for a caller that can wait: the sync begins after about that time, unless another caller needs one earlier.
 func (l *Log) SyncWithin(patience time.Duration) {
 	if patience <= 0 {
 		l.SyncSoon()

@@ -137,7 +137,7 @@ func (v *verifier) segment(c *candidate) {
 			v.fault(c.path, 0, 0, c.tableFault.Error())
 		}
 	} else {
-		// The scan that found the end called nobody; the part that counts is read again.
+		// The scan that found the end ran no callbacks, so the valid part is read again.
 		cfg.End, cfg.Before = scan.End, scan.Last+1
 		segment.ScanFile(c.mapping.Bytes(), cfg)
 	}

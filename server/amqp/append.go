@@ -9,7 +9,7 @@ func appendMethodID(dst []byte, id MethodID) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(id))
 }
 
-// appendTicket appends the access ticket, of which nobody makes use any more.
+// appendTicket appends the obsolete access ticket.
 func appendTicket(dst []byte) []byte { return append(dst, 0, 0) }
 
 // appendBits packs bits into one octet, the first one lowest (WIRE-09). No method has more than eight in

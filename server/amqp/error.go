@@ -9,7 +9,7 @@ import (
 const maxShortstr = 255
 
 // Error is a fault that the peer is told of with connection.close or channel.close. Its code alone
-// decides which of the two (ERR-03); whoever raises it does not choose.
+// decides which of the two (ERR-03); the caller does not choose.
 type Error struct {
 	Code   ReplyCode
 	Text   string   // explanation, without the code's name; may be empty

@@ -17,7 +17,7 @@ const (
 	ProtocolAMQP10                     // AMQP 1.0 without SASL
 	ProtocolAMQP10TLS                  // AMQP 1.0 asking for TLS
 	ProtocolAMQP10SASL                 // AMQP 1.0 with SASL
-	ProtocolAMQPOther                  // "AMQP" with a version that nobody serves
+	ProtocolAMQPOther                  // "AMQP" with an unsupported version
 	ProtocolHTTP                       // an HTTP request
 	ProtocolTLS                        // a TLS ClientHello on a plain port
 	ProtocolAMQP08                     // AMQP 0-8, as the text of that version has its header (HDR-01)

@@ -40,7 +40,7 @@ type Operator interface {
 // IndexCopier is an Operator that also shows its index.
 type IndexCopier interface {
 	// CopyIndex puts the index as of its last checkpoint into a folder of the data folder that is missing, given by its
-	// name. Whoever asks removes it.
+	// name. The client removes it.
 	CopyIndex(name string) error
 }
 

@@ -26,7 +26,7 @@ func within(folder, name string, fn func(path string) error) error {
 	return fn(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), name))
 }
 
-// listen takes the socket's name, whoever had it before: the caller has the folder's lock. Nobody but the owner can
+// listen replaces any existing socket, so the caller must hold the folder's lock. Only the owner can
 // connect at any time, since the socket has its mode before it has its name.
 func listen(data string) (*net.UnixListener, error) {
 	unnamed := name + ".new"

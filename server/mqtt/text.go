@@ -15,7 +15,7 @@ func isText(b []byte) bool {
 }
 
 // isName reports whether a text has neither control characters nor code points that are no characters. The standard lets a receiver
-// refuse them, and in topics and client identifiers nobody wants them.
+// refuse them, and in topics and client identifiers they have no use.
 func isName(b []byte) bool {
 	for i := 0; i < len(b); {
 		c := b[i]

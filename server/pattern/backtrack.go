@@ -14,7 +14,7 @@ import (
 var ErrTime = errors.New("the expression takes too long")
 
 // timeLimit is for one match. Of expressions that people write for names, a match takes some microseconds, so this allows for
-// a busy machine; whoever chooses names must not be able to keep a processor busy.
+// a busy machine; a client that chooses names must not be able to keep a processor busy.
 const timeLimit = 250 * time.Millisecond
 
 // errAlternative is said of a look-ahead with an alternative outside of a group behind it.

@@ -18,7 +18,7 @@ type Pattern struct {
 	lookaheads   []lookahead
 	backtracking *regexp2.Regexp // stands for main and lookaheads where these cannot say it; else nil
 
-	overrun atomic.Pointer[string] // the last name for which the time did not suffice, until somebody takes it
+	overrun atomic.Pointer[string] // the last name that timed out, until it is reported
 }
 
 // lookahead is a condition on the start of the name.

@@ -2,7 +2,7 @@ package access
 
 import "github.com/millrace-mq/millrace/server/amqp"
 
-// Author is who asked for a change, for the log. Nobody is the broker itself, or a file of definitions.
+// Author names the user who made a change, for the log. It is empty for the broker itself and for a definitions file.
 type Author struct {
 	User string
 	From string // an address

@@ -60,7 +60,7 @@ type Step struct {
 	Name string
 	// Backend authenticates; nil means the users in the State.
 	Backend Backend
-	// OwnPermissions takes tags and permissions from the State, whoever has checked the password.
+	// OwnPermissions takes tags and permissions from the State, whichever backend checked the password.
 	OwnPermissions bool
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// Config is what the configuration file says of access. The zero value restricts nobody.
+// Config is what the configuration file says of access. The zero value sets no restrictions.
 type Config struct {
 	// LoopbackUsers may connect from this machine only (AUTH-06).
 	LoopbackUsers []string
@@ -29,7 +29,7 @@ type Control struct {
 	generation atomic.Uint64
 }
 
-// New returns a control of an empty state: nobody may do anything.
+// New returns a Control with an empty state, which denies everything.
 func New(cfg Config) *Control {
 	c := &Control{loopback: make(map[string]bool, len(cfg.LoopbackUsers)), steps: cfg.Steps, topicQueues: cfg.TopicQueues}
 	if len(c.steps) == 0 {

@@ -21,7 +21,7 @@ const (
 	// connections together.
 	MaxPublishRate  Limit = "max-publish-rate"
 	MaxPublishBytes Limit = "max-publish-bytes"
-	// MaxStoredBytes is how many bytes the bodies in all queues of a virtual host may have before nobody publishes there.
+	// MaxStoredBytes is the total size of the bodies in a virtual host's queues at which publishing stops.
 	MaxStoredBytes Limit = "max-stored-bytes"
 	// MaxObjectMemory and MaxClientMemory replace a virtual host's default share of the broker's memory, in bytes. The first covers what
 	// outlasts a connection, and the second what ends with it.

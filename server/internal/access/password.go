@@ -27,7 +27,7 @@ const (
 	Mosquitto Hashing = "mosquitto"
 )
 
-// HashingOf returns how a hash was made whose algorithm nobody has named, as its length tells.
+// HashingOf infers a hash's algorithm from its length.
 func HashingOf(passwordHash string) Hashing {
 	if strings.HasPrefix(passwordHash, "$") {
 		return Mosquitto

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// Operation is what somebody wants to do with a resource.
+// Operation is a kind of access to a resource.
 type Operation uint8
 
 // The operations (chapter 24).

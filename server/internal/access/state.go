@@ -8,7 +8,7 @@ import (
 )
 
 // State is everything that is known at one moment. It never changes and may be read by all goroutines;
-// the zero value knows nobody. Lists come sorted.
+// the zero value has no users. Lists come sorted.
 type State struct {
 	users  map[string]*account
 	vhosts map[string]*vhostEntry

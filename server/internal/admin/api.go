@@ -53,7 +53,7 @@ type Config struct {
 	CheckBridgeHosts func(...spec.URI) error
 	// PathPrefix is the path below which clients see the API, without a final slash. Requests arrive without it.
 	PathPrefix string
-	// LogTool reads the log; nil if nobody can.
+	// LogTool reads the log; nil disables the routes that need it.
 	LogTool LogTool
 	Version string
 	Logger  *slog.Logger

@@ -99,7 +99,7 @@ func (r *request) step(s *router.Step) object {
 	return o
 }
 
-// showDestinations tells how many messages a second go from an exchange to each queue. They are counted while somebody asks, so the first
+// showDestinations returns the message rate from an exchange to each queue. Counting starts on request, so the first
 // answer has none.
 func showDestinations(r *request) (any, error) {
 	h, x, err := r.exchange()

@@ -74,7 +74,7 @@ func listTransactions(r *request) (any, error) {
 	return list, nil
 }
 
-// transactionQuery reads the filters. Decided transactional messages are many and need nobody, so only an id or a state selects them.
+// transactionQuery reads the filters. Decided transactional messages are many and need no attention, so only an id or a state selects them.
 func (r *request) transactionQuery(given url.Values) (q monitor.TransactionQuery, err error) {
 	id, prefix, user, kind, wanted := given.Get("id"), given.Get("prefix"), given.Get("user"), given.Get("kind"), given.Get("state")
 	byID, byUser := given.Has("id"), given.Has("user")

@@ -122,7 +122,7 @@ func (r *request) change(changes ...access.Change) error {
 	return r.api.Broker.ChangeAccessBy(access.Author{User: r.user.Name, From: r.client.Peer}, changes...)
 }
 
-// checkPassword answers whether somebody could log in from this machine.
+// checkPassword answers whether a user could log in from this machine.
 func checkPassword(r *request, b *body) (any, error) {
 	with := access.Credentials{Name: b.text("name"), Password: b.text("password")}
 	if b.fault != nil {

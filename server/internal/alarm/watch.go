@@ -129,8 +129,8 @@ func (w *Watch) Look() (Set, <-chan struct{}) {
 	return w.Active(), w.mu.changed
 }
 
-// Full raises the alarm for a log that has refused somebody's append for want of room; done says that this
-// somebody waits no more. The alarm lasts while anybody waits.
+// Full raises the alarm for a log that has refused an append for lack of space. The caller calls done when
+// it stops waiting. The alarm lasts while any caller waits.
 func (w *Watch) Full() (done func()) {
 	w.update(func() { w.mu.full++ })
 	return sync.OnceFunc(func() { w.update(func() { w.mu.full-- }) })

@@ -47,7 +47,7 @@
 //  1. The access lock (topology.Registry): users, permissions and the set of virtual hosts.
 //  2. A virtual host's topology lock (state.Host.Topology): exchanges, bindings and queue names.
 //  3. The log's append lock, taken by wal.Log.Append: the order of records.
-//  4. A virtual host's state lock (state.Host.Queues): queue contents, channels and consumers.
+//  4. A virtual host's state lock (state.Host.LockQueues): queue contents, channels and consumers.
 //  5. Leaf locks: a client's confirms, a connection's outbox, the set of connections, and last the pending events.
 //
 // None of these is held across an fsync, a socket write or a channel send. A restore calls store.Store.KeepHistory before all of them and

@@ -10,7 +10,7 @@ import (
 )
 
 // TellHistory publishes what the source of a new binding remembers to its destination, the oldest first
-// (chapter 7.6). Whoever made the binding calls it.
+// (chapter 7.6). The creator of the binding calls it.
 func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	h.Topology.RLock()
 	q := h.Topology.Holding[state.HoldingKey{Exchange: b.Source, Purpose: queue.ForHistory}]

@@ -61,7 +61,7 @@ type Worker struct {
 const (
 	// batchBytes is about how much is carried at once.
 	batchBytes = 1 << 20
-	// retryEvery is how long a message that nobody takes waits for the next attempt.
+	// retryEvery is how long a message that no queue accepts waits for the next attempt.
 	retryEvery = time.Second
 	// keepDeaths is the length of a list of deaths that is worth keeping.
 	keepDeaths = 256
@@ -208,7 +208,7 @@ func (w *Worker) prefetch(deaths []queue.Death) {
 	})
 }
 
-// stage prepares one message for its new queues. One that nobody wants there just leaves, unless its queue
+// stage prepares one message for its new queues. An unroutable one is dropped, unless its queue
 // insists.
 func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	h.LockQueues()

@@ -226,7 +226,7 @@ func (r *record) checkAccess(changes ...access.Change) {
 	}
 	var nobody access.State
 	if _, err := nobody.With(changes...); err != nil {
-		r.fault("%s", errors.Unwrap(err)) // without the name of the change, which nobody asked for
+		r.fault("%s", errors.Unwrap(err)) // without the change's internal name
 	}
 }
 

@@ -187,7 +187,7 @@ func (p *Publisher) stage(h *state.Host, e *Event) {
 	p.batch.Vital = p.batch.Vital || e.Vital
 }
 
-// flush brings what is staged to the log and to the queues. Nobody waits until it is safe.
+// flush appends and enqueues the staged events. It does not wait for a sync.
 func (p *Publisher) flush(h *state.Host) {
 	defer func() {
 		p.batch.Reset()

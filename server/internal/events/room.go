@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Nobody asks for events and traces one by one, and a consumer may stand still. The disk would fill up, and then publishers
+// Events and traces have no publisher to throttle, and a consumer may stall. The disk would fill up, and then publishers
 // would have to wait. So a queue that has no length limit of its own gets no more of them while it holds one of these.
 const (
 	mostMessages = 100_000

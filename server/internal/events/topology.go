@@ -13,7 +13,7 @@ import (
 )
 
 // Changing is changes of a virtual host's topology that are about to be made. What is deleted takes bindings along, and
-// auto-delete exchanges with these; afterwards nobody could tell which.
+// auto-delete exchanges with these; afterwards they cannot be identified.
 type Changing struct {
 	of      *Publisher
 	host    *state.Host
@@ -26,7 +26,7 @@ type Changing struct {
 // mostBindings is how many bindings are told of that go with one queue or exchange. There may be 100,000.
 const mostBindings = 1000
 
-// Changing looks at changes that are about to be made; nil if nobody will hear of them. The topology lock is held, until after
+// Changing looks at changes that are about to be made; nil if events have no subscriber. The topology lock is held, until after
 // [Changing.Done].
 func (p *Publisher) Changing(h *state.Host, changes []*state.Change) *Changing {
 	if !p.Heard() {
@@ -170,7 +170,7 @@ func table(t map[string]any) amqp.Table {
 	return t
 }
 
-// event is an event that somebody caused.
+// event is an event that a user caused.
 func (p *Publisher) event(key string, by access.Author, headers amqp.Table) Event {
 	headers["user_who_performed_action"] = cmp.Or(by.User, Internal)
 	return Event{Key: key, Headers: headers}

@@ -48,7 +48,7 @@ type Term struct {
 		sync.Mutex
 		safe    segment.LSN
 		offered segment.LSN   // the last record that Replicate was called for
-		moved   chan struct{} // closed when safe moves; nil if nobody waits
+		moved   chan struct{} // closed when safe moves; nil without waiters
 	}
 	committing sync.Mutex // held while safe moves and OnSafe is called
 }

@@ -24,7 +24,7 @@ type Bridge struct {
 // staleBridgeSample is the age in ms after which a sample says too little about a link's current rates.
 const staleBridgeSample = 120_000
 
-// bridgeSamples turns the counters of links into rates. Samples are taken only when somebody asks.
+// bridgeSamples turns the counters of links into rates. Samples are taken only on request.
 type bridgeSamples struct {
 	sync.Mutex
 	of map[bridge.Key]*bridgeSeries

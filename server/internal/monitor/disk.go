@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 
-// diskSamples are what was free on the disk when somebody looked, at most once a minute: files of the log come and go, so a few
+// diskSamples record the free disk space on request, at most once a minute: files of the log come and go, so a few
 // seconds tell nothing.
 type diskSamples struct {
 	free [60]struct {

@@ -96,7 +96,7 @@ func (m *Monitor) Host(name string) *state.Host {
 	return nil
 }
 
-// Exchanges returns what was published to the exchanges of a virtual host, by name; those to which nobody has published are missing.
+// Exchanges returns what was published to the exchanges of a virtual host, by name; unused exchanges are omitted.
 func (m *Monitor) Exchanges(vhost string) map[string]broker.ExchangeActivity {
 	h := m.Host(vhost)
 	if h == nil {

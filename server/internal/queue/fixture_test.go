@@ -165,7 +165,7 @@ var reasons = map[segment.SettleReason]string{
 	segment.SettleWait: "wait", segment.SettleReplace: "replace", segment.SettleCancel: "cancel",
 }
 
-// consumerName is a subscription's tag, "get" for basic.get and "nobody" for nobody.
+// consumerName is a subscription's tag, "get" for basic.get and "nobody" for nil.
 func consumerName(t *queue.ConsumerRef) string {
 	switch {
 	case t == nil:

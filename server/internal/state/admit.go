@@ -40,7 +40,7 @@ func (l loads) add(q *queue.Queue, size uint32) {
 	l[q] = load{have.messages + 1, have.bytes + int64(size)}
 }
 
-// waiting counts what the batch has for a queue. Each message is counted once, when somebody asks: few batches have
+// waiting counts what the batch has for a queue. Each message is counted once, on demand: few batches have
 // a queue that refuses.
 func (b *Batch) waiting(q *queue.Queue) load {
 	if b.loads == nil {

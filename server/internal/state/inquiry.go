@@ -17,12 +17,12 @@ type Inquiry struct {
 	long       bool // it has an element in State.longRoutings
 }
 
-// mostChanges is how often a routing begins anew because the topology has changed. The last time nobody is let in: a client
+// mostChanges is how often a routing restarts because the topology has changed. The last attempt keeps the lock: a client
 // that declares and deletes without end must not keep others' messages from being routed.
 const mostChanges = 3
 
 // Ask calls route, which asks the router of a virtual host about the message, with the topology's lock held for reading. A
-// routing that takes long lets others in meanwhile, and begins anew if they have changed the topology.
+// routing that takes long lets others in meanwhile, and restarts if they have changed the topology.
 func (i *Inquiry) Ask(h *Host, route func() error) error {
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()

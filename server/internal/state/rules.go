@@ -105,7 +105,7 @@ func (h *Host) settingsOf(d *queue.Declaration) policy.Settings {
 	return policy.ParseStored(Facts(h.Name, d), d.Arguments)
 }
 
-// defaultSegmentBytes is how much of a stream goes together if nobody says (x-stream-max-segment-size-bytes).
+// defaultSegmentBytes is the default of x-stream-max-segment-size-bytes, the unit in which a stream is truncated.
 const defaultSegmentBytes = 500_000_000
 
 // quorumMaxPriority is the highest priority of messages in a quorum queue (PRIO-03).

@@ -379,7 +379,7 @@ func (h *Host) missingQueuesLocked(defs []definitions.Queue) []*state.Change {
 			}
 			continue
 		}
-		if err := h.checkQueue(&d, h.Wish(&d)); err != nil { // somebody has just changed the host's default type
+		if err := h.checkQueue(&d, h.Wish(&d)); err != nil { // the host's default type has just changed
 			h.of.cfg.Logger.Error("definitions: queue not created",
 				"queue", d.Name, "vhost", h.Name, "where", defs[i].String(), "error", textOf(err))
 			continue

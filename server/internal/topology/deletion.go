@@ -98,7 +98,7 @@ func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, condition fun
 		h.LockQueues()
 		due := condition()
 		h.UnlockQuiet()
-		if now, _ := h.Topology.Router.Queue(q.Name); now != q || h.Topology.Deleted { // somebody else was faster
+		if now, _ := h.Topology.Router.Queue(q.Name); now != q || h.Topology.Deleted { // deleted concurrently
 			lsn, err = h.of.cfg.Log().Last(), nil
 		} else if !due {
 			err = errInUseAgain

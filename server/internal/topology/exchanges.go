@@ -48,7 +48,7 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 	}
 	exists, err := h.Topology.Router.CheckDeclare(x)
 	if err != nil || exists {
-		return h.of.cfg.Log().Last(), err // somebody else's declaration may not be on disk yet
+		return h.of.cfg.Log().Last(), err // another client's declaration may not be on disk yet
 	}
 	if state.IsReserved(x.Name) {
 		return 0, refusal.Errorf(refusal.Forbidden,
@@ -132,7 +132,7 @@ func (c *Caller) bind(b router.Binding) error {
 			exists, err = c.checkBindLocked(&b)
 		}
 	}
-	lsn := h.of.cfg.Log().Last() // somebody else's binding may not be on disk yet
+	lsn := h.of.cfg.Log().Last() // another client's binding may not be on disk yet
 	if err == nil && !exists {
 		lsn, err = h.commit(&state.Change{Op: schema.Bind, Binding: b, By: c.author()})
 	}

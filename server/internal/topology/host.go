@@ -43,7 +43,7 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 }
 
 // pause lets others have the topology lock, which the caller holds, and takes it again: between the parts of a change that may
-// be of very much. Whoever waits for longer than a millisecond gets it.
+// be of very much. A goroutine that waits for longer than a millisecond gets it.
 func (h *Host) pause() {
 	h.Topology.Unlock()
 	h.Topology.Lock()

@@ -48,7 +48,7 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	h.Topology.Lock()
 	if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok && reflect.DeepEqual(present, p) {
 		h.Topology.Unlock()
-		return h.of.settle(true, h.of.cfg.Log().Last()) // somebody else's may not be on disk yet
+		return h.of.settle(true, h.of.cfg.Log().Last()) // another client's change may not be on disk yet
 	}
 	return h.changePolicy(&state.Change{Op: schema.PutPolicy, Policy: p, By: author})
 }
@@ -94,5 +94,5 @@ func (h *Host) changePolicy(c *state.Change) error {
 	if err != nil {
 		return err
 	}
-	return h.of.settle(true, lsn) // whoever changed it is told when it is on disk
+	return h.of.settle(true, lsn) // the reply waits for the sync
 }

@@ -24,7 +24,7 @@ func (h *Host) HoldClientState() error {
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	if h.HoldsClientState() { // somebody was faster
+	if h.HoldsClientState() { // created concurrently
 		return nil
 	}
 	_, err := h.commit(state.ClientStateChange())
