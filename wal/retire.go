@@ -15,9 +15,7 @@ import (
 // The files become spares, or are deleted if a reader holds a lease. Readers keep what they hold. While the log is held (Hold)
 // nothing is removed.
 func (l *Log) Retire(floor segment.LSN) error {
-	if l.cfg.Member != nil { // a cut must leave a topology snapshot
-		floor = min(floor, l.KeptFrom(), l.SnapshotLSN())
-	}
+	floor = l.retireFloor(floor)
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
 	files := l.retirable(floor)
@@ -30,6 +28,23 @@ func (l *Log) Retire(floor segment.LSN) error {
 		}
 	}
 	return nil
+}
+
+// CanRetire reports whether Retire would remove a file. It does not wait, and returns false while files are being removed.
+func (l *Log) CanRetire(floor segment.LSN) bool {
+	if floor = l.retireFloor(floor); !l.retiring.TryLock() {
+		return false
+	}
+	defer l.retiring.Unlock()
+	return len(l.retirable(floor)) > 0
+}
+
+// retireFloor lowers a cluster member's floor to keep the records that followers need, and a topology snapshot before any cut.
+func (l *Log) retireFloor(floor segment.LSN) segment.LSN {
+	if l.cfg.Member != nil {
+		return min(floor, l.KeptFrom(), l.SnapshotLSN())
+	}
+	return floor
 }
 
 // retirable returns the files that Retire may remove. The caller holds l.retiring.

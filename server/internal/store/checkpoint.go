@@ -92,7 +92,7 @@ func (c *Checkpointer) hasWork() bool {
 
 // mayFreeSpace reports whether a checkpoint is needed for a low disk, even if the log has not grown.
 func (c *Checkpointer) mayFreeSpace() bool {
-	return c.store.cfg.Journal.Blocked() || c.store.floorDue.Load()
+	return c.store.cfg.Journal.Blocked() || c.store.freeDue.Load()
 }
 
 // due reports whether to write a checkpoint, given the time since the last one and the bytes appended since.

@@ -34,7 +34,7 @@ func (s *Store) raiseFloor() (unlogged state.Floor) {
 	s.cfg.Journal.Await(journalTimeout) // settlements add holds
 	s.deciding.Lock()
 	defer s.deciding.Unlock()
-	s.floorDue.Store(false)
+	s.freeDue.Store(false)
 	f, err := s.logFloor()
 	if errors.Is(err, state.ErrHeldAgain) {
 		clear(s.deadSince) // so that no file is overdue
@@ -60,15 +60,22 @@ func (s *Store) logFloor() (state.Floor, error) {
 	return f, s.CommitFloor(s.cfg.Term, f)
 }
 
-// DiskIsLow asks for a checkpoint if there is history to give up. Call it after each check that finds the disk alarm on: publishers are
-// blocked then, so nothing else may cause one.
+// DiskIsLow asks for a checkpoint if there is history to give up or a file to retire. Call it after each check that finds the disk alarm
+// on: publishers are blocked then, so nothing else may cause one.
 func (s *Store) DiskIsLow() {
 	if !s.cfg.DecidesFloor || !s.deciding.TryLock() { // a restore may take long
 		return
 	}
 	defer s.deciding.Unlock()
 	_, due := s.decideFloor()
-	s.floorDue.Store(due)
+	s.freeDue.Store(due || s.mayRetire())
+}
+
+// mayRetire reports whether a checkpoint would retire a file. The last one may have come too early: before the file was sealed, or while a
+// delivery, a backup or a follower still needed it.
+func (s *Store) mayRetire() bool {
+	kept := s.Protected()
+	return s.Log.CanRetire(kept.Oldest()) && s.Log.CanRetire(s.neededFrom())
 }
 
 // decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record

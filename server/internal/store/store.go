@@ -48,7 +48,7 @@ type Store struct {
 	// deadSince has the files that are kept only by holds, by their first records.
 	// Guarded by deciding.
 	deadSince map[segment.LSN]deadFile
-	floorDue  atomic.Bool // see DiskIsLow
+	freeDue   atomic.Bool // see DiskIsLow
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
