@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -111,7 +112,32 @@ func TestBatchOutlastsAFullDiskWhileConsumersMakeRoom(t *testing.T) {
 	publisher.sink.await(t, "confirm", func() bool { return publisher.sink.confirmedLocked(1) == uint64(stored+1) })
 }
 
-// Without a descriptor left there is no room for a segment, and as with a full disk it may come.
+// The checkpoint after the last ack can retire nothing during a backup, and blocked publishers cause no other.
+func TestFullDiskIsFreedAfterABackupEnds(t *testing.T) {
+	t.Parallel()
+	const every = 10 * time.Millisecond
+	disk := &smallDisk{}
+	f := openWith(t, broker.Config{SegmentSize: 64 << 10, Disk: disk.disk(), CheckpointEvery: every, Alarms: alarm.Config{Every: every}})
+	publisher, consumer := f.client(), f.client()
+	release := sync.OnceFunc(f.broker.Store().Log.Hold())
+	defer release()
+	const early = 50
+	for n := range early {
+		publisher.send(publisher.durable("q"), numbered(n))
+	}
+	disk.full.Store(true)
+	stored := early + publisher.fill("q")
+	defer f.broker.Alarms().Full()()
+	consumer.drain("q")
+	consumer.ack(queue.Tag(stored), true)
+	consumer.view.Release()
+	f.broker.FlushJournal()
+	f.checkpoint()
+	release()
+	f.eventually("room", func() bool { return publisher.Flush() == nil })
+}
+
+// A new segment needs a file descriptor. Like disk space, one may become free later.
 func TestProcessWithoutDescriptorsWaitsAsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	f, disk := openFullFor(t, unix.EMFILE)

@@ -60,22 +60,24 @@ func (s *Store) logFloor() (state.Floor, error) {
 	return f, s.CommitFloor(s.cfg.Term, f)
 }
 
-// DiskIsLow asks for a checkpoint if there is history to give up or a file to retire. Call it after each check that finds the disk alarm
-// on: publishers are blocked then, so nothing else may cause one.
+// DiskIsLow asks for a checkpoint if there is history to give up or a file to retire, and otherwise for a compaction pass. Call it after
+// each check that finds the disk alarm on: publishers are blocked then, so nothing else may cause either. The last attempt may have come
+// too early: before a file was sealed, or while a delivery, a backup or a follower still needed it.
 func (s *Store) DiskIsLow() {
 	if !s.cfg.DecidesFloor || !s.deciding.TryLock() { // a restore may take long
 		return
 	}
 	defer s.deciding.Unlock()
 	_, due := s.decideFloor()
-	s.freeDue.Store(due || s.mayRetire())
-}
-
-// mayRetire reports whether a checkpoint would retire a file. The last one may have come too early: before the file was sealed, or while a
-// delivery, a backup or a follower still needed it.
-func (s *Store) mayRetire() bool {
-	kept := s.Protected()
-	return s.Log.CanRetire(kept.Oldest()) && s.Log.CanRetire(s.neededFrom())
+	if !due && time.Since(s.lowDiskScan) < s.cfg.CheckpointEvery {
+		return
+	}
+	s.lowDiskScan = time.Now()
+	if kept := s.Protected(); due || s.Log.CanRetire(min(kept.Oldest(), s.neededFrom())) {
+		s.freeDue.Store(true)
+	} else {
+		s.Compactor.wake()
+	}
 }
 
 // decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record

@@ -47,8 +47,9 @@ type Store struct {
 	deciding sync.Mutex // held while the history floor is decided and logged; taken after those two
 	// deadSince has the files that are kept only by holds, by their first records.
 	// Guarded by deciding.
-	deadSince map[segment.LSN]deadFile
-	freeDue   atomic.Bool // see DiskIsLow
+	deadSince   map[segment.LSN]deadFile
+	freeDue     atomic.Bool // see DiskIsLow
+	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; guarded by deciding
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
