@@ -5,16 +5,10 @@ import "fmt"
 // Code identifies a control, a command or a struct: the class in the high byte, and the number within the class in the low byte.
 type Code uint16
 
-// The classes.
+// The classes of the controls.
 const (
 	ClassConnection = 1
 	ClassSession    = 2
-	ClassExecution  = 3
-	ClassMessage    = 4
-	ClassTx         = 5
-	ClassDtx        = 6
-	ClassExchange   = 7
-	ClassQueue      = 8
 )
 
 // The controls and commands.

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
@@ -240,7 +241,7 @@ func (a *API) awaitLogin(ctx context.Context, peer string) bool {
 		return true
 	}
 	a.Logger.Info("delaying HTTP login after failed logins from the same address", "peer", peer, "wait", wait)
-	return sleep(ctx, wait) == nil
+	return chans.Sleep(ctx, wait)
 }
 
 const challenge = `Basic realm="RabbitMQ Management"`

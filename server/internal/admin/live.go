@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 const (
@@ -87,10 +89,8 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 		if !first { // the first look at what needs attention waits for a second one
 			wait = min(max(liveEvery, 100*time.Since(began)), liveSeldom)
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
@@ -268,8 +269,8 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 				return nil
 			}
 			for r.api.Broker.Alarms().Active() != 0 {
-				if err := sleep(ctx, reportEvery); err != nil {
-					return err
+				if !chans.Sleep(ctx, reportEvery) {
+					return ctx.Err()
 				}
 				out.tell(n) // keeps the response alive
 			}
@@ -293,24 +294,11 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 			} else if due = due.Add(time.Duration(taken) * time.Second / time.Duration(p.rate)); time.Since(due) > 0 {
 				due = time.Now() // nothing is sent faster to catch up
 			}
-			if err := sleep(ctx, time.Until(due)); err != nil {
-				return err
+			if wait := time.Until(due); ctx.Err() != nil || wait > 0 && !chans.Sleep(ctx, wait) {
+				return ctx.Err()
 			}
 		}
 	})
-}
-
-// sleep waits for d, or until the context ends.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }
 
 // republish sends messages of the log and counts them in n. A full queue is an error.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
@@ -126,10 +127,8 @@ func (m *member) reclaimHosts(ctx context.Context, t *term) error {
 		if ctx.Err() == nil && attempts%60 == 0 {
 			m.node.logger.Error("a group does not serve until group 0 has its virtual hosts again", "group", t.group, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, time.Second) {
 			return ctx.Err()
-		case <-time.After(time.Second):
 		}
 	}
 	return ctx.Err()

@@ -82,7 +82,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 			return
 		case <-r.kick:
 		case <-r.full:
-			if !sleep(fullSegmentDelay, stop) {
+			if !chans.Sleep(ctx, fullSegmentDelay) {
 				return
 			}
 		}
@@ -90,19 +90,9 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 		if ctx.Err() != nil || r.store.handingOver() {
 			continue
 		}
-		if pause = r.pauseAfter(err, pause); pause > 0 && !sleep(pause, stop) {
+		if pause = r.pauseAfter(err, pause); pause > 0 && !chans.Sleep(ctx, pause) {
 			return
 		}
-	}
-}
-
-// sleep returns false if stop is closed first.
-func sleep(delay time.Duration, stop <-chan struct{}) bool {
-	select {
-	case <-stop:
-		return false
-	case <-time.After(delay):
-		return true
 	}
 }
 
