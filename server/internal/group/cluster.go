@@ -17,6 +17,9 @@ const LevelGroups = 4
 // LevelConservation is the feature level that adds header settings of virtual hosts, and further ways to keep or restore a message.
 const LevelConservation = 5
 
+// LevelUpkeep is the feature level from which on a change of leader keeps transient messages and exchanges.
+const LevelUpkeep = 6
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.
