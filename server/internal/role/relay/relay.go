@@ -88,3 +88,12 @@ func (r *Relay) whileLeading(to Leader) context.Context {
 func afterChange(leads context.Context, f func()) (stop func() bool) {
 	return context.AfterFunc(leads, func() { time.AfterFunc(changeGrace, f) })
 }
+
+// Check reports why clients cannot be relayed to a node, or nil if they can.
+func (r *Relay) Check(ctx context.Context, node string) error {
+	conn, err := r.cfg.DialClient(ctx, node)
+	if err == nil {
+		conn.Close()
+	}
+	return err
+}
