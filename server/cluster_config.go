@@ -34,7 +34,13 @@ type ClusterConfig struct {
 	// RebalanceAfter is how long one of several groups must be healthy before its leadership returns to the preferred node. The default is
 	// a minute; negative means never.
 	RebalanceAfter time.Duration
+	// HandoverWait is how long a planned handover or a stop waits for consumers to ack their messages, at most five minutes. Deliveries pause
+	// meanwhile. With zero it waits only while acks keep arriving, for up to a second.
+	HandoverWait time.Duration
 }
+
+// maxHandoverWait lets a transfer answer within the HTTP server's write timeout.
+const maxHandoverWait = 5 * time.Minute
 
 // minElectionTimeout leaves time for several heartbeats.
 const minElectionTimeout = 50 * time.Millisecond
@@ -68,7 +74,10 @@ func (c ClusterConfig) resolve() (r *role.Cluster, err error) {
 	if c.Peers == "" {
 		return nil, nil
 	}
-	r = &role.Cluster{SecretFile: c.SecretFile, Listen: c.Listen, ElectionTimeout: c.ElectionTimeout, Groups: c.Groups, RebalanceAfter: c.RebalanceAfter}
+	r = &role.Cluster{
+		SecretFile: c.SecretFile, Listen: c.Listen, Groups: c.Groups,
+		ElectionTimeout: c.ElectionTimeout, RebalanceAfter: c.RebalanceAfter, HandoverWait: c.HandoverWait,
+	}
 	if r.Peers, err = peer.ParseList(c.Peers); err == nil {
 		r.Name, err = c.name(peer.Names(r.Peers))
 	}
@@ -93,6 +102,9 @@ func (c Config) validateCluster() error {
 	}
 	if _, _, err := net.SplitHostPort(c.Cluster.Listen); c.Cluster.Listen != "" && err != nil {
 		faults = append(faults, fmt.Errorf("address %q for the cluster is not host:port: %w", c.Cluster.Listen, err))
+	}
+	if wait := c.Cluster.HandoverWait; wait < 0 || wait > maxHandoverWait {
+		faults = append(faults, fmt.Errorf("--cluster-handover-wait %v is not between 0 and %v", wait, maxHandoverWait))
 	}
 	if timeout := c.Cluster.ElectionTimeout; timeout != 0 && timeout < minElectionTimeout {
 		faults = append(faults, fmt.Errorf("election timeout %v is less than %v", timeout, minElectionTimeout))
@@ -119,7 +131,7 @@ func (c *Config) sharedSettings() map[string]string {
 		"max-queues": c.Limits.Queues, "max-exchanges": c.Limits.Exchanges, "max-message-size": c.MaxMessageSize,
 		"heartbeat": c.Heartbeat, "stall-timeout": c.StallTimeout, "consumer-timeout": c.ConsumerTimeout, "quorum-nack-counts": c.NackCounts,
 		"segment-size": c.SegmentSize, "retain-bytes": c.RetainBytes, "retain-time": c.RetainTime, "keep-unroutable": c.KeepUnroutable,
-		"cluster-election-timeout": c.Cluster.ElectionTimeout,
+		"cluster-election-timeout": c.Cluster.ElectionTimeout, "cluster-handover-wait": c.Cluster.HandoverWait,
 
 		"ignore-transaction-headers": t.IgnoreHeaders, "transaction-check-after": t.CheckAfter, "transaction-checks": t.Checks,
 		"transaction-outcome-time": t.OutcomeTime, "max-transactions": t.MaxOpen, "max-transaction-messages": t.MaxMessages,

@@ -62,6 +62,7 @@ func TestConfigIsChecked(t *testing.T) {
 		{"member without a port", member(func(c *server.Config) { c.Cluster.Listen = "a" }), `address "a" for the cluster`},
 		{"member that does not sync", member(func(c *server.Config) { c.Sync = wal.SyncOS }), "--sync os cannot be used in a cluster"},
 		{"member that repairs itself", member(func(c *server.Config) { c.Repair = true }), "--repair cannot be used in a cluster"},
+		{"handover wait", member(func(c *server.Config) { c.Cluster.HandoverWait = time.Hour }), "--cluster-handover-wait 1h"},
 		{"election timeout", member(func(c *server.Config) { c.Cluster.ElectionTimeout = time.Millisecond }), "election timeout 1ms"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -32,6 +32,8 @@ type Config struct {
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
 	// ElectionTimeout is DefaultElectionTimeout if zero.
 	ElectionTimeout time.Duration
+	// HandoverWait is how long a planned handover waits for unacked messages, before it drains the clients as any handover does.
+	HandoverWait time.Duration
 	// Hub is shared by the replicas of all groups in this process. With nil the node has one of its own.
 	Hub *Hub
 

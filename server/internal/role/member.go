@@ -139,6 +139,7 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 		DiskFree: func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },
 		Version:  n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
 	}
+	replica.HandoverWait = m.cfg.HandoverWait
 	return replicas.Start(replicas.Config{Node: replica, Groups: m.cfg.Groups, RebalanceAfter: m.cfg.RebalanceAfter, Lead: m.lead})
 }
 

@@ -43,6 +43,7 @@ type Cluster struct {
 	SecretFile, Listen              string
 	Groups                          int
 	ElectionTimeout, RebalanceAfter time.Duration
+	HandoverWait                    time.Duration
 }
 
 // Ports is what a node needs from the server's open ports.
