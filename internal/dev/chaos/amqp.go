@@ -80,7 +80,8 @@ func (l *load) declareQueues(via *node) error {
 			return fmt.Errorf("declare queue %s: %w", name, err)
 		}
 	}
-	return nil
+	_, err = ch.QueueDeclare(canaryQueue, true, false, false, false, amqp.Table{"x-max-length": 1})
+	return err
 }
 
 func publishing(s sending) amqp.Publishing {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -18,28 +17,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
-
-// awaitService waits until each virtual host confirms a new durable message, although a fault lasts.
-func (r *run) awaitService() {
-	began := time.Now()
-	barriers := map[*load][]barrier{}
-	for _, l := range r.loads {
-		for _, f := range l.flows {
-			if !f.transient {
-				barriers[l] = append(barriers[l], f.barrier())
-			}
-		}
-	}
-	r.await("a confirm from the majority", func(context.Context) error {
-		for _, l := range r.loads {
-			if !slices.ContainsFunc(barriers[l], barrier.confirmedSince) {
-				return fmt.Errorf("no publisher of %s in group %d got one", l.vhost, l.group)
-			}
-		}
-		r.totals.current.outage = max(r.totals.current.outage, time.Since(began))
-		return nil
-	})
-}
 
 // checkFlows waits until every flow has had a new message confirmed and delivered, and checks that no older one is missing.
 func (r *run) checkFlows(withBacklog bool) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,9 +28,11 @@ const (
 type cluster struct {
 	work, program string
 	all           []*node
-	members       []*node    // all but the removed nodes
-	network       *network   // nil on loopback
-	ports         proc.Ports // only on loopback
+	members       []*node     // all but the removed nodes
+	network       *network    // nil on loopback
+	firewall      *firewall   // nil without the feature filters
+	nameServer    *nameServer // nil without the feature names
+	ports         proc.Ports  // only on loopback
 	has           feature
 }
 
@@ -40,12 +43,15 @@ const (
 	namespaces feature = 1 << iota
 	disks
 	clocks
+	filters // a firewall between the nodes
+	names   // the nodes find each other through DNS
+	tracing // strace can attach to a node
 	severalGroups
 	spareNodes // more nodes than a group has voters
 )
 
 // setUp prepares the nodes, and starts none. isolated says that the process has new namespaces. The caller calls close, also after an error.
-func (c *cluster) setUp(o options, isolated bool) (err error) {
+func (c *cluster) setUp(o options, isolated bool) error {
 	if c.program = o.binary; c.program == "" {
 		c.program = filepath.Join(c.work, "millrace")
 		c.has |= clocks
@@ -55,14 +61,9 @@ func (c *cluster) setUp(o options, isolated bool) (err error) {
 		return err
 	}
 	if isolated {
-		if c.network, err = newNetwork(); err != nil {
+		if err := c.setUpNamespaces(); err != nil {
 			return err
 		}
-		// Our mounts must not appear elsewhere: a copy in another namespace would keep a disk from being mounted afresh.
-		if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_SLAVE, ""); err != nil && !errors.Is(err, syscall.EINVAL) {
-			return fmt.Errorf("separate the mounts: %w", err)
-		}
-		c.has |= namespaces
 	}
 	if !o.loopback {
 		c.has |= disks
@@ -86,14 +87,44 @@ func (c *cluster) setUp(o options, isolated bool) (err error) {
 	return peers.SetPeers(c.work)
 }
 
+// setUpNamespaces makes the network, and adds the features that the machine has.
+func (c *cluster) setUpNamespaces() (err error) {
+	if c.network, err = newNetwork(); err != nil {
+		return err
+	}
+	c.has |= namespaces
+	offer := func(f feature, what string, err error) {
+		if err != nil {
+			fmt.Printf("no %s: %v\n", what, err)
+			return
+		}
+		c.has |= f
+	}
+	// Our mounts must not appear elsewhere: a copy in another namespace would keep a disk from being mounted afresh, and the machine must
+	// keep its resolv.conf.
+	if err = syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_SLAVE, ""); err == nil {
+		c.nameServer, err = c.network.newNameServer(c.work)
+	} else if !errors.Is(err, syscall.EINVAL) {
+		return fmt.Errorf("separate the mounts: %w", err)
+	}
+	offer(names, "name server", err)
+	c.firewall, err = c.network.newFirewall()
+	offer(filters, "firewall", err)
+	offer(tracing, "strace", exec.Command("strace", "true").Run())
+	return nil
+}
+
 // connect gives a node its addresses.
 func (c *cluster) connect(n *node) error {
 	if c.network != nil {
 		err := c.network.attach(n)
-		n.AMQP, n.MQTT, n.Peer = n.host+":5672", n.host+":1883", n.host+":5680"
+		n.AMQP, n.HTTP, n.MQTT, n.Peer = n.host+":5672", n.host+":15672", n.host+":1883", n.host+":5680"
+		if c.nameServer != nil {
+			n.Peer = c.nameServer.add(n) + ":5680"
+		}
 		return err
 	}
-	return c.ports.Assign(n.host, &n.AMQP, &n.MQTT, &n.Peer)
+	return c.ports.Assign(n.host, &n.AMQP, &n.HTTP, &n.MQTT, &n.Peer)
 }
 
 // mount gives a node a disk of the kind, or else of ext4. If the machine can do neither, the run goes on without disk faults.
@@ -123,6 +154,7 @@ func (c *cluster) mount(n *node, kind smalldisk.Kind) error {
 // halt ends all brokers with a signal, and kills those that are still there after a while.
 func (c *cluster) halt(s syscall.Signal) (err error) {
 	for _, n := range c.all {
+		n.endSlowSyncs()
 		n.signal(s)
 		n.signal(syscall.SIGCONT)
 		if n.frozen {
@@ -146,6 +178,9 @@ func (c *cluster) close() error {
 		if n.disk != nil {
 			err = errors.Join(err, n.disk.Close(), os.RemoveAll(filepath.Dir(n.disk.Folder)))
 		}
+	}
+	if c.nameServer != nil {
+		c.nameServer.close()
 	}
 	if c.network != nil {
 		c.network.close()

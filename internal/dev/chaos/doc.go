@@ -2,16 +2,19 @@
 //
 //	make chaos CHAOS=1h
 //	make chaos CHAOS=1m ARGS="-nodes 5 -groups 4 -fault 'power cut' -seed 7"
+//	make chaos ARGS="-fault 'DNS|large packets|refused|slow syncs|bit rot'"
 //
 // ARGS=-help lists the flags. A seed repeats the faults, but timing and elections still vary.
 //
 // It starts several broker processes, each in a network namespace and on a small disk of its own, and keeps them under a steady load. A
 // round injects one fault and heals it. It then waits until all replicas have caught up, and until every publisher's next
 // message has been confirmed and delivered. Queues deliver in order, so an older confirmed message that is still missing then is lost.
-// No check depends on speed, except that each wait ends after -timeout.
+// Each wait ends after -timeout. Only the check of availability has a shorter limit, and it leaves out the time in which the machine is
+// starved of CPU, disk or memory. The report says how much time that was.
 //
 // The load, in load.go, uses AMQP 0-9-1, AMQP 1.0, MQTT and shovels on all nodes. The faults are the rows of faults.go: signals, partitions,
-// disk failures, clock jumps and changes of members. Each has its turn before any is repeated, and none destroys data on more than one node.
+// failing DNS, filtered packets, slow and failing disks, bit rot, clock jumps and changes of members.
+// Each has its turn before any is repeated, and none destroys data on more than one node.
 //
 // Half of the time goes to three nodes with one group, and half to five nodes with four. There each group has a virtual host with the same
 // queues and clients, and a fifth host moves between groups. A round aims its fault at the voters of one group.
@@ -23,7 +26,9 @@
 //   - Always: no client gets a message of another or a deleted virtual host. First deliveries keep each publisher's order, except that a
 //     damaged message waits for the next leader. At most one delivery of a message lacks the redelivered flag. QoS 2 and shovels duplicate
 //     nothing. A stream offset names one message. No node panics or exits unexpectedly.
-//   - During a fault: each group with a majority keeps confirming, and a node without one confirms nothing.
+//   - During a fault: a node without a majority confirms nothing.
+//   - Availability, during and after a fault: each group with a sound majority serves its load and a new client within 10 s. Within another
+//     10 s, each node serves a new client or fails /health/ready.
 //   - After each round: each group has three voters, spread evenly. Every client is served. Nothing confirmed is lost or has expired early.
 //     Transactions are atomic. Committed records are equal on all replicas, and no undamaged node has set its log aside.
 //   - At the end: package conservation accounts for every message. Leaders are spread evenly, no node keeps the log of a replica that has
@@ -35,8 +40,9 @@
 // # Isolation
 //
 // The command starts itself again in new network and mount namespaces. These have no names, so the kernel removes them with the last
-// process, and the machine's own network and clock are never changed. It needs root, iproute2 and loop devices. Without them the nodes run
-// on loopback or in plain folders, and the skipped faults are named.
+// process, and the machine's own network, resolver and clock are never changed. It needs root, iproute2, nftables, strace and loop devices.
+// Without them the nodes run on loopback or in plain folders, and the skipped faults are named.
 //
 // One goroutine plays the rounds and owns the nodes. Each client has a goroutine, and others read each broker's log and await its exit.
+// The name server and the stopwatch have one each.
 package main

@@ -17,6 +17,10 @@ type fault struct {
 // roles are the voters of the round's group at its beginning. The two followers are in random order.
 type roles struct{ leader, follower, other *node }
 
+// silenceLimit is longer than the cluster waits for a silent leader. A fault of a random length up to it may end before, during or after
+// an election.
+const silenceLimit = 6 * time.Second
+
 var faults = []fault{
 	{name: "kill -9 of the leader", inject: func(r *run, n roles) {
 		r.kill(n.leader)
@@ -84,9 +88,9 @@ var faults = []fault{
 		r.outlast()
 	}},
 	{name: "partition: flapping", needs: namespaces, inject: func(r *run, n roles) {
-		for range 6 {
+		for _, most := range []time.Duration{time.Second, silenceLimit, time.Second, silenceLimit, time.Second} {
 			r.isolate(r.anyOf(n.leader, n.leader, n.follower, n.other))
-			r.pause(100*time.Millisecond, 900*time.Millisecond)
+			r.pause(100*time.Millisecond, most)
 			r.heal()
 			r.pause(0, 500*time.Millisecond)
 		}
@@ -95,6 +99,25 @@ var faults = []fault{
 		r.isolate(n.leader)
 		r.isolate(n.follower)
 		r.withoutMajority()
+	}},
+
+	{name: "failing DNS, then a failover", needs: names, inject: func(r *run, n roles) {
+		r.breakDNS()
+		r.outlast()
+		r.kill(n.leader)
+		r.outlast()
+	}},
+	{name: "dropped large packets", needs: filters, inject: func(r *run, n roles) {
+		r.filter([]string{dropLargePackets, dropJumboPackets}[r.rand.IntN(2)], r.victim(n))
+		r.outlast()
+		r.awaitService() // the node still wins votes, which are small
+	}},
+	{name: "refused new connections", needs: filters, inject: func(r *run, n roles) {
+		r.filter([]string{refuseConnections, ignoreConnections}[r.rand.IntN(2)], r.victim(n))
+		r.outlast()
+		r.kill(n.other) // it returns without a connection to the victim
+		r.start(n.other)
+		r.outlast()
 	}},
 
 	{name: "power cut of one node", needs: disks, inject: func(r *run, n roles) {
@@ -128,7 +151,26 @@ var faults = []fault{
 		r.withoutMajority()
 	}},
 	{name: "failing disk", needs: disks, inject: failDisk},
-	{name: "flipped bits", inject: damageLog},
+	{name: "slow syncs on one node", needs: tracing, inject: func(r *run, n roles) {
+		r.slowSyncs(time.Duration(200+r.rand.IntN(1800))*time.Millisecond, r.victim(n))
+		r.outlast()
+		r.awaitService()
+	}},
+	{name: "slow syncs during an election", needs: tracing, inject: func(r *run, n roles) {
+		r.slowSyncs(500*time.Millisecond, n.follower, n.other)
+		r.kill(n.leader)
+		r.await("a confirm from the slow majority", r.newConfirms()) // it is not sound, so maxOutage does not apply
+	}},
+	{name: "flipped bits", inject: func(r *run, n roles) {
+		victim := r.victim(n)
+		if r.rand.IntN(2) == 0 {
+			r.kill(victim)
+		}
+		r.damageLog(victim, r.flipBits)
+	}},
+	{name: "bit rot in old files", inject: func(r *run, n roles) {
+		r.damageLog(r.victim(n), r.rot)
+	}},
 	{name: "emptied disk", inject: func(r *run, n roles) {
 		victim := r.victim(n)
 		r.kill(victim)
@@ -212,21 +254,19 @@ func failDisk(r *run, n roles) {
 	r.do(victim.disk.Remount)
 }
 
-// damageLog flips bits in the log of a running or stopped node, and then has that node deliver the backlog.
-func damageLog(r *run, n roles) {
-	victim := r.victim(n)
-	if r.rand.IntN(2) == 0 {
-		r.kill(victim)
-	}
+// damageLog damages the log of a running or stopped node, and then has that node deliver the backlog.
+func (r *run) damageLog(victim *node, damage func(*node)) {
 	for _, l := range r.loads {
 		for _, f := range l.flows {
 			f.unordered.Store(l.group == r.target)
 			defer f.unordered.Store(false)
 		}
 	}
-	r.flipBits(victim)
+	damage(victim)
 	r.heal()
+	r.awaitService()
 	r.readBacklogFrom(victim)
+	r.awaitService()
 	r.awaitHealthy()
 
 	// Damage that nobody has read may still be there. With the next fault it would make two lost disks, so do what an operator does.
@@ -258,7 +298,7 @@ func (r *run) withoutMajority() {
 	for _, n := range r.members {
 		n.minority[r.target].Store(r.periods)
 	}
-	r.pause(time.Second, 3*time.Second)
+	r.pause(time.Second, silenceLimit)
 }
 
 // readBacklogFrom makes a node the leader and drains the backlog, so the oldest messages come from that node's files and by its clock.

@@ -34,7 +34,7 @@ func (o options) shapes() ([]options, error) {
 	small, large := o, o
 	small.nodes, small.groups, large.nodes, large.groups = 3, 1, 5, 4
 	if o.nodes == 0 && o.groups == 0 {
-		switch chosen, _, err := chooseFaults(small, namespaces|disks|clocks); {
+		switch chosen, _, err := chooseFaults(small, ^(severalGroups | spareNodes)); {
 		case err != nil:
 			return nil, err
 		case o.control:

@@ -11,6 +11,9 @@ import (
 	"syscall"
 )
 
+// mtu is that of the links, in bytes. Cloud networks have such jumbo frames.
+const mtu = 9000
+
 // network connects the nodes' namespaces to this process's, which routes between them. A cut is a blackhole rule in the router, so packets
 // vanish without an error for their sender. Clients run in the router and always reach every node.
 type network struct {
@@ -70,13 +73,13 @@ func (w *network) attach(n *node) error {
 	w.holders = append(w.holders, holder{cmd, input})
 
 	pid, subnet := strconv.Itoa(cmd.Process.Pid), fmt.Sprintf("10.77.%d", len(w.holders))
-	device, router := "to-"+n.Name, subnet+".1"
+	device, router, up := "to-"+n.Name, subnet+".1", fmt.Sprint(" up mtu ", mtu)
 	n.host, n.Wrapper = subnet+".2", []string{"nsenter", "--net=/proc/" + pid + "/ns/net"}
-	err = ip(nil, "link add "+device+" type veth peer name eth0 netns "+pid, "address add "+router+"/24 dev "+device, "link set "+device+" up")
+	err = ip(nil, "link add "+device+" type veth peer name eth0 netns "+pid, "address add "+router+"/24 dev "+device, "link set "+device+up)
 	if err != nil {
 		return err
 	}
-	return ip(n.Wrapper, "link set lo up", "address add "+n.host+"/24 dev eth0", "link set eth0 up", "route add default via "+router)
+	return ip(n.Wrapper, "link set lo up", "address add "+n.host+"/24 dev eth0", "link set eth0"+up, "route add default via "+router)
 }
 
 // cut drops all packets on these links.

@@ -49,8 +49,9 @@ type node struct {
 	disk  *smalldisk.Volume
 	log   *logFile
 
-	watcher *watcher // nil while the node is down
-	frozen  bool     // its disk hangs
+	watcher *watcher      // nil while the node is down
+	frozen  bool          // its disk hangs
+	tracer  *proc.Process // delays its syncs, or is nil
 
 	removed atomic.Bool // it is not a member, so clients avoid it
 	// minority is not 0 for a group while the node cannot reach a majority of it that can sync. Each such period has another value.
@@ -67,7 +68,7 @@ type watcher struct {
 func (n *node) start(fail func(error)) error {
 	n.Prepare = func(cmd *exec.Cmd) {
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MILLRACE_") })
-		cmd.Env = append(cmd.Env, clockVariable+"="+n.clock)
+		cmd.Env = append(cmd.Env, clockVariable+"="+n.clock, "GODEBUG=netdns=go") // libc might ask a daemon of the machine
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Stdout = proc.EachLine(func(line string) {
 			n.log.add(line)
@@ -126,6 +127,20 @@ func (n *node) setClock(offset time.Duration) error {
 	return os.Rename(n.clock+".new", n.clock)
 }
 
+// slowSyncs starts a tracer that delays each sync of the running broker.
+func (n *node) slowSyncs(delay time.Duration) (err error) {
+	inject := fmt.Sprint("inject=fsync,fdatasync:delay_enter=", delay.Microseconds())
+	n.tracer, err = proc.Start(exec.Command("strace", "-f", "-o", os.DevNull, "-e", "trace=fsync,fdatasync", "-e", inject, "-p", fmt.Sprint(n.Process.PID())))
+	return err
+}
+
+func (n *node) endSlowSyncs() {
+	if n.tracer != nil {
+		n.tracer.Stop(5 * time.Second)
+		n.tracer = nil
+	}
+}
+
 // memory returns the broker's resident anonymous memory in bytes, or 0 if it is unknown.
 func (n *node) memory() int64 {
 	if n.watcher == nil {
@@ -141,6 +156,12 @@ func (n *node) memory() int64 {
 // folder returns the path of a part of the node's replica of a group.
 func (n *node) folder(group int, part string) string {
 	return filepath.Join(groupdir.Path(n.Dir, group), part)
+}
+
+// segments returns the paths of the node's log files of a group, the oldest first.
+func (n *node) segments(group int) []string {
+	files, _ := filepath.Glob(filepath.Join(n.folder(group, "log"), "[0-9]*.seg"))
+	return files
 }
 
 // view is like Status, but also fills Groups if there is only one group.

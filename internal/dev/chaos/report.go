@@ -27,7 +27,7 @@ type totals struct {
 
 type faultTotals struct {
 	rounds   int
-	outage   time.Duration // the longest time from the fault to a confirm
+	outage   time.Duration // the longest time with a majority, but without service
 	recovery time.Duration // the longest time from its end until all replicas have caught up
 }
 
@@ -73,8 +73,10 @@ func (r *run) report(out io.Writer, skipped []string) {
 	fmt.Fprintf(out, "%d deliveries repeated, %d copies of records compared; a node used at most %d MiB of memory and %d MiB of disk\n",
 		redelivered, r.totals.compared, r.totals.memory>>20, r.totals.disk>>20)
 	fmt.Fprintf(out, "durable messages confirmed: %d, lost: %d\n", r.confirmed(), r.totals.lost)
+	fmt.Fprintf(out, "the machine was starved for %.0f %% of the time, which did not count towards the limit of %v for an outage\n",
+		100-100*r.stopwatch.elapsed().Seconds()/time.Since(r.began).Seconds(), maxOutage)
 	if len(skipped) > 0 {
-		fmt.Fprintf(out, "skipped, because they need root, namespaces, loop devices or a build of their own: %s\n", strings.Join(skipped, "; "))
+		fmt.Fprintf(out, "skipped, because they need root, namespaces, loop devices, nft, strace or a build of their own: %s\n", strings.Join(skipped, "; "))
 	}
 }
 
@@ -102,8 +104,8 @@ func (r *run) conclude(failure error, interrupted bool) error {
 	case interrupted:
 		fmt.Println("interrupted before the last checks")
 		return exitCode(130)
-	// Most often the control confirms without a majority. After an election it may break any other rule first.
-	case r.control && failure != nil && r.confirmed() > 0:
+	// Most often the control confirms without a majority. After an election it may break any other rule of safety first.
+	case r.control && failure != nil && !errors.Is(failure, errUnavailable) && r.confirmed() > 0:
 		fmt.Printf("the control was caught after %v: %v\n", time.Since(r.began).Round(time.Second), failure)
 		return nil
 	case r.control && failure == nil:

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -33,6 +34,8 @@ type run struct {
 	id      string      // of the cluster
 	periods uint64      // counts the values of node.minority
 	totals  totals
+
+	stopwatch stopwatch
 }
 
 // runIn plays the rounds in the work folder and prints the result. isolated says that the process has new namespaces.
@@ -55,9 +58,12 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 	r.began = time.Now()
 	fmt.Printf("%s, %d messages/s for %v, logs in %s\n", o.repeat(), o.rate, o.duration, r.work)
 	r.clientLog = &logFile{path: filepath.Join(r.work, "clients.log")}
+	var sampling sync.WaitGroup
+	sampling.Go(func() { r.stopwatch.run(r.ctx) })
 	r.play(chosen)
 	failure := context.Cause(r.ctx)
 	r.fail(nil)
+	sampling.Wait()
 	for _, l := range r.loads {
 		l.stop()
 	}
@@ -153,6 +159,7 @@ func (r *run) round(f fault) {
 	}
 	f.inject(r, roles{leader: leader, follower: followers[0], other: followers[1]})
 	r.heal()
+	r.awaitService()
 	if f.needs&spareNodes == 0 && len(r.members) < len(r.all) {
 		r.awaitHealthy()
 		r.addNodes()

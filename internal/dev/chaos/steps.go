@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -100,6 +100,19 @@ func (r *run) cut(links ...link) {
 
 func (l link) String() string { return l.from.Name + ">" + l.to.Name }
 
+// filter applies a rule of the firewall between a node and all others.
+func (r *run) filter(rule string, n *node) {
+	r.each(rule, []*node{n}, func(n *node) error { return r.firewall.add(rule, between(n, r.others(n)...)) })
+}
+
+// breakDNS makes the name server fail in one of its ways.
+func (r *run) breakDNS() {
+	modes := []int32{dnsSilent, dnsSilent, dnsFails, dnsNoSuchName}
+	mode := modes[r.rand.IntN(len(modes))]
+	r.note("break DNS: response code %d", mode)
+	r.nameServer.mode.Store(mode)
+}
+
 // isolate cuts a node off from all others.
 func (r *run) isolate(n *node) {
 	r.cut(between(n, r.others(n)...)...)
@@ -138,6 +151,18 @@ func (r *run) freeze(nodes ...*node) {
 	})
 }
 
+func (r *run) slowSyncs(delay time.Duration, nodes ...*node) {
+	r.each("delay syncs by "+delay.String(), nodes, func(n *node) error { return n.slowSyncs(delay) })
+	for _, n := range nodes {
+		r.await("strace to attach to node "+n.Name, func(context.Context) error {
+			if out := n.tracer.Output.String(); !strings.Contains(out, "attached") {
+				return fmt.Errorf("it printed %q", out)
+			}
+			return nil
+		})
+	}
+}
+
 // erase deletes a stopped node's data folder, or a path in it.
 func (r *run) erase(n *node, path string) {
 	r.each("delete "+path, []*node{n}, func(*node) error { return os.RemoveAll(path) })
@@ -151,40 +176,57 @@ func (r *run) setClocks(offset time.Duration, nodes ...*node) {
 func (r *run) flipBits(n *node) {
 	random := rand.New(rand.NewPCG(r.rand.Uint64(), 0)) // the number of attempts must not change the round's later choices
 	r.await("a segment with messages", func(context.Context) error {
-		names, _ := filepath.Glob(filepath.Join(n.folder(r.target, "log"), "[0-9]*.seg"))
-		if len(names) == 0 {
+		files := n.segments(r.target)
+		if len(files) == 0 {
 			return errors.New("there is none")
 		}
-		name := names[random.IntN(len(names))]
-		text, err := os.ReadFile(name)
-		if err != nil {
-			return err
-		}
-		used := bytes.LastIndex(text, []byte(bodyPrefix))
-		if used <= segment.HeaderSize {
-			return errors.New(name + " has none")
-		}
-		// The first flip hits a message that is likely to be read again.
-		places := []int{random.IntN(used), random.IntN(used)}
-		if at := bytes.LastIndex(text, []byte(bodyPrefix+backlogQueue)); at >= 0 {
-			places[0] = at
-		}
-		file, err := os.OpenFile(name, os.O_WRONLY, 0)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		r.note("flip bits in %s at %v", name, places)
-		for _, at := range places {
-			if _, err := file.WriteAt([]byte{text[at] ^ 1<<random.IntN(8)}, int64(at)); err != nil {
-				return err
-			}
-		}
-		return nil
+		return r.flipBitsIn(files[random.IntN(len(files))], random)
 	})
 }
 
-// heal ends partitions, pauses and hanging disks, and starts the members that are down.
+// rot flips a few bits in each segment of the older half of a node's log of the round's group.
+func (r *run) rot(n *node) {
+	random := rand.New(rand.NewPCG(r.rand.Uint64(), 0))
+	r.await("an old segment with messages", func(context.Context) error {
+		files, err := n.segments(r.target), errors.New("there is none")
+		for _, name := range files[:(len(files)+1)/2] {
+			if r.flipBitsIn(name, random) == nil { // the node may have deleted the file meanwhile
+				err = nil
+			}
+		}
+		return err
+	})
+}
+
+func (r *run) flipBitsIn(name string, random *rand.Rand) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	used := bytes.LastIndex(text, []byte(bodyPrefix))
+	if used <= segment.HeaderSize {
+		return errors.New(name + " has none")
+	}
+	// The first flip hits a message that is likely to be read again.
+	places := []int{random.IntN(used), random.IntN(used)}
+	if at := bytes.LastIndex(text, []byte(bodyPrefix+backlogQueue)); at >= 0 {
+		places[0] = at
+	}
+	file, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	r.note("flip bits in %s at %v", name, places)
+	for _, at := range places {
+		if _, err := file.WriteAt([]byte{text[at] ^ 1<<random.IntN(8)}, int64(at)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// heal ends the faults of the network, pauses, and slow or hanging disks, and starts the members that are down.
 func (r *run) heal() {
 	r.note("heal")
 	for _, n := range r.members {
@@ -195,7 +237,14 @@ func (r *run) heal() {
 	if r.network != nil {
 		r.do(r.network.heal)
 	}
+	if r.firewall != nil {
+		r.do(r.firewall.heal)
+	}
+	if r.nameServer != nil {
+		r.nameServer.mode.Store(dnsWorks)
+	}
 	for _, n := range r.members {
+		n.endSlowSyncs()
 		if n.frozen && r.ok() {
 			n.frozen = false
 			r.do(n.disk.Thaw)
