@@ -34,7 +34,20 @@ func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *clu
 }
 
 // withNodes is like withCluster for any number of nodes, but does not wait for them.
-func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) (err error) {
+func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) error {
+	return b.withStoppedNodes(count, flags, func(c *cluster) error {
+		for _, n := range c.nodes {
+			n.MQTT = ""
+		}
+		if err := c.nodes.Start(); err != nil {
+			return err
+		}
+		return use(c)
+	})
+}
+
+// withStoppedNodes is like withNodes, but leaves the start to use.
+func (b *bench) withStoppedNodes(count int, flags []string, use func(*cluster) error) (err error) {
 	c := &cluster{}
 	if c.folder, err = scratch.Make(b.data, scratch.Bench); err != nil {
 		return err
@@ -54,10 +67,7 @@ func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) (
 		return err
 	}
 	for _, n := range c.nodes {
-		n.MQTT, n.Prepare = "", workIn(c.folder)
-	}
-	if err := c.nodes.Start(); err != nil {
-		return err
+		n.Prepare = workIn(c.folder)
 	}
 	return use(c)
 }
@@ -81,7 +91,7 @@ type rabbitMQ struct {
 }
 
 // startRabbitMQ starts the installed RabbitMQ, and returns once its nodes form a cluster. Without one, it returns exec.ErrNotFound.
-func startRabbitMQ(ctx context.Context, data string) (*rabbitMQ, error) {
+func startRabbitMQ(ctx context.Context, data string, config proc.RabbitMQ) (*rabbitMQ, error) {
 	home := proc.RabbitMQHome()
 	if home == "" {
 		return nil, fmt.Errorf("rabbitmq-server: %w", exec.ErrNotFound)
@@ -90,7 +100,8 @@ func startRabbitMQ(ctx context.Context, data string) (*rabbitMQ, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &rabbitMQ{RabbitMQ: proc.RabbitMQ{Home: home, Dir: folder.Path, Prepare: workIn(folder)}, folder: folder}
+	config.Home, config.Dir, config.Prepare = home, folder.Path, workIn(folder)
+	r := &rabbitMQ{RabbitMQ: config, folder: folder}
 	if err = r.Start(ctx, 3); err == nil {
 		r.version, err = client.Identify(ctx, asGuest(r.Nodes[0].AMQP), client.Config{})
 	}

@@ -47,6 +47,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		{Name: "throughput", Measure: b.throughput},
 		{Name: "serial", Measure: b.serial},
 		{Name: "failover", Measure: b.failover},
+		{Name: "rolling", Measure: b.rolling},
 		{Name: "catchup", Measure: b.catchUp},
 		{Name: "elections", Measure: b.elections},
 		{Name: "idle", Measure: b.idle},
@@ -58,7 +59,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
 	flags.IntVar(&b.rounds, "rounds", 3, "throughput: number of rounds, in which the brokers take turns")
 	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run")
-	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "throughput: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "throughput, rolling: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.IntVar(&b.failovers, "failovers", 100, "failover: how often the leader is killed")
 	flags.IntVar(&b.queued, "queued", 10_000_000, "failover: messages in the queue")
 	flags.IntVar(&b.behind, "behind", 1_000_000, "catchup: messages of 1 KiB that the follower misses")

@@ -68,7 +68,7 @@ func (b *bench) throughput(ctx context.Context) (err error) {
 	setups := []*setup{single, leader, relay}
 	var rabbit *setup
 	if b.withRabbitMQ {
-		r, startErr := startRabbitMQ(ctx, b.data)
+		r, startErr := startRabbitMQ(ctx, b.data, proc.RabbitMQ{})
 		switch {
 		case errors.Is(startErr, exec.ErrNotFound):
 			fmt.Fprintln(b.progress, "RabbitMQ is skipped:", startErr)
@@ -167,6 +167,9 @@ func (b *bench) sample(ctx context.Context, address client.Address, m *meters) (
 	}
 	s.full, err = runLoad(ctx, full, address, m)
 	s.cpu = m.cpu
+	if err == nil && s.full.Delivered == 0 { // one stall can cover a short run, and a rate of 0 would spoil the ratios
+		err = errors.New("no message was delivered after the warm-up; -run-time is too short")
+	}
 	return s, err
 }
 
