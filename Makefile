@@ -159,12 +159,32 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 	go run ./internal/dev/crash -rounds $(CRASH) $(ARGS)
 
 .PHONY: chaos
-chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
+chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of network, DNS and disks, and clock jumps for CHAOS; ARGS="-fault DNS -seed 7"
 	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
 
 .PHONY: chaos-control
 chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
 	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
+
+RELEASE     = 894722e
+RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
+FROM        = $(RELEASE_DIR)/millrace
+
+.PHONY: upgrade
+upgrade: $(FROM) ## upgrade a running cluster of commit RELEASE node by node under load; FROM=path uses that binary instead of building one
+	go test -count=1 -timeout 10m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM))
+
+# Go's build cache needs the same folder each time. Dependencies are compiled as for the tests, so they are in that cache already.
+# The release's own packages compile faster without optimisation.
+$(RELEASE_DIR)/millrace:
+	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || {
+		echo "this clone lacks commit $(RELEASE): run 'git fetch --unshallow', or name its binary with 'make upgrade FROM=path'" >&2
+		exit 2
+	}
+	mkdir -p $(@D)/source
+	trap 'rm -r $(@D)/source' EXIT
+	git archive $(RELEASE) | tar -x -C $(@D)/source
+	go build -C $(@D)/source -pgo=off -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -ldflags=-w -o $@ ./cmd/millrace
 
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
@@ -257,7 +277,7 @@ bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, b
 
 # Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
 .PHONY: bench-cluster
-bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, catching up, elections, idle CPU; ARGS="-only failover"
+bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, a rolling restart, catching up, elections, idle CPU; ARGS="-only failover"
 	go run ./benchmarks/cluster $(ARGS)
 
 .PHONY: bench-groups

@@ -27,6 +27,8 @@
 // TestConvertedACLNeverAllowsMoreThanMosquitto plays random ACL files on both brokers, from -acl.seed; -v prints how often Millrace allowed
 // less. A test that needs a missing program, such as Mosquitto, is skipped. For the crash tests, see internal/dev/crash.
 //
+// `make upgrade` builds the last release from the history, and upgrades a running cluster of it. Other runs skip that test.
+//
 // # Comparing with RabbitMQ
 //
 // Run `make compat` if you add a scenario or change what a client sees. It runs the scenarios of this package and of
