@@ -34,7 +34,7 @@ groups:
           description: Consume or purge queued messages, lower --retain-bytes, or free disk space.
 
       - alert: MillraceDiskFills
-        # A follower reports no limit, so 0 stands in for it.
+        # A follower of an older version reports no limit, so 0 stands in for it.
         expr: >-
           predict_linear(rabbitmq_disk_space_available_bytes{job="millrace"}[1h], 4 * 3600)
           < (rabbitmq_disk_space_available_limit_bytes{job="millrace"} or 0 * rabbitmq_disk_space_available_bytes{job="millrace"})

@@ -27,7 +27,8 @@ type ClusterStatus struct {
 	Committed uint64 `json:"committed"`
 	// MayFail is how many more nodes may fail without stopping the cluster. It is -1 while there is no leader.
 	MayFail int `json:"may_fail"`
-	// Ready says that the node is a member, has caught up, and had a leader in the last five seconds.
+	// Ready says that the node is a member, has caught up, and had a leader in the last five seconds. That leader commits, and the node
+	// can relay clients to it.
 	Ready bool `json:"ready"`
 	// Leaderless says that the replica runs, and has had no leader for those five seconds.
 	Leaderless bool `json:"-"`
@@ -83,6 +84,10 @@ type MemberStatus struct {
 	Lag uint64 `json:"lag"`
 	// Unreachable says which node cannot connect to it although it runs, and why.
 	Unreachable string `json:"unreachable,omitempty"`
+	// Stalled says why the node, which leads, has committed nothing for seconds although records wait.
+	Stalled string `json:"stalled,omitempty"`
+	// RelayFault says to which leader the node cannot relay clients, and why.
+	RelayFault string `json:"relay_fault,omitempty"`
 	// Receiving says that the node is being sent a copy of the data folder.
 	Receiving bool `json:"receiving,omitempty"`
 
@@ -97,6 +102,16 @@ type MemberStatus struct {
 
 // Votes reports whether the node counts towards a majority.
 func (m MemberStatus) Votes() bool { return m.Role == RoleLeader || m.Role == RoleFollower }
+
+// WhyStalled says why the leader among a group's members cannot commit, or returns "".
+func WhyStalled(members []MemberStatus) string {
+	for _, m := range members {
+		if m.Stalled != "" {
+			return "leader " + m.Name + " cannot commit: " + m.Stalled
+		}
+	}
+	return ""
+}
 
 // Transfer is the answer to POST /api/cluster/transfer.
 type Transfer struct {

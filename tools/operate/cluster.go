@@ -71,6 +71,10 @@ func memberState(m api.MemberStatus) string {
 		return "unreachable"
 	case !m.Up:
 		return "down"
+	case m.Stalled != "":
+		return "cannot commit"
+	case m.RelayFault != "":
+		return "cannot relay"
 	case m.DiskFull:
 		return "disk full"
 	case m.Receiving:
@@ -110,6 +114,9 @@ func printCluster(out io.Writer, status api.ClusterStatus) error {
 		if why := m.Unreachable; why != "" {
 			notes += terminal.Safe(fmt.Sprintf("Node %s is running, but %s.", m.Name, why)) + "\n"
 		}
+		if m.RelayFault != "" && m.Name != status.Node { // its own fault is why it is not ready
+			notes += terminal.Safe(fmt.Sprintf("Node %s %s.", m.Name, m.RelayFault)) + "\n"
+		}
 		if differs := strings.Join(m.Differs, ", "); differs != "" {
 			notes += terminal.Safe(fmt.Sprintf("Node %s differs from the leader in these settings: %s.", m.Name, differs)) + "\n"
 		}
@@ -117,7 +124,11 @@ func printCluster(out io.Writer, status api.ClusterStatus) error {
 	if waiting := status.Waiting; waiting != "" {
 		notes += terminal.Safe(fmt.Sprintf("Node %s is not ready: %s.", status.Node, strings.TrimSuffix(waiting, "."))) + "\n"
 	}
-	_, err = io.WriteString(out, t.Fold(notes+summary(status.MayFail, t)+"\n"))
+	verdict := summary(status.MayFail, t)
+	if len(groups) == 0 && api.WhyStalled(members) != "" {
+		verdict = t.Paint(terminal.Red, "The cluster confirms no messages.")
+	}
+	_, err = io.WriteString(out, t.Fold(notes+verdict+"\n"))
 	return err
 }
 

@@ -35,6 +35,8 @@ type Config struct {
 	MQTT    *mqtt.Server // nil has no sessions
 	Metrics Metrics      // nil serves none
 	Cluster Cluster      // nil on a single node
+	// ProcessOf asks another node of the cluster for its figures. It may be nil.
+	ProcessOf func(ctx context.Context, node string) (monitor.Process, bool)
 	// Groups reaches all groups of a cluster, and Group is that of Broker. Groups is nil on a single node.
 	Groups Groups
 	Group  int

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // fakeCluster has a status that the test sets, and records the changes that are asked of it.
@@ -231,4 +232,22 @@ func TestASessionIsValidOnEveryNodeWithTheSecret(t *testing.T) {
 	f.wantText(401, "/api/whoami")
 	f.lead(c)
 	f.wantText(401, "/api/whoami")
+}
+
+func TestNodesHaveTheFiguresAndGroupsOfFollowers(t *testing.T) {
+	f := newFixture(t)
+	f.api.ProcessOf = func(_ context.Context, node string) (monitor.Process, bool) {
+		return monitor.Process{PID: 77, Memory: 1234}, node == "a"
+	}
+	f.lead(healthyCluster())
+	for _, path := range []string{"/api/nodes", "/api/nodes/millrace@a"} {
+		f.wantText(200, path, `"os_pid":"77"`, `"mem_used":1234,`, `"millrace_groups":[{"caught_up":true,"group":0,"lag":0,"role":"follower"}]`)
+	}
+}
+
+func TestAttentionSaysWhyClientsAreNotServed(t *testing.T) {
+	f, c := newFixture(t), healthyCluster()
+	c.status.Members[0].RelayFault, c.status.Members[1].Stalled = "cannot relay clients to b: refused", "c is down"
+	f.lead(c)
+	f.wantText(200, "/api/attention", "node a cannot relay clients to b: refused", "leader b cannot commit: c is down")
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
@@ -72,6 +73,11 @@ func checkHosts(r *request) (any, error) {
 	if groups := r.leaderless(); len(groups) > 0 {
 		r.setMissing(groups)
 		return unhealthy(unavailable(groups), object{"groups": groups})
+	}
+	for _, g := range r.cluster().Groups {
+		if api.WhyStalled(g.Members) != "" {
+			return unhealthy("the leader of group "+strconv.Itoa(g.Group)+" cannot commit", object{"groups": []int{g.Group}})
+		}
 	}
 	return checkReady(r)
 }

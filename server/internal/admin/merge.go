@@ -97,9 +97,11 @@ func mergeNodes(r *request, all []answerFrom[[]object]) (any, error) {
 	}
 	name, one := r.names["node"]
 	if !one {
+		r.completeNodes(nodes...)
 		return nodes, nil
 	}
 	if i := slices.IndexFunc(nodes, func(o object) bool { return o["name"] == name }); i >= 0 {
+		r.completeNodes(nodes[i])
 		return nodes[i], nil
 	}
 	return nil, notFound

@@ -1,10 +1,14 @@
 package admin
 
 import (
+	"context"
 	"maps"
 	"os"
 	"runtime"
 	"strconv"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -27,7 +31,61 @@ func nodes(r *request) (any, error) {
 			all = append(all, r.otherNode(&m))
 		}
 	}
+	if !isPart(r.Request) {
+		r.completeNodes(all...)
+	}
 	return all, nil
+}
+
+// processTimeout limits the wait for another node's figures.
+const processTimeout = time.Second
+
+// completeNodes adds each node's replicas, and asks the running nodes that no broker has described for their figures.
+func (r *request) completeNodes(all ...object) {
+	ctx, cancel := context.WithTimeout(r.Context(), processTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	for _, o := range all {
+		name, _ := o["name"].(string)
+		name, ok := strings.CutPrefix(name, monitor.NodePrefix)
+		if !ok || r.api.Cluster == nil {
+			continue
+		}
+		o["millrace_groups"] = replicasOn(&r.cluster().ClusterStatus, name)
+		if running, _ := o["running"].(bool); running && o["mem_used"] == nil && r.api.ProcessOf != nil {
+			asking.Go(func() {
+				if p, ok := r.api.ProcessOf(ctx, name); ok {
+					maps.Copy(o, processFields(&p))
+				}
+			})
+		}
+	}
+}
+
+func processFields(p *monitor.Process) object {
+	return object{
+		"os_pid": strconv.Itoa(p.PID), "uptime": p.Uptime.Milliseconds(), "processors": p.Processors, "proc_used": p.Goroutines,
+		"fd_used": p.Files, "fd_total": p.FileLimit, "sockets_used": 0, "sockets_total": p.FileLimit, // leaders count the relayed clients
+		"mem_used": p.Memory, "mem_limit": p.MemoryLimit, "disk_free_limit": p.DiskFreeLimit,
+	}
+}
+
+// replicasOn describes a node's part in each group of which it has a replica.
+func replicasOn(s *api.ClusterStatus, node string) []object {
+	all := []object{}
+	for group := range max(len(s.Groups), 1) {
+		of := *s
+		if len(s.Groups) > 0 {
+			of = monitor.OfGroup(s, group)
+		}
+		for _, m := range monitor.Peers(&of) {
+			if m.Name == node {
+				all = append(all, object{"group": group, "role": m.Role, "caught_up": m.CaughtUp, "lag": m.Lag})
+			}
+		}
+	}
+	return all
 }
 
 func node(r *request) (any, error) {
@@ -35,11 +93,15 @@ func node(r *request) (any, error) {
 		return nodes(r)
 	}
 	if r.names["node"] == r.nodeName() {
-		return r.node(), nil
+		o := r.node()
+		r.completeNodes(o)
+		return o, nil
 	}
 	for _, m := range r.cluster().joined {
 		if r.names["node"] == monitor.NodePrefix+m.Name {
-			return r.otherNode(&m), nil
+			o := r.otherNode(&m)
+			r.completeNodes(o)
+			return o, nil
 		}
 	}
 	return nil, notFound
@@ -54,7 +116,7 @@ func (r *request) otherNode(m *api.MemberStatus) object {
 	if m.Up {
 		o["disk_free"], o["disk_free_alarm"], o["mem_alarm"] = m.DiskFree, m.DiskFull, false
 		o["applications"], o["partitions"] = applications(m.Version), []string{}
-		// rabbitmqadmin lists no node unless each has these. Members do not report them: the limits are the leader's, and the rest is 0.
+		// rabbitmqadmin lists no node unless each has these. They remain if the node does not answer completeNodes.
 		limits := r.api.Broker.Alarms().Figures()
 		maps.Copy(o, object{
 			"mem_limit": limits.MemoryLimit, "disk_free_limit": limits.DiskFreeLimit, "rates_mode": "basic", "enabled_plugins": enabledPlugins,

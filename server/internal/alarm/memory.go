@@ -42,14 +42,14 @@ func (l Limit) InBytes() uint64 {
 	return uint64(l.Share * float64(Usable()))
 }
 
-// held is what the runtime has taken from the system and not given back.
-func held() uint64 {
+// Held is what the runtime has taken from the system and not given back.
+func Held() uint64 {
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
 	return samples[0].Value.Uint64() - samples[1].Value.Uint64()
 }
 
-// collect frees garbage and gives free memory back to the system, so that held tells what is in use.
+// collect frees garbage and gives free memory back to the system, so that Held tells what is in use.
 func collect() { debug.FreeOSMemory() }
 
 // Usable is the memory that the process may use: the machine's, or what its control groups allow.

@@ -68,7 +68,7 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Sources.Held == nil {
-		c.Sources.Held = held
+		c.Sources.Held = Held
 	}
 	if c.Sources.Collect == nil {
 		c.Sources.Collect = collect

@@ -215,7 +215,7 @@ func TestGroupsLimitTheMemory(t *testing.T) {
 }
 
 func TestSystemTellsTheMemoryHeld(t *testing.T) {
-	if h := held(); h < 1<<20 || h > 1<<40 {
+	if h := Held(); h < 1<<20 || h > 1<<40 {
 		t.Errorf("%d bytes held", h)
 	}
 }

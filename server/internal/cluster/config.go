@@ -26,6 +26,9 @@ type Config struct {
 	Layout *Layout
 	// Joins limits how many replicas that share it wait for their first copy, to its capacity. It may be nil.
 	Joins chan struct{}
+	// RelayFaults says why this node cannot relay clients to some leaders, by their names. It must not block, and the map must not
+	// change. It may be nil.
+	RelayFaults func() map[string]string
 	// Changed is called when the leader, the members or the layout may have changed. It must not block or call the node. It may be nil.
 	Changed func()
 	// Dial connects to a peer and proves both nodes' names, within a time limit of its own. The peer passes its end to [Node.Serve].

@@ -25,6 +25,11 @@
 //
 // Raft appends one entry by itself, when a node is elected. Its batch is the first that the broker writes.
 //
+// # A leader that does not serve
+//
+// Heartbeats are small and have their own connection, so raft keeps a leader whose entries or clients do not get through. The leader
+// measures that itself (progress.go), and gives way if the others can do better (give_way.go). It stays if their disks are the cause.
+//
 // # Members
 //
 // A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost data never votes under its old

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
@@ -108,7 +106,7 @@ func (o *opening) successorLocked(name string) (best member, ok bool) {
 		if m.ID == r.id || !m.Voter || name != "" && m.Name != name || !of(m.ID).caughtUp {
 			continue
 		}
-		if p := r.peers[m.ID]; !p.report.DiskFull && !p.report.Unfit && (!ok || p.synced > r.peers[best.ID].synced) {
+		if p := r.peers[m.ID]; !p.report.DiskFull && !p.report.Unfit && (!ok || p.outranks(r.peers[best.ID])) {
 			best, ok = m, true
 		}
 	}
@@ -152,9 +150,8 @@ func (o *opening) transfer(to memberID) {
 		case o != r.leading:
 		case time.Since(start) < transferTimeout:
 			r.driveLocked(input{}, func() { r.raft.TransferLeader(uint64(to)) })
-		default: // raft has no call for this, but any message of a later term deposes a leader
-			self := uint64(r.id)
-			r.stepLocked(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: &self, To: &self, Term: new(r.term + 1)}, input{})
+		default:
+			o.resignLocked(0)
 		}
 		r.unlock()
 		if !chans.Sleep(o.ctx, r.tickLength()) {
@@ -175,9 +172,16 @@ func (o *opening) checkFitLocked() {
 			o.barrierSince = time.Time{}
 		})
 	}
-	why, blocked := "", time.Duration(0)
+	successor, ok := o.successorLocked("")
+	if !ok {
+		return
+	}
+	why, blocked, limit := "", time.Duration(0), slowDisk
+	if r.peers[successor.ID].report.Penalty == freshPenalty { // all disks may be slow
+		limit *= 3
+	}
 	if !o.barrierSince.IsZero() {
-		blocked = time.Since(o.barrierSince)
+		blocked = o.progress.since(o.barrierSince)
 	}
 	switch of := o.conditionsLocked(); {
 	case r.damage != nil: // a follower may need that record
@@ -191,12 +195,12 @@ func (o *opening) checkFitLocked() {
 		why = "its data folder does not open"
 	case r.own.DiskFull:
 		why = "its disk is full"
-	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && time.Since(r.unsynced[0].at) > slowDisk:
-		why = "its disk is slow"
-	case blocked > slowDisk:
-		why = "its disk does not answer"
+	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && o.progress.since(r.unsynced[0].at) > limit:
+		why, r.setbacks.gaveWayAt = "its disk is slow", time.Now()
+	case blocked > limit:
+		why, r.setbacks.gaveWayAt = "its disk does not answer", time.Now()
 	}
-	if successor, ok := o.successorLocked(""); ok && why != "" {
+	if why != "" {
 		if o.handOverLocked(successor, why); blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain
 			o.endTerm()
 		}

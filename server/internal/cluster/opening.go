@@ -208,6 +208,7 @@ type leadership struct {
 	pastCommits  [2]uint64     // the commit index at the last two reports
 	proposals    []wal.Stored  // written, and not yet given to raft
 	wakeProposer chan struct{} // nil until the proposer runs
+	progress     progress
 	handingOver  bool
 	unfit        string // why the node wants to hand over
 	unfitAt      time.Time

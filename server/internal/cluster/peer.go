@@ -84,7 +84,7 @@ func (r *replica) nameLocked(id memberID) string {
 
 func (r *replica) sendLocked(m *pb.Message, stamp time.Duration) {
 	id := memberID(m.GetTo())
-	if name := r.nameLocked(id); name != "" {
+	if name := r.nameLocked(id); name != "" && !r.setbacks.withholds(m) {
 		now, inherited := r.nowLocked()
 		p, env := r.peerLocked(id, name), envelope{stamp: stamp, now: now, inherited: inherited, synced: r.synced.Last}
 		if !isBeat(m) || !r.shareLocked(p, frameBeat, appendBeat(make([]byte, 0, beatSize), env, m)) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
@@ -150,7 +149,7 @@ func (r *replica) receiveEntries(p *peer, c *conn) error {
 		}
 		f := frames.Get().(*frame)
 		f.data = slices.Grow(f.data[:0], length)[:length]
-		if _, err := io.ReadFull(c.in, f.data); err != nil {
+		if err := r.inflow.readFull(c.in, f.data); err != nil {
 			return err
 		}
 		var m *pb.Message

@@ -45,6 +45,8 @@ type replica struct {
 	wakeWriter chan struct{}
 	receiving  sync.Mutex // held while a copy is received
 
+	inflow inflow
+
 	safe atomic.Uint64 // the last record known to be committed; moves under mu
 
 	// mu guards the remaining fields. Release it with unlock after raft was given anything.
@@ -60,6 +62,8 @@ type replica struct {
 	peers   map[memberID]*peer
 	view    leaderView
 	own     report
+
+	setbacks setbacks
 
 	settings   *map[string]string // those in own
 	visited    bool               // the hub is visiting

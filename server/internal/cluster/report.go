@@ -25,6 +25,11 @@ type report struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	// Unreachable says why the sender cannot connect to some members.
 	Unreachable map[memberID]string `json:"unreachable,omitempty"`
+	// RelayFaults is the sender's [Config.RelayFaults].
+	RelayFaults map[string]string `json:"relay_faults,omitempty"`
+	// Busy says that the sender is receiving or storing entries.
+	Busy    bool    `json:"busy,omitempty"`
+	Penalty penalty `json:"penalty,omitempty"`
 	// Members is the leader's view. The others send none.
 	Members []api.MemberStatus `json:"members,omitempty"`
 }
@@ -66,20 +71,26 @@ func (r *replica) measure() {
 func (r *replica) ownLocked() report {
 	own := r.own
 	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, r.leaving || r.damage != nil
+	if r.cfg.RelayFaults != nil {
+		own.RelayFaults = r.cfg.RelayFaults()
+	}
 	return own
 }
 
 // reportLocked sends this node's report. A leader also acts on those that it has.
 func (r *replica) reportLocked() {
 	own := r.ownLocked()
-	own.Unreachable = r.notePeersLocked()
+	own.Unreachable, own.Busy = r.notePeersLocked(), r.busyLocked()
 	if o := r.leading; o != nil {
 		o.pastCommits = [2]uint64{r.commit, o.pastCommits[0]}
+		o.noteProgressLocked()
 		own.Members = o.membersLocked()
 		o.noteRoomLocked()
 		o.checkFitLocked()
+		o.checkServesLocked()
 		chans.Signal(o.wakeManager)
 	}
+	own.Penalty = r.setbacks.penalty() // the checks above may have raised it
 	r.sendReportLocked(&own)
 }
 
@@ -203,7 +214,10 @@ func (o *opening) membersLocked() []api.MemberStatus {
 	all := r.heardLocked()
 	for i, m := range r.state.Membership.Members {
 		all[i].CaughtUp = of(m.ID).caughtUp
-		all[i].Receiving = o.senders[m.ID] != nil && o.senders[m.ID].copying != 0
+		all[i].Receiving = o.sendsCopyLocked(m.ID)
+		if m.ID == r.id {
+			all[i].Stalled = o.whyStalledLocked()
+		}
 		if p := r.peers[m.ID]; p != nil {
 			all[i].Unreachable = r.whyUnreachableLocked(p)
 			all[i].Lag = uint64(r.written.Last - min(p.synced, r.written.Last))
@@ -227,9 +241,22 @@ func (r *replica) heardLocked() (all []api.MemberStatus) {
 			s.Up, told = r.upLocked(p), cmp.Or(p, new(peer)).report
 		}
 		s.Version, s.DiskFree, s.DiskFull = told.Version, told.DiskFree, told.DiskFull
+		if s.Up {
+			s.RelayFault = r.relayFaultLocked(told.RelayFaults)
+		}
 		all = append(all, s)
 	}
 	return all
+}
+
+// relayFaultLocked describes the first of a node's relay faults. It skips members that are down, since that is the cause.
+func (r *replica) relayFaultLocked(faults map[string]string) string {
+	for _, m := range r.state.Membership.Members {
+		if why := faults[m.Name]; why != "" && (m.ID == r.id || r.upLocked(r.peers[m.ID])) {
+			return fmt.Sprintf("cannot relay clients to %s: %s", m.Name, why)
+		}
+	}
+	return ""
 }
 
 func (r *replica) roleLocked(id memberID) api.Role {

@@ -76,7 +76,7 @@ func (n *Node) Yield(to string) bool {
 	o.replica.mu.Lock()
 	defer o.replica.mu.Unlock()
 	successor, ok := o.successorLocked(to)
-	if ok = ok && o.leader != nil; ok {
+	if ok = ok && o.leader != nil && o.replica.peers[successor.ID].report.Penalty == noPenalty; ok {
 		o.handOverLocked(successor, "it is the preferred leader")
 	}
 	return ok

@@ -53,6 +53,9 @@ type machine struct {
 	node    atomic.Pointer[cluster.Node]
 	serving atomic.Pointer[server]
 
+	dropsLarge    atomic.Bool
+	cannotRelayTo atomic.Pointer[machine]
+
 	setting       atomic.Int64
 	full, failing atomic.Bool
 	hung          atomic.Pointer[chan struct{}] // syncs wait until it is closed
@@ -215,7 +218,7 @@ func (m *machine) dial(_ context.Context, name string) (net.Conn, error) {
 		defer s.mu.Unlock()
 		delete(s.pipes, far)
 	})
-	return countedConn{near, &s.writes}, nil
+	return countedConn{narrowConn{near, m}, &s.writes}, nil
 }
 
 func (m *machine) logger() *slog.Logger {
@@ -267,7 +270,7 @@ func (m *machine) launch() error {
 	cfg := m.brokerConfig()
 	node, err := cluster.Start(cluster.Config{
 		Name: m.name, Peers: m.peers, Dial: m.dial, Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
-		Hub: m.hub, Settings: m.shownSettings,
+		Hub: m.hub, Settings: m.shownSettings, RelayFaults: m.relayFaults,
 		Follower: follower.Config{
 			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second,
 			Logger: cfg.Logger, Disk: cfg.Disk, IndexFS: cfg.IndexFS,

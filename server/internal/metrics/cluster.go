@@ -41,7 +41,7 @@ var clusterMetrics = []metric{
 	}},
 	{heading{"", "millrace_cluster_term", "This node's Raft term.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Term) })},
 	{heading{"", "millrace_cluster_has_leader", "1 while this node knows a leader.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Leader != "") })},
-	{heading{"", "millrace_cluster_ready", "1 while this node is a member, has caught up, and had a leader in the last five seconds. With several raft groups, one leader is enough.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Ready) })},
+	{heading{"", "millrace_cluster_ready", "1 while this node is a member, has caught up, and can relay to a leader that commits. An election of up to five seconds does not count. With several raft groups, one leader is enough.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Ready) })},
 	{heading{"", "millrace_cluster_leader_changes_total", "Leader changes seen by this process.", counter}, number(func(s *scrape) float64 { return float64(s.status.LeaderChanges) })},
 	{heading{"", "millrace_cluster_raft_steps_total", "Calls into raft.", counter}, number(func(s *scrape) float64 { return float64(s.status.Steps) })},
 	{heading{"", "millrace_cluster_entry_writes_total", "Writes of entries to followers.", counter}, number(func(s *scrape) float64 { return float64(s.status.EntryWrites) })},

@@ -18,7 +18,6 @@ const groupLabel = "raft_group"
 
 // sharedMetrics are the same in all groups of a node, like the processMetrics. A page has the highest value once.
 var sharedMetrics = []string{
-	"rabbitmq_process_resident_memory_bytes", "rabbitmq_resident_memory_limit_bytes", "rabbitmq_disk_space_available_limit_bytes",
 	"rabbitmq_process_max_tcp_sockets", "rabbitmq_alarms_memory_used_watermark", "rabbitmq_alarms_free_disk_space_watermark",
 }
 
@@ -136,7 +135,7 @@ var groupMetrics = []metric{
 		ofGroups(true, func(g *api.ClusterStatus) float64 { return float64(g.Committed) }),
 	},
 	{
-		heading{"", "millrace_group_member_up", "1 while the replica responds to the leader of its raft group.", gauge},
+		heading{"", "millrace_group_member_up", "1 while the node of the replica is up.", gauge},
 		ofReplicas(func(m *api.MemberStatus) float64 { return truth(m.Up) }),
 	},
 	{

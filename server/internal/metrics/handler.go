@@ -41,6 +41,7 @@ type Handler struct {
 	turns   chan struct{}       // as many as scrapes may run at once
 
 	clusterName func() string
+	measure     func() monitor.Process // set if there is no broker
 }
 
 const (

@@ -12,7 +12,9 @@ import (
 type NodeConfig struct {
 	Cluster monitor.Cluster
 	// Access returns the node's own copy of the users and parameters, which has the cluster's name. It may return nil.
-	Access  func() *access.Control
+	Access func() *access.Control
+	// Process measures the process. With nil, its limits are unknown.
+	Process func() monitor.Process
 	Version string
 }
 
@@ -20,6 +22,9 @@ type NodeConfig struct {
 // nodes counts each queue and connection once.
 func NewNode(cfg NodeConfig) *Handler {
 	h := New(Config{Cluster: cfg.Cluster, Version: cfg.Version})
+	if h.measure = cfg.Process; h.measure == nil {
+		h.measure = func() monitor.Process { return monitor.MeasureProcess(0, 0) }
+	}
 	var last atomic.Pointer[string] // keeps the labels steady while the data folder is closed
 	last.Store(new(access.DefaultClusterName))
 	h.clusterName = func() string {
@@ -35,14 +40,16 @@ func NewNode(cfg NodeConfig) *Handler {
 var processMetrics = []string{
 	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_erlang_uptime_seconds", "rabbitmq_disk_space_available_bytes",
 	"rabbitmq_process_open_fds", "rabbitmq_process_max_fds", "rabbitmq_alarms_file_descriptor_limit", "rabbitmq_unreachable_cluster_peers_count",
+	"rabbitmq_process_resident_memory_bytes", "rabbitmq_resident_memory_limit_bytes", "rabbitmq_disk_space_available_limit_bytes",
 }
 
 // withoutBroker is the page of a node that has no broker. selected is nil except for /metrics/detailed.
 func (v view) withoutBroker(p *page, endpoint string, selected selection) {
 	s := v.identify(endpoint)
-	self := monitor.Self(s.status)
-	s.uptime, s.node.DiskFree = monitor.ProcessUptime(), self.DiskFree
-	s.node.Files, s.node.FileLimit = monitor.OpenFiles()
+	self, process := monitor.Self(s.status), v.measure()
+	s.uptime, s.node.DiskFree = process.Uptime, self.DiskFree
+	s.node.Files, s.node.FileLimit = process.Files, process.FileLimit
+	s.node.Memory, s.node.MemoryLimit, s.node.DiskFreeLimit = process.Memory, process.MemoryLimit, process.DiskFreeLimit
 	v.sums(p, brokerMetrics, s, func(m *heading) (string, bool) {
 		switch {
 		case !slices.Contains(processMetrics, m.name):

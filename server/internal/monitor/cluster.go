@@ -20,6 +20,8 @@ const NodePrefix = "millrace@"
 // The kinds of findings about a cluster.
 const (
 	NoRedundancy   = "no-redundancy"
+	CommitsStalled = "commits-stalled"
+	RelayFails     = "relay-fails"
 	NodeDown       = "node-down"
 	NodeLagging    = "node-lagging"
 	NodeDiskFull   = "node-disk-full"
@@ -60,7 +62,12 @@ func Self(s *api.ClusterStatus) api.MemberStatus {
 // ClusterFindings returns what needs attention in a leader's status.
 func ClusterFindings(s *api.ClusterStatus) []Finding {
 	var found []Finding
-	if s.MayFail == 0 {
+	if why := api.WhyStalled(s.Members); why != "" {
+		found = append(found, Finding{
+			Kind: CommitsStalled, Urgent: true, Text: why,
+			Advice: "no message is confirmed; check the disks of these nodes, and the MTU and the firewall between them",
+		})
+	} else if s.MayFail == 0 {
 		found = append(found, Finding{
 			Kind: NoRedundancy, Urgent: true, Text: "no redundancy: one more node failure will stop the cluster",
 			Advice: "do not restart a node until another is up and has caught up; see 'millrace cluster status'",
@@ -73,6 +80,12 @@ func ClusterFindings(s *api.ClusterStatus) []Finding {
 		}
 		if !m.Up {
 			continue // it may return with other settings
+		}
+		if m.RelayFault != "" {
+			found = append(found, Finding{
+				Kind: RelayFails, Urgent: true, Node: m.Name, Text: fmt.Sprintf("node %s %s", m.Name, m.RelayFault),
+				Advice: "check the firewall, the name server and the limit of open files on both nodes",
+			})
 		}
 		if len(m.Differs) > 0 {
 			found = append(found, Finding{
@@ -159,7 +172,7 @@ func GroupFindings(s *api.ClusterStatus, group int, found []Finding) []Finding {
 		switch f := &replicas[i]; f.Kind {
 		case NoRedundancy:
 			f.Text = fmt.Sprintf("no redundancy: one more node failure may stop group %d", group)
-		case NodeLagging:
+		case NodeLagging, CommitsStalled:
 			f.Text = fmt.Sprintf("group %d: %s", group, f.Text)
 		}
 	}

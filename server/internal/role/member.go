@@ -49,6 +49,8 @@ type member struct {
 	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
 	nodeRequests http.ServeMux
 
+	relayWatch relayWatch
+
 	secrets atomic.Pointer[[][]byte]
 	opened  chan struct{} // closed when open has succeeded
 	defined chan struct{} // closed when the initial definitions have been applied, or if there are none
@@ -111,12 +113,14 @@ func (m *member) open(cfg *Settings) error {
 	m.openDirectory(cfg, logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
+	m.nodeRequests.HandleFunc("POST "+processPath, m.serveProcess)
 	m.desk = m.newDesk(cfg)
 	m.openAPI(cfg)
 	close(m.opened)
 	m.workers.Go(func() { m.network.Serve(m.servePeer) })
 	m.workers.Go(func() { _ = m.http.Serve(m.requests) }) // fails only once it is closed
 	m.workers.Go(m.watchNode)
+	m.workers.Go(func() { m.relayWatch.run(m.running, m.otherLeaders, m.relay.Check) })
 	m.workers.Go(m.shareDirectory)
 	if !n.definitions.atStart {
 		close(m.defined)
@@ -136,8 +140,9 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),
 			LoopbackUsers: b.LoopbackUsers, Logins: logins, Logger: n.logger,
 		},
-		DiskFree: func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },
-		Version:  n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
+		RelayFaults: m.relayWatch.faults,
+		DiskFree:    func() uint64 { return n.settings.Load().Broker.Alarms.DiskFree },
+		Version:     n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
 	}
 	replica.HandoverWait = m.cfg.HandoverWait
 	return replicas.Start(replicas.Config{Node: replica, Groups: m.cfg.Groups, RebalanceAfter: m.cfg.RebalanceAfter, Lead: m.lead})
@@ -194,20 +199,40 @@ func (m *member) reconfigure(cfg *Settings) {
 }
 
 func (m *member) WhyNotReady() string {
-	switch {
+	switch status := m.groups.Status(); {
 	case chans.Closed(m.failed):
 		return "the node has failed"
-	case !m.groups.Status().Ready:
-		return "waiting for the cluster; 'millrace cluster status' says why"
+	case !status.Ready:
+		return m.publicCause(&status) + "; 'millrace cluster status' says why"
 	case !chans.Closed(m.defined):
 		return "applying the definitions"
 	}
 	return ""
 }
 
+// publicCause says why the node is not ready. Probes need no login, so it names no node and no address.
+func (m *member) publicCause(status *api.ClusterStatus) string {
+	switch {
+	case api.WhyStalled(status.Members) != "":
+		return "the leader cannot commit"
+	case len(m.relayWatch.faults()) > 0:
+		return "clients cannot be relayed to the leader"
+	}
+	return "waiting for the cluster"
+}
+
+// commits reports whether a term leads, and is not stalled.
+func (m *member) commits(t *term) bool {
+	node := m.groups.Node(t.group)
+	return t.broker.Leads() && node != nil && api.WhyStalled(node.Status().Members) == ""
+}
+
 func (m *member) WhyNotLeader() string {
 	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.broker.Leads() }) {
 		return "not the leader"
+	}
+	if !slices.ContainsFunc(m.terms(), m.commits) {
+		return "the leader cannot commit"
 	}
 	return ""
 }

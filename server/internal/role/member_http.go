@@ -25,7 +25,7 @@ const requestWait = 2 * time.Second
 func (m *member) openAPI(cfg *Settings) {
 	n := m.node
 	m.leaders = &groupLeaders{member: m, router: admin.NewRouter()}
-	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Version: n.version})
+	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Process: m.process, Version: n.version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
 		Cluster: groupAPI{m.groups, 0}, Access: m.access, LoginWait: cfg.Broker.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
 		Admitted: n.ports.AdmitRequest, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, Version: n.version, Logger: n.logger,
@@ -40,6 +40,7 @@ func (m *member) openAPI(cfg *Settings) {
 // extendAPI implements clusterHooks.
 func (m *member) extendAPI(group int, api *admin.Config, pages *metrics.Config) {
 	api.Cluster, api.Groups, api.Group, api.SessionKeys = groupAPI{m.groups, group}, m.leaders, group, m.sessionKeys
+	api.ProcessOf = m.processOf
 	pages.Cluster, pages.Groups, pages.Group = m.groups, m.groups.Count, group
 	pages.WithOthers = func(w http.ResponseWriter, r *http.Request, write func([]*metrics.Handler)) {
 		m.withOtherTerms(group, w, r, write)

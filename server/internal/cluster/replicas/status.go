@@ -47,6 +47,12 @@ func (s *Set) Status() api.ClusterStatus {
 			view.Waiting = "its replicas are moving"
 		}
 	}
+	var relayFaults map[string]string
+	if read := s.cfg.Node.RelayFaults; read != nil {
+		relayFaults = read()
+	}
+	judgeService(&status, relayFaults)
+	agreeOnNodes(&status)
 	return status
 }
 

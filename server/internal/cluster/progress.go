@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// stallTimeout is how long a leader may fail to commit before that is a fault. It outlasts a pause of two seconds and a slow sync.
+const stallTimeout = 3 * time.Second
+
+// progress measures for how long a leader has failed to serve. It is updated with each report, so it costs an append nothing. Time in
+// which the process was paused does not count. The replica's mutex guards it.
+type progress struct {
+	checkedAt time.Time
+	resumedAt time.Time // the end of the last pause
+	commit    uint64
+	pending   bool // entries were uncommitted at the last check
+
+	stalled   time.Duration // entries have waited, and none was committed
+	unsent    time.Duration // the part of stalled in which a majority was waiting for those entries
+	unrelayed time.Duration // a majority could not relay clients to this node
+}
+
+// step returns the time since the last call, or 0 after a pause. The calls are at most interval apart while the process runs.
+func (p *progress) step(interval time.Duration) time.Duration {
+	elapsed := time.Since(p.checkedAt)
+	if p.checkedAt = time.Now(); elapsed > 2*interval {
+		p.resumedAt = p.checkedAt
+		return 0
+	}
+	return elapsed
+}
+
+// since is like time.Since, but goes back no further than the last pause.
+func (p *progress) since(t time.Time) time.Duration {
+	return min(time.Since(t), time.Since(p.resumedAt))
+}
+
+func (o *opening) noteProgressLocked() {
+	r, p, members := o.replica, &o.progress, &o.replica.state.Membership
+	elapsed := p.step(reportEvery + r.tickLength())
+	if p.pending && p.commit == r.commit {
+		if p.stalled += elapsed; members.spare(o.awaitsEntriesLocked) >= 0 {
+			p.unsent += elapsed
+		}
+	} else {
+		p.stalled, p.unsent = 0, 0
+	}
+	p.commit, p.pending = r.commit, r.written.Term == o.term && r.written.Index > r.commit
+
+	cannotRelay := func(m member) bool {
+		return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.RelayFaults[r.cfg.Name] != ""
+	}
+	if p.unrelayed += elapsed; members.spare(cannotRelay) < 0 {
+		p.unrelayed = 0
+	}
+}
+
+// awaitsEntriesLocked reports whether a follower could store entries, and has none to work on.
+func (o *opening) awaitsEntriesLocked(m member) bool {
+	p := o.replica.peers[m.ID]
+	return o.replica.upLocked(p) && !p.report.Busy && !p.report.DiskFull && !o.sendsCopyLocked(m.ID) &&
+		(time.Since(p.movedAt) > reportEvery || p.synced >= o.replica.written.Last)
+}
+
+func (o *opening) sendsCopyLocked(to memberID) bool {
+	return o.senders[to] != nil && o.senders[to].copying != 0
+}
+
+// whyStalledLocked says what keeps each voter from storing the next entry. It returns "" while the leader commits.
+func (o *opening) whyStalledLocked() string {
+	r := o.replica
+	if o.progress.stalled < stallTimeout || o.progress.commit != r.commit {
+		return ""
+	}
+	var causes []string
+	for _, m := range r.state.Membership.Members {
+		cause := "the disk of %s is slow"
+		switch p := r.peers[m.ID]; {
+		case !m.Voter, m.ID == r.id && r.synced.Index > r.commit:
+			continue
+		case m.ID == r.id:
+		case !r.upLocked(p):
+			cause = "%s is down"
+		case p.synced >= r.written.Last:
+			continue
+		case p.report.DiskFull:
+			cause = "the disk of %s is full"
+		case o.sendsCopyLocked(m.ID):
+			cause = "%s is receiving a copy of the data folder"
+		case p.report.Busy:
+			cause = "%s is slow to store records"
+		default:
+			cause = "its records do not reach %s"
+		}
+		causes = append(causes, fmt.Sprintf(cause, m.Name))
+	}
+	return strings.Join(causes, ", ")
+}
+
+// busyLocked reports whether this follower is receiving or storing entries. Another leader would then commit no sooner.
+func (r *replica) busyLocked() bool {
+	return r.inflow.moved.Swap(false) || r.queuedBytes > 0 || len(r.writes) > 0 || len(r.unsynced) > 0 || r.opening == nil
+}
+
+// inflow tells a long frame that arrives slowly from one that does not arrive.
+type inflow struct{ moved atomic.Bool }
+
+// readFull fills frame, and notes each piece before the last.
+func (in *inflow) readFull(from io.Reader, frame []byte) error {
+	const piece = 256 << 10
+	for ; len(frame) > piece; frame = frame[piece:] {
+		if _, err := io.ReadFull(from, frame[:piece]); err != nil {
+			return err
+		}
+		in.moved.Store(true)
+	}
+	_, err := io.ReadFull(from, frame)
+	return err
+}
