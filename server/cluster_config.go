@@ -28,6 +28,7 @@ type ClusterConfig struct {
 	// Listen is the host:port for the other nodes to connect to. The default is this node's entry in Peers.
 	Listen string
 	// ElectionTimeout is how long a follower waits for its leader, at least, before it calls an election. The default is 300 ms.
+	// A leader whose connections stay open gets at least 3.6 s.
 	ElectionTimeout time.Duration
 	// Groups is the number of raft groups, over which the virtual hosts are spread. The default is 1. It can only grow.
 	Groups int

@@ -32,6 +32,12 @@ func (c *clock) checkSystemTime() {
 	c.time.warnIfChanged(c.broker.logger)
 }
 
+// AdjustTime moves the broker's time forward. If by is negative, the time stands still for that long instead. AdjustTime does not block.
+func (b *Broker) AdjustTime(by time.Duration) {
+	b.clock.time.origin.Add(by.Milliseconds())
+	chans.Signal(b.clock.kick)
+}
+
 // wakeAt requests a tick no later than the given time in ms.
 func (c *clock) wakeAt(at int64) {
 	c.mu.Lock()

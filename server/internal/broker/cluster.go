@@ -49,7 +49,7 @@ func (b *Broker) watchCluster() {
 // mayDeliver reports whether a cluster's leader may hand out messages now. Without the lease, another leader might deliver the same ones.
 func (b *Broker) mayDeliver() bool { return !b.handover.begun.Load() && b.term.Leased() }
 
-// awaitLease waits until mayDeliver is true, or the term has ended. It polls, because a leader without a lease resigns within a second.
+// awaitLease waits until mayDeliver is true, or the term has ended. It polls, because a leader without a lease resigns within seconds.
 func (b *Broker) awaitLease() error {
 	const interval = 5 * time.Millisecond
 	for !b.mayDeliver() {

@@ -39,12 +39,15 @@ func (c Clock) withDefaults() Clock {
 // start, or until the time of day has caught up. The broker logs that. Times of day that clients and operators read elsewhere
 // come from the machine's clock: those in x-death and on standard error, and in the names of folders set aside.
 //
+// A cluster may never restart as a whole, so it corrects its leader's time with [Broker.AdjustTime].
+//
 // Heartbeats, socket timeouts, retry delays and measured durations use Go's monotonic clock, which stops while the machine is suspended.
 // Afterwards a client has the rest of its time to send something.
 type brokerTime struct {
 	clock   Clock
 	started time.Time    // only its monotonic reading counts
-	origin  atomic.Int64 // the broker's time at started, plus the time for which the machine was suspended since
+	origin  atomic.Int64 // the broker's time at started, plus the time for which the machine was suspended since, plus adjustments
+	latest  atomic.Int64 // the highest result of now
 
 	// Owned by the goroutine that watches for alarms.
 	slept  time.Duration // the suspended time already accounted for
@@ -61,8 +64,15 @@ func newBrokerTime(c Clock) *brokerTime {
 	return t
 }
 
-// now reads one clock, and is cheaper than time.Now, which reads two.
-func (t *brokerTime) now() int64 { return t.origin.Load() + t.elapsed().Milliseconds() }
+// now reads one clock, and is cheaper than time.Now, which reads two. It never goes backwards, even if origin does.
+func (t *brokerTime) now() int64 {
+	now := t.origin.Load() + t.elapsed().Milliseconds()
+	for {
+		if latest := t.latest.Load(); now <= latest || t.latest.CompareAndSwap(latest, now) {
+			return max(now, latest)
+		}
+	}
+}
 
 // elapsed is the time since the start, without suspensions.
 func (t *brokerTime) elapsed() time.Duration { return time.Since(t.started) }
@@ -90,6 +100,12 @@ func (t *brokerTime) warnIfChanged(logger *slog.Logger) {
 		return
 	}
 	t.warned = off
+	if !t.clock.Start.IsZero() {
+		if off.Abs() >= leastDifference {
+			logger.Warn("the system clock differs from the cluster's time, which follows the clocks of most nodes", "difference", off.Round(time.Second))
+		}
+		return
+	}
 	logger.Warn("the system clock has changed; the broker adopts the new time at its next start. "+
 		"Until then, delays and timeouts are correct, but timestamps in the log are off", "difference", off.Round(time.Second))
 }

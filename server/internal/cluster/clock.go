@@ -3,10 +3,12 @@ package cluster
 import (
 	"slices"
 	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
 )
 
 // clock is a reading of the cluster's time. Deadlines are in that time, so each leader continues its predecessor's, whatever its own
-// machine's clock says.
+// machine's clock says. It then steers that time towards the clocks of the majority: see steering.
 type clock struct {
 	ms        int64 // since 1970
 	at        time.Time
@@ -30,6 +32,7 @@ func (r *replica) nowLocked() (ms int64, inherited bool) {
 // the earlier of two: one wrong clock must not make messages expire.
 func (r *replica) startTimeLocked() time.Time {
 	own, inherited := r.nowLocked()
+	r.steering = steering{}
 	readings := []int64{own}
 	for _, p := range r.peers {
 		switch {
@@ -40,43 +43,40 @@ func (r *replica) startTimeLocked() time.Time {
 			readings = append(readings, p.clock.now())
 		}
 	}
+	r.steering.provisional = !inherited
 	slices.Sort(readings)
 	return time.UnixMilli(readings[(len(readings)-1)/2])
 }
 
-func (r *replica) tickLength() time.Duration { return r.cfg.ElectionTimeout / electionTicks }
-
-// tick is one of the hub's ticks.
-type tick struct {
-	number    int64
-	afterSkip bool // the hub has slept through the tick before
+// heartbeatTime works out when the leader has sent its last heartbeat, by this node's monotonic clock. The arrival may be much later, for
+// example after a pause of this process, and would set the cluster's time back by that much.
+type heartbeatTime struct {
+	term  uint64
+	stamp time.Duration
+	sent  time.Time
 }
 
-// tickLocked advances raft's clock.
-func (r *replica) tickLocked(t tick) {
-	defer r.ticking.Store(false)
-	advance := func() { r.driveLocked(input{}, func() { r.raft.Tick() }) }
-	// A skipped tick must not count after a heartbeat that came later, or a follower could vote during its leader's lease.
-	if t.afterSkip && r.beatAt.Before(r.hub.timeOf(t.number-1)) {
-		advance()
+func (h *heartbeatTime) note(term uint64, stamp time.Duration, arrived time.Time) (sent time.Time) {
+	between := stamp - h.stamp
+	sent = h.sent.Add(between + between.Abs()/16) // the leader's monotonic clock may be slower
+	if term != h.term || arrived.Before(sent) {
+		sent = arrived
 	}
-	r.beat = false
-	advance()
-	if r.beat && t.number%heartbeatTicks != 0 && len(r.cfg.Hub.all()) > 1 { // the next heartbeat comes early, with those of the other groups
-		advance()
+	*h = heartbeatTime{term, stamp, sent}
+	return sent
+}
+
+// timeForLocked returns the time for the envelope of a message. A leader that has sent the cluster's time gets the time of day in return.
+func (r *replica) timeForLocked(p *peer, m *pb.Message) (ms int64, inherited bool) {
+	if m.GetType() == pb.MsgHeartbeatResp && p.clock.inherited {
+		return r.cfg.Wall().UnixMilli(), false
 	}
-	r.steady.Store(r.beat || r.lead != r.id && time.Since(r.beatAt) < (heartbeatTicks+1)*r.tickLength())
-	if r.lead != 0 {
-		r.ledAt = time.Now()
-	} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
-		r.node.setLeader("", r.term)
-	}
-	if o := r.leading; o != nil {
-		o.renewLocked() // the voters may have changed
-	}
-	if t.number >= r.nextReport {
-		every := int64((reportEvery + r.tickLength() - 1) / r.tickLength())
-		r.nextReport = t.number - t.number%every + every
-		r.reportLocked()
+	return r.nowLocked()
+}
+
+// noteWallLocked takes a follower's time of day from its answer to a heartbeat. Older versions answer with the cluster's time.
+func (r *replica) noteWallLocked(p *peer, env envelope) {
+	if roundTrip := p.heardAt.Sub(r.started) - env.stamp; !env.inherited && roundTrip < r.cfg.ElectionTimeout {
+		p.wall = clock{ms: env.now, at: p.heardAt.Add(-roundTrip / 2)}
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
-// DefaultElectionTimeout is how long a follower waits for its leader, at least, before it calls an election.
+// DefaultElectionTimeout is how long a follower waits for its leader, at least, before it calls an election. It waits longer for
+// a leader whose connection is still open: see [SilenceTimeout].
 const DefaultElectionTimeout = 300 * time.Millisecond
 
 // Config describes one node of a cluster.
@@ -80,4 +81,6 @@ type Leader interface {
 	Backup(ctx context.Context, to string) (store.Backup, error)
 	// Now returns the broker's time in milliseconds since 1970.
 	Now() int64
+	// AdjustTime moves the broker's time forward, or stops it for a while if by is negative. It must not block.
+	AdjustTime(by time.Duration)
 }

@@ -30,6 +30,11 @@
 // Heartbeats are small and have their own connection, so raft keeps a leader whose entries or clients do not get through. The leader
 // measures that itself (progress.go), and gives way if the others can do better (give_way.go). It stays if their disks are the cause.
 //
+// # Time
+//
+// A leader whose connections have closed is replaced after the election timeout, and a silent one after [SilenceTimeout]. Elections
+// wait for slow disks: see election.go. Each leader continues the cluster's time, and steers it towards the voters' clocks: see steering.go.
+//
 // # Members
 //
 // A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost data never votes under its old

@@ -293,7 +293,7 @@ func TestLeaderWithABadDiskGivesWay(t *testing.T) {
 func TestTimeContinuesAcrossLeaders(t *testing.T) {
 	simulate(t, func(s *sim) {
 		ahead := s.machines[1]
-		ahead.clockError = 24 * time.Hour
+		ahead.clockError.Store(int64(24 * time.Hour))
 		check := func(when string) {
 			s.must(s.leader().node.Load().Transfer(s.Context(), ahead.name))
 			if off := time.Since(time.UnixMilli(s.leader().serving.Load().Now())).Abs(); off > time.Second {

@@ -174,7 +174,7 @@ var errStartOver = errors.New("the replica starts over")
 func (r *replica) watch() {
 	for leaderless := time.Now(); ; {
 		r.mu.Lock()
-		if self, _ := r.state.Membership.find(r.id); !self.Voter && r.lead != 0 && !r.upLocked(r.peers[r.lead]) {
+		if self, _ := r.state.Membership.find(r.id); !self.Voter && r.lead != 0 && !r.upLocked(r.peers[r.lead]) && !r.awaitsLeaderLocked() {
 			r.driveLocked(input{}, func() { _ = r.raft.ForgetLeader() }) // only a voter does that by itself
 		}
 		empty, led := r.state.Origin == 0, r.lead != 0
@@ -185,7 +185,11 @@ func (r *replica) watch() {
 		case empty && time.Since(leaderless) > 4*patience: // the cluster may be gone
 			r.cancel(errStartOver)
 		case empty || time.Since(leaderless) > patience:
-			r.explain(r.node.probeSome(r.node.others(empty), r.cluster), empty)
+			answers := r.node.probeSome(r.node.others(empty), r.cluster)
+			if empty && slices.ContainsFunc(answers, func(a answer) bool { return a.Leads && a.Cluster == r.cluster }) {
+				leaderless = time.Now() // a leader with a slow disk takes long to add a member
+			}
+			r.explain(answers, empty)
 		}
 		pause := time.Second
 		if empty {

@@ -30,3 +30,9 @@ func (o *opening) renewLocked() {
 	o.leasedUntil.Store(until)
 	r.notifyLeased = r.notifyLeased || !had && o.Leased()
 }
+
+// leadsMajorityLocked reports whether this node serves and has the lease. Its role alone proves no majority, because a leader waits for
+// silent followers.
+func (r *replica) leadsMajorityLocked() bool {
+	return r.leading != nil && r.leading.leader != nil && r.leading.Leased()
+}

@@ -281,7 +281,7 @@ func (n *Node) greeting(purpose string) greeting {
 	if r != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		g.Cluster, g.ID, g.Leads, g.Removed = r.cluster, r.id, r.leading != nil && r.leading.leader != nil, r.state.Membership.removed()
+		g.Cluster, g.ID, g.Leads, g.Removed = r.cluster, r.id, r.leadsMajorityLocked(), r.state.Membership.removed()
 		if g.Member {
 			g.Level = r.state.Membership.Level
 		}

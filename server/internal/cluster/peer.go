@@ -36,6 +36,7 @@ type peer struct {
 	synced      segment.LSN
 	movedAt     time.Time // when it last synced more, or had all
 	clock       clock
+	wall        clock // its time of day; only a leader learns it
 	report      report
 	trunk       *trunk // nil until it is needed
 	told        told
@@ -85,8 +86,8 @@ func (r *replica) nameLocked(id memberID) string {
 func (r *replica) sendLocked(m *pb.Message, stamp time.Duration) {
 	id := memberID(m.GetTo())
 	if name := r.nameLocked(id); name != "" && !r.setbacks.withholds(m) {
-		now, inherited := r.nowLocked()
-		p, env := r.peerLocked(id, name), envelope{stamp: stamp, now: now, inherited: inherited, synced: r.synced.Last}
+		p, env := r.peerLocked(id, name), envelope{stamp: stamp, synced: r.synced.Last}
+		env.now, env.inherited = r.timeForLocked(p, m)
 		if !isBeat(m) || !r.shareLocked(p, frameBeat, appendBeat(make([]byte, 0, beatSize), env, m)) {
 			p.send(messageFrame(env, m))
 		}

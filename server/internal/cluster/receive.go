@@ -100,11 +100,13 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 			return
 		}
 		if r.beatAt = p.heardAt; env.inherited {
+			p.clock.at = r.beatTime.note(m.GetTerm(), env.stamp, p.heardAt)
 			r.clock = p.clock
 		}
 	case kind == pb.MsgHeartbeatResp && m.GetTerm() == r.term && r.leading != nil:
 		p.answered = max(p.answered, env.stamp)
 		r.leading.renewLocked()
+		r.noteWallLocked(p, env)
 	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
 		return // before its restart this node may have renewed a lease
 	}

@@ -17,7 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Raft's clock. An election begins after one to two election timeouts without a heartbeat.
+// Raft's clock. An election begins after one to two election timeouts without a heartbeat. Ticks do not count while a
+// replica waits for a silent leader or a slow disk: see silence.go and election.go.
 const (
 	electionTicks  = 6
 	heartbeatTicks = 2
@@ -70,6 +71,10 @@ type replica struct {
 	beat       bool               // raft has sent a heartbeat in this tick
 	beatAt     time.Time          // when the last heartbeat of a leader arrived
 	nextReport int64              // the number of the tick
+	tickedAt   time.Time
+	beatTime   heartbeatTime
+	election   election
+	steering   steering
 
 	caughtUp   bool      // as of the last leader's view
 	stalled    bool      // the writer waits for disk space
@@ -119,7 +124,7 @@ func (e *damageError) Unwrap() error { return e.error }
 
 func newReplica(n *Node, s *memberState) *replica {
 	r := &replica{
-		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s, term: s.Term,
+		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s, term: s.Term, election: election{term: s.Term},
 		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
 		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
@@ -255,6 +260,7 @@ func (r *replica) noteRoleLocked() {
 	if deposed {
 		r.leading.cancel()
 		r.leading = nil
+		r.nextReport = 0 // the report tells the followers to stop waiting
 		chans.Signal(r.wakeWriter)
 	}
 	if r.lead == r.id && r.leading == nil {

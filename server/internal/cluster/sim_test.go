@@ -47,7 +47,6 @@ type machine struct {
 	peers       []string
 	segmentSize int64
 	level       int
-	clockError  time.Duration
 	hub         *cluster.Hub
 
 	node    atomic.Pointer[cluster.Node]
@@ -57,6 +56,9 @@ type machine struct {
 	cannotRelayTo atomic.Pointer[machine]
 
 	setting       atomic.Int64
+	clockError    atomic.Int64 // a time.Duration
+	syncTime      atomic.Int64 // of the member file; a time.Duration
+	silentUntil   atomic.Int64 // see silence
 	full, failing atomic.Bool
 	hung          atomic.Pointer[chan struct{}] // syncs wait until it is closed
 }
@@ -204,8 +206,9 @@ func (m *machine) dial(_ context.Context, name string) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var node *cluster.Node
+	var to *machine
 	if i := slices.IndexFunc(s.machines, func(m *machine) bool { return m.name == name }); i >= 0 {
-		node = s.machines[i].node.Load()
+		to, node = s.machines[i], s.machines[i].node.Load()
 	}
 	if node == nil || s.cut[way] {
 		return nil, errors.New("unreachable")
@@ -218,19 +221,22 @@ func (m *machine) dial(_ context.Context, name string) (net.Conn, error) {
 		defer s.mu.Unlock()
 		delete(s.pipes, far)
 	})
-	return countedConn{narrowConn{near, m}, &s.writes}, nil
+	return countedConn{delayedConn{narrowConn{near, m}, m, to}, &s.writes}, nil
 }
 
 func (m *machine) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(m.sim, nil)).With("on", m.name)
 }
 
-func (m *machine) wall() time.Time { return time.Now().Add(m.clockError) }
+func (m *machine) wall() time.Time { return time.Now().Add(time.Duration(m.clockError.Load())) }
 
 // disk skips syncs, which no test here can observe, and injects the machine's faults.
 func (m *machine) disk() wal.Disk {
 	return wal.Disk{
-		Datasync: func(*os.File) error {
+		Datasync: func(file *os.File) error {
+			if filepath.Base(file.Name()) == "member" {
+				pass(time.Duration(m.syncTime.Load()))
+			}
 			if hung := m.hung.Load(); hung != nil {
 				<-*hung
 			}

@@ -133,3 +133,6 @@ func (l leader) Backup(ctx context.Context, to string) (store.Backup, error) {
 
 // Now implements cluster.Leader.
 func (l leader) Now() int64 { return l.term.broker.Now() }
+
+// AdjustTime implements cluster.Leader.
+func (l leader) AdjustTime(by time.Duration) { l.term.broker.AdjustTime(by) }

@@ -78,7 +78,9 @@ func (c *conn) check() {
 	} else {
 		c.silentChecks = 0
 	}
-	if c.silentChecks >= maxSilence || info.Probes >= maxSilence {
+	// The kernel repeats a probe that it could not send more often, so the counts alone may be reached during a short outage.
+	silence := time.Duration(info.Last_ack_recv) * time.Millisecond
+	if (c.silentChecks >= maxSilence || info.Probes >= maxSilence) && silence >= maxSilence*checkEvery {
 		c.dead.Store(true)
 		_ = c.tcp.SetLinger(0) // Close then drops the unsent bytes, which would otherwise arrive long after the partition
 		_ = c.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })

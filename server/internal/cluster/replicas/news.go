@@ -33,7 +33,7 @@ const (
 	// heartbeatInterval is the time between two heartbeats, and between two checks of the groups that a node leads.
 	heartbeatInterval = time.Second
 	// bulletinTimeout is how long a bulletin stays valid without a heartbeat.
-	bulletinTimeout = 3 * heartbeatInterval
+	bulletinTimeout = heartbeatInterval + cluster.SilenceTimeout
 )
 
 // run is the set's goroutine. It does nothing before there is a sign of several groups.
