@@ -353,12 +353,14 @@ func (c *conn) withRoom(write func() error) error {
 func (c *conn) endSession(cutOff bool) {
 	s := c.session
 	s.leftAt, s.dirty = c.server.broker.Now(), true
-	c.out.wait() // the writer may still be sending the last packets
+	last := c.server.broker.Log().Last() // the client's own messages are logged by now
+	c.out.wait()                         // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
 	if !cutOff && s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
 		c.publishOwnWill()
 	}
+	s.dateWill(last)
 	c.releaseStaged()
 	c.endChannel()
 	c.Client.Close()

@@ -113,17 +113,21 @@ func (s *session) readRecord(kind schema.KeyPrefix, r segment.Record) error {
 	if err != nil {
 		return err
 	}
-	if kind == schema.MQTTSession {
-		return s.read(value)
+	if kind != schema.MQTTSession {
+		return s.readGroups(value)
 	}
-	return s.readGroups(value)
+	if err = s.read(value); s.leftAt != 0 {
+		s.dateWill(r.LSN()) // older versions stored no date
+	}
+	return err
 }
 
 // markAbsent counts the clients that were connected at a crash or a change of leader as gone from now on. The real time is not known, and
 // no session may end early. In a cluster it also holds the wills.
 func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
-	now := s.broker.Now()
+	now, last := s.broker.Now(), s.broker.Log().Last()
 	for _, one := range sessions {
+		one.dateWill(last)
 		connected, holds := one.leftAt == 0, s.cfg.Clustered && one.will != nil
 		if connected && (one.expiry > 0 || holds) {
 			one.leftAt, one.dirty = now, true

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -53,6 +54,8 @@ type will struct {
 	mqtt.Will
 	delay uint32            // in seconds
 	owner access.SavedLogin // the login that set the will
+
+	leftAfter segment.LSN // the end of the log when the client was found gone; 0 before, or without Retain. See late_will.go
 
 	// See term.go.
 	graces    uint16 // how many leaders have given the client time to return
@@ -138,7 +141,7 @@ func (s *session) record() broker.StateChange {
 	}
 	change.Value = binary.BigEndian.AppendUint64(mqtt.AppendConnect(nil, &c), uint64(s.leftAt))
 	if s.will != nil {
-		change.Value = s.will.owner.AppendTo(change.Value)
+		change.Value = s.will.appendDate(s.will.owner.AppendTo(change.Value))
 	}
 	return change
 }
@@ -191,7 +194,7 @@ func (s *session) read(value []byte) error {
 	}
 	s.will = newWill(c.Will, owner)
 	s.will.graces = c.KeepAlive
-	return nil
+	return s.will.readDate(rest)
 }
 
 func newWill(w *mqtt.Will, owner access.SavedLogin) *will {

@@ -85,7 +85,14 @@ func (s *Server) publishWill(one *session) error {
 // broker refuses is dropped. After an error the session still has its will.
 func (c *conn) sendWill(one *session, flush func() error) error {
 	w := one.will
-	m := w.message()
+	m, retained := w.message(), c.server.topicsOf(one.key.vhost)
+	outdated, dropped := w.outdated(retained)
+	if dropped {
+		c.server.logger.Debug("will not published: its topic has a newer retained message", "client", one.key.name, "topic", string(w.Topic))
+		one.will, one.dirty = nil, true
+		return nil
+	}
+	m.Retain = m.Retain && !outdated
 	c.lastInput = c.server.broker.Now() // the message expiry starts now
 	if fault := c.admitRetained(&m); fault != nil {
 		c.publishUnretained(&m, fault)
@@ -105,6 +112,9 @@ func (c *conn) sendWill(one *session, flush func() error) error {
 		c.Client.Drop()
 		one.will = w
 		return err
+	}
+	if m.Retain && w.leftAfter != 0 {
+		retained.backdate(string(w.Topic), w.leftAfter)
 	}
 	one.stored, one.dirty = change.Value != nil, false
 	return nil
