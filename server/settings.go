@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
@@ -76,3 +77,13 @@ func (s *Server) ReloadDefinitions() error { return s.node.ReloadDefinitions() }
 
 // ReloadClusterSecret reads the cluster's secret file again, for new connections. An error leaves the old secrets in use.
 func (s *Server) ReloadClusterSecret() error { return s.node.ReloadSecret() }
+
+// SetClusterPeers replaces [ClusterConfig.Peers], so that more nodes can join or a node can move. It removes no member, and this node's own
+// entry must stay the same. An error leaves the old list in use.
+func (s *Server) SetClusterPeers(list string) error {
+	peers, err := peer.ParseList(list)
+	if err != nil {
+		return err
+	}
+	return s.node.SetPeers(peers)
+}

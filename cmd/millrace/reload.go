@@ -96,7 +96,7 @@ func (r *reloader) adopt(s *server.Server, next configuration) {
 	next.flags.VisitAll(func(f *pflag.Flag) {
 		switch value := f.Value.String(); {
 		case value == r.inUse[f.Name]:
-		case r.isLive(f.Name):
+		case r.isLive(f.Name), f.Name == "cluster-peers" && r.adoptPeers(s, value):
 			r.inUse[f.Name] = value
 			changed = append(changed, f.Name)
 		default:
@@ -110,6 +110,15 @@ func (r *reloader) adopt(s *server.Server, next configuration) {
 	if len(waiting) > 0 {
 		logger.Warn("settings changed that need a restart", "settings", strings.Join(waiting, ", "))
 	}
+}
+
+// adoptPeers applies a changed list of peers, and reports whether that was possible.
+func (r *reloader) adoptPeers(s *server.Server, list string) bool {
+	err := s.SetClusterPeers(list)
+	if err != nil {
+		r.started.Logger.Warn("list of peers not reloaded; keeping the old one", "error", command.Line(err))
+	}
+	return err == nil
 }
 
 // logNotes logs the ignored parts of the configuration file.

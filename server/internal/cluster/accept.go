@@ -53,6 +53,7 @@ func (n *Node) ServeIncoming(in *Incoming) {
 		in.conn.Close()
 		return
 	}
+	n.cfg.Peers.learn(in.peer, &in.theirs, n.ClusterID())
 	if in.theirs.For == forTrunk {
 		n.cfg.Hub.serveTrunk(n.ctx, in)
 		return

@@ -19,8 +19,8 @@ const DefaultElectionTimeout = 300 * time.Millisecond
 type Config struct {
 	// Name is this node's name, and one of Peers.
 	Name string
-	// Peers has the names of all nodes. The one whose name sorts first founds the cluster, unless another has data.
-	Peers []string
+	// Peers has the names of all nodes. The listed one whose name sorts first founds the cluster, unless another has data.
+	Peers *Roster
 	// Group is the number of the raft group of which this is a replica.
 	Group int
 	// Layout is the first layout of a replica of a group above 0, or nil. See [Node.Guide].

@@ -41,6 +41,9 @@
 // id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. A damaged node sets its
 // files aside and does the same. form.go has the rules for founding, and members.go those for changes.
 //
+// Founding needs equal lists of peers. To join, it is enough that one list extends the other: greetings carry the addresses that a list
+// lacks. A list never removes a member. See [Roster].
+//
 // # Files
 //
 //	member           ids, term, vote and members: see member_file.go

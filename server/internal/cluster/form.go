@@ -48,7 +48,8 @@ func decide(name string, own *greeting, answers []answer) plan {
 		if !slices.Equal(a.Peers, own.Peers) {
 			obstacles = append(obstacles, fmt.Sprintf("the peer lists differ: %s has %s, and this node has %s",
 				a.name, strings.Join(a.Peers, ","), strings.Join(own.Peers, ",")))
-		} else if a.Leads {
+		}
+		if a.Leads && listsAgree(a.Peers, own.Peers, a.Level) {
 			leader = &answers[i]
 		}
 	}
@@ -101,6 +102,7 @@ func (n *Node) form() (*memberState, error) {
 	for {
 		own := n.greeting(forProbe)
 		switch p := decide(n.cfg.Name, &own, n.probe("")); {
+		case !slices.Equal(own.Peers, n.cfg.Peers.Listed()): // after a reload the answers may lack a peer
 		case p.refusal != nil:
 			return nil, p.refusal
 		case p.join != "":
@@ -140,13 +142,14 @@ func (n *Node) probeSome(names []string, cluster string) []answer {
 			if c, a.greeting, a.err = n.dial(ctx, name, forProbe); a.err == nil {
 				c.close()
 			}
-			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && (n.cfg.Group > 0 || slices.Equal(a.Peers, n.cfg.Peers)) {
+			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && (n.cfg.Group > 0 || listsAgree(a.Peers, n.cfg.Peers.Listed(), a.Level)) {
 				cancel()
 			}
 		})
 	}
 	asking.Wait()
-	return answers
+	known := n.cfg.Peers.Names() // a node that was only mentioned counts only if it is a member
+	return slices.DeleteFunc(answers, func(a answer) bool { return n.cfg.Group == 0 && !a.Member && !slices.Contains(known, a.name) })
 }
 
 // awaitRepair waits until the other members work without this one, which is damaged. Then it empties the folder. If the damage
@@ -223,7 +226,7 @@ func (r *replica) explain(answers []answer, empty bool) {
 			return
 		}
 	}
-	if 2*emptied >= cmp.Or(len(r.node.seats()), len(r.cfg.Peers)) {
+	if 2*emptied >= cmp.Or(len(r.node.seats()), len(r.cfg.Peers.Names())) {
 		reasons = append(reasons, "if the data of the others is lost for good, see "+r.node.recoverCommand())
 	}
 	r.node.setWaiting(strings.Join(reasons, "; "))

@@ -99,7 +99,7 @@ func (n *Node) others(leaderOnly bool) []string {
 	defer n.mu.Unlock()
 	switch {
 	case n.cfg.Group == 0 || n.mu.layout == nil:
-		return n.cfg.Peers
+		return n.cfg.Peers.toProbe()
 	case leaderOnly && n.mu.announced != "":
 		return []string{n.mu.announced}
 	case n.mu.layout.Leaving != "": // it may still be a member

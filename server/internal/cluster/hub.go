@@ -176,7 +176,7 @@ func (h *Hub) readSettings(cfg *Config) *map[string]string {
 	if last != nil && time.Since(last.at) < measureEvery/2 {
 		return last.values
 	}
-	values := map[string]string{"cluster-peers": strings.Join(cfg.Peers, ",")}
+	values := map[string]string{"cluster-peers": strings.Join(cfg.Peers.Names(), ",")}
 	maps.Copy(values, cfg.Settings())
 	next := &settings{&values, time.Now()}
 	if last != nil && maps.Equal(*last.values, values) {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -94,7 +93,6 @@ func Start(cfg Config) (*Node, error) {
 }
 
 func (c Config) withDefaults() Config {
-	c.Peers = slices.Sorted(slices.Values(c.Peers))
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
 	c.Hub = cmp.Or(c.Hub, new(Hub))
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -143,7 +141,7 @@ func (n *Node) load() (*memberState, error) {
 		}
 	}
 	n.setCluster(s.Cluster)
-	n.noteLayout(s.Membership.Layout)
+	n.noteMembership(&s.Membership)
 	return s, errors.Join(n.folder.discardIncoming(), os.RemoveAll(n.folder.join(store.Outgoing)))
 }
 
@@ -174,7 +172,7 @@ func (n *Node) run(s *memberState, err error) error {
 				err = fmt.Errorf("%v: %w", err, failed)
 			}
 		case errors.Is(err, ErrMemberFile):
-			n.setCluster("unknown")
+			n.setCluster(unknownCluster)
 			err = n.awaitRepair("", &damageError{error: err})
 		case damage != nil && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:
 			err = n.awaitRepair(s.Cluster, damage)
@@ -236,6 +234,9 @@ func (n *Node) setLeader(name string, term uint64) {
 	n.mu.changed = make(chan struct{})
 }
 
+// unknownCluster stands for the id in a damaged member file.
+const unknownCluster = "unknown"
+
 func (n *Node) setCluster(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -273,11 +274,12 @@ func (n *Node) setReplica(r *replica) {
 func (n *Node) greeting(purpose string) greeting {
 	n.mu.Lock()
 	g := greeting{
-		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
+		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers.Listed(), Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
 		Level: n.cfg.level, Hub: true, Layout: n.mu.layout.Version(),
 	}
 	r := n.mu.replica
 	n.mu.Unlock()
+	g.Addresses = n.cfg.Peers.addresses()
 	if r != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -309,5 +311,6 @@ func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs 
 		c.close()
 		return nil, theirs, fmt.Errorf("no greeting: %w", err)
 	}
+	n.cfg.Peers.learn(peer, &theirs, n.ClusterID())
 	return c, theirs, nil
 }

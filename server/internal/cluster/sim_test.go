@@ -275,7 +275,8 @@ func (m *machine) brokerConfig() broker.Config {
 func (m *machine) launch() error {
 	cfg := m.brokerConfig()
 	node, err := cluster.Start(cluster.Config{
-		Name: m.name, Peers: m.peers, Dial: m.dial, Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
+		Name: m.name, Peers: cluster.NewRoster(m.peers, nil), Dial: m.dial,
+		Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
 		Hub: m.hub, Settings: m.shownSettings, RelayFaults: m.relayFaults,
 		Follower: follower.Config{
 			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second,

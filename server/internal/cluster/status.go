@@ -22,7 +22,7 @@ func (n *Node) Status() api.ClusterStatus {
 		r.describeLocked(&s)
 		r.mu.Unlock()
 	}
-	expected := n.cfg.Peers
+	expected := n.cfg.Peers.Listed()
 	if n.cfg.Group > 0 {
 		expected = n.seats()
 	}

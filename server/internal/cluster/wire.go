@@ -50,6 +50,8 @@ type greeting struct {
 	// Group names the raft group.
 	Group int      `json:"group"`
 	Peers []string `json:"peers"` // sorted
+	// Addresses has those of the listed nodes and the members, by name.
+	Addresses map[string]string `json:"addresses,omitempty"`
 	// Hub says that the node accepts a trunk.
 	Hub bool `json:"hub,omitempty"`
 

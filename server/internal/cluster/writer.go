@@ -107,7 +107,7 @@ func (r *replica) save(change func(*memberState)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = next
-	r.node.noteLayout(next.Membership.Layout)
+	r.node.noteMembership(&next.Membership)
 	return nil
 }
 

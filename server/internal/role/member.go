@@ -37,6 +37,7 @@ type member struct {
 	cfg       Cluster
 	started   time.Time
 	network   *peer.Network
+	roster    *cluster.Roster
 	groups    *replicas.Set
 	directory *directory.View
 	relay     *relay.Relay
@@ -87,7 +88,7 @@ func newMember(n *Node, cfg Cluster) *member {
 }
 
 func (m *member) open(cfg *Settings) error {
-	n, name, peers := m.node, m.cfg.Name, m.cfg.Peers
+	n, peers := m.node, m.cfg.Peers
 	m.started = time.Now()
 	secrets, err := peer.ReadSecrets(m.cfg.SecretFile)
 	if err != nil {
@@ -98,7 +99,7 @@ func (m *member) open(cfg *Settings) error {
 	if err != nil {
 		return err
 	}
-	if m.network, err = peer.Listen(peer.Config{Name: name, Peers: peers, Secrets: secrets, Listen: m.cfg.Listen, Logger: n.logger}); err != nil {
+	if err := m.openNetwork(secrets); err != nil {
 		return err
 	}
 	m.groups, err = m.startGroups(cfg, logins)
@@ -122,6 +123,7 @@ func (m *member) open(cfg *Settings) error {
 	m.workers.Go(m.watchNode)
 	m.workers.Go(func() { m.relayWatch.run(m.running, m.otherLeaders, m.relay.Check) })
 	m.workers.Go(m.shareDirectory)
+	m.workers.Go(m.watchRoster)
 	if !n.definitions.atStart {
 		close(m.defined)
 	} else {
@@ -134,7 +136,7 @@ func (m *member) open(cfg *Settings) error {
 func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set, error) {
 	n, b := m.node, &cfg.Broker
 	replica := cluster.Config{
-		Name: m.cfg.Name, Peers: peer.Names(m.cfg.Peers), Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout,
+		Name: m.cfg.Name, Peers: m.roster, Dial: m.dialer(peer.Raft), ElectionTimeout: m.cfg.ElectionTimeout,
 		Follower: follower.Config{
 			Data: b.Data, SegmentSize: b.SegmentSize, CheckpointEvery: b.CheckpointEvery,
 			Direct: b.Direct, WriteBuffer: m.followerWriteBuffer(cfg.MemoryLimit),

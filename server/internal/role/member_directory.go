@@ -5,14 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/directory"
-	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
@@ -31,7 +29,7 @@ const (
 // openDirectory creates the node's view of the directory.
 func (m *member) openDirectory(cfg *Settings, logins []access.Step) {
 	m.directory = directory.New(directory.Config{
-		Peers:   slices.DeleteFunc(peer.Names(m.cfg.Peers), func(name string) bool { return name == m.cfg.Name }),
+		Peers:   m.withoutSelf(m.roster.Names()),
 		Cluster: m.clusterID, Ask: m.askForDirectory, Logger: m.node.logger,
 		Access: access.Config{LoopbackUsers: cfg.Broker.LoopbackUsers, Steps: logins},
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
@@ -32,6 +33,8 @@ type Role interface {
 	Identity() (string, net.Addr)
 	// ReloadSecret reads the cluster's secret file again. An error leaves the old secrets in use.
 	ReloadSecret() error
+	// SetPeers replaces the list of peers. An error leaves the old list in use.
+	SetPeers([]peer.Address) error
 	// Recovery reports what Open recovered from the data folder.
 	Recovery() broker.Recovery
 	// Failed is closed when the node cannot continue. [Node.Close] then returns the cause.

@@ -36,7 +36,7 @@ type Settings struct {
 	Shared func() map[string]string
 }
 
-// Cluster is server.ClusterConfig with its peers parsed. A reload does not change it.
+// Cluster is server.ClusterConfig with its peers parsed. It is immutable; see [Role.SetPeers] for reloads.
 type Cluster struct {
 	Name                            string // this node's, among Peers
 	Peers                           []peer.Address

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
@@ -127,4 +128,8 @@ func (o singleOperator) Backup(ctx context.Context, to string) (control.Backup, 
 // CopyIndex implements control.IndexCopier.
 func (o singleOperator) CopyIndex(name string) error {
 	return backup.MarkRefused(o.broker.CopyIndex(name))
+}
+
+func (s *single) SetPeers([]peer.Address) error {
+	return errors.New("a single node needs a restart to join a cluster")
 }

@@ -27,6 +27,7 @@ type message struct {
 type peer struct {
 	name        string
 	has, held   access.Revision
+	started     bool // Run has a goroutine for it
 	answered    bool // has is known
 	unreachable bool // the last exchange failed, and the node has not asked since
 	// An exchange is due while done is less than wanted.
@@ -42,16 +43,30 @@ const (
 // Run keeps this node and the others up to date with each other, until ctx ends.
 func (v *View) Run(ctx context.Context) {
 	var running sync.WaitGroup
-	for _, p := range v.mu.peers { // the map is immutable
-		running.Go(func() {
-			for ctx.Err() == nil && v.await(ctx, func() bool { return p.done < p.wanted || !p.held.Covers(v.revision()) && v.Control() != nil }) {
-				if !v.exchange(ctx, p) {
-					chans.Sleep(ctx, retryPause)
-				}
+	v.await(ctx, func() bool {
+		for _, p := range v.mu.peers {
+			if !p.started {
+				p.started = true
+				running.Go(func() { v.keepInStep(ctx, p) })
 			}
-		})
-	}
+		}
+		return false
+	})
 	running.Wait()
+}
+
+// keepInStep runs the exchanges with a node, until ctx ends or SetPeers drops the node.
+func (v *View) keepInStep(ctx context.Context, p *peer) {
+	dropped := false
+	due := func() bool {
+		dropped = v.mu.peers[p.name] != p
+		return dropped || p.done < p.wanted || !p.held.Covers(v.revision()) && v.Control() != nil
+	}
+	for ctx.Err() == nil && v.await(ctx, due) && !dropped {
+		if !v.exchange(ctx, p) {
+			chans.Sleep(ctx, retryPause)
+		}
+	}
 }
 
 // Refresh asks all nodes for a newer revision. It returns when they have answered or failed, or when ctx ends. The answer of the node
@@ -71,7 +86,7 @@ func (v *View) Refresh(ctx context.Context, decisive string) {
 			if p.name == decisive && p.done >= n && !p.unreachable {
 				return true
 			}
-			all = all && p.done >= n
+			all = all && (p.done >= n || v.mu.peers[p.name] != p)
 		}
 		return all
 	})

@@ -17,7 +17,7 @@ import (
 
 // Config connects a View to its node.
 type Config struct {
-	// Peers has the names of the other nodes.
+	// Peers has the names of the other nodes, until [View.SetPeers] changes them.
 	Peers []string
 	// Cluster returns the id of group 0, or "" while the node is not a member.
 	Cluster func() string
@@ -50,10 +50,21 @@ const maxRecent = 16
 func New(cfg Config) *View {
 	v := &View{cfg: cfg, control: access.New(cfg.Access)}
 	v.mu.peers, v.mu.leaders, v.mu.changed = make(map[string]*peer), make(map[*leader]struct{}), make(chan struct{})
-	for _, name := range cfg.Peers {
-		v.mu.peers[name] = &peer{name: name, wanted: 1}
-	}
+	v.SetPeers(cfg.Peers)
 	return v
+}
+
+// SetPeers replaces the names of the other nodes.
+func (v *View) SetPeers(names []string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	maps.DeleteFunc(v.mu.peers, func(name string, _ *peer) bool { return !slices.Contains(names, name) })
+	for _, name := range names {
+		if v.mu.peers[name] == nil {
+			v.mu.peers[name] = &peer{name: name, wanted: 1}
+		}
+	}
+	v.notifyLocked()
 }
 
 // Control checks logins against the view. It returns nil until the directory is known.

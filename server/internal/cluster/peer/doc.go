@@ -18,6 +18,12 @@
 // acceptor answers with its own name in the same form. In TLS 1.3 the dialer finishes first, so only this answer tells it that its
 // certificate was accepted.
 //
+// # Addresses
+//
+// The handshake proves a peer's name, so any address is safe to try. A dial begins with the last one that worked, and asks DNS only if
+// that fails or is slow. Each peer has one lookup at a time, in the background and with a back-off. While DNS fails, a dial also tries
+// the address that an earlier process has stored, and the one that the peer last connected from.
+//
 // # Dead connections
 //
 // A connection fails about five seconds after the other machine has stopped answering; a relayed one may take ten.
@@ -27,4 +33,5 @@
 // # Goroutines
 //
 // [Listen] starts the goroutine that looks for dead connections. [Network.Serve] starts one for each connection that it accepts.
+// [Network.Dial] starts one for each address that it tries, and waits for them. Close waits for lookups and writes of the address file.
 package peer

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,14 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
-const (
-	// resolveTimeout leaves time to ask a second name server.
-	resolveTimeout = 8 * time.Second
-	// connectTimeout allows one repeated SYN. A new attempt then finds the end of a partition sooner than the kernel's back-off would.
-	connectTimeout = 2 * time.Second
-	// acceptPause follows a failed accept, such as one without file descriptors.
-	acceptPause = 100 * time.Millisecond
-)
+// acceptPause follows a failed accept, such as one without file descriptors.
+const acceptPause = 100 * time.Millisecond
 
 // Config describes one node's place in the network.
 type Config struct {
@@ -36,8 +29,12 @@ type Config struct {
 	Secrets [][]byte
 	// Listen is the address of the cluster port. The default is the node's own entry in Peers.
 	Listen string
+	// AddressFile keeps the last good IP addresses for the next start. It is written only after a successful Dial, and may be empty.
+	AddressFile string
 	// Logger may be nil.
 	Logger *slog.Logger
+
+	resolve func(ctx context.Context, host string) ([]string, error) // tests replace DNS
 }
 
 // Network is a node's cluster port and its connections. Its methods may be called from any goroutine.
@@ -46,15 +43,17 @@ type Config struct {
 // One of another service is a *transport.TLS directly over a *net.TCPConn. Its certificate is the other node's, never a relayed client's.
 type Network struct {
 	name     string
-	peers    []Address
+	book     AddressBook
+	file     addressFile
+	resolve  func(ctx context.Context, host string) ([]string, error)
 	listener *net.TCPListener
 	identity atomic.Pointer[identity]
 	lobby    lobby
 	failures failures
 
-	closed   context.Context
-	cancel   context.CancelFunc
-	watching sync.WaitGroup
+	closed  context.Context
+	cancel  context.CancelFunc
+	workers sync.WaitGroup
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
@@ -65,31 +64,38 @@ func Listen(config Config) (*Network, error) {
 	logger := cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	n := &Network{
 		name:     config.Name,
-		peers:    slices.Clone(config.Peers),
+		file:     addressFile{path: config.AddressFile},
+		resolve:  config.resolve,
 		lobby:    lobby{left: make(chan struct{}, 1)},
 		failures: failures{logger: logger, reported: make(map[error]map[string]time.Time)},
 		conns:    make(map[*conn]struct{}),
 	}
-	own, err := n.addressOf(config.Name)
+	if n.resolve == nil {
+		n.resolve = net.DefaultResolver.LookupHost
+	}
+	n.book = AddressBook{saved: n.file.load(), hosts: make(map[string]*host)}
+	n.book.SetListed(config.Peers)
+	own, err := n.book.find(config.Name)
 	if err != nil {
 		return nil, fmt.Errorf("--node-name: %w", err)
 	}
 	if err := n.SetSecrets(config.Secrets); err != nil {
 		return nil, err
 	}
-	listen := net.ListenConfig{KeepAlive: -1}
-	listen.SetMultipathTCP(false) // an MPTCP socket lacks the options that watchAs sets
-	listener, err := listen.Listen(context.Background(), "tcp", cmp.Or(config.Listen, own))
+	if config.Listen != "" {
+		n.listener, err = listen(config.Listen)
+	} else {
+		n.listener, err = n.listenAs(own)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open the cluster port (--cluster-listen sets its address): %w", err)
 	}
-	n.listener = listener.(*net.TCPListener)
-	if host, _, _ := net.SplitHostPort(own); config.Listen == "" && n.isLoopbackByAccident(host) {
+	if config.Listen == "" && n.isLoopbackByAccident(own.name) {
 		logger.Warn("this node's host name resolves to a loopback address, which other machines cannot reach; set --cluster-listen",
-			"host", host, "address", n.Addr())
+			"host", own.name, "address", n.Addr())
 	}
 	n.closed, n.cancel = context.WithCancel(context.Background())
-	n.watching.Go(n.watch)
+	n.workers.Go(n.watch)
 	return n, nil
 }
 
@@ -98,14 +104,50 @@ func (n *Network) isLoopbackByAccident(host string) bool {
 	return n.listener.Addr().(*net.TCPAddr).IP.IsLoopback() && net.ParseIP(host) == nil && host != "localhost"
 }
 
-func (n *Network) addressOf(name string) (string, error) {
-	for _, p := range n.peers {
-		if p.Name == name {
-			return p.HostPort, nil
+func listen(address string) (*net.TCPListener, error) {
+	config := net.ListenConfig{KeepAlive: -1}
+	config.SetMultipathTCP(false) // an MPTCP socket lacks the options that watchAs sets
+	listener, err := config.Listen(context.Background(), "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return listener.(*net.TCPListener), nil
+}
+
+// listenAs listens on the node's own entry in the list of peers. If DNS fails or is slow, it uses the address of the last start.
+func (n *Network) listenAs(own *host) (*net.TCPListener, error) {
+	if saved := n.book.saved[own.name]; saved != "" {
+		ctx, cancel := context.WithTimeout(context.Background(), slowLookup)
+		defer cancel()
+		if _, err := n.resolve(ctx, own.name); err != nil {
+			if listener, err := listen(net.JoinHostPort(saved, own.port)); err == nil {
+				return listener, nil
+			}
 		}
 	}
-	return "", fmt.Errorf("%q is not in --cluster-peers, which names %s", name, strings.Join(Names(n.peers), ", "))
+	listener, err := listen(own.String())
+	if err == nil && !own.literal {
+		n.file.set(own.name, ipOf(listener.Addr()))
+	}
+	return listener, err
 }
+
+func ipOf(address net.Addr) string {
+	ip, _, _ := net.SplitHostPort(address.String())
+	return ip
+}
+
+// spawn runs work in a goroutine that Close waits for. It does nothing once the network is closed.
+func (n *Network) spawn(work func()) {
+	n.mu.Lock() // Close takes the lock between cancelling and waiting
+	defer n.mu.Unlock()
+	if n.closed.Err() == nil {
+		n.workers.Go(work)
+	}
+}
+
+// AddressBook returns the addresses that Dial uses.
+func (n *Network) AddressBook() *AddressBook { return &n.book }
 
 // Addr returns the address of the cluster port.
 func (n *Network) Addr() net.Addr { return n.listener.Addr() }
@@ -163,36 +205,36 @@ func (n *Network) admit(c *conn) (from string, service Service, ok bool) {
 	}
 	if err != nil {
 		if n.closed.Err() == nil {
-			host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
-			n.failures.report("cluster connection refused", host, explain(err))
+			n.failures.report("cluster connection refused", ipOf(c.RemoteAddr()), explain(err))
 		}
 		c.Close()
+	} else if h, unknown := n.book.find(from); unknown == nil {
+		h.noteSource(ipOf(c.RemoteAddr()))
 	}
 	return from, service, err == nil
 }
 
-// Dial connects to a peer, whose host name it resolves again each time. When it returns, both nodes have proved their names. The context
-// does not affect the connection after that.
+// Dial connects to a peer. When it returns, both nodes have proved their names. The context does not affect the connection after that.
+// If the peer's last good address refuses and no other accepts, the error matches syscall.ECONNREFUSED, and does not wait for DNS.
 func (n *Network) Dial(ctx context.Context, name string, service Service) (net.Conn, error) {
-	address, err := n.addressOf(name)
+	h, err := n.book.find(name)
+	if n.closed.Err() != nil {
+		err = net.ErrClosed
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to a node: %w", err)
 	}
-	c, err := n.dial(ctx, name, address, service)
+	s := search{network: n, host: h, name: name, service: service, tried: make(map[string]error), results: make(chan attempt)}
+	c, err := s.run(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("connect to node %s at %s: %w", name, address, err)
+		return nil, fmt.Errorf("connect to node %s at %s: %w", name, h, err)
 	}
 	return c.handOut(service), nil
 }
 
-func (n *Network) dial(ctx context.Context, name, address string, service Service) (*conn, error) {
-	if n.closed.Err() != nil {
-		return nil, net.ErrClosed
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.closed, cancel)()
-	tcp, err := connect(ctx, address)
+// dial connects to one IP address within a timeout, and then runs the handshake.
+func (n *Network) dial(ctx context.Context, name, address string, service Service, timeout time.Duration) (*conn, error) {
+	tcp, err := connect(ctx, address, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -218,24 +260,11 @@ func (n *Network) dial(ctx context.Context, name, address string, service Servic
 	return c, nil
 }
 
-// connect tries each address of a host in turn.
-func connect(ctx context.Context, address string) (*net.TCPConn, error) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, err
-	}
-	resolving, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	ips, err := net.DefaultResolver.LookupHost(resolving, host)
-	if err != nil {
-		return nil, err
-	}
-	dialer := net.Dialer{Timeout: connectTimeout, KeepAlive: -1}
-	for _, ip := range ips {
-		var nc net.Conn
-		if nc, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(ip, port)); err == nil {
-			return nc.(*net.TCPConn), nil
-		}
+func connect(ctx context.Context, address string, timeout time.Duration) (*net.TCPConn, error) {
+	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1}
+	nc, err := dialer.DialContext(ctx, "tcp", address)
+	if err == nil {
+		return nc.(*net.TCPConn), nil
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err // Dial names the address
@@ -281,7 +310,7 @@ func (n *Network) Close() error {
 	for _, c := range n.connections() {
 		c.Close()
 	}
-	n.watching.Wait()
+	n.workers.Wait()
 	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}

@@ -46,11 +46,15 @@ func (n *node) Write(line []byte) (int, error) {
 
 func start(t testing.TB, name string, peers []Address, secrets ...[]byte) *node {
 	t.Helper()
+	return startWith(t, Config{Name: name, Peers: append(peers, Address{name, "127.0.0.1:0"}), Secrets: secrets})
+}
+
+func startWith(t testing.TB, config Config) *node {
+	t.Helper()
 	n := &node{accepted: make(chan accepted, 16), warnings: make(chan string, 1024)}
 	var err error
-	n.Network, err = Listen(Config{
-		Name: name, Peers: append(peers, Address{name, "127.0.0.1:0"}), Secrets: secrets, Logger: slog.New(slog.NewTextHandler(n, nil)),
-	})
+	config.Logger = slog.New(slog.NewTextHandler(n, nil))
+	n.Network, err = Listen(config)
 	check(t, err)
 	var serving sync.WaitGroup
 	serving.Go(func() {

@@ -43,20 +43,39 @@ func (s *Set) run() {
 			return
 		}
 	}
-	for peer := range s.redial {
-		s.workers.Go(func() { s.receiveBulletins(peer) })
-	}
 	s.workers.Go(s.steward)
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
 	for {
+		peers, changed := s.cfg.Node.Peers.Watch()
+		s.listenTo(peers)
 		s.refresh()
 		select {
+		case <-changed:
 		case <-s.wake:
 		case <-ticker.C:
 		case <-s.ctx.Done():
 			return
 		}
+	}
+}
+
+// listenTo starts to receive the bulletins of the peers that are new.
+func (s *Set) listenTo(peers []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, peer := range peers {
+		if peer == s.cfg.Node.Name || s.mu.redial[peer] != nil {
+			continue
+		}
+		redial := make(chan struct{}, 1)
+		s.mu.redial[peer] = redial
+		s.workers.Go(func() {
+			s.receiveBulletins(peer, redial)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			delete(s.mu.redial, peer)
+		})
 	}
 }
 
@@ -178,9 +197,10 @@ func (s *Set) sendBulletins(peer string, news *cluster.News) {
 	defer news.Close()
 	s.mu.Lock()
 	s.mu.asked = true
+	redial := s.mu.redial[peer]
 	s.mu.Unlock()
 	chans.Signal(s.wake)
-	chans.Signal(s.redial[peer]) // it may just have started
+	chans.Signal(redial) // it may just have started
 	for sent := (*bulletin)(nil); ; {
 		s.mu.Lock()
 		own, revised := s.mu.own, s.mu.revised
@@ -201,8 +221,8 @@ func (s *Set) sendBulletins(peer string, news *cluster.News) {
 	}
 }
 
-// receiveBulletins reads a peer's bulletins from a connection.
-func (s *Set) receiveBulletins(peer string) {
+// receiveBulletins reads a peer's bulletins, and dials again for as long as the peer is in the roster.
+func (s *Set) receiveBulletins(peer string, redial <-chan struct{}) {
 	note := func(b *bulletin) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -211,7 +231,7 @@ func (s *Set) receiveBulletins(peer string) {
 		}
 		chans.Signal(s.wake)
 	}
-	for {
+	for slices.Contains(s.cfg.Node.Peers.Names(), peer) {
 		if news, err := cluster.DialNews(s.ctx, &s.cfg.Node, peer); err == nil {
 			for b := (*bulletin)(nil); news.Receive(&b, bulletinTimeout) == nil; b = nil {
 				if b != nil {
@@ -222,7 +242,7 @@ func (s *Set) receiveBulletins(peer string) {
 			note(nil)
 		}
 		select {
-		case <-s.redial[peer]:
+		case <-redial:
 		case <-time.After(heartbeatInterval):
 		case <-s.ctx.Done():
 			return

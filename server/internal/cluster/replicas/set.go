@@ -40,7 +40,6 @@ type Set struct {
 	holds   int // one more than the highest group whose files the node had at its start
 	started time.Time
 	joins   chan struct{}
-	redial  map[string]chan struct{} // by peer
 
 	wake, wakeSteward chan struct{}
 	failed            chan struct{}
@@ -62,7 +61,8 @@ type Set struct {
 		own       *bulletin
 		revised   chan struct{} // closed when own is replaced
 		heard     map[string]*bulletin
-		refreshed chan struct{} // closed by each refresh
+		redial    map[string]chan struct{} // by peer, for those whose bulletins a goroutine receives
+		refreshed chan struct{}            // closed by each refresh
 		err       error
 	}
 }
@@ -86,18 +86,14 @@ func Start(cfg Config) (*Set, error) {
 	cfg.Node.Logger = cmp.Or(cfg.Node.Logger, slog.New(slog.DiscardHandler))
 	cfg.Node.Hub = cmp.Or(cfg.Node.Hub, new(cluster.Hub))
 	s := &Set{
-		cfg: cfg, started: time.Now(), joins: make(chan struct{}, maxJoins), redial: make(map[string]chan struct{}),
+		cfg: cfg, started: time.Now(), joins: make(chan struct{}, maxJoins),
 		wake: make(chan struct{}, 1), wakeSteward: make(chan struct{}, 1), failed: make(chan struct{}),
 	}
 	s.mu.own, s.mu.heard, s.mu.revised, s.mu.refreshed = new(bulletin), make(map[string]*bulletin), make(chan struct{}), make(chan struct{})
 	for g := range s.mu.groups {
 		s.mu.groups[g].changed = make(chan struct{})
 	}
-	for _, name := range cfg.Node.Peers {
-		if name != cfg.Node.Name {
-			s.redial[name] = make(chan struct{}, 1)
-		}
-	}
+	s.mu.redial = make(map[string]chan struct{})
 	var err error
 	if s.first, err = cluster.Start(s.nodeConfig(0, nil)); err != nil {
 		return nil, err

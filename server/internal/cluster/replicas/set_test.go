@@ -92,7 +92,7 @@ func (s *sim) start(names ...string) {
 		set, err := Start(Config{
 			Groups: s.groups, RebalanceAfter: 2 * time.Second,
 			Node: cluster.Config{
-				Name: name, Peers: s.peers, Dial: dial, Logger: slog.New(slog.NewTextHandler(s, nil)).With("on", name),
+				Name: name, Peers: cluster.NewRoster(s.peers, nil), Dial: dial, Logger: slog.New(slog.NewTextHandler(s, nil)).With("on", name),
 				Follower: follower.Config{Data: s.path(name, 0), SegmentSize: 1 << 16, Disk: disk},
 			},
 			Lead: func(group int, t cluster.Takeover) (cluster.Leader, error) {

@@ -87,7 +87,7 @@ func (s *Set) listCopies(view *api.GroupStatus, seats []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keepers []string
-	for _, name := range slices.Sorted(slices.Values(s.cfg.Node.Peers)) {
+	for _, name := range s.cfg.Node.Peers.Names() {
 		b := s.mu.heard[name]
 		if name == s.cfg.Node.Name {
 			b = s.mu.own

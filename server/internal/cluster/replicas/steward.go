@@ -36,12 +36,13 @@ func (s *Set) target() (groups int, all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	asks, holds, heard := s.cfg.Groups, s.holds, 1
-	for _, b := range s.mu.heard {
-		if b.Cluster == s.mu.own.Cluster {
+	names := s.cfg.Node.Peers.Names()
+	for _, name := range names {
+		if b := s.mu.heard[name]; b != nil && b.Cluster == s.mu.own.Cluster {
 			asks, holds, heard = min(asks, b.Asks), max(holds, b.Holds), heard+1
 		}
 	}
-	return min(max(asks, holds), len(s.mu.groups)), heard == len(s.cfg.Node.Peers)
+	return min(max(asks, holds), len(s.mu.groups)), heard == len(names)
 }
 
 // nextLayout returns what the layout should be, or nil if the cluster should have none.
@@ -59,7 +60,7 @@ func (s *Set) nextLayout(layout *cluster.Layout, status *api.ClusterStatus) *clu
 		}
 	}
 	count := layout.Count()
-	complete := !slices.ContainsFunc(s.cfg.Node.Peers, func(name string) bool { return !slices.Contains(fit, name) })
+	complete := !slices.ContainsFunc(s.cfg.Node.Peers.Names(), func(name string) bool { return !slices.Contains(fit, name) })
 	if target, all := s.target(); all && complete && agreed && status.FeatureLevel >= group.LevelGroups {
 		count = max(count, target)
 	}
