@@ -84,11 +84,24 @@ func lowestFree(fd int) int {
 
 // usableDescriptors is how many descriptors there may be before connections have to wait.
 func usableDescriptors() int {
+	usable, _ := descriptorLimits()
+	return usable
+}
+
+// reserveUsed returns the share of the reserved descriptors that is in use.
+func reserveUsed() float64 {
+	usable, reserved := descriptorLimits()
+	next := lowestFree(unix.Stdin) // the runtime opens it if the process starts without it
+	return min(1, float64(max(0, next-usable))/float64(max(1, reserved)))
+}
+
+func descriptorLimits() (usable, reserved int) {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil || limit.Cur > 1<<30 {
-		return 1 << 30
+		return 1 << 30, 0
 	}
-	return int(limit.Cur - min(limit.Cur/8, 32))
+	reserved = int(min(limit.Cur/8, 32))
+	return int(limit.Cur) - reserved, reserved
 }
 
 func (p *port) warn(why error) {

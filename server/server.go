@@ -55,7 +55,7 @@ func Open(cfg Config) (*Server, error) {
 	if s.openHTTP(); err == nil {
 		err = s.node.Open(role.Ports{
 			Listeners: s.openPorts, Certificates: s.shownCertificates, ProxiesListed: s.proxiesListed(),
-			AdmitRequest: admitRequest, NewHTTPServer: s.httpServer,
+			AdmitRequest: admitRequest, NewHTTPServer: s.httpServer, ReserveUsed: reserveUsed,
 		})
 	}
 	if err != nil {

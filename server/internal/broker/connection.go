@@ -85,6 +85,8 @@ type Connection struct {
 	exclusive []*queue.Queue          // to be deleted with the connection (QUEUE-10)
 	sweep     int                     // length of exclusive at which deleted queues are pruned
 	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
+
+	awaitedConfirms bool // AwaitLastConfirms has waited
 }
 
 // reader holds the state that a connection's reader needs only while it is active.

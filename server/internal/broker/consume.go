@@ -228,6 +228,8 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
 	switch b := c.vhost.broker; {
 	case b.cfg.Cluster == nil:
+	case c.draining():
+		return c.awaitDrained
 	case !b.mayDeliver():
 		return b.awaitLease
 	case q.Durable && q.HasPriorities() && c.appended > b.term.Safe(): // the client's own last message may be the first to go

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // handover is the progress of [Broker.Drain].
@@ -41,7 +42,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	if b.cfg.Cluster == nil || b.handover.begun.Swap(true) {
 		return
 	}
-	b.awaitAcks(ctx)
+	b.awaitAcks(ctx, anyConnection)
 	b.handover.closed.Store(true)
 	b.Stop()
 	done := make(chan struct{})
@@ -56,11 +57,23 @@ func (b *Broker) Drain(ctx context.Context) {
 	}
 }
 
+func anyConnection(*Connection) bool { return true }
+
+// awaitAllAcks waits until no delivery is unacked or unsent, or until ctx or the term ends.
+func (b *Broker) awaitAllAcks(ctx context.Context, of func(*Connection) bool) {
+	const interval = 25 * time.Millisecond // a count visits every channel, and the wait may be long
+	for !b.term.Ended() && b.countOpenDeliveries(of) > 0 {
+		if !chans.Sleep(ctx, interval) {
+			return
+		}
+	}
+}
+
 // awaitAcks waits until no delivery is unacked or unsent, or their number has stopped falling.
-func (b *Broker) awaitAcks(ctx context.Context) {
+func (b *Broker) awaitAcks(ctx context.Context, of func(*Connection) bool) {
 	began := time.Now()
 	changed, before := began, 0
-	for open := b.countOpenDeliveries(); open > 0; open = b.countOpenDeliveries() {
+	for open := b.countOpenDeliveries(of); open > 0; open = b.countOpenDeliveries(of) {
 		if open != before {
 			changed, before = time.Now(), open
 		}
@@ -77,12 +90,15 @@ func (b *Broker) awaitAcks(ctx context.Context) {
 	}
 }
 
-// countOpenDeliveries returns the sum of the unacked deliveries and the unsent ones.
-func (b *Broker) countOpenDeliveries() (n int) {
+// countOpenDeliveries returns the sum of the unacked deliveries and the unsent ones, of the selected connections.
+func (b *Broker) countOpenDeliveries(of func(*Connection) bool) (n int) {
 	for vh := range b.hosts {
 		clients := vh.openConnections()
 		vh.LockQueues()
 		for _, c := range clients {
+			if !of(c) {
+				continue
+			}
 			n += c.Outlet.countUnsent()
 			for _, s := range c.sessions {
 				n += s.Unsettled()

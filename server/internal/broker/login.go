@@ -18,6 +18,8 @@ import (
 type User struct {
 	queue.User
 	login access.Login // immutable; a connection renews its own copy
+	// Relay is nil unless another node relays the client over a shared connection.
+	Relay Relay
 }
 
 // UserOf returns the User for a login.

@@ -40,7 +40,10 @@ type unsentBatch struct {
 }
 
 // Room implements [queue.Outlet].
-func (o *Outlet) Room() bool {
+func (o *Outlet) Room() bool { return !o.conn.draining() && o.takesMore() }
+
+// takesMore is Room for a direct reply, which a running job may need while its relay drains.
+func (o *Outlet) takesMore() bool {
 	if o.pausedForMemory() {
 		return false
 	}

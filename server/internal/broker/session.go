@@ -45,6 +45,9 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 	s := &Session{connection: c, Session: queue.NewSession(number, &c.Outlet)}
 	s.Confirms.session, s.Replies.session, s.XA.session = s, s, s
 	s.Session.User, s.Session.Protocol = &c.user.User, c.protocol
+	if c.user.Relay != nil {
+		s.Session.Interrupted = c.RelayInterrupted
+	}
 	c.vhost.LockQueues()
 	c.sessions = append(c.sessions, s)
 	c.vhost.UnlockQuiet()
@@ -67,13 +70,14 @@ func (s *Session) Close() {
 	c := s.connection
 	s.XA.leave()
 	c.publishing.Load().leave(s)
+	c.AwaitLastConfirms()
 	s.Confirms.close()
 
 	outcome := queue.Abandoned
 	if s.ClosedByClient {
 		outcome = queue.Closed
 	}
-	outcome = c.vhost.broker.unlessInterrupted(outcome)
+	outcome = c.vhost.broker.unlessInterrupted(outcome, c.user.Relay)
 	c.vhost.LockQueues()
 	consumers := len(s.Consumers())
 	c.vhost.emitCancelled(nil, s.Consumers())
@@ -98,9 +102,10 @@ func (s *Session) Close() {
 	c.vhost.DeleteOrphans()
 }
 
-// unlessInterrupted returns o, or Interrupted if the broker is stopping or handing over, which is no failure of a consumer.
-func (b *Broker) unlessInterrupted(o queue.Outcome) queue.Outcome {
-	if b.stopping.Load() || b.HandingOver() {
+// unlessInterrupted returns o, or Interrupted if the broker is stopping or handing over, or the consumer's relay is interrupted.
+// None of these is a failure of the consumer. relay may be nil.
+func (b *Broker) unlessInterrupted(o queue.Outcome, relay Relay) queue.Outcome {
+	if b.stopping.Load() || b.HandingOver() || relay != nil && relay.Interrupted() {
 		return queue.Interrupted
 	}
 	return o

@@ -19,6 +19,7 @@ type Work struct {
 	vhost        *VHost
 	messages     []routedMessage
 	accepted     []queue.Accepted
+	relay        Relay                      // of the client that has accepted last, or nil
 	bytes        int64                      // of the messages, by state.HeldBytes
 	memory       int                        // of the messages and their publishers
 	written      map[*access.Login]*written // where each login has published
@@ -93,6 +94,7 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 		if w.read == nil {
 			w.read = make(map[readQueue]struct{})
 		}
+		w.relay = s.connection.user.Relay
 		w.accepted, w.read[readQueue{s.connection.Rights.currentLogin(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
 	}
 	return nil
@@ -103,7 +105,7 @@ func (w *Work) Rollback() {
 	if len(w.accepted) > 0 {
 		w.vhost.LockQueues()
 		for i := range w.accepted {
-			w.accepted[i].Return(w.vhost.broker.unlessInterrupted(queue.Failed))
+			w.accepted[i].Return(w.vhost.broker.unlessInterrupted(queue.Failed, w.relay))
 		}
 		w.vhost.UnlockAndDispatch()
 	}

@@ -78,7 +78,7 @@ func (c *Conn) release() bool {
 	if c.arrival.Referred = c.Interrupted() == nil && !c.Broken(); !c.arrival.Referred {
 		return false
 	}
-	g.Lobby.onDisplace(c.socket.tcp, nil)
+	g.Lobby.onDisplace(baseOf(c.net), nil)
 	c.net.SetDeadline(time.Time{})
 	g.open.Done()
 	return true

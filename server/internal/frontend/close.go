@@ -82,13 +82,13 @@ func (g *Group) Handlers() (all []Handler) {
 
 func (g *Group) add(c *Conn) {
 	g.open.Add(1)
-	g.Lobby.onDisplace(c.socket.tcp, c)
+	g.Lobby.onDisplace(baseOf(c.net), c)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.conns == nil {
 		g.mu.conns, g.mu.closing = make(map[*Conn]struct{}), make(map[net.Conn]struct{})
 	}
-	if g.mu.conns[c] = struct{}{}; g.mu.stopped {
+	if g.mu.conns[c] = struct{}{}; g.mu.stopped || c.RelayInterrupted() {
 		c.stop()
 	}
 	if g.mu.aborted {
@@ -150,10 +150,10 @@ func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
 	if c.referred() && c.release() {
 		return
 	}
-	g, nc, tcp := c.Config.Group, c.net, c.socket.tcp
+	g, nc, base := c.Config.Group, c.net, baseOf(c.net)
 	defer g.open.Done()
-	defer g.Lobby.leave(tcp)
-	g.Lobby.onDisplace(tcp, nil)
+	defer g.Lobby.leave(base)
+	g.Lobby.onDisplace(base, nil)
 	if check := c.stall.check.Swap(nil); check != nil {
 		check.timer.Stop()
 	}
@@ -168,7 +168,7 @@ func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
 	}
 	g.mu.Unlock()
 	if timeout > 0 {
-		g.Lobby.enter(tcp) // no virtual host counts it any more
+		g.Lobby.enter(base) // no virtual host counts it any more
 		discardInput(nc)
 	}
 	if written != nil {

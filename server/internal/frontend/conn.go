@@ -161,7 +161,7 @@ func (c *Conn) Logger() *slog.Logger {
 func (c *Conn) Shrink() {
 	c.reading = nil
 	c.wakeups.Store(nil)
-	if _, pending := c.socket.progress(); !pending { // otherwise the scheduled check must keep its time
+	if _, pending := c.progress(); !pending { // otherwise the scheduled check must keep its time
 		c.restartStallWatch(c.stall.check.Load(), false)
 	}
 }

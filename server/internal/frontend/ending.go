@@ -124,7 +124,7 @@ func (c *Conn) LogClose(ending Ending, err, why error) {
 // LogEnd logs why a connection ended that the protocol did not close itself.
 func (c *Conn) LogEnd(err error) {
 	switch {
-	case errors.Is(err, ErrEnd), c.Stopping():
+	case errors.Is(err, ErrEnd), c.Stopping(), c.RelayInterrupted():
 	case errors.Is(err, ErrNotReading):
 		c.Logger().Warn("closing connection: the client has stopped reading", "after", c.Config.StallTimeout)
 	case !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed):

@@ -31,13 +31,13 @@ const (
 type Lobby struct {
 	mu     sync.Mutex
 	order  list.List // of *waiting, oldest first
-	places map[*net.TCPConn]*list.Element
+	places map[net.Conn]*list.Element
 	left   chan struct{} // capacity 1
 	warned time.Time
 }
 
 type waiting struct {
-	tcp   *net.TCPConn
+	base  net.Conn
 	since time.Time
 	owner interrupter // nil while nothing serves the connection
 }
@@ -51,7 +51,7 @@ type interruptFunc func()
 func (f interruptFunc) Interrupt(error) { f() }
 
 func (w *waiting) close() {
-	if w.tcp.Close(); w.owner != nil {
+	if w.base.Close(); w.owner != nil {
 		w.owner.Interrupt(ErrEnd) // it may be waiting without reading
 	}
 }
@@ -59,8 +59,8 @@ func (w *waiting) close() {
 // Admit waits until there is room for another connection that has not logged in, for half a second at most, and then counts nc as one. It is
 // called right after Accept, so that further clients wait in the kernel. memoryLimit is the broker's; 0 means none.
 func (l *Lobby) Admit(nc net.Conn, memoryLimit int64, logger *slog.Logger) {
-	tcp, ok := layer[*net.TCPConn](nc)
-	if !ok || memoryLimit == 0 {
+	base := baseOf(nc)
+	if base == nil || memoryLimit == 0 {
 		return
 	}
 	size := max(int(memoryLimit/lobbyDivisor/lobbyConnBytes), minLobby)
@@ -70,19 +70,17 @@ func (l *Lobby) Admit(nc net.Conn, memoryLimit int64, logger *slog.Logger) {
 		case <-time.After(wait):
 		}
 	}
-	l.enter(tcp)
+	l.enter(base)
 }
 
 // OnDisplace has f called if a new connection displaces nc, until a [Conn] serves nc.
 func (l *Lobby) OnDisplace(nc net.Conn, f func()) {
-	tcp, _ := layer[*net.TCPConn](nc)
-	l.onDisplace(tcp, interruptFunc(f))
+	l.onDisplace(baseOf(nc), interruptFunc(f))
 }
 
 // Dismiss stops counting an admitted connection that no [Conn] will serve.
 func (l *Lobby) Dismiss(nc net.Conn) {
-	tcp, _ := layer[*net.TCPConn](nc)
-	l.leave(tcp)
+	l.leave(baseOf(nc))
 }
 
 // makeRoom closes connections until fewer than size are left. If the oldest is too young, it returns how long to wait, and a channel
@@ -95,7 +93,7 @@ func (l *Lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, lef
 		if wait = lobbyGrace - time.Since(oldest.since); wait > 0 {
 			break
 		}
-		l.leaveLocked(oldest.tcp)
+		l.leaveLocked(oldest.base)
 		displaced = append(displaced, oldest)
 	}
 	warn := len(displaced) > 0 && time.Since(l.warned) > lobbyWarnEvery
@@ -114,46 +112,55 @@ func (l *Lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, lef
 }
 
 // enter adds a connection, unless it is nil or there already.
-func (l *Lobby) enter(tcp *net.TCPConn) {
-	if l == nil || tcp == nil {
+func (l *Lobby) enter(base net.Conn) {
+	if l == nil || base == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.places == nil {
-		l.places, l.left = make(map[*net.TCPConn]*list.Element), make(chan struct{}, 1)
+		l.places, l.left = make(map[net.Conn]*list.Element), make(chan struct{}, 1)
 	}
-	if l.places[tcp] == nil {
-		l.places[tcp] = l.order.PushBack(&waiting{tcp: tcp, since: time.Now()})
+	if l.places[base] == nil {
+		l.places[base] = l.order.PushBack(&waiting{base: base, since: time.Now()})
 	}
 }
 
 // onDisplace records what serves a connection, if the connection is there. owner may be nil.
-func (l *Lobby) onDisplace(tcp *net.TCPConn, owner interrupter) {
+func (l *Lobby) onDisplace(base net.Conn, owner interrupter) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if place := l.places[tcp]; place != nil {
+	if place := l.places[base]; place != nil {
 		place.Value.(*waiting).owner = owner
 	}
 }
 
 // leave removes a connection, if it is there.
-func (l *Lobby) leave(tcp *net.TCPConn) {
+func (l *Lobby) leave(base net.Conn) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leaveLocked(tcp)
+	l.leaveLocked(base)
 }
 
-func (l *Lobby) leaveLocked(tcp *net.TCPConn) {
-	if place := l.places[tcp]; place != nil {
+func (l *Lobby) leaveLocked(base net.Conn) {
+	if place := l.places[base]; place != nil {
 		l.order.Remove(place)
-		delete(l.places, tcp)
+		delete(l.places, base)
 		chans.Signal(l.left)
 	}
+}
+
+// baseOf returns the TCP socket or the multiplexed stream below a connection's layers, or nil. The lobby knows connections by it.
+func baseOf(nc net.Conn) net.Conn {
+	if tcp, ok := layer[*net.TCPConn](nc); ok {
+		return tcp
+	}
+	stream, _ := nc.(Multiplexed)
+	return stream
 }

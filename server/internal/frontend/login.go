@@ -107,6 +107,7 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 	}
 	user := broker.UserOf(login)
 	user.Peer, user.Connection, c.facts.Since = c.facts.Peer, name, time.Now()
+	user.Relay, _ = c.net.(Multiplexed)
 	client, err := c.Config.Broker.Connect(user, vhost, sink)
 	if err != nil {
 		return err
@@ -116,7 +117,7 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 		client.Gone()
 		return err
 	}
-	c.Config.Group.Lobby.leave(c.socket.tcp)
+	c.Config.Group.Lobby.leave(baseOf(c.net))
 	c.Client, c.limited = client, client.Quota.Limited() // publishes may follow in the same read
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // socket is the TCP socket below a connection's layers.
 type socket struct {
 	// Immutable.
-	tcp     *net.TCPConn // nil for a connection in memory
+	tcp     *net.TCPConn // nil for a connection in memory, or a multiplexed one
 	raw     syscall.RawConn
 	direct  bool // the protocol's bytes are the socket's: there is no TLS and no WebSocket
 	relayed bool // the peer is another node: see [Relayed]
@@ -99,6 +99,8 @@ func (c *Conn) readSocket(into ReadBuffer) (n int, err error) {
 		if err = cmp.Or(err, c.err); err == nil {
 			n = c.n
 		}
+	} else if stream, ok := c.net.(Multiplexed); ok {
+		n, err = c.readMultiplexed(stream, into)
 	} else {
 		if c.gathering {
 			s.control(c.stopGathering)
@@ -161,9 +163,12 @@ func (s *socket) quickAck() {
 }
 
 // HungUp reports whether the client has closed its side, without reading what it sent.
-func (c *Conn) HungUp() bool { return c.socket.hungUp() }
+func (c *Conn) HungUp() bool { return c.socket.hungUp(c.net) }
 
-func (s *socket) hungUp() bool {
+func (s *socket) hungUp(nc net.Conn) bool {
+	if stream, ok := nc.(Multiplexed); ok {
+		return stream.HungUp()
+	}
 	events := 0
 	open := s.control(func(fd uintptr) {
 		events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
@@ -187,8 +192,11 @@ func abort(nc net.Conn) {
 }
 
 // progress returns how many bytes the peer has acknowledged, and whether more are waiting for it.
-func (s *socket) progress() (acked uint64, pending bool) {
-	s.control(func(fd uintptr) {
+func (c *Conn) progress() (acked uint64, pending bool) {
+	if stream, ok := c.net.(Multiplexed); ok {
+		return stream.Progress()
+	}
+	c.socket.control(func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			acked, pending = info.Bytes_acked, info.Notsent_bytes > 0 || info.Unacked > 0
 		}

@@ -55,7 +55,7 @@ func (c *Conn) restartStallWatch(last *stallCheck, expired bool) {
 		last.timer.Stop()
 	}
 	writing := c.stall.writing.Load()
-	switch acked, pending := c.socket.progress(); {
+	switch acked, pending := c.progress(); {
 	case expired && pending && last != nil && last.pending && last.acked == acked:
 		c.Interrupt(ErrNotReading)
 		c.abort()

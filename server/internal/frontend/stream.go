@@ -50,6 +50,9 @@ func NewStream(nc net.Conn) *Stream {
 // Next waits for input and returns either bytes or an error. The bytes are valid until the next call of Next or Release.
 func (s *Stream) Next() ([]byte, error) {
 	s.Release()
+	if stream, ok := s.net.(Multiplexed); ok {
+		return s.readMultiplexed(stream)
+	}
 	if _, inside := s.net.(*Inside); s.socket.raw == nil || s.secure == nil && !inside && (!s.socket.direct || s.socket.buffered) {
 		return s.readBlocking()
 	}
@@ -74,13 +77,30 @@ func (s *Stream) readBlocking() ([]byte, error) {
 	return s.own[:n], nil
 }
 
-func (s *Stream) receiveOnce(fd uintptr) (done bool) {
+func (s *Stream) readMultiplexed(from Multiplexed) ([]byte, error) {
+	if err := from.AwaitInput(); err != nil {
+		return nil, err
+	}
+	s.takeBuffer()
+	n, err := from.Read(*s.pooled)
+	if err != nil {
+		s.Release()
+		return nil, err
+	}
+	return (*s.pooled)[:n], nil
+}
+
+func (s *Stream) takeBuffer() {
 	if largeReads.Add(1) <= maxLargeReads {
 		s.pooled = largeBuffers.Get().(*[]byte)
 	} else {
 		largeReads.Add(-1)
 		s.pooled = recordBuffers.Get().(*[]byte)
 	}
+}
+
+func (s *Stream) receiveOnce(fd uintptr) (done bool) {
+	s.takeBuffer()
 	if s.secure != nil {
 		s.n, s.err = s.secure.ReadReady(fd, *s.pooled)
 	} else {
@@ -121,6 +141,8 @@ func (s *Stream) Write(p []byte) error {
 func (s *Stream) CloseWrite() bool {
 	if s.secure != nil {
 		_ = s.secure.CloseWrite()
+	} else if stream, ok := s.net.(Multiplexed); ok {
+		_ = stream.CloseWrite()
 	} else if !s.socket.direct {
 		return false
 	}
@@ -134,7 +156,7 @@ func (s *Stream) CloseWrite() bool {
 func (s *Stream) QuickAck() { s.socket.quickAck() }
 
 // HungUp is [Conn.HungUp].
-func (s *Stream) HungUp() bool { return s.socket.hungUp() }
+func (s *Stream) HungUp() bool { return s.socket.hungUp(s.net) }
 
 // Abort closes the socket below all layers, which ends every read and write. The caller must still close the connection.
 func (s *Stream) Abort() { abort(s.net) }

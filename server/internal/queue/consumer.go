@@ -210,7 +210,8 @@ func (c *Consumer) Cancel() {
 	}
 	q.justUnused = true
 	q.agenda.schedule(q)
-	if q.AutoDelete && !c.Transfers { // QUEUE-11
+	stays := q.Durable && c.Session.Interrupted != nil && c.Session.Interrupted()
+	if q.AutoDelete && !c.Transfers && !stays { // QUEUE-11
 		q.agenda.orphaned = append(q.agenda.orphaned, q)
 	}
 	q.Rest()

@@ -96,6 +96,8 @@ type Session struct {
 	User *User
 	// Window is used by protocols that have one.
 	Window Window
+	// Interrupted, unless nil, reports whether a node's stop or crash ends the session. Durable auto-delete queues then stay. Immutable.
+	Interrupted func() bool
 
 	outlet        Outlet
 	last          Tag

@@ -110,7 +110,7 @@ func (m *member) open(cfg *Settings) error {
 		n.logger.Warn("a cluster of fewer than three nodes stops if any node fails; add nodes to --cluster-peers",
 			"nodes", len(peers))
 	}
-	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: n.logger})
+	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Clients), IsShared: peer.IsShared, DialHTTP: m.dialer(peer.HTTP), Logger: n.logger})
 	m.openDirectory(cfg, logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
@@ -156,9 +156,15 @@ func (m *member) dialer(service peer.Service) func(context.Context, string) (net
 
 // servePeer takes a connection from another node.
 func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
+	if !m.hasDescriptorFor(service) {
+		m.node.reject(conn)
+		return
+	}
 	switch service {
 	case peer.Raft:
 		m.groups.Serve(from, conn)
+	case peer.Clients:
+		m.serveShared(from, conn)
 	case peer.Client:
 		m.serveRelayed(from, conn)
 	case peer.HTTP:
@@ -251,6 +257,7 @@ func (m *member) EndRequests() {}
 
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
+	m.relay.Drain(m.cfg.HandoverWait) // first: the confirms of those clients may need this node's replicas
 	m.stop()
 	m.desk.Stop()
 	err := m.groups.Stop()

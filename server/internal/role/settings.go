@@ -57,6 +57,8 @@ type Ports struct {
 	AdmitRequest func(*http.Request) (ended func())
 	// NewHTTPServer returns a server with the limits of the API's port.
 	NewHTTPServer func(http.HandlerFunc) *http.Server
+	// ReserveUsed returns the share of the reserved file descriptors that is in use, from 0 to 1.
+	ReserveUsed func() float64
 }
 
 // Endpoint describes the port that a client has connected to. The zero value is AMQP without TLS.

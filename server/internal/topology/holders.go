@@ -16,8 +16,9 @@ func (h *Host) hold(q *queue.Queue, holder *queue.Holder) error {
 }
 
 // EndHold is called when a queue's holder ends. It deletes an auto-delete queue, except a durable one while the broker stops.
-func (h *Host) EndHold(q *queue.Queue) {
-	if q.AutoDelete && !(q.Durable && h.of.stopping()) {
+// A durable queue also stays if the holder was interrupted by the stop or crash of another node.
+func (h *Host) EndHold(q *queue.Queue, interrupted bool) {
+	if q.AutoDelete && !(q.Durable && interrupted) && !(q.Durable && h.of.stopping()) {
 		h.DeleteIf(q, func() bool { return true })
 	}
 	h.LockQueues()

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
-// conn is a connection between two nodes. Only the service Raft uses it as a net.Conn; see [conn.handOut].
+// conn is a connection between two nodes. Only the services Raft and Clients use it as a net.Conn; see [conn.handOut].
 type conn struct {
 	network *Network
 	tcp     *net.TCPConn
@@ -43,7 +43,7 @@ type side func(net.Conn, syscall.RawConn, *tls.Config) *transport.TLS
 
 // handOut returns the connection as its service uses it. The front ends and the relay do their own batching.
 func (c *conn) handOut(service Service) net.Conn {
-	if service == Raft {
+	if service == Raft || c.isShared() {
 		return c
 	}
 	return c.tls

@@ -39,7 +39,7 @@ type Config struct {
 
 // Network is a node's cluster port and its connections. Its methods may be called from any goroutine.
 //
-// A connection of the service Raft batches its reads and writes, has the methods CloseWrite, TryWrite and Flush, and never blocks in Close.
+// A connection of the service Raft or Clients batches its reads and writes, has the methods CloseWrite, TryWrite and Flush, and never blocks in Close.
 // One of another service is a *transport.TLS directly over a *net.TCPConn. Its certificate is the other node's, never a relayed client's.
 type Network struct {
 	name     string
@@ -191,7 +191,7 @@ func (n *Network) accept() (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.wrap(tcp, transport.Server, n.identity.Load().config(Raft.protocol(), Client.protocol(), HTTP.protocol()))
+	return n.wrap(tcp, transport.Server, n.identity.Load().config(Raft.protocol(), Clients.protocol(), Client.protocol(), HTTP.protocol()))
 }
 
 // admit runs the handshake of an accepted connection, and closes the connection if that fails.
@@ -238,7 +238,7 @@ func (n *Network) dial(ctx context.Context, name, address string, service Servic
 	if err != nil {
 		return nil, err
 	}
-	c, err := n.wrap(tcp, transport.Client, n.identity.Load().config(service.protocol()))
+	c, err := n.wrap(tcp, transport.Client, n.identity.Load().config(service.offers()...))
 	if err != nil {
 		return nil, err
 	}

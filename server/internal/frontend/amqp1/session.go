@@ -213,7 +213,7 @@ func (s *session) release(how ending) (err error) {
 	for _, l := range s.links { // first, so that what returns below does not come back to this session
 		l.stop()
 	}
-	if b := c.Config.Broker; !c.Stopping() && !b.HandingOver() { // otherwise the broker returns the deliveries without counting them
+	if !c.Stopping() && !c.Config.HandingOver() && !c.RelayInterrupted() { // otherwise the broker returns the deliveries without counting them
 		s.rollBack(func(*transaction) bool { return true })
 		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) { return s.outcomeAtEnd(held, how), true })
 	}

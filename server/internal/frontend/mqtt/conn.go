@@ -329,6 +329,9 @@ func (c *conn) finish(why error) {
 	if errors.Is(why, frontend.ErrShutdown) || cutOff && !refused {
 		why = shuttingDown
 	}
+	if c.Client != nil {
+		c.Client.AwaitLastConfirms()
+	}
 	code, told := c.explain(why)
 	var last func(dst []byte) []byte
 	if told && !refused && c.Client != nil && c.version == mqtt.V5 {
@@ -339,7 +342,7 @@ func (c *conn) finish(why error) {
 		if err := c.Client.Flush(); err != nil { // publishes before the error still take effect
 			c.Client.Drop()
 		}
-		c.endSession(cutOff)
+		c.endSession(cutOff, c.RelayInterrupted() && !errors.Is(why, frontend.ErrEnd))
 	}
 	c.out.wait()
 	c.server.countConnection(-1)

@@ -350,14 +350,19 @@ func (c *conn) withRoom(write func() error) error {
 
 // endSession releases the connection's resources and its session. cutOff says that the end of the term has closed the connection. The
 // session's record then stays as it is, and the next leader finds it as after a crash.
-func (c *conn) endSession(cutOff bool) {
+// interrupted says that the relaying node has ended the connection, so the will gets the same grace as after a change of leader.
+func (c *conn) endSession(cutOff, interrupted bool) {
 	s := c.session
 	s.leftAt, s.dirty = c.server.broker.Now(), true
 	last := c.server.broker.Log().Last() // the client's own messages are logged by now
 	c.out.wait()                         // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
-	if !cutOff && s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
+	switch {
+	case cutOff, s.will == nil:
+	case interrupted:
+		s.holdWill(true, s.leftAt, max(0, c.server.cfg.WillGrace.Milliseconds()))
+	case s.willAt() <= s.leftAt || c.replacedByCleanStart():
 		c.publishOwnWill()
 	}
 	s.dateWill(last)

@@ -25,7 +25,7 @@ var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}
 
 // read waits for input and returns all unhandled bytes. The bytes are valid until keep is called.
 func (in *input) read(c *conn) ([]byte, error) {
-	in.probe = !c.NonBlocking() && len(in.kept) == 0 // WebSocket holds the buffer while it waits
+	in.probe = c.WaitsWithBuffer() && len(in.kept) == 0 // WebSocket holds the buffer while it waits
 	n, err := c.Read(in)
 	if err != nil {
 		in.Idle()

@@ -6,12 +6,21 @@
 //
 // # AMQP and MQTT
 //
-// Each client has a connection of its own to the leader. [Relay.Connect] sends a preamble: the length of the description in four bytes,
+// The clients of a node share one connection to each leading node, so they need no port, handshake or file descriptor there. Each has a
+// yamux stream with its own window, so a slow client holds up no other. The leader calls [Host.ServeShared]. Each end runs yamux's
+// goroutines and one for notices. With a node that is too old for this, each client has a connection of its own.
+//
+// [Relay.Connect] sends a preamble: the length of the description in four bytes,
 // and the description as JSON. The leader reads it with [ReadPreamble], and calls [Welcome] when its broker takes the client. Until
 // then no byte of the client is read, so after a failure the caller may try another leader. [Link.Copy] then copies bytes both ways. It
 // holds one read at most in each direction, so back-pressure reaches the sender.
 //
 // With several raft groups the caller has read the start of the handshake in order to choose the leader, and gives it to [Link.Prepend].
+//
+// # Stopping
+//
+// [Relay.Drain] tells the leaders that this node stops. They pause deliveries to its clients, wait for acks, and close each client in its
+// own protocol. A leader does not count that as the client's failure, nor the loss of the shared connection.
 //
 // # HTTP
 //

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// Link is a connection on which the leader has taken a client.
+// Link is a stream or connection on which the leader has taken a client.
 type Link struct {
 	conn     net.Conn
 	protocol Protocol
@@ -25,12 +25,16 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leads, cancel)()
-	conn, err := r.cfg.DialClient(ctx, to.Name)
+	conn, err := r.reach(ctx, to.Name)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, frontend.NewStream(conn).Abort)
-	if _, err = conn.Write(c.preamble()); err == nil {
+	first := c.preamble()
+	if _, shared := conn.(*stream); shared {
+		first = append([]byte{streamClient}, first...)
+	}
+	if _, err = conn.Write(first); err == nil {
 		err = awaitWelcome(conn)
 	}
 	if !stop() {
@@ -59,7 +63,12 @@ func (l *Link) Copy(conn net.Conn) {
 		client.Abort()
 		leader.Reset()
 	}
-	defer afterChange(l.leads, abort)()
+	defer afterChange(l.leads, func() {
+		if s, shared := l.conn.(*stream); shared {
+			s.cut() // the leader may still lead, and only this node has lost it
+		}
+		abort()
+	})()
 	defer l.conn.Close()
 	defer conn.Close()
 

@@ -11,9 +11,11 @@ import (
 
 // Config says how the other nodes are reached.
 type Config struct {
-	// DialClient connects to a node for one AMQP or MQTT client, and DialHTTP for requests.
+	// DialClient connects to a node for AMQP and MQTT clients, and DialHTTP for requests.
 	DialClient, DialHTTP func(ctx context.Context, node string) (net.Conn, error)
-	Logger               *slog.Logger
+	// IsShared reports whether a connection from DialClient is for all clients. Otherwise it is for one.
+	IsShared func(net.Conn) bool
+	Logger   *slog.Logger
 }
 
 // Leader identifies another node during one term of its leadership.
@@ -38,7 +40,9 @@ type Relay struct {
 
 	mu struct {
 		sync.Mutex
-		leads map[<-chan struct{}]context.Context // by Leader.Changed; each ends when its channel is closed
+		leads    map[<-chan struct{}]context.Context // by Leader.Changed; each ends when its channel is closed
+		paths    map[string]*path                    // by node
+		stopping bool                                // new clients are refused
 	}
 }
 
@@ -46,6 +50,7 @@ type Relay struct {
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg}
 	r.mu.leads = make(map[<-chan struct{}]context.Context)
+	r.mu.paths = make(map[string]*path)
 	r.open, r.close = context.WithCancel(context.Background())
 	r.transport = r.newTransport()
 	return r
@@ -54,6 +59,7 @@ func New(cfg Config) *Relay {
 // Close ends all links and requests as a change of leader does. It does not wait for them.
 func (r *Relay) Close() {
 	r.mu.Lock()
+	r.mu.stopping = true
 	r.close()
 	r.mu.Unlock()
 	r.watchers.Wait()
@@ -87,13 +93,4 @@ func (r *Relay) whileLeading(to Leader) context.Context {
 // afterChange calls f once changeGrace has passed after leads has ended. f may still be called after stop.
 func afterChange(leads context.Context, f func()) (stop func() bool) {
 	return context.AfterFunc(leads, func() { time.AfterFunc(changeGrace, f) })
-}
-
-// Check reports why clients cannot be relayed to a node, or nil if they can.
-func (r *Relay) Check(ctx context.Context, node string) error {
-	conn, err := r.cfg.DialClient(ctx, node)
-	if err == nil {
-		conn.Close()
-	}
-	return err
 }

@@ -123,7 +123,7 @@ func socketPair(t *testing.T) (near, far *net.TCPConn) {
 }
 
 func newRelay(t *testing.T, dial func(context.Context, string) (net.Conn, error)) *Relay {
-	r := New(Config{DialClient: dial, DialHTTP: dial, Logger: slog.New(slog.DiscardHandler)})
+	r := New(Config{DialClient: dial, DialHTTP: dial, IsShared: isShared, Logger: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.Close)
 	return r
 }

@@ -69,7 +69,7 @@ func (s *Session) CheckQueue(name string) error {
 // their queues.
 func (s *Session) Close() {
 	for q := range s.held {
-		s.vhost.EndHold(q)
+		s.vhost.EndHold(q, s.conn.RelayInterrupted())
 	}
 	s.held = nil
 }

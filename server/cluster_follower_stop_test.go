@@ -1,0 +1,63 @@
+package server_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+func TestStoppingAFollowerIsNoFailureOfItsClients(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, server.Config{MQTT: server.MQTTConfig{Listen: freePort, WillGrace: time.Hour}})
+	for _, n := range all {
+		n.cfg.Cluster.HandoverWait, n.cfg.Cluster.ElectionTimeout = 4*time.Second, 3*time.Second
+	}
+	leader, follower, _ := all.start(t).await(t)
+	direct, observer := leader.connect()
+	defer direct.Close()
+	_, err := observer.QueueDeclare("wills", true, false, false, false, nil)
+	must(t, err)
+	must(t, observer.QueueBind("wills", "gone", "amq.topic", false, nil))
+	plain, _, _ := follower.MQTTAddrs()
+	device := mqtttest.DialClient(t, plain[0].String(), mqtt.V5, eventTimeout)
+	device.Connect("device", func(c *mqtt.Connect) { c.Will = &mqtt.Will{Topic: []byte("gone")} })
+
+	conn, ch := follower.connect()
+	closed := conn.NotifyClose(make(chan *amqp091.Error, 1))
+	must(t, ch.Confirm(false))
+	must(t, ch.Qos(1, 0, false))
+	consume := func(queue string, autoDelete bool, args amqp091.Table) <-chan amqp091.Delivery {
+		_, err := ch.QueueDeclare(queue, true, autoDelete, false, false, args)
+		must(t, err)
+		publish(t, ch, queue, "first", "second")
+		deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+		must(t, err)
+		return deliveries
+	}
+	<-consume("limited", false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
+	jobs := consume("jobs", true, nil)
+	job := <-jobs
+
+	var stopping sync.WaitGroup
+	stopping.Go(follower.stop)
+	defer stopping.Wait()
+	time.Sleep(2 * time.Second) // pause: a job that outlasts the wait for acks under way
+	must(t, job.Ack(false))
+	if _, more := <-jobs; more {
+		t.Error("a job was delivered during the stop")
+	}
+	must(t, want("close code", (<-closed).Code, amqp091.ConnectionForced))
+	device.ExpectClose(mqtt.ServerShuttingDown)
+	for queue, messages := range map[string]int{"jobs": 1, "limited": 2, "wills": 0} {
+		q, err := observer.QueueDeclarePassive(queue, true, false, false, false, nil)
+		must(t, err)
+		must(t, want(fmt.Sprint("messages in ", queue), q.Messages, messages))
+	}
+}

@@ -1,0 +1,171 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+)
+
+const (
+	// After a failed dial, clients get its error for a time that doubles from minBackoff to maxBackoff.
+	minBackoff = 25 * time.Millisecond
+	maxBackoff = time.Second
+	// probeSize exceeds a jumbo frame, so that a check fails on a network that drops large packets.
+	probeSize = 10 << 10
+	// closeTimeout is how long a stopping node waits for the last acks and confirms, and the closing handshakes.
+	closeTimeout = 4 * frontend.LingerTimeout
+)
+
+var errStopping = errors.New("this node is stopping")
+
+// path is the state of the way to one node. The relay's lock guards it.
+type path struct {
+	session  *session      // the latest, which may have ended; or nil
+	unshared bool          // the last dial found a node that needs a connection for each client
+	dialing  chan struct{} // closed when the latest dial has ended; nil before the first
+
+	failure error // of the last dial
+	backoff time.Duration
+	retryAt time.Time
+}
+
+func (p *path) hasSession() bool { return p.session != nil && !p.session.mux.IsClosed() }
+
+// reach returns a new stream to a node, or a new connection if the node is too old for streams. Callers share one dial, which outlasts ctx.
+func (r *Relay) reach(ctx context.Context, node string) (net.Conn, error) {
+	own := make(chan net.Conn)
+	for ctx.Err() == nil {
+		s, dialed, err := r.findSession(ctx, node, own)
+		if s != nil {
+			return s.open(ctx)
+		}
+		if dialed == nil {
+			return nil, err
+		}
+		select {
+		case conn := <-own:
+			return conn, nil
+		case <-dialed:
+		case <-ctx.Done():
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, fmt.Errorf("connect to node %s: %w", node, ctx.Err())
+}
+
+// findSession returns the session with a node. Without one it returns the last failure, if any, and the end of a dial, if one is allowed.
+// A dial that it starts offers an unshared connection to own until ctx ends.
+func (r *Relay) findSession(ctx context.Context, node string, own chan<- net.Conn) (_ *session, dialed <-chan struct{}, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.paths[node] == nil {
+		r.mu.paths[node] = new(path)
+	}
+	p := r.mu.paths[node]
+	switch {
+	case r.mu.stopping:
+		return nil, nil, errStopping
+	case p.hasSession():
+		return p.session, nil, nil
+	case time.Now().Before(p.retryAt):
+		return nil, nil, p.failure
+	case p.unshared || p.dialing == nil || chans.Closed(p.dialing):
+		done := make(chan struct{})
+		p.dialing = done
+		r.watchers.Go(func() {
+			defer close(done)
+			if conn := r.dial(node, p); conn != nil {
+				select {
+				case own <- conn:
+				case <-ctx.Done():
+					conn.Close()
+				}
+			}
+		})
+	}
+	return nil, p.dialing, p.failure
+}
+
+// dial connects to a node and records the result. It returns the connection only if that is for one client.
+func (r *Relay) dial(node string, p *path) net.Conn {
+	conn, err := r.cfg.DialClient(r.open, node)
+	var s *session
+	if err == nil && r.cfg.IsShared(conn) {
+		s, err = newSession(conn, true)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p.failure, p.unshared = err, err == nil && s == nil; err != nil {
+		p.backoff = min(max(2*p.backoff, minBackoff), maxBackoff)
+		p.retryAt = time.Now().Add(p.backoff)
+		return nil
+	}
+	p.backoff, p.retryAt = 0, time.Time{}
+	switch {
+	case p.unshared:
+		return conn
+	case p.hasSession(): // the node has been upgraded during several dials
+		r.watchers.Go(func() { s.mux.Close() })
+	default:
+		p.session = s
+		r.watchers.Go(func() {
+			defer context.AfterFunc(r.open, func() { s.mux.Close() })()
+			s.readNotices(nil)
+		})
+	}
+	return nil
+}
+
+// Check reports why clients cannot be relayed to a node, or nil if they can. It costs one round trip on the clients' connection, or a new
+// connection if the node is too old to share one. ctx must have a deadline.
+func (r *Relay) Check(ctx context.Context, node string) error {
+	conn, err := r.reach(ctx, node)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if _, shared := conn.(*stream); !shared {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	probe := [1 + probeSize]byte{streamProbe}
+	if _, err = conn.Write(probe[:]); err == nil {
+		_, err = io.ReadFull(conn, probe[1:])
+	}
+	if err != nil {
+		return fmt.Errorf("node %s does not answer on the connection for clients: %w", node, cmp.Or(ctx.Err(), err))
+	}
+	return nil
+}
+
+// Drain refuses new clients, has the leaders close the others as they would for their own stop, and waits for that. The clients have up
+// to wait for their acks. Those of a leader that is too old for streams stay until Close.
+func (r *Relay) Drain(wait time.Duration) {
+	ctx, cancel := context.WithTimeout(r.open, wait+closeTimeout)
+	defer cancel()
+	var draining sync.WaitGroup
+	defer draining.Wait()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.stopping = true
+	for _, p := range r.mu.paths {
+		if s := p.session; p.hasSession() {
+			r.watchers.Go(func() { s.notify(noticeDrain, uint32(min(wait.Milliseconds(), math.MaxUint32))) })
+			draining.Go(func() {
+				for s.hasStreams() && chans.Await(ctx, s.emptied) {
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package relay
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+	"time"
+)
+
+// Host is the node that serves the clients of another.
+type Host struct {
+	// Serve takes the connection of one client, which begins with the preamble. It is a frontend.Multiplexed.
+	Serve func(net.Conn)
+	// AwaitAcks waits until the clients of draining nodes have no unacked deliveries. Once ctx has ended, it waits only for acks
+	// that are under way.
+	AwaitAcks func(ctx context.Context)
+	// StopInterrupted closes the clients of nodes that have drained or are lost.
+	StopInterrupted func()
+}
+
+// ServeShared serves the connection that the clients of another node share. It returns when that and all calls of the host have ended.
+func (h Host) ServeShared(conn net.Conn) {
+	s, err := newSession(conn, false)
+	if err != nil {
+		return
+	}
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	open, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	workers.Go(func() {
+		s.readNotices(func(wait time.Duration) { workers.Go(func() { h.drain(open, s, wait) }) })
+	})
+	for {
+		raw, err := s.mux.AcceptStream()
+		if err != nil {
+			h.StopInterrupted() // a blocked client does not read the error
+			return
+		}
+		accepted := s.add(raw)
+		workers.Go(func() { h.serveStream(accepted) })
+	}
+}
+
+func (h Host) drain(ctx context.Context, s *session, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	h.AwaitAcks(ctx)
+	s.drained.Store(true)
+	h.StopInterrupted()
+}
+
+func (h Host) serveStream(s *stream) {
+	var kind [1]byte
+	_, _ = s.Read(kind[:]) // an error leaves an unknown kind
+	switch kind[0] {
+	case streamClient:
+		h.Serve(s)
+		return
+	case streamProbe:
+		_, _ = io.CopyN(s, s, probeSize) // the other node reports a failure
+	}
+	s.Close()
+}

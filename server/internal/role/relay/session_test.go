@@ -1,0 +1,155 @@
+package relay
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+)
+
+// sharedConn is a connection to a leader that knows streams.
+type sharedConn struct{ net.Conn }
+
+func isShared(conn net.Conn) bool {
+	_, ok := conn.(sharedConn)
+	return ok
+}
+
+// nodePair is a relay and its leader, in memory.
+type nodePair struct {
+	*Relay
+	dials          atomic.Int32
+	served         chan frontend.Multiplexed
+	changed, acked chan struct{}
+}
+
+// withNodePair runs a test in fake time.
+func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // pause: fake time, for the links to end
+		p := &nodePair{served: make(chan frontend.Multiplexed), changed: make(chan struct{}), acked: make(chan struct{})}
+		host := Host{AwaitAcks: func(context.Context) { <-p.acked }, StopInterrupted: func() {}, Serve: func(conn net.Conn) {
+			ReadPreamble(conn)
+			Welcome(conn)
+			p.served <- conn.(frontend.Multiplexed)
+		}}
+		p.Relay = newRelay(t, func(context.Context, string) (net.Conn, error) {
+			p.dials.Add(1)
+			near, far := net.Pipe()
+			go host.ServeShared(far)
+			return sharedConn{near}, nil
+		})
+		test(t, p)
+	})
+}
+
+func (p *nodePair) connect(t *testing.T) (client net.Conn, leader frontend.Multiplexed) {
+	link, err := p.Connect(t.Context(), Leader{Name: "a", Changed: p.changed}, Client{Protocol: AMQP})
+	check(t, err)
+	client, accepted := net.Pipe()
+	go link.Copy(accepted)
+	return client, <-p.served
+}
+
+func TestClientsShareAConnectionAndASlowOneHoldsUpNoOther(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		slow, slowAtLeader := p.connect(t)
+		fill(t, slow)
+		fill(t, slowAtLeader)
+		for range 1100 { // more than yamux allows by default
+			p.connect(t)
+		}
+		client, leader := p.connect(t)
+		sent := make([]byte, 3<<20)
+		rand.Read(sent)
+		go func() {
+			leader.Write(sent)
+			leader.Close()
+		}()
+		got, err := io.ReadAll(client)
+		check(t, errors.Join(err, p.Check(t.Context(), "a")))
+		if !bytes.Equal(got, sent) || p.dials.Load() != 1 {
+			t.Errorf("got %d of %d bytes, over %d connections", len(got), len(sent), p.dials.Load())
+		}
+	})
+}
+
+func TestAStreamKeepsFlowingWhileItsReaderIsWoken(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		client, leader := p.connect(t)
+		const size = 4 << 20
+		go client.Write(make([]byte, size))
+		buf := make([]byte, 32<<10)
+		for total := 0; total < size; {
+			leader.SetReadDeadline(time.Time{})
+			go leader.SetReadDeadline(longAgo)
+			n, err := leader.Read(buf)
+			if total += n; !errors.Is(err, os.ErrDeadlineExceeded) {
+				check(t, err)
+			}
+			synctest.Wait()
+		}
+	})
+}
+
+func TestALeaderThatDoesNotReadLearnsWhoEndedAStream(t *testing.T) {
+	for cause, end := range map[string]func(*nodePair, net.Conn){
+		"client":      func(_ *nodePair, client net.Conn) { client.Close() },
+		"crash":       func(p *nodePair, _ net.Conn) { p.Close() },
+		"lost leader": func(p *nodePair, _ net.Conn) { close(p.changed) },
+	} {
+		withNodePair(t, func(t *testing.T, p *nodePair) {
+			client, leader := p.connect(t)
+			client.Write([]byte("unread"))
+			end(p, client)
+			time.Sleep(time.Second) // pause: fake time
+			if !leader.HungUp() || leader.Interrupted() != (cause != "client") {
+				t.Errorf("%s: hung up %v, interrupted %v", cause, leader.HungUp(), leader.Interrupted())
+			}
+		})
+	}
+}
+
+func TestAnUnreachableLeaderIsDialedLessAndLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refused, dials := errors.New("refused"), 0
+		r := newRelay(t, func(context.Context, string) (net.Conn, error) { dials++; return nil, refused })
+		for range 1000 {
+			if err := r.Check(t.Context(), "a"); !errors.Is(err, refused) {
+				t.Fatalf("got %v", err)
+			}
+			time.Sleep(10 * time.Millisecond) // pause: fake time
+		}
+		if dials < 10 || dials > 20 {
+			t.Errorf("%d dials in 10 s", dials)
+		}
+	})
+}
+
+func TestADrainWaitsForAcksAndThenForTheClose(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		_, leader := p.connect(t)
+		const job = 5 * time.Second
+		time.AfterFunc(job, func() {
+			if !leader.Draining() || leader.Interrupted() {
+				t.Error("the client is not draining during its job")
+			}
+			close(p.acked)
+			synctest.Wait()
+			leader.Close()
+		})
+		began := time.Now()
+		if p.Drain(time.Minute); time.Since(began) != job || !leader.Interrupted() {
+			t.Errorf("drained after %v, interrupted %v", time.Since(began), leader.Interrupted())
+		}
+	})
+}
