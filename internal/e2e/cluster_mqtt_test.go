@@ -113,29 +113,15 @@ func TestClusterPublishesOnlyTheWillsOfAbsentMQTTClients(t *testing.T) {
 		_ = dialMQTTLink(t, c.Leader(t), "returning/"+change.name).Close()
 		c.Start(t)
 	}
+	c.AwaitReady(t)
+	relay := c.Follower(t)
+	dialMQTTLink(t, relay, "relayed", withWill)
+	relay.Kill()
+	c.Start(t)
 	if got := published(0); len(got) > 0 {
 		t.Fatalf("within the grace: %v", got)
 	}
-	want := []string{"wills/absent/kill", "wills/absent/stop", "wills/absent/transfer"}
-
-	relay := c.Follower(t)
-	term := relay.Status(t).Term
-	dialMQTTLink(t, relay, "relayed", withWill)
-	relay.Kill()
-	held := false // an election has come between, so the will waits like the others
-	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the will of a client whose relay has died", func() bool {
-		if got := published(0); len(got) > 0 {
-			if !slices.Equal(got, []string{"wills/relayed"}) {
-				t.Fatalf("after the relay's death: %v", got)
-			}
-			return true
-		}
-		held = c.Leader(t).Status(t).Term != term
-		return held
-	})
-	if held {
-		want = append(want, "wills/relayed")
-	}
+	want := []string{"wills/absent/kill", "wills/absent/stop", "wills/absent/transfer", "wills/relayed"}
 
 	c.Stop(t)
 	for _, n := range c.Nodes {
