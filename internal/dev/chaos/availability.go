@@ -25,7 +25,7 @@ const (
 var errUnavailable = errors.New("the cluster is unavailable")
 
 // awaitService checks availability while each group has a sound majority. Each virtual host must serve its load and a new client, and
-// each node must serve a new client of each host or stop being ready.
+// each node must serve new clients or stop being ready.
 func (r *run) awaitService() {
 	began, since := time.Now(), r.stopwatch.elapsed()
 	r.awaitPromptly("a confirm from the majority", since, r.newConfirms())
@@ -44,8 +44,8 @@ func (r *run) awaitService() {
 
 	r.awaitPromptly("each ready node to serve", r.stopwatch.elapsed(), func(ctx context.Context) error {
 		for _, n := range r.members {
-			if i := slices.IndexFunc(r.loads, func(l *load) bool { return !c.served(n, l) }); i >= 0 && n.isReady(ctx) {
-				return fmt.Errorf("node %s is ready, but serves no new client of %s in group %d", n, r.loads[i].vhost, r.loads[i].group)
+			if err := c.checkNode(ctx, n, r.loads); err != nil {
+				return err
 			}
 		}
 		return nil
@@ -130,6 +130,25 @@ func (c *canaries) start(ctx context.Context, nodes []*node, loads []*load) (sto
 func (c *canaries) served(via *node, l *load) bool {
 	_, ok := c.confirmed.Load(canary{via, l})
 	return ok
+}
+
+// checkNode fails if a node is ready although one of its canaries waits. The manual makes one exception: a node that serves some group
+// stays ready while it knows no leader of another.
+func (c *canaries) checkNode(ctx context.Context, n *node, loads []*load) error {
+	waiting := slices.DeleteFunc(slices.Clone(loads), func(l *load) bool { return c.served(n, l) })
+	if len(waiting) == 0 || !n.isReady(ctx) {
+		return nil
+	}
+	view, err := n.view(ctx)
+	if err != nil {
+		return fmt.Errorf("node %s: %w", n, err)
+	}
+	for _, l := range waiting {
+		if len(waiting) == len(loads) || l.group >= len(view.Groups) || view.Groups[l.group].Leader != "" {
+			return fmt.Errorf("node %s is ready, but serves no new client of %s in group %d", n, l.vhost, l.group)
+		}
+	}
+	return nil
 }
 
 // publish connects, and waits for the confirm of a persistent message that fills a packet.
