@@ -438,7 +438,7 @@ func useTransientQueues(f *featureTrial) func() {
 	c.SendConfirmed("", mixed, brokertest.Persistent("persistent"))
 	return func() {
 		c := f.connect()
-		wantExactly(c, mixed, "persistent")
+		wantExactly(c, mixed, "transient", "persistent")
 		wantExactly(c, autoDelete)
 		_, err := c.QueueDeclarePassive(transient, false, false, false, false, nil)
 		brokertest.WantError(f, err, amqp.NotFound, "NOT_FOUND - no queue '"+transient+"' in vhost '/'")

@@ -46,3 +46,6 @@ func (p KeyPrefix) Key(name string) string { return string([]byte{0, byte(p)}) +
 
 // MQTTQueuePrefix begins the name of an MQTT session's queue.
 const MQTTQueuePrefix = "mqtt-subscription-"
+
+// MQTTSharedPrefix begins the name of the queue of a shared MQTT subscription.
+const MQTTSharedPrefix = "mqtt-shared-"

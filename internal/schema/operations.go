@@ -60,7 +60,8 @@ const (
 	NoteStream      = "stream.note"    // a stream's first offset and its consumers' positions
 	DeclareStream   = "stream.declare" // not DeclareQueue, so that versions without streams refuse it
 
-	RaiseFloor = "history.floor" // the record from which on the log is kept whole
+	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
+	KeepTransient = "transient.keep" // see [Keeping]
 
 	// NoteUsed appears only in topology snapshots. It names the highest virtual host id ever used, and says whether there has been a user.
 	NoteUsed = "broker.used"
@@ -110,7 +111,8 @@ var Operations = map[string]Operation{
 	NoteStream:      {VHost, true},
 	DeclareStream:   {VHost, true},
 
-	RaiseFloor: {Log, true},
+	RaiseFloor:    {Log, true},
+	KeepTransient: {Log, true},
 }
 
 // Superseded reports whether an operation failed only because its exchange or queue is gone or has been declared differently. A replay

@@ -195,7 +195,7 @@ func (c *Contents) Fleeting(t *Topology) iter.Seq2[segment.QueueID, segment.LSN]
 				continue
 			}
 			for lsn := range h.LSNs() {
-				if h.IsTransient(lsn) && !yield(id, lsn) {
+				if h.IsTransient(lsn) && !t.KeepsTransient(id, lsn) && !yield(id, lsn) {
 					return
 				}
 			}

@@ -22,7 +22,7 @@ const keepsKeys = "deduplication"
 // Deduplicates reports whether a virtual host has logged keys for deduplication.
 func (t *Topology) Deduplicates(vhost uint32) bool {
 	if v := t.hosts[vhost]; v != nil {
-		for q := range v.holding {
+		for _, q := range v.holding {
 			if q.HoldsKeys() {
 				return true
 			}

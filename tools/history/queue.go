@@ -71,7 +71,7 @@ func (q *Queue) String() string {
 	return q.Name
 }
 
-// survives reports whether the queue keeps transient messages across a restart.
+// survives reports whether the queue always keeps transient messages across a restart.
 func (q *Queue) survives() bool {
 	return q.Quorum || q.Stream || q.Keeps == keepsDelayed || q.Keeps == keepsState
 }

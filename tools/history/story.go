@@ -270,7 +270,7 @@ func (s *Story) topology(e Event, r segment.Record, t *Topology) {
 		return
 	}
 	for _, id := range slices.Clone(s.holding) {
-		if q := t.Queue(id); q == nil || !q.survives() {
+		if !t.KeepsTransient(id, s.lsn) {
 			s.leave(e, Restarted, id)
 		}
 	}

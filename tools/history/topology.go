@@ -31,6 +31,7 @@ type Topology struct {
 	unknown   map[string]int
 	groups    map[string]int // of all virtual hosts, remote ones too
 	directory segment.LSN
+	keeping   schema.Keeping
 	snapshot  segment.LSN // the last one that was applied
 
 	at            Moment
@@ -155,6 +156,10 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
 	case schema.NoteUsed:
+	case schema.KeepTransient:
+		if c := f.KeepingChange(uint64(lsn)); f.Err == nil {
+			t.keeping = t.keeping.With(c)
+		}
 	case schema.NoteDirectory:
 		t.directory = segment.LSN(f.Int("record"))
 	case schema.StartBroker:
@@ -234,6 +239,12 @@ func (t *Topology) retire(q *Queue) {
 
 // Queue returns the queue with an id, even if it was deleted, or nil if it is unknown.
 func (t *Topology) Queue(id segment.QueueID) *Queue { return t.queues[id] }
+
+// KeepsTransient reports whether a queue keeps the transient message in record lsn across a restart.
+func (t *Topology) KeepsTransient(id segment.QueueID, lsn segment.LSN) bool {
+	q := t.queues[id]
+	return q != nil && (q.survives() || q.Durable && q.Keeps == "" && t.keeping.Covers(uint64(lsn)) && schema.MayKeepTransient(q.Name))
+}
 
 // Find returns the queues with a name in the named virtual host, oldest first. It includes deleted queues.
 func (t *Topology) Find(host, name string) []*Queue {

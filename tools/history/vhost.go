@@ -20,12 +20,14 @@ type vhost struct {
 	name     string
 	router   *router.Router[*Queue]
 	policies policy.Set
-	holding  map[*Queue]struct{} // the holding queues
-	oldest   segment.QueueID     // the lowest id of its known queues, or 0
+	holding  map[holdingKey]*Queue // the holding queues
+	oldest   segment.QueueID       // the lowest id of its known queues, or 0
 }
 
+type holdingKey struct{ exchange, purpose string }
+
 func newVHost(t *Topology, id uint32, name string) *vhost {
-	v := &vhost{topology: t, id: id, name: name, router: router.New[*Queue](), holding: make(map[*Queue]struct{})}
+	v := &vhost{topology: t, id: id, name: name, router: router.New[*Queue](), holding: make(map[holdingKey]*Queue)}
 	for _, x := range router.PredeclaredIn(name) {
 		_, _ = v.router.Declare(x) // they are equivalent to themselves
 	}
@@ -38,7 +40,7 @@ func (v *vhost) all() []*Queue {
 	for _, q := range v.router.Queues() {
 		all = append(all, q)
 	}
-	return slices.AppendSeq(all, maps.Keys(v.holding))
+	return slices.AppendSeq(all, maps.Values(v.holding))
 }
 
 // change applies an operation. It ignores those that affect neither routing nor the set of queues.
@@ -66,7 +68,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 			q.Declared = v.topology.at
 		}
 		if f.Err == nil {
-			v.holding[v.topology.addQueue(q)] = struct{}{}
+			v.addHolding(v.topology.addQueue(q))
 		}
 	case schema.Bind:
 		if b := f.Binding(); f.Err == nil {
@@ -137,11 +139,20 @@ func (v *vhost) deleteQueue(name string, id segment.QueueID) {
 	}
 }
 
+// addHolding adds a holding queue, in place of an older one that its exchange has for the same purpose.
+func (v *vhost) addHolding(q *Queue) {
+	key := holdingKey{q.Name, q.Keeps}
+	if old := v.holding[key]; old != nil && old != q {
+		v.topology.retire(old)
+	}
+	v.holding[key] = q
+}
+
 // dropHolding deletes the holding queues of deleted exchanges.
 func (v *vhost) dropHolding() {
-	for q := range v.holding {
+	for key, q := range v.holding {
 		if _, ok := v.router.Exchange(q.Name); !ok {
-			delete(v.holding, q)
+			delete(v.holding, key)
 			v.topology.retire(q)
 		}
 	}

@@ -29,7 +29,7 @@ const (
 	nodePath   = "/api/nodes/{node}"
 	memberPath = "/api/cluster/members/{node}"
 
-	// changeTimeout limits the wait for a transfer or a removal.
+	// changeTimeout limits the wait for a removal. The cluster limits that for a transfer.
 	changeTimeout = 15 * time.Second
 )
 
@@ -183,9 +183,7 @@ func (t transfer) start(w http.ResponseWriter, r *request) {
 // run must not use the broker. It ignores the end of the request's context, which the end of the term may cause.
 func (t transfer) run(w http.ResponseWriter, r *request) {
 	r.api.Logger.Info("leadership transfer requested", "to", t.to, "user", r.user.Name)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
-	defer cancel()
-	if err := r.api.Cluster.Transfer(ctx, t.to); err != nil {
+	if err := r.api.Cluster.Transfer(context.WithoutCancel(r.Context()), t.to); err != nil {
 		reply(w, changeFailure(err))
 		return
 	}

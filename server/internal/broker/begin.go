@@ -31,6 +31,9 @@ func (b *Broker) begin() error {
 			return err
 		}
 	}
+	if err := b.logKeeping(); err != nil {
+		return err
+	}
 	for vh := range b.hosts {
 		b.counted.enter(vh)
 		if err := vh.Start(); err != nil {
@@ -55,6 +58,7 @@ func (b *Broker) begin() error {
 			}
 		}
 	}
+	b.hasBegun.Store(true)
 	return nil
 }
 

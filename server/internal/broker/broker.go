@@ -185,6 +185,7 @@ type Broker struct {
 	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
 	handover    handover
 	clusterNews chan struct{} // capacity 1; wakes watchCluster
+	hasBegun    atomic.Bool   // begin has finished, so watchCluster may append
 
 	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
 	alarms  *alarm.Watch
@@ -255,7 +256,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.alarms.Check() // alarms must apply to the first client
 	if cfg.Cluster != nil {
-		chans.Signal(b.clusterNews) // the other nodes may have been full before the term began
+		chans.Signal(b.clusterNews) // the other nodes may have been full before the term began, or the level has risen since
 	}
 	b.workers.Go(b.watchAlarms)
 	return b, nil

@@ -21,18 +21,21 @@ func (b *Broker) NodeName() string { return b.events.Node() }
 // TermDone is closed when the broker's term has ended. On a single node only Close ends it.
 func (b *Broker) TermDone() <-chan struct{} { return b.term.Done() }
 
-// clusterChanged is called when the lease is back, or the cluster's disks have filled up or got room. It does not block.
+// clusterChanged is called when the lease is back, the feature level has risen, or the cluster's disks have filled up or got room. It does not block.
 func (b *Broker) clusterChanged() {
 	b.syncedDispatcher.wake()
 	chans.Signal(b.clusterNews)
 }
 
-// watchCluster connects the disk alarm and the cluster. It stops the broker when the term ends, which ends every wait for the broker's
-// goroutines.
+// watchCluster connects the disk alarm and the cluster, and follows the feature level. It stops the broker when the term ends, which ends
+// every wait for the broker's goroutines.
 func (b *Broker) watchCluster() {
 	for {
 		_, alarmsChanged := b.alarms.Look()
 		b.handOverIfFull()
+		if b.hasBegun.Load() {
+			_ = b.logKeeping() // a full disk changes the alarms, so it is tried again; other errors end the term
+		}
 		select {
 		case <-b.stop:
 			return
@@ -46,8 +49,17 @@ func (b *Broker) watchCluster() {
 	}
 }
 
+// logKeeping makes a cluster keep transient messages and exchanges once all its nodes can. A single node that has a cluster's folder ends that.
+func (b *Broker) logKeeping() error {
+	clustered := b.cfg.Cluster != nil
+	if b.state.KeepsTransient() == clustered || !b.registry.HasLevel(group.LevelUpkeep) {
+		return nil
+	}
+	return b.state.CommitKeeping(b.term, clustered)
+}
+
 // mayDeliver reports whether a cluster's leader may hand out messages now. Without the lease, another leader might deliver the same ones.
-func (b *Broker) mayDeliver() bool { return !b.handover.begun.Load() && b.term.Leased() }
+func (b *Broker) mayDeliver() bool { return !b.handover.paused.Load() && b.term.Leased() }
 
 // awaitLease waits until mayDeliver is true, or the term has ended. It polls, because a leader without a lease resigns within seconds.
 func (b *Broker) awaitLease() error {

@@ -73,6 +73,9 @@ func ask(request func(c *client) error) promise {
 var leaderPromises = map[string]promise{
 	"delivery": {consumeQ(nil, nil), publishToQ, deliverySent},
 	"get":      ask(func(c *client) error { return errors.Join(publishToQ(c), c.get("q")) }),
+	"non-durable exchange": ask(func(c *client) error {
+		return c.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout"})
+	}),
 	"browse by API": ask(func(c *client) error {
 		next, err := c.Browse("q")
 		if err = errors.Join(err, publishToQ(c)); err == nil {
@@ -350,8 +353,8 @@ func TestTakeoverWaitsForNoCommitAndAppendsFewBatches(t *testing.T) {
 			t.Errorf("%d batches", n)
 		}
 		want(t, "queues", f.broker.Recovery().Queues, 0)
-		want(t, "exchanges", f.broker.VHost("/").ExchangeCount.Load(), int64(exchanges))
-		f.restart() // the deletions can be replayed
+		want(t, "exchanges", f.broker.VHost("/").ExchangeCount.Load(), int64(exchanges+transient/2)) // the others were auto-delete
+		f.restart()                                                                                  // the deletions can be replayed
 	})
 }
 

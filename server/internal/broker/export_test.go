@@ -23,6 +23,9 @@ func (b *Broker) Store() *store.Store { return b.store }
 // RaiseFloor logs a history floor.
 func (b *Broker) RaiseFloor(f state.Floor) error { return b.state.CommitFloor(b.term, f) }
 
+// KeepTransient logs whether transient messages are kept.
+func (b *Broker) KeepTransient(keep bool) error { return b.state.CommitKeeping(b.term, keep) }
+
 // Checkpoint writes one now. Only for a broker whose configuration never asks for one.
 func (b *Broker) Checkpoint() error { return b.store.Checkpoints.Write() }
 

@@ -30,7 +30,7 @@ func TestUpgradeGivesNoSubscriptionADeliveryLimit(t *testing.T) {
 	wantError(t, f.host().SetPolicy(policy.Policy{Name: "new", Definition: amqp.Table{"jms-destination": true}}), refusal.Precondition,
 		"jms-destination needs the cluster's feature level 5; upgrade and start all nodes")
 	f.stop()
-	cluster.Outdated = false
+	cluster.Upgrade()
 	f.start()
 	f.define(file, nil)
 	want(t, "limited after the upgrade", limited(), false)

@@ -12,7 +12,8 @@ import (
 
 // handover is the progress of [Broker.Drain].
 type handover struct {
-	begun  atomic.Bool // nothing more is delivered
+	paused atomic.Bool // nothing more is delivered
+	begun  atomic.Bool // Drain was called
 	closed atomic.Bool // no more publishes are appended
 
 	lettersDone chan struct{} // closed when the dead-letter worker has returned
@@ -29,6 +30,13 @@ const (
 // reconnect to the next leader.
 func (b *Broker) HandingOver() bool { return b.handover.begun.Load() || b.term.Ended() }
 
+// FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx or the term ends. Clients are otherwise served as usual.
+// Only a cluster's leader may call it, and must call Drain next.
+func (b *Broker) FinishDeliveries(ctx context.Context) {
+	b.handover.paused.Store(true)
+	b.awaitAllAcks(ctx, anyConnection)
+}
+
 // Drain prepares a planned change of leader, so that the next leader finds what a clean stop would leave:
 //
 //  1. Deliveries stop.
@@ -42,6 +50,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	if b.cfg.Cluster == nil || b.handover.begun.Swap(true) {
 		return
 	}
+	b.handover.paused.Store(true)
 	b.awaitAcks(ctx, anyConnection)
 	b.handover.closed.Store(true)
 	b.Stop()

@@ -142,3 +142,20 @@ func TestHandoverEndsWithItsContextOrTheTerm(t *testing.T) {
 		})
 	}
 }
+
+func TestHandoverLetsALongJobFinishWhilePublishingGoesOn(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
+		c.sendConfirmed(c.durable("q"), "job")
+		c.consume("q", queue.Consumer{Tag: "c"})
+		c.received(1)
+		done := inBackground(func() error { c.f.broker.FinishDeliveries(t.Context()); return nil })
+		time.Sleep(5 * time.Second) // pause: fake time
+		c.sendConfirmed("q", "next")
+		want(t, "waits", len(done) == 0, true)
+		c.ack(1, false)
+		<-done
+		c.f.broker.Drain(t.Context())
+		c.f.restart()
+		want(t, "the next leader", c.f.client().drain("q"), "next")
+	})
+}

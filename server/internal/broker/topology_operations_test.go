@@ -64,6 +64,9 @@ var operationCases = []operationCase{
 	{schema.DeleteQueue, func(c *client) error { _, err := c.DeleteQueue("q", false, false); return err }},
 	{schema.DeleteExchange, func(c *client) error { return c.DeleteExchange("x", false) }},
 	{schema.RaiseFloor, func(c *client) error { return c.f.broker.RaiseFloor(state.Floor{Record: 1}) }},
+	{schema.KeepTransient, func(c *client) error {
+		return errors.Join(c.f.broker.KeepTransient(true), c.f.broker.KeepTransient(false))
+	}},
 	{schema.DeclareHolding, func(c *client) error { return c.VHost().HoldClientState() }},
 	{schema.DeclareStream, func(c *client) error {
 		arguments := amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 1, "x-stream-max-segment-size-bytes": 1}

@@ -68,10 +68,13 @@ type Takeover struct {
 	Founding bool
 }
 
-// Leader is a broker that serves for one term. The node calls Serve, Drain and Close from one goroutine, and only Close is always called.
+// Leader is a broker that serves for one term. The node calls the methods from Serve to Close in order, from one goroutine. Only Close is
+// always called.
 type Leader interface {
 	// Serve admits clients. The node calls it once the term's first records are committed. It must not block.
 	Serve()
+	// FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx ends.
+	FinishDeliveries(ctx context.Context)
 	// Drain prepares a planned handover. It stops deliveries, reads the acknowledgements that are under way, and waits until they are
 	// safe. It returns early if ctx or the term ends.
 	Drain(ctx context.Context)

@@ -51,6 +51,9 @@ func (p *peer) outranks(other *peer) bool {
 	if p.report.Penalty != other.report.Penalty {
 		return p.report.Penalty < other.report.Penalty
 	}
+	if p.report.Started != other.report.Started { // a rolling restart has already passed the node that started last
+		return p.report.Started > other.report.Started
+	}
 	return p.synced > other.synced
 }
 
@@ -58,7 +61,7 @@ func (p *peer) outranks(other *peer) bool {
 func (o *opening) checkServesLocked() {
 	r := o.replica
 	switch {
-	case o.handingOver:
+	case o.handingOver && o.ackWait.Err() != nil: // the wait for unacked messages may be long, so faults still count during it
 	case o.overdueLocked(o.progress.unsent, stallTimeout):
 		r.logger.Warn("this node cannot commit, and gives up the leadership; check the network's MTU and the firewall", "why", o.whyStalledLocked())
 		r.setbacks = setbacks{gaveWayAt: time.Now(), resignedAt: time.Now()}

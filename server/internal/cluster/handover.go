@@ -13,8 +13,10 @@ const (
 	// drainTimeout bounds the first part of a handover, and transferTimeout the second.
 	drainTimeout    = 2 * time.Second
 	transferTimeout = 2 * time.Second
-	// stopTimeout is how long a stopping leader waits for its successor.
-	stopTimeout = 5 * time.Second
+	// stopTimeout is how long a stopping leader waits for its successor, and answerTimeout how long Transfer does. Both follow
+	// Config.HandoverWait.
+	stopTimeout   = 5 * time.Second
+	answerTimeout = 15 * time.Second
 
 	// slowDisk is how far the leader's disk may be behind the majority's.
 	slowDisk = 2 * time.Second
@@ -26,7 +28,7 @@ const (
 	unfitFor = 2 * shortestTerm
 )
 
-// Transfer hands the leadership to a node, or with "" to the one that is furthest. It must be called on the leader, and returns when
+// Transfer hands the leadership to a node, or with "" to the one that started last. It must be called on the leader, and returns when
 // another node leads.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	o, err := n.leadership()
@@ -38,7 +40,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	successor, ok := o.successorLocked(to)
 	switch {
 	case ok:
-		o.handOverLocked(successor, "an operator asked for it")
+		o.planHandOverLocked(successor, "an operator asked for it")
 	case to == "":
 		err = refuse("no other voter is up, has caught up and has disk space")
 	case slices.ContainsFunc(r.state.Membership.Members, func(m member) bool { return m.Name == to }):
@@ -50,6 +52,8 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.HandoverWait+answerTimeout)
+	defer cancel()
 	leader, err := o.awaitSuccessor(ctx)
 	if err == nil && (leader == n.cfg.Name || to != "" && leader != to) {
 		err = errors.New("the handover did not finish in time, and " + leader + " was elected")
@@ -79,7 +83,7 @@ func (o *opening) awaitSuccessor(ctx context.Context) (string, error) {
 
 // leave prepares the node's stop. A leader drains its clients, and hands over if it can.
 func (r *replica) leave() {
-	ctx, cancel := context.WithTimeout(r.ctx, stopTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.HandoverWait+stopTimeout)
 	defer cancel()
 	r.mu.Lock()
 	r.leaving = true
@@ -89,7 +93,7 @@ func (r *replica) leave() {
 		return
 	}
 	successor, ok := o.successorLocked("")
-	o.handOverLocked(successor, "the node is stopping")
+	o.planHandOverLocked(successor, "the node is stopping")
 	r.mu.Unlock()
 	chans.Await(ctx, o.serving.Done())
 	if ok { // the successor may need this node's vote
@@ -113,8 +117,14 @@ func (o *opening) successorLocked(name string) (best member, ok bool) {
 	return best, ok
 }
 
-// handOverLocked begins a handover, unless one is under way. Without a successor it only drains the clients and ends the term.
+// handOverLocked hands over because of a fault. It does not wait for unacked messages, and ends the wait of a planned handover.
 func (o *opening) handOverLocked(successor member, why string) {
+	o.planHandOverLocked(successor, why)
+	o.endAckWait()
+}
+
+// planHandOverLocked begins a handover, unless one is under way. Without a successor it only drains the clients and ends the term.
+func (o *opening) planHandOverLocked(successor member, why string) {
 	r := o.replica
 	if o.handingOver {
 		return
@@ -123,9 +133,15 @@ func (o *opening) handOverLocked(successor member, why string) {
 	if successor.ID != 0 {
 		r.logger.Info("handing the leadership over", "to", successor.Name, "why", why)
 	}
+	o.ackWait, o.endAckWait = context.WithTimeout(o.serving, r.cfg.HandoverWait)
+	if o.leader == nil || r.state.Membership.Unproven { // no client was admitted
+		o.endAckWait()
+	}
 	close(o.drain)
 	r.spawnLocked(func() {
+		<-o.ackWait.Done()
 		r.mu.Lock()
+		successor = o.reviewSuccessorLocked(successor)
 		o.proposeLocked() // later batches are proposed at once
 		r.unlock()
 		// A hung disk may block the broker, so nothing here waits for it without a limit.
@@ -139,6 +155,16 @@ func (o *opening) handOverLocked(successor member, why string) {
 			o.transfer(successor.ID)
 		}
 	})
+}
+
+// reviewSuccessorLocked replaces a successor that has become unable to lead during the wait, if another node can.
+func (o *opening) reviewSuccessorLocked(chosen member) member {
+	for _, name := range []string{chosen.Name, ""} {
+		if m, ok := o.successorLocked(name); ok {
+			return m
+		}
+	}
+	return chosen
 }
 
 // transfer asks raft for the transfer, which gives up after an election timeout. In the end the node resigns: it has no broker any more.

@@ -154,6 +154,24 @@ func (n *Node) noteLayout(layout *Layout) {
 // seats returns the nodes that should vote in this group. It is nil if all should, or if the layout is not known yet.
 func (n *Node) seats() []string { return n.Layout().Place(n.cfg.Group).Seats }
 
+// Starts returns a value for each other member that changes when that member restarts. It is negative while the member is down or stopping.
+func (n *Node) Starts() map[string]int64 {
+	r, starts := n.replica(), make(map[string]int64)
+	if r == nil {
+		return starts
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.state.Membership.Members {
+		if p := r.peers[m.ID]; r.upLocked(p) && !p.report.Unfit {
+			starts[m.Name] = p.report.Started
+		} else if m.ID != r.id {
+			starts[m.Name] = -1
+		}
+	}
+	return starts
+}
+
 // favour lets the preferred leader call the first election after a start, before the others' timeouts end.
 func (r *replica) favour() {
 	wait := r.cfg.ElectionTimeout // before its restart this node may have renewed a lease

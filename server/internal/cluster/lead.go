@@ -59,6 +59,8 @@ func (o *opening) serve(leader Leader) {
 	select {
 	case <-o.serving.Done():
 	case <-o.drain:
+		leader.FinishDeliveries(o.ackWait)
+		o.endAckWait()
 		leader.Drain(o.serving)
 		close(o.drained)
 	}

@@ -199,6 +199,10 @@ type leadership struct {
 	closed      chan struct{} // closed when the broker is
 	closeErr    error
 
+	// ackWait ends when a handover stops waiting for unacked messages. It is set before drain is closed.
+	ackWait    context.Context
+	endAckWait context.CancelFunc
+
 	// Guarded by the replica's mutex.
 	opened       Leader // nil until the folder is open
 	leader       Leader // the same, but nil until its first records are committed

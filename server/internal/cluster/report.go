@@ -23,6 +23,8 @@ type report struct {
 	DiskFull bool              `json:"disk_full,omitempty"`
 	Unfit    bool              `json:"unfit,omitempty"` // to lead, because it is stopping or damaged
 	Settings map[string]string `json:"settings,omitempty"`
+	// Started is when the replica started, in ms since 1970 by its machine's clock. Older versions send none.
+	Started int64 `json:"started,omitempty"`
 	// Unreachable says why the sender cannot connect to some members.
 	Unreachable map[memberID]string `json:"unreachable,omitempty"`
 	// RelayFaults is the sender's [Config.RelayFaults].
@@ -70,6 +72,7 @@ func (r *replica) measure() {
 // ownLocked returns this node's report, without the members.
 func (r *replica) ownLocked() report {
 	own := r.own
+	own.Started = r.started.UnixMilli()
 	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, r.leaving || r.damage != nil
 	if r.cfg.RelayFaults != nil {
 		own.RelayFaults = r.cfg.RelayFaults()

@@ -58,7 +58,7 @@ func (o *opening) nextLocked(joining []member) (change, bool) {
 	if ok && c.ID == r.id {
 		for _, name := range seats {
 			if successor, ok := o.successorLocked(name); ok {
-				o.handOverLocked(successor, "its replica moves to another node")
+				o.planHandOverLocked(successor, "its replica moves to another node")
 				break
 			}
 		}
@@ -77,7 +77,7 @@ func (n *Node) Yield(to string) bool {
 	defer o.replica.mu.Unlock()
 	successor, ok := o.successorLocked(to)
 	if ok = ok && o.leader != nil && o.replica.peers[successor.ID].report.Penalty == noPenalty; ok {
-		o.handOverLocked(successor, "it is the preferred leader")
+		o.planHandOverLocked(successor, "it is the preferred leader")
 	}
 	return ok
 }

@@ -49,6 +49,8 @@ type machine struct {
 	level       int
 	hub         *cluster.Hub
 
+	handoverWait time.Duration
+
 	node    atomic.Pointer[cluster.Node]
 	serving atomic.Pointer[server]
 
@@ -277,7 +279,7 @@ func (m *machine) launch() error {
 	node, err := cluster.Start(cluster.Config{
 		Name: m.name, Peers: cluster.NewRoster(m.peers, nil), Dial: m.dial,
 		Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
-		Hub: m.hub, Settings: m.shownSettings, RelayFaults: m.relayFaults,
+		Hub: m.hub, HandoverWait: m.handoverWait, Settings: m.shownSettings, RelayFaults: m.relayFaults,
 		Follower: follower.Config{
 			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second,
 			Logger: cfg.Logger, Disk: cfg.Disk, IndexFS: cfg.IndexFS,

@@ -220,6 +220,7 @@ func (r *replica) apply(w write) error {
 		if !slices.ContainsFunc(r.writes, func(later write) bool { return later.arrival != nil }) { // raft has a newer membership then
 			r.driveLocked(input{}, func() { r.raft.ApplyConfChange(c.confChange()) })
 		}
+		r.notifyLeased = r.notifyLeased || c.Op == opLevel // the broker then reads the level
 		if c.Op == opRemove {
 			r.forgetLocked(c.ID)
 		}

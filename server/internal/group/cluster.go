@@ -70,7 +70,7 @@ func (t *Term) Commit(lsn segment.LSN) {
 	}
 }
 
-// LeaseRenewed tells the term that Leased is true again.
+// LeaseRenewed tells the term that Leased is true again, or that Full or Level has changed.
 func (t *Term) LeaseRenewed() {
 	if t.cfg.OnLease != nil {
 		t.cfg.OnLease()

@@ -49,6 +49,7 @@ func (r *run) startCluster() {
 		common = append(common, "--cluster-groups", fmt.Sprint(r.groupCount), "--cluster-rebalance-after", "0")
 		r.groups = &leadership{}
 	}
+	r.m.Clustered, r.saved.Clustered = true, true
 	r.cluster = &cluster{Cluster: brokertest.NewCluster(t), t: t}
 	for i, n := range r.cluster.Nodes {
 		n.Binary, n.Dir, n.Flags = r.binary, r.newFolder(), slices.Concat(fixedFlags, common, settings[i], r.flags)

@@ -181,7 +181,7 @@ func (h History) changes(r segment.Record, visit func(*state.Change), texts ...s
 			return nil
 		}
 		t, op, err := state.DecodeRecord(entry)
-		if err != nil || op == schema.NoteUsed || op == schema.RaiseFloor || schema.Operations[op].Scope == schema.Broker {
+		if err != nil || op == schema.NoteUsed || schema.Operations[op].Scope == schema.Log || schema.Operations[op].Scope == schema.Broker {
 			return err
 		}
 		c, err := state.DecodeChange(t)

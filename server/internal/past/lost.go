@@ -61,7 +61,7 @@ func (h History) restorable(l *Loss, into *queue.Queue) func(*published) bool {
 	kept := h.Host.History()
 	toOtherQueue := h.Replicated && into != nil && into.ID != l.Queue.ID
 	return func(p *published) bool {
-		if toOtherQueue && keeps(&into.Declaration, p) && !keeps(&l.Queue, p) {
+		if toOtherQueue && h.keeps(&into.Declaration, p) && !h.keeps(&l.Queue, p) {
 			return p.LSN >= kept.Floor
 		}
 		return kept.Covers(segment.Range{From: p.LSN, To: p.LSN})
@@ -69,8 +69,8 @@ func (h History) restorable(l *Loss, into *queue.Queue) func(*published) bool {
 }
 
 // keeps reports whether a message outlasts a restart in a queue.
-func keeps(d *queue.Declaration, p *published) bool {
-	return d.Durable && (!p.Transient || d.Quorum || d.Stream)
+func (h History) keeps(d *queue.Declaration, p *published) bool {
+	return d.Durable && (!p.Transient || h.Host.KeepsTransientIn(d, p.LSN))
 }
 
 // Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.

@@ -3,6 +3,8 @@ package queue
 import (
 	"cmp"
 	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Agenda lists the pending work of one virtual host's queues: dispatches, which must run before the state lock is released, journal writes,
@@ -18,6 +20,8 @@ type Agenda struct {
 	Now func() int64
 	// KeyLimit, if set, returns the bytes that all queues may use for their groups, and again for their id indexes; 0 is no limit.
 	KeyLimit func() int64
+	// KeepsTransient, if set, reports whether a classic queue keeps the transient message in a record over a restart. It takes no lock.
+	KeepsTransient func(*Declaration, segment.LSN) bool
 
 	dispatched   int64 // time of the last dispatch, in ms
 	declineMarks int   // of all queues

@@ -209,7 +209,7 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 		return nil, 0
 	}
 	l := q.lane(m)
-	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m)}
+	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: m.Transient && !q.keepsTransient(m.LSN), Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m)}
 	p := l.Push(item)
 	q.stats.countPublished()
 	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {

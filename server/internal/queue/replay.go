@@ -4,12 +4,17 @@ import "github.com/millrace-mq/millrace/segment"
 
 // These methods serve a replay or a follower, where only the log changes a queue.
 
-// Keeps reports whether a message with this delivery mode outlasts a restart in the queue.
-func (q *Queue) Keeps(transient bool) bool { return q.Durable && !q.takesAsTransient(transient) }
+// Keeps reports whether the message in record lsn outlasts a restart in the queue.
+func (q *Queue) Keeps(lsn segment.LSN, transient bool) bool {
+	return q.Durable && (!transient || q.keepsTransient(lsn))
+}
 
-// takesAsTransient reports whether a message makes a transient entry. Some queues keep every message, whatever its publisher says.
-func (q *Queue) takesAsTransient(transient bool) bool {
-	return transient && !q.replicated && q.rules.Holds != ForLater && q.rules.Holds != ForClientState
+// keepsTransient reports whether the transient message in record lsn makes a persistent entry.
+func (q *Queue) keepsTransient(lsn segment.LSN) bool {
+	if holds := q.rules.Holds; holds != ForConsumers {
+		return holds == ForLater || holds == ForClientState
+	}
+	return q.replicated || q.Durable && q.agenda.KeepsTransient != nil && q.agenda.KeepsTransient(&q.Declaration, lsn)
 }
 
 // DropTransient removes the messages that do not outlast a restart. None may be in flight.

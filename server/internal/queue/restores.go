@@ -92,7 +92,7 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 		level := q.lane(&m).Level()
 		byLevel[level] = append(byLevel[level], index.Entry{
 			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.schedule(&m),
-			Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
+			Transient: r.Transient && !q.keepsTransient(r.LSN), Redelivered: r.Redelivered,
 		})
 	}
 	for l := range q.lanes.each {

@@ -102,6 +102,9 @@ func (l leader) admitClients() {
 	l.term.bridges.Start()
 }
 
+// FinishDeliveries implements cluster.Leader. New clients are still admitted, so that they can publish.
+func (l leader) FinishDeliveries(ctx context.Context) { l.term.broker.FinishDeliveries(ctx) }
+
 // Drain implements cluster.Leader. New clients wait for the next leader.
 func (l leader) Drain(ctx context.Context) {
 	l.starting.Wait()

@@ -78,6 +78,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if op == schema.NoteUsed {
 		return r.applyUsed(t)
 	}
+	if op == schema.KeepTransient {
+		return r.state.applyKeeping(t, lsn)
+	}
 	if op == schema.RaiseFloor {
 		return r.state.applyFloor(t, lsn)
 	}
@@ -162,7 +165,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			if q.Rules().Holds == queue.ForLater {
 				m.Delay = message.DelayOf(&stored.Header)
 			}
-			if takes, header := r.takes(q, m.Transient), q.KeyHeader(); takes && header != "" {
+			if takes, header := r.takes(q, m.LSN, m.Transient), q.KeyHeader(); takes && header != "" {
 				q.PushKeyed(m, KeyOf(record, header))
 			} else if takes {
 				q.Push(m)
@@ -238,7 +241,7 @@ func (r *Replayer) applyRestore(record segment.Record) error {
 	var kept segment.RestoreList
 	for m := range restore.Messages.All {
 		switch {
-		case !r.takes(q, m.Transient):
+		case !r.takes(q, m.LSN, m.Transient):
 		case r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}):
 			kept.Add(m)
 		case r.following:

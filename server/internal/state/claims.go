@@ -47,7 +47,8 @@ func (c *claim) setTransient(p *message.Message, r *Route) {
 	if c.ofExchange() {
 		c.key.Transient = !c.scope.Durable || r.loses(p)
 	} else {
-		c.key.Transient = !c.scope.Durable || p.Header.DeliveryMode != amqp.Persistent && !c.scope.Quorum && !c.scope.Stream
+		keepsAll := c.scope.Quorum || c.scope.Stream || r.classicKeeps() && mayKeepTransient(c.scope)
+		c.key.Transient = !c.scope.Durable || p.Header.DeliveryMode != amqp.Persistent && !keepsAll
 	}
 }
 

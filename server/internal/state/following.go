@@ -99,8 +99,8 @@ func (r *Replayer) applyBeside(record segment.Record, queues []segment.QueueID) 
 
 // takes reports whether a replay puts a message into a queue. The log never says when transient messages leave, or those of a queue that
 // is not durable. A follower that took them would keep them, and their log files, until the leader's next start.
-func (r *Replayer) takes(q *queue.Queue, transient bool) bool {
-	return !r.state.cfg.Follows || q.Keeps(transient)
+func (r *Replayer) takes(q *queue.Queue, lsn segment.LSN, transient bool) bool {
+	return !r.state.cfg.Follows || q.Keeps(lsn, transient)
 }
 
 // applyStart does to the entries before a start record what the leader's recovery did.

@@ -33,6 +33,17 @@ func (h *Host) MissingHoldingLocked() []*Change {
 	return missing
 }
 
+// RenewedHoldingLocked returns declarations that replace the holding queues that are not durable. A start needs them for the non-durable
+// exchanges that are older than [State.KeepsTransient]: the log does not say which messages have left their queues.
+func (h *Host) RenewedHoldingLocked() (renewed []*Change) {
+	for key, q := range h.Topology.Holding {
+		if !q.Durable {
+			renewed = append(renewed, &Change{Op: schema.DeclareHolding, holds: key.Purpose, Queue: queue.Declaration{Name: key.Exchange}})
+		}
+	}
+	return renewed
+}
+
 // HoldingChanges returns declarations for the holding queues that a new exchange needs.
 func HoldingChanges(x *router.Exchange) []*Change {
 	var changes []*Change
@@ -62,12 +73,16 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	} else if rules.Holds == queue.ForKeys {
 		rules = exchangeRules(&x)
 	}
-	d := queue.Declaration{ID: c.Queue.ID, Name: x.Name, Durable: x.Durable}
+	d := queue.Declaration{ID: c.Queue.ID, Name: x.Name}
 	if d.ID == 0 {
 		d.ID = segment.QueueID(lsn)
 	}
-	if _, ok := h.Topology.Holding[key]; ok {
-		return nil // repeated by a topology snapshot or a replay
+	d.Durable = x.Durable || h.of.keeping.covers(segment.LSN(d.ID)) // it lasts as long as its exchange
+	if old, ok := h.Topology.Holding[key]; ok {
+		if old.Durable || !d.Durable || old.ID > d.ID {
+			return nil // repeated by a topology snapshot or a replay
+		}
+		h.deleteHolding(key, old) // see RenewedHoldingLocked
 	}
 	q, err := h.of.newQueue(d, 0, h.Queues.Agenda)
 	if err != nil {
@@ -131,18 +146,21 @@ func (h *Host) dropHolding(exchanges int) {
 		return
 	}
 	for key, q := range h.Topology.Holding {
-		if _, ok := h.Topology.Router.Exchange(key.Exchange); ok {
-			continue
+		if _, ok := h.Topology.Router.Exchange(key.Exchange); !ok {
+			h.deleteHolding(key, q)
 		}
-		delete(h.Topology.Holding, key)
-		h.charge(holdingFootprint(key), router.Footprint{})
-		h.LockQueues()
-		delete(h.Queues.ByID, q.ID)
-		q.Delete()
-		h.reviewWindowsLocked(q)
-		h.UnlockAndDispatch()
-		h.of.drop(q.ID)
 	}
+}
+
+func (h *Host) deleteHolding(key HoldingKey, q *queue.Queue) {
+	delete(h.Topology.Holding, key)
+	h.charge(holdingFootprint(key), router.Footprint{})
+	h.LockQueues()
+	delete(h.Queues.ByID, q.ID)
+	q.Delete()
+	h.reviewWindowsLocked(q)
+	h.UnlockAndDispatch()
+	h.of.drop(q.ID)
 }
 
 // delayPurges returns a purge of the holding queue of each delayed exchange that the changes will delete. It keeps the waiting messages in

@@ -111,7 +111,7 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
-	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexLimit}
+	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexLimit, KeepsTransient: h.KeepsTransientIn}
 	h.Queues.pager.Limit = h.IndexLimit
 	return h
 }

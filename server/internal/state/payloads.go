@@ -27,8 +27,11 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			chunk = chunk[:0]
 		}
 	}
-	if v.used != (Used{}) {
+	if v.used != (Used{}) || len(v.keeping) > 0 {
 		chunk = appendEntry(chunk, v.used.appendTo)
+	}
+	for _, c := range v.keeping { // before the holding queues: see applyDeclareHolding
+		chunk = appendEntry(chunk, encodeKeeping(c))
 	}
 	for c := range v.access.Changes() { // the virtual hosts come first
 		chunk = appendEntry(chunk, func(dst []byte) []byte { return append(dst, access.Encode(c).Raw()...) })

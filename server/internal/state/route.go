@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -18,6 +19,7 @@ type Route struct {
 	set        *segment.RouteSet // in place of ids, when they are many
 	durable    bool              // one of the queues survives a restart
 	replicated bool              // one of them is a quorum queue or a stream, which keep transient messages
+	classic    *keeping          // says when classic queues keep them too; nil if none of the queues would
 
 	streams   []*queue.Queue // those of the queues that are streams
 	streamIDs []segment.QueueID
@@ -46,8 +48,15 @@ func (r *Route) IsForAll() bool { return r.remembering == 0 }
 // loses reports whether no queue on the route keeps a message over a restart (PUB-08). What an exchange holds, or a quorum queue or a
 // stream gets, is stored in any case (chapter 7.6, QQ-09).
 func (r *Route) loses(m *message.Message) bool {
-	return m.Header.DeliveryMode != amqp.Persistent && r.delaying == 0 && r.keeping == 0 && !r.replicated || !r.durable
+	return !r.durable || m.Header.DeliveryMode != amqp.Persistent && !r.keepsTransient()
 }
+
+func (r *Route) keepsTransient() bool {
+	return r.delaying > 0 || r.keeping > 0 || r.replicated || r.classicKeeps()
+}
+
+// classicKeeps reports whether a classic queue on the route keeps a transient message that is appended now.
+func (r *Route) classicKeeps() bool { return r.classic != nil && r.classic.covers(nextRecord) }
 
 // Holds reports whether the queue is on the route.
 func (r *Route) Holds(q *queue.Queue) bool { return slices.Contains(r.Queues, q) }
@@ -98,10 +107,18 @@ func (h *Host) newRoute(queues []*queue.Queue, delaying, remembering int) *Route
 			r.streams, r.streamIDs = append(r.streams, q), append(r.streamIDs, q.ID)
 		}
 	}
+	if slices.ContainsFunc(r.Clients(), mayKeepTransient) {
+		r.classic = &h.of.keeping
+	}
 	if len(queues) > internFrom {
 		r.set = h.of.RouteSet(r.ids)
 	}
 	return r
+}
+
+// mayKeepTransient reports whether [schema.Keeping] applies to a queue. The host's hidden queues have no name.
+func mayKeepTransient(q *queue.Queue) bool {
+	return q.Durable && q.Name != "" && schema.MayKeepTransient(q.Name)
 }
 
 // routeByPurpose is the route to some queues, the last of which may be exchanges' own. The state lock is held.

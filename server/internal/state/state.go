@@ -51,6 +51,7 @@ type State struct {
 	Snapshot Snapshot      // guarded by the log's append lock
 	changes  changes       // likewise
 	history  history
+	keeping  keeping
 
 	dropped struct { // deleted queues that the index still has
 		sync.Mutex
@@ -162,6 +163,7 @@ func (s *State) Forget() {
 	s.history.History = History{}
 	s.Control.Publish(&access.State{})
 	s.Used = Used{}
+	s.keeping.changes.Store(nil)
 }
 
 // drop notes that a queue was deleted.

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -16,6 +17,7 @@ type View struct {
 	access     *access.State
 	used       Used
 	history    History
+	keeping    schema.Keeping
 	Generation Generation
 	Hosts      []hostView
 }
@@ -35,7 +37,7 @@ type hostView struct {
 // viewLocked takes a view. The append lock is held.
 func (s *State) viewLocked() View {
 	v := View{access: s.Control.State(), used: s.Used, Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
-	v.history = s.History()
+	v.history, v.keeping = s.History(), s.keeping.load()
 	for _, h := range s.Hosts() {
 		v.Generation.retimed += h.Retimed.Load() + h.rulesApplied.Load() // read first: if it lags, the next view differs
 		v.Hosts = append(v.Hosts, h.viewLocked())

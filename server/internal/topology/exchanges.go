@@ -35,7 +35,7 @@ func (c *Caller) DeclareExchange(d ExchangeDeclaration) error {
 	if err != nil {
 		return h.exchangeError(err, d.Name)
 	}
-	return h.of.settle(d.Durable, lsn)
+	return h.of.settle(h.lasts(&x), lsn)
 }
 
 func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment.LSN, error) {
@@ -98,7 +98,7 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	if err != nil {
 		return err
 	}
-	return h.of.settle(x.Durable, lsn)
+	return h.of.settle(h.lasts(&x), lsn)
 }
 
 // BindExchange binds exchange destination to exchange source.
@@ -194,15 +194,18 @@ func (c *Caller) unbind(b router.Binding) error {
 	return c.settle(durable, lsn)
 }
 
+// lasts reports whether an exchange survives a start. In a cluster all do, because each change of leader is a start.
+func (h *Host) lasts(x *router.Exchange) bool { return x.Durable || h.of.cfg.State.KeepsTransient() }
+
 // durable reports whether a binding survives a restart: both its ends do (EXCH-13).
 func (h *Host) durable(b *router.Binding) bool {
 	source, ok := h.Topology.Router.Exchange(b.Source)
-	if !ok || !source.Durable {
+	if !ok || !h.lasts(&source) {
 		return false
 	}
 	if b.DestinationKind == router.ToExchange {
 		destination, ok := h.Topology.Router.Exchange(b.Destination)
-		return ok && destination.Durable
+		return ok && h.lasts(&destination)
 	}
 	q, ok := h.Topology.Router.Queue(b.Destination)
 	return ok && q.Durable

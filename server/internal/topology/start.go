@@ -13,7 +13,7 @@ func (h *Host) Start() error {
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	_, err := h.commitMany(h.MissingHoldingLocked())
+	_, err := h.commitMany(append(h.RenewedHoldingLocked(), h.MissingHoldingLocked()...))
 	return err
 }
 
@@ -43,7 +43,7 @@ func (h *Host) dropTransient() error {
 	}
 	for x := range h.Topology.Router.Exchanges() {
 		switch {
-		case x.Durable:
+		case h.lasts(&x):
 		case x.AutoDelete:
 			autoDelete = append(autoDelete, &state.Change{Op: schema.DeleteExchange, Exchange: x})
 		default:

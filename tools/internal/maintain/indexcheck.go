@@ -261,7 +261,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexV
 		seen := v.queue(q.ID)
 		report.Queues++
 		report.Messages += seen.lsns.GetCardinality()
-		for _, reason := range differences(q, contents.Queue(q.ID), seen) {
+		for _, reason := range differences(reader.Topology, q, contents.Queue(q.ID), seen) {
 			report.Faults = append(report.Faults, indexFault{Path: dir, Queue: q.ID, Name: q.String(), Reason: reason})
 		}
 	}
@@ -270,7 +270,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexV
 
 // differences compares the messages of a queue that survive a start. The others leave without a record: the log may still have them
 // after a checkpoint, and the index after a compaction.
-func differences(q *history.Queue, held *history.Held, seen *indexedQueue) (reasons []string) {
+func differences(t *history.Topology, q *history.Queue, held *history.Held, seen *indexedQueue) (reasons []string) {
 	if !q.Durable {
 		return nil
 	}
@@ -278,7 +278,7 @@ func differences(q *history.Queue, held *history.Held, seen *indexedQueue) (reas
 	kept := roaring64.New()
 	for lsn := range held.LSNs() {
 		logged.Add(uint64(lsn))
-		if q.Quorum || q.Stream || !held.IsTransient(lsn) {
+		if !held.IsTransient(lsn) || q.Keeps == "" && t.KeepsTransient(q.ID, lsn) {
 			kept.Add(uint64(lsn))
 		}
 	}

@@ -95,6 +95,7 @@ func (s *Set) refresh() {
 		s.mu.grown = time.Now()
 	}
 	s.mu.layout = layout
+	s.mu.stability.observe(s.first.Starts(), time.Now())
 	for group := range s.mu.groups {
 		g, place := &s.mu.groups[group], s.mu.layout.Place(group)
 		if group > 0 && slices.Contains(place.Seats, s.cfg.Node.Name) {
@@ -102,6 +103,9 @@ func (s *Set) refresh() {
 		}
 		if group > 0 && g.node != nil && g.node.ClusterID() != "" {
 			own.Keeps = append(own.Keeps, group)
+		}
+		if g.node != nil && place.Seats != nil {
+			g.backoff.observe(place.Seats[0], g.node.Standing().Leader, s.cfg.RebalanceAfter, time.Now())
 		}
 		if g.node == nil || g.node.Standing().Leader != s.cfg.Node.Name {
 			g.healthySince = time.Time{}
@@ -143,7 +147,8 @@ func (s *Set) rebalanceLocked(group int, status *api.ClusterStatus) {
 		return
 	}
 	g.healthySince = cmp.Or(g.healthySince, time.Now())
-	due := s.cfg.RebalanceAfter > 0 && time.Since(g.healthySince) >= s.cfg.RebalanceAfter
+	after := s.cfg.RebalanceAfter
+	due := after > 0 && g.backoff.allows(time.Since(g.healthySince), after) && s.mu.stability.isStable(after, time.Now())
 	if (due || g.node.Standing().Founded) && g.node.Yield(seats[0]) {
 		g.healthySince = time.Time{}
 	}

@@ -23,7 +23,7 @@ type Config struct {
 	// Groups is how many groups this node asks for; 0 means 1.
 	Groups int
 	// RebalanceAfter is how long a group must be healthy before its leadership returns to the preferred node. Zero means a minute, and
-	// a negative value never.
+	// a negative value never. balance.go says when the wait is longer.
 	RebalanceAfter time.Duration
 	// Lead is [cluster.Config.Lead] for a group.
 	Lead func(group int, takeover cluster.Takeover) (cluster.Leader, error)
@@ -57,6 +57,7 @@ type Set struct {
 		layout    *cluster.Layout // as last passed to the replicas
 		grown     time.Time       // when layout last got more groups, or the start
 		groups    [groupdir.Max]groupState
+		stability stability
 		asked     bool // a peer has asked for bulletins
 		own       *bulletin
 		revised   chan struct{} // closed when own is replaced
@@ -78,6 +79,7 @@ type groupState struct {
 	known   bool // it has had a leader since the start
 
 	healthySince time.Time // of the preferred leader, while this node leads
+	backoff      backoff
 }
 
 // Start checks the data folder and returns. The replicas then run until Stop.

@@ -16,7 +16,7 @@ const (
 	queuePrefix  = schema.MQTTQueuePrefix
 	storedSuffix = "qos1"
 	simpleSuffix = "qos0" // for a session that ends with its connection and first subscribed with QoS 0
-	groupPrefix  = "mqtt-shared-"
+	groupPrefix  = schema.MQTTSharedPrefix
 )
 
 // queueSuffixes lists the queues that a session may have, the preferred one first. Only a session imported from RabbitMQ has both.

@@ -22,6 +22,7 @@ type Cluster struct {
 	// OnAppend, if set, is called for each batch with the append lock held.
 	OnAppend func(wal.Stored)
 
+	upgraded atomic.Bool
 	unleased atomic.Bool
 	full     atomic.Bool
 	room     atomic.Pointer[uint64]
@@ -84,10 +85,10 @@ func (c *Cluster) Full() bool { return c.full.Load() }
 
 // Level implements group.Cluster.
 func (c *Cluster) Level() int {
-	if c.Outdated {
+	if c.Outdated && !c.upgraded.Load() {
 		return 1
 	}
-	return group.LevelConservation
+	return group.LevelUpkeep
 }
 
 // Room implements group.Cluster.
@@ -123,6 +124,12 @@ func (c *Cluster) SetLease(leased bool) {
 // SetFull sets the result of Full, and tells the leader.
 func (c *Cluster) SetFull(full bool) {
 	c.full.Store(full)
+	c.term.Load().LeaseRenewed()
+}
+
+// Upgrade ends the effect of Outdated, and tells the leader.
+func (c *Cluster) Upgrade() {
+	c.upgraded.Store(true)
 	c.term.Load().LeaseRenewed()
 }
 

@@ -13,6 +13,8 @@ type Broker struct {
 	Users map[string]User
 	// Replicated says that another node follows the log.
 	Replicated bool
+	// Clustered says that transient messages and exchanges outlast a restart.
+	Clustered bool
 	// Aged is the last event that may be a minute old. A gap of a minute splits a series of removals.
 	Aged Seq
 

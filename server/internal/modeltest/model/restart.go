@@ -19,7 +19,7 @@ func (h *Host) Restart(crash bool) {
 	}
 	clear(h.Channels)
 	for _, name := range slices.Sorted(maps.Keys(h.Exchanges)) {
-		if !h.Exchanges[name].Durable {
+		if !h.Exchanges[name].Durable && !h.broker.Clustered {
 			h.DeleteExchange(name) // guarantee 11
 		}
 	}
@@ -92,7 +92,9 @@ func (q *Queue) restart(crash bool) {
 }
 
 // keeps reports whether a message in this queue survives a restart (PUB-10).
-func (q *Queue) keeps(m *Message) bool { return q.Durable && (m.Persistent || q.Type != Classic) }
+func (q *Queue) keeps(m *Message) bool {
+	return q.Durable && (m.Persistent || q.Type != Classic || q.host.broker.Clustered && !q.OfMQTT())
+}
 
 // release makes all unacked messages ready, without counting a failure. Those of branches stay.
 func (q *Queue) release() {
