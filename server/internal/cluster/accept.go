@@ -65,6 +65,10 @@ func (n *Node) ServeIncoming(in *Incoming) {
 	case !in.answer(n.ctx, &own):
 	case own.HasData && !own.Member && r == nil && theirs.HasData && !theirs.Member: // the peer ends, and so cannot be asked
 		n.cancel(errTwoFolders(slices.Sorted(slices.Values([]string{n.cfg.Name, in.peer}))))
+	case theirs.For == forPieces:
+		if own.Member && theirs.Cluster == own.Cluster {
+			n.servePieces(in.conn)
+		}
 	case r != nil && theirs.Cluster == r.cluster && theirs.ID != 0:
 		r.serve(in.peer, theirs, in.conn)
 	}

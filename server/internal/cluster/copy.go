@@ -12,7 +12,6 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -20,7 +19,8 @@ import (
 
 // A follower that needs entries which the leader no longer has as segments gets a copy of the leader's folder. Raft calls that a snapshot.
 // The copy is a backup, made of hard links, that is cut after the last committed entry. It must not wait for a commit, which may need that
-// very follower. It is sent as a copyHead and the bytes of each file.
+// very follower. It is sent as a copyHead and the bytes of each file that the follower lacks. An older leader states no fingerprints, and
+// an older follower names no files, so all files are sent then.
 
 type copyHead struct {
 	Term       uint64      `json:"term"`
@@ -34,12 +34,16 @@ type copyHead struct {
 type copyFile struct {
 	Name string `json:"name"` // relative to the data folder
 	Size int64  `json:"size"`
+
+	Fingerprint string `json:"fingerprint,omitempty"` // see wal.Fingerprint
 }
 
 // copyResult answers the head, and again the files.
 type copyResult struct {
 	Error   string `json:"error,omitempty"`
 	Damaged bool   `json:"damaged,omitempty"` // the files did not pass the check
+
+	Has []string `json:"has,omitempty"` // the log files that need not be sent, sorted
 }
 
 func (h *copyHead) bytes() (n int64) {
@@ -71,6 +75,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	answered := func() error {
 		var result copyResult
 		if err := c.readJSON(&result); err != nil || result.Error == "" {
+			head.omit(result.Has)
 			return err
 		}
 		if result.Damaged { // on either node's disk
@@ -84,7 +89,8 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	allow := func(bytes int64) {
 		c.SetDeadline(time.Now().Add(time.Minute + time.Duration(bytes/slowestCopy)*time.Second))
 	}
-	allow(0)
+	total := head.bytes() // the follower also checks the files that it has
+	allow(total)
 	if err := errors.Join(c.writeJSON(&head), answered()); err != nil {
 		return head, err
 	}
@@ -99,7 +105,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 			return head, err
 		}
 	}
-	allow(head.bytes())
+	allow(total)
 	return head, answered()
 }
 
@@ -155,7 +161,7 @@ func (s *sender) makeCopy(dir string) (head copyHead, err error) {
 			if err != nil {
 				return head, err
 			}
-			head.Files = append(head.Files, copyFile{part + "/" + entry.Name(), info.Size()})
+			head.Files = append(head.Files, copyFile{part + "/" + entry.Name(), info.Size(), wal.Fingerprint(filepath.Join(dir, part, entry.Name()))})
 		}
 	}
 	return head, nil
@@ -178,9 +184,16 @@ func (r *replica) receiveCopy(p *peer, c *conn) error {
 		return c.writeJSON(copyResult{Error: "another copy is being received"})
 	}
 	defer r.receiving.Unlock()
-	if damaged, err := r.receiveFiles(a.head, c); err != nil {
+	if r.ctx.Err() != nil { // the writer may still be installing the last one
+		return context.Cause(r.ctx)
+	}
+	r.mu.Lock()
+	r.noIncoming = false
+	r.mu.Unlock()
+	if err := r.receiveFiles(a.head, c); err != nil { // the log files stay for the next attempt
 		r.node.setWaiting("a copy of the leader's data folder could not be stored: " + err.Error())
-		return errors.Join(r.node.folder.discardIncoming(), c.writeJSON(copyResult{Error: err.Error(), Damaged: damaged}))
+		damaged := errors.As(err, new(wal.Fault))
+		return errors.Join(os.RemoveAll(r.node.folder.join(incomingIndex)), c.writeJSON(copyResult{Error: err.Error(), Damaged: damaged}))
 	}
 	r.mu.Lock()
 	r.stepLocked(&pb.Message{
@@ -196,62 +209,6 @@ func (r *replica) receiveCopy(p *peer, c *conn) error {
 		return c.writeJSON(copyResult{})
 	case <-r.ctx.Done():
 		return context.Cause(r.ctx)
-	}
-}
-
-// receiveFiles writes, syncs and verifies the files of a copy.
-func (r *replica) receiveFiles(head *copyHead, c *conn) (damaged bool, err error) {
-	f := r.node.folder
-	if err := errors.Join(f.discardIncoming(), os.MkdirAll(f.join(incomingLog), 0o750), os.MkdirAll(f.join(incomingIndex), 0o750)); err != nil {
-		return false, err
-	}
-	if err := r.makeRoom(uint64(head.bytes())); err != nil {
-		return false, err
-	}
-	if err := c.writeJSON(copyResult{}); err != nil {
-		return false, err
-	}
-	buf := make([]byte, frameTarget)
-	for _, want := range head.Files {
-		path, err := f.incomingPath(want.Name)
-		if err != nil {
-			return false, err
-		}
-		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
-		if err != nil {
-			return false, err
-		}
-		if err = copyBytes(file, c.in, want.Size, buf); err == nil {
-			err = f.sync(file)
-		}
-		if err := errors.Join(err, file.Close()); err != nil {
-			return false, err
-		}
-	}
-	report, err := wal.VerifyWatched(f.join(incomingLog), func(int64) error { return r.ctx.Err() })
-	if err != nil {
-		return false, err
-	}
-	if len(report.Faults) > 0 {
-		return true, fmt.Errorf("the copy is damaged: %w", report.Faults[0])
-	}
-	return false, groupdir.Sync(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path)
-}
-
-// makeRoom checks that a copy fits on the disk. Files that were set aside go if it does not.
-func (r *replica) makeRoom(bytes uint64) error {
-	f := r.node.folder
-	for first := true; ; first = false {
-		free, err := r.cfg.Follower.Disk.Free(f.join(logDir))
-		if err != nil || free >= bytes+r.keepFree() {
-			return err
-		}
-		if !first {
-			return fmt.Errorf("it has %d bytes, and node %s has %d free; make room there, or empty its data folder", bytes, r.cfg.Name, free)
-		}
-		if err := os.RemoveAll(f.join(damagedDir)); err != nil {
-			return err
-		}
 	}
 }
 

@@ -38,8 +38,13 @@
 // # Members
 //
 // A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost data never votes under its old
-// id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. A damaged node sets its
-// files aside and does the same. form.go has the rules for founding, and members.go those for changes.
+// id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. form.go has the rules for
+// founding, and members.go those for changes.
+//
+// # Repair
+//
+// A damaged node first fetches just the damaged records, from any member, and keeps its id: see mend.go. If that fails, it sets its files
+// aside and joins as a new member. A copy leaves out the sound files that its receiver has, which are hard-linked: see copy_files.go.
 //
 // Founding needs equal lists of peers. To join, it is enough that one list extends the other: greetings carry the addresses that a list
 // lacks. A list never removes a member. See [Roster].
@@ -47,9 +52,9 @@
 // # Files
 //
 //	member           ids, term, vote and members: see member_file.go
-//	log/incoming     a copy of the leader's log that is being received; index.incoming is its index
+//	log/incoming     a copy of the leader's log that is being received, or was interrupted; index.incoming is its index
 //	outgoing         hard links to the files that are being sent
-//	damaged          the log and the index that were set aside last
+//	damaged          the log and the index that were set aside last, and the original of the last mended file
 //
 // # Goroutines and locks
 //

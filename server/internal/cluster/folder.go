@@ -65,6 +65,17 @@ func (f folder) hasData() (bool, error) {
 	return len(names) > 0 || absent == nil, err
 }
 
+// uncache drops the cached pages of a directory's log files before a check, since they may hide damage on the disk. It is best effort.
+func (f folder) uncache(dir string) {
+	names, _ := logFiles(f.join(dir))
+	for _, name := range names {
+		if file, err := os.Open(f.join(dir, name)); err == nil {
+			_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED)
+			file.Close()
+		}
+	}
+}
+
 // unmark removes the mark of StartAfresh.
 func (f folder) unmark() error { return os.RemoveAll(f.join(groupdir.Afresh)) }
 
@@ -135,11 +146,13 @@ func (f folder) install(s *memberState) error {
 	if err := errors.Join(f.discardIncoming(), groupdir.Sync(f.join(logDir))); err != nil {
 		return err
 	}
+	f.unlinkReused()
 	s.Installing = false
 	return f.save(s)
 }
 
-// moveLog moves the log's files to a directory. It deletes them if that is empty or on another file system.
+// moveLog moves the log's files to a directory. It deletes them if that is empty. If it is on another file system, they go to incomingLog,
+// where the next copy finds them.
 func (f folder) moveLog(to string) error {
 	names, err := logFiles(f.join(logDir))
 	if err != nil || len(names) == 0 {
@@ -148,6 +161,9 @@ func (f folder) moveLog(to string) error {
 	for _, name := range names {
 		if to != "" {
 			err = os.Rename(f.join(logDir, name), filepath.Join(to, name))
+		}
+		if errors.Is(err, unix.EXDEV) && os.MkdirAll(f.join(incomingLog), 0o750) == nil {
+			_ = os.Link(f.join(logDir, name), f.join(incomingLog, name)) // otherwise the file is fetched
 		}
 		if to == "" || errors.Is(err, unix.EXDEV) {
 			err = os.Remove(f.join(logDir, name))

@@ -159,6 +159,9 @@ func (n *Node) awaitRepair(cluster string, damage *damageError) error {
 	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
 	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); chans.Sleep(n.ctx, pause); pause = probePause {
+		if damage.mend != nil && damage.mend() {
+			return nil
+		}
 		if slices.ContainsFunc(n.probe(cluster), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
 			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
 			return n.folder.setAside()

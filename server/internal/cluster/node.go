@@ -32,7 +32,8 @@ type Node struct {
 	err    error         // set before done is closed
 	guided chan struct{} // signalled by Guide
 
-	hasTurn bool // the node's goroutine holds a place in cfg.Joins
+	hasTurn bool      // the node's goroutine holds a place in cfg.Joins
+	mendDue time.Time // when the next replica may first try to mend its log; owned by the node's goroutine
 
 	// mu is a leaf lock.
 	mu struct {
@@ -128,7 +129,7 @@ func (n *Node) load() (*memberState, error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.mu.cluster, n.mu.hasData, n.mu.joined = "", hasData, true
-		return nil, errors.Join(err, n.folder.discardIncoming())
+		return nil, errors.Join(err, os.RemoveAll(n.folder.join(incomingIndex)))
 	case s.Removed:
 		return nil, errRemoved
 	case s.Name != n.cfg.Name:
@@ -142,7 +143,7 @@ func (n *Node) load() (*memberState, error) {
 	}
 	n.setCluster(s.Cluster)
 	n.noteMembership(&s.Membership)
-	return s, errors.Join(n.folder.discardIncoming(), os.RemoveAll(n.folder.join(store.Outgoing)))
+	return s, errors.Join(os.RemoveAll(n.folder.join(incomingIndex)), os.RemoveAll(n.folder.join(store.Outgoing)))
 }
 
 // run is the node's goroutine. s and err are the results of load.
@@ -155,6 +156,7 @@ func (n *Node) run(s *memberState, err error) error {
 			r := newReplica(n, s)
 			err, s = r.run(), &r.state
 			n.endTurn()
+			err = r.mendEnded(err)
 		}
 		var damage *damageError
 		if errors.As(err, &damage) && damage.lost {

@@ -45,6 +45,7 @@ type replica struct {
 
 	wakeWriter chan struct{}
 	receiving  sync.Mutex // held while a copy is received
+	mender     mender
 
 	inflow inflow
 
@@ -85,6 +86,9 @@ type replica struct {
 	leaving bool     // the node is stopping
 	damage  error    // a damaged record was found
 
+	mending    bool // see mendLocked
+	noIncoming bool // the folder has no interrupted copy
+
 	writes      []write
 	queuedBytes int           // of the frames in writes
 	drained     chan struct{} // closed when queuedBytes falls; made on demand
@@ -118,6 +122,8 @@ type damageError struct {
 	error
 	usable bool // only single records are unreadable, so the node may go on if the others cannot do without it
 	lost   bool // the log lacks entries that the node has acknowledged, which a restart would not notice
+
+	mend func() bool // tries again to mend the log; nil if that cannot help
 }
 
 func (e *damageError) Unwrap() error { return e.error }
@@ -128,6 +134,7 @@ func newReplica(n *Node, s *memberState) *replica {
 		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
 		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
+	r.mender = mender{node: n, due: n.mendDue}
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
 	return r
 }
@@ -143,7 +150,7 @@ func (r *replica) run() (err error) {
 		r.node.setLeader("", 0)
 		closed := r.closeFolder(true)
 		r.workers.Wait()
-		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver)) {
+		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver) || errors.Is(err, errMendable)) {
 			err = closed
 		}
 	}()

@@ -82,6 +82,8 @@ func (r *replica) ownLocked() report {
 
 // reportLocked sends this node's report. A leader also acts on those that it has.
 func (r *replica) reportLocked() {
+	r.mendLocked()
+	r.dropIncomingLocked()
 	own := r.ownLocked()
 	own.Unreachable, own.Busy = r.notePeersLocked(), r.busyLocked()
 	if o := r.leading; o != nil {

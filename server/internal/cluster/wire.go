@@ -20,11 +20,12 @@ import (
 )
 
 // A connection carries frames: a type, a 32-bit length and a payload. The dialer sends a greeting that says what the connection is for,
-// and the other node answers with its own. After that, frames flow from the dialer only, except for the answer to a copy.
+// and the other node answers with its own. After that, frames flow from the dialer only, except for pieces and the answers to a copy.
 const (
 	frameJSON    byte = 'J' // a greeting, or the head or result of a copy
 	frameReport  byte = 'R' // a report, as JSON
 	frameMessage byte = 'M' // an envelope and a raft message
+	framePiece   byte = 'P' // bytes of a log: see pieces.go
 	frameEntries byte = 'E' // an appendHead, then batches, each after a batchHead
 	frameBeat    byte = 'B' // a heartbeat or its answer, on a trunk
 
@@ -40,6 +41,7 @@ const (
 	forProbe   = "probe"
 	forControl = "control"
 	forEntries = "entries"
+	forPieces  = "pieces"
 	forCopy    = "copy"
 	forTrunk   = "trunk" // shared by all groups; each payload begins with an address
 )
@@ -110,7 +112,7 @@ func (c *conn) readHeader() (kind byte, length int, err error) {
 		return 0, 0, err
 	}
 	kind, length = head[0], int(binary.LittleEndian.Uint32(head[1:]))
-	if length > maxFrame || kind != frameEntries && length > maxSmallFrame {
+	if length > maxFrame || kind != frameEntries && kind != framePiece && length > maxSmallFrame {
 		return 0, 0, fmt.Errorf("a frame of type %q has %d bytes, which is too many", kind, length)
 	}
 	_, err = c.in.Discard(frameHeader)

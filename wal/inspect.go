@@ -1,0 +1,110 @@
+package wal
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// inspect opens one file of a log by itself, and calls fn with it. An unreadable page is an error.
+func inspect(path string, fn func(*candidate, *segment.OldDecoder) error) error {
+	n := parseName(filepath.Base(path))
+	if n.kind != segmentKind && n.kind != oldKind {
+		return fmt.Errorf("%s is not a file of a log", path)
+	}
+	decoder, err := segment.NewOldDecoder()
+	if err != nil {
+		return err
+	}
+	defer decoder.Close()
+	c, err := openFile(path, n, anyShard, decoder)
+	if c != nil {
+		defer releaseAll([]*candidate{c})
+	}
+	if err != nil {
+		return err
+	}
+	if c.unused {
+		return Fault{Path: path, Reason: "neither header nor contents are readable"}
+	}
+	return guarded(mappingsOf([]*candidate{c}), func() error { return fn(c, decoder) })
+}
+
+// Fingerprint identifies the records of a sealed file, without reading them. Files of two members of a cluster that have the same name and
+// fingerprint can replace each other. It returns "" if the file is not sealed or cannot be read.
+//
+// A segment belongs to one term, so its term and its range determine its records. Members compact independently, so compacted files match
+// only if they have kept exactly the same: a message in one member's file may have lost its acknowledgement in the other's later files.
+func Fingerprint(path string) (fingerprint string) {
+	_ = inspect(path, func(c *candidate, _ *segment.OldDecoder) error { // the result stays empty
+		if c.fault != nil {
+			return c.fault
+		}
+		hash := sha256.New()
+		fmt.Fprintln(hash, c.header.Shard, c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly))
+		switch {
+		case c.footer != nil:
+			first, err := segment.ParseBatch(c.mapping.Bytes(), segment.HeaderSize, c.header.Epoch)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(hash, first.Term, first.Index, c.footer.Last, c.footer.End, c.footer.MinTime, c.footer.MaxTime)
+		case c.old != nil && c.old.footerFault == nil:
+			footer := &c.old.footer
+			fmt.Fprintln(hash, footer.MinTime, footer.MaxTime)
+			for i := range footer.Blocks() {
+				b := footer.Block(i)
+				fmt.Fprintln(hash, b.First, b.Count, b.Raw, b.CRC)
+			}
+		default:
+			return nil
+		}
+		fingerprint = hex.EncodeToString(hash.Sum(nil)[:12])
+		return nil
+	})
+	return fingerprint
+}
+
+// stamps are the values of a file that differ between members, and that must not decrease within a log.
+type stamps struct {
+	epoch                   uint64
+	compacted               bool        // the file has no watermarks
+	firstSynced, lastSynced segment.LSN // of its batches
+	sealedSynced            segment.LSN // of its footer
+}
+
+// verifyAlone is Verify for one file. Damage is returned as a Fault.
+func verifyAlone(path string) (s stamps, err error) {
+	err = inspect(path, func(c *candidate, decoder *segment.OldDecoder) error {
+		v := verifier{survey: survey{decoder: decoder}}
+		c.checkTables(decoder)
+		switch data := c.mapping.Bytes(); {
+		case c.fault != nil:
+			v.fault(path, 0, 0, c.fault.Error())
+		case c.old != nil && c.old.footerFault != nil:
+			v.fault(path, 0, 0, c.old.footerFault.Error())
+		case c.old != nil:
+			v.old(c)
+		default:
+			if c.footer != nil {
+				s.sealedSynced = c.footer.Synced
+			} else {
+				c.scan = segment.ScanFile(data, segment.ScanConfig{Epoch: c.header.Epoch, First: c.base})
+				for _, d := range c.scan.Damages {
+					v.fault(path, d.Offset, d.From, d.Reason)
+				}
+			}
+			v.segment(c)
+			first, _ := segment.PeekBatch(data, segment.HeaderSize, c.header.Epoch)
+			s.firstSynced, s.lastSynced = first.Synced, v.synced
+		}
+		if s.epoch, s.compacted = c.header.Epoch, c.old != nil; len(v.faults) > 0 {
+			return v.faults[0]
+		}
+		return nil
+	})
+	return s, err
+}

@@ -1,0 +1,71 @@
+package wal
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// mendOld writes an old-generation file again, with the records of its damaged blocks from other members. That fails if they have removed
+// one of those records, or store it with other queues.
+func mendOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([]byte, error) {
+	if c.checkTables(decoder); c.fault != nil || len(c.old.damages) > 0 {
+		return nil, errors.New("the file no longer says which records it had")
+	}
+	data, footer, changed := c.readableBytes(), &c.old.footer, c.old.footerFault != nil
+	header, err := segment.ParseOldHeader(data)
+	if err != nil {
+		return nil, err
+	}
+	w, err := segment.NewOldWriter(header)
+	if err != nil {
+		return nil, err
+	}
+	for i := range footer.Blocks() {
+		block := footer.Block(i)
+		raw, damage := decoder.Block(data, block)
+		changed = changed || damage != nil
+		for n := range block.Count {
+			var record segment.Record
+			at := footer.Record(block.Index + n)
+			if damage == nil {
+				record, err = footer.RecordIn(raw, at)
+			} else {
+				record, err = source.firstRecord(at.LSN)
+			}
+			if err == nil {
+				err = w.Add(record, at.Time)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	if !changed {
+		return nil, nil
+	}
+	w.Finish(footer.MinTime, footer.MaxTime)
+	mended, _ := w.Take()
+	return mended, checkSameBlocks(mended, footer)
+}
+
+func (source PieceSource) firstRecord(lsn segment.LSN) (segment.Record, error) {
+	for record := range source.records(lsn) {
+		return record, nil
+	}
+	return nil, errNoSoundCopy(lsn)
+}
+
+// checkSameBlocks checks that the blocks of a file have the contents that another footer states.
+func checkSameBlocks(file []byte, want *segment.OldFooter) error {
+	got, err := segment.ParseOldFooter(file, want.Epoch)
+	if err != nil {
+		return err
+	}
+	for i := range want.Blocks() {
+		if b := want.Block(i); i >= got.Blocks() || got.Block(i).Raw != b.Raw || got.Block(i).CRC != b.CRC {
+			return errNoSoundCopy(b.First)
+		}
+	}
+	return nil
+}
