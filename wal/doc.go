@@ -2,7 +2,7 @@
 //
 // It appends batches of records to segment files, syncs them, and finds records by number (LSN) or time. After a crash it
 // finds the end of the log. The broker appends and reads through a [Log]. Tools read through a [Reader], even while a
-// broker is running, and check a log with [Verify].
+// broker is running, and check a log with [Verify]. The broker checks its own in small steps, with [Log.Scrub].
 //
 // The package does not interpret records or track which are still needed: the caller passes a floor to [Log.Retire]. A
 // Log never repairs synced data and never deletes unknown files. [Repair] runs only at an operator's request. It keeps
@@ -121,7 +121,8 @@
 // Each batch stores the sync watermark at the time it was written, so the disk itself shows how much was promised.
 // Recovery scans the unsealed segments for damage:
 //
-//   - A bad batch past the highest watermark was never promised. The log ends before it.
+//   - A bad batch past the highest watermark was never promised. The log ends before it. No watermark covers the last
+//     sync, though, so recovery warns if the batch looks damaged rather than unfinished: see garbled.go.
 //   - Damage at or below the watermark is a media fault. Recovery quarantines and reports the record, and keeps all later
 //     ones.
 //

@@ -156,6 +156,9 @@ func Open(cfg Config) (*Log, error) {
 		l.found = found{}
 		err = l.recover()
 	}
+	if m := cfg.Member; err == nil && m != nil && m.Opened != nil {
+		err = m.Opened(l.First(), l.Last())
+	}
 	if err != nil {
 		l.release()
 		return nil, fmt.Errorf("open log %s: %w", cfg.Dir, err)

@@ -19,6 +19,11 @@ type Member struct {
 	Committed func() segment.LSN
 	// Needed returns the oldest record that another member is about to be sent, or 0.
 	Needed func() segment.LSN
+	// Opened, if set, is called by Open with the records that it has found. An error fails Open.
+	Opened func(first, last segment.LSN) error
+	// Retiring, if set, is called by one Retire at a time, before it removes anything. first is where the log will begin, and reached is
+	// the first record of the newest file that no crash or cut can remove. An error fails Retire.
+	Retiring func(first, reached segment.LSN) error
 	// Failed is called like Config.OnFailure.
 	Failed func(error)
 }
@@ -64,6 +69,19 @@ func (l *Log) announceLocked(batch []byte) {
 	l.mu.term = stored.Term
 	l.cfg.Member.Appended(stored)
 	wake(l.wakeSyncer)
+}
+
+// announceRetiring tells the cluster that the n oldest files are about to go. The caller holds l.retiring.
+func (l *Log) announceRetiring(n int) error {
+	m, list := l.cfg.Member, l.list()
+	if m == nil || m.Retiring == nil || len(list) == 0 {
+		return nil
+	}
+	var reached segment.LSN
+	if s := l.find(min(m.Committed(), l.Durable())); s != nil {
+		reached = s.base
+	}
+	return m.Retiring(list[n].base, reached)
 }
 
 // requiredFeatures returns the feature bits of a new segment.

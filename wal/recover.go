@@ -14,6 +14,7 @@ type Recovery struct {
 	First, Last segment.LSN // Last = First-1 when the log is empty
 	Clean       bool        // the log was closed in good order
 	Dropped     int64       // bytes behind the end of the log that an unfinished write left
+	Garbled     bool        // the end of the log looks damaged rather than unfinished, so synced records may be lost
 	Beyond      []string    // segment files wholly behind the end of the log; Start sets them aside
 	Quarantined []Quarantine
 	Unreadable  []string // newest files in which nothing can be read: never written, or ruined
@@ -229,7 +230,7 @@ func findEnd(candidates []*candidate) (logEnd, error) {
 
 // keep makes c part of the log, up to where the tail rule ends it. cut reports that the log ends in c.
 func (e *logEnd) keep(c *candidate, synced segment.LSN) (next segment.LSN, cut bool) {
-	e.kept = append(e.kept, c)
+	e.kept, e.recovery.Garbled = append(e.kept, c), false    // only the last file counts
 	if c.fault != nil && (c.base <= synced || !c.headless) { // else a power cut came before the header was on disk
 		e.quarantine(c.path, 0, c.base, c.base-1, c.fault.Error())
 	}
@@ -244,7 +245,9 @@ func (e *logEnd) keep(c *candidate, synced segment.LSN) (next segment.LSN, cut b
 		e.quarantine(c.path, d.Offset, d.From, d.To, d.Reason)
 	}
 	e.recovery.Dropped += c.scan.Torn
-	if c.torn != nil {
+	if c.torn == nil {
+		e.recovery.Garbled = c.endsGarbled()
+	} else {
 		e.recovery.Dropped += segment.FooterSize(c.torn.Count(), c.torn.SetCount())
 	}
 	return c.scan.Last + 1, cut
@@ -258,6 +261,7 @@ func (e *logEnd) stopBefore(c *candidate, beyond []*candidate) {
 	}
 	if c.scan != nil {
 		e.recovery.Dropped += c.scan.Torn
+		e.recovery.Garbled = c.endsGarbled()
 	}
 }
 
@@ -374,6 +378,10 @@ func (l *Log) report() {
 	}
 	if c := l.found.newest; c != nil && c.torn != nil {
 		l.logger.Warn("incomplete footer; its segment was scanned instead", "file", c.path, "cause", c.tableFault)
+	}
+	if r.Garbled {
+		l.logger.Warn("the log ends with damaged bytes, which were dropped; unless a crash interrupted that write, confirmed records may be lost",
+			"last", uint64(r.Last))
 	}
 	for _, path := range r.Beyond {
 		l.logger.Warn("segment is beyond the end of the log", "file", path, "last", uint64(r.Last))

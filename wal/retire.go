@@ -19,6 +19,9 @@ func (l *Log) Retire(floor segment.LSN) error {
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
 	files := l.retirable(floor)
+	if err := l.announceRetiring(len(files)); err != nil {
+		return fmt.Errorf("retire: %w", err)
+	}
 	if slices.ContainsFunc(files, func(s *segmentFile) bool { return s.continues }) {
 		return l.retireTogether(files)
 	}

@@ -250,7 +250,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.recovery.Duration = time.Since(start)
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
-		b.store.TTLUpdater.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
+		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
@@ -354,6 +354,9 @@ func (b *Broker) logOpened(log *wal.Log) {
 
 // Recovery returns what Open found.
 func (b *Broker) Recovery() Recovery { return b.recovery }
+
+// DamagedFiles returns the log files in which the background check has found damage.
+func (b *Broker) DamagedFiles() []string { return b.store.Scrubber.Damaged() }
 
 // NewView gives a connection's writer access to the log.
 func (b *Broker) NewView() *wal.View { return b.log.NewView() }

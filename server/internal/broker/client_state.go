@@ -107,6 +107,9 @@ func (vh *VHost) LoadState(key string) (value []byte, err error) {
 		value = slices.Clone(borrowed)
 		return err
 	})
+	if err != nil && vh.broker.historyAwaitsRepair(record) {
+		return nil, ErrNotLeader
+	}
 	return value, err
 }
 

@@ -405,7 +405,7 @@ func TestReadersOfADamagedRecordAreSentToAnotherNode(t *testing.T) {
 				passTime()
 				want(t, "deliveries", len(c.sink.take()), 0)
 				want(t, "closes", c.sink.mu.closes, []string{"this node's copy of a message is damaged; reconnect to read it from another node"})
-				want(t, "reported", len(cluster.Damage()), 1)
+				want(t, "reports by the reader and the background check", len(cluster.Damage()), 2)
 			})
 		})
 	}

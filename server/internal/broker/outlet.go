@@ -58,7 +58,8 @@ func (o *Outlet) takesMore() bool {
 
 func (o *Outlet) hasRoom() bool {
 	return o.bytes.Load()+o.pendingBytes < maxOutletBytes &&
-		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages()
+		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages() &&
+		(len(o.pending) < maxColdChecks || !o.conn.vhost.serving.autoAck.cold())
 }
 
 // Deliver implements [queue.Outlet].
@@ -74,6 +75,7 @@ func (o *Outlet) Deliver(d queue.Delivery) {
 // passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's
 // deliveries in tag order.
 func (o *Outlet) passOn() {
+	o.conn.vhost.serving.autoAck.release()
 	floor, ceiling := o.pending[0].LSN, o.pending[0].LSN
 	for i := range o.pending {
 		floor, ceiling = min(floor, o.pending[i].LSN), max(ceiling, o.pending[i].LSN)

@@ -53,6 +53,8 @@
 //
 //	member           ids, term, vote and members: see member_file.go
 //	log/incoming     a copy of the leader's log that is being received, or was interrupted; index.incoming is its index
+//	extent           the records that the log must have: see extent.go
+//	cut              the batches that the latest cuts have removed
 //	outgoing         hard links to the files that are being sent
 //	damaged          the log and the index that were set aside last, and the original of the last mended file
 //

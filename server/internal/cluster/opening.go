@@ -27,7 +27,8 @@ type opening struct {
 	serving context.Context // ends with ctx, or earlier in a handover; the group.Term ends with it
 	endTerm context.CancelFunc
 
-	users sync.WaitGroup // backups under way: see use
+	users  sync.WaitGroup // backups under way: see use
+	extent extent         // as last saved; owned by the log's callbacks
 
 	// Set once, under the replica's mutex.
 	handle   *group.Term
@@ -45,7 +46,7 @@ func (r *replica) newOpening(term uint64) *opening {
 	o.ctx, o.cancel = context.WithCancel(r.ctx)
 	o.serving, o.endTerm = context.WithCancel(o.ctx)
 	o.member = wal.Member{
-		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel,
+		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel, Opened: o.checkExtent, Retiring: o.moveExtent,
 		Committed: func() segment.LSN { return segment.LSN(r.safe.Load()) },
 	}
 	if term != 0 {

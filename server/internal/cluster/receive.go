@@ -110,6 +110,9 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
 		return // before its restart this node may have renewed a lease
 	}
+	if r.doubtsLocked(m) {
+		return
+	}
 	r.stepLocked(m, input{stamp: env.stamp, acked: accepts(m)})
 }
 

@@ -85,6 +85,7 @@ type replica struct {
 	leading *opening // set while raft leads, also before the writer has opened it
 	leaving bool     // the node is stopping
 	damage  error    // a damaged record was found
+	doubt   *doubt   // nil unless the last batch was damaged
 
 	mending    bool // see mendLocked
 	noIncoming bool // the folder has no interrupted copy

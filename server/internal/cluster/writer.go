@@ -270,10 +270,18 @@ func (r *replica) cut(keep uint64) error {
 		return err
 	}
 	from, err := log.Locate(r.state.Origin, keep+1)
-	if err = errors.Join(err, log.Close()); err != nil {
+	if err != nil {
+		return errors.Join(err, log.Close())
+	}
+	logger := r.logger.With("first", uint64(from), "last", uint64(r.written.Last))
+	if path, err := r.keepCut(log, from); err != nil {
+		logger.Warn("uncommitted records are removed, and no copy could be kept", "error", err)
+	} else {
+		logger.Warn("uncommitted records are removed", "kept_in", path)
+	}
+	if err := log.Close(); err != nil {
 		return err
 	}
-	r.logger.Info("uncommitted records are removed", "first", uint64(from), "last", uint64(r.written.Last))
 	if err := wal.Cut(dir, from); err != nil {
 		return err
 	}
@@ -344,6 +352,9 @@ func (r *replica) openFound() error {
 	defer r.unlock()
 	r.storage, r.written, r.synced, r.applied = found.storage, found.last, found.last, found.committed.Index
 	r.setUncommittedLocked(found.tail)
+	if o.log.Recovery().Garbled {
+		r.beginDoubtLocked()
+	}
 	r.notify = true
 	r.safe.Store(uint64(found.committed.Last))
 	return nil

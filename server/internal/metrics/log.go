@@ -55,7 +55,7 @@ var logMetrics = []metric{
 	{heading{"", "millrace_log_files", "Log files, by state.", gauge}, files(func(f monitor.Files) float64 { return float64(f.Number) })},
 	{heading{"", "millrace_log_file_bytes", "Size of the log files, by state.", gauge}, files(func(f monitor.Files) float64 { return float64(f.Bytes) })},
 	{heading{"", "millrace_log_needed_bytes", "Log space used by queued messages, as estimated by the last compaction.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Needed) })},
-	{heading{"", "millrace_log_damaged_records", "Damaged records found at startup.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Damaged) })},
+	{heading{"", "millrace_log_damaged_records", "Damaged records found so far.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Damaged) })},
 
 	{heading{"", "millrace_unroutable_kept_total", "Unroutable messages kept in the log for a rescue.", counter}, number(func(s *scrape) float64 { return float64(s.history.Kept) })},
 	{heading{"", "millrace_unroutable_omitted_total", "Unroutable messages not kept because they exceeded their share of the log.", counter}, number(func(s *scrape) float64 { return float64(s.history.Omitted) })},

@@ -335,6 +335,12 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 			Advice: "run 'millrace log verify' and check the disk",
 		})
 	}
+	if files := m.broker.DamagedFiles(); len(files) > 0 {
+		found = append(found, Finding{
+			Kind: DamagedRecords, Text: fmt.Sprintf("damaged or missing log files: %d, beginning with %s", len(files), files[0]),
+			Advice: "run 'millrace log verify' and check the disk",
+		})
+	}
 	for _, c := range certificates {
 		if left := time.Until(c.Ends); left < certificateWithin {
 			found = append(found, Finding{

@@ -18,7 +18,7 @@ type Log struct {
 	Unsynced, Unsaved Lag
 	Compacted         Compacted
 	Needed            int64  // bytes that messages in queues take, as the last compaction has estimated
-	Damaged           uint64 // records that were found damaged at the start
+	Damaged           uint64 // records, at least: the background check stops at the first of each file
 }
 
 // FileState is what a file of the log is for.
@@ -55,7 +55,8 @@ type Compacted struct {
 // Log looks at the log.
 func (m *Monitor) Log() Log {
 	b := m.broker
-	l := Log{Stats: b.Log().Stats(), SerialTimes: b.SerialTimes(), Files: make(map[FileState]Files), Damaged: b.Recovery().Log.Lost()}
+	l := Log{Stats: b.Log().Stats(), SerialTimes: b.SerialTimes(), Files: make(map[FileState]Files)}
+	l.Damaged = max(b.Recovery().Log.Lost(), uint64(len(b.DamagedFiles())))
 	l.Unsynced = m.LagFrom(b.Log().Durable() + 1)
 	l.Unsaved = m.LagFrom(b.Checkpointed() + 1)
 	l.Last = b.Log().Last()

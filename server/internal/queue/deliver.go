@@ -207,6 +207,9 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 
 // send delivers a message that has been taken to a consumer.
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
+	if c.NoAck && q.postponeIfUnreadable(l.entry(e)) {
+		return
+	}
 	c.Session.outlet.Deliver(q.newDelivery(c.Session, c, l, e, c.NoAck, now))
 	c.spend(e.LSN, e.Size)
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
@@ -264,6 +267,9 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 			q.stats.countEmptyGet(s)
 		}
 		return false, err
+	}
+	if noAck && q.postponeIfUnreadable(l.entry(&e)) {
+		return false, nil
 	}
 	d := q.newDelivery(s, nil, l, &e, noAck, now)
 	d.Remaining = uint32(q.Ready())

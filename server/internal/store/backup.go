@@ -54,6 +54,9 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	defer cancel()
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
 	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
+	if err != nil {
+		s.Scrubber.findMissing()
+	}
 	if err == nil && filepath.Base(filepath.Dir(to)) != Outgoing {
 		s.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}

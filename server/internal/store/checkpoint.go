@@ -173,6 +173,7 @@ func (c *Checkpointer) Write() error {
 	after := s.protected(unlogged)
 	if err := s.Log.Retire(min(needed, before.Oldest(), after.Oldest())); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
+		s.Scrubber.findMissing()
 	}
 	return nil
 }

@@ -6,6 +6,7 @@
 //	go s.Checkpoints.Run(stop)
 //	go s.Compactor.Run(stop)
 //	go s.TTLUpdater.Run(stop)
+//	go s.Scrubber.Run(stop)
 //
 // Those are its goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
 //

@@ -38,6 +38,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.Recovery.Rebuilt = s.Recovery.Rebuilt || s.Index.Mark() == 0 && s.Log.Last() > 0
+	s.Scrubber.findMissingOldest()
 	return s.Log.Start()
 }
 

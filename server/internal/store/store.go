@@ -36,6 +36,7 @@ type Store struct {
 	Checkpoints *Checkpointer
 	Compactor   *Compactor
 	TTLUpdater  *TTLUpdater
+	Scrubber    *Scrubber
 	Timeline    *timeline.Recorder
 
 	indexDamaged atomic.Bool // see MarkIndexDamaged
@@ -101,6 +102,7 @@ type Journal interface {
 func New(st *state.State, cfg Config) *Store {
 	s := &Store{State: st, cfg: cfg}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
+	s.Scrubber = &Scrubber{store: s, damaged: make(map[string]bool)}
 	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
 	return s
 }

@@ -26,7 +26,7 @@
 //
 // # Goroutines and locks
 //
-// A follower runs the store's checkpointer, compactor and TTL updater, and those of its log. [Follower.Take] first writes a batch and
+// A follower runs the store's checkpointer, compactor, scrubber and TTL updater, and those of its log. [Follower.Take] first writes a batch and
 // then applies it. It holds the lock behind state.Config.Pause only for the second step, so checkpoints and compaction see the state
 // between two batches, as of the last one applied. The state locks rank below that lock. In a cluster a batch is applied before it is
 // committed, so a checkpoint waits for the commit, as on a leader.

@@ -101,6 +101,24 @@ func TestLeaderKeepsADamagedMessageInItsQueue(t *testing.T) {
 	}
 }
 
+func TestAutoAckRemovesNoMessageThatIsDamagedOnTheLeader(t *testing.T) {
+	s, cluster, p := newLeader(t, nil)
+	p.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
+	for i, body := range []string{"for the get", "for the consumer"} {
+		p.publishPersistent(body)
+		p.expect(1, &amqp.BasicAck{DeliveryTag: uint64(i + 1)})
+	}
+	defer s.flipBitIn("for the get")()
+	defer s.flipBitIn("for the consumer")()
+	p.call(1, &amqp.BasicGet{Queue: []byte("q"), NoAck: true}, &amqp.BasicGetEmpty{})
+	p.send(1, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c", NoAck: true, NoWait: true})
+	p.call(1, &amqp.BasicQos{}, &amqp.BasicQosOk{})
+	digest, err := s.broker.Digest()
+	if err != nil || digest.Queues[0].Messages != 2 || len(cluster.Damage()) == 0 {
+		t.Errorf("queues %+v, %v; reported: %v", digest.Queues, err, cluster.Damage())
+	}
+}
+
 func TestLeaderSkipsNoDamagedMessageOfAStream(t *testing.T) {
 	s, cluster, p := newLeader(t, amqp.Table{"x-queue-type": "stream"})
 	p.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})

@@ -1,0 +1,152 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Scrubber reads the whole log again and again, so that damage is found while a sound copy still exists. It only reports: to the
+// operator, and in a cluster to the node, which is then repaired.
+type Scrubber struct {
+	store *Store
+
+	mu      sync.Mutex
+	damaged map[string]bool // by path
+}
+
+const (
+	scrubDelay = 2 * time.Second // after the folder is opened
+	scrubPause = 500 * time.Millisecond
+	scrubStep  = 4 << 20  // bytes between two pauses
+	scrubCost  = 64 << 10 // the least that a file counts for, in bytes
+
+	// The rest between two passes grows with the log and with the time since the start.
+	shortestRest = 30 * time.Second
+	longestRest  = 24 * time.Hour
+	restPerStep  = 30 * time.Second
+)
+
+// Run checks the log until stop is closed.
+func (c *Scrubber) Run(stop <-chan struct{}) {
+	if c.store.cfg.Offline {
+		return
+	}
+	began, steps := time.Now(), time.Duration(0)
+	saved := scrubFileIn(c.store.cfg.Data)
+	at := saved.load()
+	for pause := scrubDelay; c.sleep(stop, pause); {
+		var err error
+		at, err = c.step(at)
+		saved.store(at)
+		switch steps++; {
+		case err != nil:
+			c.store.cfg.Logger.Warn("the background check of the log is postponed", "error", err)
+			pause = min(max(shortestRest, 2*pause), longestRest)
+		case at == wal.ScrubPosition{}:
+			pause, steps = min(max(steps*restPerStep, time.Since(began)/2), longestRest), 0
+		default:
+			pause = scrubPause
+		}
+	}
+}
+
+// sleep returns false if stop was closed. A cluster member looks for removed files meanwhile, since the others count on its copy.
+func (c *Scrubber) sleep(stop <-chan struct{}, d time.Duration) bool {
+	var look <-chan time.Time
+	if c.store.cfg.Term.Cluster() != nil {
+		look = time.Tick(shortestRest)
+	}
+	for over := time.After(d); ; {
+		select {
+		case <-stop:
+			return false
+		case <-over:
+			return c.store.cfg.Failed() == nil
+		case <-look:
+			c.findMissing()
+		}
+	}
+}
+
+// step checks the next scrubStep bytes, and returns where to continue.
+func (c *Scrubber) step(at wal.ScrubPosition) (wal.ScrubPosition, error) {
+	for left := int64(scrubStep); left > 0 && !c.store.stopping(); {
+		done, err := c.store.Log.Scrub(at, left)
+		if done.Damage != nil { // a read may fail only once, and a repair is costly
+			done, err = c.store.Log.Scrub(at, left)
+		}
+		if done.Damage != nil {
+			c.report(done.Path, done.Damage)
+		}
+		if at = done.Next; err != nil || at == (wal.ScrubPosition{}) {
+			return at, err
+		}
+		left -= max(done.Bytes, scrubCost)
+	}
+	return at, nil
+}
+
+// findMissing reports the files that were removed while the log is open.
+func (c *Scrubber) findMissing() {
+	for _, path := range c.store.Log.MissingFiles() {
+		c.report(path, errors.New("the file was removed"))
+	}
+}
+
+// findMissingOldest reports queued messages that are older than the log. Files that are missing there leave no gap for the log to notice.
+// Call it before anything can be retired.
+func (c *Scrubber) findMissingOldest() {
+	files, oldest := c.store.Log.Segments(), segment.LSN(0)
+	if len(files) == 0 || files[0].Base == 1 {
+		return
+	}
+	for _, h := range c.store.Hosts() {
+		for q := range h.QueuesInTurn {
+			for level := range q.Levels() {
+				if head, ok := level.Head(); ok && head < files[0].Base && q.Has(head) {
+					oldest = head
+				}
+			}
+		}
+	}
+	if oldest != 0 {
+		c.report(files[0].Path, fmt.Errorf("files before this one are missing: a queue needs record %d", oldest))
+	}
+}
+
+func (c *Scrubber) report(path string, damage error) {
+	c.mu.Lock()
+	known := c.damaged[path]
+	c.damaged[path] = true
+	c.mu.Unlock()
+	if !known {
+		c.store.cfg.Logger.Error("a log file is damaged; see 'millrace log verify'", "file", path, "error", damage)
+	}
+	if cluster := c.store.cfg.Term.Cluster(); cluster != nil {
+		cluster.Damaged(fmt.Errorf("%s: %w", path, damage))
+	}
+}
+
+// Damaged returns the sorted paths of the files that were found damaged and are still part of the log.
+func (c *Scrubber) Damaged() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.damaged) == 0 {
+		return nil
+	}
+	left := make(map[string]bool)
+	for _, f := range c.store.Log.Segments() {
+		if c.damaged[f.Path] {
+			left[f.Path] = true
+		}
+	}
+	c.damaged = left
+	return slices.Sorted(maps.Keys(left))
+}
