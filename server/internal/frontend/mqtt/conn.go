@@ -69,6 +69,8 @@ type ending struct {
 
 var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server is shutting down"}
 
+var keepAliveExpired = &ending{code: mqtt.KeepAliveTimeout, text: "no packet received within 1.5 times the keep-alive"}
+
 // errRefused ends a connection whose CONNECT has been answered with an error code.
 var errRefused = errors.New("connection refused")
 
@@ -189,7 +191,7 @@ func (c *conn) handleReadError(err error) error {
 	}
 	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
 	if c.keepAlive > 0 && idle >= c.keepAlive {
-		return &ending{code: mqtt.KeepAliveTimeout, text: "no packet received within 1.5 times the keep-alive"}
+		return keepAliveExpired
 	}
 	if idle >= parkAfter && c.rest() {
 		return errParked
@@ -313,6 +315,7 @@ func (c *conn) flush() error {
 		return nil
 	}
 	err := c.withRoom(c.Client.Flush)
+	c.noteHeard()
 	c.Client.Handled()
 	c.releaseStaged()
 	return err
@@ -342,7 +345,11 @@ func (c *conn) finish(why error) {
 		if err := c.Client.Flush(); err != nil { // publishes before the error still take effect
 			c.Client.Drop()
 		}
-		c.endSession(cutOff, c.RelayInterrupted() && !errors.Is(why, frontend.ErrEnd))
+		interrupted := c.RelayInterrupted() && !errors.Is(why, frontend.ErrEnd)
+		if w := c.session.will; w != nil && (interrupted || errors.Is(why, keepAliveExpired)) {
+			c.session.dateWill(w.heardAfter)
+		}
+		c.endSession(cutOff, interrupted)
 	}
 	c.out.wait()
 	c.server.countConnection(-1)

@@ -228,6 +228,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		}
 		return err
 	}
+	if cfg.Clustered {
+		c.server.liveWills.add(one)
+	}
 	c.delayAfterTakeovers()
 	c.server.connections.Add(1)
 	answer := mqtt.Connack{SessionPresent: present}
@@ -356,6 +359,7 @@ func (c *conn) endSession(cutOff, interrupted bool) {
 	s.leftAt, s.dirty = c.server.broker.Now(), true
 	last := c.server.broker.Log().Last() // the client's own messages are logged by now
 	c.out.wait()                         // the writer may still be sending the last packets
+	c.server.liveWills.remove(s)
 	c.leaveSys()
 	c.keepUnfinished()
 	switch {

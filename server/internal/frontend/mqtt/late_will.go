@@ -8,12 +8,22 @@ import (
 // A will that is published late reports an old event, so it must not replace a retained message from after its client left. The order
 // is that of the log, because the clocks of two leaders may differ.
 //
-// If the broker has held such a will, it is dropped: the device has probably returned under another client identifier, and subscribers
-// would take it for offline. If only the client has delayed it, the standard demands it (MQTT-3.1.2-8), and it is published without
-// being retained. So is one that comes after a newer late will, because many clients may share a topic.
+// A keep-alive timeout or a lost relay is noticed late, and the device may have returned by then. Such a client counts as gone since its
+// last input.
+//
+// An outdated will is published without being retained: the standard demands it (MQTT-3.1.2-8), and many devices may share a topic. It is
+// dropped only if the broker has held it and a connected client has the same will. That is the device under another client identifier,
+// and subscribers would take it for offline.
 
 // leftAfterField holds will.leftAfter in a session's record. Older versions ignore it.
 const leftAfterField = "left_after"
+
+// noteHeard must follow each flush, so that a client's own messages never outdate its will.
+func (c *conn) noteHeard() {
+	if s := c.session; s != nil && s.will != nil && s.will.Retain {
+		s.will.heardAfter = c.server.broker.Log().Last()
+	}
+}
 
 // dateWill notes that the client was gone when the log ended with a record. Only the first call for a will counts.
 func (s *session) dateWill(last segment.LSN) {
@@ -38,8 +48,8 @@ func (w *will) readDate(fields []byte) error {
 	return err
 }
 
-// outdated reports whether the will's topic has a newer retained message, and whether the will is therefore dropped.
-func (w *will) outdated(retained *topics) (outdated, dropped bool) {
+// outdated reports whether the will's topic has a newer retained message, and whether the will may be dropped if its device is back.
+func (w *will) outdated(retained *topics) (outdated, droppable bool) {
 	if w.leftAfter == 0 {
 		return false, false
 	}

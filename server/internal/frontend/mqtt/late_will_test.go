@@ -42,7 +42,32 @@ func TestHeldWillYieldsToANewerRetainedMessage(t *testing.T) {
 	s.has("[watcher]", "[state]")
 	s.grace = -1
 	s.handOver(time.Minute)
-	s.wantStates("state=online/1", "online")
+	s.wantStates("state=online/1 state=gone/1", "online")
+}
+
+func TestHeldWillIsDroppedOnlyIfItsDeviceIsBack(t *testing.T) {
+	s := newLeaderSite(t)
+	s.watchState()
+	s.handOver(0, s.resume("old-1", false, retainedWill("state", 0)),
+		s.resume("old-2", false, retainedWill("state", 0), func(c *mqtt.Connect) { c.Will.Payload = []byte("dead") }))
+	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0)).announce()
+	s.deleteAll("old-") // makes their wills due
+	s.wantStates("state=online/1 state=dead/1", "online")
+	back.Disconnect()
+}
+
+func TestWillAtAKeepAliveTimeoutReplacesOnlyOlderMessages(t *testing.T) {
+	t.Parallel()
+	s := newTimedSite(t)
+	s.watchState()
+	brief := func(c *mqtt.Connect) { c.KeepAlive = 2 }
+	client(t, s.address, mqtt.V5, "alone", retainedWill("state", 0), brief).announce().ExpectClose(mqtt.KeepAliveTimeout)
+	s.wantStates("state=online/1 state=gone/1", "gone")
+
+	first := client(t, s.address, mqtt.V5, "first", retainedWill("state", 0), brief)
+	client(t, s.address, mqtt.V5, "second").announce().Disconnect()
+	first.ExpectClose(mqtt.KeepAliveTimeout)
+	s.wantStates("state=online/1 state=gone/1", "online")
 }
 
 func TestHeldWillsReplaceAnOlderRetainedMessage(t *testing.T) {

@@ -40,6 +40,8 @@ type session struct {
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
 	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
 
+	liveWill willHash // what liveWills has counted for the connection, or 0
+
 	// The footprint in the accounts; see limits.go. Any goroutine may read countedObjects.
 	countedObjects atomic.Int32
 	countedClients int32
@@ -55,7 +57,9 @@ type will struct {
 	delay uint32            // in seconds
 	owner access.SavedLogin // the login that set the will
 
-	leftAfter segment.LSN // the end of the log when the client was found gone; 0 before, or without Retain. See late_will.go
+	// See late_will.go. Both are 0 without Retain.
+	heardAfter segment.LSN // the end of the log when the client's latest input had been handled
+	leftAfter  segment.LSN // the end of the log when the client left; 0 while it is connected
 
 	// See term.go.
 	graces    uint16 // how many leaders have given the client time to return

@@ -86,9 +86,9 @@ func (s *Server) publishWill(one *session) error {
 func (c *conn) sendWill(one *session, flush func() error) error {
 	w := one.will
 	m, retained := w.message(), c.server.topicsOf(one.key.vhost)
-	outdated, dropped := w.outdated(retained)
-	if dropped {
-		c.server.logger.Debug("will not published: its topic has a newer retained message", "client", one.key.name, "topic", string(w.Topic))
+	outdated, droppable := w.outdated(retained)
+	if droppable && c.server.liveWills.has(one) {
+		c.server.logger.Debug("will not published: its device has reconnected", "client", one.key.name, "topic", string(w.Topic))
 		one.will, one.dirty = nil, true
 		return nil
 	}
