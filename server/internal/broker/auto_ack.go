@@ -16,6 +16,9 @@ type autoAckCheck struct {
 
 // awaitsRepair implements queue.Agenda.AwaitsRepair.
 func (vh *VHost) awaitsRepair(lsn segment.LSN) bool {
+	if lsn > vh.broker.log.Durable() { // it was written just now, and is read from memory
+		return false
+	}
 	c := &vh.serving.autoAck
 	if c.view == nil {
 		c.view = vh.broker.NewView()

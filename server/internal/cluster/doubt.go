@@ -7,8 +7,11 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// doubtFor is how long a doubt may hold up an election. The batch may have been unfinished after all, and the absent node gone for good.
-const doubtFor = time.Minute
+// How long a doubt may hold up an election. The batch may have been unfinished after all, and the absent node gone for good.
+const (
+	longDoubt  = time.Minute
+	shortDoubt = 5 * time.Second // in a reused file, where an ordinary crash leaves the same traces
+)
 
 // doubt is the state of a node that has dropped a damaged last batch, which it may have acknowledged. Its vote could elect a leader that
 // lacks the batch, and the sound copy would be cut. So it helps to elect only a node with a longer log, until every other voter has shown
@@ -20,9 +23,13 @@ type doubt struct {
 }
 
 // beginDoubtLocked is called when the log has been read.
-func (r *replica) beginDoubtLocked() {
-	r.doubt = &doubt{until: time.Now().Add(doubtFor), index: r.storage.last, notAhead: map[memberID]bool{r.id: true}}
-	r.logger.Warn("another node may have the damaged last batch; an election waits for that node", "at_most", doubtFor)
+func (r *replica) beginDoubtLocked(inNewFile bool) {
+	wait := shortDoubt
+	if inNewFile {
+		wait = longDoubt
+	}
+	r.doubt = &doubt{until: time.Now().Add(wait), index: r.storage.last, notAhead: map[memberID]bool{r.id: true}}
+	r.logger.Warn("another node may have the damaged last batch; an election waits for that node", "at_most", wait)
 }
 
 // doubtsLocked reports whether a message must be kept from raft.

@@ -352,8 +352,8 @@ func (r *replica) openFound() error {
 	defer r.unlock()
 	r.storage, r.written, r.synced, r.applied = found.storage, found.last, found.last, found.committed.Index
 	r.setUncommittedLocked(found.tail)
-	if o.log.Recovery().Garbled {
-		r.beginDoubtLocked()
+	if recovery := o.log.Recovery(); recovery.Garbled {
+		r.beginDoubtLocked(recovery.InNewFile)
 	}
 	r.notify = true
 	r.safe.Store(uint64(found.committed.Last))

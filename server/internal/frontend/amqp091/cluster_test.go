@@ -96,7 +96,7 @@ func TestLeaderKeepsADamagedMessageInItsQueue(t *testing.T) {
 	defer s.flipBitIn("payload")()
 	p.call(1, &amqp.BasicGet{Queue: []byte("q")}, &amqp.BasicGetEmpty{})
 	digest, err := s.broker.Digest()
-	if err != nil || digest.Queues[0].Messages != 1 || len(cluster.Damage()) != 1 {
+	if err != nil || digest.Queues[0].Messages != 1 || len(cluster.Damage()) == 0 {
 		t.Errorf("queues %+v, %v; reported: %v", digest.Queues, err, cluster.Damage())
 	}
 }
