@@ -60,6 +60,7 @@ func (b *bench) rolling(ctx context.Context) error {
 	}
 	b.reportRolling(results)
 	b.Target(own.Lost+own.LostBindings == 0, "%d messages and %d bindings are lost; the target is none", own.Lost, own.LostBindings)
+	b.Target(own.Repeated == 0, "%d jobs were repeated; the target is none", own.Repeated)
 	b.Target(len(own.Unserved) == 0, "%d clients were not served after a restart; the target is none", len(own.Unserved))
 	return err
 }

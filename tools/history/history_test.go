@@ -192,6 +192,23 @@ func TestARestartDropsTransientMessages(t *testing.T) {
 	}
 }
 
+func TestARestartSparesTheTransientMessagesThatAClusterKept(t *testing.T) {
+	l := newLog(t)
+	l.change(host())
+	q := segment.QueueID(l.change(queueOf("q", 0, true)))
+	l.publish(1, 1, q)
+	l.change(amqp.Table{"op": "transient.keep", "keep": true})
+	kept := l.next
+	l.stories = append(l.stories, history.NewStory(kept))
+	l.publish(1, 1, q)
+	l.change(amqp.Table{"op": "transient.keep", "keep": false})
+	l.publish(1, 1, q)
+	l.change(amqp.Table{"op": "broker.start", "version": "1"})
+	if held := slices.Collect(l.contents.Queue(q).LSNs()); !slices.Equal(held, []segment.LSN{kept}) || l.stories[0].Ended() {
+		t.Errorf("the queue holds %v, want only %d, whose events are %+v", held, kept, l.stories[0].Events())
+	}
+}
+
 func TestWhatANewerMillraceWroteIsCounted(t *testing.T) {
 	l := newLog(t)
 	l.change(host())

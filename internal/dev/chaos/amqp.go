@@ -86,7 +86,7 @@ func (l *load) declareQueues(via *node) error {
 
 func publishing(s sending) amqp.Publishing {
 	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: s.body()}
-	if s.ledger.transient {
+	if s.ledger.lossy || s.ledger.name == transientFlow {
 		p.DeliveryMode = amqp.Transient
 	}
 	if s.number%2 == 0 {

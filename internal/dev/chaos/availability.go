@@ -69,7 +69,7 @@ func (r *run) newConfirms() func(context.Context) error {
 	barriers := map[*load][]barrier{}
 	for _, l := range r.loads {
 		for _, f := range l.flows {
-			if !f.transient {
+			if !f.lossy {
 				barriers[l] = append(barriers[l], f.barrier())
 			}
 		}

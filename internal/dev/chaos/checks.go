@@ -202,7 +202,7 @@ func (f *flow) unconsumed() (messages []message) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.confirmed.Iterate(func(number uint32) bool {
-		if m := (message{flow: f.name, host: f.host, number: number}); !f.transient && (!f.delivered.Contains(number) || m.isPoison()) {
+		if m := (message{flow: f.name, host: f.host, number: number}); !f.lossy && (!f.delivered.Contains(number) || m.isPoison()) {
 			messages = append(messages, m)
 		}
 		return true

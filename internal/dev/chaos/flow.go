@@ -19,14 +19,17 @@ var (
 // removing messages that were not read yet.
 const maxAhead = 2000
 
+// transientFlow sends transient messages to a durable queue. A cluster must keep them like persistent ones.
+const transientFlow = "transient"
+
 // flow is the ledger of the messages that one publisher sends to one queue. Messages are numbered from 1. An AMQP publisher never repeats a
 // message, so only the cluster can double one. Any goroutine may use a flow.
 type flow struct {
-	name      string
-	host      string // the tag of its load
-	group     int
-	transient bool  // its messages may be lost, and their confirms need no majority
-	twin      *flow // gets a message of the same number in each transaction
+	name  string
+	host  string // the tag of its load
+	group int
+	lossy bool  // its messages may be lost, and their confirms need no majority
+	twin  *flow // gets a message of the same number in each transaction
 
 	// unordered is set while a node may have a damaged record. That message waits for the next leader, and later ones overtake it.
 	unordered atomic.Bool
@@ -96,14 +99,14 @@ func (f *flow) send(via *node, connection uint32) sending {
 func (f *flow) full() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.transient && f.confirmed.GetCardinality()-f.confirmed.Rank(f.newest.number) >= maxAhead
+	return !f.lossy && f.confirmed.GetCardinality()-f.confirmed.Rank(f.newest.number) >= maxAhead
 }
 
 func (f *flow) confirm(s sending) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.confirmed.Add(s.number)
-	if !f.transient && s.minority != 0 && s.minority == s.via.minority[f.group].Load() {
+	if !f.lossy && s.minority != 0 && s.minority == s.via.minority[f.group].Load() {
 		return fmt.Errorf("confirm without a majority: %v was sent to node %s and confirmed while that node had none", s.message, s.via)
 	}
 	return nil
@@ -168,7 +171,7 @@ func (f *flow) barrier() barrier {
 	for _, set := range []*roaring.Bitmap{&f.confirmed, &f.delivered, &f.unflagged, &f.consumed} {
 		set.RunOptimize()
 	}
-	if b.sent = f.sent; !f.transient {
+	if b.sent = f.sent; !f.lossy {
 		b.owed = f.confirmed.Clone()
 	}
 	return b

@@ -25,9 +25,9 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
-func TestAMissingConfirmedMessageIsLostUnlessTransient(t *testing.T) {
-	for transient, want := range map[bool]uint64{false: 2, true: 0} {
-		f := &flow{name: "f", transient: transient}
+func TestAMissingConfirmedMessageIsLostUnlessItsFlowIsLossy(t *testing.T) {
+	for lossy, want := range map[bool]uint64{false: 2, true: 0} {
+		f := &flow{name: "f", lossy: lossy}
 		sent := sendThree(t, f)
 		b := f.barrier()
 		wantError(t, f.deliver(sent[1], false), "")
@@ -38,8 +38,8 @@ func TestAMissingConfirmedMessageIsLostUnlessTransient(t *testing.T) {
 		if !b.confirmedSince() || !b.deliveredSince() {
 			t.Error("a newer message does not pass the barrier")
 		}
-		if lost, err := b.check(); lost != want || errors.Is(err, errLost) == transient {
-			t.Errorf("transient %v: %d lost with error %v, want %d", transient, lost, err, want)
+		if lost, err := b.check(); lost != want || errors.Is(err, errLost) == lossy {
+			t.Errorf("lossy %v: %d lost with error %v, want %d", lossy, lost, err, want)
 		}
 	}
 }

@@ -45,8 +45,8 @@ type session func(ctx context.Context, conn net.Conn, via *node, count uint32) e
 // start starts the clients. The queues have been declared.
 func (l *load) start(ctx context.Context, rate float64) {
 	ctx, l.cancel = context.WithCancel(ctx)
-	add := func(name string, transient bool) *flow {
-		l.flows = append(l.flows, &flow{name: name, host: l.tag, group: l.group, transient: transient})
+	add := func(name string, lossy bool) *flow {
+		l.flows = append(l.flows, &flow{name: name, host: l.tag, group: l.group, lossy: lossy})
 		return l.flows[len(l.flows)-1]
 	}
 	var clients []func()
@@ -60,7 +60,7 @@ func (l *load) start(ctx context.Context, rate float64) {
 		f := add("classic-via-"+n.Name, false)
 		client(f.name, amqp, []*node{n}, l.publisher(f, "classic"))
 	}
-	client("transient", amqp, l.nodes, l.publisher(add("transient", true), "classic"))
+	client(transientFlow, amqp, l.nodes, l.publisher(add(transientFlow, false), "classic"))
 	client(scratchQueue, amqp, l.nodes, l.publisher(add(scratchQueue, true), scratchQueue))
 	for _, queue := range []string{"quorum", streamQueue, "expiring", failingQueue, backlogQueue} {
 		client(queue, amqp, l.nodes, l.publisher(add(queue, false), queue))

@@ -91,7 +91,7 @@ func (r *run) allFlows() (flows []*flow) {
 // confirmed counts the durable messages that were confirmed. The clients have ended.
 func (r *run) confirmed() (n uint64) {
 	for _, f := range r.allFlows() {
-		if !f.transient {
+		if !f.lossy {
 			n += f.confirmed.GetCardinality()
 		}
 	}

@@ -21,7 +21,8 @@ func (b *Broker) NodeName() string { return b.events.Node() }
 // TermDone is closed when the broker's term has ended. On a single node only Close ends it.
 func (b *Broker) TermDone() <-chan struct{} { return b.term.Done() }
 
-// clusterChanged is called when the lease is back, the feature level has risen, or the cluster's disks have filled up or got room. It does not block.
+// clusterChanged is called when the lease is back, the feature level has risen, or the cluster's disks have filled up or got room.
+// It does not block.
 func (b *Broker) clusterChanged() {
 	b.syncedDispatcher.wake()
 	chans.Signal(b.clusterNews)
@@ -61,7 +62,8 @@ func (b *Broker) logKeeping() error {
 // mayDeliver reports whether a cluster's leader may hand out messages now. Without the lease, another leader might deliver the same ones.
 func (b *Broker) mayDeliver() bool { return !b.handover.paused.Load() && b.term.Leased() }
 
-// awaitLease waits until mayDeliver is true, or the term has ended. It polls, because a leader without a lease resigns within seconds.
+// awaitLease waits until mayDeliver is true, or the term has ended. It polls, because that is rare: a leader without a
+// lease resigns within seconds, and a handover ends the term.
 func (b *Broker) awaitLease() error {
 	const interval = 5 * time.Millisecond
 	for !b.mayDeliver() {

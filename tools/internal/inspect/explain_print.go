@@ -396,7 +396,8 @@ func (e *explanation) notes() (notes []string) {
 	if e.laterSnapshot != 0 {
 		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.laterSnapshot))
 	}
-	if e.story.Transient() {
+	loses := func(id segment.QueueID) bool { return !e.names.KeepsTransient(id, e.record.LSN()) }
+	if e.story.Transient() && slices.ContainsFunc(e.queues, loses) {
 		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
 	}
 	notes = append(notes, e.duplicateNotes()...)

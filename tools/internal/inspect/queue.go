@@ -134,7 +134,7 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		err = display.JSON(out, state)
 	case render.Raw:
 	default:
-		err = state.print(out, terminal.Of(c.OutOrStdout()), q)
+		err = state.print(out, terminal.Of(c.OutOrStdout()), q, countFleeting(reader.Topology, q, held))
 	}
 	if chart != nil && err == nil {
 		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
@@ -167,8 +167,18 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 	return s
 }
 
+// countFleeting counts the transient messages that the queue does not keep over a restart. Their acks are not logged.
+func countFleeting(t *history.Topology, q *history.Queue, held *history.Held) (n int) {
+	for lsn := range held.LSNs() {
+		if held.IsTransient(lsn) && !t.KeepsTransient(q.ID, lsn) {
+			n++
+		}
+	}
+	return n
+}
+
 // print prints the state for people.
-func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue) error {
+func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue, fleeting int) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, display.Name(s.Name)), display.Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
 	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, display.Count(s.Messages, "message")))
@@ -185,8 +195,8 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue)
 	}
 	if !q.Durable {
 		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))
-	} else if s.Transient > 0 {
-		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), s.Transient)
+	} else if fleeting > 0 {
+		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), fleeting)
 	}
 	b.WriteByte('\n')
 	_, err := io.WriteString(out, t.Fold(b.String()))
