@@ -172,11 +172,11 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
-			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelConservation {
+			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelUpkeep {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()
-			m.level = group.LevelConservation + 1
+			m.level = group.LevelUpkeep + 1
 			m.start()
 			s.awaitHealthy()
 			s.leader().send(m.name)
@@ -184,8 +184,8 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		m := s.machines[0]
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
-		m.level = group.LevelConservation
-		s.wantError(m.launch(), "feature level 6", "upgrade")
+		m.level = group.LevelUpkeep
+		s.wantError(m.launch(), "feature level 7", "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }

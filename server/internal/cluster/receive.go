@@ -109,6 +109,8 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 		r.noteWallLocked(p, env)
 	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
 		return // before its restart this node may have renewed a lease
+	case kind == pb.MsgPreVote && !r.election.storing.IsZero():
+		return // the answer would wait for the disk, and then depose the winner of the current election
 	}
 	if r.doubtsLocked(m) {
 		return

@@ -65,7 +65,8 @@ type replica struct {
 	view    leaderView
 	own     report
 
-	setbacks setbacks
+	setbacks  setbacks
+	readiness readiness
 
 	settings   *map[string]string // those in own
 	visited    bool               // the hub is visiting

@@ -169,6 +169,9 @@ func (r *replica) receiveReportLocked(p *peer, got *report) {
 	if got.Members != nil && p.id == r.lead {
 		r.view = leaderView{p.id, got.Members}
 		r.caughtUp = slices.ContainsFunc(got.Members, func(m api.MemberStatus) bool { return m.ID == r.id.String() && m.Votes() && m.CaughtUp })
+		if r.caughtUp {
+			r.readiness.caughtUpAt = p.heardAt
+		}
 		if r.damage != nil && spareVoters(r.viewLocked(), r.id.String()) >= 0 {
 			r.cancel(&damageError{error: r.damage, usable: true})
 		}

@@ -54,6 +54,46 @@ func TestShortSilenceChangesNoLeader(t *testing.T) {
 	}
 }
 
+func TestPausedFollowerStaysReady(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		paused := s.others(leader)[0]
+		paused.hang()
+		leader.send("m")
+		for range 20 {
+			if pass(100 * time.Millisecond); !paused.status().Ready {
+				t.Error("a short pause of its disk has made a follower unready")
+				break
+			}
+		}
+		if pass(6 * time.Second); paused.status().Ready {
+			t.Error("a follower that stays behind is ready")
+		}
+		paused.resume()
+	})
+}
+
+func TestProbesNoticeSilence(t *testing.T) {
+	running(t, func(s *sim) {
+		for _, m := range s.machines {
+			m.silence(7 * time.Second)
+		}
+		pass(2 * time.Second)
+		for _, m := range s.machines {
+			if st := m.status(); !st.Ready || st.MayStop {
+				t.Errorf("after 2 s of silence: %+v", st)
+			}
+		}
+		pass(4 * time.Second)
+		for _, m := range s.machines {
+			if st := m.status(); st.Ready {
+				t.Errorf("after 6 s of silence: %+v", st)
+			}
+		}
+		s.awaitHealthy()
+	})
+}
+
 func TestLeaderIsReplacedInTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault func(*machine)

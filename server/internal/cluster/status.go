@@ -35,9 +35,6 @@ func (n *Node) Status() api.ClusterStatus {
 	return s
 }
 
-// readyFor is how long a node stays ready without a leader, so that an election does not empty a load balancer.
-const readyFor = 5 * time.Second
-
 func (r *replica) describeLocked(s *api.ClusterStatus) {
 	s.Role, s.Leader, s.Term = r.roleLocked(r.id), r.nameLocked(r.lead), r.term
 	s.Committed, s.FeatureLevel = r.safe.Load(), r.state.Membership.Level
@@ -47,13 +44,13 @@ func (r *replica) describeLocked(s *api.ClusterStatus) {
 	}
 	s.MayStop = spareVoters(s.Members, r.id.String()) >= 0 || s.Role == api.RoleLearner || s.Role == api.RoleJoining
 	switch {
-	case r.lead == 0 && time.Since(r.ledAt) > readyFor:
+	case r.leaderlessLocked():
 		s.Waiting, s.Leaderless = cmp.Or(s.Waiting, "there is no leader"), time.Since(r.started) > readyFor
 	case r.state.Origin == 0:
 		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
 	case r.state.Membership.Unproven:
 		s.Waiting = "the other nodes of the new cluster are joining"
-	case !r.caughtUp && !r.learnsOnlyLocked():
+	case r.behindLocked() && !r.learnsOnlyLocked():
 		s.Waiting = "this node is catching up"
 	default:
 		s.Ready, s.Waiting = true, ""
@@ -69,9 +66,9 @@ func (r *replica) viewLocked() []api.MemberStatus {
 		return r.heardLocked()
 	}
 	members := slices.Clone(r.view.members)
-	for _, p := range r.peers { // this node may have seen a connection close since
+	for _, p := range r.peers { // this node may have seen a connection close since, or the leader fall silent
 		i := slices.IndexFunc(members, func(m api.MemberStatus) bool { return m.ID == p.id.String() })
-		if i >= 0 && p.connections == 0 && !p.heardAt.IsZero() {
+		if i >= 0 && (p.connections == 0 || p.id == r.lead && !r.upLocked(p)) && !p.heardAt.IsZero() {
 			members[i].Up, members[i].CaughtUp = false, false
 		}
 	}

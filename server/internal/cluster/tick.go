@@ -39,6 +39,9 @@ func (r *replica) tickLocked(t tick) {
 	if o := r.leading; o != nil {
 		o.renewLocked() // the voters may have changed
 		o.steerTimeLocked()
+		if o.Leased() {
+			r.readiness = readiness{leasedAt: r.tickedAt, caughtUpAt: r.tickedAt}
+		}
 	}
 	if t.number >= r.nextReport {
 		every := r.reportTicks()

@@ -131,7 +131,9 @@ func (r *Relay) dial(node string, p *path) net.Conn {
 // connection if the node is too old to share one. ctx must have a deadline.
 func (r *Relay) Check(ctx context.Context, node string) error {
 	conn, err := r.reach(ctx, node)
-	if err != nil {
+	if errors.Is(err, errStopping) { // no fault of the path, and no reason for the leader to give way
+		return nil
+	} else if err != nil {
 		return err
 	}
 	defer conn.Close()
