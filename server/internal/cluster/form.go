@@ -192,7 +192,7 @@ func (r *replica) watch() {
 			r.cancel(errStartOver)
 		case empty || time.Since(leaderless) > patience:
 			answers := r.node.probeSome(r.node.others(empty), r.cluster)
-			if empty && slices.ContainsFunc(answers, func(a answer) bool { return a.Leads && a.Cluster == r.cluster }) {
+			if empty && slices.ContainsFunc(answers, r.mayBeAddedBy) {
 				leaderless = time.Now() // a leader with a slow disk takes long to add a member
 			}
 			r.explain(answers, empty)
@@ -205,6 +205,17 @@ func (r *replica) watch() {
 			return
 		}
 	}
+}
+
+// mayBeAddedBy reports whether an answer comes from a leader that will add this replica. Its seat may have moved since it started.
+func (r *replica) mayBeAddedBy(a answer) bool {
+	if !a.Leads || a.Cluster != r.cluster {
+		return false
+	}
+	if r.cfg.Group > 0 {
+		return slices.Contains(r.node.seats(), r.cfg.Name)
+	}
+	return listsAgree(a.Peers, r.cfg.Peers.Listed(), a.Level)
 }
 
 // explain finds out from the peers' answers why this replica has no leader.
