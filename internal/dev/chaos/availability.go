@@ -44,7 +44,7 @@ func (r *run) awaitService() {
 
 	r.awaitPromptly("each ready node to serve", r.stopwatch.elapsed(), func(ctx context.Context) error {
 		for _, n := range r.members {
-			if err := c.checkNode(ctx, n, r.loads); err != nil {
+			if err := c.checkNode(ctx, n, r.members, r.loads); err != nil {
 				return err
 			}
 		}
@@ -133,8 +133,8 @@ func (c *canaries) served(via *node, l *load) bool {
 }
 
 // checkNode fails if a node is ready although one of its canaries waits. The manual makes one exception: a node that serves some group
-// stays ready while it knows no leader of another.
-func (c *canaries) checkNode(ctx context.Context, n *node, loads []*load) error {
+// stays ready while it knows no leader of another, unless a ready node serves them all.
+func (c *canaries) checkNode(ctx context.Context, n *node, members []*node, loads []*load) error {
 	waiting := slices.DeleteFunc(slices.Clone(loads), func(l *load) bool { return c.served(n, l) })
 	if len(waiting) == 0 || !n.isReady(ctx) {
 		return nil
@@ -143,8 +143,11 @@ func (c *canaries) checkNode(ctx context.Context, n *node, loads []*load) error 
 	if err != nil {
 		return fmt.Errorf("node %s: %w", n, err)
 	}
+	hasStandIn := slices.ContainsFunc(members, func(other *node) bool {
+		return !slices.ContainsFunc(loads, func(l *load) bool { return !c.served(other, l) }) && other.isReady(ctx)
+	})
 	for _, l := range waiting {
-		if len(waiting) == len(loads) || l.group >= len(view.Groups) || view.Groups[l.group].Leader != "" {
+		if hasStandIn || len(waiting) == len(loads) || l.group >= len(view.Groups) || view.Groups[l.group].Leader != "" {
 			return fmt.Errorf("node %s is ready, but serves no new client of %s in group %d", n, l.vhost, l.group)
 		}
 	}

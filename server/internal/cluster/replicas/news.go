@@ -20,6 +20,9 @@ type bulletin struct {
 	Leads map[int]announcement `json:"leads,omitempty"`
 	// Keeps has the groups above 0 of which the node has a copy.
 	Keeps []int `json:"keeps,omitempty"`
+	// Misses has the groups whose leaders the node has not known for a while. StandsIn answers that: the node is ready and knows all leaders.
+	Misses   []int `json:"misses,omitempty"`
+	StandsIn bool  `json:"stands_in,omitempty"`
 }
 
 // announcement is a leader's view of a group above 0.
@@ -87,7 +90,7 @@ func (s *Set) wasAsked() bool {
 
 // refresh starts the replicas that the layout asks for, finds the leaders, and revises this node's bulletin.
 func (s *Set) refresh() {
-	own := &bulletin{Cluster: s.first.ClusterID(), Asks: s.cfg.Groups, Holds: s.holds, Leads: make(map[int]announcement)}
+	own := &bulletin{Cluster: s.first.ClusterID(), Asks: s.cfg.Groups, Holds: s.holds, Leads: make(map[int]announcement), StandsIn: s.standsIn()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	layout := s.first.Layout()
@@ -121,6 +124,7 @@ func (s *Set) refresh() {
 			own.Leads[group] = a
 		}
 	}
+	own.Misses = s.noteMissedLocked()
 	if !reflect.DeepEqual(own, s.mu.own) {
 		close(s.mu.revised)
 		s.mu.own, s.mu.revised = own, make(chan struct{})

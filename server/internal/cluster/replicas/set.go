@@ -76,7 +76,8 @@ type groupState struct {
 	leader  string
 	term    uint64
 	changed chan struct{}
-	known   bool // it has had a leader since the start
+	known   bool      // it has had a leader since the start
+	lostAt  time.Time // zero while a leader is known
 
 	healthySince time.Time // of the preferred leader, while this node leads
 	backoff      backoff

@@ -32,11 +32,13 @@ type sim struct {
 	sets  map[string]*Set
 	log   strings.Builder
 	conns sync.WaitGroup
+	pipes map[net.Conn][2]string // with the nodes at their ends
+	apart []string
 }
 
 func simulate(t *testing.T, peers string, groups int, test func(*sim)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sim{T: t, dir: t.TempDir(), peers: strings.Split(peers, ""), groups: groups, sets: make(map[string]*Set)}
+		s := &sim{T: t, dir: t.TempDir(), peers: strings.Split(peers, ""), groups: groups, sets: make(map[string]*Set), pipes: make(map[net.Conn][2]string)}
 		defer func() {
 			s.stop(s.peers...)
 			if s.conns.Wait(); t.Failed() {
@@ -81,11 +83,14 @@ func (s *sim) start(names ...string) {
 	disk := wal.Disk{Datasync: func(*os.File) error { return nil }, Free: func(string) (uint64, error) { return 1 << 40, nil }}
 	for _, name := range names {
 		dial := func(_ context.Context, peer string) (net.Conn, error) {
-			set := s.set(peer)
-			if set == nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			set := s.sets[peer]
+			if set == nil || s.areApartLocked(name, peer) {
 				return nil, errors.New("unreachable")
 			}
 			near, far := net.Pipe()
+			s.pipes[near] = [2]string{name, peer}
 			s.conns.Go(func() { set.Serve(name, far) })
 			return near, nil
 		}
@@ -118,6 +123,22 @@ func (s *sim) stop(names ...string) {
 			s.mu.Unlock()
 		}
 	}
+}
+
+// separate cuts the links between the named nodes, and restores all others.
+func (s *sim) separate(names ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.apart = names
+	for pipe, ends := range s.pipes {
+		if s.areApartLocked(ends[0], ends[1]) {
+			pipe.Close()
+		}
+	}
+}
+
+func (s *sim) areApartLocked(a, b string) bool {
+	return slices.Contains(s.apart, a) && slices.Contains(s.apart, b)
 }
 
 func pass(d time.Duration) { time.Sleep(d) } // pause: the callers run in a bubble

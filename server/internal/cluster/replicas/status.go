@@ -52,6 +52,7 @@ func (s *Set) Status() api.ClusterStatus {
 		relayFaults = read()
 	}
 	judgeService(&status, relayFaults)
+	s.judgeCutOff(&status)
 	agreeOnNodes(&status)
 	return status
 }
