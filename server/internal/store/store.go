@@ -150,6 +150,9 @@ func (s *Store) openLog() (err error) {
 		return errDamaged(cfg.Dir, int(lost))
 	}
 	s.cfg.LogOpened(s.Log)
+	if cfg.Member != nil && !cfg.Follows {
+		return nil // a leader has synced the folders when it opened them as a follower
+	}
 	return syncFolders(s.cfg.Data)
 }
 
