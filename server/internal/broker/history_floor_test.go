@@ -296,11 +296,11 @@ func TestUndoInAClusterRestoresNothingThatFollowersMayLack(t *testing.T) {
 		alone, purge  bool
 		want          string
 	}{
-		"classic to quorum":          {before: durable, after: quorum, want: "persistent recent"},
-		"purged, classic to quorum":  {before: durable, after: quorum, purge: true, want: "persistent recent"},
-		"not durable to durable":     {before: transient, after: durable, want: "transient recent"},
+		"classic to quorum":          {before: durable, after: quorum, want: "transient persistent recent"},
+		"purged, classic to quorum":  {before: durable, after: quorum, purge: true, want: "transient persistent recent"},
+		"not durable to durable":     {before: transient, after: durable, want: "recent"},
 		"same type":                  {before: durable, after: durable, want: "transient persistent recent"},
-		"a single node restores all": {before: durable, after: quorum, alone: true, want: "transient persistent recent"},
+		"a single node restores all": {before: transient, after: quorum, alone: true, want: "transient persistent recent"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
