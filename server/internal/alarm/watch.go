@@ -49,11 +49,13 @@ type Config struct {
 	Sources Sources
 }
 
-// Sources are the Watch's eyes. The runtime is asked about memory where they are nil; Free is needed if the
-// disk has a limit.
+// Sources supply the measurements. Held and Collect default to the runtime's; Free is needed if the disk has a limit.
 type Sources struct {
 	// Held is how many bytes of memory the process holds.
 	Held func() uint64
+	// Unread, if not nil, is the part of Held that is clients' unread input. It does not count towards the limit: an alarm stops the
+	// reading, and so would never end.
+	Unread func() uint64
 	// Collect frees what can be freed.
 	Collect func()
 	// Free is how many bytes the file system of a folder has room for.
@@ -208,6 +210,11 @@ func (w *Watch) memoryLow() bool {
 	limit := w.limit.Load()
 	if limit == 0 || w.cfg.Sources.Held() <= limit {
 		return false
+	}
+	if unread := w.cfg.Sources.Unread; unread != nil {
+		if limit += unread(); w.cfg.Sources.Held() <= limit {
+			return false
+		}
 	}
 	if now := time.Now(); w.Active()&Memory == 0 || now.Sub(w.collected) >= collectEvery {
 		w.collected = now

@@ -219,3 +219,16 @@ func TestSystemTellsTheMemoryHeld(t *testing.T) {
 		t.Errorf("%d bytes held", h)
 	}
 }
+
+func TestUnreadInputDoesNotKeepTheMemoryAlarmOn(t *testing.T) {
+	w := &world{held: 700}
+	sources := w.sources()
+	sources.Unread = func() uint64 { return 500 }
+	watch := New(Config{Memory: Limit{Bytes: 100}, Sources: sources})
+	for _, want := range []Set{Memory, 0} {
+		if watch.Check(); watch.Active() != want {
+			t.Errorf("with %d bytes held: %q, want %q", w.held, watch.Active(), want)
+		}
+		w.held -= 150
+	}
+}

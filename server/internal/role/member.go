@@ -51,6 +51,7 @@ type member struct {
 	nodeRequests http.ServeMux
 
 	relayWatch relayWatch
+	unread     relay.Unread
 
 	secrets atomic.Pointer[[][]byte]
 	opened  chan struct{} // closed when open has succeeded

@@ -13,6 +13,7 @@ import (
 func (m *member) serveShared(from string, conn net.Conn) {
 	relay.Host{
 		Serve:     func(client net.Conn) { m.serveRelayed(from, client) },
+		Unread:    &m.unread,
 		AwaitAcks: m.awaitRelayedAcks,
 		StopInterrupted: func() {
 			for _, t := range m.terms() {

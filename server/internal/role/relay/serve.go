@@ -17,6 +17,8 @@ type Host struct {
 	AwaitAcks func(ctx context.Context)
 	// StopInterrupted closes the clients of nodes that have drained or are lost.
 	StopInterrupted func()
+	// Unread is shared by all hosts of a node.
+	Unread *Unread
 }
 
 // ServeShared serves the connection that the clients of another node share. It returns when that and all calls of the host have ended.
@@ -25,6 +27,8 @@ func (h Host) ServeShared(conn net.Conn) {
 	if err != nil {
 		return
 	}
+	h.Unread.sessions.Store(s, nil)
+	defer h.Unread.sessions.Delete(s)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	open, cancel := context.WithCancel(context.Background())

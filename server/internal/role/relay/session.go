@@ -18,8 +18,9 @@ import (
 
 const (
 	// maxFrame bounds how long one client occupies the connection. maxPayload is what remains after yamux's header.
-	maxFrame   = 64 << 10
-	maxPayload = maxFrame - 12
+	maxFrame    = 64 << 10
+	frameHeader = 12
+	maxPayload  = maxFrame - frameHeader
 	// sessionStall ends a session whose other node reads nothing. Yamux may act after half of it.
 	sessionStall = 30 * time.Second
 )
@@ -63,12 +64,13 @@ func newSession(conn net.Conn, dialed bool) (*session, error) {
 	if dialed {
 		start = yamux.Client
 	}
-	mux, err := start(conn, cfg, new(windowBudget).newWindow)
+	s := &session{turn: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
+	s.mu.streams = make(map[uint32]*stream)
+	mux, err := start(&meteredConn{Conn: conn, session: s}, cfg, new(windowBudget).newWindow)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	s := &session{mux: mux, turn: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
-	s.mu.streams = make(map[uint32]*stream)
+	s.mux = mux
 	if dialed {
 		s.notices, err = mux.OpenStream(context.Background()) // the first stream does not wait
 	} else {
@@ -98,6 +100,12 @@ func (s *session) add(raw *yamux.Stream) *stream {
 	defer s.mu.Unlock()
 	s.mu.streams[raw.StreamID()] = added
 	return added
+}
+
+func (s *session) find(id uint32) *stream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.streams[id]
 }
 
 func (s *session) forget(closed *stream) {
@@ -130,10 +138,7 @@ func (s *session) readNotices(drain func(wait time.Duration)) {
 			return
 		}
 		kind, value := notice[0], binary.BigEndian.Uint32(notice[1:])
-		s.mu.Lock()
-		named := s.mu.streams[value]
-		s.mu.Unlock()
-		switch {
+		switch named := s.find(value); {
 		case kind == noticeHangUp && named != nil:
 			named.hungUp.Store(true)
 		case kind == noticeCut && named != nil:

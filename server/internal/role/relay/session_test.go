@@ -27,6 +27,7 @@ func isShared(conn net.Conn) bool {
 // nodePair is a relay and its leader, in memory.
 type nodePair struct {
 	*Relay
+	unread         Unread
 	dials          atomic.Int32
 	served         chan frontend.Multiplexed
 	changed, acked chan struct{}
@@ -37,7 +38,7 @@ func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // pause: fake time, for the links to end
 		p := &nodePair{served: make(chan frontend.Multiplexed), changed: make(chan struct{}), acked: make(chan struct{})}
-		host := Host{AwaitAcks: func(context.Context) { <-p.acked }, StopInterrupted: func() {}, Serve: func(conn net.Conn) {
+		host := Host{Unread: &p.unread, AwaitAcks: func(context.Context) { <-p.acked }, StopInterrupted: func() {}, Serve: func(conn net.Conn) {
 			ReadPreamble(conn)
 			Welcome(conn)
 			p.served <- conn.(frontend.Multiplexed)
@@ -150,6 +151,22 @@ func TestADrainWaitsForAcksAndThenForTheClose(t *testing.T) {
 		began := time.Now()
 		if p.Drain(time.Minute); time.Since(began) != job || !leader.Interrupted() {
 			t.Errorf("drained after %v, interrupted %v", time.Since(began), leader.Interrupted())
+		}
+	})
+}
+
+func TestUnreadInputIsMeasuredUntilItIsRead(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		const size, preamble = 200_000, 1000
+		client, leader := p.connect(t)
+		client.Write(make([]byte, size))
+		synctest.Wait()
+		if got := p.unread.Memory(); got < 2*(size-preamble) || got > 2*size {
+			t.Errorf("%d unread bytes take %d", size, got)
+		}
+		_, err := io.CopyN(io.Discard, leader, size)
+		if got := p.unread.Memory(); got != 0 || err != nil {
+			t.Errorf("after reading: %d, %v", got, err)
 		}
 	})
 }

@@ -27,6 +27,7 @@ type stream struct {
 	session *session
 	raw     *yamux.Stream
 
+	unread         atomic.Int64 // bytes of input
 	written        atomic.Uint64
 	writing        atomic.Bool
 	hungUp, wasCut atomic.Bool // by the other node
@@ -86,6 +87,7 @@ func (s *stream) Read(p []byte) (n int, err error) {
 		n, s.ready = n+got, false
 	}
 	if n > 0 { // an error that matters comes again
+		s.unread.Add(-int64(n))
 		return n, nil
 	}
 	return 0, s.explain(err)
