@@ -103,3 +103,21 @@ func TestLeaderGivesWayIfAMajorityCannotRelayToIt(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderGivesWayToFollowersThatHearEachOther(t *testing.T) {
+	running(t, func(s *sim) {
+		old, large := s.leader(), strings.Repeat("x", largePacket)
+		apart := s.others(old)[0]
+		s.block(old, apart)
+		s.block(apart, old)
+		if pass(10 * time.Second); s.leader() != old {
+			t.Fatal("a leader that commits has given way")
+		}
+		old.dropsLarge.Store(true)
+		old.try(large, time.Second)
+		if pass(5 * time.Second); s.leader() == old {
+			t.Fatal("the leader has stayed")
+		}
+		s.leader().send(large)
+	})
+}

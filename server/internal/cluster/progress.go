@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -43,7 +44,8 @@ func (o *opening) noteProgressLocked() {
 	r, p, members := o.replica, &o.progress, &o.replica.state.Membership
 	elapsed := p.step(reportEvery + r.tickLength())
 	if p.pending && p.commit == r.commit {
-		if p.stalled += elapsed; members.spare(o.awaitsEntriesLocked) >= 0 {
+		lacksEntries := func(m member) bool { return o.awaitsEntriesLocked(m) || r.cutOffLocked(m.ID) }
+		if p.stalled += elapsed; members.spare(lacksEntries) >= 0 {
 			p.unsent += elapsed
 		}
 	} else {
@@ -52,11 +54,24 @@ func (o *opening) noteProgressLocked() {
 	p.commit, p.pending = r.commit, r.written.Term == o.term && r.written.Index > r.commit
 
 	cannotRelay := func(m member) bool {
-		return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.RelayFaults[r.cfg.Name] != ""
+		return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.RelayFaults[r.cfg.Name] != "" || r.cutOffLocked(m.ID)
 	}
 	if p.unrelayed += elapsed; members.spare(cannotRelay) < 0 {
 		p.unrelayed = 0
 	}
+}
+
+// cutOffLocked reports whether a member is down for this node and up for another. A different leader could then count on it.
+func (r *replica) cutOffLocked(id memberID) bool {
+	if id == r.id || r.upLocked(r.peers[id]) {
+		return false
+	}
+	for _, p := range r.peers {
+		if r.upLocked(p) && slices.Contains(p.report.Up, id) {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitsEntriesLocked reports whether a follower could store entries, and has none to work on.

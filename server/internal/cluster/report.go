@@ -27,6 +27,8 @@ type report struct {
 	Started int64 `json:"started,omitempty"`
 	// Unreachable says why the sender cannot connect to some members.
 	Unreachable map[memberID]string `json:"unreachable,omitempty"`
+	// Up has the members that are up for the sender. Older versions send none.
+	Up []memberID `json:"up,omitempty"`
 	// RelayFaults is the sender's [Config.RelayFaults].
 	RelayFaults map[string]string `json:"relay_faults,omitempty"`
 	// Busy says that the sender is receiving or storing entries.
@@ -86,6 +88,11 @@ func (r *replica) reportLocked() {
 	r.dropIncomingLocked()
 	own := r.ownLocked()
 	own.Unreachable, own.Busy = r.notePeersLocked(), r.busyLocked()
+	for _, m := range r.state.Membership.Members {
+		if r.upLocked(r.peers[m.ID]) {
+			own.Up = append(own.Up, m.ID)
+		}
+	}
 	if o := r.leading; o != nil {
 		o.pastCommits = [2]uint64{r.commit, o.pastCommits[0]}
 		o.noteProgressLocked()
