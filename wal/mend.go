@@ -29,7 +29,7 @@ func MendFile(path string, source PieceSource) (mended []byte, err error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("mend %s: %w", path, err)
+		return nil, fmt.Errorf("repair %s: %w", path, err)
 	}
 	return mended, nil
 }

@@ -242,7 +242,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen {{ $value | humanize }} leader changes in 15 minutes"
-          description: Each one closes all connections. Look for a slow disk, throttled CPUs or a bad network, or raise --cluster-election-timeout.
+          description: Each one closes all connections. Look for a slow disk, pauses of over 3 s or a bad network, or raise --cluster-election-timeout.
 
       - alert: MillraceSettingsDiffer
         expr: millrace_cluster_member_differing_settings{job="millrace"} > 0

@@ -196,7 +196,7 @@ func (c *upgradeClient) String() string { return c.vhost + " through node " + c.
 
 // run reconnects until ctx ends.
 func (c *upgradeClient) run(ctx context.Context) {
-	for pace := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-pace {
+	for pace := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-pace { // pause: between attempts to connect
 		ch, err := tryHost(c.via, "guest", c.vhost)
 		if err != nil {
 			continue
@@ -204,7 +204,7 @@ func (c *upgradeClient) run(ctx context.Context) {
 		hangUp := func() { _ = ch.conn.CloseDeadline(time.Now().Add(time.Second)) } // it may be closed already
 		stop := context.AfterFunc(ctx, hangUp)
 		for c.publish(ch) && c.publish(ch) && c.consume(ch) {
-			<-pace
+			<-pace // pause: limits the load
 		}
 		stop()
 		hangUp()

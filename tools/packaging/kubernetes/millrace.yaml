@@ -44,7 +44,7 @@ kind: StatefulSet
 metadata:
   name: millrace
 spec:
-  # Each replica needs an entry in --cluster-peers.
+  # Each replica needs an entry in --cluster-peers. To add nodes, change both together.
   replicas: 3
   serviceName: millrace-peers
   # In order, the first pod would wait for the others forever. Updates still replace one pod at a time.
@@ -72,6 +72,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as MILLRACE_PORT would look like settings.
       enableServiceLinks: false
+      # Keep this above --cluster-handover-wait, or above twice that with several groups.
       terminationGracePeriodSeconds: 120
       securityContext:
         runAsNonRoot: true
@@ -115,7 +116,7 @@ spec:
             httpGet: {path: /health/ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 2
-          # A CPU limit pauses the process, which causes elections. If you set one, raise --cluster-election-timeout to 1s or more.
+          # A CPU limit pauses the process, which delays confirms on all nodes.
           resources:
             requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
