@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -155,14 +156,24 @@ func (n *Node) probeSome(names []string, cluster string) []answer {
 // awaitRepair waits until the other members work without this one, which is damaged. Then it empties the folder. If the damage
 // allows it, the node returns to the cluster instead when the others find no leader: one of them may be damaged too.
 func (n *Node) awaitRepair(cluster string, damage *damageError) error {
-	n.logger.Error("this node's data is damaged; it will get a new copy from the others", "error", damage)
-	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
+	problem := "this node's data is damaged"
+	if errors.Is(damage, errOutdated) {
+		problem = "this node's data is out of date"
+	}
+	n.logger.Error(problem+"; it will get a new copy from the others", "error", damage)
+	n.setWaiting(problem + ", and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
 	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); chans.Sleep(n.ctx, pause); pause = probePause {
 		if damage.mend != nil && damage.mend() {
 			return nil
 		}
 		if slices.ContainsFunc(n.probe(cluster), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
+			if errors.Is(damage, errOutdated) { // the space is needed, and the files that can be reused are linked in incomingLog
+				if err := n.folder.setAside(); err != nil {
+					return err
+				}
+				return os.RemoveAll(n.folder.join(damagedDir))
+			}
 			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
 			return n.folder.setAside()
 		}

@@ -3,13 +3,16 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -27,7 +30,7 @@ type mender struct {
 const longestMendPause = 30 * time.Second
 
 // errMendable ends a replica whose damage the others can mend. Files are replaced only while the folder is closed.
-var errMendable = errors.New("the replica starts over with a mended log")
+var errMendable = errors.New("the replica starts over with a repaired log")
 
 // mendLocked ends a damaged replica as soon as the others have all that it needs. It votes and serves until then.
 func (r *replica) mendLocked() {
@@ -51,6 +54,9 @@ func (r *replica) mendLocked() {
 
 // mendEnded mends the log if damage has ended the replica. It returns errStartOver if the node can go on, and otherwise the cause.
 func (r *replica) mendEnded(cause error) error {
+	if r.synced.Last != 0 && (errors.Is(cause, errMendable) || errors.As(cause, new(*damageError))) {
+		r.node.beforeDamage = extent{ID: r.id, Copied: r.state.Copied, Reached: r.synced.Last}
+	}
 	m := &r.mender
 	m.due, m.searched = time.Time{}, len(m.damaged) > 0
 	mend := func() bool {
@@ -73,11 +79,26 @@ func (r *replica) mendEnded(cause error) error {
 	return cause
 }
 
+// checkNothingLost fails if the log is shorter than when damage ended the last replica. The newest file may have been removed too, and a
+// node that has forgotten what it acknowledged must not vote under its id.
+func (r *replica) checkNothingLost(last segment.LSN) error {
+	had := r.node.beforeDamage
+	r.node.beforeDamage = extent{} // a leader may cut the log from now on
+	if had.ID == r.id && had.Copied == r.state.Copied && last < had.Reached {
+		return &damageError{lost: true, error: fmt.Errorf("the log ends with record %d, and had %d before it was damaged", last, had.Reached)}
+	}
+	return nil
+}
+
 // refill fetches missing segments into the closed log, and reports whether it got any.
 func (m *mender) refill(s *memberState) (stored bool) {
 	ctx, cancel := context.WithCancel(m.node.ctx)
 	defer cancel()
-	err := wal.Refill(m.node.folder.join(logDir), 0, m.node.pieceSource(ctx, s), func(path string, data []byte) error {
+	e := m.node.folder.loadExtent()
+	if e.ID != s.ID || e.Copied != s.Copied || s.Membership.Level < group.LevelUpkeep { // see checkExtent
+		e = extent{}
+	}
+	err := wal.Refill(m.node.folder.join(logDir), e.First, m.node.pieceSource(ctx, s), func(path string, data []byte) error {
 		err := m.replace(path, data)
 		stored = stored || err == nil
 		return err
@@ -105,7 +126,7 @@ func (m *mender) attempt(ctx context.Context, s *memberState, use func(path stri
 		}
 	}
 	if failure != nil && m.pause == 0 && ctx.Err() == nil {
-		m.node.logger.Warn("the log cannot be mended from the other nodes at present", "error", failure)
+		m.node.logger.Warn("the log cannot be repaired from the other nodes at present", "error", failure)
 	}
 	m.pause = min(2*m.pause+probePause, longestMendPause)
 	m.due = time.Now().Add(m.pause)
@@ -145,6 +166,6 @@ func (m *mender) replace(path string, mended []byte) error {
 	if err := wal.ReplaceFile(path, mended); err != nil {
 		return err
 	}
-	m.node.logger.Warn("a damaged file was mended with records from the other nodes; check this node's disk", "file", path)
+	m.node.logger.Warn("a damaged file was repaired with records from the other nodes; check this node's disk", "file", path)
 	return nil
 }

@@ -64,6 +64,44 @@ func TestTwoDamagedNodesMendEachOtherWithoutAThird(t *testing.T) {
 	})
 }
 
+func TestNodeGetsItsOldestFileBackAndKeepsItsID(t *testing.T) {
+	running(t, func(s *sim) {
+		s.leader().sendBacklog()
+		m := s.others(s.leader())[0]
+		id := m.id()
+		m.stop()
+		paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*")) // the pattern is valid
+		s.must(os.Remove(paths[0]))
+		m.start()
+		s.awaitEqual()
+		m.verify()
+		if m.id() != id {
+			t.Error("the node has given up its id")
+		}
+	})
+}
+
+func TestRepairedNodeDoesNotVoteWithAShorterLog(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		m, behind := s.others(leader)[0], s.others(leader)[1]
+		leader.sendBacklog()
+		behind.kill()
+		leader.send("precious" + strings.Repeat("x", 60<<10)) // begins a segment
+		want := s.contents()
+		leader.kill()
+		newest, _ := m.linkOf("precious")
+		s.must(os.Remove(newest))
+		m.flip("order 3 ")
+		pass(35 * time.Second) // it finds the damage
+		s.must(os.RemoveAll(filepath.Join(m.data, "extent")))
+		behind.start()
+		pass(time.Minute)
+		leader.start()
+		s.wantContents(want...)
+	})
+}
+
 func TestCopyReusesTheSoundFilesOfItsReceiver(t *testing.T) {
 	for name, needCopy := range map[string]func(*machine){
 		"beyond the history": func(m *machine) { m.sim.leader().outrun() },

@@ -35,6 +35,8 @@ type Node struct {
 	hasTurn bool      // the node's goroutine holds a place in cfg.Joins
 	mendDue time.Time // when the next replica may first try to mend its log; owned by the node's goroutine
 
+	beforeDamage extent // see checkNothingLost; owned by the node's goroutine
+
 	// mu is a leaf lock.
 	mu struct {
 		sync.Mutex

@@ -344,6 +344,9 @@ func (r *replica) openFound() error {
 			return err
 		}
 	}
+	if err := r.checkNothingLost(o.log.Last()); err != nil {
+		return err
+	}
 	found, err := readLog(o.log, &r.state, o.follower.Checkpointed())
 	if err != nil {
 		return &damageError{error: err}
