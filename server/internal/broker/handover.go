@@ -30,10 +30,13 @@ const (
 // reconnect to the next leader.
 func (b *Broker) HandingOver() bool { return b.handover.begun.Load() || b.term.Ended() }
 
+// PauseDeliveries stops deliveries for the rest of the term. Only a leader that is about to hand over may call it.
+func (b *Broker) PauseDeliveries() { b.handover.paused.Store(true) }
+
 // FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx or the term ends. Clients are otherwise served as usual.
 // Only a cluster's leader may call it, and must call Drain next.
 func (b *Broker) FinishDeliveries(ctx context.Context) {
-	b.handover.paused.Store(true)
+	b.PauseDeliveries()
 	b.awaitAllAcks(ctx, anyConnection)
 }
 
@@ -50,7 +53,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	if b.cfg.Cluster == nil || b.handover.begun.Swap(true) {
 		return
 	}
-	b.handover.paused.Store(true)
+	b.PauseDeliveries()
 	b.awaitAcks(ctx, anyConnection)
 	b.handover.closed.Store(true)
 	b.Stop()

@@ -58,9 +58,10 @@ type member struct {
 	defined chan struct{} // closed when the initial definitions have been applied, or if there are none
 	failed  chan struct{} // closed by fail
 
-	running context.Context // ends when close begins
+	running context.Context // ends when close has drained the relayed clients
 	stop    context.CancelFunc
 	workers sync.WaitGroup
+	acksDue atomic.Pointer[time.Time] // when a stop gives up waiting for acks; nil before the stop
 
 	mu struct {
 		sync.Mutex
@@ -258,7 +259,7 @@ func (m *member) EndRequests() {}
 
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
-	m.relay.Drain(m.cfg.HandoverWait) // first: the confirms of those clients may need this node's replicas
+	m.drainRelayed() // first: the confirms of those clients may need this node's replicas
 	m.stop()
 	m.desk.Stop()
 	err := m.groups.Stop()

@@ -104,7 +104,14 @@ func (l leader) admitClients() {
 }
 
 // FinishDeliveries implements cluster.Leader. New clients are still admitted, so that they can publish.
-func (l leader) FinishDeliveries(ctx context.Context) { l.term.broker.FinishDeliveries(ctx) }
+func (l leader) FinishDeliveries(ctx context.Context) {
+	if due := l.member.acksDue.Load(); due != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, *due)
+		defer cancel()
+	}
+	l.term.broker.FinishDeliveries(ctx)
+}
 
 // Drain implements cluster.Leader. New clients wait for the next leader.
 func (l leader) Drain(ctx context.Context) {

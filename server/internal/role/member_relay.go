@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
@@ -29,6 +30,19 @@ func (m *member) awaitRelayedAcks(ctx context.Context) {
 		waiting.Go(func() { t.use(func() { t.broker.AwaitRelayedAcks(ctx) }) })
 	}
 	waiting.Wait()
+}
+
+// drainRelayed begins a stop by closing the clients that this node relays. The groups that it leads pause their deliveries meanwhile, so
+// that all consumers share one wait for acks.
+func (m *member) drainRelayed() {
+	wait := m.cfg.HandoverWait
+	if wait > 0 {
+		m.acksDue.Store(new(time.Now().Add(wait)))
+		for _, t := range m.terms() {
+			t.broker.PauseDeliveries()
+		}
+	}
+	m.relay.Drain(wait)
 }
 
 // hasDescriptorFor reports whether a new connection from another node leaves the reserve of file descriptors to the log and the index.

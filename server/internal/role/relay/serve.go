@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
 // Host is the node that serves the clients of another.
@@ -47,12 +49,19 @@ func (h Host) ServeShared(conn net.Conn) {
 	}
 }
 
-func (h Host) drain(ctx context.Context, s *session, wait time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+// drain closes the clients of a stopping node. It goes on until open ends, because a client may still be on its way to the broker.
+func (h Host) drain(open context.Context, s *session, wait time.Duration) {
+	const interval = 100 * time.Millisecond
+	ctx, cancel := context.WithTimeout(open, wait)
 	defer cancel()
 	h.AwaitAcks(ctx)
 	s.drained.Store(true)
 	h.StopInterrupted()
+	for chans.Sleep(open, interval) {
+		if s.hasStreams() {
+			h.StopInterrupted()
+		}
+	}
 }
 
 func (h Host) serveStream(s *stream) {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,6 +29,7 @@ func isShared(conn net.Conn) bool {
 type nodePair struct {
 	*Relay
 	unread         Unread
+	stoppable      atomic.Pointer[stream] // the client that the host can stop
 	dials          atomic.Int32
 	served         chan frontend.Multiplexed
 	changed, acked chan struct{}
@@ -38,7 +40,7 @@ func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // pause: fake time, for the links to end
 		p := &nodePair{served: make(chan frontend.Multiplexed), changed: make(chan struct{}), acked: make(chan struct{})}
-		host := Host{Unread: &p.unread, AwaitAcks: func(context.Context) { <-p.acked }, StopInterrupted: func() {}, Serve: func(conn net.Conn) {
+		host := Host{Unread: &p.unread, AwaitAcks: func(context.Context) { <-p.acked }, StopInterrupted: p.stop, Serve: func(conn net.Conn) {
 			ReadPreamble(conn)
 			Welcome(conn)
 			p.served <- conn.(frontend.Multiplexed)
@@ -51,6 +53,12 @@ func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
 		})
 		test(t, p)
 	})
+}
+
+func (p *nodePair) stop() {
+	if s := p.stoppable.Load(); s != nil {
+		s.Close()
+	}
 }
 
 func (p *nodePair) connect(t *testing.T) (client net.Conn, leader frontend.Multiplexed) {
@@ -167,6 +175,39 @@ func TestUnreadInputIsMeasuredUntilItIsRead(t *testing.T) {
 		_, err := io.CopyN(io.Discard, leader, size)
 		if got := p.unread.Memory(); got != 0 || err != nil {
 			t.Errorf("after reading: %d, %v", got, err)
+		}
+	})
+}
+
+func TestADrainClosesAClientThatReachesTheBrokerLate(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		_, leader := p.connect(t)
+		close(p.acked)
+		time.AfterFunc(time.Second, func() { p.stoppable.Store(leader.(*stream)) })
+		began := time.Now()
+		if p.Drain(time.Minute); time.Since(began) > 2*time.Second {
+			t.Errorf("drained after %v", time.Since(began))
+		}
+	})
+}
+
+func TestAStormOfClientsIsNotLimitedByTheBacklog(t *testing.T) {
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		const atOnce, rounds = 1000, 2
+		var clients sync.WaitGroup
+		for range atOnce {
+			clients.Go(func() {
+				for range rounds {
+					if _, err := p.Connect(t.Context(), Leader{Name: "a"}, Client{Protocol: MQTT}); err != nil {
+						t.Error(err)
+						return
+					}
+					<-p.served
+				}
+			})
+		}
+		if clients.Wait(); p.dials.Load() != 1 {
+			t.Errorf("%d connections", p.dials.Load())
 		}
 	})
 }

@@ -23,7 +23,7 @@ func (u *Unread) Memory() (bytes uint64) {
 	return 2 * bytes
 }
 
-// meteredConn follows yamux's frames to count each stream's input, which the library does not tell.
+// meteredConn follows yamux's frames to count each stream's input, which the library does not report.
 type meteredConn struct {
 	net.Conn
 	session *session

@@ -8,6 +8,8 @@ import (
 )
 
 // A stream's window is the most unread input that it holds. It starts at 256 KiB, and yamux doubles it while it limits the throughput.
+// Yamux loses up to half of the credit as a window grows, and a step of less than double could stall the stream. So maxWindow must be a
+// power of two.
 const (
 	maxWindow = 4 << 20
 	maxGrowth = 16 << 20 // of all windows of a session together
