@@ -86,15 +86,17 @@ func TestRepairedNodeDoesNotVoteWithAShorterLog(t *testing.T) {
 		leader := s.leader()
 		m, behind := s.others(leader)[0], s.others(leader)[1]
 		leader.sendBacklog()
+		precious := "precious" + strings.Repeat("x", 60<<10) // begins a segment
+		want := append(s.contents(), precious)
 		behind.kill()
-		leader.send("precious" + strings.Repeat("x", 60<<10)) // begins a segment
-		want := s.contents()
+		leader.send(precious)
 		leader.kill()
 		newest, _ := m.linkOf("precious")
 		s.must(os.Remove(newest))
 		m.flip("order 3 ")
-		pass(35 * time.Second) // it finds the damage
-		s.must(os.RemoveAll(filepath.Join(m.data, "extent")))
+		pass(20 * time.Second)
+		s.awaitLogged("a log file is damaged")
+		pass(400 * time.Millisecond) // so that the repair comes before the election
 		behind.start()
 		pass(time.Minute)
 		leader.start()
