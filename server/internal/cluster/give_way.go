@@ -12,20 +12,21 @@ const (
 	abstainFor = 5 * time.Second
 	// relayTimeout is how long a majority must report that it cannot relay. Each node has tried for seconds before it reports.
 	relayTimeout = time.Second
-	// A fault that begins within youngTerm of an election, after the other voters have just given way, is probably shared by all nodes.
+	// A fault that begins within youngTerm of an election, after a majority has just given way, is probably shared by all nodes.
 	// The leader then waits for sharedFaultTimeout.
 	youngTerm          = 8 * time.Second
 	sharedFaultTimeout = time.Minute
 )
 
 // penalty says how lately a node has given way because of its network or disk. A follower cannot tell whether such a fault is over.
-// So a node with a penalty is the last choice as a successor, and leadership does not return to it for balance.
+// So a node with a penalty is the last choice as a successor, and leadership returns to it for balance only after a long wait.
 type penalty int
 
 const (
 	noPenalty penalty = iota
 	oldPenalty
 	freshPenalty
+	newPenalty
 )
 
 // setbacks has the times at which a replica last failed as a leader. The replica's mutex guards it.
@@ -33,6 +34,8 @@ type setbacks struct{ gaveWayAt, resignedAt time.Time }
 
 func (s *setbacks) penalty() penalty {
 	switch age := time.Since(s.gaveWayAt); {
+	case age < 20*time.Second:
+		return newPenalty
 	case age < 3*sharedFaultTimeout:
 		return freshPenalty
 	case age < 15*time.Minute:
@@ -76,12 +79,12 @@ func (o *opening) checkServesLocked() {
 
 // overdueLocked reports whether a fault has lasted long enough to try another leader.
 func (o *opening) overdueLocked(lasted, timeout time.Duration) bool {
-	r, untried := o.replica, false
-	for _, m := range r.state.Membership.Members {
-		p := r.peers[m.ID]
-		untried = untried || m.Voter && r.upLocked(p) && !p.report.Unfit && p.report.Penalty != freshPenalty
+	r, p := o.replica, &o.progress
+	if lasted < timeout {
+		return false
 	}
-	if !untried && time.Since(o.since)-lasted < youngTerm {
+	justGaveWay := func(m member) bool { return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.Penalty == newPenalty }
+	if p.shared = p.shared || r.state.Membership.spare(justGaveWay) >= 0; p.shared && time.Since(o.since)-lasted < youngTerm {
 		timeout = sharedFaultTimeout
 	}
 	return lasted >= timeout

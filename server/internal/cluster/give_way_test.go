@@ -44,7 +44,7 @@ func TestLeaderThatCannotCommitGivesWay(t *testing.T) {
 			t.Errorf("service has returned after %v", time.Since(start))
 		}
 		s.awaitEqual()
-		if s.leader().node.Load().Yield(old.name) {
+		if s.leader().node.Load().Yield(old.name, false) {
 			t.Error("leadership returns to the node that has given way")
 		}
 		s.wantContents("before", large)
@@ -119,5 +119,22 @@ func TestLeaderGivesWayToFollowersThatHearEachOther(t *testing.T) {
 			t.Fatal("the leader has stayed")
 		}
 		s.leader().send(large)
+	})
+}
+
+func TestEarlierFaultsOfOtherNodesDoNotProlongAnOutage(t *testing.T) {
+	running(t, func(s *sim) {
+		large := strings.Repeat("x", largePacket)
+		for round := range 4 {
+			s.must(s.leader().node.Load().Transfer(s.Context(), ""))
+			old := s.leader()
+			old.dropsLarge.Store(true)
+			old.try(large, time.Second)
+			if pass(5 * time.Second); s.leader() == old {
+				t.Fatalf("round %d: the leader has stayed", round)
+			}
+			old.dropsLarge.Store(false)
+			pass(10 * time.Second)
+		}
 	})
 }

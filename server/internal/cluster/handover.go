@@ -203,7 +203,7 @@ func (o *opening) checkFitLocked() {
 		return
 	}
 	why, blocked, limit := "", time.Duration(0), slowDisk
-	if r.peers[successor.ID].report.Penalty == freshPenalty { // all disks may be slow
+	if r.peers[successor.ID].report.Penalty >= freshPenalty { // all disks may be slow
 		limit *= 3
 	}
 	if !o.barrierSince.IsZero() {

@@ -33,7 +33,7 @@ func TestOnlyAPlannedHandoverWaitsForUnackedMessages(t *testing.T) {
 		"transfer": {func(s *sim, m *machine) { s.must(m.node.Load().Transfer(s.Context(), "")) }, true},
 		"stop":     {func(_ *sim, m *machine) { m.stop() }, true},
 		"disk hangs during the wait": {func(s *sim, m *machine) {
-			m.node.Load().Yield("")
+			m.node.Load().Yield("", false)
 			m.hang()
 			defer m.resume()
 			go m.try("m", time.Second)

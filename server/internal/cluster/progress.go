@@ -23,6 +23,7 @@ type progress struct {
 	stalled   time.Duration // entries have waited, and none was committed
 	unsent    time.Duration // the part of stalled in which a majority was waiting for those entries
 	unrelayed time.Duration // a majority could not relay clients to this node
+	shared    bool          // a majority had just given way when this node failed too
 }
 
 // step returns the time since the last call, or 0 after a pause. The calls are at most interval apart while the process runs.

@@ -68,7 +68,8 @@ func (o *opening) nextLocked(joining []member) (change, bool) {
 }
 
 // Yield begins a handover to the group's preferred leader, if this node serves and that one can lead. It reports whether it has.
-func (n *Node) Yield(to string) bool {
+// A node that has lately given way because of a fault is tried only with retry.
+func (n *Node) Yield(to string, retry bool) bool {
 	o, err := n.leadership()
 	if err != nil {
 		return false
@@ -76,7 +77,7 @@ func (n *Node) Yield(to string) bool {
 	o.replica.mu.Lock()
 	defer o.replica.mu.Unlock()
 	successor, ok := o.successorLocked(to)
-	if ok = ok && o.leader != nil && o.replica.peers[successor.ID].report.Penalty == noPenalty; ok {
+	if ok = ok && o.leader != nil && (retry || o.replica.peers[successor.ID].report.Penalty == noPenalty); ok {
 		o.planHandOverLocked(successor, "it is the preferred leader")
 	}
 	return ok

@@ -10,6 +10,8 @@ import (
 const (
 	// absentWait is how long a node that is down counts as restarting.
 	absentWait = 10
+	// faultWait is the wait for a preferred leader that gave way because of its network or disk.
+	faultWait = 15
 	// provenAfter is how long a preferred leader must lead until its earlier failures are forgotten.
 	provenAfter = 30
 	// maxBackoff is the longest wait for a preferred leader that keeps failing.

@@ -153,7 +153,7 @@ func (s *Set) rebalanceLocked(group int, status *api.ClusterStatus) {
 	g.healthySince = cmp.Or(g.healthySince, time.Now())
 	after := s.cfg.RebalanceAfter
 	due := after > 0 && g.backoff.allows(time.Since(g.healthySince), after) && s.mu.stability.isStable(after, time.Now())
-	if (due || g.node.Standing().Founded) && g.node.Yield(seats[0]) {
+	if (due || g.node.Standing().Founded) && g.node.Yield(seats[0], due && time.Since(g.healthySince)/after >= faultWait) {
 		g.healthySince = time.Time{}
 	}
 }
