@@ -84,14 +84,30 @@ func newSession(conn net.Conn, dialed bool) (*session, error) {
 
 // open starts a stream. The caller must write its first byte.
 func (s *session) open(ctx context.Context) (net.Conn, error) {
-	raw, err := s.mux.OpenStream(ctx)
-	if errors.Is(err, yamux.ErrStreamsExhausted) { // after two billion clients
-		s.mux.Close()
+	var err error
+	opened := make(chan *yamux.Stream)
+	go func() { // yamux never forgets a stream whose opening was cancelled, so only the session's end may stop this
+		var raw *yamux.Stream
+		if raw, err = s.mux.OpenStream(context.Background()); errors.Is(err, yamux.ErrStreamsExhausted) { // after two billion clients
+			s.mux.Close()
+		}
+		select {
+		case opened <- raw:
+		case <-ctx.Done():
+			if err == nil {
+				_ = raw.Reset()
+			}
+		}
+	}()
+	select {
+	case raw := <-opened:
+		if err != nil {
+			return nil, err
+		}
+		return s.add(raw), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	if err != nil {
-		return nil, err
-	}
-	return s.add(raw), nil
 }
 
 func (s *session) add(raw *yamux.Stream) *stream {
