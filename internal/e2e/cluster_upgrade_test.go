@@ -203,7 +203,7 @@ func (c *upgradeClient) run(ctx context.Context) {
 		}
 		hangUp := func() { _ = ch.conn.CloseDeadline(time.Now().Add(time.Second)) } // it may be closed already
 		stop := context.AfterFunc(ctx, hangUp)
-		for c.publish(ch) && c.publish(ch) && c.consume(ch) {
+		for n := 0; c.publish(ch) && (n%2 == 0 || c.consume(ch)); n++ {
 			<-pace // pause: limits the load
 		}
 		stop()
