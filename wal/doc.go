@@ -87,7 +87,7 @@
 // compaction are the follower's own. After a restart it continues its newest segment in a copy: see resume.go.
 //
 // In a cluster (Config.Member) each batch also has a raft term and index. [Cut] removes an uncommitted suffix while the log is
-// closed, and no file is retired or compacted on the strength of a record that may still be cut. [MendFile] replaces damaged records by
+// closed, and no file is retired or compacted on the strength of a record that may still be cut. [RepairFile] replaces damaged records by
 // those of other members, [Refill] fetches missing segments, and an [Assembly] builds one log from the files of two.
 //
 // # A full disk

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Piece names bytes of another member's log that [MendFile] or [Refill] needs: a record, the header or batch at an offset of a segment, or
+// Piece names bytes of another member's log that [RepairFile] or [Refill] needs: a record, the header or batch at an offset of a segment, or
 // the whole segment before a batch.
 type Piece struct {
 	Record  segment.LSN `json:"record,omitempty"`
@@ -21,7 +21,7 @@ type Piece struct {
 // PieceSource yields the other members' results of [Reader.Piece]. The receiver may change them.
 type PieceSource func(Piece) iter.Seq[[]byte]
 
-// Piece returns a copy of a piece, or nil if the log lacks it. The bytes may be damaged or uncommitted, which MendFile checks.
+// Piece returns a copy of a piece, or nil if the log lacks it. The bytes may be damaged or uncommitted, which RepairFile checks.
 func (r *Reader) Piece(p Piece) (piece []byte) {
 	if p.Before != 0 {
 		return r.segmentBefore(p.Before, p.Term)

@@ -43,7 +43,7 @@
 //
 // # Repair
 //
-// A damaged node first fetches just the damaged records, from any member, and keeps its id: see mend.go. If that fails, it sets its files
+// A damaged node first fetches just the damaged records, from any member, and keeps its id: see repair.go. If that fails, it sets its files
 // aside and joins as a new member. A copy leaves out the sound files that its receiver has, which are hard-linked: see copy_files.go.
 //
 // Founding needs equal lists of peers. To join, it is enough that one list extends the other: greetings carry the addresses that a list
@@ -56,7 +56,7 @@
 //	extent           the records that the log must have: see extent.go
 //	cut              the batches that the latest cuts have removed
 //	outgoing         hard links to the files that are being sent
-//	damaged          the log and the index that were set aside last, and the original of the last mended file
+//	damaged          the log and the index that were set aside last, and the original of the last repaired file
 //
 // # Goroutines and locks
 //

@@ -164,7 +164,7 @@ func (n *Node) awaitRepair(cluster string, damage *damageError) error {
 	n.setWaiting(problem + ", and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
 	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); chans.Sleep(n.ctx, pause); pause = probePause {
-		if damage.mend != nil && damage.mend() {
+		if damage.repair != nil && damage.repair() {
 			return nil
 		}
 		if slices.ContainsFunc(n.probe(cluster), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {

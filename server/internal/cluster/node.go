@@ -32,8 +32,8 @@ type Node struct {
 	err    error         // set before done is closed
 	guided chan struct{} // signalled by Guide
 
-	hasTurn bool      // the node's goroutine holds a place in cfg.Joins
-	mendDue time.Time // when the next replica may first try to mend its log; owned by the node's goroutine
+	hasTurn   bool      // the node's goroutine holds a place in cfg.Joins
+	repairDue time.Time // when the next replica may first try to repair its log; owned by the node's goroutine
 
 	beforeDamage extent // see checkNothingLost; owned by the node's goroutine
 
@@ -158,7 +158,7 @@ func (n *Node) run(s *memberState, err error) error {
 			r := newReplica(n, s)
 			err, s = r.run(), &r.state
 			n.endTurn()
-			err = r.mendEnded(err)
+			err = r.repairEnded(err)
 		}
 		var damage *damageError
 		if errors.As(err, &damage) && damage.lost {

@@ -14,7 +14,7 @@ import (
 // pieceTimeout bounds the wait for one piece, which may be a whole segment.
 const pieceTimeout = 30 * time.Second
 
-// servePieces answers a node that mends its log. It reads the files and needs no replica, so two damaged nodes can mend each other.
+// servePieces answers a node that repairs its log. It reads the files and needs no replica, so two damaged nodes can repair each other.
 func (n *Node) servePieces(c *conn) {
 	log, err := wal.OpenReader(n.folder.join(logDir))
 	if err != nil {

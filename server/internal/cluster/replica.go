@@ -45,7 +45,7 @@ type replica struct {
 
 	wakeWriter chan struct{}
 	receiving  sync.Mutex // held while a copy is received
-	mender     mender
+	repairer   repairer
 
 	inflow inflow
 
@@ -88,7 +88,7 @@ type replica struct {
 	damage  error    // a damaged record was found
 	doubt   *doubt   // nil unless the last batch was damaged
 
-	mending    bool // see mendLocked
+	repairing  bool // see repairLocked
 	noIncoming bool // the folder has no interrupted copy
 
 	writes      []write
@@ -125,7 +125,7 @@ type damageError struct {
 	usable bool // only single records are unreadable, so the node may go on if the others cannot do without it
 	lost   bool // the log lacks entries that the node has acknowledged, which a restart would not notice
 
-	mend func() bool // tries again to mend the log; nil if that cannot help
+	repair func() bool // tries again to repair the log; nil if that cannot help
 }
 
 func (e *damageError) Unwrap() error { return e.error }
@@ -136,7 +136,7 @@ func newReplica(n *Node, s *memberState) *replica {
 		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
 		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
-	r.mender = mender{node: n, due: n.mendDue}
+	r.repairer = repairer{node: n, due: n.repairDue}
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
 	return r
 }
@@ -152,7 +152,7 @@ func (r *replica) run() (err error) {
 		r.node.setLeader("", 0)
 		closed := r.closeFolder(true)
 		r.workers.Wait()
-		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver) || errors.Is(err, errMendable)) {
+		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver) || errors.Is(err, errRepairable)) {
 			err = closed
 		}
 	}()

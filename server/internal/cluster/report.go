@@ -84,7 +84,7 @@ func (r *replica) ownLocked() report {
 
 // reportLocked sends this node's report. A leader also acts on those that it has.
 func (r *replica) reportLocked() {
-	r.mendLocked()
+	r.repairLocked()
 	r.dropIncomingLocked()
 	own := r.ownLocked()
 	own.Unreachable, own.Busy = r.notePeersLocked(), r.busyLocked()

@@ -37,7 +37,7 @@ func piecesOf(t *testing.T, dir string) PieceSource {
 	return func(p Piece) iter.Seq[[]byte] { return slices.Values([][]byte{nil, []byte("rubbish"), r.Piece(p)}) }
 }
 
-func TestMendedSegmentHasAllItsRecords(t *testing.T) {
+func TestRepairedSegmentHasAllItsRecords(t *testing.T) {
 	t.Parallel()
 	leader, follower := twoMembers(t)
 	closeLog(t, leader)
@@ -56,20 +56,20 @@ func TestMendedSegmentHasAllItsRecords(t *testing.T) {
 			edit(t, path, damage)
 			edit(t, segmentPaths(t, other)[0], flip(6<<10))
 			succeed(t, os.Link(path, backup))
-			mended, err := MendFile(path, piecesOf(t, other))
+			repaired, err := RepairFile(path, piecesOf(t, other))
 			succeed(t, err)
-			succeed(t, ReplaceFile(path, mended))
+			succeed(t, ReplaceFile(path, repaired))
 			if got, want := verify(t, own).Records, int(leader.Last()); got != want {
 				t.Errorf("%d of %d records", got, want)
 			}
-			if shared, err := os.ReadFile(backup); err != nil || bytes.Equal(shared, mended) {
+			if shared, err := os.ReadFile(backup); err != nil || bytes.Equal(shared, repaired) {
 				t.Errorf("the backup has changed: %v", err)
 			}
 		})
 	}
 }
 
-func TestMendingTakesOnlyTheSameRecords(t *testing.T) {
+func TestRepairingTakesOnlyTheSameRecords(t *testing.T) {
 	t.Parallel()
 	l, stranger := openLog(t, Config{Dir: t.TempDir()}), leaderWithSets(t)
 	rotated(t, l, 3)
@@ -82,12 +82,12 @@ func TestMendingTakesOnlyTheSameRecords(t *testing.T) {
 	uncompacted := segmentPaths(t, clone(t, other))[0]
 	for _, path := range []string{compacted, uncompacted} {
 		edit(t, path, flip(segment.HeaderSize+90))
-		if _, err := MendFile(path, piecesOf(t, stranger.cfg.Dir)); err == nil {
-			t.Errorf("%s was mended from another log", path)
+		if _, err := RepairFile(path, piecesOf(t, stranger.cfg.Dir)); err == nil {
+			t.Errorf("%s was repaired from another log", path)
 		}
-		mended, err := MendFile(path, piecesOf(t, other))
+		repaired, err := RepairFile(path, piecesOf(t, other))
 		succeed(t, err)
-		succeed(t, ReplaceFile(path, mended))
+		succeed(t, ReplaceFile(path, repaired))
 		verify(t, filepath.Dir(path))
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// mendOld writes an old-generation file again, with the records of its damaged blocks from other members. That fails if they have removed
+// repairOld writes an old-generation file again, with the records of its damaged blocks from other members. That fails if they have removed
 // one of those records, or store it with other queues.
-func mendOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([]byte, error) {
+func repairOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([]byte, error) {
 	if c.checkTables(decoder); c.fault != nil || len(c.old.damages) > 0 {
 		return nil, errors.New("the file no longer says which records it had")
 	}
@@ -45,8 +45,8 @@ func mendOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([]b
 		return nil, nil
 	}
 	w.Finish(footer.MinTime, footer.MaxTime)
-	mended, _ := w.Take()
-	return mended, checkSameBlocks(mended, footer)
+	repaired, _ := w.Take()
+	return repaired, checkSameBlocks(repaired, footer)
 }
 
 func (source PieceSource) firstRecord(lsn segment.LSN) (segment.Record, error) {

@@ -34,7 +34,7 @@ func (m *machine) linkOf(text string) (path, link string) {
 	return "", ""
 }
 
-func TestTwoDamagedNodesMendEachOtherWithoutAThird(t *testing.T) {
+func TestTwoDamagedNodesRepairEachOtherWithoutAThird(t *testing.T) {
 	running(t, func(s *sim) {
 		s.leader().send("first half", "second half")
 		s.leader().sendBacklog()

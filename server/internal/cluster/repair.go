@@ -16,9 +16,9 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// mender replaces the damaged records of a replica's log by those of other members. The node loses nothing, so it keeps its id and needs
-// neither a leader nor a spare voter. The goroutine of mendLocked owns it while the replica runs, and then the node's goroutine.
-type mender struct {
+// repairer replaces the damaged records of a replica's log by those of other members. The node loses nothing, so it keeps its id and needs
+// neither a leader nor a spare voter. The goroutine of repairLocked owns it while the replica runs, and then the node's goroutine.
+type repairer struct {
 	node     *Node
 	searched bool
 	damaged  []string // paths
@@ -26,53 +26,53 @@ type mender struct {
 	due      time.Time // of the next attempt
 }
 
-// longestMendPause is the longest time between two attempts.
-const longestMendPause = 30 * time.Second
+// longestRepairPause is the longest time between two attempts.
+const longestRepairPause = 30 * time.Second
 
-// errMendable ends a replica whose damage the others can mend. Files are replaced only while the folder is closed.
-var errMendable = errors.New("the replica starts over with a repaired log")
+// errRepairable ends a replica whose damage the others can repair. Files are replaced only while the folder is closed.
+var errRepairable = errors.New("the replica starts over with a repaired log")
 
-// mendLocked ends a damaged replica as soon as the others have all that it needs. It votes and serves until then.
-func (r *replica) mendLocked() {
-	if r.damage == nil || r.mending {
+// repairLocked ends a damaged replica as soon as the others have all that it needs. It votes and serves until then.
+func (r *replica) repairLocked() {
+	if r.damage == nil || r.repairing {
 		return
 	}
-	r.mending = true
+	r.repairing = true
 	r.spawnLocked(func() {
-		for chans.Sleep(r.ctx, time.Until(r.mender.due)) {
+		for chans.Sleep(r.ctx, time.Until(r.repairer.due)) {
 			r.mu.Lock()
 			state := r.state
 			r.mu.Unlock()
-			if r.mender.attempt(r.ctx, &state, r.mender.checkRoom) {
+			if r.repairer.attempt(r.ctx, &state, r.repairer.checkRoom) {
 				r.leave()
-				r.cancel(errMendable)
+				r.cancel(errRepairable)
 				return
 			}
 		}
 	})
 }
 
-// mendEnded mends the log if damage has ended the replica. It returns errStartOver if the node can go on, and otherwise the cause.
-func (r *replica) mendEnded(cause error) error {
-	if r.synced.Last != 0 && (errors.Is(cause, errMendable) || errors.As(cause, new(*damageError))) {
+// repairEnded repairs the log if damage has ended the replica. It returns errStartOver if the node can go on, and otherwise the cause.
+func (r *replica) repairEnded(cause error) error {
+	if r.synced.Last != 0 && (errors.Is(cause, errRepairable) || errors.As(cause, new(*damageError))) {
 		r.node.beforeDamage = extent{ID: r.id, Copied: r.state.Copied, Reached: r.synced.Last}
 	}
-	m := &r.mender
+	m := &r.repairer
 	m.due, m.searched = time.Time{}, len(m.damaged) > 0
-	mend := func() bool {
+	repair := func() bool {
 		return !time.Now().Before(m.due) && (m.refill(&r.state) || m.attempt(r.node.ctx, &r.state, m.replace))
 	}
 	const announcement = "this node's data is damaged; it asks the others for sound records"
-	if errors.Is(cause, errMendable) {
+	if errors.Is(cause, errRepairable) {
 		r.logger.Error(announcement, "files", m.damaged)
-		if !mend() { // the next replica must not end for it at once
-			r.node.mendDue = time.Now().Add(longestMendPause)
+		if !repair() { // the next replica must not end for it at once
+			r.node.repairDue = time.Now().Add(longestRepairPause)
 		}
 		return errStartOver
 	}
 	if damage, ok := errors.AsType[*damageError](cause); ok && !damage.lost && !r.state.Lost && !errors.Is(cause, errOutdated) {
 		r.logger.Error(announcement, "error", cause)
-		if damage.mend = mend; mend() {
+		if damage.repair = repair; repair() {
 			return errStartOver
 		}
 	}
@@ -91,7 +91,7 @@ func (r *replica) checkNothingLost(last segment.LSN) error {
 }
 
 // refill fetches missing segments into the closed log, and reports whether it got any.
-func (m *mender) refill(s *memberState) (stored bool) {
+func (m *repairer) refill(s *memberState) (stored bool) {
 	ctx, cancel := context.WithCancel(m.node.ctx)
 	defer cancel()
 	e := m.node.folder.loadExtent()
@@ -109,18 +109,18 @@ func (m *mender) refill(s *memberState) (stored bool) {
 	return stored
 }
 
-// attempt passes the mended contents of each damaged file to use. It reports whether there was one, and none has failed.
-func (m *mender) attempt(ctx context.Context, s *memberState, use func(path string, mended []byte) error) (ok bool) {
+// attempt passes the repaired contents of each damaged file to use. It reports whether there was one, and none has failed.
+func (m *repairer) attempt(ctx context.Context, s *memberState, use func(path string, repaired []byte) error) (ok bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	others := m.node.pieceSource(ctx, s)
 	failure := m.search(ctx)
 	for i := 0; i < len(m.damaged) && failure == nil; i++ {
-		switch mended, err := wal.MendFile(m.damaged[i], others); {
+		switch repaired, err := wal.RepairFile(m.damaged[i], others); {
 		case errors.Is(err, fs.ErrNotExist): // it was retired meanwhile
 			ok = true
-		case mended != nil:
-			ok, failure = true, use(m.damaged[i], mended)
+		case repaired != nil:
+			ok, failure = true, use(m.damaged[i], repaired)
 		default:
 			failure = err
 		}
@@ -128,13 +128,13 @@ func (m *mender) attempt(ctx context.Context, s *memberState, use func(path stri
 	if failure != nil && m.pause == 0 && ctx.Err() == nil {
 		m.node.logger.Warn("the log cannot be repaired from the other nodes at present", "error", failure)
 	}
-	m.pause = min(2*m.pause+probePause, longestMendPause)
+	m.pause = min(2*m.pause+probePause, longestRepairPause)
 	m.due = time.Now().Add(m.pause)
 	return ok && failure == nil
 }
 
 // search reads the whole log once, since a disk that has damaged one file may have damaged more.
-func (m *mender) search(ctx context.Context) error {
+func (m *repairer) search(ctx context.Context) error {
 	if m.searched {
 		return nil
 	}
@@ -149,21 +149,21 @@ func (m *mender) search(ctx context.Context) error {
 	return err
 }
 
-func (m *mender) checkRoom(path string, mended []byte) error {
+func (m *repairer) checkRoom(path string, repaired []byte) error {
 	free, err := m.node.cfg.Follower.Disk.Free(filepath.Dir(path))
-	if err == nil && free < uint64(len(mended)) {
+	if err == nil && free < uint64(len(repaired)) {
 		return wal.ErrFull
 	}
 	return err
 }
 
-// replace stores a mended file. The file that was replaced last stays in damagedDir, for an operator to look at.
-func (m *mender) replace(path string, mended []byte) error {
-	aside := m.node.folder.join(damagedDir, "mended")
+// replace stores a repaired file. The file that was replaced last stays in damagedDir, for an operator to look at.
+func (m *repairer) replace(path string, repaired []byte) error {
+	aside := m.node.folder.join(damagedDir, "repaired")
 	if errors.Join(os.RemoveAll(aside), os.MkdirAll(aside, 0o750)) == nil {
 		_ = os.Link(path, filepath.Join(aside, filepath.Base(path))) // best effort: the log may be on another file system
 	}
-	if err := wal.ReplaceFile(path, mended); err != nil {
+	if err := wal.ReplaceFile(path, repaired); err != nil {
 		return err
 	}
 	m.node.logger.Warn("a damaged file was repaired with records from the other nodes; check this node's disk", "file", path)

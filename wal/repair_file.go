@@ -11,32 +11,32 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// MendFile returns the contents of a damaged file, with the damaged parts taken from other members of its cluster. It changes nothing, and
+// RepairFile returns the contents of a damaged file, with the damaged parts taken from other members of its cluster. It changes nothing, and
 // returns nil if it finds no damage.
 //
 // The result has exactly the records that the file had, committed or not, so the member forgets nothing that it has acknowledged. The sound
 // rest of the file proves that: a record must match its batch's checksum, a batch its segment's term, and a block the footer's checksum.
-func MendFile(path string, source PieceSource) (mended []byte, err error) {
+func RepairFile(path string, source PieceSource) (repaired []byte, err error) {
 	err = inspect(path, func(c *candidate, decoder *segment.OldDecoder) (err error) {
 		if c.old != nil {
-			mended, err = mendOld(c, decoder, source)
+			repaired, err = repairOld(c, decoder, source)
 			return err
 		}
-		m := segmentMender{file: c, source: source, data: c.readableBytes()}
+		m := segmentRepairer{file: c, source: source, data: c.readableBytes()}
 		if err = m.run(); m.changed {
-			mended = m.data
+			repaired = m.data
 		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", path, err)
 	}
-	return mended, nil
+	return repaired, nil
 }
 
-// ReplaceFile stores the result of MendFile in a closed log. A crash leaves the old file or the new one, and a backup that shares the old file
+// ReplaceFile stores the result of RepairFile in a closed log. A crash leaves the old file or the new one, and a backup that shares the old file
 // does not change.
-func ReplaceFile(path string, mended []byte) error {
+func ReplaceFile(path string, repaired []byte) error {
 	lock, err := lockDir(filepath.Dir(path))
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func ReplaceFile(path string, mended []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(mended)
+	_, err = file.Write(repaired)
 	if err := errors.Join(err, datasync(file), file.Close()); err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
@@ -67,8 +67,8 @@ func errNoSoundCopy(lsn segment.LSN) error {
 	return fmt.Errorf("no other node has sent a matching copy of record %d", lsn)
 }
 
-// segmentMender is the state of one MendFile of a segment.
-type segmentMender struct {
+// segmentRepairer is the state of one RepairFile of a segment.
+type segmentRepairer struct {
 	file    *candidate
 	source  PieceSource
 	data    []byte
@@ -77,7 +77,7 @@ type segmentMender struct {
 	synced  segment.LSN           // the watermark of the last sound header
 }
 
-func (m *segmentMender) run() error {
+func (m *segmentRepairer) run() error {
 	c := m.file
 	last, err := m.survey()
 	if err == nil && c.fault != nil {
@@ -115,7 +115,7 @@ func (m *segmentMender) run() error {
 }
 
 // survey notes the sound batch headers, and returns the segment's last record.
-func (m *segmentMender) survey() (last segment.LSN, err error) {
+func (m *segmentRepairer) survey() (last segment.LSN, err error) {
 	c, next := m.file, segment.LSN(0)
 	scan := segment.ScanFile(m.data, segment.ScanConfig{Epoch: c.header.Epoch, First: c.base, OnBatch: func(b segment.BatchView) {
 		if b.First != next {
@@ -137,7 +137,7 @@ func (m *segmentMender) survey() (last segment.LSN, err error) {
 }
 
 // fetchHeader replaces the segment's header.
-func (m *segmentMender) fetchHeader() error {
+func (m *segmentRepairer) fetchHeader() error {
 	for piece := range m.source(Piece{Segment: m.file.base}) {
 		if h, err := segment.ParseHeader(piece); err == nil && h.Base == m.file.base {
 			h.Epoch, h.FileSize, m.changed = m.file.header.Epoch, m.file.size, true
@@ -150,7 +150,7 @@ func (m *segmentMender) fetchHeader() error {
 }
 
 // fetchBatch replaces a batch whose checksum fails. Records of the new one may be damaged.
-func (m *segmentMender) fetchBatch(at int, first segment.LSN) (segment.BatchView, error) {
+func (m *segmentRepairer) fetchBatch(at int, first segment.LSN) (segment.BatchView, error) {
 	synced := m.synced // watermarks must not decrease, from file to file either
 	if i := slices.IndexFunc(m.sound, func(h segment.BatchHeader) bool { return h.First > first }); i >= 0 {
 		synced = min(m.sound[i].Synced, first-1)
@@ -175,7 +175,7 @@ func (m *segmentMender) fetchBatch(at int, first segment.LSN) (segment.BatchView
 }
 
 // fetchRecord overwrites a damaged record of a batch whose checksum holds.
-func (m *segmentMender) fetchRecord(damaged segment.Record, lsn segment.LSN) bool {
+func (m *segmentRepairer) fetchRecord(damaged segment.Record, lsn segment.LSN) bool {
 	for record := range m.source.records(lsn) {
 		if sameChecksum(record, damaged) {
 			copy(damaged, record)
