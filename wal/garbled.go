@@ -9,23 +9,22 @@ const sectorSize = 512
 // later. An unfinished write lacks whole sectors, which read as zeros.
 //
 // That is evidence and no proof. A reused file has old bytes in its unwritten sectors, and damage or a message may consist of zeros. So
-// newFile reports whether the file has a block of zeros after the batch, as a new one does.
-func (c *candidate) endsGarbled() (garbled, newFile bool) {
+// it serves only for a warning.
+func (c *candidate) endsGarbled() bool {
 	data, at, length := c.mapping.Bytes(), c.scan.End, c.scan.Torn
 	if length == 0 { // the batch header may be what is damaged
 		first, err := segment.RecordAt(data, min(int(at)+segment.BatchHeaderSize, len(data)))
 		if err != nil || first.LSN() != c.scan.Last+1 || !first.Valid() {
-			return false, false
+			return false
 		}
 		length = int64(segment.BatchHeaderSize + len(first))
 	}
 	for end := min(at+length, int64(len(data))); at < end; {
 		next := min(roundDown(at, sectorSize)+sectorSize, end)
 		if allZeros(data[at:next]) {
-			return false, false
+			return false
 		}
 		at = next
 	}
-	at = roundUp(at, blockSize) // a write may pad its last block
-	return true, at+blockSize <= int64(len(data)) && allZeros(data[at:at+blockSize])
+	return true
 }

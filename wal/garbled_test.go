@@ -10,12 +10,12 @@ import (
 func TestRecoveryTellsDamageFromAnUnfinishedWrite(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		change             func(fromBody []byte)
-		garbled, inNewFile bool
+		change  func(fromBody []byte)
+		garbled bool
 	}{
-		"a flipped bit":               {func(b []byte) { b[0] ^= 1 }, true, true},
-		"unfinished in a new file":    {func(b []byte) { clear(b) }, false, false},
-		"unfinished in a reused file": {func(b []byte) { copy(b, bytes.Repeat([]byte("o"), len(b))) }, true, false},
+		"a flipped bit":               {func(b []byte) { b[0] ^= 1 }, true},
+		"unfinished in a new file":    {func(b []byte) { clear(b) }, false},
+		"unfinished in a reused file": {func(b []byte) { copy(b, bytes.Repeat([]byte("o"), len(b))) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := openLog(t, Config{Dir: t.TempDir()})
@@ -28,7 +28,7 @@ func TestRecoveryTellsDamageFromAnUnfinishedWrite(t *testing.T) {
 				c.change(data[bytes.Index(data, []byte(body)):])
 				return data
 			})
-			if r := openLog(t, Config{Dir: dir}).Recovery(); r.Garbled != c.garbled || r.InNewFile != c.inNewFile {
+			if r := openLog(t, Config{Dir: dir}).Recovery(); r.Garbled != c.garbled {
 				t.Errorf("recovery: %+v", r)
 			}
 		})

@@ -15,7 +15,6 @@ type Recovery struct {
 	Clean       bool        // the log was closed in good order
 	Dropped     int64       // bytes behind the end of the log that an unfinished write left
 	Garbled     bool        // the end of the log looks damaged rather than unfinished, so synced records may be lost
-	InNewFile   bool        // with Garbled: the old bytes of a reused file cannot be the cause
 	Beyond      []string    // segment files wholly behind the end of the log; Start sets them aside
 	Quarantined []Quarantine
 	Unreadable  []string // newest files in which nothing can be read: never written, or ruined
@@ -247,7 +246,7 @@ func (e *logEnd) keep(c *candidate, synced segment.LSN) (next segment.LSN, cut b
 	}
 	e.recovery.Dropped += c.scan.Torn
 	if c.torn == nil {
-		e.recovery.Garbled, e.recovery.InNewFile = c.endsGarbled()
+		e.recovery.Garbled = c.endsGarbled()
 	} else {
 		e.recovery.Dropped += segment.FooterSize(c.torn.Count(), c.torn.SetCount())
 	}
@@ -262,7 +261,7 @@ func (e *logEnd) stopBefore(c *candidate, beyond []*candidate) {
 	}
 	if c.scan != nil {
 		e.recovery.Dropped += c.scan.Torn
-		e.recovery.Garbled, e.recovery.InNewFile = c.endsGarbled()
+		e.recovery.Garbled = c.endsGarbled()
 	}
 }
 

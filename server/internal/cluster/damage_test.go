@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 )
 
 // awaitLogged waits until some node has logged a text.
@@ -49,48 +47,4 @@ func TestFollowerFindsDamageThatNobodyReads(t *testing.T) {
 			})
 		})
 	}
-}
-
-// damageLastBatch confirms a message on two nodes, and damages it on one. It returns the other, which alone is down.
-func (s *sim) damageLastBatch() (sound *machine) {
-	sound = s.leader()
-	damaged, behind := s.others(sound)[0], s.others(sound)[1]
-	s.awaitEqual()
-	behind.kill()
-	sound.send("precious")
-	synctest.Wait()
-	crashed := filepath.Join(s.TempDir(), "log") // kill would seal the segment
-	s.must(os.CopyFS(crashed, os.DirFS(filepath.Join(damaged.data, "log"))))
-	sound.kill()
-	damaged.kill()
-	s.must(os.RemoveAll(filepath.Join(damaged.data, "index")))
-	s.must(os.RemoveAll(filepath.Join(damaged.data, "log")))
-	s.must(os.CopyFS(filepath.Join(damaged.data, "log"), os.DirFS(crashed)))
-	damaged.flip("precious")
-	damaged.start()
-	behind.start()
-	return sound
-}
-
-func TestElectionWaitsForTheSoundCopyOfALastBatch(t *testing.T) {
-	running(t, func(s *sim) {
-		sound := s.damageLastBatch()
-		pass(20 * time.Second)
-		sound.start()
-		s.wantContents("precious")
-	})
-}
-
-func TestCutBatchesAreKeptAside(t *testing.T) {
-	running(t, func(s *sim) {
-		sound := s.damageLastBatch()
-		pass(time.Minute)
-		s.leader().send("later")
-		sound.start()
-		s.awaitLogged("kept_in")
-		paths, _ := filepath.Glob(filepath.Join(sound.data, "cut", "*")) // the pattern is valid
-		if data, err := os.ReadFile(paths[0]); err != nil || !strings.Contains(string(data), "precious") {
-			s.Errorf("%s has %q, %v", paths[0], data, err)
-		}
-	})
 }

@@ -37,7 +37,7 @@
 //
 // # Members
 //
-// A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost data never votes under its old
+// A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost its folder never votes under its old
 // id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. form.go has the rules for
 // founding, and members.go those for changes.
 //
@@ -45,6 +45,8 @@
 //
 // A damaged node first fetches just the damaged records, from any member, and keeps its id: see repair.go. If that fails, it sets its files
 // aside and joins as a new member. A copy leaves out the sound files that its receiver has, which are hard-linked: see copy_files.go.
+//
+// A node that starts without its last synced entries does not lead, and votes as if it still had them: see shortfall.go.
 //
 // Founding needs equal lists of peers. To join, it is enough that one list extends the other: greetings carry the addresses that a list
 // lacks. A list never removes a member. See [Roster].
@@ -54,6 +56,7 @@
 //	member           ids, term, vote and members: see member_file.go
 //	log/incoming     a copy of the leader's log that is being received, or was interrupted; index.incoming is its index
 //	extent           the records that the log must have: see extent.go
+//	synced           the last entry that the log has synced: see sync_mark.go
 //	cut              the batches that the latest cuts have removed
 //	outgoing         hard links to the files that are being sent
 //	damaged          the log and the index that were set aside last, and the original of the last repaired file
@@ -61,8 +64,8 @@
 // # Goroutines and locks
 //
 // A [Node] has one goroutine, which forms or joins the cluster and then runs a replica. The [Hub] ticks for all replicas of the process.
-// A replica has a writer that does all of raft's disk work in order, one for what the hub must not wait for, and one for each connection.
-// A leader adds one for its broker, one for the membership and a sender
+// A replica has a writer that does all of raft's disk work in order, one for what the hub must not wait for, one that syncs the mark,
+// and one for each connection. A leader adds one for its broker, one for the membership and a sender
 // for each follower. Raft has no goroutine: the caller that gives it a message also passes on what it produces.
 //
 // The replica's mutex ranks below the log's append lock. It is never held across disk or network I/O, so heartbeats and elections go on

@@ -35,8 +35,6 @@ type Node struct {
 	hasTurn   bool      // the node's goroutine holds a place in cfg.Joins
 	repairDue time.Time // when the next replica may first try to repair its log; owned by the node's goroutine
 
-	beforeDamage extent // see checkNothingLost; owned by the node's goroutine
-
 	// mu is a leaf lock.
 	mu struct {
 		sync.Mutex

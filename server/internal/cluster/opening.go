@@ -77,7 +77,6 @@ func (o *opening) Began(handle *group.Term, log *wal.Log) {
 func (o *opening) appended(b wal.Stored) {
 	r := o.replica
 	r.mu.Lock()
-	defer r.unlock()
 	r.noteWrittenLocked(b)
 	switch {
 	case o != r.leading || r.ctx.Err() != nil:
@@ -89,16 +88,15 @@ func (o *opening) appended(b wal.Stored) {
 	default:
 		o.queueProposalLocked(b)
 	}
-	r.noteSyncedLocked(o.log.Synced()) // the syncer does not take the append lock, so it may be done already
+	r.respondLocked()
+	r.unlock()
+	if o.log.Synced() >= b.Last { // the syncer does not take the append lock, so it may be done already
+		o.Synced()
+	}
 }
 
 // Synced implements group.Cluster.
-func (o *opening) Synced() {
-	r := o.replica
-	r.mu.Lock()
-	defer r.unlock()
-	r.noteSyncedLocked(o.log.Synced())
-}
+func (o *opening) Synced() { o.replica.noteSynced(o.log.Synced()) }
 
 // Backlog implements group.Cluster.
 func (o *opening) Backlog() <-chan struct{} {

@@ -3,16 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -54,9 +51,6 @@ func (r *replica) repairLocked() {
 
 // repairEnded repairs the log if damage has ended the replica. It returns errStartOver if the node can go on, and otherwise the cause.
 func (r *replica) repairEnded(cause error) error {
-	if r.synced.Last != 0 && (errors.Is(cause, errRepairable) || errors.As(cause, new(*damageError))) {
-		r.node.beforeDamage = extent{ID: r.id, Copied: r.state.Copied, Reached: r.synced.Last}
-	}
 	m := &r.repairer
 	m.due, m.searched = time.Time{}, len(m.damaged) > 0
 	repair := func() bool {
@@ -79,23 +73,12 @@ func (r *replica) repairEnded(cause error) error {
 	return cause
 }
 
-// checkNothingLost fails if the log is shorter than when damage ended the last replica. The newest file may have been removed too, and a
-// node that has forgotten what it acknowledged must not vote under its id.
-func (r *replica) checkNothingLost(last segment.LSN) error {
-	had := r.node.beforeDamage
-	r.node.beforeDamage = extent{} // a leader may cut the log from now on
-	if had.ID == r.id && had.Copied == r.state.Copied && last < had.Reached {
-		return &damageError{lost: true, error: fmt.Errorf("the log ends with record %d, and had %d before it was damaged", last, had.Reached)}
-	}
-	return nil
-}
-
 // refill fetches missing segments into the closed log, and reports whether it got any.
 func (m *repairer) refill(s *memberState) (stored bool) {
 	ctx, cancel := context.WithCancel(m.node.ctx)
 	defer cancel()
-	e := m.node.folder.loadExtent()
-	if e.ID != s.ID || e.Copied != s.Copied || s.Membership.Level < group.LevelUpkeep { // see checkExtent
+	e, binding := m.node.folder.loadExtent(s)
+	if !binding {
 		e = extent{}
 	}
 	err := wal.Refill(m.node.folder.join(logDir), e.First, m.node.pieceSource(ctx, s), func(path string, data []byte) error {

@@ -32,6 +32,7 @@ type replica struct {
 	logger  *slog.Logger
 	id      memberID
 	cluster string
+	mark    *syncMark
 	started time.Time
 	ctx     context.Context // its cause is why the replica ends
 	cancel  context.CancelCauseFunc
@@ -86,7 +87,8 @@ type replica struct {
 	leading *opening // set while raft leads, also before the writer has opened it
 	leaving bool     // the node is stopping
 	damage  error    // a damaged record was found
-	doubt   *doubt   // nil unless the last batch was damaged
+
+	shortfall *shortfall // nil unless the log has lost its last entries
 
 	repairing  bool // see repairLocked
 	noIncoming bool // the folder has no interrupted copy
@@ -137,6 +139,7 @@ func newReplica(n *Node, s *memberState) *replica {
 		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
 	r.repairer = repairer{node: n, due: n.repairDue}
+	r.mark = loadSyncMark(n.folder, s.ID, n.logger)
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
 	return r
 }
@@ -152,6 +155,7 @@ func (r *replica) run() (err error) {
 		r.node.setLeader("", 0)
 		closed := r.closeFolder(true)
 		r.workers.Wait()
+		r.mark.close()
 		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver) || errors.Is(err, errRepairable)) {
 			err = closed
 		}
@@ -200,6 +204,7 @@ func (r *replica) startRaft() (err error) {
 		r.spawnLocked(r.favour)
 	}
 	r.spawnLocked(r.measure)
+	r.spawnLocked(func() { r.mark.syncChanges(r.ctx) })
 	return nil
 }
 
@@ -370,11 +375,21 @@ func (r *replica) noteWrittenLocked(b wal.Stored) {
 	r.backlog += b.Length
 }
 
-// noteSyncedLocked is called when an fdatasync has covered a record.
-func (r *replica) noteSyncedLocked(lsn segment.LSN) {
-	for len(r.unsynced) > 0 && r.unsynced[0].Last <= lsn {
+// noteSynced is called when an fdatasync has covered a record. The mark moves before any entry is acknowledged.
+func (r *replica) noteSynced(lsn segment.LSN) {
+	var last wal.Stored
+	r.mu.Lock()
+	for i := 0; i < len(r.unsynced) && r.unsynced[i].Last <= lsn; i++ {
+		last = r.unsynced[i].Stored
+	}
+	r.mu.Unlock()
+	r.mark.raise(positionOf(last))
+	r.mu.Lock()
+	defer r.unlock()
+	for len(r.unsynced) > 0 && r.unsynced[0].Last <= last.Last {
 		r.synced, r.unsynced = r.unsynced[0].Stored, r.unsynced[1:]
 	}
+	r.reviewShortfallLocked()
 	r.respondLocked()
 }
 

@@ -45,7 +45,7 @@ func (r *replica) describeLocked(s *api.ClusterStatus) {
 	s.MayStop = spareVoters(s.Members, r.id.String()) >= 0 || s.Role == api.RoleLearner || s.Role == api.RoleJoining
 	switch {
 	case r.leaderlessLocked():
-		s.Waiting, s.Leaderless = cmp.Or(s.Waiting, "there is no leader"), time.Since(r.started) > readyFor
+		s.Waiting, s.Leaderless = cmp.Or(s.Waiting, "there is no leader")+r.explainShortfallLocked(), time.Since(r.started) > readyFor
 	case r.state.Origin == 0:
 		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
 	case r.state.Membership.Unproven:

@@ -282,12 +282,16 @@ func (r *replica) cut(keep uint64) error {
 	if err := log.Close(); err != nil {
 		return err
 	}
+	r.mu.Lock()
+	term, _ := r.storage.Term(keep) // raft cuts no committed entry, so this one is not compacted
+	r.mu.Unlock()
+	r.lowerMark(position{term, keep})
 	if err := wal.Cut(dir, from); err != nil {
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.written = wal.Stored{Index: keep, Last: from - 1}
+	r.written = wal.Stored{Term: term, Index: keep, Last: from - 1}
 	r.synced = r.written
 	for i := range r.responses { // those for an own entry that was never written must not hold up later ones
 		r.responses[i].index = min(r.responses[i].index, keep)
@@ -344,20 +348,16 @@ func (r *replica) openFound() error {
 			return err
 		}
 	}
-	if err := r.checkNothingLost(o.log.Last()); err != nil {
-		return err
-	}
 	found, err := readLog(o.log, &r.state, o.follower.Checkpointed())
 	if err != nil {
 		return &damageError{error: err}
 	}
+	mark := r.mark.raise(positionOf(found.last)) // opening the log has synced it
 	r.mu.Lock()
 	defer r.unlock()
 	r.storage, r.written, r.synced, r.applied = found.storage, found.last, found.last, found.committed.Index
 	r.setUncommittedLocked(found.tail)
-	if recovery := o.log.Recovery(); recovery.Garbled {
-		r.beginDoubtLocked(recovery.InNewFile)
-	}
+	r.checkMarkLocked(mark)
 	r.notify = true
 	r.safe.Store(uint64(found.committed.Last))
 	return nil
@@ -370,10 +370,8 @@ func (r *replica) closeFolder(checkpoint bool) error {
 		return nil
 	}
 	err := o.close(checkpoint)
-	r.mu.Lock()
-	defer r.unlock()
-	if r.opening = nil; err == nil {
-		r.noteSyncedLocked(r.written.Last)
+	if r.setOpening(nil); err == nil {
+		r.noteSynced(r.written.Last)
 	}
 	return err
 }
