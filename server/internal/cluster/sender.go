@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
@@ -23,7 +24,8 @@ type sender struct {
 	wake    chan struct{}
 
 	// Guarded by the replica's mutex.
-	queue     []span
+	queue     sendQueue
+	probing   bool // the last MsgApp was a probe
 	wantsCopy bool
 	copying   segment.LSN // the log is needed from here on, for a copy that is under way
 
@@ -34,15 +36,6 @@ type sender struct {
 	frame     []byte
 	copyPause time.Duration
 }
-
-// span is one MsgApp, or several that continue each other.
-type span struct {
-	appendHead
-	count uint64
-}
-
-// maxSpans bounds the queue of a follower that does not read.
-const maxSpans = 64
 
 func (o *opening) senderLocked(id memberID) *sender {
 	s := o.senders[id]
@@ -58,17 +51,25 @@ func (o *opening) senderLocked(id memberID) *sender {
 
 // addLocked queues a MsgApp or a MsgSnap.
 func (s *sender) addLocked(m *pb.Message) {
-	count := uint64(len(m.Entries))
-	switch n := len(s.queue); {
-	case m.GetType() == pb.MsgSnap:
-		s.queue, s.wantsCopy = nil, true
-	case n > 0 && s.queue[n-1].prevIndex+s.queue[n-1].count == m.GetIndex():
-		s.queue[n-1].count += count
-		s.queue[n-1].commit = m.GetCommit()
-	case n < maxSpans:
-		s.queue = append(s.queue, span{appendHead{m.GetTerm(), m.GetCommit(), m.GetIndex(), m.GetLogTerm()}, count})
+	defer chans.Signal(s.wake)
+	if m.GetType() == pb.MsgSnap {
+		s.queue.clear()
+		s.wantsCopy = true
+		return
 	}
-	chans.Signal(s.wake)
+	next := span{appendHead{m.GetTerm(), m.GetCommit(), m.GetIndex(), m.GetLogTerm()}, uint64(len(m.Entries))}
+	// Raft repeats a probe until it knows where the logs part, and then sends the probe's entries again. So a probe needs none.
+	if s.probing = (s.probing || !s.queue.continuesWith(next)) && s.raftProbesLocked(); s.probing {
+		next.count = 0
+	}
+	s.queue.add(next)
+}
+
+func (s *sender) raftProbesLocked() (probes bool) {
+	s.opening.replica.raft.WithProgress(func(id uint64, _ raft.ProgressType, progress tracker.Progress) {
+		probes = probes || memberID(id) == s.link.id && progress.State == tracker.StateProbe
+	})
+	return probes
 }
 
 func (s *sender) run() {
@@ -76,16 +77,16 @@ func (s *sender) run() {
 	r := s.opening.replica
 	for s.wait() {
 		r.mu.Lock()
-		spans, wantsCopy := s.queue, s.wantsCopy
-		s.queue, s.wantsCopy = nil, false
+		span, ok := s.queue.take()
+		wantsCopy := s.wantsCopy
+		s.wantsCopy = false
 		r.mu.Unlock()
 		if wantsCopy {
 			s.copyFolder()
 		}
-		for _, span := range spans {
+		if ok {
 			if err := s.send(span); err != nil {
 				s.failed(err)
-				break
 			}
 		}
 	}
@@ -93,13 +94,10 @@ func (s *sender) run() {
 
 func (s *sender) wait() bool { return chans.Await(s.ctx, s.wake) }
 
-// send sends a span in frames of limited length.
-//
-// A span that does not continue the last one is sent without entries. Raft is then looking for the place where the logs part, and the
-// entries would most likely be rejected. If they are missed, the follower rejects the next message and raft sends them again.
+// send sends a span in frames of limited length, until it is superseded.
 func (s *sender) send(span span) error {
 	if span.prevIndex+1 != s.next {
-		span.count, s.next, s.entries = 0, span.prevIndex+1, nil
+		s.next, s.entries = span.prevIndex+1, nil
 	}
 	if err := s.link.connect(s.ctx); err != nil {
 		return err
@@ -109,7 +107,7 @@ func (s *sender) send(span span) error {
 			return err
 		}
 	}
-	for first := true; first || span.count > 0; first = false {
+	for first := true; first || span.count > 0 && !s.queue.superseded.Load(); first = false {
 		frame := span.appendTo(beginFrame(s.frame[:0], frameEntries))
 		for ; span.count > 0 && len(frame) < frameTarget; span.count-- {
 			at := len(frame)
@@ -186,6 +184,7 @@ func (s *sender) failed(err error) {
 	if errors.Is(err, wal.ErrGone) && o.serving.Err() == nil { // only committed entries go, so the follower needs a copy
 		r.storage.compacted = max(r.storage.compacted, min(missing, r.applied))
 	}
+	s.queue.clear()
 	r.driveLocked(input{}, func() { r.raft.ReportUnreachable(uint64(s.link.id)) })
 }
 
