@@ -53,6 +53,7 @@ func (l *Log) Compact(ctx context.Context, from, to segment.LSN, filter Compacti
 		}
 		return Compacted{}, fmt.Errorf("compact records %d to %d: %w", from, to, err)
 	}
+	l.saveInventory()
 	return done, nil
 }
 

@@ -40,32 +40,35 @@ func inspect(path string, fn func(*candidate, *segment.OldDecoder) error) error 
 // only if they have kept exactly the same: a message in one member's file may have lost its acknowledgement in the other's later files.
 func Fingerprint(path string) (fingerprint string) {
 	_ = inspect(path, func(c *candidate, _ *segment.OldDecoder) error { // the result stays empty
-		if c.fault != nil {
-			return c.fault
-		}
-		hash := sha256.New()
-		fmt.Fprintln(hash, c.header.Shard, c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly))
-		switch {
-		case c.footer != nil:
-			first, err := segment.ParseBatch(c.mapping.Bytes(), segment.HeaderSize, c.header.Epoch)
-			if err != nil {
-				return err
-			}
-			fmt.Fprintln(hash, first.Term, first.Index, c.footer.Last, c.footer.End, c.footer.MinTime, c.footer.MaxTime)
-		case c.old != nil && c.old.footerFault == nil:
-			footer := &c.old.footer
-			fmt.Fprintln(hash, footer.MinTime, footer.MaxTime)
-			for i := range footer.Blocks() {
-				b := footer.Block(i)
-				fmt.Fprintln(hash, b.First, b.Count, b.Raw, b.CRC)
-			}
-		default:
-			return nil
-		}
-		fingerprint = hex.EncodeToString(hash.Sum(nil)[:12])
+		fingerprint = c.fingerprint()
 		return nil
 	})
 	return fingerprint
+}
+
+func (c *candidate) fingerprint() string {
+	hash := sha256.New()
+	fmt.Fprintln(hash, c.header.Shard, c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly))
+	switch {
+	case c.fault != nil:
+		return ""
+	case c.footer != nil:
+		first, err := segment.ParseBatch(c.mapping.Bytes(), segment.HeaderSize, c.header.Epoch)
+		if err != nil {
+			return ""
+		}
+		fmt.Fprintln(hash, first.Term, first.Index, c.footer.Last, c.footer.End, c.footer.MinTime, c.footer.MaxTime)
+	case c.old != nil && c.old.footerFault == nil:
+		footer := &c.old.footer
+		fmt.Fprintln(hash, footer.MinTime, footer.MaxTime)
+		for i := range footer.Blocks() {
+			b := footer.Block(i)
+			fmt.Fprintln(hash, b.First, b.Count, b.Raw, b.CRC)
+		}
+	default:
+		return ""
+	}
+	return hex.EncodeToString(hash.Sum(nil)[:12])
 }
 
 // stamps are the values of a file that differ between members, and that must not decrease within a log.

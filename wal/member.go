@@ -24,6 +24,8 @@ type Member struct {
 	// Retiring, if set, is called by one Retire at a time, before it removes anything. first is where the log will begin, and reached is
 	// the first record of the newest file that no crash or cut can remove. An error fails Retire.
 	Retiring func(first, reached segment.LSN) error
+	// Inventory, if set, is the path of a file in which the log lists its older files, for [Refill].
+	Inventory string
 	// Failed is called like Config.OnFailure.
 	Failed func(error)
 }

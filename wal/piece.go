@@ -8,14 +8,17 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Piece names bytes of another member's log that [RepairFile] or [Refill] needs: a record, the header or batch at an offset of a segment, or
-// the whole segment before a batch.
+// Piece names bytes of another member's log that [RepairFile] or [Refill] needs: a record, the header or batch at an offset of a segment,
+// the whole segment before a batch, or a whole file by its name.
 type Piece struct {
 	Record  segment.LSN `json:"record,omitempty"`
 	Segment segment.LSN `json:"segment,omitempty"` // its first record
 	Offset  int         `json:"offset,omitempty"`
 	Before  segment.LSN `json:"before,omitempty"` // the first record of a batch
 	Term    uint64      `json:"term,omitempty"`   // which that batch must have
+
+	File        string `json:"file,omitempty"`
+	Fingerprint string `json:"fingerprint,omitempty"` // which that file must have
 }
 
 // PieceSource yields the other members' results of [Reader.Piece]. The receiver may change them.
@@ -23,6 +26,9 @@ type PieceSource func(Piece) iter.Seq[[]byte]
 
 // Piece returns a copy of a piece, or nil if the log lacks it. The bytes may be damaged or uncommitted, which RepairFile checks.
 func (r *Reader) Piece(p Piece) (piece []byte) {
+	if p.File != "" {
+		return r.matchingFile(p.File, p.Fingerprint)
+	}
 	if p.Before != 0 {
 		return r.segmentBefore(p.Before, p.Term)
 	}
@@ -43,15 +49,32 @@ func (r *Reader) Piece(p Piece) (piece []byte) {
 	return piece
 }
 
-// segmentBefore returns a segment without its footer, provided that the batch after it has the term.
-func (r *Reader) segmentBefore(next segment.LSN, term uint64) (data []byte) {
-	entry, err := r.Entries(next).Next()
-	if batch, _ := entry.parse(); err != nil || batch.Term != term {
+// matchingFile returns a segment without its footer, or a sound compacted file, provided that it has the fingerprint.
+func (r *Reader) matchingFile(name, fingerprint string) (data []byte) {
+	_ = inspect(filepath.Join(r.dir, filepath.Base(name)), func(c *candidate, decoder *segment.OldDecoder) error { // data stays nil
+		switch {
+		case fingerprint == "" || c.fingerprint() != fingerprint:
+		case c.old == nil:
+			data = bytes.Clone(c.mapping.Bytes()[:c.footer.End])
+		case c.sound(decoder):
+			data = bytes.Clone(c.mapping.Bytes())
+		}
 		return nil
+	})
+	return data
+}
+
+// segmentBefore returns a segment without its footer, provided that it or the batch after it has the term. In both cases that term's
+// leader had the segment.
+func (r *Reader) segmentBefore(next segment.LSN, term uint64) (data []byte) {
+	hasTerm := func(first segment.LSN) bool {
+		entry, err := r.Entries(first).Next()
+		batch, _ := entry.Peek()
+		return err == nil && batch.Term == term
 	}
 	view := View{files: &r.fileList}
 	defer view.Release()
-	if s, err := view.at(next - 1); err == nil && s.old == nil {
+	if s, err := view.at(next - 1); err == nil && s.old == nil && (hasTerm(s.base) || hasTerm(next)) && s.gone() == nil {
 		_ = s.guarded(func() error { data = bytes.Clone(s.mapping.Bytes()[:s.end.Load()]); return nil }) // data stays nil
 	}
 	return data

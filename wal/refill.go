@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"path/filepath"
@@ -9,17 +10,45 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Refill fetches the segments that a closed log lacks before its newest one, or that are wholly unreadable. first is the record at which
-// the log must begin, or 0 if that is unknown. store must put each segment in place, as [ReplaceFile] does.
+// Refill fetches the files that a log lacks before its newest one, or that are wholly unreadable. inventory is that of [Member]. first is
+// the record at which the log must begin, or 0 if that is unknown. store gets each file; [ReplaceFile] puts it into a closed log.
 //
 // Two logs that have a batch with the same term and number agree in all earlier ones, so the segment after a gap proves what was in it.
-// Gaps before a compacted file stay: it may have dropped the acknowledgements of messages that the fetched segments would bring back.
-func Refill(dir string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
+// Before a compacted file that is not enough, and only the files in the inventory are accepted.
+func Refill(dir, inventory string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
 	files, _, err := logFiles(dir)
-	if err != nil {
+	if err != nil || len(files) == 0 {
 		return err
 	}
+	var failures []error
+	var restored listedFile // the newest compacted file that was fetched
+	for _, f := range loadInventory(inventory).lost(files, cmp.Or(first, files[0].name.base)) {
+		data, err := f.fetch(source)
+		if err == nil {
+			err = store(filepath.Join(dir, f.Name), data)
+		}
+		if failures = append(failures, err); err == nil && parseName(f.Name).kind == oldKind {
+			restored = f
+		}
+	}
+	if restored.Last != 0 {
+		files, first = slices.DeleteFunc(files, func(f namedFile) bool { return f.name.base <= restored.Last }), restored.Last+1
+	}
 	r := refiller{dir: dir, source: source, store: store}
+	return errors.Join(append(failures, r.fillGaps(files, first, restored.Epoch))...)
+}
+
+// refiller is the state of one Refill, which goes from the newest file to the oldest.
+type refiller struct {
+	dir    string
+	source PieceSource
+	store  func(string, []byte) error
+	next   segment.BatchHeader // the first batch of the file handled last
+}
+
+// fillGaps fetches the segments that are missing after the newest compacted file, or else from record first on. epoch is that of the file
+// before that record.
+func (r *refiller) fillGaps(files []namedFile, first segment.LSN, epoch uint64) error {
 	for _, f := range slices.Backward(files) {
 		err := inspect(f.path, func(c *candidate, _ *segment.OldDecoder) (err error) {
 			if last, known := c.lastLSN(); known {
@@ -39,15 +68,7 @@ func Refill(dir string, first segment.LSN, source PieceSource, store func(path s
 	if first == 0 {
 		return nil
 	}
-	return r.fillBackTo(first, 0)
-}
-
-// refiller is the state of one Refill, which goes from the newest file to the oldest.
-type refiller struct {
-	dir    string
-	source PieceSource
-	store  func(string, []byte) error
-	next   segment.BatchHeader // the first batch of the file handled last
+	return r.fillBackTo(first, epoch)
 }
 
 // fillBackTo fetches the segments from record first up to r.next. epoch is that of the file before them.
@@ -69,18 +90,25 @@ func (r *refiller) fillBackTo(first segment.LSN, epoch uint64) error {
 // fetch returns the segment that ends before r.next, with an epoch and watermarks that fit there, or nil.
 func (r *refiller) fetch() []byte {
 	for data := range r.source(Piece{Before: r.next.First, Term: r.next.Term}) {
-		h, err := segment.ParseHeader(data)
-		if err != nil {
-			continue
+		if sealed, h := sealFetched(data, r.next.First-1, r.next.Synced); sealed != nil {
+			epoch := (r.next.Epoch>>32-1)<<32 | h.Epoch&math.MaxUint32
+			segment.RestampFile(sealed, h.Epoch, epoch, min(r.next.Synced, h.Base-1), r.next.Synced)
+			return sealed
 		}
-		scan := segment.ScanFile(data, segment.ScanConfig{Epoch: h.Epoch, First: h.Base})
-		if len(scan.Damages) > 0 || scan.Last+1 != r.next.First {
-			continue
-		}
-		scan.Synced = r.next.Synced
-		data = segment.AppendScannedFooter(data[:scan.End], scan.Summary, scan.Places, scan.Sets, scan.End)
-		segment.RestampFile(data, h.Epoch, (r.next.Epoch>>32-1)<<32|h.Epoch&math.MaxUint32, min(scan.Synced, h.Base-1), scan.Synced)
-		return data
 	}
 	return nil
+}
+
+// sealFetched gives another member's segment a footer. It returns nil if the segment is damaged or does not end with record last.
+func sealFetched(data []byte, last, synced segment.LSN) ([]byte, segment.Header) {
+	h, err := segment.ParseHeader(data)
+	if err != nil {
+		return nil, h
+	}
+	scan := segment.ScanFile(data, segment.ScanConfig{Epoch: h.Epoch, First: h.Base})
+	if len(scan.Damages) > 0 || scan.Last != last {
+		return nil, h
+	}
+	scan.Synced = synced
+	return segment.AppendScannedFooter(data[:scan.End], scan.Summary, scan.Places, scan.Sets, scan.End), h
 }

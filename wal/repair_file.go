@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// RepairFile returns the contents of a damaged file, with the damaged parts taken from other members of its cluster. It changes nothing, and
-// returns nil if it finds no damage.
+// RepairFile returns the contents of a damaged file, with the damaged parts taken from other members of its cluster. It changes nothing,
+// and returns nil if it finds no damage.
 //
 // The result has exactly the records that the file had, committed or not, so the member forgets nothing that it has acknowledged. The sound
 // rest of the file proves that: a record must match its batch's checksum, a batch its segment's term, and a block the footer's checksum.
@@ -34,8 +34,8 @@ func RepairFile(path string, source PieceSource) (repaired []byte, err error) {
 	return repaired, nil
 }
 
-// ReplaceFile stores the result of RepairFile in a closed log. A crash leaves the old file or the new one, and a backup that shares the old file
-// does not change.
+// ReplaceFile stores the result of RepairFile in a closed log. A crash leaves the old file or the new one, and a backup that shares the old
+// file does not change.
 func ReplaceFile(path string, repaired []byte) error {
 	lock, err := lockDir(filepath.Dir(path))
 	if err != nil {

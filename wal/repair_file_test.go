@@ -132,3 +132,36 @@ func TestAssemblyOfTwoMembersFilesIsASoundLog(t *testing.T) {
 		}
 	}
 }
+
+func TestRefillBeforeACompactedFileTakesOnlyTheSameFiles(t *testing.T) {
+	t.Parallel()
+	l, list := openLog(t, Config{Dir: t.TempDir()}), filepath.Join(t.TempDir(), "inventory")
+	rotated(t, l, 5)
+	awaitSealed(t, l, 4)
+	uncompacted := clone(t, l.cfg.Dir)
+	compactFiles(t, l, 1, 1, every(2))
+	compactFiles(t, l, 2, 2, every(2))
+	listing := &Log{cfg: Config{Member: &Member{Inventory: list}}}
+	listing.segments.Store(l.segments.Load())
+	listing.saveInventory()
+	same, own, files := clone(t, l.cfg.Dir), clone(t, l.cfg.Dir), l.Segments()
+	compactFiles(t, l, 1, 1, every(4))
+	closeLog(t, l)
+	for _, f := range files[:2] {
+		succeed(t, os.Remove(filepath.Join(own, filepath.Base(f.Path))))
+	}
+	for _, other := range []string{uncompacted, l.cfg.Dir} {
+		if Refill(own, list, 1, piecesOf(t, other), ReplaceFile) == nil {
+			t.Error("a compacted file was replaced by other records")
+		}
+	}
+	succeed(t, Refill(own, list, 1, piecesOf(t, same), ReplaceFile))
+	if got, want := verify(t, own).Records, verify(t, same).Records; got != want {
+		t.Errorf("%d of %d records", got, want)
+	}
+	succeed(t, os.Remove(files[0].Path))
+	succeed(t, Refill(l.cfg.Dir, list, 1, piecesOf(t, same), func(path string, _ []byte) error {
+		t.Errorf("%s was fetched by an outdated inventory", path)
+		return nil
+	}))
+}

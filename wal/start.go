@@ -55,6 +55,9 @@ func (l *Log) Start() error {
 	if err := l.disk.sync(l.dir); err != nil {
 		return l.startFailed(err)
 	}
+	if l.cfg.Follows { // a leader has had its log open as a follower
+		l.saveInventory()
+	}
 	l.durable.Store(l.last.Load())
 	l.synced.Store(l.last.Load())
 	l.syncerState.named = l.mu.epoch // the new segment's name is not on disk

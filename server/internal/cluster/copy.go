@@ -135,6 +135,9 @@ func (s *sender) makeCopy(dir string) (head copyHead, err error) {
 	s.copying = segment.LSN(r.safe.Load())
 	r.mu.Unlock()
 	done, err := o.backup(s.ctx, dir)
+	if errors.Is(err, fs.ErrNotExist) && len(r.missingFiles()) > 0 {
+		o.Damaged(err)
+	}
 	if err != nil {
 		return head, err
 	}

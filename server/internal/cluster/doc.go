@@ -58,6 +58,7 @@
 //	extent           the records that the log must have: see extent.go
 //	synced           the last entry that the log has synced: see sync_mark.go
 //	cut              the batches that the latest cuts have removed
+//	inventory        the log's files up to the newest compacted one: see wal/inventory.go
 //	outgoing         hard links to the files that are being sent
 //	damaged          the log and the index that were set aside last, and the original of the last repaired file
 //

@@ -23,6 +23,7 @@ const (
 	incomingLog   = "log/incoming"
 	incomingIndex = "index.incoming"
 	damagedDir    = "damaged"
+	inventoryName = "inventory"
 )
 
 // lock keeps other nodes out of the folder, also while its store is closed for a change of role.

@@ -48,6 +48,7 @@ func (r *replica) newOpening(term uint64) *opening {
 	o.member = wal.Member{
 		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel, Opened: o.checkExtent, Retiring: o.moveExtent,
 		Committed: func() segment.LSN { return segment.LSN(r.safe.Load()) },
+		Inventory: r.node.folder.join(inventoryName),
 	}
 	if term != 0 {
 		o.leadership.init()

@@ -39,16 +39,22 @@ type pieceClient struct {
 	cluster string
 	members []member
 	conns   map[string]*conn // nil for a node that has failed
+	cache   *pieceCache
 }
 
-func (n *Node) pieceSource(ctx context.Context, s *memberState) wal.PieceSource {
-	return (&pieceClient{n, ctx, s.Cluster, s.Membership.Members, make(map[string]*conn)}).fetch
+func (n *Node) pieceSource(ctx context.Context, s *memberState, cache *pieceCache) wal.PieceSource {
+	return (&pieceClient{n, ctx, s.Cluster, s.Membership.Members, make(map[string]*conn), cache}).fetch
 }
 
 func (p *pieceClient) fetch(want wal.Piece) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for _, m := range p.members {
-			if piece := p.ask(m.Name, want); len(piece) > 0 && !yield(piece) {
+			key := pieceKey{m.Name, want}
+			piece := p.cache.take(key)
+			if piece == nil {
+				piece = p.ask(m.Name, want)
+			}
+			if p.cache.add(key, piece); len(piece) > 0 && !yield(piece) {
 				return
 			}
 		}

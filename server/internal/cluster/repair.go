@@ -19,6 +19,7 @@ type repairer struct {
 	node     *Node
 	searched bool
 	damaged  []string // paths
+	pieces   pieceCache
 	pause    time.Duration
 	due      time.Time // of the next attempt
 }
@@ -40,7 +41,7 @@ func (r *replica) repairLocked() {
 			r.mu.Lock()
 			state := r.state
 			r.mu.Unlock()
-			if r.repairer.attempt(r.ctx, &state, r.repairer.checkRoom) {
+			if r.repairer.trial(r.ctx, &state, r.missingFiles()) {
 				r.leave()
 				r.cancel(errRepairable)
 				return
@@ -49,12 +50,25 @@ func (r *replica) repairLocked() {
 	})
 }
 
+// missingFiles returns the paths of the files that were removed since the log was opened.
+func (r *replica) missingFiles() []string {
+	o, _ := r.node.open()
+	if o == nil {
+		return nil
+	}
+	if follower, leader := o.use(); follower == nil && leader == nil {
+		return nil
+	}
+	defer o.users.Done()
+	return o.log.MissingFiles()
+}
+
 // repairEnded repairs the log if damage has ended the replica. It returns errStartOver if the node can go on, and otherwise the cause.
 func (r *replica) repairEnded(cause error) error {
 	m := &r.repairer
 	m.due, m.searched = time.Time{}, len(m.damaged) > 0
 	repair := func() bool {
-		return !time.Now().Before(m.due) && (m.refill(&r.state) || m.attempt(r.node.ctx, &r.state, m.replace))
+		return !time.Now().Before(m.due) && m.repair(&r.state)
 	}
 	const announcement = "this node's data is damaged; it asks the others for sound records"
 	if errors.Is(cause, errRepairable) {
@@ -73,47 +87,79 @@ func (r *replica) repairEnded(cause error) error {
 	return cause
 }
 
-// refill fetches missing segments into the closed log, and reports whether it got any.
-func (m *repairer) refill(s *memberState) (stored bool) {
-	ctx, cancel := context.WithCancel(m.node.ctx)
-	defer cancel()
-	e, binding := m.node.folder.loadExtent(s)
-	if !binding {
-		e = extent{}
-	}
-	err := wal.Refill(m.node.folder.join(logDir), e.First, m.node.pieceSource(ctx, s), func(path string, data []byte) error {
-		err := m.replace(path, data)
-		stored = stored || err == nil
-		return err
-	})
-	if err != nil && m.pause == 0 && ctx.Err() == nil {
-		m.node.logger.Warn("missing log files cannot be fetched from the other nodes at present", "error", err)
-	}
-	return stored
-}
-
-// attempt passes the repaired contents of each damaged file to use. It reports whether there was one, and none has failed.
-func (m *repairer) attempt(ctx context.Context, s *memberState, use func(path string, repaired []byte) error) (ok bool) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	others := m.node.pieceSource(ctx, s)
-	failure := m.search(ctx)
-	for i := 0; i < len(m.damaged) && failure == nil; i++ {
-		switch repaired, err := wal.RepairFile(m.damaged[i], others); {
-		case errors.Is(err, fs.ErrNotExist): // it was retired meanwhile
-			ok = true
-		case repaired != nil:
-			ok, failure = true, use(m.damaged[i], repaired)
-		default:
-			failure = err
+// trial reports whether the others have all that the open log needs. It changes nothing.
+func (m *repairer) trial(ctx context.Context, s *memberState, missing []string) bool {
+	m.pieces = newPieceCache()
+	done, err := m.attempt(ctx, s, m.checkRoom)
+	for _, path := range missing { // the log can read them only until it is closed
+		if err == nil && !slices.Contains(done, path) {
+			err = &fs.PathError{Op: "fetch", Path: path, Err: fs.ErrNotExist}
 		}
 	}
+	if m.pieces.room = 0; err != nil && ctx.Err() == nil {
+		m.pieces = pieceCache{}
+	}
+	m.postpone(ctx, err)
+	return len(done) > 0 && err == nil
+}
+
+// repair replaces files of the closed log, and reports whether it has made progress.
+func (m *repairer) repair(s *memberState) bool {
+	done, err := m.attempt(m.node.ctx, s, m.replace)
+	m.pieces = pieceCache{}
+	m.postpone(m.node.ctx, err)
+	return len(done) > 0
+}
+
+// postpone sets the time of the next attempt, and logs the failure of the first.
+func (m *repairer) postpone(ctx context.Context, failure error) {
 	if failure != nil && m.pause == 0 && ctx.Err() == nil {
 		m.node.logger.Warn("the log cannot be repaired from the other nodes at present", "error", failure)
 	}
 	m.pause = min(2*m.pause+probePause, longestRepairPause)
 	m.due = time.Now().Add(m.pause)
-	return ok && failure == nil
+}
+
+// refill passes the contents of each missing file to use, and returns the paths for which that has succeeded.
+func (m *repairer) refill(s *memberState, others wal.PieceSource, use func(string, []byte) error) (done []string, err error) {
+	e, binding := m.node.folder.loadExtent(s)
+	if !binding {
+		e = extent{}
+	}
+	err = wal.Refill(m.node.folder.join(logDir), m.node.folder.join(inventoryName), e.First, others, func(path string, data []byte) error {
+		err := use(path, data)
+		if err == nil {
+			done = append(done, path)
+		}
+		return err
+	})
+	return done, err
+}
+
+// attempt is refill for both missing and damaged files. One that fails does not hold up the rest, which another node may be waiting for.
+func (m *repairer) attempt(ctx context.Context, s *memberState, use func(string, []byte) error) (done []string, failure error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	others := m.node.pieceSource(ctx, s, &m.pieces)
+	if done, failure = m.refill(s, others, use); len(done) == 0 {
+		failure = errors.Join(failure, m.search(ctx))
+		others = m.node.pieceSource(ctx, s, &m.pieces) // a node closes an idle connection
+	}
+	for _, path := range m.damaged {
+		if ctx.Err() != nil || slices.Contains(done, path) {
+			continue
+		}
+		repaired, err := wal.RepairFile(path, others)
+		if repaired != nil {
+			err = use(path, repaired)
+		}
+		if repaired != nil && err == nil || repaired == nil && errors.Is(err, fs.ErrNotExist) { // it may have been retired meanwhile
+			done = append(done, path)
+		} else if failure == nil {
+			failure = err
+		}
+	}
+	return done, errors.Join(failure, ctx.Err())
 }
 
 // search reads the whole log once, since a disk that has damaged one file may have damaged more.

@@ -172,3 +172,39 @@ func TestNodeWithoutRoomForACopyGivesUpItsFilesAndItsID(t *testing.T) {
 		}
 	})
 }
+
+func TestNodesThatEachLackAnotherFileRepairEachOther(t *testing.T) {
+	for name, c := range map[string]struct{ stopped, compacted bool }{
+		"running": {}, "stopped": {stopped: true}, "before a compacted file": {stopped: true, compacted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			running(t, func(s *sim) {
+				if s.leader().sendBacklog(); c.compacted {
+					s.leader().outrun()
+				}
+				want := s.contents()
+				for _, m := range s.machines {
+					if c.stopped {
+						m.kill()
+					}
+					if old, _ := filepath.Glob(filepath.Join(m.data, "log", "*.old")); c.compacted && len(old) == 0 { // the pattern is valid
+						t.Fatalf("%s has compacted nothing", m.name)
+					}
+				}
+				for i, m := range s.machines {
+					path, _ := m.linkOf(fmt.Sprintf("order %d ", 4+6*i))
+					s.must(os.Remove(path))
+				}
+				if c.stopped {
+					s.startAll()
+				}
+				s.await("three repairs", func() bool { return strings.Count(s.logged(), "was repaired") == 3 })
+				s.awaitEqual()
+				s.wantContents(want...)
+				for _, m := range s.machines {
+					m.verify()
+				}
+			})
+		})
+	}
+}

@@ -54,6 +54,9 @@ type machine struct {
 	node    atomic.Pointer[cluster.Node]
 	serving atomic.Pointer[server]
 
+	received    atomic.Int64 // see meteredConn
+	receiveTime atomic.Int64 // for each byte; a time.Duration
+
 	dropsLarge    atomic.Bool
 	cannotRelayTo atomic.Pointer[machine]
 
@@ -218,12 +221,12 @@ func (m *machine) dial(_ context.Context, name string) (net.Conn, error) {
 	near, far := net.Pipe()
 	s.pipes[far] = way
 	s.conns.Go(func() {
-		node.Serve(m.name, far)
+		node.Serve(m.name, meteredConn{far, to})
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.pipes, far)
 	})
-	return countedConn{delayedConn{narrowConn{near, m}, m, to}, &s.writes}, nil
+	return countedConn{delayedConn{narrowConn{meteredConn{near, m}, m}, m, to}, &s.writes}, nil
 }
 
 func (m *machine) logger() *slog.Logger {
