@@ -16,7 +16,7 @@ type Multiplexed interface {
 	AwaitInput() error
 	// HungUp reports whether the other node has closed its side, even if input is still unread.
 	HungUp() bool
-	// Progress returns how many bytes the other node has had room for, and whether more are waiting.
+	// Progress returns how many bytes the other node has read, and whether more are waiting.
 	Progress() (taken uint64, pending bool)
 	CloseWrite() error
 }

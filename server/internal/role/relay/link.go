@@ -25,16 +25,15 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leads, cancel)()
-	conn, err := r.reach(ctx, to.Name)
+	s, conn, err := r.reach(ctx, to.Name)
+	if s != nil {
+		conn, err = s.open(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, frontend.NewStream(conn).Abort)
-	first := c.preamble()
-	if _, shared := conn.(*stream); shared {
-		first = append([]byte{streamClient}, first...)
-	}
-	if _, err = conn.Write(first); err == nil {
+	if _, err = conn.Write(c.preamble()); err == nil {
 		err = awaitWelcome(conn)
 	}
 	if !stop() {

@@ -1,11 +1,9 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"sync"
@@ -19,8 +17,6 @@ const (
 	// After a failed dial, clients get its error for a time that doubles from minBackoff to maxBackoff.
 	minBackoff = 25 * time.Millisecond
 	maxBackoff = time.Second
-	// probeSize exceeds a jumbo frame, so that a check fails on a network that drops large packets.
-	probeSize = 10 << 10
 	// closeTimeout is how long a stopping node waits for the last acks and confirms, and the closing handshakes.
 	closeTimeout = 4 * frontend.LingerTimeout
 )
@@ -40,28 +36,25 @@ type path struct {
 
 func (p *path) hasSession() bool { return p.session != nil && !p.session.mux.IsClosed() }
 
-// reach returns a new stream to a node, or a new connection if the node is too old for streams. Callers share one dial, which outlasts ctx.
-func (r *Relay) reach(ctx context.Context, node string) (net.Conn, error) {
+// reach returns the session with a node, or a new connection if the node is too old for streams. Callers share one dial, which outlasts ctx.
+func (r *Relay) reach(ctx context.Context, node string) (*session, net.Conn, error) {
 	own := make(chan net.Conn)
 	for ctx.Err() == nil {
 		s, dialed, err := r.findSession(ctx, node, own)
-		if s != nil {
-			return s.open(ctx)
-		}
 		if dialed == nil {
-			return nil, err
+			return s, nil, err
 		}
 		select {
 		case conn := <-own:
-			return conn, nil
+			return nil, conn, nil
 		case <-dialed:
 		case <-ctx.Done():
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 	}
-	return nil, fmt.Errorf("connect to node %s: %w", node, ctx.Err())
+	return nil, nil, fmt.Errorf("connect to node %s: %w", node, ctx.Err())
 }
 
 // findSession returns the session with a node. Without one it returns the last failure, if any, and the end of a dial, if one is allowed.
@@ -121,7 +114,7 @@ func (r *Relay) dial(node string, p *path) net.Conn {
 		p.session = s
 		r.watchers.Go(func() {
 			defer context.AfterFunc(r.open, func() { s.mux.Close() })()
-			s.readNotices(nil)
+			s.run(nil)
 		})
 	}
 	return nil
@@ -130,23 +123,18 @@ func (r *Relay) dial(node string, p *path) net.Conn {
 // Check reports why clients cannot be relayed to a node, or nil if they can. It costs one round trip on the clients' connection, or a new
 // connection if the node is too old to share one. ctx must have a deadline.
 func (r *Relay) Check(ctx context.Context, node string) error {
-	conn, err := r.reach(ctx, node)
+	s, conn, err := r.reach(ctx, node)
 	if errors.Is(err, errStopping) { // no fault of the path, and no reason for the leader to give way
 		return nil
 	} else if err != nil {
 		return err
 	}
-	defer conn.Close()
-	if _, shared := conn.(*stream); !shared {
+	if s == nil {
+		conn.Close()
 		return nil
 	}
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	probe := [1 + probeSize]byte{streamProbe}
-	if _, err = conn.Write(probe[:]); err == nil {
-		_, err = io.ReadFull(conn, probe[1:])
-	}
-	if err != nil {
-		return fmt.Errorf("node %s does not answer on the connection for clients: %w", node, cmp.Or(ctx.Err(), err))
+	if err := s.probe(ctx); err != nil {
+		return fmt.Errorf("node %s does not answer on the connection for clients: %w", node, err)
 	}
 	return nil
 }
@@ -163,7 +151,7 @@ func (r *Relay) Drain(wait time.Duration) {
 	r.mu.stopping = true
 	for _, p := range r.mu.paths {
 		if s := p.session; p.hasSession() {
-			r.watchers.Go(func() { s.notify(noticeDrain, uint32(min(wait.Milliseconds(), math.MaxUint32))) })
+			s.notices.send(notice{kind: noticeDrain, value: uint32(min(wait.Milliseconds(), math.MaxUint32))})
 			draining.Go(func() {
 				for s.hasStreams() && chans.Await(ctx, s.emptied) {
 				}

@@ -2,7 +2,6 @@ package relay
 
 import (
 	"context"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -36,7 +35,7 @@ func (h Host) ServeShared(conn net.Conn) {
 	open, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	workers.Go(func() {
-		s.readNotices(func(wait time.Duration) { workers.Go(func() { h.drain(open, s, wait) }) })
+		s.run(func(wait time.Duration) { workers.Go(func() { h.drain(open, s, wait) }) })
 	})
 	for {
 		raw, err := s.mux.AcceptStream()
@@ -45,7 +44,7 @@ func (h Host) ServeShared(conn net.Conn) {
 			return
 		}
 		accepted := s.add(raw)
-		workers.Go(func() { h.serveStream(accepted) })
+		workers.Go(func() { h.Serve(accepted) })
 	}
 }
 
@@ -62,17 +61,4 @@ func (h Host) drain(open context.Context, s *session, wait time.Duration) {
 			h.StopInterrupted()
 		}
 	}
-}
-
-func (h Host) serveStream(s *stream) {
-	var kind [1]byte
-	_, _ = s.Read(kind[:]) // an error leaves an unknown kind
-	switch kind[0] {
-	case streamClient:
-		h.Serve(s)
-		return
-	case streamProbe:
-		_, _ = io.CopyN(s, s, probeSize) // the other node reports a failure
-	}
-	s.Close()
 }

@@ -1,8 +1,8 @@
 package relay
 
 import (
+	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"math"
@@ -17,32 +17,21 @@ import (
 )
 
 const (
-	// maxFrame bounds how long one client occupies the connection. maxPayload is what remains after yamux's header.
-	maxFrame    = 64 << 10
+	// maxFrame bounds how long one client occupies the connection. It holds a front end's batch of a little over 128 KiB, and takes one
+	// system call. maxPayload is what remains after yamux's header.
+	maxFrame    = 144 << 10
 	frameHeader = 12
 	maxPayload  = maxFrame - frameHeader
 	// sessionStall ends a session whose other node reads nothing. Yamux may act after half of it.
 	sessionStall = 30 * time.Second
 )
 
-// The first byte of a stream says what it is for.
-const (
-	streamClient = iota + 1
-	streamProbe
-)
-
-// The first stream of a session carries notices instead: a kind in one byte, and a value in four. Unknown kinds are ignored.
-const (
-	noticeHangUp = iota + 1 // the sender has ended the stream with this id
-	noticeCut               // likewise, by [stream.cut]
-	noticeDrain             // the sender is stopping, and waits this many ms for its clients' acks
-)
-
 // session is either end of the connection that carries all clients of one node to another.
 type session struct {
 	mux     *yamux.Session
-	notices *yamux.Stream
-	turn    chan struct{} // capacity 1; full while a notice is written
+	first   *yamux.Stream // carries the notices
+	notices *noticeQueue
+	window  window
 	emptied chan struct{} // capacity 1; signalled when the last stream has closed
 
 	draining, drained atomic.Bool // on the leader: the steps of the other node's stop
@@ -50,31 +39,33 @@ type session struct {
 	mu struct {
 		sync.Mutex
 		streams map[uint32]*stream
+		echoed  chan struct{} // closed by the answer to the probe that is under way; or nil
 	}
 }
 
-// newSession starts a session on a connection, which it closes after an error.
+// newSession starts a session on a connection, which it closes after an error. The caller must call run.
 func newSession(conn net.Conn, dialed bool) (*session, error) {
 	cfg := yamux.DefaultConfig()
 	cfg.EnableKeepAlive, cfg.MeasureRTTInterval = false, time.Hour // TCP's keep-alive finds a dead machine, and wakes no process
 	cfg.ConnectionWriteTimeout, cfg.LogOutput = sessionStall, io.Discard
-	cfg.MaxIncomingStreams, cfg.MaxStreamWindowSize = math.MaxUint32, maxWindow
-	cfg.MaxMessageSize, cfg.ReadBufSize = maxFrame, 2*maxFrame
+	cfg.MaxIncomingStreams, cfg.MaxMessageSize = math.MaxUint32, maxFrame
+	cfg.InitialStreamWindowSize, cfg.MaxStreamWindowSize = 8*maxWindow, 8*maxWindow
 	start := yamux.Server
 	if dialed {
 		start = yamux.Client
 	}
-	s := &session{turn: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
+	s := &session{notices: newNoticeQueue(), emptied: make(chan struct{}, 1)}
+	s.window.notices = s.notices
 	s.mu.streams = make(map[uint32]*stream)
-	mux, err := start(&meteredConn{Conn: conn, session: s}, cfg, new(windowBudget).newWindow)
+	mux, err := start(&meteredConn{Conn: conn, session: s}, cfg, nil)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	s.mux = mux
 	if dialed {
-		s.notices, err = mux.OpenStream(context.Background()) // the first stream does not wait
+		s.first, err = mux.OpenStream(context.Background()) // the first stream does not wait
 	} else {
-		s.notices, err = mux.AcceptStream()
+		s.first, err = mux.AcceptStream()
 	}
 	if err != nil {
 		return nil, errors.Join(err, mux.Close())
@@ -82,7 +73,7 @@ func newSession(conn net.Conn, dialed bool) (*session, error) {
 	return s, nil
 }
 
-// open starts a stream. The caller must write its first byte.
+// open starts a stream.
 func (s *session) open(ctx context.Context) (net.Conn, error) {
 	var err error
 	opened := make(chan *yamux.Stream)
@@ -111,7 +102,7 @@ func (s *session) open(ctx context.Context) (net.Conn, error) {
 }
 
 func (s *session) add(raw *yamux.Stream) *stream {
-	added := &stream{session: s, raw: raw}
+	added := &stream{session: s, raw: raw, credit: credit{window: &s.window, changed: make(chan struct{}, 1)}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.streams[raw.StreamID()] = added
@@ -138,29 +129,60 @@ func (s *session) hasStreams() bool {
 	return len(s.mu.streams) > 0
 }
 
-// notify sends a notice, unless the session has ended.
-func (s *session) notify(kind byte, value uint32) {
-	s.turn <- struct{}{}
-	_, _ = s.notices.Write(binary.BigEndian.AppendUint32([]byte{kind}, value))
-	<-s.turn
+// probe waits until a large packet has gone to the other node and back. It sends none while an earlier one is unanswered.
+func (s *session) probe(ctx context.Context) error {
+	s.mu.Lock()
+	if s.mu.echoed == nil {
+		s.mu.echoed = make(chan struct{})
+		s.notices.send(notice{kind: noticeProbe})
+	}
+	echoed := s.mu.echoed
+	s.mu.Unlock()
+	select {
+	case <-echoed:
+		return nil
+	case <-s.mux.CloseChan():
+		return net.ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
-// readNotices handles notices until the session ends. drain is nil on the node that has dialed, and must not block.
-func (s *session) readNotices(drain func(wait time.Duration)) {
+func (s *session) endProbe() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.echoed != nil {
+		close(s.mu.echoed)
+		s.mu.echoed = nil
+	}
+}
+
+// run sends and handles notices until the session ends. drain is nil on the node that has dialed, and must not block.
+func (s *session) run(drain func(wait time.Duration)) {
+	var sender sync.WaitGroup
+	sender.Go(func() { s.notices.run(s.first, s.mux.CloseChan()) })
+	defer sender.Wait()
 	defer s.mux.Close()
-	var notice [5]byte
-	for {
-		if _, err := io.ReadFull(s.notices, notice[:]); err != nil {
+	for input := bufio.NewReader(s.first); ; {
+		n, err := readNotice(input)
+		if err != nil {
 			return
 		}
-		kind, value := notice[0], binary.BigEndian.Uint32(notice[1:])
-		switch named := s.find(value); {
-		case kind == noticeHangUp && named != nil:
-			named.hungUp.Store(true)
-		case kind == noticeCut && named != nil:
-			named.wasCut.Store(true)
-		case kind == noticeDrain && drain != nil && !s.draining.Swap(true):
-			drain(time.Duration(value) * time.Millisecond)
+		switch n.kind {
+		case noticeProbe:
+			s.notices.send(notice{kind: noticeEcho})
+		case noticeEcho:
+			s.endProbe()
+		case noticeWindow:
+			s.notices.setPeerWindow(int(n.value))
+		case noticeDrain:
+			if drain != nil && !s.draining.Swap(true) {
+				drain(time.Duration(n.value) * time.Millisecond)
+			}
+		default:
+			if named := s.find(n.stream); named != nil {
+				named.handle(n)
+			}
 		}
 	}
 }

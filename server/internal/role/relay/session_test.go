@@ -20,6 +20,26 @@ import (
 // sharedConn is a connection to a leader that knows streams.
 type sharedConn struct{ net.Conn }
 
+// wire is one direction between two nodes.
+type wire struct {
+	writes     atomic.Int32
+	dropsLarge atomic.Bool
+}
+
+// wiredConn writes to a wire.
+type wiredConn struct {
+	net.Conn
+	*wire
+}
+
+func (c wiredConn) Write(p []byte) (int, error) {
+	const jumboFrame = 9000
+	if c.writes.Add(1); len(p) > jumboFrame && c.dropsLarge.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
 func isShared(conn net.Conn) bool {
 	_, ok := conn.(sharedConn)
 	return ok
@@ -30,6 +50,7 @@ type nodePair struct {
 	*Relay
 	unread         Unread
 	stoppable      atomic.Pointer[stream] // the client that the host can stop
+	wires          [2]wire
 	dials          atomic.Int32
 	served         chan frontend.Multiplexed
 	changed, acked chan struct{}
@@ -48,8 +69,8 @@ func withNodePair(t *testing.T, test func(*testing.T, *nodePair)) {
 		p.Relay = newRelay(t, func(context.Context, string) (net.Conn, error) {
 			p.dials.Add(1)
 			near, far := net.Pipe()
-			go host.ServeShared(far)
-			return sharedConn{near}, nil
+			go host.ServeShared(wiredConn{far, &p.wires[0]})
+			return sharedConn{wiredConn{near, &p.wires[1]}}, nil
 		})
 		test(t, p)
 	})
@@ -95,7 +116,7 @@ func TestClientsShareAConnectionAndASlowOneHoldsUpNoOther(t *testing.T) {
 func TestAStreamKeepsFlowingWhileItsReaderIsWoken(t *testing.T) {
 	withNodePair(t, func(t *testing.T, p *nodePair) {
 		client, leader := p.connect(t)
-		const size = 4 << 20
+		const size = 20 << 20 // more than yamux's window
 		go client.Write(make([]byte, size))
 		buf := make([]byte, 32<<10)
 		for total := 0; total < size; {
@@ -210,4 +231,24 @@ func TestAStormOfClientsIsNotLimitedByTheBacklog(t *testing.T) {
 			t.Errorf("%d connections", p.dials.Load())
 		}
 	})
+}
+
+func TestACheckTakesOneWriteEachWayAndFindsDroppedLargePackets(t *testing.T) {
+	for way := range 2 {
+		withNodePair(t, func(t *testing.T, p *nodePair) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for range 2 { // the first also connects
+				p.wires[way].writes.Store(0)
+				check(t, p.Check(ctx, "a"))
+				time.Sleep(time.Second) // pause: fake time
+			}
+			if writes := p.wires[way].writes.Load(); writes != 1 {
+				t.Errorf("a check took %d writes", writes)
+			}
+			if p.wires[way].dropsLarge.Store(true); p.Check(ctx, "a") == nil {
+				t.Error("the check passes without large packets")
+			}
+		})
+	}
 }

@@ -26,14 +26,16 @@ const cutCode = 1
 type stream struct {
 	session *session
 	raw     *yamux.Stream
+	credit  credit
 
 	unread         atomic.Int64 // bytes of input
-	written        atomic.Uint64
 	writing        atomic.Bool
 	hungUp, wasCut atomic.Bool // by the other node
 	sendEnd        sync.Once
 
-	ready bool // input is known to be waiting; owned by the reader
+	// Owned by the reader.
+	ready      bool // input is known to be waiting
+	unreported int  // bytes that were read since the last noticeRead
 
 	mu struct {
 		sync.Mutex
@@ -88,22 +90,50 @@ func (s *stream) Read(p []byte) (n int, err error) {
 	}
 	if n > 0 { // an error that matters comes again
 		s.unread.Add(-int64(n))
+		if s.unreported += n; s.unreported >= minReport {
+			s.session.notices.reportRead(s.raw.StreamID(), s.unreported)
+			s.unreported = 0
+		}
 		return n, nil
 	}
 	return 0, s.explain(err)
 }
 
-// Write implements net.Conn. It writes frame by frame, so that Progress sees a slow reader.
-func (s *stream) Write(p []byte) (n int, err error) {
+// Write implements net.Conn, for one writer at a time.
+func (s *stream) Write(p []byte) (n int, _ error) {
 	s.writing.Store(true)
 	defer s.writing.Store(false)
-	for n < len(p) && err == nil {
-		var sent int
-		sent, err = s.raw.Write(p[n:min(len(p), n+maxPayload)])
-		s.written.Add(uint64(sent))
-		n += sent
+	for n < len(p) {
+		allowed, err := s.credit.take(min(len(p)-n, maxPayload), s.session.mux.CloseChan())
+		if err != nil {
+			return n, err
+		}
+		sent, err := s.raw.Write(p[n : n+allowed])
+		if n += sent; err != nil {
+			s.credit.giveBack(allowed - sent)
+			return n, s.explain(err)
+		}
 	}
-	return n, s.explain(err)
+	return n, nil
+}
+
+// handle takes a notice about this stream.
+func (s *stream) handle(n notice) {
+	switch n.kind {
+	case noticeRead:
+		s.credit.markRead(int(n.value))
+	case noticeHangUp:
+		s.hungUp.Store(true)
+	case noticeClose:
+		s.credit.close()
+	case noticeCut:
+		s.wasCut.Store(true)
+		s.credit.close()
+	}
+}
+
+func (s *stream) notify(kind byte) {
+	s.session.notices.send(notice{kind: kind, stream: s.raw.StreamID()})
 }
 
 // explain turns an error of yamux into that of a socket, and records a cut.
@@ -130,7 +160,7 @@ func (s *stream) CloseWrite() error {
 func (s *stream) finish() {
 	s.sendEnd.Do(func() {
 		_ = s.raw.CloseWrite()
-		s.session.notify(noticeHangUp, s.raw.StreamID())
+		s.notify(noticeHangUp)
 	})
 }
 
@@ -139,6 +169,7 @@ func (s *stream) Close() error {
 	s.closeWith(func() {
 		s.finish()
 		_ = s.raw.Reset()
+		s.notify(noticeClose)
 	})
 	return nil
 }
@@ -147,7 +178,7 @@ func (s *stream) Close() error {
 func (s *stream) cut() {
 	s.closeWith(func() {
 		_ = s.raw.ResetWithError(cutCode)
-		s.session.notify(noticeCut, s.raw.StreamID())
+		s.notify(noticeCut)
 	})
 }
 
@@ -160,6 +191,7 @@ func (s *stream) closeWith(tell func()) {
 	}
 	s.mu.closed = true
 	s.raw.SetDeadline(longAgo)
+	s.credit.close()
 	go func() {
 		tell()
 		s.session.forget(s)
@@ -183,6 +215,7 @@ func (s *stream) SetWriteDeadline(t time.Time) error {
 	if s.mu.closed {
 		return net.ErrClosed
 	}
+	s.credit.setDeadline(t)
 	return s.raw.SetWriteDeadline(t)
 }
 
@@ -201,7 +234,9 @@ func (s *stream) RemoteAddr() net.Addr { return s.raw.RemoteAddr() }
 func (s *stream) HungUp() bool { return s.hungUp.Load() || s.wasCut.Load() || s.session.mux.IsClosed() }
 
 // Progress implements frontend.Multiplexed.
-func (s *stream) Progress() (taken uint64, pending bool) { return s.written.Load(), s.writing.Load() }
+func (s *stream) Progress() (taken uint64, pending bool) {
+	return s.credit.totalRead(), s.writing.Load()
+}
 
 // Draining implements broker.Relay.
 func (s *stream) Draining() bool { return s.session.draining.Load() }

@@ -1,60 +1,126 @@
 package relay
 
 import (
-	"errors"
+	"math/bits"
+	"net"
+	"os"
 	"sync"
+	"time"
 
-	"github.com/libp2p/go-yamux/v5"
+	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
-// A stream's window is the most unread input that it holds. It starts at 256 KiB, and yamux doubles it while it limits the throughput.
-// Yamux loses up to half of the credit as a window grows, and a step of less than double could stall the stream. So maxWindow must be a
-// power of two.
+// The window is the most that a stream may have sent and the other node not read. That node holds those bytes on its heap. Yamux's own
+// windows are at least 256 KiB and never shrink, so the sender keeps to this one, and yamux's are too large to matter.
+//
+// A stream is busy while more than minWindow is unread. The busy streams of a session divide sharedWindow, so the nth that blocks holds
+// at most an nth of it. All together hold under 40 MiB plus minWindow each, and an idle stream takes nothing from the others.
 const (
-	maxWindow = 4 << 20
-	maxGrowth = 16 << 20 // of all windows of a session together
+	minWindow    = 16 << 10
+	maxWindow    = 2 << 20
+	sharedWindow = 8 << 20
 )
 
-var errNoGrowth = errors.New("the window may not grow")
-
-// windowBudget bounds the growth of a session's windows.
-type windowBudget struct {
-	mu    sync.Mutex
-	grown int
-}
-
-// window is one stream's share of a budget, whose lock guards it.
+// window is the window of all streams that one node writes to in a session.
 type window struct {
-	budget       *windowBudget
-	grown        int
-	opened, done bool
+	notices *noticeQueue
+
+	mu   sync.Mutex // also guards each stream's credit
+	busy int        // streams
 }
 
-func (b *windowBudget) newWindow() (yamux.MemoryManager, error) { return &window{budget: b}, nil }
+// sizeLocked returns a power of two, so that the size seldom changes.
+func (w *window) sizeLocked() int {
+	return min(max(sharedWindow>>bits.Len(uint(w.busy)), minWindow), maxWindow)
+}
 
-// ReserveMemory implements yamux.MemoryManager. The first call is for the initial window, which every stream gets.
-func (w *window) ReserveMemory(size int, _ uint8) error {
-	w.budget.mu.Lock()
-	defer w.budget.mu.Unlock()
-	switch {
-	case !w.opened:
-		w.opened = true
-	case w.done || w.budget.grown+size > maxGrowth:
-		return errNoGrowth
-	default:
-		w.grown += size
-		w.budget.grown += size
+// credit is one stream's use of a window.
+type credit struct {
+	window  *window
+	changed chan struct{} // capacity 1; wakes the writer
+
+	unread   int
+	read     uint64
+	deadline time.Time
+	closed   bool
+}
+
+func (c *credit) setUnreadLocked(unread int) {
+	w, before := c.window, c.window.sizeLocked()
+	if c.unread > minWindow {
+		w.busy--
 	}
-	return nil
+	if c.unread = unread; unread > minWindow {
+		w.busy++
+	}
+	if size := w.sizeLocked(); size != before {
+		w.notices.send(notice{kind: noticeWindow, value: uint32(size)})
+	}
 }
 
-// ReleaseMemory implements yamux.MemoryManager. Windows do not shrink.
-func (w *window) ReleaseMemory(int) {}
+// take waits until the stream may send, and returns how many of the wanted bytes.
+func (c *credit) take(want int, sessionEnded <-chan struct{}) (int, error) {
+	for {
+		n, deadline, err := c.tryTake(want)
+		if n > 0 || err != nil {
+			return n, err
+		}
+		var expired <-chan time.Time
+		if !deadline.IsZero() {
+			expired = time.After(time.Until(deadline))
+		}
+		select {
+		case <-c.changed:
+		case <-expired:
+			return 0, os.ErrDeadlineExceeded
+		case <-sessionEnded:
+			return 0, net.ErrClosed
+		}
+	}
+}
 
-// Done implements yamux.MemoryManager.
-func (w *window) Done() {
-	w.budget.mu.Lock()
-	defer w.budget.mu.Unlock()
-	w.budget.grown -= w.grown
-	w.grown, w.done = 0, true
+func (c *credit) tryTake(want int) (n int, deadline time.Time, err error) {
+	c.window.mu.Lock()
+	defer c.window.mu.Unlock()
+	if c.closed {
+		return 0, time.Time{}, net.ErrClosed
+	}
+	n = min(want, max(c.window.sizeLocked()-c.unread, 0))
+	c.setUnreadLocked(c.unread + n)
+	return n, c.deadline, nil
+}
+
+// update changes the credit under its lock, and wakes the writer.
+func (c *credit) update(change func()) {
+	c.window.mu.Lock()
+	change()
+	c.window.mu.Unlock()
+	chans.Signal(c.changed)
+}
+
+// giveBack returns credit for bytes that were not sent.
+func (c *credit) giveBack(n int) { c.update(func() { c.setUnreadLocked(c.unread - n) }) }
+
+// markRead returns credit for bytes that the other node has read.
+func (c *credit) markRead(n int) {
+	c.update(func() {
+		c.read += uint64(n)
+		c.setUnreadLocked(c.unread - n)
+	})
+}
+
+func (c *credit) totalRead() uint64 {
+	c.window.mu.Lock()
+	defer c.window.mu.Unlock()
+	return c.read
+}
+
+func (c *credit) setDeadline(t time.Time) { c.update(func() { c.deadline = t }) }
+
+// close fails all writes, and leaves the window to the other streams.
+func (c *credit) close() {
+	c.update(func() {
+		c.closed = true
+		c.setUnreadLocked(0)
+	})
 }
