@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -23,12 +25,21 @@ func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change 
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 	}
 	consumer.SetCredit(credit)
+	if credit.Drain && c.stopAwaitsAcksLocked() { // no message will come, and the client may ack only after the drain
+		consumer.CutDrainShort()
+	}
 	if report {
 		vh.UnlockAndDispatch()
 		vh.LockQueues()
 		consumer.ReportCredit()
 	}
 	vh.unlockAndSend(vh.broker.Now(), true)
+}
+
+// stopAwaitsAcksLocked reports whether a handover or a relay's stop has ended the connection's deliveries, and some are still unacked.
+func (c *Connection) stopAwaitsAcksLocked() bool {
+	return (c.draining() || c.vhost.broker.handover.paused.Load()) &&
+		slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
 }
 
 // Pending is [queue.Session.AppendPending] for a caller without the state lock. It includes deliveries whose settlement is only staged.

@@ -132,17 +132,31 @@ func (q *Queue) finishDrains(waits bool) {
 		return
 	}
 	q.stopDraining(func(c *Consumer) bool {
-		credit := c.credit
-		if c.awaitsSize() || !credit.usedUp() && !c.isDrained(waits) {
+		if c.awaitsSize() || !c.credit.usedUp() && !c.isDrained(waits) {
 			return false
 		}
-		if credit.Messages > 0 && credit.Messages != Unlimited {
-			credit.Used += uint64(credit.Messages)
-		}
-		credit.Messages, credit.Drain = 0, false
-		c.report(true)
+		c.finishDrain()
 		return true
 	})
+}
+
+// CutDrainShort ends a consumer's drain although messages may be ready. A browser's drain goes on, because its client would take what it
+// has seen for the whole queue.
+func (c *Consumer) CutDrainShort() {
+	if c.queue != nil && (c.Reading == nil || c.acquiring != nil) {
+		c.queue.stopDraining(func(other *Consumer) bool { return other == c })
+		c.finishDrain()
+	}
+}
+
+// finishDrain uses up the remaining credit, and reports that.
+func (c *Consumer) finishDrain() {
+	credit := c.credit
+	if credit.Messages > 0 && credit.Messages != Unlimited {
+		credit.Used += uint64(credit.Messages)
+	}
+	credit.Messages, credit.Drain = 0, false
+	c.report(true)
 }
 
 func (q *Queue) isDraining() bool { return len(q.agenda.draining) > 0 && q.agenda.draining[q] != nil }
