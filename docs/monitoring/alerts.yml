@@ -189,6 +189,14 @@ groups:
           summary: "{{ $labels.instance }} has no leader and cannot serve clients"
           description: Start the other nodes, or repair the network. 'millrace cluster status' on this node shows what it is waiting for.
 
+      - alert: MillraceNodeNotReady
+        expr: millrace_cluster_ready{job="millrace"} == 0 and millrace_cluster_has_leader{job="millrace"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a leader, but is not ready for clients"
+          description: It is catching up or cannot relay clients, or the leader cannot commit. 'millrace cluster status' on this node shows the cause.
+
       - alert: MillraceGroupNoLeader
         expr: millrace_group_has_leader{job="millrace"} == 0
         for: 1m

@@ -125,6 +125,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'millrace_cluster_has_leader{job="millrace",instance="a"}', values: '1x9 0 1x50'}
+      - {series: 'millrace_cluster_ready{job="millrace",instance="a"}', values: '1x9 0x2 1x48'}
       - {series: 'millrace_cluster_role{job="millrace",instance="a",role="leader"}', values: '1x60'}
       - {series: 'millrace_cluster_may_fail{job="millrace",instance="a"}', values: '1x9 0x5 1x45'}
       - {series: 'millrace_cluster_leader_changes_total{job="millrace",instance="a"}', values: '0x9 1 2 3x48'}
@@ -171,11 +172,15 @@ tests:
       - {series: 'rabbitmq_disk_space_available_bytes{job="millrace",instance="b"}', values: '6e9-1e8x59'}
       - {series: 'millrace_cluster_disk_full{job="millrace",instance="b"}', values: '0x50 1x10'}
       - {series: 'millrace_cluster_has_leader{job="millrace",instance="c"}', values: '0x60'}
+      - {series: 'millrace_cluster_ready{job="millrace",instance="c"}', values: '0x60'}
+      - {series: 'millrace_cluster_has_leader{job="millrace",instance="b"}', values: '1x60'}
+      - {series: 'millrace_cluster_ready{job="millrace",instance="b"}', values: '0x60'}
     promql_expr_test:
       - expr: count by (alertname, instance, member) (ALERTS{alertstate="firing"})
         eval_time: 55m
         exp_samples:
           - {labels: '{alertname="MillraceNoLeader",instance="c"}', value: 1}
+          - {labels: '{alertname="MillraceNodeNotReady",instance="b"}', value: 1}
           - {labels: '{alertname="MillraceNoRedundancy",instance="a"}', value: 1}
           - {labels: '{alertname="MillraceNodeDown",instance="a",member="c"}', value: 1}
           - {labels: '{alertname="MillraceNodeLagging",instance="a",member="b"}', value: 1}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -125,7 +126,11 @@ func printCluster(out io.Writer, status api.ClusterStatus) error {
 		notes += terminal.Safe(fmt.Sprintf("Node %s is not ready: %s.", status.Node, strings.TrimSuffix(waiting, "."))) + "\n"
 	}
 	verdict := summary(status.MayFail, t)
-	if len(groups) == 0 && api.WhyStalled(members) != "" {
+	switch {
+	case status.MayFail < 0: // a missing leader is worse
+	case slices.ContainsFunc(groups, isStalled):
+		verdict = t.Paint(terminal.Red, "A group that cannot commit confirms no messages.")
+	case api.WhyStalled(members) != "":
 		verdict = t.Paint(terminal.Red, "The cluster confirms no messages.")
 	}
 	_, err = io.WriteString(out, t.Fold(notes+verdict+"\n"))

@@ -57,12 +57,16 @@ var placementTable = []column[api.GroupStatus]{
 		switch {
 		case g.Leader == "":
 			return "no leader"
+		case isStalled(g):
+			return "cannot commit"
 		case g.MayFail < 1:
 			return "no redundancy"
 		}
 		return "ok"
 	}},
 }
+
+func isStalled(g api.GroupStatus) bool { return api.WhyStalled(g.Members) != "" }
 
 // printPlacement prints the raft groups of a cluster that has several, and returns notes about them.
 func printPlacement(out io.Writer, groups []api.GroupStatus) (notes string, err error) {

@@ -53,6 +53,7 @@ export interface Group {
   group: number;
   leader: string;
   may_fail: number;
+  waiting?: string;
   members: Member[];
   vhosts: string[];
 }
@@ -64,6 +65,9 @@ export interface Member {
   up: boolean;
   caught_up: boolean;
   lag: number;
+  unreachable?: string; // which node cannot connect to it, and why
+  stalled?: string; // why it cannot commit, if it leads
+  relay_fault?: string; // to which leader it cannot relay clients, and why
   receiving?: boolean;
   version: string;
   disk_free: number;

@@ -16,6 +16,25 @@ export function MayFail({ nodes }: { nodes: number }) {
   return <Chip kind="ok">can lose {counted(nodes, 'node')}</Chip>;
 }
 
+/** Health is the state of some raft groups. A leader that cannot commit matters more than the redundancy. */
+function Health({ of }: { of: Pick<Group, 'members' | 'may_fail'>[] }) {
+  if (of.some(({ members }) => members?.some(({ stalled }) => stalled))) return <Chip kind="bad">cannot commit</Chip>;
+  return <MayFail nodes={Math.min(...of.map(({ may_fail }) => may_fail))} />;
+}
+
+/** causes explains the states of the other nodes and of the groups. The reporting node's own cause is status.waiting. */
+function causes({ node, members, groups = [] }: ClusterStatus): string[] {
+  const all = new Set<string>();
+  for (const { name, unreachable, relay_fault } of members) {
+    if (unreachable) all.add(`Node ${name} is running, but ${unreachable}.`);
+    if (relay_fault && name !== node) all.add(`Node ${name} ${relay_fault}.`);
+  }
+  for (const { group, waiting } of groups) {
+    if (waiting) all.add(`Group ${group}: ${waiting}.`);
+  }
+  return [...all];
+}
+
 /** ClusterPanel lists the nodes of a cluster. It shows nothing on a single node. */
 export function ClusterPanel() {
   // The node that serves the page is polled, because the live stream comes from the leader and ends with it.
@@ -24,7 +43,7 @@ export function ClusterPanel() {
   const fault = failure?.message;
   const hasLeader = status.leader !== '';
   return (
-    <Panel title="Nodes" note={fault ? <Chip kind="warn">out of date</Chip> : <MayFail nodes={status.may_fail} />}>
+    <Panel title="Nodes" note={fault ? <Chip kind="warn">out of date</Chip> : <Health of={status.groups ?? [status]} />}>
       <Rows
         stacks
         label="Nodes"
@@ -46,6 +65,11 @@ export function ClusterPanel() {
         ]}
       />
       {status.groups && <Placement of={status.groups} />}
+      {causes(status).map((cause) => (
+        <p class="text" key={cause}>
+          {visible(cause)}
+        </p>
+      ))}
       <p class="text">
         Reported by node {visible(status.node)}, term {count(status.term)}. {visible(fault || (status.waiting ?? ''))}
       </p>
@@ -67,7 +91,7 @@ function Placement({ of }: { of: Group[] }) {
         { title: 'Leader', cell: ({ leader }) => visible(leader) || '–' },
         { title: 'Replicas', cell: ({ members }) => visible((members ?? []).map(replica).join(', ')) },
         { title: 'Virtual hosts', class: 'several', clip: true, cell: ({ vhosts }) => visible(vhosts.join(', ')) },
-        { title: 'State', cell: ({ may_fail }) => <MayFail nodes={may_fail} /> },
+        { title: 'State', cell: (group) => <Health of={[group]} /> },
       ]}
     />
   );
@@ -75,7 +99,10 @@ function Placement({ of }: { of: Group[] }) {
 
 function State({ of, hasLeader }: { of: Member; hasLeader: boolean }) {
   if (of.role === 'joining') return <Chip kind="warn">not joined</Chip>;
+  if (of.unreachable) return <Chip kind="bad">unreachable</Chip>;
   if (!of.up) return <Chip kind="bad">down</Chip>;
+  if (of.stalled) return <Chip kind="bad">cannot commit</Chip>;
+  if (of.relay_fault) return <Chip kind="bad">cannot relay</Chip>;
   if (of.disk_full) return <Chip kind="bad">disk full</Chip>;
   if (of.receiving) return <Chip kind="warn">receiving a copy</Chip>;
   if (hasLeader && !of.caught_up) return <Chip kind="warn">catching up</Chip>;

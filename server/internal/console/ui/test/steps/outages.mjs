@@ -21,6 +21,11 @@ export default async function ({ step, page, broker, api, open, heading, seen, a
     await seen('can lose 1 node');
     await page.getByRole('row', { name: /^c follower catching up 12,345/ }).waitFor();
     await accessible('the nodes of a cluster');
+    const stalled = member('b', { role: 'leader', stalled: 'no follower answers' });
+    status = { ...status, members: [member('a'), stalled, member('c', { relay_fault: 'cannot relay clients to b: refused' })] };
+    await page.getByRole('row', { name: /^b leader cannot commit/ }).waitFor();
+    await page.getByRole('row', { name: /^c follower cannot relay/ }).waitFor();
+    await seen('Node c cannot relay clients to b: refused.');
     const alone = [member('a'), member('b', { up: false }), member('c', { up: false })];
     status = { ...status, leader: '', may_fail: -1, waiting: 'b and c do not answer', members: alone };
     await seen('no leader');
