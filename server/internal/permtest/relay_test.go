@@ -22,6 +22,20 @@ func staysOnItsNode(r row) bool {
 	return r.effect.conflicts || names("/metrics") || names("/health/") || names("{node}")
 }
 
+// Nodes ask each other for their figures and for the users without a login. A follower must not pass a client's request off as its own.
+func TestClientsCannotMakeTheRequestsOfNodes(t *testing.T) {
+	b := startBrokerOn(t, oneGroup)
+	for _, path := range []string{"/cluster/process", "/cluster/directory", "/cluster/definitions", "/cluster/backup/0"} {
+		for _, prefix := range []string{"", "/api", "/api/.."} {
+			r := b.request(t, "http", "POST "+prefix+path, "")
+			r.SetBasicAuth(root, password)
+			if response, answer := b.do(t, r); response.StatusCode < 300 {
+				t.Errorf("POST %s: %s %.200q", prefix+path, response.Status, answer)
+			}
+		}
+	}
+}
+
 // startNodes starts the nodes a and b of a cluster, and returns them with their probes.
 func startNodes(t *testing.T, cfg server.Config) (nodes []*server.Server, probes []*proc.Node) {
 	t.Helper()

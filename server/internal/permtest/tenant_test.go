@@ -39,6 +39,7 @@ var secretHash = func() string {
 var secrets = map[string]rights{
 	secretBody: seeBodies, secretName: seeNames, secretConnection: seeConnections, secretUser: administer, secretHash: administer,
 	secretBridge: administer,
+	`"os_pid"`:   monitor, `"millrace_groups"`: monitor, // the figures and replicas of nodes
 }
 
 // The tenant's MQTT client is away, and a message waits in its session. The same message is retained.
