@@ -14,7 +14,7 @@ type Fate string
 const (
 	Consumed   Fate = "consumed"
 	Unroutable Fate = "unroutable" // it is in the log, and can be rescued
-	Transient  Fate = "transient"  // the message or its queue is not durable
+	Transient  Fate = "transient"  // its queue would not keep it over a restart
 )
 
 // These fates are removals, which a user must have asked for.

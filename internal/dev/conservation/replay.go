@@ -149,7 +149,7 @@ func (p *replay) enter(id segment.QueueID, message, at segment.LSN) bool {
 		return false
 	}
 	e.note(at, "enters", q)
-	if !q.Durable || !e.persistent && (q.Keeps != "" || !p.topology.KeepsTransient(id, message)) {
+	if !q.Durable || !e.persistent && !p.topology.KeepsTransient(id, message) {
 		e.fates = append(e.fates, Transient)
 		return true
 	}

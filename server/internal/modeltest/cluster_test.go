@@ -22,6 +22,8 @@ type cluster struct {
 	lost   int              // how often the nodes had lost a leader when it took over
 	// spare is the follower that clients do not use, so that they notice nothing when it ends. Only this node is ever missing.
 	spare *brokertest.Node
+	// repairLog is what nodes have logged while they repaired planned damage. Its errors are expected.
+	repairLog string
 }
 
 // errDisturbed marks a failure that an unplanned election may explain.
@@ -59,6 +61,14 @@ func (r *run) startCluster() {
 	if r.findLeader(); r.groups != nil {
 		r.startGroups()
 	}
+}
+
+// chooseTransient makes one in n messages or exchanges transient. A cluster must keep those, so there it is one in two.
+func (r *run) chooseTransient(n int) bool {
+	if r.m.Clustered {
+		n = 2
+	}
+	return r.oneIn(n)
 }
 
 // findLeader waits for the end of a planned change, and chooses the nodes that clients use.
@@ -141,11 +151,14 @@ func (c *cluster) lagging(members []api.MemberStatus) string {
 	return ""
 }
 
-// playEssentials makes sure that even a short run has lost a disk and a leader. All nodes run afterwards.
+// playEssentials makes sure that even a short run has lost a disk, a leader and its indexes. All nodes run afterwards.
 func (r *run) playEssentials() {
+	essentials := []string{
+		"transfer leadership", "kill the leader right after an answer", "start all nodes without their indexes",
+		"back up and restore the cluster", "damage a follower's log", "empty a follower",
+	}
 	for _, op := range r.operationsOfCluster() {
-		essential := slices.Contains([]string{"transfer leadership", "kill the leader right after an answer", "empty a follower"}, op.name)
-		if essential && r.played[op.name] == 0 && r.attempt(op.play) {
+		if slices.Contains(essentials, op.name) && r.played[op.name] == 0 && r.attempt(op.play) {
 			r.played[op.name]++
 		}
 	}
@@ -194,8 +207,21 @@ func endFollower(r *run) {
 		r.expect("exit code of a clean stop", c.spare.Stop(), 0)
 	}
 	if withoutIndex {
-		r.must(os.RemoveAll(filepath.Join(c.spare.Dir, "index")))
+		r.deleteIndexes(c.spare)
 	}
+}
+
+func (r *run) deleteIndexes(n *brokertest.Node) {
+	for group := range max(r.groupCount, 1) {
+		r.must(os.RemoveAll(filepath.Join(groupFolder(n, group), "index")))
+	}
+}
+
+func groupFolder(n *brokertest.Node, group int) string {
+	if group == 0 {
+		return n.Dir
+	}
+	return filepath.Join(n.Dir, "groups", fmt.Sprint(group))
 }
 
 func emptyFollower(r *run) {
@@ -221,16 +247,28 @@ func transfer(r *run) {
 	r.resume(r.dir)
 }
 
-func killAllNodes(r *run) {
+func killAllNodes(r *run) { r.killAllNodes(false) }
+
+// rebuildAllNodes leaves the nodes nothing but their logs, whose oldest files they are compacting or have deleted.
+func rebuildAllNodes(r *run) {
+	r.attempt(fillHistory)
+	r.killAllNodes(true)
+}
+
+func (r *run) killAllNodes(withoutIndexes bool) {
 	c := r.cluster
 	r.attempt(startMissingNode)
 	r.calm(true)
 	r.awaitLog()
 	r.m.Restart(true)
-	r.plan("kill -9 all nodes, start them")
+	r.plan("kill -9 all nodes, delete their indexes %v, start them", withoutIndexes)
 	r.giveUpLeader()
 	c.Kill()
-	r.ended()
+	if r.ended(); withoutIndexes {
+		for _, n := range c.Nodes {
+			r.deleteIndexes(n)
+		}
+	}
 	c.Start(c.t)
 	r.resume(r.dir)
 }
@@ -241,8 +279,9 @@ func restoreCluster(r *run) {
 	r.calm(true)
 	r.awaitLog()
 	r.m.Restart(true)
-	founder := pick(r, c.Nodes...)
-	r.plan("backup, empty all nodes, restore on %s, start them", founder.Name)
+	founder, compacts := pick(r, c.Nodes...), r.groups == nil && r.oneIn(2)
+	r.plan("backup, empty all nodes, restore on %s, log compact %v, start them", founder.Name, compacts)
+	r.copyLogs()
 	backup := r.newFolder()
 	r.command("backup", backup, "--data", r.dir)
 	r.giveUpLeader()
@@ -252,6 +291,10 @@ func restoreCluster(r *run) {
 		n.Empty(c.t)
 	}
 	r.command("restore", backup, "--data", founder.Dir)
+	if compacts { // the tool must not treat the folder as a single node's start would
+		r.forgetHistory()
+		r.command("log", "compact", "--data", founder.Dir)
+	}
 	c.Start(c.t)
 	r.resume(r.dir)
 }

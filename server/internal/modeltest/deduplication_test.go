@@ -51,7 +51,7 @@ func addIdentity(p *amqp.Publishing, id model.Identity) {
 // publishAgain sends a message with the keys of one that a queue has, or has had.
 func publishAgain(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return ofAMQP(q) && len(q.Identities()) > 0 })
-	m := model.Message{Key: q.Name, Body: r.body(), Persistent: !r.oneIn(5), Identity: pick(r, q.Identities()...)}
+	m := model.Message{Key: q.Name, Body: r.body(), Persistent: !r.chooseTransient(5), Identity: pick(r, q.Identities()...)}
 	want := h.Publish(m)
 	r.plan("%s: publish %s", h.Name, describeNew(&m))
 	r.publishConfirmed(r.connection(h), &m, want)

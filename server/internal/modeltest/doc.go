@@ -11,8 +11,9 @@
 // Give each fault that you find a small test of its own. TestModelNoticesABrokenRule shows what failures look like.
 //
 // TestModelOnACluster plays the same operations on three nodes, through the leader and a follower. It also transfers leadership, and
-// kills and empties nodes. To the model, a change of leader is a restart. A seed that fails after an unplanned election begins again,
-// and is skipped after three attempts. A node that logs an error or exits by itself always fails the seed.
+// kills, damages and empties nodes. To the model, a change of leader is a restart that keeps transient messages and exchanges.
+// A seed that fails after an unplanned election begins again, and is skipped after three attempts. A node that exits by itself or logs an
+// unexpected error always fails the seed. That includes a false alarm of the background check.
 //
 // TestModelOnSeveralGroups spreads the virtual hosts over three raft groups. A change of leader restarts only those of its group, and all
 // other clients must stay connected.
@@ -28,7 +29,7 @@
 //
 // If the guarantees allow several results, call unspecifiedIf in the model, which skips the step. Never use that to hide a fault.
 // The model has no clock: a TTL is a millisecond or a day, and scheduled and retried messages wait until an operator releases them.
-// It leaves timers, session expiry, damaged files, plug-in exchanges and moves between brokers to other tests.
+// It leaves timers, session expiry, lost records, plug-in exchanges and moves between brokers to other tests.
 //
 // # Feature pairs
 //

@@ -33,9 +33,11 @@ func groupOperations() []operation {
 		{"restarts", "kill the leader right after an answer", 4, endingSpare(killAfterAnswer)},
 		{"restarts", "kill the leader before an answer", 3, endingSpare(killBeforeAnswer)},
 		{"restarts", "kill all nodes", 1, endingAll(killAllNodes)},
+		{"restarts", "start all nodes without their indexes", 1, endingAll(rebuildAllNodes)},
 		{"restarts", "back up and restore the cluster", 1, endingAll(restoreCluster)},
 
 		{"follower", "stop or kill a follower", 4, onIdleSpare(endFollower)},
+		{"follower", "damage a follower's log", 1, onIdleSpare(withAllNodes(damageFollower))},
 		{"follower", "empty a follower", 3, onIdleSpare(emptyFollower)},
 		{"follower", "start the missing node", 12, startMissingNode},
 	}

@@ -36,9 +36,11 @@ func clusterOperations() []operation {
 		{"restarts", "kill the leader right after an answer", 4, withAllNodes(killAfterAnswer)},
 		{"restarts", "kill the leader before an answer", 3, withAllNodes(killBeforeAnswer)},
 		{"restarts", "kill all nodes", 1, killAllNodes},
+		{"restarts", "start all nodes without their indexes", 1, rebuildAllNodes},
 		{"restarts", "back up and restore the cluster", 1, restoreCluster},
 
 		{"follower", "stop or kill a follower", 4, endFollower},
+		{"follower", "damage a follower's log", 1, withAllNodes(damageFollower)},
 		{"follower", "empty a follower", 3, emptyFollower},
 		{"follower", "start the missing node", 12, startMissingNode},
 	}

@@ -62,6 +62,7 @@ type app struct {
 	features  []feature
 	id, queue string
 	proxy     string // the address at which bridges reach the broker
+	transient bool   // its messages and its exchange are, and a cluster must keep them all the same
 	arguments amqp.Table
 	policy    object
 	bridges   []string
@@ -77,6 +78,7 @@ func newApp(r *run, number int, features []feature, proxy string) *app {
 	if a.has(overMQTT) && !a.isStream() {
 		a.queue = "mqtt-subscription-" + a.id + "qos1" // guarantee 26
 	}
+	a.transient = r.m.Clustered && !a.has(overMQTT) && a.oneIn(2)
 	return a
 }
 
@@ -184,7 +186,7 @@ func (a *app) declareExchange() {
 	if a.has(delayedRouting) {
 		kind, arguments["x-delayed-type"] = "x-delayed-message", "fanout"
 	}
-	a.must(a.in(nearHost).ExchangeDeclare(a.id, kind, true, false, false, false, arguments))
+	a.must(a.in(nearHost).ExchangeDeclare(a.id, kind, !a.transient, false, false, false, arguments))
 	if a.has(streamed) && !a.isStream() {
 		queues = append(queues, a.id+".stream")
 		a.must(a.declareQueue(nearHost, queues[1], amqp.Table{"x-queue-type": "stream"}))

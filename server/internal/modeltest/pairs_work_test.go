@@ -68,6 +68,9 @@ func (a *app) newMessage() (p amqp.Publishing, keys []string) {
 		Body: []byte(name + strings.Repeat(".", pick(a.run, 0, 0, 0, 2*smallMessage))), DeliveryMode: amqp.Persistent, MessageId: name,
 		Headers: amqp.Table{"color": pick(a.run, "red", "red", "blue"), "x-group-id": pick(a.run, "north", "south"), "x-deduplication-header": name},
 	}
+	if a.transient {
+		p.DeliveryMode = amqp.Transient
+	}
 	if a.has(prioritized) {
 		p.Priority = pick[uint8](a.run, 0, 2, 7)
 	}

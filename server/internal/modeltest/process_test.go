@@ -151,7 +151,7 @@ func (r *run) logs() (all []string) {
 
 func (r *run) reportedError() bool {
 	return slices.ContainsFunc(r.logs(), func(log string) bool {
-		return brokertest.ProcessFault(log) != "" || strings.Contains(log, "level=ERROR")
+		return brokertest.ProcessFault(log) != "" || slices.ContainsFunc(strings.Split(log, "\n"), r.isUnexpectedError)
 	})
 }
 

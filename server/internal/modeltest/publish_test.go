@@ -10,7 +10,7 @@ import (
 
 // message makes a message for an exchange that exists.
 func (r *run) message(h *model.Host) model.Message {
-	m := model.Message{Body: r.body(), Persistent: !r.oneIn(5), Priority: pick(r, 0, 0, 0, 2, 7), Color: pick(r, colors...), Expires: r.oneIn(25)}
+	m := model.Message{Body: r.body(), Persistent: !r.chooseTransient(5), Priority: pick(r, 0, 0, 0, 2, 7), Color: pick(r, colors...), Expires: r.oneIn(25)}
 	if m.Group = pick(r, groups...); r.oneIn(10) {
 		m.Schedule = pick(r, schedules...)
 	}

@@ -209,7 +209,7 @@ type unsyncedChange struct {
 func (r *run) commitToBoth(h *model.Host, first, second *model.Queue) unsyncedChange {
 	var messages []model.Message
 	for _, q := range []*model.Queue{first, second, first} {
-		messages = append(messages, model.Message{Key: q.Name, Body: r.body(), Persistent: true})
+		messages = append(messages, model.Message{Key: q.Name, Body: r.body(), Persistent: !r.m.Clustered || r.oneIn(2)})
 	}
 	h.Commit(messages)
 	return unsyncedChange{
@@ -225,7 +225,7 @@ func (r *run) commitToBoth(h *model.Host, first, second *model.Queue) unsyncedCh
 
 func (r *run) ackFirst(h *model.Host, q, _ *model.Queue) unsyncedChange {
 	want, found := q.Take()
-	r.skipUnless(found && want.Persistent)
+	r.skipUnless(found && (want.Persistent || r.m.Clustered))
 	ack := func() {
 		ch := r.channel(h)
 		r.must(ch.Ack(r.getOne(ch, q.Name, false, want, true), false))

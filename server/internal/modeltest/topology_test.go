@@ -110,7 +110,7 @@ func (r *run) deleteQueue(h *model.Host, q *model.Queue) {
 func declareExchange(r *run) {
 	h := r.host()
 	name := pickIf(r, exchangeNames, func(name string) bool { return h.Exchanges[name].Type == "" })
-	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers", "x-selector"), Durable: !r.oneIn(4)}
+	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers", "x-selector"), Durable: !r.chooseTransient(4)}
 	arguments := amqp.Table{}
 	if r.oneIn(4) {
 		x.Alternate = pick(r, exchangeNames...)
