@@ -295,6 +295,8 @@ func restoreCluster(r *run) {
 		r.forgetHistory()
 		r.command("log", "compact", "--data", founder.Dir)
 	}
-	c.Start(c.t)
+	if c.Start(c.t); r.groups != nil {
+		r.awaitPreferredLeaders()
+	}
 	r.resume(r.dir)
 }

@@ -3,6 +3,7 @@ package modeltest
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -109,6 +110,19 @@ func (r *run) awaitGroups() (all []api.GroupStatus) {
 		return ""
 	})
 	return all
+}
+
+// awaitPreferredLeaders waits for the handovers that follow a restore even without rebalancing. An election on a busy machine cancels them,
+// so a timeout is no failure.
+func (r *run) awaitPreferredLeaders() {
+	deadline := time.Now().Add(brokertest.Timeout)
+	elsewhere := func(g api.GroupStatus) bool { return g.Leader != g.Preferred }
+	r.within(brokertest.ClusterTimeout, func() string {
+		if slices.ContainsFunc(r.awaitGroups(), elsewhere) && time.Now().Before(deadline) {
+			return "the founder has not handed over"
+		}
+		return ""
+	})
 }
 
 // undisturbed reports whether each leader is still in the term that it had after the last planned change.

@@ -109,7 +109,7 @@ func playSeed(t *testing.T, c config, seed uint64) (*run, error) {
 		if !errors.Is(err, errDisturbed) {
 			return r, err
 		}
-		t.Logf("step %s\n%v", r.log[len(r.log)-1], err)
+		t.Logf("%s\nstep %s\n%v", r.output(), r.log[len(r.log)-1], err)
 	}
 	t.Skip("each attempt was disturbed by an unplanned election")
 	return nil, nil
