@@ -146,6 +146,7 @@ func (c *conn) read() error {
 		if c.Throttle(len(data), c.lastInput) {
 			c.lastInput = c.server.broker.Now()
 		}
+		c.noteInput()
 		rest, err := c.handle(data)
 		if c.in.keep(rest); len(rest) > 0 && c.Client != nil {
 			c.ExpectMore()
@@ -315,7 +316,6 @@ func (c *conn) flush() error {
 		return nil
 	}
 	err := c.withRoom(c.Client.Flush)
-	c.noteHeard()
 	c.Client.Handled()
 	c.releaseStaged()
 	return err
@@ -346,9 +346,7 @@ func (c *conn) finish(why error) {
 			c.Client.Drop()
 		}
 		interrupted := c.RelayInterrupted() && !errors.Is(why, frontend.ErrEnd)
-		if w := c.session.will; w != nil && (interrupted || errors.Is(why, keepAliveExpired)) {
-			c.session.dateWill(w.heardAfter)
-		}
+		c.session.noteLeft(interrupted || errors.Is(why, keepAliveExpired))
 		c.endSession(cutOff, interrupted)
 	}
 	c.out.wait()

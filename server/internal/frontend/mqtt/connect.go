@@ -204,6 +204,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if one.will != nil && one.will.owner.Identity != login.Identity {
 		one.releaseWill() // another user does not count as the client's return
 	}
+	if lastWill != nil {
+		lastWill.renewed = one.will != nil
+	}
 	wasStored := one.stored
 	present, err := c.takeSession(one, p.Clean)
 	if err != nil {
@@ -227,9 +230,6 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 			return c.refuseFor(mqtt.ServerUnavailable, err)
 		}
 		return err
-	}
-	if cfg.Clustered {
-		c.server.liveWills.add(one)
 	}
 	c.delayAfterTakeovers()
 	c.server.connections.Add(1)
@@ -332,6 +332,8 @@ func (c *conn) storeConnect(expiry uint32, w *will) error {
 	s := c.session
 	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, w, true
 	s.recount()
+	c.server.trackWill(s)
+	c.noteInput()
 	var unneeded []broker.StateChange
 	if expiry == 0 { // from now on its packet identifiers are freed only in memory
 		unneeded = append(s.forgetPackets(schema.MQTTReceived, s.received), s.forgetPackets(schema.MQTTReleased, s.released)...)
@@ -357,9 +359,7 @@ func (c *conn) withRoom(write func() error) error {
 func (c *conn) endSession(cutOff, interrupted bool) {
 	s := c.session
 	s.leftAt, s.dirty = c.server.broker.Now(), true
-	last := c.server.broker.Log().Last() // the client's own messages are logged by now
-	c.out.wait()                         // the writer may still be sending the last packets
-	c.server.liveWills.remove(s)
+	c.out.wait() // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
 	switch {
@@ -369,7 +369,6 @@ func (c *conn) endSession(cutOff, interrupted bool) {
 	case s.willAt() <= s.leftAt || c.replacedByCleanStart():
 		c.publishOwnWill()
 	}
-	s.dateWill(last)
 	c.releaseStaged()
 	c.endChannel()
 	c.Client.Close()

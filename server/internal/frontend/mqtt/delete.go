@@ -74,6 +74,7 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 				continue
 			}
 			if result.Count++; !d.DryRun {
+				s.outdateWills(vh, []byte(m.Topic), nil)
 				vh.DropState(m.Topic, 0) // tombstones would need disk space for every topic
 			}
 		}

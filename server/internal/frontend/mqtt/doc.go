@@ -10,7 +10,7 @@
 // [Server] tracks all sessions, including offline ones. A session is owned by its connection, or by the server if it has none.
 // A new connection with the same client identifier closes the old one, waits for it, and takes over the session. One
 // server timer publishes the delayed wills of offline sessions and expires them. lifecycle.go says how a session follows
-// the imports, deletions and undos of its queue.
+// the imports, deletions and undos of its queue. late_will.go says when a will is too old to be retained.
 //
 // # Clusters
 //

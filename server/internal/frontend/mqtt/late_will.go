@@ -1,59 +1,72 @@
 package mqtt
 
 import (
-	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"bytes"
+
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
-// A will that is published late reports an old event, so it must not replace a retained message from after its client left. The order
-// is that of the log, because the clocks of two leaders may differ.
+// A will loses its retain flag when its topic is set or cleared after its client has left. It is still published (MQTT-3.1.2-8).
 //
-// A keep-alive timeout or a lost relay is noticed late, and the device may have returned by then. Such a client counts as gone since its
-// last input.
+// A client leaves when its connection ends, unless the connection was dead before. Then it left with its last input. There are three
+// signs of that: a keep-alive timeout, a lost relay, and a successor. A successor has connected since that input, has a retained will on
+// the same topic, and has changed the topic. That is how a device looks that returns under another client identifier.
 //
-// An outdated will is published without being retained: the standard demands it (MQTT-3.1.2-8), and many devices may share a topic. It is
-// dropped only if the broker has held it and a connected client has the same will. That is the device under another client identifier,
-// and subscribers would take it for offline.
+// The order of these events is kept in memory: see [willTopic]. The log has the outcome, as the flag in the session's record.
 
-// leftAfterField holds will.leftAfter in a session's record. Older versions ignore it.
-const leftAfterField = "left_after"
-
-// noteHeard must follow each flush, so that a client's own messages never outdate its will.
-func (c *conn) noteHeard() {
-	if s := c.session; s != nil && s.will != nil && s.will.Retain {
-		s.will.heardAfter = c.server.broker.Log().Last()
+// outdateWills must precede each change of a retained message by a client or an operator. own is that client's will, or nil. The sessions
+// of absent clients are logged before the change, because a cleared topic leaves nothing for a start to compare with.
+func (s *Server) outdateWills(vh *broker.VHost, topic []byte, own *will) {
+	t := s.topicsOf(vh).wills.find(topic)
+	if t == nil {
+		return
+	}
+	for one := range t.change(own) {
+		if !s.acquireIfIdle(one) {
+			continue
+		}
+		if own.succeeds(one.will) {
+			one.releaseWill() // subscribers get "offline" before "online", as on a single node
+		}
+		s.release(one, s.review(one))
 	}
 }
 
-// dateWill notes that the client was gone when the log ended with a record. Only the first call for a will counts.
-func (s *session) dateWill(last segment.LSN) {
-	if w := s.will; w != nil && w.Retain && w.leftAfter == 0 {
-		w.leftAfter = last
+// succeeds reports whether w looks like the will that the device of old has set under a new client identifier. Both may be nil.
+func (w *will) succeeds(old *will) bool {
+	return w != nil && old != nil && !w.renewed &&
+		w.topic == old.topic && w.owner.Identity == old.owner.Identity && bytes.Equal(w.Payload, old.Payload)
+}
+
+// unretainOutdatedWill applies the rule to the session of an absent client.
+func (s *session) unretainOutdatedWill() {
+	if w := s.will; w != nil && w.Retain && w.topic.changed.Load() > w.date {
+		w.Retain, s.dirty = false, true
 	}
 }
 
-// appendDate appends leftAfter to table fields, if it is set.
-func (w *will) appendDate(fields []byte) []byte {
-	if w.leftAfter == 0 {
-		return fields
+// noteInput notes that the client is still there.
+func (c *conn) noteInput() {
+	if s := c.session; s != nil && s.tracked != nil {
+		s.tracked.date = s.tracked.topic.clock.Load()
 	}
-	return append(fields, amqp.Table{leftAfterField: int64(w.leftAfter)}.Raw()...)
 }
 
-// readDate is the inverse of appendDate.
-func (w *will) readDate(fields []byte) error {
-	table, err := amqp.RawTable(fields).Decode()
-	record, _ := amqp.Int(table[leftAfterField])
-	w.leftAfter = segment.LSN(record)
-	return err
+// noteLeft notes that the client has left. wasDead says that it did so with its last input.
+func (s *session) noteLeft(wasDead bool) {
+	if w := s.will; w != nil && w.Retain {
+		w.topic.leave(s, wasDead)
+	}
 }
 
-// outdated reports whether the will's topic has a newer retained message, and whether the will may be dropped if its device is back.
-func (w *will) outdated(retained *topics) (outdated, droppable bool) {
-	if w.leftAfter == 0 {
-		return false, false
+// trackWill registers the session's will with its topic if it is retained, and unregisters an earlier one.
+func (s *Server) trackWill(one *session) {
+	if old := one.tracked; old != nil && old != one.will {
+		old.topic.remove(one)
+		one.tracked = nil
 	}
-	date, isWill := retained.date(string(w.Topic))
-	outdated = date > w.leftAfter
-	return outdated, outdated && !isWill && (w.heldUntil != 0 || w.graces > 0)
+	if w := one.will; w != nil && w.Retain && one.tracked == nil {
+		one.tracked, w.topic = w, s.topicsOf(one.key.vhost).wills.add(string(w.Topic))
+		w.connected = w.topic.clock.Add(1)
+	}
 }

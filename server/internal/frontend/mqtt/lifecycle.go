@@ -34,7 +34,7 @@ const (
 	reviewRetry  = 5000         // ms until a review that could not write to the log is repeated
 )
 
-// housekeeping is a placeholder connection that owns a session while the timer reviews it or an operator deletes it.
+// housekeeping is a placeholder connection that owns a session while it is reviewed without its client, or an operator deletes it.
 var housekeeping = &conn{}
 
 // acquire gives a session, which may be empty, to a new owner. If a connection has it, acquire calls evict and waits for it to close.
@@ -74,6 +74,22 @@ func (s *Server) acquire(key sessionKey, owner *conn, last userHash, evict func(
 	}
 }
 
+// acquireIfIdle gives a session to housekeeping, and reports whether it could. If the session has an owner, it is reviewed after its release.
+func (s *Server) acquireIfIdle(one *session) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.halted() || s.mu.sessions[one.key] != one {
+		return false
+	}
+	if one.stale = one.conn != nil; one.stale {
+		return false
+	}
+	s.mu.due.remove(one)
+	s.setTimerLocked()
+	one.conn = housekeeping
+	return true
+}
+
 // sessionLocked returns a client's session, and adds an empty one if there is none.
 func (s *Server) sessionLocked(key sessionKey) *session {
 	one := s.mu.sessions[key]
@@ -90,6 +106,7 @@ func (s *Server) release(one *session, failed error) {
 		s.logger.Error("cannot store session; retrying", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
 	}
 	one.recount()
+	s.trackWill(one)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if one.conn = nil; one.left != nil {
@@ -155,6 +172,7 @@ func (s *Server) review(one *session) error {
 	}
 	now := s.broker.Now()
 	s.followQueue(one, now)
+	one.unretainOutdatedWill()
 	if one.willAt() <= now {
 		if err := s.publishWill(one); err != nil {
 			return fmt.Errorf("will: %w", err)

@@ -17,6 +17,7 @@ import (
 const (
 	sessionBytes      = 330
 	willBytes         = 240
+	willTopicBytes    = 200 // for a retained will
 	subscriptionBytes = 250 // with its part of the index
 	memberBytes       = 700 // a shared subscription, with its consumer
 )
@@ -63,7 +64,11 @@ func baseFootprint(id string, expiry uint32, w *will) (f footprint) {
 		f.add(sessionBytes+len(id), true)
 	}
 	if w != nil {
-		f.add(willBytes+len(w.Topic)+len(w.Payload)+len(w.Properties)+len(w.owner.Name)+len(w.owner.Rights), expiry > 0 && w.delay > 0)
+		lasts := expiry > 0 && w.delay > 0
+		f.add(willBytes+len(w.Topic)+len(w.Payload)+len(w.Properties)+len(w.owner.Name)+len(w.owner.Rights), lasts)
+		if w.Retain || w.topic != nil {
+			f.add(willTopicBytes+len(w.Topic), lasts)
+		}
 	}
 	return f
 }

@@ -116,18 +116,20 @@ func (s *session) readRecord(kind schema.KeyPrefix, r segment.Record) error {
 	if kind != schema.MQTTSession {
 		return s.readGroups(value)
 	}
-	if err = s.read(value); s.leftAt != 0 {
-		s.dateWill(r.LSN()) // older versions stored no date
-	}
-	return err
+	return s.read(value)
 }
 
 // markAbsent counts the clients that were connected at a crash or a change of leader as gone from now on. The real time is not known, and
 // no session may end early. In a cluster it also holds the wills.
 func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
-	now, last := s.broker.Now(), s.broker.Log().Last()
+	now := s.broker.Now()
 	for _, one := range sessions {
-		one.dateWill(last)
+		if w := one.will; w != nil && w.Retain && one.leftAt != 0 &&
+			vh.StateRecord(string(w.Topic)) > vh.StateRecord(schema.MQTTSession.Key(one.key.name)) {
+			w.Retain = false // an older version or another will has set the topic, and neither calls outdateWills
+		}
+		s.trackWill(one)
+		one.noteLeft(true)
 		connected, holds := one.leftAt == 0, s.cfg.Clustered && one.will != nil
 		if connected && (one.expiry > 0 || holds) {
 			one.leftAt, one.dirty = now, true

@@ -92,6 +92,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if err != nil {
 		return err
 	}
+	if m.Retain {
+		c.server.outdateWills(c.Client.VHost(), m.Topic, c.session.will)
+	}
 	if c.Spend(len(m.Payload)) {
 		defer c.keepToRate() // last: it flushes, and a QoS 2 message must share a batch with its packet identifier
 	}

@@ -39,8 +39,6 @@ type Server struct {
 	parking parking
 	sys     sys
 
-	liveWills liveWills // empty on a single node, which holds no wills
-
 	// Counters since the start time, started, which is in ms.
 	started                         int64
 	takeovers, connections, dropped atomic.Uint64

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -24,7 +23,7 @@ type session struct {
 	expiresAt int64         // as operators see it, in ms; 0 if the session is hidden from them
 	place     int           // index in dueSessions, plus one
 	user      userHash      // of the last connection; the record holds it too, and the owner may read it without the lock
-	stale     bool          // a queue with the session's name was declared or deleted since the owner took the session
+	stale     bool          // its queue was declared or deleted, or its will outdated, since the owner took the session
 
 	// The session's record holds these.
 	durable bool   // queue outlives the connection
@@ -40,7 +39,7 @@ type session struct {
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
 	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
 
-	liveWill willHash // what liveWills has counted for the connection, or 0
+	tracked *will // the will that its topic counts, even if it has been cancelled since; see trackWill
 
 	// The footprint in the accounts; see limits.go. Any goroutine may read countedObjects.
 	countedObjects atomic.Int32
@@ -57,9 +56,11 @@ type will struct {
 	delay uint32            // in seconds
 	owner access.SavedLogin // the login that set the will
 
-	// See late_will.go. Both are 0 without Retain.
-	heardAfter segment.LSN // the end of the log when the client's latest input had been handled
-	leftAfter  segment.LSN // the end of the log when the client left; 0 while it is connected
+	// See late_will.go.
+	topic     *willTopic // nil if the will was set or loaded without Retain
+	connected uint64     // when the will was set, by the topic's clock
+	date      uint64     // when the client was last known to be there, by the same clock
+	renewed   bool       // the session still had a will when the client connected
 
 	// See term.go.
 	graces    uint16 // how many leaders have given the client time to return
@@ -145,7 +146,7 @@ func (s *session) record() broker.StateChange {
 	}
 	change.Value = binary.BigEndian.AppendUint64(mqtt.AppendConnect(nil, &c), uint64(s.leftAt))
 	if s.will != nil {
-		change.Value = s.will.appendDate(s.will.owner.AppendTo(change.Value))
+		change.Value = s.will.owner.AppendTo(change.Value)
 	}
 	return change
 }
@@ -198,7 +199,7 @@ func (s *session) read(value []byte) error {
 	}
 	s.will = newWill(c.Will, owner)
 	s.will.graces = c.KeepAlive
-	return s.will.readDate(rest)
+	return nil
 }
 
 func newWill(w *mqtt.Will, owner access.SavedLogin) *will {

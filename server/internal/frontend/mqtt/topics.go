@@ -14,20 +14,20 @@ import (
 type topics struct {
 	sync.RWMutex
 	records *btreemap.BTreeMap[string, segment.LSN]
-	newest  segment.LSN            // the highest record that was ever set
-	wills   map[string]segment.LSN // will.leftAfter, for the topics whose message is a late will
+	newest  segment.LSN // the highest record that was ever set
+
+	wills willTopics // has its own lock
 }
 
 func newTopics() *topics {
 	const degree = 16
-	return &topics{records: btreemap.New[string, segment.LSN](degree, strings.Compare), wills: make(map[string]segment.LSN)}
+	return &topics{records: btreemap.New[string, segment.LSN](degree, strings.Compare)}
 }
 
 // set sets the record of a topic's retained message; 0 removes the topic.
 func (t *topics) set(topic string, record segment.LSN) {
 	t.Lock()
 	defer t.Unlock()
-	delete(t.wills, topic)
 	if record == 0 {
 		t.records.Delete(topic)
 		return
@@ -42,25 +42,6 @@ func (t *topics) record(topic string) segment.LSN {
 	defer t.RUnlock()
 	_, record, _ := t.records.Get(topic)
 	return record
-}
-
-// backdate notes that a topic's retained message is the will of a client that left after a record.
-func (t *topics) backdate(topic string, leftAfter segment.LSN) {
-	t.Lock()
-	defer t.Unlock()
-	if t.records.Has(topic) {
-		t.wills[topic] = leftAfter
-	}
-}
-
-// date is record, but returns the earlier LSN of a backdated will.
-func (t *topics) date(topic string) (date segment.LSN, isWill bool) {
-	t.RLock()
-	defer t.RUnlock()
-	if date, isWill = t.wills[topic]; !isWill {
-		_, date, _ = t.records.Get(topic)
-	}
-	return date, isWill
 }
 
 func (t *topics) len() int {

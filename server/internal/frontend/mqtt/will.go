@@ -27,7 +27,7 @@ func (w *will) message() mqtt.Publish {
 // in the session, and the next review publishes it.
 func (c *conn) publishOwnWill() {
 	if !c.server.deleted(c.Client.VHost()) && c.begin() == nil {
-		_ = c.sendWill(c.session, c.flush)
+		_ = c.withRoom(func() error { return c.sendWill(c.session) })
 	}
 }
 
@@ -77,22 +77,20 @@ func (s *Server) publishWill(one *session) error {
 		return err
 	}
 	defer c.channel.Close()
-	defer c.releaseStaged()
-	return c.sendWill(one, c.Client.Flush)
+	return c.sendWill(one)
 }
 
 // sendWill logs a will and its removal from the session's record as one batch, so a crash neither loses nor repeats it. A will that the
 // broker refuses is dropped. After an error the session still has its will.
-func (c *conn) sendWill(one *session, flush func() error) error {
+func (c *conn) sendWill(one *session) error {
+	defer c.releaseStaged()
 	w := one.will
-	m, retained := w.message(), c.server.topicsOf(one.key.vhost)
-	outdated, droppable := w.outdated(retained)
-	if droppable && c.server.liveWills.has(one) {
-		c.server.logger.Debug("will not published: its device has reconnected", "client", one.key.name, "topic", string(w.Topic))
-		one.will, one.dirty = nil, true
-		return nil
+	if w.Retain {
+		w.topic.mu.Lock()
+		defer w.topic.mu.Unlock()
+		one.unretainOutdatedWill()
 	}
-	m.Retain = m.Retain && !outdated
+	m := w.message()
 	c.lastInput = c.server.broker.Now() // the message expiry starts now
 	if fault := c.admitRetained(&m); fault != nil {
 		c.publishUnretained(&m, fault)
@@ -108,13 +106,13 @@ func (c *conn) sendWill(one *session, flush func() error) error {
 	} else {
 		c.channel.Forget(change.Key)
 	}
-	if err := flush(); err != nil {
+	if err := c.Client.Flush(); err != nil {
 		c.Client.Drop()
 		one.will = w
 		return err
 	}
-	if m.Retain && w.leftAfter != 0 {
-		retained.backdate(string(w.Topic), w.leftAfter)
+	if m.Retain {
+		w.topic.changed.Store(w.date) // outdates only the wills of clients that left earlier
 	}
 	one.stored, one.dirty = change.Value != nil, false
 	return nil
