@@ -48,7 +48,10 @@ func TestStoppingAFollowerIsNoFailureOfItsClients(t *testing.T) {
 	var stopping sync.WaitGroup
 	stopping.Go(follower.stop)
 	defer stopping.Wait()
-	time.Sleep(2 * time.Second) // pause: a job that outlasts the wait for acks under way
+	time.Sleep(2 * time.Second)            // pause: a job that outlasts the wait for acks under way
+	_, found, err := ch.Get("jobs", false) // it must not hold up the ack
+	must(t, err)
+	must(t, want("a get during the stop finds a job", found, false))
 	must(t, job.Ack(false))
 	if _, more := <-jobs; more {
 		t.Error("a job was delivered during the stop")

@@ -423,7 +423,7 @@ func (r *request) knowsNode(name string) bool {
 	if r.path == nodePath || r.path == memberPath || name == r.nodeName() {
 		return true
 	}
-	return r.api.hasGroups() && r.scope.at == atAny && !isPart(r.Request) && slices.Contains(r.cluster().members, name)
+	return (r.path == memoryPath || r.api.hasGroups() && r.scope.at == atAny) && !isPart(r.Request) && slices.Contains(r.cluster().members, name)
 }
 
 // host is the virtual host in the path. It may have been deleted since check.

@@ -27,6 +27,7 @@ type Cluster interface {
 
 const (
 	nodePath   = "/api/nodes/{node}"
+	memoryPath = "/api/nodes/{node}/memory"
 	memberPath = "/api/cluster/members/{node}"
 
 	// changeTimeout limits the wait for a removal. The cluster limits that for a transfer.

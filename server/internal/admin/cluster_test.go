@@ -167,7 +167,7 @@ func TestTheAPIShowsAllMembers(t *testing.T) {
 	f.wantText(200, "/api/nodes/millrace@a", `"disk_free":5000000000`, `"version":"1.2.3"`)
 	wantFields(t, get[object](f, "/api/nodes/millrace@a"), requiredOfNodes)
 	f.wantText(200, "/api/nodes/millrace@b/memory")
-	for _, path := range []string{"millrace@a/memory", "millrace@d", "millrace@localhost"} {
+	for _, path := range []string{"millrace@d/memory", "millrace@d", "millrace@localhost"} {
 		f.wantText(404, "/api/nodes/"+path)
 	}
 	f.wantText(200, "/api/queues/%2F/q", `"node":"millrace@b"`, `"leader":"millrace@b"`,
@@ -243,6 +243,10 @@ func TestNodesHaveTheFiguresAndGroupsOfFollowers(t *testing.T) {
 	for _, path := range []string{"/api/nodes", "/api/nodes/millrace@a"} {
 		f.wantText(200, path, `"os_pid":"77"`, `"mem_used":1234,`, `"millrace_groups":[{"caught_up":true,"group":0,"lag":0,"role":"follower"}]`)
 	}
+	for _, path := range []string{"/api/nodes/millrace@a/memory", "/api/nodes/millrace@a?memory=true"} {
+		f.wantText(200, path, `"rss":1234`, `"other_system":1234`)
+	}
+	f.wantText(200, "/api/nodes/millrace@c/memory", `"memory":"not_available"`)
 }
 
 func TestAttentionSaysWhyClientsAreNotServed(t *testing.T) {

@@ -77,7 +77,7 @@ func endpoints() []endpoint {
 		{put, "/api/cluster-name", administrator, ofDirectory, "Set the cluster name: name", withBody(putClusterName)},
 		{get, "/api/nodes", monitoring, gathered(mergeNodes), "List nodes, the leader first", nodes},
 		{get, nodePath, monitoring, gathered(mergeNodes), "Show a node; memory=true adds its memory breakdown", node},
-		{get, "/api/nodes/{node}/memory", monitoring, located, "Show the memory breakdown of the leader or single node", nodeMemory},
+		{get, memoryPath, monitoring, merged(findNodeMemory), "Show the memory breakdown of a node", nodeMemory},
 		{get, "/api/cluster", monitoring, ofNode, "Show this node's view of the cluster: members, roles, lag and redundancy", showCluster},
 		{post, "/api/cluster/transfer", administrator, ofGroup, "Transfer leadership: node, by default the best voter; group, by default 0", withBody(transferLeadership)},
 		{remove, memberPath, administrator, ofDirectory, "Remove a node from the cluster", removeMember},

@@ -155,7 +155,11 @@ func (f *fetch) take(c *connection) error {
 		if err != nil {
 			err = f.readError(d.LSN, err)
 		}
-		if out.Finish(); err != nil {
+		stays := d.StillQueued && errors.Is(err, broker.ErrNotLeader) && c.Unreadable(&d, false)
+		if out.Finish(); stays && f.written > 0 {
+			return nil // as above
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"os"
 	"runtime"
@@ -57,6 +58,9 @@ func (r *request) completeNodes(all ...object) {
 			asking.Go(func() {
 				if p, ok := r.api.ProcessOf(ctx, name); ok {
 					maps.Copy(o, processFields(&p))
+					if isTrue(r.URL.Query(), "memory") {
+						o["memory"] = memoryCategories(int64(p.Memory), 0, 0)
+					}
 				}
 			})
 		}
@@ -145,12 +149,43 @@ func (r *request) nodeStates(v *access.VHost) object {
 	return states
 }
 
-func nodeMemory(r *request) (any, error) { return object{"memory": r.memoryBreakdown()}, nil }
+// nodeMemory answers for this node, or for one that leads no group and so has no accounts.
+func nodeMemory(r *request) (any, error) {
+	name := r.names["node"]
+	if name == r.nodeName() {
+		return object{"memory": r.memoryBreakdown()}, nil
+	}
+	if r.api.ProcessOf != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), processTimeout)
+		defer cancel()
+		if p, ok := r.api.ProcessOf(ctx, strings.TrimPrefix(name, monitor.NodePrefix)); ok {
+			return object{"memory": memoryCategories(int64(p.Memory), 0, 0)}, nil
+		}
+	}
+	return object{"memory": "not_available"}, nil
+}
 
-// memoryBreakdown has all of RabbitMQ's categories, because rabbitmqadmin requires them. The accounts of clients are connection_other,
-// those of queues, exchanges and bindings queue_procs, and the rest is other_system.
+// findNodeMemory prefers the answer of a group that the node leads.
+func findNodeMemory(r *request) (any, error) {
+	answer, err := findInGroups(r)
+	if errors.Is(err, notFound) {
+		return nodeMemory(r)
+	}
+	return answer, err
+}
+
 func (r *request) memoryBreakdown() object {
-	used := int64(r.api.Monitor.Node().Memory)
+	var clients, objects int64
+	for _, h := range r.api.Monitor.Memory(r.maySee) {
+		clients += h.Clients.Used
+		objects += h.Objects.Used
+	}
+	return memoryCategories(int64(r.api.Monitor.Node().Memory), clients, objects)
+}
+
+// memoryCategories has all of RabbitMQ's categories, because rabbitmqadmin requires them. The accounts of clients are connection_other,
+// those of queues, exchanges and bindings queue_procs, and the rest is other_system.
+func memoryCategories(used, clients, objects int64) object {
 	o := object{"total": object{"rss": used, "allocated": used, "erlang": 0}, "strategy": "allocated"}
 	for _, name := range []string{
 		"connection_readers", "connection_writers", "connection_channels", "quorum_queue_procs", "quorum_queue_dlx_procs", "stream_queue_procs",
@@ -158,11 +193,6 @@ func (r *request) memoryBreakdown() object {
 		"mnesia", "quorum_ets", "metadata_store_ets", "other_ets", "binary", "msg_index", "code", "atom", "allocated_unused", "reserved_unallocated",
 	} {
 		o[name] = 0
-	}
-	var clients, objects int64
-	for _, h := range r.api.Monitor.Memory(r.maySee) {
-		clients += h.Clients.Used
-		objects += h.Objects.Used
 	}
 	o["connection_other"], o["queue_procs"], o["other_system"] = clients, objects, max(0, used-clients-objects)
 	return o

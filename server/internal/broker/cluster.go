@@ -3,7 +3,6 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
@@ -62,16 +61,12 @@ func (b *Broker) logKeeping() error {
 // mayDeliver reports whether a cluster's leader may hand out messages now. Without the lease, another leader might deliver the same ones.
 func (b *Broker) mayDeliver() bool { return !b.handover.paused.Load() && b.term.Leased() }
 
-// awaitLease waits until mayDeliver is true, or the term has ended. It polls, because that is rare: a leader without a
-// lease resigns within seconds, and a handover ends the term.
-func (b *Broker) awaitLease() error {
-	const interval = 5 * time.Millisecond
-	for !b.mayDeliver() {
-		select {
-		case <-b.term.Done():
-			return ErrNotLeader
-		case <-time.After(interval):
-		}
+// awaitLease waits until the lease is back, deliveries pause, or the term has ended. It polls, because that is rare: a leader without a
+// lease resigns within seconds.
+func (c *Connection) awaitLease() error {
+	term := c.vhost.broker.term
+	if c.pollInTerm(func() bool { return term.Leased() || c.paused() }); term.Ended() {
+		return ErrNotLeader
 	}
 	return nil
 }

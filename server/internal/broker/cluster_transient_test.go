@@ -82,6 +82,27 @@ func TestConfirmOfATransientMessageWaitsForTheMajority(t *testing.T) {
 	})
 }
 
+func TestTransientMessageStagedBeforeAnUpgradeWaitsForTheMajority(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &grouptest.Cluster{Outdated: true}
+		c := openWith(t, broker.Config{Cluster: cluster}).client()
+		selectConfirms(t, c.ch)
+		c.stage(c.ch, "", c.durable("q"), amqp.Properties{}, "m")
+		cluster.Upgrade()
+		passTime()
+		release := cluster.Hold(t)
+		c.flush()
+		passTime()
+		want(t, "early confirms", len(c.sink.confirms()), 0)
+		release()
+		passTime()
+		want(t, "confirms", len(c.sink.confirms()), 1)
+		c.f.crash(loseIndex)
+		want(t, "messages on the next leader", c.f.client().ready("q"), 1)
+	})
+}
+
 func TestSingleNodeWithAClustersFolderDropsNewTransientMessages(t *testing.T) {
 	t.Parallel()
 	f := open(t)

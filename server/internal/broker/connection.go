@@ -145,7 +145,8 @@ func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host}, protocol: protocolOf(sink.Facts()),
 	}
 	c.Rights.init(c)
-	c.Confirms.conn, c.Outlet.conn, c.Throttle.conn, c.Quota.conn, c.Memory.conn, c.Traces.conn = c, c, c, c, c, c
+	c.Outlet.init(c)
+	c.Confirms.conn, c.Throttle.conn, c.Quota.conn, c.Memory.conn, c.Traces.conn = c, c, c, c, c
 	c.publishing.Store(&nothingPublished)
 	c.Wake()
 	c.Owner, c.Peer = c, user.Peer
@@ -188,6 +189,7 @@ func (c *Connection) Close() {
 // Gone records that the connection will send nothing more.
 func (c *Connection) Gone() {
 	c.Outlet.stop()
+	c.Outlet.closeAutoAcks()
 	c.Memory.releaseAll()
 	c.Rights.stopExpiry()
 	c.vhost.connections.Lock()
@@ -229,6 +231,9 @@ func (c *Connection) Unreadable(d *queue.Delivery, damaged bool) (kept bool) {
 	}
 	c.vhost.LockQueues()
 	defer c.vhost.UnlockAndDispatch()
+	if d.StillQueued {
+		return !damaged && c.Outlet.postponeLocked(d)
+	}
 	return d.Session.Settle(d.Tag, false, outcome) == nil && !damaged
 }
 

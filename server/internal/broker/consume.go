@@ -154,7 +154,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 }
 
 // get calls take with a queue that the user may read, under the state lock. If take returns one of the errors by which [queue.Queue.Take]
-// asks for another try, get waits as needed and calls it again.
+// asks for another try, get waits as needed and calls it again. While deliveries pause for a handover, it may return nil without a call.
 func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 	vh := c.vhost
 	for {
@@ -182,7 +182,9 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 		if wait := c.waitBeforeGetLocked(q); wait != nil {
 			vh.UnlockQuiet()
 			vh.Topology.RUnlock()
-			if err := wait(); err != nil {
+			if err := wait(); errors.Is(err, errPaused) {
+				return nil
+			} else if err != nil {
 				return err
 			}
 			continue
@@ -228,10 +230,10 @@ func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
 	switch b := c.vhost.broker; {
 	case b.cfg.Cluster == nil:
-	case c.draining():
-		return c.awaitDrained
-	case !b.mayDeliver():
-		return b.awaitLease
+	case c.paused():
+		return c.holdPausedGet
+	case !b.term.Leased():
+		return c.awaitLease
 	case q.Durable && q.HasPriorities() && c.appended > b.term.Safe(): // the client's own last message may be the first to go
 		return func() error { return b.term.AwaitSafe(c.appended) }
 	}

@@ -49,7 +49,8 @@ func (c *Connection) Flush() error {
 	}
 	c.appended = stored.Last
 	c.routeCounts.flushSourcesLocked()
-	if c.batch.HasDuplicates() && c.confirming.pending() { // even a transient one is confirmed only once its original is safe
+	// Even a transient duplicate is confirmed only once its original is safe.
+	if c.confirming.pending() && (c.batch.HasDuplicates() || c.batch.KeptLate()) {
 		durable = true
 		c.Confirms.awaitWholeBatch()
 	}

@@ -33,6 +33,26 @@ func (b *Broker) HandingOver() bool { return b.handover.begun.Load() || b.term.E
 // PauseDeliveries stops deliveries for the rest of the term. Only a leader that is about to hand over may call it.
 func (b *Broker) PauseDeliveries() { b.handover.paused.Store(true) }
 
+// paused reports whether the connection gets no more deliveries, because the leader is about to hand over or the relay to stop.
+func (c *Connection) paused() bool { return c.vhost.broker.handover.paused.Load() || c.draining() }
+
+// errPaused makes a get find no message.
+var errPaused = errors.New("deliveries have paused")
+
+// holdPausedGet delays a get through a short pause, so that its client reconnects and does not take the queue for empty. The connection
+// reads nothing meanwhile. So the get finds no message if acks are outstanding, or if a long pause would hold up publishes.
+func (c *Connection) holdPausedGet() error {
+	b := c.vhost.broker
+	if !c.HasUnacked() {
+		deadline := time.Now().Add(2 * ackTimeout)
+		c.pollInTerm(func() bool { return c.RelayInterrupted() || !b.HandingOver() && time.Now().After(deadline) })
+	}
+	if b.term.Ended() || c.RelayInterrupted() {
+		return ErrNotLeader
+	}
+	return errPaused
+}
+
 // FinishDeliveries stops deliveries, and waits until none is unacked, or until ctx or the term ends. Clients are otherwise served as usual.
 // Only a cluster's leader may call it, and must call Drain next.
 func (b *Broker) FinishDeliveries(ctx context.Context) {

@@ -159,3 +159,22 @@ func TestHandoverLetsALongJobFinishWhilePublishingGoesOn(t *testing.T) {
 		want(t, "the next leader", c.f.client().drain("q"), "next")
 	})
 }
+
+func TestGetDuringAHandoverHoldsUpNoAck(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
+		c.sendConfirmed(c.durable("q"), "job")
+		c.drain("q")
+		c.sendConfirmed("q", "next")
+		done := inBackground(func() error { c.f.broker.FinishDeliveries(t.Context()); return nil })
+		synctest.Wait()
+		want(t, "the get of a client without a job", c.f.client().drain("q"), "")
+		began := time.Now()
+		want(t, "the worker's get", c.drain("q"), "")
+		want(t, "its duration", time.Since(began), time.Duration(0))
+		c.ack(1, false)
+		<-done
+		c.f.broker.Drain(t.Context())
+		c.f.restart()
+		want(t, "the next leader", c.f.client().drain("q"), "next")
+	})
+}

@@ -18,7 +18,8 @@ const (
 
 // Outlet passes the deliveries of a connection from the queues to its sink, and tracks them until they are sent. It implements [queue.Outlet].
 type Outlet struct {
-	conn *Connection
+	conn     *Connection
+	autoAcks *autoAcks // nil on a single node
 
 	// Guarded by the state lock.
 	pending      []queue.Delivery // not passed to the sink yet
@@ -37,6 +38,12 @@ type Outlet struct {
 type unsentBatch struct {
 	messages       int
 	floor, ceiling segment.LSN // lowest and highest LSN in the batch
+}
+
+func (o *Outlet) init(c *Connection) {
+	if o.conn = c; c.vhost.broker.cfg.Cluster != nil {
+		o.autoAcks = new(autoAcks)
+	}
 }
 
 // Room implements [queue.Outlet].
@@ -58,8 +65,7 @@ func (o *Outlet) takesMore() bool {
 
 func (o *Outlet) hasRoom() bool {
 	return o.bytes.Load()+o.pendingBytes < maxOutletBytes &&
-		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages() &&
-		(len(o.pending) < maxColdChecks || !o.conn.vhost.serving.autoAck.cold())
+		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages()
 }
 
 // Deliver implements [queue.Outlet].
@@ -75,7 +81,9 @@ func (o *Outlet) Deliver(d queue.Delivery) {
 // passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's
 // deliveries in tag order.
 func (o *Outlet) passOn() {
-	o.conn.vhost.serving.autoAck.release()
+	if o.autoAcks != nil {
+		o.autoAcks.passed += uint64(len(o.pending))
+	}
 	floor, ceiling := o.pending[0].LSN, o.pending[0].LSN
 	for i := range o.pending {
 		floor, ceiling = min(floor, o.pending[i].LSN), max(ceiling, o.pending[i].LSN)
@@ -93,15 +101,18 @@ func (o *Outlet) passOn() {
 // Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped
 // because the outlet was full are resumed once it is half empty.
 func (o *Outlet) Sent(messages int, bytes int64) {
-	if o.SentSome(messages, bytes) {
+	if o.Sending(messages); o.SentSome(messages, bytes) {
 		o.Resume()
 	}
 }
 
-// SentSome is Sent for a caller that cannot wait for the queues. If it returns true, another goroutine must call
-// [Outlet.Resume].
+// SentSome is Sent for a caller that cannot wait for the queues. It must follow [Outlet.Sending]. If it returns true, another
+// goroutine must call [Outlet.Resume].
 func (o *Outlet) SentSome(messages int, bytes int64) (resume bool) {
 	o.conn.Traces.flush()
+	if o.autoAcks != nil {
+		o.autoAcks.sent.Add(uint64(messages))
+	}
 	o.mu.Lock()
 	n, rest := 0, messages
 	for ; n < len(o.unsent) && o.unsent[n].messages <= rest; n++ {

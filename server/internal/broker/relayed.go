@@ -40,12 +40,6 @@ func (c *Connection) AwaitLastConfirms() {
 	c.pollInTerm(func() bool { return !c.Confirms.outstanding() || time.Now().After(deadline) })
 }
 
-// awaitDrained holds back a get until the draining relay's clients are closed.
-func (c *Connection) awaitDrained() error {
-	c.pollInTerm(c.RelayInterrupted)
-	return ErrNotLeader
-}
-
 // pollInTerm waits until done returns true or the term ends.
 func (c *Connection) pollInTerm(done func() bool) {
 	const interval = 10 * time.Millisecond

@@ -39,7 +39,6 @@ type VHost struct {
 		touched   []*Connection       // connections with deliveries to pass on
 		askedSync segment.LSN         // highest LSN for which a sync was requested
 		replies   map[string]*Session // direct reply-to consumers, by reply address
-		autoAck   autoAckCheck
 	}
 }
 
@@ -67,7 +66,7 @@ func (b *Broker) newVHost(h *state.Host) state.Leader {
 	vh := &VHost{Host: b.In(h), broker: b}
 	vh.connections.open = make(map[*Connection]struct{})
 	if b.cfg.Cluster != nil {
-		h.Queues.Agenda.AwaitsRepair = vh.awaitsRepair
+		h.Queues.Agenda.DeferAutoAck = deferAutoAck
 	}
 	if !b.state.Replaying() { // begin adds the hosts that remain after the replay
 		b.counted.enter(vh)

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 )
@@ -24,6 +25,24 @@ func TestSuccessorIsTheNodeThatStartedLast(t *testing.T) {
 	})
 }
 
+func TestRollingRestartChangesTheLeaderTwiceOnlyIfItBeginsThere(t *testing.T) {
+	running(t, func(s *sim) {
+		for place, most := range []int{2, 1, 1} {
+			leader, changes := s.leader(), 0
+			for _, m := range slices.Insert(s.others(leader), place, leader) {
+				m.stop()
+				m.start()
+				if pass(3 * time.Second); s.leader() != leader {
+					leader, changes = s.leader(), changes+1
+				}
+			}
+			if changes > most {
+				t.Errorf("%d changes with the leader in place %d, want at most %d", changes, place, most)
+			}
+		}
+	})
+}
+
 func TestOnlyAPlannedHandoverWaitsForUnackedMessages(t *testing.T) {
 	const wait = 20 * time.Second
 	for name, c := range map[string]struct {
@@ -32,6 +51,12 @@ func TestOnlyAPlannedHandoverWaitsForUnackedMessages(t *testing.T) {
 	}{
 		"transfer": {func(s *sim, m *machine) { s.must(m.node.Load().Transfer(s.Context(), "")) }, true},
 		"stop":     {func(_ *sim, m *machine) { m.stop() }, true},
+		"crash during the wait": {func(s *sim, m *machine) {
+			m.node.Load().Yield("", false)
+			pass(time.Second)
+			m.kill()
+			s.leader()
+		}, false},
 		"disk hangs during the wait": {func(s *sim, m *machine) {
 			m.node.Load().Yield("", false)
 			m.hang()

@@ -176,6 +176,7 @@ func (o *Output) Flush() (n int) {
 		defer c.Client.Throttle.SentCold(len(o.Buf) + o.spliced)
 	}
 	if !o.failed && len(o.Buf)+o.spliced+o.sealed > 0 {
+		o.beginWrite()
 		var err error
 		if n, err = o.write(); err != nil {
 			if errors.Is(err, syscall.EFAULT) {
@@ -187,6 +188,13 @@ func (o *Output) Flush() (n int) {
 	o.sealed = 0
 	o.Finish()
 	return n
+}
+
+// beginWrite completes the auto-acks of the gathered deliveries before the client can see them.
+func (o *Output) beginWrite() {
+	if o.messages > 0 {
+		o.conn.Client.Outlet.Sending(o.messages)
+	}
 }
 
 // Finish reports the gathered deliveries as sent, and drops any bytes that are left. It does not write or sleep.
@@ -215,6 +223,7 @@ func (o *Output) FlushFull() int {
 // TryWrite writes as much of Buf as the socket takes at once. If [Output.Pending] is true afterwards, the caller must have the rest
 // flushed. An error shows in that Flush. The connection must be [Conn.NonBlocking], and nothing may be spliced.
 func (o *Output) TryWrite() int {
+	o.beginWrite()
 	if secure := o.conn.secure(); secure != nil {
 		o.sent, o.sealed = secure.TryWrite(o.Buf)
 	} else {

@@ -236,7 +236,7 @@ func (w *Writer) encode() {
 }
 
 func (w *Writer) delivery(d *queue.Delivery) error {
-	if w.out.failed {
+	if w.out.failed || w.conn.Client.Outlet.LeftToNextLeader(d) {
 		return nil
 	}
 	if view, soon := w.out.View, w.next+hintAhead; view.WantsPrefetch() {

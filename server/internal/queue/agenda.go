@@ -22,9 +22,9 @@ type Agenda struct {
 	KeyLimit func() int64
 	// KeepsTransient, if set, reports whether a classic queue keeps the transient message in a record over a restart. It takes no lock.
 	KeepsTransient func(*Declaration, segment.LSN) bool
-	// AwaitsRepair, if set, is asked before an auto-ack delivery of a durable message. It reports whether the message cannot be read here,
-	// and must stay for another node. Otherwise the delivery follows.
-	AwaitsRepair func(segment.LSN) bool
+	// DeferAutoAck, if set, is offered the auto-ack of a durable message just before the session's outlet gets the delivery. If it returns
+	// false, the message is removed at once.
+	DeferAutoAck func(*Session, AutoAck) bool
 
 	dispatched   int64 // time of the last dispatch, in ms
 	declineMarks int   // of all queues

@@ -207,17 +207,18 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 
 // send delivers a message that has been taken to a consumer.
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
-	if c.NoAck && q.postponeIfUnreadable(l.entry(e)) {
-		return
+	d := q.newDelivery(c.Session, c, l, e, c.NoAck, now)
+	if c.NoAck {
+		q.autoAck(&d, l.entry(e))
 	}
-	c.Session.outlet.Deliver(q.newDelivery(c.Session, c, l, e, c.NoAck, now))
+	c.Session.outlet.Deliver(d)
 	c.spend(e.LSN, e.Size)
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
 		q.keys.grouped().keep(c, l.entry(e))
 	}
 }
 
-// newDelivery assigns a delivery tag to an entry. It removes the entry if noAck is set, and otherwise records it as unsettled.
+// newDelivery assigns a delivery tag to an entry, and records it as unsettled. With noAck, the caller settles it instead.
 func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Delivery {
 	if c != nil && c.Transfers && !noAck {
 		e.Returns, e.Wait = 0, 0 // the counts would become headers of the moved message
@@ -233,11 +234,9 @@ func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, no
 	if c == nil {
 		s.beginGetting(q)
 	}
-	if noAck {
-		q.remove(l.entry(e), segment.RemovedAutoAcked, s.refOf(q, c))
-		return d
+	if !noAck {
+		s.addUnacked(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
 	}
-	s.addUnacked(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
 	return d
 }
 
@@ -268,10 +267,10 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 		}
 		return false, err
 	}
-	if noAck && q.postponeIfUnreadable(l.entry(&e)) {
-		return false, nil
-	}
 	d := q.newDelivery(s, nil, l, &e, noAck, now)
+	if noAck {
+		q.autoAck(&d, l.entry(&e))
+	}
 	d.Remaining = uint32(q.Ready())
 	s.outlet.Deliver(d)
 	return true, nil

@@ -31,6 +31,7 @@
 //	dead_letters.go   the backlog of the dead-letter worker
 //	declines.go       messages that a consumer cannot take
 //	postponed.go      messages that cannot be read from disk
+//	auto_ack.go       auto-acks that wait until their messages are read
 //	annotations.go    annotations of returned messages
 //	demand.go         idle consumers, for federation
 //	grace.go          expiry and limits while a consumer waits for the broker

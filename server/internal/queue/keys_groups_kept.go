@@ -9,6 +9,8 @@ import (
 // messages that it holds leave the group's list, so the head is the next message for it. No other consumer gets that head.
 //
 // A queue with retry delays does not allow this, because a retry of one message could not hold back the later ones.
+//
+// An [AutoAck] keeps its group in the same way, in any queue.
 
 // keptGroups is the part of groups for such consumers.
 type keptGroups struct {
@@ -29,7 +31,14 @@ const keptBytes = 64
 
 // keep is called when a consumer has been given the head of a group, and must settle it.
 func (gs *groups) keep(c *Consumer, e entry) {
-	if key := gs.keys.of(e); c.OwnsGroups && gs.q.rules.RetryDelays == "" && gs.q.rules.RetryMin == 0 && gs.noteKept(c, key, e.lsn) {
+	if c.OwnsGroups && gs.q.rules.RetryDelays == "" && gs.q.rules.RetryMin == 0 {
+		gs.letFollow(c, e)
+	}
+}
+
+// letFollow allows a consumer the next message of a group while e is in flight. It does nothing if c is nil.
+func (gs *groups) letFollow(c *Consumer, e entry) {
+	if key := gs.keys.of(e); gs.noteKept(c, key, e.lsn) {
 		gs.leave(key, e.lsn)
 	}
 }

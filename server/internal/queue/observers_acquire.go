@@ -74,6 +74,9 @@ func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Ta
 	}
 	c.acquiring.hasAcquired = true
 	tag := q.newDelivery(c.Session, nil, l, &e, noAck, now).Tag
+	if noAck { // the client has the message already
+		q.remove(l.entry(&e), segment.RemovedAutoAcked, c.Session.refOf(q, nil))
+	}
 	if q.rules.Groups {
 		if !noAck {
 			q.keys.grouped().keep(c, l.entry(&e))

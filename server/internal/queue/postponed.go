@@ -23,16 +23,6 @@ func (p *postponed) add(q *Queue, e entry) {
 	}
 }
 
-// postponeIfUnreadable postpones a taken entry that an auto-ack delivery would lose, and reports whether it did.
-func (q *Queue) postponeIfUnreadable(e entry) bool {
-	if q.agenda.AwaitsRepair == nil || e.transient || !q.Durable || !q.agenda.AwaitsRepair(e.lsn) {
-		return false
-	}
-	q.stats.changing()
-	q.postponed.add(q, e)
-	return true
-}
-
 // rescanLater makes sure that a batch ends after unreadWait. Groups and selectors then rescan all messages.
 func (p *postponed) rescanLater(q *Queue) {
 	const batchSpan = 1000 // ms

@@ -26,6 +26,8 @@ type Delivery struct {
 	Redelivered bool
 	// InDoubt reports that an application may have processed the message, even if no delivery has failed.
 	InDoubt bool
+	// StillQueued reports that the message waits in its queue as an [AutoAck].
+	StillQueued bool
 }
 
 // Outlet is a queue's view of a connection. Its methods run under the state lock, and must neither block nor call back.

@@ -231,14 +231,18 @@ func (m *member) publicCause(status *api.ClusterStatus) string {
 	return "waiting for the cluster"
 }
 
+// leads reports whether the term is still running. It ignores the lease, which a short pause of the followers interrupts: a load balancer
+// would drop clients that the leader is about to serve again. Without a majority, the term ends within seconds.
+func (t *term) leads() bool { return !chans.Closed(t.broker.TermDone()) }
+
 // commits reports whether a term leads, and is not stalled.
 func (m *member) commits(t *term) bool {
 	node := m.groups.Node(t.group)
-	return t.broker.Leads() && node != nil && api.WhyStalled(node.Status().Members) == ""
+	return t.leads() && node != nil && api.WhyStalled(node.Status().Members) == ""
 }
 
 func (m *member) WhyNotLeader() string {
-	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.broker.Leads() }) {
+	if !slices.ContainsFunc(m.terms(), (*term).leads) {
 		return "not the leader"
 	}
 	if !slices.ContainsFunc(m.terms(), m.commits) {

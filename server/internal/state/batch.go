@@ -33,6 +33,7 @@ type Batch struct {
 
 	// Rerouted is set if Commit found more queues for some messages, which may then no longer be transient: see reroute.go.
 	Rerouted bool
+	keepable bool   // a message was staged as transient for a queue that may begin to keep it: see KeptLate
 	refused  bool   // a full queue has refused a message
 	rebinds  uint64 // the host's rebinds that all routes in the batch reflect
 
@@ -53,7 +54,9 @@ type publish struct {
 // Publish adds a message and reports whether it is transient. No restart brings such a message back, so its confirm waits for no sync
 // (CONF-04b).
 func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) {
-	transient = r.loses(p)
+	if transient = r.loses(p); transient && r.classic != nil {
+		b.keepable = true
+	}
 	size := b.write(h, p, r, transient)
 	b.publishes = append(b.publishes, publish{})
 	added := &b.publishes[len(b.publishes)-1]
@@ -268,7 +271,7 @@ func (b *Batch) Reset() {
 	clear(b.streamed)
 	b.streamed = b.streamed[:0]
 	clear(b.loads)
-	b.counted, b.indexBytes, b.Rerouted, b.refused = 0, 0, false, false
+	b.counted, b.indexBytes, b.Rerouted, b.refused, b.keepable = 0, 0, false, false, false
 	if b.claims != nil {
 		if b.claims.reset(); cap(b.claims.staged) > keepPublishes {
 			b.claims = nil

@@ -38,6 +38,10 @@ func (h *Host) KeepsTransientIn(d *queue.Declaration, lsn segment.LSN) bool {
 	return d.Quorum || d.Stream || d.Durable && h.of.keeping.covers(lsn) && schema.MayKeepTransient(d.Name)
 }
 
+// KeptLate reports whether a queue keeps a message that [Batch.Publish] has called transient, because the rule changed before the append.
+// The batch must have been committed.
+func (b *Batch) KeptLate() bool { return b.keepable && b.host.of.keeping.covers(b.first) }
+
 // CommitKeeping logs a new result of KeepsTransient, and applies it. Only a leader calls it.
 func (s *State) CommitKeeping(log Log, keep bool) error {
 	batch := segment.Batch{Vital: true} // a start needs it

@@ -164,6 +164,10 @@ func (w *writer) putBack(rest []queue.Delivery) {
 
 // delivery appends a message from a queue. It returns false if an in-flight message must complete first.
 func (w *writer) delivery(d *queue.Delivery) bool {
+	if w.conn.Client.Outlet.LeftToNextLeader(d) {
+		w.Count(d)
+		return true
+	}
 	sent, err := false, error(nil)
 	err = w.View.Read(d.LSN, func(r segment.Record) error {
 		p, err := r.Publish()

@@ -1,0 +1,175 @@
+package e2e_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+// The default outlasts the wait for acks that every handover has.
+var transferJobTime = flag.Duration("transfers.job", 1200*time.Millisecond, "duration of a job in TestTenTransfers")
+
+// jobClients publish and work with the defaults of most libraries: transient messages, and an exchange that is not durable.
+type jobClients struct {
+	confirmed []string // owned by the publisher
+	runs      sync.Map // by body
+	started   atomic.Int64
+	repeated  atomic.Int64
+}
+
+// repeatOnChannel calls step until ctx ends, and reconnects whenever it fails.
+func repeatOnChannel(ctx context.Context, url string, step func(*amqp.Channel) error) {
+	for ctx.Err() == nil {
+		if conn, err := amqp.Dial(url); err == nil {
+			for ch, err := conn.Channel(); err == nil && ctx.Err() == nil; {
+				err = step(ch)
+			}
+			conn.Close()
+		}
+		time.Sleep(50 * time.Millisecond) // pause: between attempts
+	}
+}
+
+// publish never sends a body twice, so only the broker can repeat a job.
+func (j *jobClients) publish(ch *amqp.Channel) error {
+	time.Sleep(50 * time.Millisecond) // pause: the publisher's rate
+	if err := ch.Confirm(false); err != nil {
+		return err
+	}
+	body := fmt.Sprint(time.Now().UnixNano())
+	confirm, err := ch.PublishWithDeferredConfirm("work", "", false, false, amqp.Publishing{Body: []byte(body)})
+	if err == nil && confirm.Wait() {
+		j.confirmed = append(j.confirmed, body)
+	}
+	return err
+}
+
+func (j *jobClients) note(body string) {
+	if _, again := j.runs.LoadOrStore(body, true); again {
+		j.repeated.Add(1)
+	}
+}
+
+func (j *jobClients) work(job *amqp.Delivery) error {
+	j.note(string(job.Body))
+	j.started.Add(1)
+	time.Sleep(*transferJobTime) // pause: the job
+	return job.Ack(false)
+}
+
+func (j *jobClients) consume(ctx context.Context, ch *amqp.Channel) error {
+	if err := ch.Qos(1, 0, false); err != nil {
+		return err
+	}
+	jobs, err := ch.Consume("jobs", "", false, false, false, false, nil)
+	for err == nil && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case job, open := <-jobs:
+			if !open {
+				return amqp.ErrClosed
+			}
+			err = j.work(&job)
+		}
+	}
+	return err
+}
+
+// poll gets the next job while it still holds the last one.
+func (j *jobClients) poll(ctx context.Context, ch *amqp.Channel) error {
+	job, found, err := ch.Get("jobs", false)
+	for found && err == nil && ctx.Err() == nil {
+		last := job
+		if job, found, err = ch.Get("jobs", false); err == nil {
+			err = j.work(&last)
+		}
+	}
+	return err
+}
+
+func TestTenTransfersLoseNoMessageAndRepeatNoJob(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, "--cluster-handover-wait", "1m")
+	first := c.Nodes[0]
+	untilAnswered(t, first, http.MethodPut, "/api/exchanges/%2F/work", map[string]any{"type": "fanout", "durable": false}, nil)
+	untilAnswered(t, first, http.MethodPut, "/api/queues/%2F/jobs", map[string]any{"durable": true}, nil)
+	untilAnswered(t, first, http.MethodPost, "/api/bindings/%2F/e/work/q/jobs", map[string]any{}, nil)
+
+	var j jobClients
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for i, step := range []func(*amqp.Channel) error{
+		j.publish,
+		func(ch *amqp.Channel) error { return j.consume(ctx, ch) },
+		func(ch *amqp.Channel) error { return j.poll(ctx, ch) },
+	} {
+		clients.Go(func() { repeatOnChannel(ctx, c.Nodes[i].URL, step) })
+	}
+	for range 10 {
+		before := j.started.Load()
+		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a running job", func() bool { return j.started.Load() > before })
+		c.Transfer(t, nil)
+	}
+	stop()
+	clients.Wait()
+	wantEqualDigests(t, c)
+
+	var rest []struct{ Payload string }
+	untilAnswered(t, first, http.MethodPost, "/api/queues/%2F/jobs/get", map[string]any{"count": 10_000, "ackmode": "ack_requeue_true", "encoding": "auto"}, &rest)
+	for _, m := range rest {
+		j.note(m.Payload)
+	}
+	lost := 0
+	for _, body := range j.confirmed {
+		if _, found := j.runs.Load(body); !found {
+			lost++
+		}
+	}
+	t.Logf("%d of %d confirmed messages lost, %d of %d jobs repeated", lost, len(j.confirmed), j.repeated.Load(), j.started.Load())
+	if lost > 0 || j.repeated.Load() > 0 {
+		t.Fail()
+	}
+}
+
+// wantEqualDigests lets each node of an idle cluster lead, and compares the messages in their queues.
+func wantEqualDigests(t *testing.T, c *brokertest.Cluster) {
+	t.Helper()
+	digests := make([]struct{ Queues []any }, len(c.Nodes))
+	for i, n := range c.Nodes {
+		untilAnswered(t, c.Transfer(t, n), http.MethodGet, "/api/digest", nil, &digests[i])
+		if len(digests[i].Queues) == 0 || !reflect.DeepEqual(digests[i], digests[0]) {
+			t.Errorf("node %s has %v, and the first node %v", n.Name, digests[i], digests[0])
+		}
+	}
+}
+
+func TestLeaderPassesItsProbesWhileItsFollowersPause(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t)
+	leader := c.AwaitReady(t)
+	began := time.Now()
+	for _, n := range c.Others(leader) {
+		n.Signal(syscall.SIGSTOP)
+		defer n.Signal(syscall.SIGCONT)
+	}
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the end of the leadership", func() bool {
+		leads, ready := leader.Probe("leader"), leader.Probe("ready")
+		if paused := time.Since(began); paused < 2*time.Second && (leads != nil || ready != nil) {
+			t.Fatalf("after %v: leader: %v; ready: %v", paused, leads, ready)
+		}
+		return leads != nil
+	})
+}
