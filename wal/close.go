@@ -37,7 +37,9 @@ func (l *Log) Close() error {
 	l.mu.Unlock()
 	if started && err == nil {
 		l.retiring.Lock()
-		err = l.sealAll()
+		if err = l.sealAll(); err == nil {
+			l.noteCleanClose()
+		}
 		l.restoreStartReserve()
 		l.retiring.Unlock()
 		if errors.Is(err, ErrFull) { // all is synced, and the spares are left for the next start

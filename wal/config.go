@@ -62,6 +62,8 @@ type Config struct {
 	Follows bool
 	// Member is nil unless the log belongs to a cluster.
 	Member *Member
+	// After is the [Log.CleanClose] of the last log that was started in Dir, or nil. Only Cut may have changed the files since.
+	After *CleanClose
 
 	// Catalogue returns a topology snapshot: records that let a segment be read without the older ones. It is called under the
 	// append lock when a segment starts, and must not call the log. The caller may change the batches under that lock only, and

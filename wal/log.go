@@ -27,6 +27,8 @@ type Log struct {
 
 	found found // left by Open for Start, which cleans it up
 
+	cleanClose *CleanClose // set by Close
+
 	fileList                  // list and last record move under mu
 	written     atomic.Int64  // bytes appended since Start; moves under mu
 	covered     atomic.Int64  // how many of them are durable, at least; moved by the syncer
@@ -109,7 +111,8 @@ type Log struct {
 	stats       stats       // immutable but for its atomics
 
 	// Owned by the preallocator's goroutine.
-	allocated            int // files since Start
+	allocated            int             // files since Start
+	wiped                map[string]bool // the found spares that need no wipe, until they are taken
 	preallocationLimiter rateLimiter
 	reportedFull         int64 // when the full disk was logged last, in milliseconds since 1970; 0 = never
 	footerPending        bool  // a footer found no room and is retried

@@ -169,7 +169,9 @@ func (l *Log) makeSpare(size int64, recycled string, number uint64) (*spare, err
 		if info, err := file.Stat(); err != nil || info.Size() != size || hasOtherNames(info) {
 			return discard(err)
 		}
-		if err := l.wipe(file); err != nil {
+		if l.wiped[path] {
+			delete(l.wiped, path)
+		} else if err := l.wipe(file); err != nil {
 			if noSpace(err) { // it is deleted, and the next spare takes its place
 				l.mu.Lock()
 				l.mu.reserveOwed = true

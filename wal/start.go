@@ -26,7 +26,7 @@ func (l *Log) Start() error {
 		return fmt.Errorf("start log %s: already started or closed", l.cfg.Dir)
 	}
 	l.mu.started = true
-	l.mu.recycled = l.found.spares
+	l.mu.recycled = l.sortFoundSpares()
 	l.mu.Unlock()
 
 	if err := l.removeSuperseded(); err != nil {
@@ -40,7 +40,7 @@ func (l *Log) Start() error {
 			return l.startFailed(err)
 		}
 	}
-	if c := l.found.newest; c != nil && c.torn == nil && c != l.found.empty {
+	if c := l.found.newest; c != nil && c.torn == nil && c != l.found.empty && l.cfg.After == nil {
 		// An earlier process may not have synced this footer, and only one footer may be unsynced at a time.
 		if err := l.syncFound(c); err != nil {
 			return l.startFailed(err)
@@ -51,9 +51,11 @@ func (l *Log) Start() error {
 			return l.startFailed(err)
 		}
 	}
-	// Sync the names too: an earlier process may have ended between a rename and its sync.
-	if err := l.disk.sync(l.dir); err != nil {
-		return l.startFailed(err)
+	if l.cfg.After == nil {
+		// Sync the names too: an earlier process may have ended between a rename and its sync.
+		if err := l.disk.sync(l.dir); err != nil {
+			return l.startFailed(err)
+		}
 	}
 	if l.cfg.Follows { // a leader has had its log open as a follower
 		l.saveInventory()

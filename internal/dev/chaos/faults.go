@@ -159,7 +159,7 @@ var faults = []fault{
 	{name: "slow syncs during an election", needs: tracing, inject: func(r *run, n roles) {
 		r.slowSyncs(500*time.Millisecond, n.follower, n.other)
 		r.kill(n.leader)
-		r.await("a confirm from the slow majority", r.newConfirms()) // it is not sound, so maxOutage does not apply
+		r.awaitService()
 	}},
 	{name: "flipped bits", inject: func(r *run, n roles) {
 		victim := r.victim(n)

@@ -10,7 +10,8 @@
 //
 // A leader's folder is open as a broker, and any other node's as a follower. Raft keeps running while it is reopened. So to the broker
 // each term is a start, and to clients each change of leader is a restart. Each term begins a segment, which makes the first batch
-// headers of the segments a table of terms. An uncommitted suffix is cut while the folder is closed.
+// headers of the segments a table of terms. An uncommitted suffix is cut while the log is closed. The index's database stays open, which
+// saves most of the syncs: see store.Carryover.
 //
 // Both roles apply a batch when they write it, and store a checkpoint only once all that it reflects is committed. A state with
 // uncommitted batches is simply dropped, and replayed from the last checkpoint. Applying only committed batches on followers was

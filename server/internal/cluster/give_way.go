@@ -23,10 +23,10 @@ const (
 type penalty int
 
 const (
-	noPenalty penalty = iota
-	oldPenalty
-	freshPenalty
-	newPenalty
+	noPenalty     penalty = iota
+	lightPenalty          // leadership does not return to the node for balance
+	mediumPenalty         // also, a leader with a slow disk waits longer before it hands over to the node
+	heavyPenalty          // also, the node counts as evidence of a fault that all nodes share
 )
 
 // setbacks has the times at which a replica last failed as a leader. The replica's mutex guards it.
@@ -35,11 +35,11 @@ type setbacks struct{ gaveWayAt, resignedAt time.Time }
 func (s *setbacks) penalty() penalty {
 	switch age := time.Since(s.gaveWayAt); {
 	case age < 20*time.Second:
-		return newPenalty
+		return heavyPenalty
 	case age < 3*sharedFaultTimeout:
-		return freshPenalty
+		return mediumPenalty
 	case age < 15*time.Minute:
-		return oldPenalty
+		return lightPenalty
 	}
 	return noPenalty
 }
@@ -83,7 +83,7 @@ func (o *opening) overdueLocked(lasted, timeout time.Duration) bool {
 	if lasted < timeout {
 		return false
 	}
-	justGaveWay := func(m member) bool { return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.Penalty == newPenalty }
+	justGaveWay := func(m member) bool { return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.Penalty == heavyPenalty }
 	if p.shared = p.shared || r.state.Membership.spare(justGaveWay) >= 0; p.shared && time.Since(o.since)-lasted < youngTerm {
 		timeout = sharedFaultTimeout
 	}

@@ -203,11 +203,11 @@ func (o *opening) checkFitLocked() {
 		return
 	}
 	why, blocked, limit := "", time.Duration(0), slowDisk
-	if r.peers[successor.ID].report.Penalty >= freshPenalty { // all disks may be slow
+	if r.peers[successor.ID].report.Penalty >= mediumPenalty { // all disks may be slow
 		limit *= 3
 	}
 	if !o.barrierSince.IsZero() {
-		blocked = o.progress.since(o.barrierSince)
+		blocked = r.pauses.since(o.barrierSince)
 	}
 	switch of := o.conditionsLocked(); {
 	case r.damage != nil: // a follower may need that record
@@ -221,7 +221,7 @@ func (o *opening) checkFitLocked() {
 		why = "its data folder does not open"
 	case r.own.DiskFull:
 		why = "its disk is full"
-	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && o.progress.since(r.unsynced[0].at) > limit:
+	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && r.pauses.since(r.unsynced[0].at) > limit:
 		why, r.setbacks.gaveWayAt = "its disk is slow", time.Now()
 	case blocked > limit:
 		why, r.setbacks.gaveWayAt = "its disk does not answer", time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -58,6 +59,9 @@ func (r *replica) newOpening(term uint64) *opening {
 
 // Member implements group.Cluster.
 func (o *opening) Member() *wal.Member { return &o.member }
+
+// Carryover implements store.Carrier.
+func (o *opening) Carryover() *store.Carryover { return &o.replica.carryover }
 
 // Began implements group.Cluster.
 func (o *opening) Began(handle *group.Term, log *wal.Log) {
@@ -223,5 +227,6 @@ func (l *leadership) init() {
 	l.room.Store(math.MaxUint64)
 	l.wakeManager, l.drain, l.drained, l.closed = make(chan struct{}, 1), make(chan struct{}), make(chan struct{}), make(chan struct{})
 	l.changing, l.copying = make(chan struct{}, 1), make(chan struct{}, 1)
+	l.progress.checkedAt = time.Now()
 	l.since, l.senders, l.joining = time.Now(), make(map[memberID]*sender), make(map[string]member)
 }

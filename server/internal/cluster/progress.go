@@ -16,7 +16,6 @@ const stallTimeout = 3 * time.Second
 // which the process was paused does not count. The replica's mutex guards it.
 type progress struct {
 	checkedAt time.Time
-	resumedAt time.Time // the end of the last pause
 	commit    uint64
 	pending   bool // entries were uncommitted at the last check
 
@@ -26,24 +25,10 @@ type progress struct {
 	shared    bool          // a majority had just given way when this node failed too
 }
 
-// step returns the time since the last call, or 0 after a pause. The calls are at most interval apart while the process runs.
-func (p *progress) step(interval time.Duration) time.Duration {
-	elapsed := time.Since(p.checkedAt)
-	if p.checkedAt = time.Now(); elapsed > 2*interval {
-		p.resumedAt = p.checkedAt
-		return 0
-	}
-	return elapsed
-}
-
-// since is like time.Since, but goes back no further than the last pause.
-func (p *progress) since(t time.Time) time.Duration {
-	return min(time.Since(t), time.Since(p.resumedAt))
-}
-
 func (o *opening) noteProgressLocked() {
 	r, p, members := o.replica, &o.progress, &o.replica.state.Membership
-	elapsed := p.step(reportEvery + r.tickLength())
+	elapsed := r.pauses.since(p.checkedAt)
+	p.checkedAt = r.pauses.tickedAt
 	if p.pending && p.commit == r.commit {
 		lacksEntries := func(m member) bool { return o.awaitsEntriesLocked(m) || r.cutOffLocked(m.ID) }
 		if p.stalled += elapsed; members.spare(lacksEntries) >= 0 {

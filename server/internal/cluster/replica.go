@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -52,6 +53,8 @@ type replica struct {
 
 	safe atomic.Uint64 // the last record known to be committed; moves under mu
 
+	carryover store.Carryover // owned by the opening, and by the writer while there is none
+
 	// mu guards the remaining fields. Release it with unlock after raft was given anything.
 	mu      sync.Mutex
 	raft    *raft.RawNode // nil before the folder is open, and after a panic
@@ -74,7 +77,7 @@ type replica struct {
 	beat       bool               // raft has sent a heartbeat in this tick
 	beatAt     time.Time          // when the last heartbeat of a leader arrived
 	nextReport int64              // the number of the tick
-	tickedAt   time.Time
+	pauses     pauses
 	beatTime   heartbeatTime
 	election   election
 	steering   steering

@@ -63,6 +63,7 @@ type machine struct {
 	setting       atomic.Int64
 	clockError    atomic.Int64 // a time.Duration
 	syncTime      atomic.Int64 // of the member file; a time.Duration
+	logSyncTime   atomic.Int64 // of the log's files
 	silentUntil   atomic.Int64 // see silence
 	full, failing atomic.Bool
 	hung          atomic.Pointer[chan struct{}] // syncs wait until it is closed
@@ -241,6 +242,8 @@ func (m *machine) disk() wal.Disk {
 		Datasync: func(file *os.File) error {
 			if filepath.Base(file.Name()) == "member" {
 				pass(time.Duration(m.syncTime.Load()))
+			} else {
+				pass(time.Duration(m.logSyncTime.Load()))
 			}
 			if hung := m.hung.Load(); hung != nil {
 				<-*hung

@@ -25,6 +25,9 @@ type steering struct {
 	since       time.Time
 }
 
+// active reports whether a correction may be due at the next tick.
+func (s *steering) active() bool { return s.provisional || s.off != 0 }
+
 // correction returns what to add to the cluster's time. offsets says how far each known clock is ahead of that time.
 func (s *steering) correction(offsets []time.Duration, majority int) time.Duration {
 	if len(offsets) < majority {
@@ -53,7 +56,7 @@ func (s *steering) correction(offsets []time.Duration, majority int) time.Durati
 	return off
 }
 
-// steerTimeLocked corrects the broker's time. It is called at each tick.
+// steerTimeLocked corrects the broker's time. It is called with each report, and at each tick while the steering is active.
 func (o *opening) steerTimeLocked() {
 	if o.leader == nil {
 		return

@@ -13,7 +13,10 @@ type tick struct {
 // tickLocked advances raft's clock.
 func (r *replica) tickLocked(t tick) {
 	defer r.ticking.Store(false)
-	r.notePauseLocked(t)
+	if r.pauses.noteTick(heartbeatTicks * r.tickLength()) {
+		// A report judges the disk and the peers by how long they have not answered, and their answers have not been read yet.
+		r.nextReport = t.number + r.reportTicks()
+	}
 	r.excuseFollowersLocked()
 	waits := r.awaitsVotesLocked() || r.awaitsLeaderLocked()
 	advance := func() {
@@ -32,15 +35,17 @@ func (r *replica) tickLocked(t tick) {
 	}
 	r.steady.Store(r.beat || r.lead != r.id && time.Since(r.beatAt) < (heartbeatTicks+1)*r.tickLength())
 	if r.lead != 0 {
-		r.ledAt = time.Now()
+		r.ledAt = r.pauses.tickedAt
 	} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
 		r.node.setLeader("", r.term)
 	}
 	if o := r.leading; o != nil {
 		o.renewLocked() // the voters may have changed
-		o.steerTimeLocked()
+		if r.steering.active() || t.number >= r.nextReport {
+			o.steerTimeLocked()
+		}
 		if o.Leased() {
-			r.readiness = readiness{leasedAt: r.tickedAt, caughtUpAt: r.tickedAt}
+			r.readiness = readiness{leasedAt: r.pauses.tickedAt, caughtUpAt: r.pauses.tickedAt}
 		}
 	}
 	if t.number >= r.nextReport {
@@ -53,13 +58,4 @@ func (r *replica) tickLocked(t tick) {
 // reportTicks returns the number of ticks between two reports.
 func (r *replica) reportTicks() int64 {
 	return int64((reportEvery + r.tickLength() - 1) / r.tickLength())
-}
-
-// notePauseLocked postpones the next report after a pause of the whole process. A report judges the disk and the peers by how long they
-// have not answered, and their answers have not been read yet.
-func (r *replica) notePauseLocked(t tick) {
-	if !r.tickedAt.IsZero() && time.Since(r.tickedAt) > heartbeatTicks*r.tickLength()+slowDisk/2 {
-		r.nextReport = t.number + r.reportTicks()
-	}
-	r.tickedAt = time.Now()
 }

@@ -236,7 +236,7 @@ func (r *replica) apply(w write) error {
 
 // reopen closes the folder, removes the entries after index keep, and opens it in another role.
 func (r *replica) reopen(o *opening, keep uint64) error {
-	if err := r.closeFolder(false); err != nil {
+	if err := r.closeOpening(false); err != nil {
 		return err
 	}
 	if r.written.Index < keep { // this node was deposed before its broker could write raft's first entry
@@ -250,7 +250,7 @@ func (r *replica) reopen(o *opening, keep uint64) error {
 	if o.term != 0 {
 		o.member.Next = keep + 1
 		r.setOpening(o)
-		go o.lead() // closeFolder waits for it
+		go o.lead() // closeOpening waits for it
 		return nil
 	}
 	if err := r.openFollower(o); err != nil {
@@ -363,8 +363,13 @@ func (r *replica) openFound() error {
 	return nil
 }
 
-// closeFolder closes the broker or the follower, which syncs the log. With checkpoint, a follower whose log is all committed writes one.
+// closeFolder is like closeOpening, but keeps nothing open for the next role, so the files may be replaced.
 func (r *replica) closeFolder(checkpoint bool) error {
+	return errors.Join(r.closeOpening(checkpoint), r.carryover.Release(r.logger))
+}
+
+// closeOpening closes the broker or the follower, which syncs the log. With checkpoint, a follower whose log is all committed writes one.
+func (r *replica) closeOpening(checkpoint bool) error {
 	o := r.opening
 	if o == nil {
 		return nil

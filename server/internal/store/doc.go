@@ -18,7 +18,8 @@
 //  4. Replay the records after the checkpoint. Drop transient messages, and requeue those that were in flight.
 //  5. Begin a new segment with a topology snapshot. The log now accepts appends.
 //
-// A follower's store requeues nothing and begins no segment: see package follower.
+// A follower's store requeues nothing and begins no segment: see package follower. After a change of role the index is open already:
+// see [Carryover].
 //
 // # Design notes
 //

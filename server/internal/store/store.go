@@ -39,6 +39,7 @@ type Store struct {
 	Scrubber    *Scrubber
 	Timeline    *timeline.Recorder
 
+	carriedOver  bool        // set by Close: the lock now belongs to the next store
 	indexDamaged atomic.Bool // see MarkIndexDamaged
 	backup       sync.Mutex  // allows one Backup at a time
 
@@ -113,10 +114,14 @@ func (s *Store) Open() (err error) {
 	if err := os.MkdirAll(s.cfg.Data, 0o750); err != nil {
 		return fmt.Errorf("data folder %s: %w", s.cfg.Data, err)
 	}
-	if s.lock, err = lockFolder(s.cfg.Data); err != nil {
-		return err
+	var steps []func() error
+	if !s.takeCarryover() {
+		if s.lock, err = lockFolder(s.cfg.Data); err != nil {
+			return err
+		}
+		steps = append(steps, s.moveIndex, s.discardDamagedIndex, s.openIndex)
 	}
-	for _, step := range []func() error{s.moveIndex, s.discardDamagedIndex, s.openIndex, s.openLog, s.recover} {
+	for _, step := range append(steps, s.openLog, s.recover) {
 		if err := step(); err != nil {
 			s.Close()
 			return err
@@ -150,8 +155,8 @@ func (s *Store) openLog() (err error) {
 		return errDamaged(cfg.Dir, int(lost))
 	}
 	s.cfg.LogOpened(s.Log)
-	if cfg.Member != nil && !cfg.Follows {
-		return nil // a leader has synced the folders when it opened them as a follower
+	if cfg.Member != nil && !cfg.Follows || cfg.After != nil {
+		return nil // the node has synced the folders when it first opened them, as a follower
 	}
 	return syncFolders(s.cfg.Data)
 }
@@ -163,11 +168,15 @@ func errDamaged(dir string, records int) error {
 	return fmt.Errorf("%s: %d records are damaged, and a replica must not skip any: %w", dir, records, segment.ErrCorrupt)
 }
 
-// Close closes the log and the index, and unlocks the folder. It writes no checkpoint. The goroutines must have ended.
+// Close closes the log and the index, and unlocks the folder, except for what it leaves in a [Carryover]. It writes no checkpoint. The
+// goroutines must have ended.
 func (s *Store) Close() error {
 	var errs []error
 	if s.Log != nil {
 		errs = append(errs, s.Log.Close())
+	}
+	if s.carriedOver = s.carriedOver || s.leaveCarryover(); s.carriedOver {
+		return errors.Join(errs...)
 	}
 	if s.Index != nil {
 		errs = append(errs, s.logIndexFailure("index not closed cleanly", s.Index.Close()))

@@ -1,0 +1,61 @@
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestFailoverWaitsForFewSyncs(t *testing.T) {
+	running(t, func(s *sim) {
+		// Fake time cannot delay Pebble's syncs, but each opening leaves a new options file.
+		indexOpenings := func(m *machine) []string {
+			names, err := filepath.Glob(filepath.Join(m.data, "index", "OPTIONS-*"))
+			if len(names) == 0 {
+				s.Fatalf("the index of %s has no options file: %v", m.name, err)
+			}
+			return names
+		}
+		old, before := s.leader(), map[*machine][]string{}
+		old.send("before")
+		pass(3 * time.Second)
+		for _, m := range s.others(old) {
+			before[m] = indexOpenings(m)
+			m.syncTime.Store(int64(time.Second / 2))
+			m.logSyncTime.Store(int64(time.Second / 2))
+		}
+		old.kill()
+		s.await("an election", func() bool {
+			return slices.ContainsFunc(s.others(old), func(m *machine) bool { return m.status().Leader == m.name })
+		})
+		elected, next := time.Now(), s.leader()
+		if !next.try("after", 10*time.Second) || time.Since(elected) > 4*time.Second {
+			s.Errorf("no confirm for %v after the election", time.Since(elected))
+		}
+		if !slices.Equal(indexOpenings(next), before[next]) {
+			s.Error("the new leader has opened its index again")
+		}
+		for _, m := range s.machines {
+			m.syncTime.Store(0)
+			m.logSyncTime.Store(0)
+		}
+		s.wantContents("before", "after")
+	})
+}
+
+func TestNewLeaderRebuildsADeletedIndex(t *testing.T) {
+	running(t, func(s *sim) {
+		old := s.leader()
+		old.send("m")
+		pass(3 * time.Second)
+		for _, m := range s.others(old) {
+			s.must(os.RemoveAll(filepath.Join(m.data, "index")))
+		}
+		old.kill()
+		_, err := os.Stat(filepath.Join(s.leader().data, "index"))
+		s.must(err)
+		s.wantContents("m")
+	})
+}
