@@ -112,7 +112,7 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 	case kind == pb.MsgPreVote && !r.election.storing.IsZero():
 		return // the answer would wait for the disk, and then depose the winner of the current election
 	}
-	if r.risksLossLocked(m) {
+	if r.risksLossLocked(m) || r.rival.goesFirst(m) {
 		return
 	}
 	r.stepLocked(m, input{stamp: env.stamp, acked: accepts(m)})

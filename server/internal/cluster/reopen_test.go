@@ -59,3 +59,22 @@ func TestNewLeaderRebuildsADeletedIndex(t *testing.T) {
 		s.wantContents("m")
 	})
 }
+
+func TestRunningSyncsDoNotSplitTheVote(t *testing.T) {
+	running(t, func(s *sim) {
+		old := s.leader()
+		term := old.status().Term
+		for _, m := range s.others(old) {
+			m.hang()
+		}
+		old.try("m", 10*time.Millisecond)
+		old.kill()
+		pass(900 * time.Millisecond) // both followers ask for pre-votes
+		for _, m := range s.others(old) {
+			m.resume()
+		}
+		if got := s.leader().status().Term; got != term+1 {
+			s.Errorf("the election took %d terms", got-term)
+		}
+	})
+}

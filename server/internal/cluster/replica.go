@@ -80,6 +80,7 @@ type replica struct {
 	pauses     pauses
 	beatTime   heartbeatTime
 	election   election
+	rival      rival
 	steering   steering
 
 	caughtUp   bool      // as of the last leader's view
@@ -261,6 +262,7 @@ func (r *replica) driveLocked(in input, fn func()) {
 				requests = append(requests, m)
 				continue
 			case pb.MsgStorageAppend:
+				r.rival.noteGrants(m.Responses)
 				m.Responses = append(m.Responses, requests...)
 			}
 			r.routeLocked(m, in)
