@@ -164,3 +164,28 @@ func TestStoppingANodeIsOrderlyInEveryGroupForAMQP1AndAMQP010(t *testing.T) {
 		})
 	}
 }
+
+func TestStoppingAFollowerKeepsTheOrderForTheNextSingleActiveConsumer(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, server.Config{})
+	for _, n := range all {
+		n.cfg.Cluster.ElectionTimeout = 3 * time.Second
+	}
+	leader, follower, _ := all.start(t).await(t)
+	ch := leader.channelIn(t, "")
+	_, err := ch.QueueDeclare("ordered", true, false, false, false, amqp091.Table{"x-single-active-consumer": true})
+	must(t, err)
+	publish(t, ch, "ordered", "first", "second")
+	nc, err := net.Dial("tcp", follower.Addr().String())
+	must(t, err)
+	conn := amqp1test.Connect(t, nc, amqp1test.Options{KeepAlive: true})
+	conn.Begin().Receiver(amqp1test.Queue("ordered")).Take()
+	deliveries, err := ch.Consume("ordered", "", true, false, false, false, nil)
+	must(t, err)
+
+	var stopping sync.WaitGroup
+	stopping.Go(follower.stop)
+	defer stopping.Wait()
+	conn.ExpectClose(amqp1.ConnectionForced)
+	must(t, want("the next consumer's first message", string((<-deliveries).Body), "first"))
+}

@@ -10,6 +10,8 @@ type consumerSet struct {
 	levels []consumerLevel // highest priority first
 	count  int
 	active *Consumer // gets all messages under Rules.SingleActive; nil without consumers
+
+	withdrawn *Consumer // a former active one, until its deliveries have returned
 }
 
 // consumerLevel has the consumers of one priority, which are served round-robin.
@@ -127,8 +129,11 @@ func (cs *consumerSet) pickActive() *Consumer {
 }
 
 // activeNow returns the single active consumer. In a quorum queue it yields to a higher priority, and the result is nil until it has
-// settled its deliveries (SAC-02). A federation link yields in any queue.
+// settled its deliveries (SAC-02). A federation link yields in any queue. The result is also nil after [Consumer.Withdraw].
 func (cs *consumerSet) activeNow() *Consumer {
+	if cs.withdrawn != nil {
+		return nil
+	}
 	if cs.active.Late() && cs.active.late == cs.active.unsettled {
 		cs.replaceLateActive()
 	}

@@ -14,12 +14,16 @@ func (c *Consumer) admitted(now int64) bool { return c.Gate == nil || c.Gate.Ope
 // effect. It examines up to limit deliveries after the given tag, and returns the last one's tag and whether there are more.
 func (c *Consumer) TakeBack(after Tag, limit int) (last Tag, more bool) {
 	s := c.Session
-	return s.unacked.after(after, limit, func(u *unsettled) {
+	last, more = s.unacked.after(after, limit, func(u *unsettled) {
 		if u.consumer == c && !u.returned {
 			u.returned = true
 			u.queue.requeue(u, Interrupted, s.refOf(u.queue, c), &unlogged)
 		}
 	})
+	if !more {
+		s.endWithdrawal(c)
+	}
+	return last, more
 }
 
 // admit returns c if it may be given an entry that has left its lane. Otherwise the entry is set aside if unwanted is true, or else waits

@@ -104,6 +104,7 @@ type Session struct {
 	outlet        Outlet
 	last          Tag
 	consumers     []*Consumer
+	awaitedBy     []*Queue // see Consumer.Withdraw
 	unacked       unackedList
 	limit         int // of all consumers together; 0 is no limit (QOS-03)
 	sharedUnacked int // deliveries that count towards limit; basic.get does not (QOS-04)
@@ -257,10 +258,13 @@ func (s *Session) CloseSome(o Outcome, limit int) (more bool) {
 		s.closed, s.closing = true, true
 		s.Rollback()
 		for len(s.consumers) > 0 {
-			s.consumers[0].Cancel()
+			s.consumers[0].Withdraw()
 		}
 	}
-	return s.SettleUpTo(s.last, o, limit)
+	if more = s.SettleUpTo(s.last, o, limit); !more {
+		s.endWithdrawal(nil)
+	}
+	return more
 }
 
 // settle applies the outcome and gives the credit back. logged is what a transaction has already put in the log.

@@ -217,11 +217,8 @@ func (s *session) release(how ending) (err error) {
 		s.rollBack(func(*transaction) bool { return true })
 		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) { return s.outcomeAtEnd(held, how), true })
 	}
-	for _, l := range s.links {
-		l.cancel()
-	}
 	s.dropTransactions()
-	s.Close()
+	s.Close() // cancels the consumers together with the return of their remaining deliveries
 	for _, l := range s.links {
 		err = errors.Join(err, l.close(false))
 		s.dropLink(l)
