@@ -130,7 +130,7 @@ func (s *Session) checkTimeout(u *unsettled, now int64, late func(Overdue), limi
 	case u.queue.Quorum:
 		if u.consumer.queue != nil {
 			late(Overdue{Session: s, Consumer: u.consumer, Timeout: timeout})
-			u.consumer.Cancel()
+			u.consumer.Withdraw()
 		}
 		s.unacked.timedOut, s.unacked.requeuedTo = u.consumer, 0
 	default:
@@ -154,6 +154,7 @@ func (s *Session) requeueTimedOut(limit *int) {
 		}
 	})
 	if !more {
+		s.endWithdrawal(h.timedOut)
 		h.timedOut = nil
 	}
 }

@@ -2,8 +2,8 @@ package queue
 
 import "slices"
 
-// Withdraw is Cancel for a consumer whose deliveries are about to return, through TakeBack or the close of its channel. The next single
-// active consumer gets nothing until then, so that later messages do not overtake them.
+// Withdraw is Cancel for a consumer whose deliveries are about to return, through TakeBack, a timeout or the close of its channel. The next
+// single active consumer gets nothing until then, so that later messages do not overtake them.
 func (c *Consumer) Withdraw() {
 	if q := c.queue; q != nil && q.rules.SingleActive && c.Reading == nil && c.unsettled > 0 && q.consumers.withdrawn == nil {
 		q.consumers.withdrawn = c
