@@ -64,3 +64,32 @@ func TestStoppingAFollowerIsNoFailureOfItsClients(t *testing.T) {
 		must(t, want(fmt.Sprint("messages in ", queue), q.Messages, messages))
 	}
 }
+
+func TestWillOfAFollowersClientReplacesAStateFromBeforeTheStop(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, server.Config{MQTT: server.MQTTConfig{Listen: freePort, WillGrace: time.Millisecond}})
+	for _, n := range all {
+		n.cfg.Cluster.ElectionTimeout = 3 * time.Second
+	}
+	leader, follower, _ := all.start(t).await(t)
+	topic := []byte("state")
+	plain, _, _ := follower.MQTTAddrs()
+	device := mqtttest.DialClient(t, plain[0].String(), mqtt.V5, eventTimeout)
+	device.Connect("device", func(c *mqtt.Connect) { c.Will = &mqtt.Will{Topic: topic, Payload: []byte("off"), Retain: true} })
+	plain, _, _ = leader.MQTTAddrs()
+	tool := mqtttest.DialClient(t, plain[0].String(), mqtt.V5, eventTimeout)
+	defer tool.Close()
+	tool.Connect("tool")
+	tool.Publish(mqtt.Publish{Topic: topic, Payload: []byte("on"), QoS: 1, Retain: true})
+	expect := func(what, state string) {
+		must(t, want(what, string(tool.Message().Payload), state))
+	}
+	expectRetained := func(state string) {
+		tool.Subscribe(mqtt.Filter{Name: topic})
+		expect("retained state", state)
+	}
+	expectRetained("on")
+	follower.stop()
+	expect("will", "off")
+	expectRetained("off")
+}

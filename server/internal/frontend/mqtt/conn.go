@@ -346,7 +346,7 @@ func (c *conn) finish(why error) {
 			c.Client.Drop()
 		}
 		interrupted := c.RelayInterrupted() && !errors.Is(why, frontend.ErrEnd)
-		c.session.noteLeft(interrupted || errors.Is(why, keepAliveExpired))
+		c.session.noteLeft(errors.Is(why, keepAliveExpired), interrupted)
 		c.endSession(cutOff, interrupted)
 	}
 	c.out.wait()

@@ -231,6 +231,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		}
 		return err
 	}
+	lastWill.noteArrival()
 	c.delayAfterTakeovers()
 	c.server.connections.Add(1)
 	answer := mqtt.Connack{SessionPresent: present}

@@ -1,16 +1,17 @@
 package mqtt
 
 import (
-	"bytes"
-
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // A will loses its retain flag when its topic is set or cleared after its client has left. It is still published (MQTT-3.1.2-8).
 //
-// A client leaves when its connection ends, unless the connection was dead before. Then it left with its last input. There are three
-// signs of that: a keep-alive timeout, a lost relay, and a successor. A successor has connected since that input, has a retained will on
+// A client leaves when its connection ends, unless the connection was dead before. Then it left with its last input. There are two
+// signs of that: a keep-alive timeout and a successor. A successor has connected since that input, has a retained will on
 // the same topic, and has changed the topic. That is how a device looks that returns under another client identifier.
+//
+// A held will also loses the flag once its device is back, even if that publishes nothing: see [twins]. The new will takes over the duty
+// to mark the device as gone. A lost relay may be noticed only after that return.
 //
 // The order of these events is kept in memory: see [willTopic]. The log has the outcome, as the flag in the session's record.
 
@@ -34,13 +35,15 @@ func (s *Server) outdateWills(vh *broker.VHost, topic []byte, own *will) {
 
 // succeeds reports whether w looks like the will that the device of old has set under a new client identifier. Both may be nil.
 func (w *will) succeeds(old *will) bool {
-	return w != nil && old != nil && !w.renewed &&
-		w.topic == old.topic && w.owner.Identity == old.owner.Identity && bytes.Equal(w.Payload, old.Payload)
+	return w != nil && old != nil && !w.renewed && w.twins != nil && w.twins == old.twins
 }
+
+// deviceIsBack reports whether a twin of a retained will was set since its client was last known to be there.
+func (w *will) deviceIsBack() bool { return w.twins.arrived.Load() > w.date }
 
 // unretainOutdatedWill applies the rule to the session of an absent client.
 func (s *session) unretainOutdatedWill() {
-	if w := s.will; w != nil && w.Retain && w.topic.changed.Load() > w.date {
+	if w := s.will; w != nil && w.Retain && (w.topic.changed.Load() > w.date || w.graces > 0 && w.deviceIsBack()) {
 		w.Retain, s.dirty = false, true
 	}
 }
@@ -52,21 +55,22 @@ func (c *conn) noteInput() {
 	}
 }
 
-// noteLeft notes that the client has left. wasDead says that it did so with its last input.
-func (s *session) noteLeft(wasDead bool) {
+// noteLeft notes that the client has left. wasDead says that it did so with its last input, and interrupted that its relay has ended.
+func (s *session) noteLeft(wasDead, interrupted bool) {
 	if w := s.will; w != nil && w.Retain {
-		w.topic.leave(s, wasDead)
+		w.topic.leave(s, wasDead || interrupted && w.deviceIsBack())
 	}
 }
 
 // trackWill registers the session's will with its topic if it is retained, and unregisters an earlier one.
 func (s *Server) trackWill(one *session) {
 	if old := one.tracked; old != nil && old != one.will {
+		old.topic.of.twins.remove(old.twins)
 		old.topic.remove(one)
 		one.tracked = nil
 	}
 	if w := one.will; w != nil && w.Retain && one.tracked == nil {
 		one.tracked, w.topic = w, s.topicsOf(one.key.vhost).wills.add(string(w.Topic))
-		w.connected = w.topic.clock.Add(1)
+		w.twins, w.connected = w.topic.of.twins.add(w), w.topic.clock.Add(1)
 	}
 }

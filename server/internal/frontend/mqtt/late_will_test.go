@@ -59,6 +59,30 @@ func TestHeldWillPrecedesTheAnnouncementOfItsDevice(t *testing.T) {
 	back.Disconnect()
 }
 
+func TestHeldWillIsNotRetainedOnceItsDeviceIsBack(t *testing.T) {
+	s := newLeaderSite(t)
+	s.watchState()
+	s.handOver(0, s.resume("first", false, retainedWill("state", 0)).announce())
+	back := client(t, s.address, mqtt.V5, "second", retainedWill("state", 0))
+	s.deleteAll("first") // makes its will due
+	s.wantStates("state=online/1 state=gone/1", "online")
+	back.hangUp()
+	s.wantStates("state=gone/1", "gone")
+}
+
+func TestHeldWillIsRetainedIfOnlyOtherDevicesAreBack(t *testing.T) {
+	s := newLeaderSite(t)
+	s.putUser("other")
+	s.watchState()
+	will := retainedWill("state", 0)
+	s.handOver(0, s.resume("alive", false, will), s.resume("dead", false, will).announce())
+	s.resume("alive", true, will).Disconnect()
+	client(t, s.address, mqtt.V5, "user", will, login("other", "secret")).Disconnect()
+	client(t, s.address, mqtt.V5, "payload", will, func(c *mqtt.Connect) { c.Will.Payload = []byte("dead") }).Disconnect()
+	s.deleteAll("dead")
+	s.wantStates("state=online/1 state=gone/1", "gone")
+}
+
 func TestDevicesWithTheSameWillAreToldApart(t *testing.T) {
 	s := newLeaderSite(t)
 	s.watchState()

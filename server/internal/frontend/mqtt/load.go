@@ -129,7 +129,7 @@ func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
 			w.Retain = false // an older version or another will has set the topic, and neither calls outdateWills
 		}
 		s.trackWill(one)
-		one.noteLeft(true)
+		one.noteLeft(true, false)
 		connected, holds := one.leftAt == 0, s.cfg.Clustered && one.will != nil
 		if connected && (one.expiry > 0 || holds) {
 			one.leftAt, one.dirty = now, true

@@ -58,6 +58,7 @@ type will struct {
 
 	// See late_will.go.
 	topic     *willTopic // nil if the will was set or loaded without Retain
+	twins     *twins     // nil if topic is
 	connected uint64     // when the will was set, by the topic's clock
 	date      uint64     // when the client was last known to be there, by the same clock
 	renewed   bool       // the session still had a will when the client connected

@@ -9,6 +9,8 @@ import (
 type willTopics struct {
 	mu     sync.RWMutex // a leaf lock
 	byName map[string]*willTopic
+
+	twins twinSets // has its own lock
 }
 
 // willTopic orders the changes of one topic and the departures of the clients whose wills name it. Its dates are values of clock. Wills
