@@ -167,7 +167,7 @@ func attention(r *request) (any, error) {
 	if isPart(r.Request) && r.user.MayMonitor() {
 		found = monitor.GroupFindings(&r.cluster().ClusterStatus, r.api.Group, found)
 	} else if r.api.Cluster != nil && r.user.MayMonitor() {
-		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().ClusterStatus), found...))
+		found = monitor.LeaderFindings(&r.cluster().ClusterStatus, found)
 	}
 	all := []object{}
 	for _, f := range found {

@@ -59,8 +59,8 @@ func Self(s *api.ClusterStatus) api.MemberStatus {
 	return api.MemberStatus{}
 }
 
-// ClusterFindings returns what needs attention in a leader's status.
-func ClusterFindings(s *api.ClusterStatus) []Finding {
+// clusterFindings returns what needs attention in a leader's status.
+func clusterFindings(s *api.ClusterStatus) []Finding {
 	var found []Finding
 	if why := api.WhyStalled(s.Members); why != "" {
 		found = append(found, Finding{
@@ -105,7 +105,7 @@ func ClusterFindings(s *api.ClusterStatus) []Finding {
 
 // memberFinding says why a node does not keep up with the leader.
 func memberFinding(m *api.MemberStatus) (Finding, bool) {
-	const catchUp = "wait for it to catch up; if it does not, check its disk and network"
+	const catchUp = "wait for it to catch up; if it does not, check its disk, its network and the leader's warnings"
 	f := Finding{Node: m.Name}
 	switch {
 	case m.Unreachable != "":
@@ -131,6 +131,29 @@ func memberFinding(m *api.MemberStatus) (Finding, bool) {
 		return f, false
 	}
 	return f, true
+}
+
+// LeaderFindings completes the findings of the leader of a cluster with one group. It adds those about the nodes.
+func LeaderFindings(s *api.ClusterStatus, found []Finding) []Finding {
+	return UrgentFirst(adviseOnDamage(append(clusterFindings(s), found...)))
+}
+
+// adviseOnDamage changes the advice in the findings of one group's leader, if its log is damaged. A replica must not skip a record, so
+// one that no node can repair keeps others from catching up until an operator gives it up.
+func adviseOnDamage(found []Finding) []Finding {
+	if !slices.ContainsFunc(found, func(f Finding) bool { return f.Kind == DamagedRecords }) {
+		return found
+	}
+	for i := range found {
+		switch f := &found[i]; f.Kind {
+		case NodeLagging:
+			f.Advice = "it may be unable to catch up until the leader's damaged log is repaired"
+		case DamagedRecords:
+			f.Advice = "check the disk, and start any stopped node: a sound copy repairs the log automatically. If no node has one, " +
+				"you need 'millrace cluster recover' and 'millrace log verify --repair'; first read 'Damage on every node' in docs/cluster.md"
+		}
+	}
+	return found
 }
 
 // OfGroup returns the status of one of several groups in the form of a cluster's. The node's role is joining if it has no replica.
@@ -167,7 +190,7 @@ func GroupFindings(s *api.ClusterStatus, group int, found []Finding) []Finding {
 		}
 	}
 	of := OfGroup(s, group)
-	replicas := ClusterFindings(&of)
+	replicas := clusterFindings(&of)
 	for i := range replicas {
 		switch f := &replicas[i]; f.Kind {
 		case NoRedundancy:
@@ -177,11 +200,11 @@ func GroupFindings(s *api.ClusterStatus, group int, found []Finding) []Finding {
 		}
 	}
 	if group == 0 { // the peers that have not joined are in no group
-		for _, f := range ClusterFindings(s) {
+		for _, f := range clusterFindings(s) {
 			if f.Kind == NodeDown && !slices.Contains(replicas, f) {
 				replicas = append(replicas, f)
 			}
 		}
 	}
-	return append(replicas, found...)
+	return adviseOnDamage(append(replicas, found...))
 }
