@@ -8,8 +8,8 @@ import (
 )
 
 // Close syncs what was appended, seals the newest segment, cuts it to size and stops the goroutines.
-// Views keep the records they hold until they are released. After a failure Close only releases everything, and returns why the log
-// stopped.
+// Views keep the records they hold until they are released. After a failure Close only writes back removed files and releases
+// everything, and returns why the log stopped.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.mu.closed {
@@ -46,6 +46,9 @@ func (l *Log) Close() error {
 			l.logger.Warn("disk full: segments not sealed; the next start scans them as after a crash", "cause", err)
 			err = nil
 		}
+	}
+	if started {
+		err = errors.Join(err, l.writeBackAtClose())
 	}
 	l.syncing.Lock()
 	if l.syncing.err == nil {

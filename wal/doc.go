@@ -115,6 +115,8 @@
 // CopyTo copies a live log, with hard links where files no longer change. No file is deleted between Hold and its
 // release. A retired file with a second link is unlinked instead of reused, so a copy never changes.
 //
+// If another program removes a file, [Log.WriteBack] and Close restore it from its mapping.
+//
 // # Crash safety
 //
 // A record counts as synced once its segment, all earlier segments and, for a new segment, the directory are on disk.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -67,7 +66,7 @@ func (l *Log) Scrub(p ScrubPosition, limit int64) (Scrubbed, error) {
 // MissingFiles returns the paths of the log's files that another program has removed. The log can read them until it is closed.
 func (l *Log) MissingFiles() (paths []string) {
 	for _, s := range l.list() {
-		if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) && s.base <= l.Durable() && l.stillHas(s) {
+		if s.removed() && s.base <= l.Durable() && l.stillHas(s) {
 			paths = append(paths, s.path)
 		}
 	}

@@ -67,6 +67,7 @@ func (c *Checkpointer) Run(stop <-chan struct{}) {
 			if c.try() {
 				c.store.Compactor.wake()
 			}
+			chans.Signal(c.store.Scrubber.grown)
 			written, at = time.Now(), c.store.Log.Written()
 		}
 		c.asleep.Store(true)

@@ -12,10 +12,12 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Scrubber reads the whole log again and again, so that damage is found while a sound copy still exists. It only reports: to the
-// operator, and in a cluster to the node, which is then repaired.
+// Scrubber reads the whole log again and again, so that damage is found while a sound copy still exists. It reports damage to the
+// operator, and in a cluster to the node, which is then repaired. On a single node, it has the log write back removed files.
 type Scrubber struct {
-	store *Store
+	store  *Store
+	grown  chan struct{} // capacity 1; signalled by a checkpoint, so never while the broker is idle
+	looked time.Time     // when grown last led to a look for removed files; owned by Run
 
 	mu      sync.Mutex
 	damaged map[string]bool // by path
@@ -24,8 +26,9 @@ type Scrubber struct {
 const (
 	scrubDelay = 2 * time.Second // after the folder is opened
 	scrubPause = 500 * time.Millisecond
-	scrubStep  = 4 << 20  // bytes between two pauses
-	scrubCost  = 64 << 10 // the least that a file counts for, in bytes
+	lookPause  = 2 * time.Second // the least time between two looks for removed files after checkpoints
+	scrubStep  = 4 << 20         // bytes between two pauses
+	scrubCost  = 64 << 10        // the least that a file counts for, in bytes
 
 	// The rest between two passes grows with the log and with the time since the start.
 	shortestRest = 30 * time.Second
@@ -58,6 +61,7 @@ func (c *Scrubber) Run(stop <-chan struct{}) {
 }
 
 // sleep returns false if stop was closed. A cluster member looks for removed files meanwhile, since the others count on its copy.
+// A single node looks while its log grows, since it may be confirming messages into such a file.
 func (c *Scrubber) sleep(stop <-chan struct{}, d time.Duration) bool {
 	var look <-chan time.Time
 	if c.store.cfg.Term.Cluster() != nil {
@@ -69,6 +73,11 @@ func (c *Scrubber) sleep(stop <-chan struct{}, d time.Duration) bool {
 			return false
 		case <-over:
 			return c.store.cfg.Failed() == nil
+		case <-c.grown:
+			if time.Since(c.looked) >= lookPause {
+				c.store.Log.WriteBack()
+				c.looked = time.Now()
+			}
 		case <-look:
 			c.findMissing()
 		}
@@ -80,6 +89,7 @@ func (c *Scrubber) step(at wal.ScrubPosition) (wal.ScrubPosition, error) {
 	for left := int64(scrubStep); left > 0 && !c.store.stopping(); {
 		done, err := c.store.Log.Scrub(at, left)
 		if done.Damage != nil { // a read may fail only once, and a repair is costly
+			c.store.Log.WriteBack()
 			done, err = c.store.Log.Scrub(at, left)
 		}
 		if done.Damage != nil {
@@ -93,8 +103,9 @@ func (c *Scrubber) step(at wal.ScrubPosition) (wal.ScrubPosition, error) {
 	return at, nil
 }
 
-// findMissing reports the files that were removed while the log is open.
+// findMissing reports the files that were removed while the log is open, unless the log can write them back.
 func (c *Scrubber) findMissing() {
+	c.store.Log.WriteBack()
 	for _, path := range c.store.Log.MissingFiles() {
 		c.report(path, errors.New("the file was removed"))
 	}

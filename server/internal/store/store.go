@@ -103,7 +103,7 @@ type Journal interface {
 func New(st *state.State, cfg Config) *Store {
 	s := &Store{State: st, cfg: cfg}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
-	s.Scrubber = &Scrubber{store: s, damaged: make(map[string]bool)}
+	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
 	return s
 }
