@@ -63,7 +63,7 @@ func (b *Broker) FinishDeliveries(ctx context.Context) {
 // Drain prepares a planned change of leader, so that the next leader finds what a clean stop would leave:
 //
 //  1. Deliveries stop.
-//  2. Clients may acknowledge what they have, and publish.
+//  2. Clients may acknowledge what they have, and publish. Those that publish without confirms are then closed: see [Parter].
 //  3. Publishes stop, and the broker's goroutines end.
 //  4. The journal is written, and everything in the log becomes safe. So every publish that was appended is confirmed.
 //
@@ -75,6 +75,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	}
 	b.PauseDeliveries()
 	b.awaitAcks(ctx, anyConnection)
+	b.partWithPublishers(ctx)
 	b.handover.closed.Store(true)
 	b.Stop()
 	done := make(chan struct{})

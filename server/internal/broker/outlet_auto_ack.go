@@ -17,10 +17,11 @@ type autoAcks struct {
 	first atomic.Uint64 // the number of waiting[next], or 0; it spares the writer the lock while nothing is due
 
 	// Guarded by the state lock.
-	passed  uint64 // deliveries that the sink was given
-	waiting []numberedAutoAck
-	next    int  // the earlier entries of waiting are finished
-	closed  bool // the writer has ended
+	passed   uint64 // deliveries that the sink was given
+	waiting  []numberedAutoAck
+	next     int  // the earlier entries of waiting are finished
+	searched int  // postponeLocked has passed the earlier entries
+	closed   bool // the writer has ended
 }
 
 type numberedAutoAck struct {
@@ -57,8 +58,17 @@ func (o *Outlet) Sending(messages int) {
 }
 
 // LeftToNextLeader reports whether a delivery must be dropped, because its auto-ack can no longer be logged. The client would get it twice.
-func (o *Outlet) LeftToNextLeader(d *queue.Delivery) bool {
-	return d.StillQueued && o.conn.vhost.broker.term.Ended()
+// It may take the state lock.
+func (o *Outlet) LeftToNextLeader(d *queue.Delivery) bool { return d.StillQueued && o.leaveIfLate(d) }
+
+func (o *Outlet) leaveIfLate(d *queue.Delivery) bool {
+	vh := o.conn.vhost
+	if ended := vh.broker.term.Ended(); ended || !vh.broker.handover.closed.Load() {
+		return ended
+	}
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
+	return o.postponeLocked(d) // Drain may or may not have written its last journal, so the message must not be removed
 }
 
 func (a *autoAcks) removeUpToLocked(number uint64) {
@@ -73,17 +83,17 @@ func (a *autoAcks) removeUpToLocked(number uint64) {
 		a.first.Store(0)
 	}
 	if a.next > len(a.waiting)/2 {
-		a.waiting, a.next = slices.Delete(a.waiting, 0, a.next), 0
+		a.waiting, a.next, a.searched = slices.Delete(a.waiting, 0, a.next), 0, 0
 	}
 }
 
-// postponeLocked keeps the message of an unreadable delivery in its queue, and reports whether it was still there.
+// postponeLocked keeps the message of an unsent delivery in its queue, and reports whether it was still there.
 func (o *Outlet) postponeLocked(d *queue.Delivery) bool {
 	a := o.autoAcks
-	for i := a.next; i < len(a.waiting); i++ {
+	for i := max(a.next, a.searched); i < len(a.waiting); i++ {
 		if w := &a.waiting[i]; w.IsFor(d) {
 			w.Postpone()
-			*w = numberedAutoAck{}
+			*w, a.searched = numberedAutoAck{}, i+1
 			return true
 		}
 	}

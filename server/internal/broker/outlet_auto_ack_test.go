@@ -65,3 +65,17 @@ func TestAutoAckInAClusterHoldsUpNoMessageGroup(t *testing.T) {
 		}
 	})
 }
+
+func TestAutoAckAfterADrainIsLeftToTheNextLeader(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
+		ds := c.autoAcked()
+		c.Outlet.Sending(1)
+		c.f.broker.Drain(t.Context())
+		for i := 1; i < len(ds); i++ {
+			want(t, "dropped before the term ends", c.Outlet.LeftToNextLeader(&ds[i]), true)
+		}
+		c.described(ds)
+		c.f.restart()
+		want(t, "the next leader", c.f.client().drain("q"), "b+ c+")
+	})
+}

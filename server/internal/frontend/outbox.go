@@ -20,6 +20,7 @@ type Outbox struct {
 		sync.Mutex
 		sequence
 		closed            bool
+		muted             bool // see AddLast
 		holding           bool
 		corked            bool     // see Hold
 		cancels, confirms sequence // held notices
@@ -40,11 +41,11 @@ const (
 	maxItems = 32 << 10
 )
 
-// update calls change under the lock, unless the outbox is closed. It reports whether that has added anything to send.
+// update calls change under the lock, unless the outbox is closed or muted. It reports whether that has added anything to send.
 func (o *Outbox) update(change func()) (added bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.mu.closed {
+	if o.mu.closed || o.mu.muted {
 		return false
 	}
 	before := len(o.mu.items) + len(o.mu.frames)
@@ -87,6 +88,15 @@ func (o *Outbox) AddMessage(encode func(dst []byte) []byte, content []byte) {
 // AddEncoded adds frames and takes ownership of them. Large frames are encoded by the caller, because deliveries wait
 // for the outbox's lock.
 func (o *Outbox) AddEncoded(frames []byte) { o.updateAndWake(func() { o.mu.addEncoded(frames) }) }
+
+// AddLast is AddEncoded for the last frames of a connection that still reads. Later frames are dropped. Deliveries must have stopped.
+func (o *Outbox) AddLast(frames []byte) {
+	o.updateAndWake(func() {
+		o.moveNoticesLocked()
+		o.mu.addEncoded(frames)
+		o.mu.muted = true
+	})
+}
 
 // AddCall has the writer's own goroutine call f when it has gathered all earlier items. That serves frames whose content depends on what
 // was sent before them.

@@ -188,7 +188,13 @@ func outcome(requeue bool, returned queue.Outcome) queue.Outcome {
 	return queue.Rejected
 }
 
+// answersPublishes reports whether the client learns which of the channel's messages were stored.
+func (ch *channel) answersPublishes() bool { return ch.confirms || ch.Transactional() }
+
 func (ch *channel) publish(payload []byte) error {
+	if !ch.content.used && !ch.answersPublishes() {
+		ch.conn.parting.needed.Store(true)
+	}
 	if err := ch.content.begin(payload); err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func (c *conn) SendClose(why error) time.Duration {
 	if c.Client != nil {
 		_ = c.flush() // earlier commands take effect (ERR-05); their errors no longer matter
 	}
-	stopReading := e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
+	stopReading := c.parting.begun() || e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
 	c.closeChannels() // other clients should not wait for a close-ok that may never come
 	c.Out.SendNotices()
 	c.send(0, c.forVersion(e.ConnectionClose()))
@@ -70,7 +70,7 @@ func (c *conn) ignoresClose() bool { return time.Since(c.closedAt) > inFlightGra
 // from a failed write, so we must stop reading the socket once its messages would be discarded.
 func (c *conn) publishesWithoutConfirms() bool {
 	for _, ch := range c.channels {
-		if ch.content.used && !ch.confirms && !ch.Transactional() {
+		if ch.content.used && !ch.answersPublishes() {
 			return true
 		}
 	}
@@ -98,7 +98,9 @@ func (c *conn) closeForShutdown(why error) error {
 		}
 		c.SetReadDeadline(time.Now().Add(frontend.LingerTimeout))
 	default:
-		if err := c.CloseWith(frontend.Shutdown, why, closeError(frontend.Shutdown, why)); err != nil {
+		if c.beginParting() {
+			c.SetReadDeadline(time.Time{})
+		} else if err := c.CloseWith(frontend.Shutdown, why, closeError(frontend.Shutdown, why)); err != nil {
 			return err
 		}
 	}

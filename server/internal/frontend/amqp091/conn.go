@@ -30,6 +30,7 @@ type conn struct {
 	login    access.Login
 	features features
 	rejects  waitingRejects
+	parting  parting
 
 	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
 	mustPay      bool // it must check the rate limits before the next frame
@@ -81,11 +82,12 @@ func Serve(cfg *Config, front *frontend.AMQPConn) {
 	c.Attach("AMQP 0-9-1", c)
 	c.ExpectsReply = true
 	err := c.Run()
-	if c.Stopping() {
+	if c.Stopping() && !c.parting.begun() {
 		err = c.closeForShutdown(err)
 	}
 	c.Leave()
 	c.closeChannels() // ERR-08, ERR-09
+	c.endParting()
 	if c.Phase == frontend.Running && c.EndingOf(err) == frontend.Idle {
 		c.Logger().Warn(frontend.Idle.Text(err), "timeout", c.heartbeat)
 		err = frontend.ErrEnd
@@ -300,6 +302,9 @@ func (c *conn) frame(f amqp.Frame) error {
 		if err := c.rejects.before(f); err != nil {
 			return err
 		}
+	}
+	if c.parting.begun() {
+		return c.frameWhileParting(f)
 	}
 	if f.Channel == 0 {
 		if f.Type != amqp.FrameMethod {

@@ -24,6 +24,7 @@
 //	client error                     connection.close   close-ok                  close-ok; 1 s if it keeps sending; 30 s or a heartbeat
 //	operator, deleted user or vhost  connection.close   close-ok                  the same; at once if it publishes without confirms
 //	shutdown                         connection.close   pending input, close-ok   close-ok; 1 s; at once if it publishes without confirms
+//	handover, without confirms       connection.close   publishes, acks, close-ok close-ok; 250 ms: see parting.go
 //	refused login                    connection.close   close-ok                  1 s before the reply, then as for a client error
 //	the same, without capability     nothing            discards                  1 s
 //	handshake out of order           nothing            discards                  3 s
