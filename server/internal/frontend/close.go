@@ -137,6 +137,8 @@ func (c *Conn) Reset() {
 	if c.socket.tcp != nil {
 		c.socket.resetOnClose()
 		c.socket.tcp.Close()
+	} else if stream, ok := c.net.(Multiplexed); ok {
+		stream.Reset()
 	}
 	c.Close()
 }

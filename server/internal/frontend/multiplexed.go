@@ -7,7 +7,7 @@ import (
 )
 
 // Multiplexed is one client's stream on a connection between two nodes. It has no socket, so it answers the questions that are otherwise
-// put to the kernel. Neither Close nor CloseWrite blocks.
+// put to the kernel. Close, CloseWrite and Reset do not block.
 type Multiplexed interface {
 	net.Conn
 	broker.Relay
@@ -19,6 +19,8 @@ type Multiplexed interface {
 	// Progress returns how many bytes the other node has read, and whether more are waiting.
 	Progress() (taken uint64, pending bool)
 	CloseWrite() error
+	// Reset is Close, and has the other node reset the client's connection as [Conn.Reset] does.
+	Reset()
 }
 
 // readMultiplexed reads once, and holds no buffer while it waits.

@@ -97,6 +97,13 @@ func (l *Link) Copy(conn net.Conn) {
 	} else if !client.CloseWrite() {
 		conn.Close()
 	}
+	if s, shared := l.conn.(*stream); shared {
+		select {
+		case <-s.wasReset: // the client's next publish must fail, because it would be discarded
+			client.Reset()
+		case <-uploaded:
+		}
+	}
 	<-uploaded
 }
 

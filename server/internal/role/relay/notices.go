@@ -20,6 +20,7 @@ const (
 	noticeHangUp = iota + 1 // the sender writes no more to the stream
 	noticeClose             // the sender reads no more of the stream
 	noticeCut               // both, by [stream.cut]
+	noticeReset             // the client's connection is to be reset after the last byte
 	noticeDrain             // the sender is stopping, and waits value ms for its clients' acks
 	noticeRead              // the sender has read value more bytes of the stream
 	noticeWindow            // the sender's window is now value bytes

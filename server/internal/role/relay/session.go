@@ -102,7 +102,7 @@ func (s *session) open(ctx context.Context) (net.Conn, error) {
 }
 
 func (s *session) add(raw *yamux.Stream) *stream {
-	added := &stream{session: s, raw: raw, credit: credit{window: &s.window, changed: make(chan struct{}, 1)}}
+	added := &stream{session: s, raw: raw, wasReset: make(chan struct{}, 1), credit: credit{window: &s.window, changed: make(chan struct{}, 1)}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.streams[raw.StreamID()] = added

@@ -252,3 +252,23 @@ func TestACheckTakesOneWriteEachWayAndFindsDroppedLargePackets(t *testing.T) {
 		})
 	}
 }
+
+func TestAResetByTheLeaderFailsTheNextWriteOfTheClient(t *testing.T) {
+	client, accepted := socketPair(t)
+	accepted.SetReadDeadline(time.Now().Add(time.Minute)) // fake time stands still while a socket is read
+	withNodePair(t, func(t *testing.T, p *nodePair) {
+		link, err := p.Connect(t.Context(), Leader{Name: "a", Changed: p.changed}, Client{Protocol: AMQP})
+		check(t, err)
+		leader := <-p.served
+		leader.Write([]byte("close"))
+		leader.Reset()
+		synctest.Wait()
+		link.Copy(accepted)
+	})
+	if got, _ := io.ReadAll(client); string(got) != "close" {
+		t.Errorf("the client read %q", got)
+	}
+	if _, err := client.Write([]byte("publish")); err == nil {
+		t.Error("the client could write after the reset")
+	}
+}

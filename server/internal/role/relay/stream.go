@@ -30,7 +30,8 @@ type stream struct {
 
 	unread         atomic.Int64 // bytes of input
 	writing        atomic.Bool
-	hungUp, wasCut atomic.Bool // by the other node
+	hungUp, wasCut atomic.Bool   // by the other node
+	wasReset       chan struct{} // receives when the other node calls Reset
 	sendEnd        sync.Once
 
 	// Owned by the reader.
@@ -126,6 +127,11 @@ func (s *stream) handle(n notice) {
 		s.hungUp.Store(true)
 	case noticeClose:
 		s.credit.close()
+	case noticeReset:
+		select {
+		case s.wasReset <- struct{}{}:
+		default:
+		}
 	case noticeCut:
 		s.wasCut.Store(true)
 		s.credit.close()
@@ -166,12 +172,22 @@ func (s *stream) finish() {
 
 // Close implements net.Conn. The other node can still read all that was written, and its writes fail.
 func (s *stream) Close() error {
-	s.closeWith(func() {
-		s.finish()
-		_ = s.raw.Reset()
-		s.notify(noticeClose)
-	})
+	s.closeWith(s.sendClose)
 	return nil
+}
+
+// Reset implements frontend.Multiplexed.
+func (s *stream) Reset() {
+	s.closeWith(func() {
+		s.notify(noticeReset)
+		s.sendClose()
+	})
+}
+
+func (s *stream) sendClose() {
+	s.finish()
+	_ = s.raw.Reset()
+	s.notify(noticeClose)
 }
 
 // cut closes the stream, and tells the leader that the client is not the cause.
