@@ -39,8 +39,9 @@ func TestPlannedCloseStoresWhatWasPublishedBeforeCloseOk(t *testing.T) {
 				p.expectEnd()
 				wantAfter(t, "hung up", start, wait, wait+10*time.Millisecond)
 				closing.Wait()
-				if digest, err := s.broker.Digest(); err != nil || digest.Queues[0].Messages != 2 {
-					t.Errorf("queues %+v, %v", digest.Queues, err)
+				vh := s.broker.VHost("/")
+				if q, _ := vh.QueueView(vh.QueueNamed("q"), s.broker.Now()); q.Ready != 2 {
+					t.Errorf("the queue has %d messages, want 2", q.Ready)
 				}
 			})
 		})
