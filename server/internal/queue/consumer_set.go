@@ -25,6 +25,11 @@ func (cs *consumerSet) len() int { return cs.count }
 
 func (cs *consumerSet) singleActive() *Consumer { return cs.active }
 
+// await stops deliveries to the active consumer on behalf of a withdrawn one. nil resumes them.
+func (cs *consumerSet) await(withdrawn *Consumer) { cs.withdrawn = withdrawn }
+
+func (cs *consumerSet) awaited() *Consumer { return cs.withdrawn }
+
 // first returns the oldest consumer of the highest priority. The set must not be empty.
 func (cs *consumerSet) first() *Consumer { return cs.levels[0].consumers[0] }
 
