@@ -102,9 +102,8 @@ func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
 	t.Logf("crash: %d rounds, 0 cut points, %[1]d faults, %d looked for, 0 lost", rounds, looked)
 }
 
-// A removed log file stays open, so the broker keeps serving all of it. The
-// loss is reported later, when the file is needed.
-func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
+// A removed log file stays open, so the broker keeps serving all of it, and can write it back.
+func TestFileRemovedUnderTheBrokerLosesNothing(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	const sent = 120
@@ -126,20 +125,15 @@ func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
 	if code := b.Stop(); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
-	if got := brokertest.Run(t, "log", "verify", "--data", b.Dir); got.Code == 0 {
-		t.Errorf("log verify misses nothing:\n%s", got.Stdout)
+	if text := b.Stderr.String(); !strings.Contains(text, "written back") {
+		t.Errorf("stderr does not report the removal:\n%s", text)
 	}
-	again, err := brokertest.Launch(brokertest.Binary(t), b.Dir)
-	if err != nil {
-		t.Fatal(err)
+	if got := brokertest.Run(t, "log", "verify", "--data", b.Dir); got.Code != 0 {
+		t.Errorf("log verify finds faults:\n%s", got.Stdout)
 	}
-	t.Cleanup(again.Kill) // the file stays missing, so skip verifying the log
-	came, _ := readWhole(t, again)
-	if len(came) < sent-25 || len(came) > sent || !came[0] || !came[sent] {
-		t.Errorf("%d of %d messages came, one file of 64 KiB was removed", len(came), sent+1)
-	}
-	if text := again.Stderr.String(); !strings.Contains(text, "missing") {
-		t.Errorf("stderr does not say what is missing:\n%s", text)
+	came, _ := readWhole(t, brokertest.Start(t, b.Dir))
+	if len(came) != sent+1 {
+		t.Errorf("%d of %d messages came", len(came), sent+1)
 	}
 	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", len(came)+sent+1)
 }
