@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -44,6 +45,8 @@ func (c *Scrubber) Run(stop <-chan struct{}) {
 	began, steps := time.Now(), time.Duration(0)
 	saved := scrubFileIn(c.store.cfg.Data)
 	at := saved.load()
+	// The first pass checks the files that the start has found. Those that a busy broker fills during scrubDelay would add minutes to it.
+	at.Until = cmp.Or(at.Until, c.store.Log.Durable(), 1)
 	for pause := scrubDelay; c.sleep(stop, pause); {
 		var err error
 		at, err = c.step(at)
