@@ -21,6 +21,12 @@ const MemberFile = "member"
 // Afresh names an empty file in a group's folder. It counts as data, so the node founds the group without queues or messages.
 const Afresh = "afresh"
 
+// BackupParent names a file in the data folder that holds the id of the line of a continuous backup from which the data comes.
+const BackupParent = "backup-parent"
+
+// PauseBridges names an empty file in a group's folder. A restore leaves it, so that a rehearsal takes no messages from other brokers.
+const PauseBridges = "pause-bridges"
+
 // Path returns the folder of a group.
 func Path(data string, group int) string {
 	if group == 0 {
