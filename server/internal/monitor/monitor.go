@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,7 +19,8 @@ const RabbitMQVersion = "4.1.0"
 type Monitor struct {
 	broker *broker.Broker
 	start  time.Time
-	links  func() []bridge.Status // nil if there are none
+	links  func() []bridge.Status  // nil if there are none
+	backup func() api.BackupStatus // nil if there is none
 
 	samples struct {
 		sync.Mutex
