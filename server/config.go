@@ -52,6 +52,8 @@ type Config struct {
 	MQTT MQTTConfig
 	// Cluster makes the server one node of several.
 	Cluster ClusterConfig
+	// Backup uploads the log continuously to object storage or a folder.
+	Backup BackupConfig
 	// MetricsListen is the host:port for Prometheus metrics without login; empty means none.
 	MetricsListen string
 	// MetricsLogin makes MetricsListen require a login, as the management API does.
