@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
@@ -33,6 +34,9 @@ func (s *single) open(cfg *Settings) (err error) {
 	if groups, _ := groupdir.List(s.node.data); len(groups) > 1 { // an unreadable folder fails below
 		return fmt.Errorf("%s holds several raft groups: start it with --cluster-peers, which may name this node alone, "+
 			"and --cluster-secret-file", s.node.data)
+	}
+	if err := store.ClearOutgoing(s.node.data); err != nil {
+		s.node.logger.Warn("cannot remove an unfinished backup", "error", err)
 	}
 	file, open := s.node.definitions, cfg.Broker
 	open.NoFirstStart = file.hasUsers // AUTH-06

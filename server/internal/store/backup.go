@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,8 +24,26 @@ type Backup struct {
 	Time        time.Time   // the backup holds everything confirmed before this time
 }
 
-// Outgoing is the only place within a data folder that may hold backups. A leader makes those there that it sends to other nodes.
+// Outgoing is the only place within a data folder that may hold backups. They are hard links that wait to be sent, and a node's start
+// removes them.
 const Outgoing = "outgoing"
+
+// OutgoingPath returns the absolute path for a new backup in [Outgoing]. The caller removes that backup.
+func OutgoingPath(data string) (string, error) {
+	if err := os.Mkdir(filepath.Join(data, Outgoing), 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return filepath.Abs(filepath.Join(data, Outgoing, rand.Text()))
+}
+
+// ClearOutgoing removes the backups that a crash has left in [Outgoing], unless a process has the data folder open.
+func ClearOutgoing(data string) error {
+	lock, err := lockFolder(data)
+	if err != nil {
+		return nil // the folder is new, or Open will report the cause
+	}
+	return errors.Join(os.RemoveAll(filepath.Join(data, Outgoing)), lock.Close())
+}
 
 // ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
 var ErrNoBackup = errors.New("no backup is in progress")
@@ -36,22 +55,24 @@ func (e notStarted) Unwrap() error        { return e.error }
 func (e notStarted) Is(target error) bool { return target == ErrNoBackup }
 
 // Backup copies the data folder to a folder that is empty or missing. The copy holds everything confirmed before the call. Clients are
-// served meanwhile; only retirement and compaction wait. If it fails or ctx ends, the copy is removed.
+// served meanwhile; only retirement, compaction and other backups wait. If it fails or ctx ends, the copy is removed.
 //
 // The order of the steps makes the copy consistent. The log is held first, so that no file that the copied index needs is removed. The
 // index is copied next. Its last checkpoint covers only synced records, so the later copy of the log has them all. A start replays newer
 // records, as after a crash.
 func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
-	if !s.backup.TryLock() {
-		return Backup{}, notStarted{errors.New("another backup is running")}
+	ctx, cancel := contextUntil(ctx, s.cfg.Stop)
+	defer cancel()
+	select {
+	case s.backup <- struct{}{}:
+		defer func() { <-s.backup }()
+	case <-ctx.Done():
+		return Backup{}, ctx.Err()
 	}
-	defer s.backup.Unlock()
 	ix := s.Index
 	if s.indexDamaged.Load() {
 		ix = nil
 	}
-	ctx, cancel := contextUntil(ctx, s.cfg.Stop)
-	defer cancel()
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
 	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
 	if err != nil {

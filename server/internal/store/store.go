@@ -39,9 +39,9 @@ type Store struct {
 	Scrubber    *Scrubber
 	Timeline    *timeline.Recorder
 
-	carriedOver  bool        // set by Close: the lock now belongs to the next store
-	indexDamaged atomic.Bool // see MarkIndexDamaged
-	backup       sync.Mutex  // allows one Backup at a time
+	carriedOver  bool          // set by Close: the lock now belongs to the next store
+	indexDamaged atomic.Bool   // see MarkIndexDamaged
+	backup       chan struct{} // allows one Backup at a time
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
 	compacting, checkpointing sync.Mutex
@@ -101,7 +101,7 @@ type Journal interface {
 
 // New returns a store for an empty state. It does not touch the disk until Open.
 func New(st *state.State, cfg Config) *Store {
-	s := &Store{State: st, cfg: cfg}
+	s := &Store{State: st, cfg: cfg, backup: make(chan struct{}, 1)}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
 	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
