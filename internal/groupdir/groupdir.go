@@ -27,6 +27,17 @@ const BackupParent = "backup-parent"
 // PauseBridges names an empty file in a group's folder. A restore leaves it, so that a rehearsal takes no messages from other brokers.
 const PauseBridges = "pause-bridges"
 
+// Restoring names an entry of the data folder that exists while a restore exchanges its contents.
+const Restoring = "restoring"
+
+// CheckRestored fails if a data folder may hold only a part of its old or restored contents.
+func CheckRestored(data string) error {
+	if _, err := os.Lstat(filepath.Join(data, Restoring)); err != nil {
+		return nil
+	}
+	return fmt.Errorf("data folder %s holds an unfinished restore; run 'millrace restore' again", data)
+}
+
 // Path returns the folder of a group.
 func Path(data string, group int) string {
 	if group == 0 {

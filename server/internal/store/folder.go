@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 )
 
 // ErrInUse marks a data folder that another process has open.
@@ -37,6 +38,10 @@ func lockFolder(dir string) (*filelock.Lock, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock %s: %w", path, err)
+	}
+	if err := groupdir.CheckRestored(dir); err != nil {
+		lock.Close()
+		return nil, err
 	}
 	if err := restrictAccess(dir); err != nil {
 		lock.Close()
