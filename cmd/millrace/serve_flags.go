@@ -39,6 +39,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.logins(flags)
 	f.limits(flags)
 	f.storage(flags)
+	f.backup(flags)
 	f.cluster(flags)
 	f.alarms(flags)
 	f.clients(flags)

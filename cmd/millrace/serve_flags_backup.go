@@ -1,0 +1,45 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/tools/selection/timeflag"
+)
+
+func (f *serveFlags) backup(flags *pflag.FlagSet) {
+	b := &f.cfg.Backup
+	b.Keep = server.DefaultBackupKeep
+	flags.StringVar(&b.To, "backup-to", "", "back up continuously to this `target`: s3://BUCKET/PREFIX or a folder")
+	flags.Var((*period)(&b.Keep), "backup-keep", "how far back the continuous backup can be restored, such as 36h or 30d")
+	flags.StringVar(&b.KeyFile, "backup-key-file", "", "`file` with the keys that encrypt the continuous backup; a restore needs it too")
+}
+
+// period is a flag's positive duration, which may be written in days or weeks.
+type period time.Duration
+
+// Set implements pflag.Value.
+func (p *period) Set(text string) error {
+	d, err := timeflag.Duration(text) // ignores a minus sign
+	if err != nil || d == 0 || strings.Contains(text, "-") {
+		return fmt.Errorf("%q is not a positive duration such as 36h or 30d", text)
+	}
+	*p = period(d)
+	return nil
+}
+
+// String implements pflag.Value.
+func (p *period) String() string {
+	const day = period(24 * time.Hour)
+	if *p%day == 0 {
+		return fmt.Sprintf("%dd", *p/day)
+	}
+	return time.Duration(*p).String()
+}
+
+// Type implements pflag.Value.
+func (p *period) Type() string { return "period" }
