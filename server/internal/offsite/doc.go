@@ -1,0 +1,41 @@
+// Package offsite reads and writes a continuous backup in a bucket. It knows the names and formats of the objects, but no store: package
+// shipper decides what to upload, and package restorer fills a data folder. It runs no goroutines.
+//
+//	group := offsite.New(bucket, keys).Group(line, 0)
+//	bases, err := group.Bases(ctx)
+//	err = group.Download(ctx, bases[0], dir, nil)
+//	for entry, err := range group.Entries(ctx, bases[0].Last+1) { … }
+//
+// # Layout
+//
+// A line is one unbroken history of a broker or cluster. A base is a copy of a group's data folder, and a chunk is a run of its batches.
+// Record numbers in names have 20 digits, so listings are in log order. Objects never change.
+//
+//	LINE/line/KEY-ID            a [Line] as JSON, once for each key that has sealed the line
+//	LINE/GROUP/log/FIRST        a chunk; two leaders that continue at the same record collide on its name
+//	LINE/GROUP/gaps/FIRST       empty: the records before FIRST may be missing
+//	LINE/GROUP/files/LAST-HASH  a part of a file, first uploaded for the base that ends with record LAST
+//	LINE/GROUP/bases/LAST       a [Base] as JSON, written after its parts
+//
+// HASH is the part's HMAC-SHA256 under a secret derived from the key. So names reveal no content, and a base needs only one key.
+//
+// # Objects
+//
+// Integers are little-endian.
+//
+//	4 bytes   "MRBK"
+//	1 byte    version: 1
+//	1 byte    1 if the content is compressed with zstd, otherwise 0
+//	8 bytes   the key's id; zeros without encryption
+//	12 bytes  a random nonce; zeros without encryption
+//	n bytes   the content; with a key, sealed by AES-256-GCM with the fields above and the object's name as additional data
+//	4 bytes   CRC-32C of the name and all the above, which tells damage from a wrong key
+//
+// A chunk's content is a sequence of entries. Each has 8 bytes with FileSize<<2 | Continues<<1 | Begins, and then the batch as in the log.
+//
+// # Cleaning
+//
+// [Group.Clean] needs no lock. It deletes a base's list before its parts and chunks, so a crash leaves only orphans, which the next run
+// finds. It keeps the newest base and all parts uploaded for later ones. A new base shares only those parts, so a former leader that
+// cleans with an outdated listing does not harm it.
+package offsite

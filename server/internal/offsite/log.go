@@ -1,0 +1,89 @@
+package offsite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// ErrMissing matches the error for records that no chunk has, although later ones exist.
+var ErrMissing = errors.New("missing from the backup")
+
+// PutChunk uploads a chunk that is not empty. The error matches bucket.ErrExists if another chunk begins with the same record.
+func (g *Group) PutChunk(ctx context.Context, c *Chunk) error {
+	return g.catalog.put(ctx, g.name(chunkFolder, c.First), c.content)
+}
+
+// MarkGap notes that the chunks skip to record next. Call it before uploading a chunk that does not follow the previous one. The mark lets
+// [Group.Spans] find the gap without reading all chunks, and tells it from a lost chunk.
+func (g *Group) MarkGap(ctx context.Context, next segment.LSN) error {
+	return g.catalog.ensure(ctx, g.name(gapFolder, next), nil)
+}
+
+// Gaps returns the records that were passed to MarkGap, in order.
+func (g *Group) Gaps(ctx context.Context) ([]segment.LSN, error) { return g.list(ctx, gapFolder) }
+
+// Chunks returns the first record of each chunk, in order.
+func (g *Group) Chunks(ctx context.Context) ([]segment.LSN, error) { return g.list(ctx, chunkFolder) }
+
+// Chunk downloads the chunk that begins with record first.
+func (g *Group) Chunk(ctx context.Context, first segment.LSN) (*Chunk, error) {
+	name := g.name(chunkFolder, first)
+	content, err := g.catalog.get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	c, ok := parseChunk(content, first)
+	if !ok {
+		return nil, damaged(name, "its batches are incomplete or out of order")
+	}
+	return c, nil
+}
+
+// Entries yields the consecutive batches from record next to the end of the last chunk, or to the first error. The entries stay valid.
+func (g *Group) Entries(ctx context.Context, next segment.LSN) iter.Seq2[wal.Entry, error] {
+	return func(yield func(wal.Entry, error) bool) {
+		if err := g.readFrom(ctx, next, yield); err != nil {
+			yield(wal.Entry{}, err)
+		}
+	}
+}
+
+func (g *Group) readFrom(ctx context.Context, next segment.LSN, yield func(wal.Entry, error) bool) error {
+	chunks, err := g.Chunks(ctx)
+	if err != nil {
+		return err
+	}
+	for _, first := range chunks[max(0, countUpTo(chunks, next)-1):] {
+		if first > next {
+			return g.missing(next, first-1)
+		}
+		c, err := g.Chunk(ctx, first)
+		if err != nil {
+			return err
+		}
+		for e := range c.Entries() {
+			if Header(e).Last() >= next && !yield(e, nil) {
+				return nil
+			}
+		}
+		next = max(next, c.Last+1)
+	}
+	return nil
+}
+
+func (g *Group) missing(first, last segment.LSN) error {
+	return fmt.Errorf("%s: records %d to %d are %w", g.name(chunkFolder, first), first, last, ErrMissing)
+}
+
+// listLog lists the chunks first, so that the result has the mark of every gap between them.
+func (g *Group) listLog(ctx context.Context) (chunks, gaps []segment.LSN, err error) {
+	if chunks, err = g.Chunks(ctx); err == nil {
+		gaps, err = g.Gaps(ctx)
+	}
+	return chunks, gaps, err
+}

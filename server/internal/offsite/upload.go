@@ -1,0 +1,168 @@
+package offsite
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const partBytes = 4 << 20
+
+// UploadFiles uploads a folder that Store.Backup has made. It skips the parts that the newest base or an unfinished attempt has uploaded.
+// The caller sets the result's Created and Groups, and passes it to [Group.PutBase]; the folder is no longer needed for that.
+func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
+	base, err := describeLog(filepath.Join(dir, "log"))
+	if err != nil {
+		return Base{}, err
+	}
+	u := upload{group: g, last: base.Last}
+	if u.stored, err = g.shareableParts(ctx); err != nil {
+		return Base{}, err
+	}
+	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		f, err := u.file(ctx, dir, path)
+		base.Files = append(base.Files, f)
+		return err
+	})
+	return base, err
+}
+
+// PutBase completes a base by writing its list. The base's last record must be safe and synced. It does nothing if the bucket has a base
+// that is at least as new. If a part has been deleted since UploadFiles, the error matches bucket.ErrNotFound.
+func (g *Group) PutBase(ctx context.Context, base Base) error {
+	stored, err := g.parts(ctx)
+	if err != nil {
+		return err
+	}
+	bases, err := g.list(ctx, baseFolder)
+	if err != nil || len(bases) > 0 && bases[len(bases)-1] >= base.Last {
+		return err
+	}
+	for _, f := range base.Files {
+		for _, part := range f.Parts {
+			if _, ok := stored[part]; !ok {
+				return fmt.Errorf("%s: %w", g.partName(part), bucket.ErrNotFound)
+			}
+		}
+	}
+	return g.catalog.ensureJSON(ctx, g.name(baseFolder, base.Last), base)
+}
+
+// describeLog returns a base with the last record and time of a log. It opens only the newest file, through a link in a folder of its
+// own: a reader of the whole copy would double the broker's memory mappings.
+func describeLog(dir string) (Base, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil || len(entries) == 0 {
+		return Base{}, err
+	}
+	alone, err := os.MkdirTemp(filepath.Dir(dir), "newest-")
+	if err != nil {
+		return Base{}, err
+	}
+	defer os.RemoveAll(alone)
+	if name := entries[len(entries)-1].Name(); os.Link(filepath.Join(dir, name), filepath.Join(alone, name)) != nil {
+		alone = dir // the file system has no hard links
+	}
+	log, err := wal.OpenReader(alone)
+	if err != nil {
+		return Base{}, err
+	}
+	defer log.Close()
+	files := log.Files()
+	if len(files) == 0 {
+		return Base{}, fmt.Errorf("%s: the newest log file is unreadable", dir)
+	}
+	newest := files[len(files)-1]
+	return Base{Last: newest.Last, Time: newest.MaxTime.UTC()}, nil
+}
+
+// upload sends the files of one base.
+type upload struct {
+	group  *Group
+	last   segment.LSN
+	stored map[string]string // the names of parts, by hash
+	buf    [partBytes]byte
+}
+
+func (u *upload) file(ctx context.Context, dir, path string) (File, error) {
+	f, c := File{Path: path}, u.group.catalog
+	file, err := os.Open(filepath.Join(dir, path))
+	if err != nil {
+		return f, err
+	}
+	defer file.Close()
+	for ctx.Err() == nil {
+		n, err := file.ReadAt(u.buf[:], f.Size)
+		if err != nil && err != io.EOF {
+			return f, err
+		}
+		if n == 0 {
+			return f, nil
+		}
+		hash := hex.EncodeToString(mac(c.keys.sealing().naming, u.buf[:n]))
+		if u.stored[hash] == "" {
+			u.stored[hash] = formatLSN(u.last) + "-" + hash
+			if err := c.ensure(ctx, u.group.partName(u.stored[hash]), u.buf[:n]); err != nil {
+				return f, err
+			}
+		}
+		f.Parts, f.Size = append(f.Parts, u.stored[hash]), f.Size+int64(n)
+	}
+	return f, ctx.Err()
+}
+
+// shareableParts returns the names of the stored parts that no cleaning deletes, by hash.
+func (g *Group) shareableParts(ctx context.Context) (map[string]string, error) {
+	bases, err := g.list(ctx, baseFolder)
+	if err != nil {
+		return nil, err
+	}
+	newest, used := segment.LSN(0), map[string]bool{}
+	if len(bases) > 0 {
+		newest = bases[len(bases)-1]
+		base, err := g.base(ctx, newest)
+		if err != nil && !Unreadable(err) {
+			return nil, err
+		}
+		base.addParts(used)
+	}
+	parts, err := g.parts(ctx)
+	byHash := map[string]string{}
+	for part, uploadedFor := range parts {
+		if used[part] || uploadedFor > newest {
+			_, hash, _ := strings.Cut(part, "-")
+			byHash[hash] = part
+		}
+	}
+	return byHash, err
+}
+
+// parts lists the stored parts, each with the last record of the base that it was uploaded for.
+func (g *Group) parts(ctx context.Context) (map[string]segment.LSN, error) {
+	parts := map[string]segment.LSN{}
+	for object, err := range g.catalog.bucket.List(ctx, g.prefix+partFolder, "") {
+		if err != nil {
+			return nil, err
+		}
+		part := strings.TrimPrefix(object.Name, g.prefix+partFolder)
+		number, _, _ := strings.Cut(part, "-")
+		if last, ok := parseLSN(number); ok {
+			parts[part] = last
+		}
+	}
+	return parts, nil
+}
+
+func (g *Group) partName(part string) string { return g.prefix + partFolder + part }
