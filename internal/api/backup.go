@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// BackupStatus is the state of a continuous backup, and the field millrace_backup of GET /api/overview. A zero time means that there
-// is no such thing, or none is known yet.
+// BackupStatus is the state of a continuous backup. A zero time means that there is no such thing, or none is known yet.
 type BackupStatus struct {
 	Target string `json:"target"`        // without credentials
 	Line   string `json:"line,omitzero"` // the id of the history that is being written
@@ -37,4 +36,23 @@ func (s *BackupStatus) Add(other *BackupStatus) {
 		s.Problem = other.Problem
 	}
 	s.Gap, s.Stopped = s.Gap || other.Gap, s.Stopped || other.Stopped
+}
+
+// BackupSummary is the field millrace_backup of GET /api/overview. It has ages too, because a client's clock may differ.
+type BackupSummary struct {
+	BackupStatus
+	NewestRecordAge *int64 `json:"newest_record_age_seconds,omitzero"`
+	OldestUnsentAge *int64 `json:"oldest_unsent_age_seconds,omitzero"`
+	NewestBaseAge   *int64 `json:"newest_base_age_seconds,omitzero"`
+}
+
+// At returns the status with its ages at a time.
+func (s *BackupStatus) At(now time.Time) *BackupSummary {
+	age := func(t time.Time) *int64 {
+		if t.IsZero() {
+			return nil
+		}
+		return new(int64(max(0, now.Sub(t)/time.Second)))
+	}
+	return &BackupSummary{*s, age(s.NewestRecord), age(s.OldestUnsent), age(s.NewestBase)}
 }

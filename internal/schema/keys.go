@@ -16,6 +16,7 @@ const (
 	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream; the names of links' own queues
 	BridgeNumbers  KeyPrefix = 'n' // a page of the sequence numbers that a link has given to messages
 	BridgeCleanup  KeyPrefix = 'c' // the settings with which a link removes its queue at a source; tools must not show them
+	BridgePause    KeyPrefix = 'h' // exists while the bridges of a restored virtual host are paused
 )
 
 // MQTT is the owner of the MQTT front end's prefixes.
@@ -27,7 +28,7 @@ const Bridge = "bridge"
 // owners does not compile if a letter is used twice.
 var owners = [256]string{
 	MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT,
-	ShovelProgress: Bridge, BridgeNumbers: Bridge, BridgeCleanup: Bridge,
+	ShovelProgress: Bridge, BridgeNumbers: Bridge, BridgeCleanup: Bridge, BridgePause: Bridge,
 }
 
 // PrefixOf returns the prefix of a key.
