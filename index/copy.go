@@ -24,6 +24,9 @@ func (s *Store) CopyTo(dir string) (mark segment.LSN, err error) {
 	if s.open.closed {
 		return 0, ErrClosed
 	}
+	if s.cfg.ReadOnly {
+		return s.copyReadOnly(dir)
+	}
 	err = s.disk.guard("copy to "+dir, func() error { return s.db.Checkpoint(dir, pebble.WithFlushedWAL()) })
 	if err == nil {
 		err = s.disk.failure()

@@ -28,7 +28,7 @@ type Config struct {
 	Dir        string       // folder of the view; made if it does not exist
 	CacheBytes int64        // Pebble's block cache; 0 = 8 MiB
 	Logger     *slog.Logger // nil = discard
-	ReadOnly   bool         // changes nothing, but for the file that locks the folder, which must hold a view
+	ReadOnly   bool         // changes nothing in the folder, which must hold a view
 	Reserve    bool         // reserve disk space and descriptors for the time when others have used up the rest
 
 	FS vfs.FS // nil = the disk; tests inject faults and crashes
@@ -52,6 +52,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.FS == nil {
 		c.FS = privateFS{vfs.Default}
+		if c.ReadOnly {
+			c.FS = readerFS{c.FS}
+		}
 	}
 	return c
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/operate"
@@ -38,6 +39,9 @@ func recoverCommand() *cobra.Command {
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !server.IsClusterMember(*data) {
 			return fmt.Errorf("%s is not the data folder of a cluster node", *data)
+		}
+		if err := owner.Become(*data); err != nil {
+			return err
 		}
 		one := c.Flags().Changed("group")
 		lacking, groups, err := server.LackingGroups(*data)

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
+	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/trim"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -82,6 +83,12 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	defer signal.Stop(hangup)
 	if files := r.started.files; len(files) > 0 {
 		cfg.Logger.Info("configuration loaded", "files", strings.Join(files, ", "))
+	}
+	if owner.Of(cfg.Data).Other() {
+		cfg.Logger.Info("started by root; continuing as the user who owns the data folder")
+	}
+	if err := owner.Become(cfg.Data); err != nil {
+		return err
 	}
 	relaxTimers()
 	trim.Start()

@@ -89,11 +89,11 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 	if _, err := os.Stat(filepath.Join(data, "log")); err != nil {
 		return Backup{}, notStarted{err}
 	}
-	lock, err := lockFolder(data)
+	unlock, err := lockToRead(data)
 	if err != nil {
 		return Backup{}, notStarted{err}
 	}
-	defer lock.Close()
+	defer unlock()
 	log, err := wal.Open(wal.Config{Dir: filepath.Join(data, "log"), Logger: logger})
 	if err != nil {
 		return Backup{}, notStarted{err}
@@ -105,7 +105,7 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 	if markerErr == nil || errors.Is(missing, fs.ErrNotExist) {
 		return backup(ctx, data, log, nil, to)
 	}
-	ix, err := index.Open(index.Config{Dir: dir, Logger: logger})
+	ix, err := index.Open(index.Config{Dir: dir, Logger: logger, ReadOnly: true})
 	if errors.Is(err, index.ErrCorrupt) {
 		logger.Warn("the index is unusable and was left out of the backup; it will be rebuilt from the log at startup", "why", err)
 		return backup(ctx, data, log, nil, to)

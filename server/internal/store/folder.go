@@ -27,12 +27,33 @@ func CheckUnused(dir string) error {
 
 // lockFolder locks the data folder against a second process and denies other users access to its files.
 func lockFolder(dir string) (*filelock.Lock, error) {
+	lock, err := takeLock(dir, os.O_CREATE|os.O_RDWR, filelock.Exclusive)
+	if err != nil {
+		return nil, err
+	}
+	if err := restrictAccess(dir); err != nil {
+		lock.Close()
+		return nil, fmt.Errorf("restrict the permissions of data folder %s: %w", dir, err)
+	}
+	return lock, nil
+}
+
+// lockToRead keeps brokers off the data folder without changing it. If no broker has used it yet, the log's own lock must do.
+func lockToRead(dir string) (unlock func(), err error) {
+	lock, err := takeLock(dir, os.O_RDONLY, filelock.Shared)
+	if errors.Is(err, fs.ErrNotExist) {
+		return func() {}, groupdir.CheckRestored(dir)
+	}
+	return func() { lock.Close() }, err
+}
+
+func takeLock(dir string, flags int, take func(*os.File) (*filelock.Lock, error)) (*filelock.Lock, error) {
 	path := filepath.Join(dir, "LOCK")
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
+	f, err := os.OpenFile(path, flags, 0o640)
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	lock, err := filelock.Exclusive(f)
+	lock, err := take(f)
 	if errors.Is(err, filelock.ErrHeld) {
 		return nil, fmt.Errorf("data folder %s is %w (it holds %s); stop that process or choose a different --data", dir, ErrInUse, path)
 	}
@@ -42,10 +63,6 @@ func lockFolder(dir string) (*filelock.Lock, error) {
 	if err := groupdir.CheckRestored(dir); err != nil {
 		lock.Close()
 		return nil, err
-	}
-	if err := restrictAccess(dir); err != nil {
-		lock.Close()
-		return nil, fmt.Errorf("restrict the permissions of data folder %s: %w", dir, err)
 	}
 	return lock, nil
 }

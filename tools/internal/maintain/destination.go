@@ -155,9 +155,13 @@ func stage(root *os.Root, user owner.User, write func(staging string) error) (st
 	// The user cannot enter the folder, but could put a link in its place. A descriptor's path always leads to the folder itself.
 	pinned := fmt.Sprintf("/proc/self/fd/%d", private.Fd())
 	if _, err := os.Stat(pinned); err == nil && user.Other() {
-		if path = pinned; !owner.IsRoots(private) {
-			return "", fmt.Errorf("root cannot keep a folder of its own in %s; restore as the broker's user", root.Name())
+		path = pinned
+	}
+	if !owner.IsRoots(private) { // it was replaced already, or the file system maps root to another user
+		if err := owner.Become(root.Name()); err != nil {
+			return "", err
 		}
+		user = owner.User{}
 	}
 	path = filepath.Join(path, "data")
 	if err := os.Mkdir(path, 0o750); err != nil {

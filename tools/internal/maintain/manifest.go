@@ -60,10 +60,15 @@ func readManifest(dir string) (m manifest, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, fmt.Errorf("%s is not a finished backup: it has no %s", dir, manifestName)
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &m)
+	if err != nil {
+		return m, err
 	}
-	switch {
+	return parseManifest(path, text)
+}
+
+// parseManifest decodes and validates a manifest; path is for messages.
+func parseManifest(path string, text []byte) (m manifest, err error) {
+	switch err := json.Unmarshal(text, &m); {
 	case err != nil:
 		return m, fmt.Errorf("%s: %w", path, err)
 	case m.Format > manifestFormat:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -61,6 +62,9 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := owner.Become(*data); err != nil {
+			return err
+		}
 		done, err := offline.Compact(c.Context(), *data, warningLogger(c))
 		if err != nil {
 			return err
@@ -93,6 +97,9 @@ a restart, this deletes queues that do not survive one.`,
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := owner.Become(*data); err != nil {
+			return err
+		}
 		done, err := offline.RebuildIndex(*data, false, warningLogger(c))
 		if err != nil {
 			return err

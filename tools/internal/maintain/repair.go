@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal"
@@ -33,6 +34,9 @@ func (v *verification) repair() error {
 		if err := check(v.data); err != nil {
 			return err
 		}
+	}
+	if err := owner.Become(v.data); err != nil {
+		return err
 	}
 	release, err := logscan.LockExclusive(v.data)
 	if err != nil {
