@@ -3,24 +3,35 @@ package wal
 import (
 	"container/list"
 	"errors"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// cachedBytes bounds the decompressed blocks that a log keeps. Those that views hold come on top; see
+// cachedBytes bounds the decompressed blocks that a log keeps for a few readers. Those that views hold come on top; see
 // View.Record for their bound.
 const cachedBytes = 16 << 20
 
-// blockCache keeps the blocks of old-generation files that were used last.
+// growthLasts is how long a cache stays larger than cachedBytes. Growing again costs each reader one more decompression.
+const growthLasts = 10 * time.Second
+
+// blockCache keeps the blocks of old-generation files that were used last. With more readers than blocks, each message would cost a
+// block's decompression. So the cache grows whenever it is asked for a block that it has just evicted.
 type blockCache struct {
-	decoder *segment.OldDecoder
+	decoder   *segment.OldDecoder
+	maxGrowth int // bytes; set before the first use
 
 	mu struct { // a leaf; not held while a block is read
 		sync.Mutex
 		blocks map[blockKey]*list.Element // of *cachedBlock
 		used   list.List                  // the last used first
 		bytes  int
+
+		growth  int         // bytes allowed beyond cachedBytes
+		evicted [256]uint32 // a ring of the checksums of blocks
+		next    uint8       // in evicted
 	}
 }
 
@@ -94,10 +105,30 @@ func (c *blockCache) entry(key blockKey, size int) *cachedBlock {
 	}
 	c.mu.blocks[key] = c.mu.used.PushFront(b)
 	c.mu.bytes += b.size
-	for c.mu.bytes > cachedBytes {
-		c.dropLocked(c.mu.used.Back())
+	if c.mu.growth+size <= c.maxGrowth && slices.Contains(c.mu.evicted[:], key.crc) {
+		if c.mu.growth == 0 {
+			time.AfterFunc(growthLasts, c.shrink)
+		}
+		c.mu.growth += size
 	}
+	c.evictLocked()
 	return b
+}
+
+func (c *blockCache) shrink() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.growth = 0
+	c.evictLocked()
+}
+
+func (c *blockCache) evictLocked() {
+	for c.mu.bytes > cachedBytes+c.mu.growth {
+		oldest := c.mu.used.Back()
+		c.mu.evicted[c.mu.next] = oldest.Value.(*cachedBlock).key.crc
+		c.mu.next++
+		c.dropLocked(oldest)
+	}
 }
 
 // forget removes the blocks of a file that has left the log.

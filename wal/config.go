@@ -42,6 +42,7 @@ type Config struct {
 	Sync        Level
 
 	// Direct says when appends bypass the page cache. WriteBuffer is the most memory that the log uses for that; 0 = 64 MiB.
+	// While compressed files have many readers, the cache of their blocks may grow by as much.
 	Direct      DirectWrites
 	WriteBuffer int64
 

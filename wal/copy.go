@@ -25,6 +25,7 @@ type Copied struct {
 // Hold keeps every file of the log unchanged until release is called: nothing is retired, and compactions wait. It first waits for a
 // running compaction. Appends go on. Since no old file can free space for them meanwhile, a hold should be short.
 func (l *Log) Hold() (release func()) {
+	l.holds.Add(1)
 	l.compacting.Lock()
 	l.retiring.Lock()
 	l.held = true
@@ -34,8 +35,12 @@ func (l *Log) Hold() (release func()) {
 		l.held = false
 		l.retiring.Unlock()
 		l.compacting.Unlock()
+		l.holds.Add(-1)
 	}
 }
+
+// HoldWanted reports whether the log is held, or a caller of Hold is waiting. A compaction that is not urgent should then be cancelled.
+func (l *Log) HoldWanted() bool { return l.holds.Load() > 0 }
 
 // CopyTo copies the log into a folder, which must exist and be empty. Files that will not change any more are hard-linked, where the
 // file system allows that. Others are copied up to the end of their last batch. All of it is on disk when CopyTo returns.

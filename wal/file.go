@@ -31,9 +31,10 @@ type segmentFile struct {
 
 	old *oldFile // immutable; nil = a segment, which has the fields below
 
-	tables      sync.Mutex   // a leaf lock; held while a footer's tables are checked or rebuilt
-	wasRead     atomic.Bool  // it was read since the page releaser ran last
-	sharedFor   atomic.Int32 // rounds of the page releaser for which it counts as read by interleaved queues
+	tables      sync.Mutex    // a leaf lock; held while a footer's tables are checked or rebuilt
+	wasRead     atomic.Bool   // it was read since the page releaser ran last
+	lastRead    atomic.Uint64 // see Log.LastRead
+	sharedFor   atomic.Int32  // rounds of the page releaser for which it counts as read by interleaved queues
 	warmed      warmParts
 	tableWarmed warmParts                  // see warmTable
 	seen        warmParts                  // the parts that have ever been warm

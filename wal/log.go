@@ -90,11 +90,12 @@ type Log struct {
 		err     error
 	}
 
-	compacting        longLock    // one Compact or Hold at a time; before retiring
-	held              bool        // nothing is retired; guarded by retiring
-	compactionLimiter rateLimiter // guarded by compacting
-	failure           sync.Once   // one send to failed
-	failed            chan error  // to the syncer, which calls OnFailure: its caller may hold any lock then
+	compacting        longLock     // one Compact or Hold at a time; before retiring
+	held              bool         // nothing is retired; guarded by retiring
+	compactionLimiter rateLimiter  // guarded by compacting
+	holds             atomic.Int32 // see HoldWanted
+	failure           sync.Once    // one send to failed
+	failed            chan error   // to the syncer, which calls OnFailure: its caller may hold any lock then
 	wakeSyncer        chan struct{}
 	syncTimer         *time.Timer // wakes the syncer for SyncWithin; set under syncing
 	wakePreallocator  chan struct{}
@@ -149,6 +150,7 @@ func Open(cfg Config) (*Log, error) {
 	if l.cache, err = newBlockCache(); err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
+	l.cache.maxGrowth = int(cfg.WriteBuffer)
 	lock, err := lockDir(cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)

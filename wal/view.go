@@ -103,12 +103,24 @@ func (v *View) enter(lsn segment.LSN) (*segmentFile, error) {
 		case lsn > s.lastLSN():
 			return nil, s.damaged(lsn, 0, "segment that held the record is missing")
 		case s.mapping.Acquire():
+			if s.sealed() { // the readers of the newest file must not contend for this field
+				s.lastRead.Store(uint64(lsn))
+			}
 			v.held = append(v.held, s)
 			v.current = s
 			return s, nil
 		}
 		// The segment left the list before its mapping went, so the list is another by now.
 	}
+}
+
+// LastRead returns the record at which a view last began to read the sealed file of lsn, or 0. It changes while a consumer moves through
+// the file, but not when a monitor looks at the same message again.
+func (l *Log) LastRead(lsn segment.LSN) segment.LSN {
+	if s := l.find(lsn); s != nil {
+		return segment.LSN(s.lastRead.Load())
+	}
+	return 0
 }
 
 // find returns the segment with the greatest base up to lsn, nil when lsn lies before all.
