@@ -52,6 +52,14 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: Raise the limit (LimitNOFILE in systemd), or find clients that leave connections open.
 
+      - alert: MillraceMappingsLow
+        expr: millrace_process_mappings{job="millrace"} / (millrace_process_max_mappings{job="millrace"} > 0) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory mappings"
+          description: Each log file takes one. Raise vm.max_map_count with sysctl.
+
       - alert: MillraceSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, job, le) (rate(millrace_log_fdatasync_duration_seconds_bucket{job="millrace"}[5m]))) > 0.5
         for: 5m

@@ -46,6 +46,8 @@ tests:
       - {series: 'rabbitmq_alarms_free_disk_space_watermark{job="millrace",instance="a"}', values: '0x10 1x10'}
       - {series: 'rabbitmq_process_open_fds{job="millrace",instance="a"}', values: '40x10 950x10'}
       - {series: 'rabbitmq_process_max_fds{job="millrace",instance="a"}', values: '1000x20'}
+      - {series: 'millrace_process_mappings{job="millrace",instance="a"}', values: '52000x10 53000x10'}
+      - {series: 'millrace_process_max_mappings{job="millrace",instance="a"}', values: '65530x20'}
       - {series: 'millrace_log_damaged_records{job="millrace",instance="a"}', values: '0x10 3x10'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) or vector(0)
@@ -59,6 +61,7 @@ tests:
           - {labels: '{alertname="MillraceMemoryAlarm",severity="critical"}', value: 1}
           - {labels: '{alertname="MillraceDiskAlarm",severity="critical"}', value: 1}
           - {labels: '{alertname="MillraceFileDescriptorsLow",severity="warning"}', value: 1}
+          - {labels: '{alertname="MillraceMappingsLow",severity="warning"}', value: 1}
           - {labels: '{alertname="MillraceDamagedRecords",severity="warning"}', value: 1}
 
   - name: the disk

@@ -41,6 +41,7 @@ var processMetrics = []string{
 	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_erlang_uptime_seconds", "rabbitmq_disk_space_available_bytes",
 	"rabbitmq_process_open_fds", "rabbitmq_process_max_fds", "rabbitmq_alarms_file_descriptor_limit", "rabbitmq_unreachable_cluster_peers_count",
 	"rabbitmq_process_resident_memory_bytes", "rabbitmq_resident_memory_limit_bytes", "rabbitmq_disk_space_available_limit_bytes",
+	"millrace_process_mappings", "millrace_process_max_mappings",
 }
 
 // withoutBroker is the page of a node that has no broker. selected is nil except for /metrics/detailed.

@@ -31,6 +31,7 @@ const (
 	LowMemory        = "low-memory"
 	VHostMemory      = "vhost-memory"
 	DiskFills        = "disk-fills"
+	MappingsLow      = "mappings-low"
 	DamagedRecords   = "damaged-records"
 	CertificateEnds  = "certificate-expires"
 
@@ -323,6 +324,9 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 		})
 	}
 	if f, ok := m.diskFills(n); ok {
+		found = append(found, f)
+	}
+	if f, ok := CountMappings().finding(); ok {
 		found = append(found, f)
 	}
 	if r := m.broker.Recovery().Log; r.Lost() > 0 {
