@@ -15,7 +15,8 @@ import (
 )
 
 // Compactor replaces mostly dead log files with old-generation files that hold only the live records. The log's size then follows the
-// contents of the queues. Otherwise one slow queue would keep everything written since its oldest message.
+// contents of the queues. Otherwise one slow queue would keep everything written since its oldest message. It also compresses the
+// segments of old backlogs and streams: see coldPicker.
 //
 // A failed or interrupted compaction is harmless, because one rename installs the new file. Before that rename, the log has synced every
 // acknowledgement made before the live records were chosen. So neither an older index nor a rebuilt one brings an acknowledged message
@@ -30,6 +31,8 @@ type Compactor struct {
 	files    map[segment.LSN]compactedFile
 	measured map[segment.LSN]measurement
 	suspects map[segment.LSN]suspicion
+
+	cold coldState
 
 	mu struct {
 		sync.Mutex
@@ -63,6 +66,7 @@ func newCompactor(s *Store) *Compactor {
 	return &Compactor{
 		store: s, kick: make(chan struct{}, 1), full: make(chan struct{}, 1),
 		files: make(map[segment.LSN]compactedFile), suspects: make(map[segment.LSN]suspicion),
+		cold: coldState{appraisals: make(map[segment.LSN]appraisal)},
 	}
 }
 
@@ -76,19 +80,28 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 	default:
 	}
 	pause := time.Duration(0)
+	var coldDue <-chan time.Time                                          // nil while no file is waiting to become cold
+	if s := r.store; s.Follows() && s.Log.First() < s.Protected().Floor { // a follower's start causes no checkpoint
+		coldDue = time.After(coldRetry)
+	}
 	for {
 		select {
 		case <-stop:
 			return
 		case <-r.kick:
+		case <-coldDue:
 		case <-r.full:
 			if !chans.Sleep(ctx, fullSegmentDelay) {
 				return
 			}
 		}
-		err := r.Compact(ctx)
+		coldDue = nil
+		wait, err := r.compactAndCompress(ctx)
 		if ctx.Err() != nil || r.store.handingOver() {
 			continue
+		}
+		if wait != never {
+			coldDue = time.After(wait)
 		}
 		if pause = r.pauseAfter(err, pause); pause > 0 && !chans.Sleep(ctx, pause) {
 			return
@@ -142,18 +155,37 @@ func (s *Store) CompactionStats() CompactionStats {
 	return stats
 }
 
-// Compact makes one pass over the log.
+// compactAndCompress makes one pass of Run, and returns when cold files call for the next.
+func (r *Compactor) compactAndCompress(ctx context.Context) (time.Duration, error) {
+	r.pass.Lock()
+	defer r.pass.Unlock()
+	unlogged := r.store.raiseFloor()
+	err := r.compactDead(ctx, unlogged)
+	if r.store.cfg.Offline || r.store.cfg.Failed() != nil || ctx.Err() != nil {
+		return never, err
+	}
+	return r.compressCold(ctx, unlogged), err
+}
+
+// Compact makes one pass over the log's mostly dead files.
 func (r *Compactor) Compact(ctx context.Context) error {
 	r.pass.Lock()
 	defer r.pass.Unlock()
+	return r.compactDead(ctx, r.store.raiseFloor())
+}
+
+// compactableBelow returns the first record whose file must stay as it is. Files above the mark may still be replayed.
+func (s *Store) compactableBelow(kept *state.History) segment.LSN {
+	return min(kept.Floor, s.Index.Mark()+1, s.Log.KeptFrom())
+}
+
+func (r *Compactor) compactDead(ctx context.Context, unlogged state.Floor) error {
 	s := r.store
-	unlogged := s.raiseFloor()
 	files, kept := s.logFiles(), s.protected(unlogged)
 	markKept(files, &kept)
 	_, tight := s.retention()
-	// Files above the mark may still be replayed, so they stay.
 	picker := filePicker{
-		below: min(kept.Floor, s.Index.Mark()+1, s.Log.KeptFrom()), snapshot: s.Log.SnapshotLSN(),
+		below: s.compactableBelow(&kept), snapshot: s.Log.SnapshotLSN(),
 		maxLive: maxLivePercent, target: s.cfg.SegmentSize, minGain: s.cfg.SegmentSize / 2,
 	}
 	if tight {
@@ -173,25 +205,32 @@ func (r *Compactor) Compact(ctx context.Context) error {
 		picker.snapshot = s.Log.SnapshotLSN()
 	}
 	picker.from = min(r.estimateNeeded(files, picker.snapshot), kept.Oldest())
+	r.cold.from = picker.from
+	r.cold.watch.look(files, time.Now())
 	groups, err := r.pickMeasured(&picker, files)
 	if err != nil {
 		return err
 	}
 	var faults []error
 	for _, v := range groups {
-		err := r.replace(ctx, files, v, unlogged)
+		err := r.replace(ctx, files, v, unlogged, func() {})
 		if ctx.Err() != nil {
 			break
 		}
 		if errors.Is(err, errJournalBlocked) { // the next group would fail too
 			return err
 		}
-		// Retired files, a newer topology snapshot and a follower that has returned are not faults: the next pass forms new groups.
-		if !errors.Is(err, wal.ErrGone) && !errors.Is(err, wal.ErrSnapshotInside) && !errors.Is(err, wal.ErrKept) {
+		if !isOutdatedGroup(err) {
 			faults = append(faults, err)
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// isOutdatedGroup reports whether a compaction met retired files, a newer topology snapshot or a follower that has returned. Those are not
+// faults: the next pass forms new groups.
+func isOutdatedGroup(err error) bool {
+	return errors.Is(err, wal.ErrGone) || errors.Is(err, wal.ErrSnapshotInside) || errors.Is(err, wal.ErrKept)
 }
 
 // suspect prevents endless retries of damaged or unreadable files. After a group fails, each of its files is tried once on its own.
@@ -211,7 +250,7 @@ func (s *Store) logFiles() []logFile {
 	var files []logFile
 	for _, info := range s.Log.Segments() {
 		f := logFile{first: info.Base, last: info.Last, size: info.Size, needed: info.Size, old: info.Old, messages: info.MessagesOnly, newest: info.MaxTime}
-		f.continues = info.Continues
+		f.continues, f.written, f.lastRead = info.Continues, info.End-segment.HeaderSize, s.Log.LastRead(info.Base)
 		if f.raw = info.Size; info.Old {
 			f.raw = info.Bytes
 		}
@@ -223,8 +262,8 @@ func (s *Store) logFiles() []logFile {
 	return files
 }
 
-// replace compacts one group of files. unlogged is the result of raiseFloor.
-func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, unlogged state.Floor) error {
+// replace compacts one group of files. unlogged is the result of raiseFloor. onRecord is called for each record, and may end ctx.
+func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, unlogged state.Floor, onRecord func()) error {
 	s := r.store
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
@@ -241,7 +280,11 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, u
 	if kept := s.protected(unlogged); kept.Covers(segment.Range{From: v.from, To: v.to}) || r.skipIfAllLive(files, live) {
 		return nil
 	}
-	got, err := s.Log.Compact(ctx, v.from, v.to, live.filter, func() error {
+	filter := func(record segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
+		onRecord()
+		return live.filter(record, queues)
+	}
+	got, err := s.Log.Compact(ctx, v.from, v.to, filter, func() error {
 		if n := live.missing(); n > 0 {
 			return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
 		}

@@ -27,6 +27,7 @@
 //     one client connecting per second would cost 15% of a CPU and 9 MB/s of writes.
 //   - Compaction picks files by their live share alone. It does not need the age-and-benefit rule of log-structured file systems,
 //     because a file that is left alone empties as its queues are consumed.
+//   - Live segments are compressed only once they are cold, so the write path and the drain of a recent backlog pay nothing for it.
 //   - Files with removed messages are held whole, not compacted down to those messages. A compacted file then still has no message that
 //     had left its queue, which the rules for dropping settlements rely on. Compaction had already bounded their size.
 //   - A settlement may outlive its message in compacted files, until no older file can bring the message back.

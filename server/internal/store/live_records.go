@@ -78,6 +78,19 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 	return l.at == lsn
 }
 
+// partsReached divides the log from a record on into parts of width records, and counts those that have an entry.
+func (l *liveRange) partsReached(from, width segment.LSN) (parts int64) {
+	var lsn, nextPart segment.LSN
+	for rest := l.deltas; len(rest) > 0; {
+		distance, n := binary.Uvarint(rest)
+		if lsn, rest = lsn+segment.LSN(distance), rest[n:]; lsn >= nextPart {
+			parts++
+			nextPart = lsn + width - (lsn-from)%width
+		}
+	}
+	return parts
+}
+
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
 func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}

@@ -14,6 +14,7 @@ import (
 type logFile struct {
 	first, last segment.LSN
 	size        int64 // on disk
+	written     int64 // bytes of batches or blocks
 	raw         int64 // size before compression
 	estimate    int64 // live bytes before compression
 	needed      int64 // the part of size that is live
@@ -23,6 +24,7 @@ type logFile struct {
 	kept        bool  // the history covers some of it
 	overdue     bool  // it is held, but no message has left it since before the floor
 	newest      time.Time
+	lastRead    segment.LSN // see wal.Log.LastRead
 	suspicion   suspicion
 }
 

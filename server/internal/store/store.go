@@ -45,6 +45,7 @@ type Store struct {
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
 	compacting, checkpointing sync.Mutex
+	historyWanted             atomic.Int32 // callers of KeepHistory that wait for compacting
 
 	deciding sync.Mutex // held while the history floor is decided and logged; taken after those two
 	// deadSince has the files that are kept only by holds, by their first records.
@@ -187,7 +188,9 @@ func (s *Store) Close() error {
 // KeepHistory blocks checkpoints, compaction and the history floor until release is called, so that the caller can restore records that no
 // queue needs now. It waits for a running compaction and for other callers, so the caller must hold no lock.
 func (s *Store) KeepHistory() (release func()) {
+	s.historyWanted.Add(1)
 	s.compacting.Lock()
+	s.historyWanted.Add(-1)
 	s.checkpointing.Lock()
 	s.deciding.Lock()
 	return func() {
