@@ -158,6 +158,12 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 	if said := i.m.run("journalctl", "--unit=image", "--output=cat"); !strings.Contains(said, "msg=stopped") {
 		t.Errorf("the broker did not stop cleanly:\n%s", said)
 	}
+
+	i.m.run("chroot", i.root, "millrace", "backup", "/copy", "--data", "/var/lib/millrace")
+	i.m.run("chroot", i.root, "millrace", "restore", "/copy", "--data", "/volume")
+	if others := i.m.run("find", i.root+"/volume", i.root+"/var/lib/millrace", i.root+"/var/lib/millrace-backup", "!", "-uid", "10001"); others != "" {
+		t.Errorf("after a backup and a restore by root, the image's user does not own:\n%s", others)
+	}
 }
 
 func TestTheDockerfileIsValid(t *testing.T) {

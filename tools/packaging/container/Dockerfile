@@ -8,14 +8,18 @@ COPY . .
 ARG VERSION=
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/millrace ./cmd/millrace && \
-    mkdir /out/data
+    mkdir /out/data && \
+    echo 'millrace:x:10001:10001::/:' >/out/passwd
 
 FROM scratch
 # For TLS to other servers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/millrace /usr/bin/millrace
+# A restore by root gives a new volume to the user of this name.
+COPY --from=build /out/passwd /etc/passwd
 # A new volume takes over the folder's owner.
 COPY --from=build --chown=10001:10001 /out/data /var/lib/millrace
+COPY --from=build --chown=10001:10001 /out/data /var/lib/millrace-backup
 USER 10001:10001
 # Listen on all interfaces: the default, 127.0.0.1, is unreachable from outside the container.
 ENV PATH=/usr/bin \

@@ -20,6 +20,14 @@ x-node: &node
     MILLRACE_MQTT: 0.0.0.0:1883
     MILLRACE_DEFAULT_USER: ${MILLRACE_DEFAULT_USER:-admin}
     MILLRACE_DEFAULT_PASS: ${MILLRACE_DEFAULT_PASS:?the password of the first user}
+    # Passed on if set. Back up to s3://bucket/prefix or to /var/lib/millrace-backup.
+    MILLRACE_BACKUP_TO:
+    MILLRACE_BACKUP_KEEP:
+    AWS_ENDPOINT_URL:
+    AWS_REGION:
+    AWS_ACCESS_KEY_ID:
+    AWS_SECRET_ACCESS_KEY:
+    AWS_SESSION_TOKEN:
   secrets: [cluster]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -33,23 +41,24 @@ services:
     <<: *node
     hostname: mq-1
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
-    volumes: ["mq-1:/var/lib/millrace"]
+    volumes: ["mq-1:/var/lib/millrace", "backup:/var/lib/millrace-backup"]
   mq-2:
     <<: *node
     hostname: mq-2
     ports: ["127.0.0.1:5673:5672", "127.0.0.1:1884:1883", "127.0.0.1:15673:15672"]
-    volumes: ["mq-2:/var/lib/millrace"]
+    volumes: ["mq-2:/var/lib/millrace", "backup:/var/lib/millrace-backup"]
   mq-3:
     <<: *node
     hostname: mq-3
     ports: ["127.0.0.1:5674:5672", "127.0.0.1:1885:1883", "127.0.0.1:15674:15672"]
-    volumes: ["mq-3:/var/lib/millrace"]
+    volumes: ["mq-3:/var/lib/millrace", "backup:/var/lib/millrace-backup"]
 
 secrets:
   cluster:
     environment: CLUSTER_SECRET
 
 volumes:
+  backup:
   mq-1:
   mq-2:
   mq-3:

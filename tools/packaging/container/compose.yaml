@@ -14,11 +14,20 @@ services:
     environment:
       MILLRACE_DEFAULT_USER: ${MILLRACE_DEFAULT_USER:-admin}
       MILLRACE_DEFAULT_PASS: ${MILLRACE_DEFAULT_PASS:?the password of the first user}
+      # Passed on if set. Back up to s3://bucket/prefix or to /var/lib/millrace-backup.
+      MILLRACE_BACKUP_TO:
+      MILLRACE_BACKUP_KEEP:
+      AWS_ENDPOINT_URL:
+      AWS_REGION:
+      AWS_ACCESS_KEY_ID:
+      AWS_SECRET_ACCESS_KEY:
+      AWS_SESSION_TOKEN:
     ports:
       - "127.0.0.1:5672:5672"
       - "127.0.0.1:15672:15672"
     volumes:
       - data:/var/lib/millrace
+      - backup:/var/lib/millrace-backup
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
@@ -54,6 +63,7 @@ services:
     restart: on-failure
 
 volumes:
+  backup:
   data:
   prometheus:
   grafana:

@@ -101,6 +101,9 @@ spec:
             - name: MILLRACE_DEFAULT_PASS
               valueFrom:
                 secretKeyRef: {name: millrace, key: admin-password}
+          # For a continuous backup, put MILLRACE_BACKUP_TO and the AWS_* variables in this secret.
+          envFrom:
+            - secretRef: {name: millrace-backup, optional: true}
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: mqtt, containerPort: 1883}
@@ -127,12 +130,15 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
             - {name: secret, mountPath: /etc/millrace/secret, readOnly: true}
+            # - {name: backup, mountPath: /var/lib/millrace-backup}
       volumes:
         - name: secret
           secret:
             secretName: millrace
             defaultMode: 0440
             items: [{key: cluster-secret, path: cluster-secret}]
+        # To back up to a folder, enable this volume and its mount. All nodes write to it, so the claim must be ReadWriteMany.
+        # - {name: backup, persistentVolumeClaim: {claimName: millrace-backup}}
   volumeClaimTemplates:
     - metadata:
         name: data
