@@ -1,6 +1,16 @@
 package server
 
-import "time"
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
+)
 
 // BackupConfig holds the settings of the continuous backup. All nodes of a cluster need the same ones.
 type BackupConfig struct {
@@ -14,3 +24,54 @@ type BackupConfig struct {
 
 // DefaultBackupKeep is the default of [BackupConfig.Keep].
 const DefaultBackupKeep = 7 * 24 * time.Hour
+
+func (c BackupConfig) keep() time.Duration { return cmp.Or(c.Keep, DefaultBackupKeep) }
+
+// validate checks what needs no network.
+func (c BackupConfig) validate(data string) error {
+	switch {
+	case c.Keep < 0:
+		return fmt.Errorf("--backup-keep %v is negative", c.Keep)
+	case c.To == "" && c.KeyFile != "":
+		return errors.New("--backup-key-file needs --backup-to")
+	case c.To == "":
+		return nil
+	}
+	b, err := bucket.Open(c.To, bucket.Config{})
+	if err != nil {
+		return fmt.Errorf("--backup-to: %w", err)
+	}
+	if folder := b.String(); filepath.IsAbs(folder) && data != "" {
+		if within, err := filepath.Rel(realPath(data), realPath(folder)); err == nil && filepath.IsLocal(within) {
+			return fmt.Errorf("--backup-to %s is inside the data folder %s, and would be lost with it", folder, data)
+		}
+	}
+	return nil
+}
+
+// realPath makes a path absolute, and resolves the symbolic links in the part of it that exists.
+func realPath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		path = absolute
+	}
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(realPath(parent), filepath.Base(path))
+	}
+	return path
+}
+
+// open reads the keys, and sends no request. It returns nil without a continuous backup.
+func (c BackupConfig) open() (*shipper.Target, error) {
+	if c.To == "" {
+		return nil, nil
+	}
+	b, err := bucket.Open(c.To, bucket.Config{})
+	keys, keysErr := offsite.ReadKeys(c.KeyFile)
+	if err := errors.Join(err, keysErr); err != nil {
+		return nil, fmt.Errorf("continuous backup: %w", err)
+	}
+	return shipper.NewTarget(b, keys, c.keep()), nil
+}

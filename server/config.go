@@ -166,7 +166,7 @@ func (c Config) Validate() error {
 	if c.DiskFreeLimit < 0 {
 		faults = append(faults, fmt.Errorf("free disk space limit %d is negative", c.DiskFreeLimit))
 	}
-	faults = append(faults, c.MemoryLimit.Validate(), c.Transactions.Validate())
+	faults = append(faults, c.MemoryLimit.Validate(), c.Transactions.Validate(), c.Backup.validate(c.Data))
 	if _, ok := directWrites[c.DirectWrites]; !ok {
 		faults = append(faults, fmt.Errorf("unknown direct-writes mode %q; use auto, always or never", c.DirectWrites))
 	}

@@ -47,7 +47,11 @@ func Open(cfg Config) (*Server, error) {
 	if err = s.loadCertificates(&cfg); err != nil {
 		return nil, err
 	}
-	s.node = role.NewNode(cfg.settings(), s.definitions, cluster)
+	backup, err := cfg.Backup.open()
+	if err != nil {
+		return nil, err
+	}
+	s.node = role.NewNode(cfg.settings(), s.definitions, cluster, backup)
 	if _, err = cfg.Logins.steps(s.node.Context(), cfg.Logger); err != nil { // each term makes its own; this checks their files
 		return nil, err
 	}

@@ -22,6 +22,7 @@ const MemberFile = "member"
 const Afresh = "afresh"
 
 // BackupParent names a file in the data folder that holds the id of the line of a continuous backup from which the data comes.
+// The ids of older lines may follow.
 const BackupParent = "backup-parent"
 
 // PauseBridges names an empty file in a group's folder. A restore leaves it, so that a rehearsal takes no messages from other brokers.

@@ -107,6 +107,8 @@ type Config struct {
 	Groups topology.Groups
 	// ExportEvents calls [Broker.ImportEvents] in the group that has the event exchange. It is nil on a single node.
 	ExportEvents func([]events.Exported) (heard bool, err error)
+	// Uploader is the continuous backup; nil is none.
+	Uploader Uploader
 	// Node is the node's name in its cluster. Clients see it as millrace@NAME; without one they see millrace@localhost.
 	Node string
 	// Replicate makes records safe later than the log does. Tests use it to hold promises back.
@@ -330,7 +332,7 @@ func newBroker(cfg Config) *Broker {
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		DecidesFloor: !cfg.keepsFloor, Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
 		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
-		Publishes: publishesOf,
+		Publishes: publishesOf, Uploads: cfg.Uploader != nil,
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
 			Direct: cfg.Direct, WriteBuffer: WriteBuffer(b.alarms.MemoryLimit(), cfg.Logs),
@@ -389,7 +391,7 @@ func (b *Broker) Close() error {
 	if b.Stop(); b.cfg.Cluster != nil {
 		b.term.End()
 		b.workers.Wait()
-		return b.store.Close()
+		return b.closeStore()
 	}
 	b.workers.Wait()
 	b.events.Publish() // includes the events of the last disconnects
@@ -408,13 +410,13 @@ func (b *Broker) Close() error {
 		err = b.store.Checkpoints.WriteLast()
 	}
 	b.term.End()
-	return errors.Join(err, b.store.Close())
+	return errors.Join(err, b.closeStore())
 }
 
 // logSynced is called by the log's syncer after the watermark has moved.
 func (b *Broker) logSynced(segment.LSN) {
 	b.term.Synced()
-	b.store.Checkpoints.Notice()
+	b.noticeGrowth()
 	b.alarms.Notice()
 }
 

@@ -209,6 +209,9 @@ func Recover(data string) error {
 		if err == nil && s.Installing {
 			err = f.install(s)
 		}
+		if err == nil { // a full disk must not prevent the recovery; the backup then says what to do
+			_ = groupdir.EndLine(data, s.Membership.Layout.Lines(s.Cluster)...)
+		}
 		if err != nil && !errors.Is(err, ErrMemberFile) {
 			return err
 		}

@@ -19,6 +19,8 @@ type Layout struct {
 	Nodes   []string
 	Leaving string
 	Groups  []Place
+	// Recovered has the new ids of the groups that were last founded again, newest first.
+	Recovered []string
 }
 
 // ErrLeaving says that a node's removal is committed as [Layout.Leaving], but has not finished.
@@ -34,16 +36,17 @@ type Place struct {
 
 // storedLayout has each name only once, so that the largest layout fits in the member file.
 type storedLayout struct {
-	Index    uint64   `json:"index,omitempty"`
-	Nodes    []string `json:"nodes"`
-	Leaving  string   `json:"leaving,omitempty"`
-	Seats    [][]int  `json:"seats"`
-	Clusters []string `json:"clusters"`
+	Index     uint64   `json:"index,omitempty"`
+	Nodes     []string `json:"nodes"`
+	Leaving   string   `json:"leaving,omitempty"`
+	Seats     [][]int  `json:"seats"`
+	Clusters  []string `json:"clusters"`
+	Recovered []string `json:"recovered,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (l *Layout) MarshalJSON() ([]byte, error) {
-	stored := storedLayout{Index: l.Index, Nodes: l.Nodes, Leaving: l.Leaving}
+	stored := storedLayout{Index: l.Index, Nodes: l.Nodes, Leaving: l.Leaving, Recovered: l.Recovered}
 	for _, p := range l.Groups {
 		var seats []int
 		for _, name := range p.Seats {
@@ -62,7 +65,7 @@ func (l *Layout) UnmarshalJSON(text []byte) error {
 	if json.Unmarshal(text, &stored) != nil || len(stored.Seats) == 0 || len(stored.Seats) != len(stored.Clusters) {
 		return errLayout
 	}
-	*l = Layout{Index: stored.Index, Nodes: stored.Nodes, Leaving: stored.Leaving}
+	*l = Layout{Index: stored.Index, Nodes: stored.Nodes, Leaving: stored.Leaving, Recovered: stored.Recovered}
 	for g, seats := range stored.Seats {
 		if len(seats) == 0 || slices.Min(seats) < 0 || slices.Max(seats) >= len(l.Nodes) {
 			return errLayout
@@ -90,6 +93,24 @@ func (l *Layout) Place(group int) Place {
 		return Place{}
 	}
 	return l.Groups[group]
+}
+
+// SetCluster notes a group's id. If the group had another one, it was recovered.
+func (l *Layout) SetCluster(group int, id string) {
+	const kept = 15
+	if before := l.Groups[group].Cluster; before != "" && before != id {
+		l.Recovered = append([]string{id}, l.Recovered[:min(len(l.Recovered), kept)]...)
+	}
+	l.Groups[group].Cluster = id
+}
+
+// Lines returns the ids of a cluster's unbroken histories, newest first. The recovery of any group begins a new one, because that group may
+// assign record numbers again.
+func (l *Layout) Lines(cluster string) []string {
+	if l == nil {
+		return []string{cluster}
+	}
+	return append(slices.Clone(l.Recovered), cluster)
 }
 
 // Version returns Index, or 0 for nil.

@@ -117,6 +117,7 @@ func (m *member) open(cfg *Settings) error {
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
 	m.nodeRequests.HandleFunc("POST "+processPath, m.serveProcess)
+	m.nodeRequests.HandleFunc("POST "+linesPath, m.serveLines)
 	m.desk = m.newDesk(cfg)
 	m.openAPI(cfg)
 	close(m.opened)

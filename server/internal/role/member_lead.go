@@ -87,6 +87,7 @@ func (m *member) setServing(group int, t *term) {
 
 // Serve implements cluster.Leader. Clients are admitted once the group has the newest directory.
 func (l leader) Serve() {
+	l.term.broker.StartUploads()
 	l.starting.Go(func() {
 		if l.member.joinDirectory(l.term) == nil {
 			l.admitClients()

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
 // Role is what differs between a [single] node and a [member] of a cluster. Only WhyNotStop may be called before [Node.Open] has succeeded.
@@ -56,6 +57,7 @@ type Node struct {
 	logger        *slog.Logger
 	ports         Ports
 	definitions   *DefinitionsFile
+	backup        *shipper.Target // nil without a continuous backup
 	ctx           context.Context
 	cancel        context.CancelFunc
 
@@ -69,9 +71,9 @@ type Node struct {
 	}
 }
 
-// NewNode returns a member of a cluster, or a single node if cluster is nil. It opens nothing.
-func NewNode(cfg *Settings, definitions *DefinitionsFile, cluster *Cluster) *Node {
-	n := &Node{data: cfg.Broker.Data, version: cfg.Broker.Version, logger: cfg.Broker.Logger, definitions: definitions}
+// NewNode returns a member of a cluster, or a single node if cluster is nil. backup may be nil too. It opens nothing.
+func NewNode(cfg *Settings, definitions *DefinitionsFile, cluster *Cluster, backup *shipper.Target) *Node {
+	n := &Node{data: cfg.Broker.Data, version: cfg.Broker.Version, logger: cfg.Broker.Logger, definitions: definitions, backup: backup}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.settings.Store(cfg)
 	n.Role = &single{node: n}

@@ -41,12 +41,18 @@ func (s *single) open(cfg *Settings) (err error) {
 	file, open := s.node.definitions, cfg.Broker
 	open.NoFirstStart = file.hasUsers // AUTH-06
 	s.term, err = s.node.openTerm(cfg, open, nil, func(t *term) error {
+		if open.Repair { // the log may have lost records that the continuous backup has
+			if err := groupdir.EndLine(s.node.data); err != nil {
+				return err
+			}
+		}
 		if !file.atStart { // otherwise the warnings follow the definitions, which may remove their cause
 			t.logAccessWarnings()
 		}
 		return file.applyFirst(t.define)
 	})
 	if err == nil {
+		s.term.broker.StartUploads()
 		s.term.bridges.Start()
 	}
 	return err

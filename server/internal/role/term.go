@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
 // term is a broker with its front ends, bridges, API and metrics. A single node has one for its whole life. A member of a cluster
@@ -32,6 +33,7 @@ type term struct {
 	mqtt    *mqtt.Server
 	conns   *frontend.Group
 	bridges *bridge.Supervisor
+	shipper *shipper.Shipper // nil without a continuous backup
 	api     *admin.API
 	metrics *metrics.Handler
 
@@ -57,6 +59,7 @@ type clusterHooks interface {
 	// extendAPI adds the cluster to the management API and the metrics of a group.
 	extendAPI(group int, api *admin.Config, pages *metrics.Config)
 	nodeNames() []string
+	uploading(group int) shipper.Cluster
 	passBridge(*frontend.Inside)
 }
 
@@ -75,6 +78,14 @@ func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks,
 	}()
 	if open.Logins, err = cfg.Logins(logins, n.logger); err != nil {
 		return nil, err
+	}
+	if n.backup != nil {
+		uploads := shipper.Config{Data: n.data, Group: t.group, Logger: open.Logger}
+		if cluster != nil {
+			uploads.Cluster = cluster.uploading(t.group)
+		}
+		t.shipper = n.backup.NewShipper(uploads)
+		open.Uploader = t.shipper
 	}
 	if t.broker, err = broker.Open(open); err != nil {
 		return nil, err
@@ -97,6 +108,9 @@ func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks,
 func (t *term) openAPI(cfg *Settings) {
 	n, m := t.node, monitor.New(t.broker)
 	m.WatchBridges(t.bridges.Links)
+	if t.shipper != nil {
+		m.WatchBackup(t.shipper.Status)
+	}
 	pages := metrics.Config{Broker: t.broker, Monitor: m, Version: n.version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -80,6 +81,22 @@ func (s *Store) DiskIsLow() {
 	}
 }
 
+// SetUploaded lets the floor rise to the last record that a continuous backup has. That record stays, so that the next term can compare it
+// with the backup's. Before the first call, only the disk's allowance raises the floor.
+func (s *Store) SetUploaded(last segment.LSN) {
+	s.uploaded.Store(uint64(last))
+	s.freeDue.Store(true) // the log may not grow again
+}
+
+// Allowance returns the bytes of history that this disk allows.
+func (s *Store) Allowance() int64 {
+	r, _ := s.retention()
+	return r.most
+}
+
+// Term returns the term that says when records are safe.
+func (s *Store) Term() *group.Term { return s.cfg.Term }
+
 // decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record
 // of a file, so logging one does not call for the next. s.deciding is held.
 func (s *Store) decideFloor() (f state.Floor, due bool) {
@@ -90,6 +107,9 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	r, _ := s.retention()
 	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
 		r.most = min(r.most, historyAllowance(cluster.Room(), s.cfg.DiskFree()))
+	}
+	if s.cfg.Uploads {
+		r.from = max(segment.LSN(s.uploaded.Load()), 1)
 	}
 	f.Record = max(kept.Floor, r.floor(files, time.UnixMilli(s.cfg.Now())))
 	due = f.Record > max(kept.Floor, files[0].first)

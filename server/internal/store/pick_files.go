@@ -130,6 +130,7 @@ func (c *filePicker) joins(f *logFile, size, needed int64) bool {
 type retention struct {
 	bytes int64         // keep this much of the log's tail
 	time  time.Duration // and files younger than this; 0 = none
+	from  segment.LSN   // and the files from this record on; 0 = none
 	most  int64         // but never more than this many bytes, the disk's allowance
 }
 
@@ -140,7 +141,7 @@ type retention struct {
 func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 	floor, behind := segment.LSN(0), int64(0)
 	for i, f := range slices.Backward(files) {
-		young := r.time > 0 && f.newest.After(now.Add(-r.time))
+		young := r.time > 0 && f.newest.After(now.Add(-r.time)) || r.from > 0 && f.last >= r.from
 		if i < len(files)-1 && (behind >= r.bytes && !young && !r.needsTopology(&files[i+1], &f) || behind >= r.most) {
 			return floor
 		}

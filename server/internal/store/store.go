@@ -53,6 +53,8 @@ type Store struct {
 	deadSince   map[segment.LSN]deadFile
 	freeDue     atomic.Bool // see DiskIsLow
 	lowDiskScan time.Time   // when DiskIsLow last scanned the queues; guarded by deciding
+
+	uploaded atomic.Uint64 // see SetUploaded
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
@@ -64,6 +66,7 @@ type Config struct {
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
 	DecidesFloor    bool   // log history floors through Term, as a leader does; otherwise the store only obeys those that it has applied
+	Uploads         bool   // the floor waits for a continuous backup: see SetUploaded
 	Repair          bool   // open even if log files are lost
 	Offline         bool   // there are no clients, so compaction is not throttled
 	MoveIndexTo     string // if set, Open moves the index there and rebuilds it

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -50,6 +51,11 @@ func (v *verification) repair() error {
 	}
 	for _, fault := range before.Faults {
 		if err := v.print(faultOfLog(&fault), fault.Error()); err != nil {
+			return err
+		}
+	}
+	if len(before.Faults) > 0 {
+		if err := groupdir.EndLine(v.data); err != nil {
 			return err
 		}
 	}

@@ -77,7 +77,7 @@ func (s *Set) nextLayout(layout *cluster.Layout, status *api.ClusterStatus) *clu
 	defer s.mu.Unlock()
 	for g := 1; g < count; g++ {
 		if a, ok := s.announcedLocked(g); ok && a.Formed && slices.Contains(next.Nodes, a.Leader) {
-			next.Groups[g].Cluster = a.Cluster
+			next.SetCluster(g, a.Cluster)
 		}
 	}
 	return next
@@ -87,7 +87,9 @@ func clone(layout *cluster.Layout) *cluster.Layout {
 	if layout == nil {
 		return new(cluster.Layout)
 	}
-	return &cluster.Layout{Index: layout.Index, Nodes: slices.Clone(layout.Nodes), Leaving: layout.Leaving, Groups: slices.Clone(layout.Groups)}
+	next := *layout
+	next.Nodes, next.Groups = slices.Clone(layout.Nodes), slices.Clone(layout.Groups)
+	return &next
 }
 
 // plan places the groups on the layout's nodes. A first layout prefers this node, which leads, for group 0.

@@ -1,0 +1,35 @@
+package broker
+
+import "github.com/millrace-mq/millrace/server/internal/store"
+
+// Uploader copies the log to a continuous backup. The history floor waits for it from the moment the store opens.
+type Uploader interface {
+	// Start begins the uploads.
+	Start(*store.Store)
+	// Notice is called after each sync and each check for alarms, also before Start. It must not block.
+	Notice()
+	// Stop is called after the term has ended, even without Start. The store is closed when it returns.
+	Stop()
+}
+
+// StartUploads starts the continuous backup, if there is one. It must not be called twice, nor once Close has begun.
+func (b *Broker) StartUploads() {
+	if b.cfg.Uploader != nil {
+		b.cfg.Uploader.Start(b.store)
+	}
+}
+
+// noticeGrowth wakes the workers that have no timer while the log is idle.
+func (b *Broker) noticeGrowth() {
+	b.store.Checkpoints.Notice()
+	if b.cfg.Uploader != nil {
+		b.cfg.Uploader.Notice()
+	}
+}
+
+func (b *Broker) closeStore() error {
+	if b.cfg.Uploader != nil {
+		b.cfg.Uploader.Stop()
+	}
+	return b.store.Close()
+}

@@ -1,0 +1,127 @@
+package shipper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
+
+const (
+	baseInterval = 24 * time.Hour
+	// spaceInterval is the time between two checks of the space that a pending base takes.
+	spaceInterval = 2 * time.Second
+)
+
+var errNoRoom = errors.New("the upload was given up to free disk space")
+
+// sendBases uploads a base whenever one is due, and then cleans. It checks after each chunk, so an idle log gets none.
+func (w *lineWriter) sendBases(ctx context.Context) {
+	for {
+		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.baseLast || time.Since(at.baseCreated) < baseInterval) {
+			select {
+			case <-w.moved:
+				continue
+			case <-w.finishing:
+			case <-ctx.Done():
+			}
+			return
+		}
+		if w.retry(ctx, baseTask, w.sendBase) != nil {
+			return
+		}
+		if err := w.group.Clean(ctx, time.Now().Add(-w.target.keep)); err != nil && ctx.Err() == nil {
+			w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base", "error", err)
+		}
+	}
+}
+
+func (w *lineWriter) sendBase(ctx context.Context) error {
+	if err := w.target.catalog.EnsureLine(ctx, w.line); err != nil { // first, so that no copy is made while the bucket is down
+		return err
+	}
+	base, err := w.uploadCopy(ctx)
+	if err != nil {
+		return fmt.Errorf("base backup: %w", err)
+	}
+	if base.Groups = 1; w.cfg.Cluster != nil {
+		base.Groups = w.cfg.Cluster.Groups()
+	}
+	for w.progress.get().uploaded < base.Last { // after that, the record is safe and synced
+		w.awaited.Store(uint64(base.Last))
+		if chans.Signal(w.wake); !chans.Await(ctx, w.moved) {
+			return ctx.Err()
+		}
+	}
+	if err := w.group.PutBase(ctx, base); err != nil {
+		return err
+	}
+	w.noteBase(base)
+	w.progress.logger.Info("base backup uploaded", "line", w.line.ID, "last", uint64(base.Last), "bytes", base.Bytes())
+	return nil
+}
+
+func (w *lineWriter) noteBase(base offsite.Base) {
+	w.progress.update(func(at *position) { at.baseLast, at.baseCreated = base.Last, base.Created })
+}
+
+// uploadCopy copies the group's folder, mostly by hard links, and uploads the files.
+func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err error) {
+	if err := w.target.baseSlots.acquire(ctx); err != nil {
+		return base, err
+	}
+	defer w.target.baseSlots.release()
+	dir, err := store.OutgoingPath(groupdir.Path(w.cfg.Data, w.cfg.Group))
+	if err != nil {
+		return base, err
+	}
+	copied, err := w.copyTo(ctx, dir)
+	if err != nil {
+		return base, err
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watcher.Go(func() {
+		defer os.RemoveAll(dir) // here, because the upload may hang
+		for initial := unsharedBytes(dir); chans.Sleep(ctx, spaceInterval); {
+			if w.progress.get().gapEnd > copied.Last || unsharedBytes(dir)-initial > w.store.Allowance() {
+				cancel(errNoRoom)
+			}
+		}
+	})
+	base, err = w.group.UploadFiles(ctx, dir)
+	base.Created = copied.Time.UTC()
+	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed
+}
+
+func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, error) {
+	w.copying.Lock()
+	defer w.copying.Unlock()
+	if w.store.Term().Ended() {
+		return store.Backup{}, context.Canceled
+	}
+	return w.store.Backup(ctx, dir)
+}
+
+// unsharedBytes returns the size of a copy's log files that have no other link. It grows as the log retires files.
+func unsharedBytes(dir string) (bytes int64) {
+	entries, _ := os.ReadDir(filepath.Join(dir, "log")) // the upload reports errors
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil && info.Sys().(*syscall.Stat_t).Nlink == 1 {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}

@@ -1,0 +1,219 @@
+package shipper
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
+
+const (
+	// tailTimeout is how long a stopping node may upload its last records.
+	tailTimeout = 3 * time.Second
+	// cancelTimeout limits the wait for cancelled uploads. A call to a hung network file system cannot be interrupted.
+	cancelTimeout = 500 * time.Millisecond
+	// pollInterval is the time between two checks for a change that has no event.
+	pollInterval = 250 * time.Millisecond
+)
+
+// Config says which log a shipper uploads.
+type Config struct {
+	Data    string // the node's data folder
+	Group   int
+	Cluster Cluster // nil on a single node
+	Logger  *slog.Logger
+}
+
+// Cluster is what a shipper needs from a member of a cluster.
+type Cluster interface {
+	// Line returns the id of the present line, or "" while it is unknown. It must not block.
+	Line() string
+	// Ancestors returns the lines from which the cluster descends, newest first.
+	Ancestors(context.Context) ([]string, error)
+	// Groups returns the number of groups.
+	Groups() int
+	// Stopping reports whether the node is shutting down, so that no other leader may follow.
+	Stopping() bool
+}
+
+// Shipper uploads one group's log during one term. It implements broker.Uploader.
+type Shipper struct {
+	// Immutable after Start.
+	cfg       Config
+	target    *Target
+	store     *store.Store
+	cancel    context.CancelFunc
+	finishing chan struct{} // closed when only the tail is left to upload
+	done      chan struct{} // closed when run has returned
+
+	progress progress
+	wakeIf   atomic.Pointer[func() bool] // what the chunk goroutine waits for; nil while it is busy
+	wake     chan struct{}               // capacity 1
+	copying  sync.Mutex                  // held during Store.Backup, which must not outlast Stop
+}
+
+// NewShipper returns a shipper that does nothing before Start.
+func (t *Target) NewShipper(cfg Config) *Shipper {
+	s := &Shipper{cfg: cfg, target: t, finishing: make(chan struct{}), done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	s.progress.logger = cfg.Logger.With("to", t.bucket.String())
+	s.progress.reset("")
+	return s
+}
+
+// Status does no I/O, and may be called at any time.
+func (s *Shipper) Status() api.BackupStatus { return s.progress.get().status(s.target.bucket.String()) }
+
+// Start implements broker.Uploader.
+func (s *Shipper) Start(st *store.Store) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.store, s.cancel = st, cancel
+	go s.run(ctx)
+}
+
+// Notice implements broker.Uploader.
+func (s *Shipper) Notice() {
+	if due := s.wakeIf.Load(); due != nil && (*due)() {
+		chans.Signal(s.wake)
+	}
+}
+
+// Stop implements broker.Uploader. A node that keeps running leaves the tail to the next leader.
+func (s *Shipper) Stop() {
+	if s.store == nil || chans.Closed(s.done) {
+		return
+	}
+	if s.cfg.Cluster == nil || s.cfg.Cluster.Stopping() {
+		close(s.finishing)
+		s.awaitDone(tailTimeout)
+		if at := s.progress.get(); at.uploaded < s.uploadable() || !at.restorable() {
+			s.progress.logger.Warn("the continuous backup lacks the newest records; the next start or leader uploads them")
+		}
+	}
+	s.cancel()
+	s.awaitDone(cancelTimeout)
+	s.copying.Lock()
+	defer s.copying.Unlock()
+}
+
+func (s *Shipper) awaitDone(timeout time.Duration) {
+	select {
+	case <-s.done:
+	case <-time.After(timeout):
+	}
+}
+
+func (s *Shipper) run(ctx context.Context) {
+	defer close(s.done)
+	err := s.writeLine(ctx)
+	for err == nil && !chans.Closed(s.finishing) {
+		err = s.writeLine(ctx)
+	}
+	if !errors.Is(err, errDiverged) {
+		return
+	}
+	advice := "restart all nodes with another --backup-to"
+	if s.cfg.Cluster == nil {
+		advice = fmt.Sprintf("rename the file %s in the data folder to %s, and restart", groupdir.BackupLine, groupdir.BackupParent)
+	}
+	s.progress.stop(fmt.Errorf("%w. A data folder was cloned or rolled back; to back this one up separately, %s", err, advice))
+}
+
+// writeLine uploads to the present line. It returns nil when the cluster has begun another, or the tail is uploaded.
+func (s *Shipper) writeLine(ctx context.Context) error {
+	w := &lineWriter{Shipper: s, moved: make(chan struct{}, 1)}
+	if err := s.retry(ctx, logTask, w.open); err != nil {
+		return err
+	}
+	var bases sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	bases.Go(func() { w.sendBases(ctx) })
+	err := w.sendLog(ctx)
+	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
+		cancel()
+	}
+	bases.Wait()
+	return err
+}
+
+// retry repeats an attempt with backoff. It gives up if the histories differ, or the shipper stops.
+func (s *Shipper) retry(ctx context.Context, t task, attempt func(context.Context) error) error {
+	for pause := firstPause; ; pause = min(2*pause, longestPause[t]) {
+		last := chans.Closed(s.finishing)
+		err := attempt(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if errors.Is(err, errDiverged) {
+			return err
+		}
+		// A broker cancels its backups before it stops the shipper.
+		if !errors.Is(err, context.Canceled) && s.progress.report(t, err) {
+			pause = firstPause
+		}
+		if err == nil || last {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-s.finishing:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// lineID returns the id of the present line. It waits until a cluster knows it.
+func (s *Shipper) lineID(ctx context.Context) (string, error) {
+	if s.cfg.Cluster == nil {
+		var id [8]byte
+		rand.Read(id[:])
+		return groupdir.OwnLine(s.cfg.Data, hex.EncodeToString(id[:]))
+	}
+	for {
+		if id := s.cfg.Cluster.Line(); id != "" {
+			return id, nil
+		}
+		if chans.Closed(s.finishing) || !chans.Sleep(ctx, pollInterval) {
+			return "", context.Canceled
+		}
+	}
+}
+
+func (s *Shipper) ancestors(ctx context.Context) ([]string, error) {
+	if s.cfg.Cluster != nil {
+		return s.cfg.Cluster.Ancestors(ctx)
+	}
+	return groupdir.Lines(s.cfg.Data)
+}
+
+// lineWriter is a shipper's work on one line.
+type lineWriter struct {
+	// Immutable once open has succeeded.
+	*Shipper
+	line  offsite.Line
+	group *offsite.Group
+	moved chan struct{} // capacity 1; the bucket has another chunk
+
+	awaited atomic.Uint64 // the record for which a base waits, until the next attempt to upload it
+}
+
+// superseded reports whether the cluster has begun another line.
+func (w *lineWriter) superseded() bool {
+	if w.cfg.Cluster == nil {
+		return false
+	}
+	id := w.cfg.Cluster.Line()
+	return id != "" && id != w.line.ID
+}

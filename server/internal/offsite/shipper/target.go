@@ -1,0 +1,88 @@
+package shipper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+// Target is a node's backup location. The node's shippers share it, so their memory does not grow with the number of groups.
+type Target struct {
+	bucket  bucket.Bucket
+	keys    offsite.Keys
+	catalog *offsite.Catalog
+	keep    time.Duration
+
+	checked               atomic.Bool // the bucket has passed bucket.Check
+	chunkSlots, baseSlots semaphore   // each slot takes about 9 MiB while in use
+	chunks                sync.Pool
+}
+
+// NewTarget returns a target that keeps what a restore to any time within keep needs. It does no I/O.
+func NewTarget(b bucket.Bucket, keys offsite.Keys, keep time.Duration) *Target {
+	return &Target{
+		bucket: b, keys: keys, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, 3), baseSlots: make(semaphore, 1),
+		chunks: sync.Pool{New: func() any { return new(offsite.Chunk) }},
+	}
+}
+
+// openLine finds or creates a line. It writes nothing if the keys do not fit, or if the location is another broker's.
+func (t *Target) openLine(ctx context.Context, line offsite.Line, ancestors func(context.Context) ([]string, error)) (offsite.Line, error) {
+	existing, err := t.catalog.Line(ctx, line.ID)
+	if err == nil {
+		line = existing
+	} else if errors.Is(err, bucket.ErrNotFound) {
+		var ids []string
+		if ids, err = ancestors(ctx); err == nil {
+			line.Parent, err = t.findParent(ctx, line.ID, ids)
+		}
+	}
+	if errors.Is(err, offsite.ErrKey) {
+		err = fmt.Errorf("%w; set --backup-key-file as it was for the backup in %s, or choose another --backup-to", err, t.bucket)
+	}
+	if err == nil && !t.checked.Load() {
+		err = bucket.Check(ctx, t.bucket)
+	}
+	if err != nil {
+		return line, err
+	}
+	t.checked.Store(true)
+	return line, t.catalog.EnsureLine(ctx, line)
+}
+
+// findParent returns the first ancestor that the bucket has, or "" if it has no other lines.
+func (t *Target) findParent(ctx context.Context, own string, ancestors []string) (string, error) {
+	for _, id := range ancestors {
+		if _, err := t.catalog.Line(ctx, id); !errors.Is(err, bucket.ErrNotFound) {
+			return id, err
+		}
+	}
+	lines, err := t.catalog.Lines(ctx)
+	if err != nil || len(lines) == 0 || slices.ContainsFunc(lines, func(l offsite.Line) bool { return l.ID == own }) { // by another group
+		return "", err
+	}
+	return "", fmt.Errorf("%s holds the backup of another broker, so nothing is written; choose another --backup-to. "+
+		"If this broker replaces that one, write %s to the file %s in the data folder", t.bucket, lines[len(lines)-1].ID, groupdir.BackupParent)
+}
+
+// semaphore admits as many holders as its capacity, in the order of their arrival.
+type semaphore chan struct{}
+
+func (s semaphore) acquire(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s semaphore) release() { <-s }
