@@ -4,8 +4,10 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 )
 
@@ -53,3 +55,6 @@ func RestateIndex(data string, logger *slog.Logger) error {
 func BackupFolder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
 	return backup.Folder(ctx, data, to, version, logger)
 }
+
+// OpenContinuousBackup opens what a broker has written to [BackupConfig.To], for tools.Offline.
+func OpenContinuousBackup(cfg restoring.Config) (restoring.Source, error) { return restorer.Open(cfg) }

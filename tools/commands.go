@@ -45,8 +45,11 @@ func AuditCommand() *cobra.Command { return inspect.AuditCommand() }
 // BackupCommand is 'millrace backup'.
 func BackupCommand(offline Offline) *cobra.Command { return maintain.BackupCommand(offline) }
 
-// RestoreCommand is 'millrace restore'.
-func RestoreCommand() *cobra.Command { return maintain.RestoreCommand() }
+// RestoreCommand is 'millrace restore' for one-off backups only.
+func RestoreCommand() *cobra.Command { return RestoreCommandWith(Offline{}) }
+
+// RestoreCommandWith is 'millrace restore'. offline reads continuous backups.
+func RestoreCommandWith(offline Offline) *cobra.Command { return maintain.RestoreCommand(offline) }
 
 // ReplayCommand is 'millrace replay'.
 func ReplayCommand() *cobra.Command { return acrossGroups(transfer.ReplayCommand()) }

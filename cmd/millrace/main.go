@@ -39,7 +39,8 @@ func main() {
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
 	return command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
-		tools.BackupCommand(offline()), tools.RestoreCommand(), tools.ReplayCommand(), tools.MoveCommand(), tools.AuditCommand(), versionCommand())...)
+		tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
+		tools.ReplayCommand(), tools.MoveCommand(), tools.AuditCommand(), versionCommand())...)
 }
 
 // offline gives the maintenance commands the server's operations on a data folder.
@@ -56,7 +57,8 @@ func offline() tools.Offline {
 			done, err := server.RebuildIndex(data, repair, logger)
 			return tools.Rebuilt(done), err
 		},
-		RestateIndex: server.RestateIndex,
-		CheckRepair:  server.RefuseClusterMember,
+		RestateIndex:   server.RestateIndex,
+		CheckRepair:    server.RefuseClusterMember,
+		OpenContinuous: server.OpenContinuousBackup,
 	}
 }

@@ -19,6 +19,9 @@ import (
 // before removing anything. unlogged is the result of raiseFloor.
 func (s *Store) protected(unlogged state.Floor) state.History {
 	kept := s.Protected()
+	if s.keepsAll.Load() { // read second, so that no floor applied after KeepAll counts
+		return state.History{}
+	}
 	kept.Raise(unlogged)
 	return kept
 }

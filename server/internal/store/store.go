@@ -40,6 +40,7 @@ type Store struct {
 	Timeline    *timeline.Recorder
 
 	carriedOver  bool          // set by Close: the lock now belongs to the next store
+	keepsAll     atomic.Bool   // see KeepAll
 	indexDamaged atomic.Bool   // see MarkIndexDamaged
 	backup       chan struct{} // allows one Backup at a time
 
@@ -202,5 +203,8 @@ func (s *Store) KeepHistory() (release func()) {
 		s.compacting.Unlock()
 	}
 }
+
+// KeepAll ends retirement and compaction for as long as the store is open, whatever history floors it applies later.
+func (s *Store) KeepAll() { s.keepsAll.Store(true) }
 
 func (s *Store) stopping() bool { return chans.Closed(s.cfg.Stop) }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/owner"
+	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -25,6 +26,8 @@ type Offline struct {
 	RestateIndex func(data string, logger *slog.Logger) error
 	// CheckRepair returns an error if the folder must not be repaired. It may be nil.
 	CheckRepair func(data string) error
+	// OpenContinuous opens a continuous backup. It may be nil.
+	OpenContinuous func(restoring.Config) (restoring.Source, error)
 }
 
 // Compacted is the result of compacting a log.

@@ -19,7 +19,7 @@ import (
 )
 
 // RestoreCommand is 'millrace restore'.
-func RestoreCommand() *cobra.Command {
+func RestoreCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore SRC",
 		Short: "restore a data folder from a backup",
@@ -27,18 +27,28 @@ func RestoreCommand() *cobra.Command {
 checksum, and the log is verified as by 'millrace log verify'. The backup is not changed. Afterwards, start a broker
 on the data folder.
 
-SRC is a folder, a tar archive from 'millrace backup -', or - to read that archive from standard input.`,
+SRC is a folder, a tar archive from 'millrace backup -', or - to read that archive from standard input.
+
+SRC may also be the s3://BUCKET/PREFIX or folder of 'millrace serve --backup-to'. Such a continuous backup is restored
+to its newest record, or to the time in --until. The endpoint and keys of S3 come from the AWS_* variables. A line is
+one unbroken history; a restored broker begins a new one.`,
 		Example: `
   millrace restore /srv/backup/monday --data /var/lib/millrace
   millrace restore - --data /var/lib/millrace --force <monday.tar
+  millrace restore s3://backups/prod --list
+  millrace restore s3://backups/prod --until '2026-01-02 15:04:05' --data /var/lib/millrace
   millrace serve --data /var/lib/millrace`,
 		GroupID: command.GroupHistory,
 		Args:    command.Args("SRC"),
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	force := logscan.ForceFlag(c, "move the old contents to DIR.before-TIME, or else DIR/before-TIME; nothing is deleted")
+	options := restoreFlags(c, offline, asJSON)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		r := restore{from: args[0], destination: destination{data: *data, force: *force, command: c}}
+		if handled, err := options.run(r.from, r.destination); handled {
+			return err
+		}
 		m, err := r.run(c.Context())
 		if err != nil {
 			return err

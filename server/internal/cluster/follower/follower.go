@@ -39,7 +39,9 @@ type Config struct {
 	Logins        []access.Step
 	// Cluster says which records are committed. Without it all are.
 	Cluster group.Cluster
-	Logger  *slog.Logger
+	// Replicated says that the batches are a cluster's although Cluster is nil, as in a restore.
+	Replicated bool
+	Logger     *slog.Logger
 	// Disk and IndexFS replace the operating system's, for tests.
 	Disk    wal.Disk
 	IndexFS vfs.FS
@@ -57,6 +59,17 @@ func (c Config) withDefaults() Config {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
+}
+
+// member makes the log heed raft terms and mark its files like a member's, with all records committed.
+func (c Config) member() *wal.Member {
+	if !c.Replicated {
+		return nil
+	}
+	return &wal.Member{
+		Committed: func() segment.LSN { return ^segment.LSN(0) }, Needed: func() segment.LSN { return 0 },
+		Appended: func(wal.Stored) {}, Failed: func(error) {},
+	}
 }
 
 // Follower is an open follower. It is safe for concurrent use.
@@ -120,7 +133,7 @@ func newFollower(cfg Config) *Follower {
 		},
 		Log: wal.Config{
 			KeepFree: cfg.DiskFree, Disk: cfg.Disk, OnSegment: func() {}, OnSynced: func(segment.LSN) { f.term.Synced() }, OnFailure: f.fail,
-			Direct: cfg.Direct, WriteBuffer: cfg.WriteBuffer,
+			Direct: cfg.Direct, WriteBuffer: cfg.WriteBuffer, Member: cfg.member(),
 		},
 	})
 	return f
@@ -216,6 +229,9 @@ func (f *Follower) Access() *access.Control { return f.store.Control }
 
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
+
+// KeepAll calls [store.Store.KeepAll].
+func (f *Follower) KeepAll() { f.store.KeepAll() }
 
 // Backup calls [store.Store.Backup].
 func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) {

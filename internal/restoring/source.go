@@ -1,0 +1,72 @@
+package restoring
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+)
+
+// Config says where a continuous backup is, and how to reach the user.
+type Config struct {
+	Location string // s3://BUCKET/PREFIX or a folder
+	KeyFile  string
+	Line     string // if set, other lines are ignored
+	Warn     func(format string, args ...any)
+	// Progress begins a step. total is negative if unknown.
+	Progress func(step string, total int64, unit string) Progress
+}
+
+// Progress shows how far a step is. Several goroutines may call Add.
+type Progress interface {
+	Add(n int64)
+	Close()
+}
+
+// Source is a continuous backup. No method changes it.
+type Source interface {
+	// List returns the lines, oldest first.
+	List(ctx context.Context) ([]Line, error)
+	// Verify is like List, but reads every object.
+	Verify(ctx context.Context) ([]Line, error)
+	// Restore fills an empty folder, which the caller then syncs, or removes after an error. If dir is "", it is a dry run.
+	// A zero until means the newest record. Unless since is zero, the log keeps every record from then on.
+	Restore(ctx context.Context, dir string, since, until time.Time) (Result, error)
+}
+
+// Line describes one unbroken history of a broker or cluster.
+type Line struct {
+	Kind   string `json:"kind"` // line
+	ID     string `json:"line"`
+	Parent string `json:"parent,omitempty"` // the line that it was restored from
+	Groups int    `json:"groups"`
+	Spans  []Span `json:"spans"` // oldest first, with a gap between any two
+
+	Faults []string `json:"-"`
+	Bytes  int64    `json:"-"` // read by Verify
+}
+
+// Span is a range of times that can be restored. It includes both ends.
+type Span struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+}
+
+// Result describes a restored data folder.
+type Result struct {
+	Kind   string  `json:"kind"` // restore
+	DryRun bool    `json:"dry_run,omitempty"`
+	Line   string  `json:"line"`
+	Groups []Group `json:"groups"`
+}
+
+// Group describes a restored raft group. A single node has group 0.
+type Group struct {
+	Group int       `json:"group"`
+	Base  uint64    `json:"base"` // the last record of the base backup
+	Last  uint64    `json:"last"`
+	Time  time.Time `json:"time"`  // of the last record
+	Bytes int64     `json:"bytes"` // of the base and the records after it
+	// EndsEarly says that the backup ends before the requested time. It does not tell whether the group was idle or records are lost.
+	EndsEarly bool            `json:"ends_early"`
+	Digest    json.RawMessage `json:"digest,omitempty"` // as from GET /api/digest; a dry run has none
+}

@@ -1,0 +1,17 @@
+// Package restorer turns a continuous backup into a data folder. It also lists the times that can be restored, and verifies the backup.
+// It never writes to the bucket.
+//
+//	source, err := restorer.Open(cfg)
+//	result, err := source.Restore(ctx, emptyFolder, since, until)
+//
+// For each group it downloads the newest base before the time, and gives the later batches to a follower. Batch times never decrease, so
+// the result is a prefix of the log that ends with a whole batch: a state that a crash could have left. Like a one-off backup, the folder
+// has no cluster membership.
+//
+// Groups are restored one at a time, which bounds memory. Group 0, the directory, comes last. Clocks differ between nodes, so it goes
+// past the time if another group has already copied a later revision.
+//
+// # Goroutines
+//
+// A few downloads run ahead of the follower. They and the follower's goroutines end before Restore returns.
+package restorer

@@ -1,0 +1,179 @@
+package restorer
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// job restores one group.
+type job struct {
+	source       *source
+	group        *group
+	label        string         // begins messages, if there are several groups
+	dir          string         // empty in a dry run
+	bases        []offsite.Base // those that are old enough, oldest first; at least one
+	since, until time.Time
+	atLeast      segment.LSN // records up to this one are taken whatever their time
+
+	follower *follower.Follower // nil until the first batch
+	done     restoring.Group
+	access   *access.State // as restored; nil in a dry run
+}
+
+func (j *job) last() segment.LSN { return segment.LSN(j.done.Last) }
+
+// run restores from the newest base that is sound.
+func (j *job) run(ctx context.Context) error {
+	for i := len(j.bases) - 1; ; i-- {
+		base := j.bases[i]
+		j.follower, j.done = nil, restoring.Group{
+			Group: j.group.number, Base: uint64(base.Last), Last: uint64(base.Last), Time: base.Time.UTC(), Bytes: base.Bytes(),
+		}
+		if j.dir == "" {
+			return j.feed(ctx, func(wal.Entry) error { return nil })
+		}
+		err := j.download(ctx, base)
+		damaged := offsite.Unreadable(err)
+		if err == nil {
+			err = j.follow(ctx)
+			damaged = errors.Is(err, segment.ErrCorrupt) && j.last() == base.Last
+		}
+		if !damaged || i == 0 {
+			return err
+		}
+		j.source.Warn("%sthe base backup of %s is unusable, so an older one is tried: %v", j.label, format(base.Time), err)
+		if err := errors.Join(os.RemoveAll(filepath.Join(j.dir, "log")), os.RemoveAll(filepath.Join(j.dir, "index"))); err != nil {
+			return err
+		}
+	}
+}
+
+func (j *job) download(ctx context.Context, base offsite.Base) error {
+	progress := j.source.Progress(j.label+"base backup", base.Bytes(), "bytes")
+	defer progress.Close()
+	file := func(ctx context.Context, f offsite.File) (struct{}, error) {
+		return struct{}{}, j.group.Download(ctx, offsite.Base{Files: []offsite.File{f}}, j.dir, progress.Add)
+	}
+	for _, err := range prefetch(ctx, base.Files, file) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// follow applies the batches after the downloaded base.
+func (j *job) follow(ctx context.Context) (err error) {
+	defer func() {
+		if j.follower != nil {
+			err = cmp.Or(err, j.follower.Close(), os.Remove(filepath.Join(j.dir, "LOCK")))
+		}
+	}()
+	if err := j.feed(ctx, j.take); err != nil {
+		return err
+	}
+	if err := j.open(wal.Entry{}); err != nil {
+		return err
+	}
+	digest, err := j.follower.Digest()
+	if err != nil {
+		return err
+	}
+	j.access = j.follower.Access().State()
+	j.done.Digest, err = json.Marshal(digest)
+	return err
+}
+
+// open opens the follower once. The first entry tells the leader's segment size, and whether it was a cluster member.
+func (j *job) open(first wal.Entry) (err error) {
+	const least, most = 1 << 20, 64 << 20
+	if j.follower != nil {
+		return nil
+	}
+	j.follower, err = follower.Open(follower.Config{
+		Data: j.dir, SegmentSize: min(max(first.FileSize&^(least-1), least), most), Replicated: first.Batch != nil && offsite.Header(first).Term != 0,
+	})
+	if err == nil && j.follower.Applied() != j.last() {
+		err = fmt.Errorf("%w: the base backup ends with record %d instead of %d", segment.ErrCorrupt, j.follower.Applied(), j.last())
+	}
+	return err
+}
+
+func (j *job) take(e wal.Entry) error {
+	if err := j.open(e); err != nil {
+		return err
+	}
+	if offsite.Header(e).Time >= j.since.UnixMilli() {
+		j.follower.KeepAll()
+	}
+	return j.follower.Take(e)
+}
+
+// feed passes the wanted batches after the base to take, and counts them in j.done.
+func (j *job) feed(ctx context.Context, take func(wal.Entry) error) error {
+	chunks, err := j.group.Chunks(ctx)
+	if err != nil {
+		return err
+	}
+	after, _ := slices.BinarySearch(chunks, j.last()+2) // the chunk before this one may have the next record
+	end := min(j.until.Unix(), j.group.spans[len(j.group.spans)-1].To.Unix())
+	progress := j.source.Progress(j.label+"log", max(1, end-j.done.Time.Unix()), "seconds")
+	defer progress.Close()
+	for chunk, err := range prefetch(ctx, chunks[max(0, after-1):], j.group.Chunk) {
+		if offsite.Unreadable(err) {
+			return j.cutShort(err)
+		}
+		if err := cmp.Or(ctx.Err(), err); err != nil {
+			return err
+		}
+		before := j.done.Time
+		for e := range chunk.Entries() {
+			h := offsite.Header(e)
+			switch {
+			case h.Last() <= j.last():
+				continue
+			case h.First > j.last()+1:
+				return j.missing(h.First - 1)
+			case h.Time > j.until.UnixMilli() && h.First > j.atLeast:
+				return nil
+			}
+			if err := take(e); err != nil {
+				return err
+			}
+			j.done.Last, j.done.Time = uint64(h.Last()), time.UnixMilli(h.Time).UTC()
+			j.done.Bytes += int64(h.Length)
+		}
+		progress.Add(j.done.Time.Unix() - before.Unix())
+	}
+	if newest := j.group.bases[len(j.group.bases)-1].Last; newest > j.last() {
+		return j.missing(newest)
+	}
+	j.done.EndsEarly = j.until.Before(endOfTime) && j.done.Time.Before(j.until)
+	return nil
+}
+
+func (j *job) missing(last segment.LSN) error {
+	return j.cutShort(fmt.Errorf("records %d to %d are %w", j.last()+1, last, offsite.ErrMissing))
+}
+
+// cutShort returns the error for a log that cannot be read further, or nil if it has reached the time.
+func (j *job) cutShort(cause error) error {
+	if !j.done.Time.Before(j.until) {
+		return nil
+	}
+	return fmt.Errorf("%w; the last time that can be reached is --until %s", cause, format(j.done.Time))
+}

@@ -1,0 +1,162 @@
+package restorer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+// endOfTime is later than every record.
+var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// line is what the bucket has of one history.
+type line struct {
+	offsite.Line
+	groups []*group // by number, including those that the bucket lacks
+}
+
+// group is what the bucket has of one raft group.
+type group struct {
+	*offsite.Group
+	number int
+	bases  []offsite.Base
+	spans  []offsite.Span
+	fault  error // why no base is readable
+}
+
+func (l *line) readGroups(ctx context.Context, catalog *offsite.Catalog) error {
+	present, err := catalog.Groups(ctx, l.ID)
+	if err != nil {
+		return err
+	}
+	for n, count := 0, slices.Max(append(present, 0))+1; n < min(count, groupdir.Max); n++ {
+		g := &group{Group: catalog.Group(l.ID, n), number: n}
+		if g.bases, g.fault = g.Bases(ctx); g.fault == nil {
+			g.spans, g.fault = g.Spans(ctx)
+		}
+		if g.fault != nil && !offsite.Unreadable(g.fault) {
+			return g.fault
+		}
+		for _, base := range g.bases {
+			count = max(count, base.Groups)
+		}
+		l.groups = append(l.groups, g)
+	}
+	return nil
+}
+
+// neededFrom returns the first time at which a group is known to exist. A restore to an earlier time does without it.
+func (l *line) neededFrom(g *group) time.Time {
+	if g.number == 0 {
+		return time.Time{}
+	}
+	known := []time.Time{endOfTime.Add(time.Millisecond)}
+	for _, other := range l.groups {
+		for _, base := range other.bases {
+			switch {
+			case other == g, other.number == 0 && base.Groups > g.number: // adding a group is a record of group 0
+				known = append(known, base.Time)
+			case base.Groups > g.number:
+				known = append(known, base.Created)
+			}
+		}
+	}
+	return slices.MinFunc(known, time.Time.Compare)
+}
+
+// spans returns the times to which the whole line can be restored.
+func (l *line) spans() []restoring.Span {
+	var all [][]offsite.Span
+	for _, g := range l.groups {
+		spans, needed := slices.Clone(g.spans), l.neededFrom(g)
+		switch {
+		case g.number == 0:
+		case needed.After(endOfTime):
+			continue
+		case len(spans) > 0 && spans[0].From.Equal(needed):
+			spans[0].From = time.Time{}
+		default:
+			spans = slices.Insert(spans, 0, offsite.Span{To: needed.Add(-time.Millisecond)})
+		}
+		all = append(all, spans)
+	}
+	common := []restoring.Span{}
+	for _, s := range offsite.Common(all...) {
+		common = append(common, restoring.Span{From: s.From.UTC(), To: s.To.UTC()})
+	}
+	return common
+}
+
+func (l *line) hasSpan(match func(offsite.Span) bool) bool {
+	return slices.ContainsFunc(l.groups, func(g *group) bool { return slices.ContainsFunc(g.spans, match) })
+}
+
+// check returns an error unless a group's backup is unbroken between two times.
+func (l *line) check(ctx context.Context, g *group, from, until time.Time) error {
+	covers := func(s offsite.Span) bool { return !s.From.After(from) && (s.Open || !s.To.Before(until)) }
+	switch {
+	case slices.ContainsFunc(g.spans, covers):
+		return nil
+	case len(g.bases) == 0:
+		return l.errNoBase(g)
+	case from.Before(g.bases[0].Time):
+		return fmt.Errorf("%s is before the oldest base backup; %s", format(from), l)
+	}
+	when := "at " + format(until)
+	if from.Before(until) {
+		when = "after " + format(from)
+	} else if until.Equal(endOfTime) {
+		when = "at its end, so choose a time with --until"
+	}
+	if err := g.readLastChunk(ctx, until); err != nil {
+		return fmt.Errorf("%w; %s", err, l)
+	}
+	return fmt.Errorf("records are missing: the backup has a gap %s; %s", when, l)
+}
+
+// readLastChunk reads the last chunk before the first base after a time. Damage to it ends a span like a gap, but should be named.
+func (g *group) readLastChunk(ctx context.Context, at time.Time) error {
+	chunks, err := g.Chunks(ctx)
+	if next := len(g.basesUpTo(at)); next < len(g.bases) {
+		n, _ := slices.BinarySearch(chunks, g.bases[next].Last+1)
+		chunks = chunks[:n]
+	}
+	if len(chunks) > 0 {
+		_, err = g.Chunk(ctx, chunks[len(chunks)-1])
+	}
+	return err
+}
+
+func (g *group) basesUpTo(t time.Time) []offsite.Base {
+	return slices.DeleteFunc(slices.Clone(g.bases), func(b offsite.Base) bool { return b.Time.After(t) })
+}
+
+func (l *line) errNoBase(g *group) error {
+	return cmp.Or(g.fault, fmt.Errorf("group %d is missing from line %s: it has no complete base backup", g.number, l.ID))
+}
+
+func (l *line) describe() restoring.Line {
+	return restoring.Line{Kind: "line", ID: l.ID, Parent: l.Parent, Groups: len(l.groups), Spans: l.spans()}
+}
+
+// String says which times the line covers.
+func (l *line) String() string {
+	var spans []string
+	for _, s := range l.spans() {
+		spans = append(spans, format(s.From)+" to "+format(s.To))
+	}
+	name := l.ID
+	if l.Parent != "" {
+		name += " (restored from " + l.Parent + ")"
+	}
+	return "line " + name + " covers " + cmp.Or(strings.Join(spans, " and "), "no time")
+}
+
+func format(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -1,0 +1,141 @@
+package restorer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+// Restore implements restoring.Source.
+func (s *source) Restore(ctx context.Context, dir string, since, until time.Time) (restoring.Result, error) {
+	lines, err := s.readLines(ctx)
+	if err != nil {
+		return restoring.Result{}, err
+	}
+	for _, t := range []time.Time{until, since} {
+		if t.After(time.Now()) {
+			return restoring.Result{}, fmt.Errorf("%s is in the future; %s", format(t), join(lines))
+		}
+	}
+	since, until = since.Truncate(time.Millisecond), cmp.Or(until, endOfTime).Truncate(time.Millisecond) // as in the log
+	l, err := s.choose(lines, until)
+	if err != nil {
+		return restoring.Result{}, err
+	}
+	jobs, err := s.plan(ctx, l, since, until)
+	if err != nil {
+		return restoring.Result{}, err
+	}
+	result, directory := restoring.Result{Kind: "restore", DryRun: dir == "", Line: l.ID}, jobs[0]
+	for _, j := range slices.Backward(jobs) {
+		if dir != "" {
+			j.dir = groupdir.Path(dir, j.group.number)
+		}
+		if err := j.run(ctx); err != nil {
+			return result, fmt.Errorf("%s%w", j.label, err)
+		}
+		if j.access != nil && j.access.Revision().Cluster == l.ID {
+			directory.atLeast = max(directory.atLeast, segment.LSN(j.access.Revision().Record))
+		}
+		result.Groups = slices.Insert(result.Groups, 0, j.done)
+	}
+	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
+		s.Warn("changes to users, permissions and virtual hosts after %s were not backed up; check them after the start", format(directory.done.Time))
+	}
+	if dir == "" {
+		return result, nil
+	}
+	return result, finish(dir, result, directory.access)
+}
+
+// choose returns the only line that has records around a time, or else the only one that had begun by then. Gaps do not count, so that a
+// rehearsal never stands in for production.
+func (s *source) choose(lines []*line, at time.Time) (*line, error) {
+	var around, ended []*line
+	for _, l := range lines {
+		switch {
+		case !l.hasSpan(func(s offsite.Span) bool { return !s.From.After(at) }):
+		case l.hasSpan(func(s offsite.Span) bool { return !s.To.Before(at) }):
+			around = append(around, l)
+		default:
+			ended = append(ended, l)
+		}
+	}
+	if len(around) == 0 {
+		around = ended
+	}
+	switch {
+	case len(lines) == 1:
+		return lines[0], nil
+	case len(around) == 0:
+		return nil, fmt.Errorf("no line covers that time: %s", join(lines))
+	case len(around) > 1:
+		return nil, fmt.Errorf("several lines fit, so choose one with --line: %s", join(around))
+	}
+	s.Warn("using line %s; --line chooses another: %s", around[0].ID, join(lines)) // an idle broker's line looks like one that has ended
+	return around[0], nil
+}
+
+func join(lines []*line) string {
+	var texts []string
+	for _, l := range lines {
+		texts = append(texts, l.String())
+	}
+	return strings.Join(texts, "; ")
+}
+
+// plan returns a job for each group that existed at the time, in order. It refuses a time that one of them cannot reach.
+func (s *source) plan(ctx context.Context, l *line, since, until time.Time) (jobs []*job, err error) {
+	for _, g := range l.groups {
+		from, needed := cmp.Or(since, until), l.neededFrom(g)
+		if needed.After(until) {
+			continue
+		}
+		if needed.After(from) {
+			from = needed
+		}
+		if err := l.check(ctx, g, from, until); err != nil {
+			return nil, err
+		}
+		j := &job{source: s, group: g, bases: g.basesUpTo(from), since: cmp.Or(since, endOfTime), until: until}
+		if len(l.groups) > 1 {
+			j.label = fmt.Sprintf("group %d: ", g.number)
+		}
+		jobs = append(jobs, j)
+	}
+	return jobs, nil
+}
+
+// finish checks that no virtual host has lost its group, and writes the files that tell a broker of the restore.
+func finish(dir string, result restoring.Result, directory *access.State) error {
+	restored := map[int]bool{}
+	for _, g := range result.Groups {
+		restored[g.Group] = true
+	}
+	for v := range directory.VHosts() {
+		if !restored[v.Group] {
+			return fmt.Errorf("group %d, which holds virtual host %q, is missing from line %s at that time", v.Group, v.Name, result.Line)
+		}
+	}
+	for n := range result.Groups[len(result.Groups)-1].Group + 1 {
+		folder, marker := groupdir.Path(dir, n), groupdir.PauseBridges
+		if !restored[n] {
+			marker = groupdir.Afresh
+		}
+		if err := cmp.Or(os.MkdirAll(folder, 0o750), os.WriteFile(filepath.Join(folder, marker), nil, 0o640)); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(filepath.Join(dir, groupdir.BackupParent), []byte(result.Line+"\n"), 0o640)
+}

@@ -1,0 +1,177 @@
+package maintain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/selection/timeflag"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// restoreOptions are the flags of 'millrace restore' that choose from a continuous backup, or only look at a backup.
+type restoreOptions struct {
+	command                     *cobra.Command
+	offline                     Offline
+	asJSON                      *bool
+	until, since, line, keyFile string
+	dryRun, list, verify        bool
+}
+
+func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptions {
+	o, flags := &restoreOptions{command: c, offline: offline, asJSON: asJSON}, c.Flags()
+	flags.StringVar(&o.until, "until", "", "restore the state at this `time`: 15:04, 10m (ago), 2026-01-02T15:04:05Z; times without a zone are local")
+	flags.StringVar(&o.since, "since", "", "keep every record since this `time`, consumed messages included, for the log tools")
+	flags.StringVar(&o.line, "line", "", "use the line with this `id`, as shown by --list")
+	flags.StringVar(&o.keyFile, "key-file", "", "decrypt with the keys in this `file`, as given to --backup-key-file")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "show what would be restored, and write nothing")
+	flags.BoolVar(&o.list, "list", false, "only show which times can be restored")
+	flags.BoolVar(&o.verify, "verify", false, "only check the whole backup for damage; the exit code is 1 if there is a fault")
+	return o
+}
+
+// given returns the first of the flags that is on the command line, or "".
+func (o *restoreOptions) given(flags ...string) string {
+	for _, flag := range flags {
+		if o.command.Flags().Changed(flag) {
+			return flag
+		}
+	}
+	return ""
+}
+
+// run does all but the plain restore of a one-off backup, for which it returns false.
+func (o *restoreOptions) run(from string, to destination) (handled bool, err error) {
+	if o.list && o.verify {
+		return true, command.Usagef("--list cannot be combined with --verify")
+	}
+	if other := o.given("until", "since", "dry-run"); other != "" && (o.list || o.verify) {
+		return true, command.Usagef("--%s cannot be combined with --%s", o.given("list", "verify"), other)
+	}
+	flag := o.given("until", "since", "line", "key-file")
+	lines, _ := fs.Glob(os.DirFS(from), "*/line/*") // the pattern is valid
+	_, noManifest := os.Stat(filepath.Join(from, manifestName))
+	switch {
+	case noManifest != nil && !isArchive(from) && (flag != "" || len(lines) > 0 || strings.Contains(from, ":/")):
+		return true, o.continuous(from, to)
+	case flag != "":
+		return true, command.Usagef("--%s needs a continuous backup (see 'millrace serve --backup-to'); %s is a backup of one moment", flag, from)
+	case o.list || o.verify || o.dryRun:
+		return true, o.inspectOneOff(from, to)
+	}
+	return false, nil
+}
+
+// isArchive reports whether a source is a file or standard input.
+func isArchive(from string) bool {
+	info, err := os.Stat(from)
+	return from == "-" || err == nil && !info.IsDir()
+}
+
+func (o *restoreOptions) continuous(from string, to destination) error {
+	c := o.command
+	if o.offline.OpenContinuous == nil {
+		return errors.New("this program cannot read continuous backups")
+	}
+	source, err := o.offline.OpenContinuous(restoring.Config{
+		Location: from, KeyFile: o.keyFile, Line: o.line,
+		Warn: func(format string, args ...any) { display.Warn(c, format, args...) },
+		Progress: func(step string, total int64, unit string) restoring.Progress {
+			return terminal.NewProgress(c.ErrOrStderr(), step, total, terminal.Unit(unit))
+		},
+	})
+	if err != nil {
+		return err
+	}
+	if o.list || o.verify {
+		return o.inspectContinuous(source)
+	}
+	since, until, err := o.times(time.Now())
+	if err != nil {
+		return command.Usage(err)
+	}
+	var result restoring.Result
+	write := func(dir string) (err error) {
+		result, err = source.Restore(c.Context(), dir, since, until)
+		return err
+	}
+	if !o.dryRun {
+		err = to.fill(write)
+	} else if err = write(""); err == nil {
+		warnIfRefused(to)
+	}
+	if err != nil {
+		return err
+	}
+	if err := o.printResult(to.data, result); err != nil || o.dryRun {
+		return err
+	}
+	return o.afterRestore(to.data, result)
+}
+
+// times parses --since and --until. An empty value is an error: an unset shell variable must not restore the mistake to be undone.
+func (o *restoreOptions) times(now time.Time) (since, until time.Time, err error) {
+	parse := func(flag, text string) (m timeflag.Moment) {
+		if err == nil && o.given(flag) != "" {
+			if m, err = timeflag.Parse(text, now); err != nil {
+				err = fmt.Errorf("--%s %w", flag, err)
+			} else if m.First.IsZero() {
+				err = fmt.Errorf("--%s %s is before every backup", flag, text)
+			}
+		}
+		return m
+	}
+	first, last := parse("since", o.since), parse("until", o.until)
+	if since, until = first.First, last.Last; last.First.Before(now) && until.After(now) { // today's date
+		until = now
+	}
+	if err == nil && !until.IsZero() && since.After(until) {
+		err = fmt.Errorf("--since %s is after --until %s", o.since, o.until)
+	}
+	return since, until, err
+}
+
+func (o *restoreOptions) printResult(data string, result restoring.Result) error {
+	var text strings.Builder
+	for _, g := range result.Groups {
+		label, verb := "", "restored"
+		if len(result.Groups) > 1 {
+			label = fmt.Sprintf("group %d: ", g.Group)
+		}
+		if o.dryRun {
+			verb = "would restore"
+		}
+		fmt.Fprintf(&text, "%s: %s%s up to record %d of %s, %d bytes\n", data, label, verb, g.Last, display.Time(g.Time), g.Bytes)
+		if g.EndsEarly {
+			display.Warn(o.command, "%sthe backup ends at %s, before --until: either nothing happened later, or it was not backed up", label, display.Time(g.Time))
+		}
+	}
+	if *o.asJSON {
+		return display.JSON(o.command.OutOrStdout(), result)
+	}
+	return display.Print(o.command.OutOrStdout(), text.String())
+}
+
+// afterRestore says what a start will do, and reports the faults that the log already had when its base backup was made.
+func (o *restoreOptions) afterRestore(data string, result restoring.Result) error {
+	display.Warn(o.command, "TTLs have run on, so overdue messages expire at the start; bridges stay paused until you resume them")
+	if o.since != "" {
+		display.Warn(o.command, "use the log tools before you start a broker on %s: it gives up the older history", data)
+	}
+	var groups []int
+	for _, g := range result.Groups {
+		groups = append(groups, g.Group)
+	}
+	faults, err := o.verifyLogs(data, groups)
+	return cmp.Or(err, o.printFaults(faults))
+}

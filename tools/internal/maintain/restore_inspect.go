@@ -1,0 +1,147 @@
+package maintain
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// inspectContinuous is --list and --verify for a continuous backup.
+func (o *restoreOptions) inspectContinuous(source restoring.Source) error {
+	read := source.List
+	if o.verify {
+		read = source.Verify
+	}
+	lines, err := read(o.command.Context())
+	if err != nil {
+		return err
+	}
+	var all restoring.Line
+	for _, l := range lines {
+		all.Faults, all.Bytes = append(all.Faults, l.Faults...), all.Bytes+l.Bytes
+	}
+	if err = o.printLines(lines...); o.verify {
+		return cmp.Or(o.printVerdict(all.Faults, all.Bytes), err)
+	}
+	for _, fault := range all.Faults {
+		display.Warn(o.command, "%s", fault)
+	}
+	return err
+}
+
+// inspectOneOff is --list, --verify and --dry-run for a backup of 'millrace backup'.
+func (o *restoreOptions) inspectOneOff(from string, to destination) error {
+	if isArchive(from) {
+		return command.Usagef("--%s needs a folder; unpack the archive with tar first", o.given("list", "verify", "dry-run"))
+	}
+	m, err := readManifest(from)
+	if err != nil {
+		return err
+	}
+	m.warnMissing(o.command)
+	switch {
+	case o.verify:
+		return o.verifyOneOff(from, m)
+	case o.list:
+		return o.printLines(restoring.Line{Kind: "line", Groups: max(1, len(m.Groups)), Spans: []restoring.Span{{From: m.Time.Time, To: m.Time.Time}}})
+	}
+	warnIfRefused(to)
+	out := o.command.OutOrStdout()
+	if *o.asJSON {
+		return display.JSON(out, m)
+	}
+	return display.Printf(out, "%s: would restore records %d to %d as of %s, %d bytes\n", to.data, m.First, m.Last, display.Time(m.Time.Time), m.bytes())
+}
+
+// warnIfRefused is for a dry run, which is most useful while the broker still runs on the folder.
+func warnIfRefused(to destination) {
+	if err := to.check(); err != nil {
+		display.Warn(to.command, "a restore would be refused: %s", command.Line(err))
+	}
+}
+
+func (o *restoreOptions) verifyOneOff(from string, m manifest) (err error) {
+	var faults []string
+	ctx, progress := o.command.Context(), terminal.NewProgress(o.command.ErrOrStderr(), "checksums", m.bytes(), terminal.Bytes)
+	for _, f := range m.Files {
+		path := filepath.Join(from, filepath.FromSlash(f.Name))
+		if crc, n, err := copyFile(ctx, io.Discard, path, progress); err != nil {
+			faults = append(faults, err.Error())
+		} else if n != f.Bytes || fmt.Sprintf("%08x", crc) != f.CRC {
+			faults = append(faults, path+" is damaged: it has changed since the backup was made")
+		}
+	}
+	progress.Close()
+	if len(m.Groups) == 0 {
+		m.Groups = []int{0}
+	}
+	if len(faults) == 0 { // otherwise the same damage would be counted twice
+		faults, err = o.verifyLogs(from, m.Groups)
+	}
+	if err := cmp.Or(ctx.Err(), err); err != nil {
+		return err
+	}
+	return o.printVerdict(faults, m.bytes())
+}
+
+func (o *restoreOptions) verifyLogs(data string, groups []int) (faults []string, err error) {
+	for _, n := range groups {
+		report, err := (&verification{command: o.command, data: groupdir.Path(data, n)}).checkLog()
+		if err != nil {
+			return nil, err
+		}
+		for _, fault := range report.Faults {
+			faults = append(faults, fault.Error())
+		}
+	}
+	return faults, nil
+}
+
+func (o *restoreOptions) printLines(lines ...restoring.Line) error {
+	if *o.asJSON {
+		return display.JSON(o.command.OutOrStdout(), lines...)
+	}
+	var text strings.Builder
+	for _, l := range lines {
+		title := "line " + l.ID
+		if l.ID == "" {
+			title = "one-off backup"
+		}
+		if l.Groups > 1 {
+			title += fmt.Sprintf(", %d groups", l.Groups)
+		}
+		if l.Parent != "" {
+			title += ", restored from " + l.Parent
+		}
+		var spans []string
+		for _, s := range l.Spans {
+			spans = append(spans, display.Time(s.From)+" to "+display.Time(s.To))
+		}
+		fmt.Fprintf(&text, "%s\n  %s\n", title, cmp.Or(strings.Join(spans, "\n  gap\n  "), "no time can be restored"))
+	}
+	return display.Print(o.command.OutOrStdout(), text.String())
+}
+
+// printFaults prints like 'millrace log verify', and returns command.ErrFaults if there are any.
+func (o *restoreOptions) printFaults(faults []string) (err error) {
+	v := verification{command: o.command, asJSON: *o.asJSON}
+	for _, fault := range faults {
+		_ = v.print(verifyLine{Kind: "fault", Reason: fault}, fault) // the command fails in any case
+		err = command.ErrFaults
+	}
+	return err
+}
+
+func (o *restoreOptions) printVerdict(faults []string, bytes int64) error {
+	v := verification{command: o.command, asJSON: *o.asJSON}
+	summary := fmt.Sprintf("%d bytes checked, %s", bytes, display.Count(uint64(len(faults)), "fault"))
+	return cmp.Or(o.printFaults(faults), v.print(verifyLine{Kind: "summary", Bytes: bytes, Faults: new(len(faults))}, summary))
+}
