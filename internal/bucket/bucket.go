@@ -72,8 +72,14 @@ func Open(location string, config Config) (Bucket, error) {
 	return folder{root}, nil
 }
 
-// Check proves that b accepts objects and refuses to overwrite them. Some stores silently ignore the condition of a put.
+// Check proves that b lists and accepts objects, and refuses to overwrite them. Some stores silently ignore the condition of a put.
 func Check(ctx context.Context, b Bucket) error {
+	// The listing comes first, because some stores answer a put by creating the missing bucket.
+	for _, err := range b.List(ctx, scratchPrefix, "") {
+		if err != nil {
+			return err
+		}
+	}
 	name := scratchPrefix + rand.Text()
 	if err := b.Put(ctx, name, []byte("first")); err != nil && !errors.Is(err, ErrExists) {
 		return err

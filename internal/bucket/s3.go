@@ -41,6 +41,8 @@ func openS3(location string, config Config) (Bucket, error) {
 			"set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL instead")
 	case s3utils.CheckValidBucketName(name) != nil:
 		return nil, errors.New("the bucket in s3://BUCKET/PREFIX must have 3 to 63 letters, digits, dots or hyphens")
+	case strings.HasSuffix(name, "--x-s3"):
+		return nil, errors.New("a directory bucket does not list its objects in order: use a general purpose bucket")
 	case len(prefix) > maxPrefixBytes || prefix == "." || prefix != "" && !fs.ValidPath(prefix):
 		return nil, fmt.Errorf(`the prefix in s3://BUCKET/PREFIX must have at most %d bytes, and no part that is empty, "." or ".."`, maxPrefixBytes)
 	}

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -15,7 +17,7 @@ import (
 func (s *s3) explain(err error) error {
 	if request, ok := errors.AsType[*url.Error](err); ok && !errors.Is(err, context.Canceled) {
 		if u, err := url.Parse(request.URL); err == nil {
-			return fmt.Errorf("cannot reach %s: %w", u.Host, request.Err)
+			return fmt.Errorf("cannot reach %s: %w", u.Host, networkCause(request))
 		}
 	}
 	reply, ok := errors.AsType[minio.ErrorResponse](err)
@@ -43,4 +45,15 @@ func (s *s3) explain(err error) error {
 		return errors.New("the object is archived: restore it from its storage class first")
 	}
 	return fmt.Errorf("the store answered %d %s, with code %.60q", reply.StatusCode, http.StatusText(reply.StatusCode), reply.Code)
+}
+
+// networkCause leaves out the local port and the URL, so that a lasting fault keeps the same message.
+func networkCause(request *url.Error) error {
+	if operation, ok := errors.AsType[*net.OpError](request); ok {
+		return operation.Err
+	}
+	if strings.HasPrefix(request.Err.Error(), "Connection closed") { // the library has no value for this error
+		return errors.New("the connection was closed without a reply")
+	}
+	return request.Err
 }
