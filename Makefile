@@ -166,6 +166,11 @@ chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of networ
 chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
 	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
 
+.PHONY: backups
+backups: ## continuous backup to a real SeaweedFS: chaos with bucket outages for CHAOS, then a restore that must give equal digests
+	go test -count=1 -run SeaweedFS ./internal/bucket -seaweedfs
+	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
+
 RELEASE     = 894722e
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
 FROM        = $(RELEASE_DIR)/millrace

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 )
 
@@ -28,11 +29,12 @@ const (
 type cluster struct {
 	work, program string
 	all           []*node
-	members       []*node     // all but the removed nodes
-	network       *network    // nil on loopback
-	firewall      *firewall   // nil without the feature filters
-	nameServer    *nameServer // nil without the feature names
-	ports         proc.Ports  // only on loopback
+	members       []*node        // all but the removed nodes
+	network       *network       // nil on loopback
+	firewall      *firewall      // nil without the feature filters
+	nameServer    *nameServer    // nil without the feature names
+	ports         proc.Ports     // only on loopback
+	store         *seaweed.Store // nil without -backup
 	has           feature
 }
 
@@ -48,6 +50,7 @@ const (
 	tracing // strace can attach to a node
 	severalGroups
 	spareNodes // more nodes than a group has voters
+	backups    // the nodes send a continuous backup
 )
 
 // setUp prepares the nodes, and starts none. isolated says that the process has new namespaces. The caller calls close, also after an error.
@@ -174,6 +177,9 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 func (c *cluster) close() error {
 	err := c.halt(syscall.SIGKILL)
 	c.ports.Release()
+	if c.store != nil {
+		c.store.Close()
+	}
 	for _, n := range c.all {
 		if n.disk != nil {
 			err = errors.Join(err, n.disk.Close(), os.RemoveAll(filepath.Dir(n.disk.Folder)))

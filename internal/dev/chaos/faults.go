@@ -3,6 +3,8 @@ package main
 import (
 	"syscall"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 )
 
 // fault is one kind of round. inject finds a healthy cluster, and may leave to run.heal whatever that undoes. It never destroys data on
@@ -208,6 +210,19 @@ var faults = []fault{
 		r.heal()
 		r.readBacklogFrom(victim)
 		r.setClocks(0, victim)
+	}},
+
+	{name: "bucket outage", needs: backups, inject: func(r *run, n roles) {
+		r.breakBucket(seaweed.Disconnected, seaweed.Overloaded, seaweed.Hanging, seaweed.LostReplies)
+	}},
+	{name: "bucket outage, then a failover", needs: backups, inject: func(r *run, n roles) {
+		r.breakBucket(seaweed.Hanging, seaweed.LostReplies) // the next leader meets uploads that were never acknowledged
+		if r.rand.IntN(2) == 0 {
+			r.kill(n.leader)
+		} else {
+			r.transfer(n.follower)
+		}
+		r.outlast()
 	}},
 
 	// A removed node stays away for one fault of another kind, so that most faults meet all nodes.

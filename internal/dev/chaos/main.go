@@ -27,6 +27,7 @@ type options struct {
 	rate, nodes, groups int
 	binary, keep, fault string
 	loopback, control   bool
+	backup              bool
 }
 
 // shapes returns the options of each cluster that the command runs.
@@ -65,6 +66,7 @@ func main() {
 	flag.StringVar(&o.fault, "fault", "", "inject only the faults whose names match this regular expression")
 	flag.BoolVar(&o.loopback, "loopback", false, "use no namespaces and no disks, like a user who is not root")
 	flag.BoolVar(&o.control, "control", false, "build a broker that confirms before a majority has synced, and succeed only if it is caught")
+	flag.BoolVar(&o.backup, "backup", false, "back up to SeaweedFS, which fails at times; at the end, restore and compare digests")
 	flag.Parse()
 	if flag.NArg() > 0 || o.rate < 1 || o.duration <= 0 || o.timeout <= 0 || o.control && o.binary != "" {
 		fmt.Fprintln(os.Stderr, "chaos: rate and times are above 0, -control builds its own binary, and there are no arguments")

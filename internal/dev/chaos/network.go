@@ -14,6 +14,9 @@ import (
 // mtu is that of the links, in bytes. Cloud networks have such jumbo frames.
 const mtu = 9000
 
+// routerAddress is the router's end of the first node's link. No cut keeps a node from it.
+const routerAddress = "10.77.1.1"
+
 // network connects the nodes' namespaces to this process's, which routes between them. A cut is a blackhole rule in the router, so packets
 // vanish without an error for their sender. Clients run in the router and always reach every node.
 type network struct {

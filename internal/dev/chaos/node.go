@@ -45,7 +45,8 @@ func isCrash(line string) bool {
 type node struct {
 	proc.Node
 	host  string
-	clock string // path of the file with the clock's offset
+	clock string   // path of the file with the clock's offset
+	env   []string // more variables of the broker
 	disk  *smalldisk.Volume
 	log   *logFile
 
@@ -69,6 +70,7 @@ func (n *node) start(fail func(error)) error {
 	n.Prepare = func(cmd *exec.Cmd) {
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MILLRACE_") })
 		cmd.Env = append(cmd.Env, clockVariable+"="+n.clock, "GODEBUG=netdns=go") // libc might ask a daemon of the machine
+		cmd.Env = append(cmd.Env, n.env...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Stdout = proc.EachLine(func(line string) {
 			n.log.add(line)

@@ -125,7 +125,8 @@ func (r *run) conclude(failure error, interrupted bool) error {
 	for _, n := range r.all {
 		if n.disk != nil {
 			// A disk that was made to fail can be read only after it has been mounted again.
-			if err = errors.Join(err, n.disk.Remount()); !n.removed.Load() {
+			err = errors.Join(err, n.disk.Remount())
+			if _, statErr := os.Stat(n.Dir); !errors.Is(statErr, fs.ErrNotExist) {
 				err = errors.Join(err, exec.Command("cp", "-a", n.Dir, filepath.Join(r.work, n.Name+".data")).Run())
 			}
 		}

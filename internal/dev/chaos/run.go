@@ -55,6 +55,12 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 		return fmt.Errorf("no fault to inject; not possible here: %q", skipped)
 	}
 
+	if o.backup {
+		if err := r.setUpBackup(r.ctx); err != nil {
+			return err
+		}
+	}
+
 	r.began = time.Now()
 	fmt.Printf("%s, %d messages/s for %v, logs in %s\n", o.repeat(), o.rate, o.duration, r.work)
 	r.clientLog = &logFile{path: filepath.Join(r.work, "clients.log")}
@@ -73,7 +79,11 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 
 // repeat returns the flags that repeat a run's faults.
 func (o options) repeat() string {
-	return fmt.Sprintf("-nodes %d -groups %d -seed %d", o.nodes, o.groups, o.seed)
+	flags := fmt.Sprintf("-nodes %d -groups %d -seed %d", o.nodes, o.groups, o.seed)
+	if o.backup {
+		flags += " -backup"
+	}
+	return flags
 }
 
 // chooseFaults returns the faults to inject, and the names of those that the machine cannot do.
@@ -89,9 +99,12 @@ func chooseFaults(o options, has feature) (chosen []fault, skipped []string, err
 	if o.nodes > voters {
 		shape |= spareNodes
 	}
+	if o.backup {
+		shape |= backups
+	}
 	for _, f := range faults {
 		switch {
-		case f.needs&(severalGroups|spareNodes)&^shape != 0:
+		case f.needs&(severalGroups|spareNodes|backups)&^shape != 0:
 		case !pattern.MatchString(f.name) || o.control && o.fault == "" && !f.control:
 		case f.needs&^(has|shape) != 0:
 			skipped = append(skipped, f.name)
@@ -116,8 +129,9 @@ func (r *run) play(chosen []fault) {
 		if len(deck) == 0 {
 			deck = slices.Clone(chosen)
 			order.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
-			if r.rounds == 0 { // even a short run must see nodes leave and join
-				slices.SortStableFunc(deck, func(a, b fault) int { return cmp.Compare(b.needs&severalGroups, a.needs&severalGroups) })
+			if r.rounds == 0 { // even a short run must see nodes leave and join, and the bucket fail
+				const first = severalGroups | backups
+				slices.SortStableFunc(deck, func(a, b fault) int { return cmp.Compare(b.needs&first, a.needs&first) })
 			}
 		}
 		r.round(deck[0])
@@ -125,10 +139,17 @@ func (r *run) play(chosen []fault) {
 	}
 
 	r.checkFlows(true)
+	if r.backup {
+		sleep(r.ctx, 2*time.Second) // the backlog fills again, so that there are messages to restore
+	}
 	for _, l := range r.loads {
 		l.stop()
 	}
 	r.awaitEven()
+	var backedUp []digest
+	if r.backup {
+		backedUp = r.endBackup()
+	}
 	r.do(r.checkConservation)
 	if r.ok() {
 		r.terminate(append(r.others(r.leader(0)), r.leader(0))...)
@@ -137,6 +158,9 @@ func (r *run) play(chosen []fault) {
 		r.do(func() error { return r.verify(n) })
 	}
 	r.do(func() error { return r.compareLogs(true) })
+	if r.backup {
+		r.do(func() error { return r.checkRestore(backedUp) })
+	}
 }
 
 // round injects a fault, heals it and checks the cluster.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/seaweed"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -226,7 +227,7 @@ func (r *run) flipBitsIn(name string, random *rand.Rand) error {
 	return nil
 }
 
-// heal ends the faults of the network, pauses, and slow or hanging disks, and starts the members that are down.
+// heal ends the faults of the network and the bucket, pauses, and slow or hanging disks, and starts the members that are down.
 func (r *run) heal() {
 	r.note("heal")
 	for _, n := range r.members {
@@ -239,6 +240,9 @@ func (r *run) heal() {
 	}
 	if r.firewall != nil {
 		r.do(r.firewall.heal)
+	}
+	if r.store != nil {
+		r.store.SetOutage(seaweed.None)
 	}
 	if r.nameServer != nil {
 		r.nameServer.mode.Store(dnsWorks)
