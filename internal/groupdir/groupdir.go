@@ -39,6 +39,23 @@ func CheckRestored(data string) error {
 	return fmt.Errorf("data folder %s holds an unfinished restore; run 'millrace restore' again", data)
 }
 
+// Outgoing names the folder in a group's folder in which backups wait to be sent.
+const Outgoing = "outgoing"
+
+// LostAndFound names the folder that an otherwise empty mount point may have.
+const LostAndFound = "lost+found"
+
+// Contains reports whether a path is a folder or lies below it. The path must be absolute and free of symbolic links, and need not exist.
+func Contains(folder, path string) bool {
+	own, err := os.Stat(folder)
+	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, own) {
+			return true
+		}
+	}
+	return false
+}
+
 // Path returns the folder of a group.
 func Path(data string, group int) string {
 	if group == 0 {

@@ -50,7 +50,7 @@ func needs(method, path string) string {
 		return "policymaker"
 	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
-	case path == "/api/digest", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
+	case path == "/api/digest", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
 	case strings.HasPrefix(path, "/api/bridges"), strings.HasSuffix(path, "/restart"):
 		return "monitoring or policymaker"

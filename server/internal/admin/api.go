@@ -58,6 +58,7 @@ type Config struct {
 	PathPrefix string
 	// LogTool reads the log; nil disables the routes that need it.
 	LogTool LogTool
+	Backup  Backup // nil disables its route
 	Version string
 	Logger  *slog.Logger
 }
@@ -72,13 +73,15 @@ type Listener struct {
 type API struct {
 	Config
 	users     users
-	directory func() *access.State // may return nil without a broker
+	directory func() *access.State   // may return nil without a broker
+	control   func() *access.Control // likewise
 	routes    []route
 	origins   *http.CrossOriginProtection
 	sessions  sessions
 	memory    *memory
 	logins    chan struct{} // one for each that is being checked
 	logTools  chan struct{} // one for each that runs
+	backups   chan struct{} // one for each that is being sent
 	// restrictedSearches admits one search at a time by users who are not administrators, so that they cannot occupy all logTools.
 	restrictedSearches chan struct{}
 	waitingSearches    atomic.Int32
@@ -99,7 +102,7 @@ type users interface {
 // New returns the API of a broker.
 func New(cfg Config) *API {
 	a := newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit)
-	a.directory = cfg.Broker.Access
+	a.directory, a.control = cfg.Broker.Access, cfg.Broker.Control
 	return a
 }
 
@@ -107,7 +110,7 @@ func New(cfg Config) *API {
 func newAPI(cfg Config, u users, memoryLimit func() int64) *API {
 	a := &API{Config: cfg, users: u, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(cfg.SessionKeys, cfg.PathPrefix)}
 	a.memory, a.logins, a.logTools = newMemory(memoryLimit), make(chan struct{}, maxLogins), make(chan struct{}, mostLogTools)
-	a.restrictedSearches = make(chan struct{}, 1)
+	a.restrictedSearches, a.backups = make(chan struct{}, 1), make(chan struct{}, mostBackups)
 	a.streams, a.endStreams = context.WithCancel(context.Background())
 	return a
 }
@@ -133,7 +136,7 @@ type request struct {
 	parts   []*part     // asked of the groups
 	missing []int       // the groups that have not answered
 
-	rights   *rights // nil for the operator, and without a broker
+	rights   *rights // nil for the operator, and for short requests without a broker
 	memory   *claim  // nil for the operator
 	live     bool    // the answer goes into an event stream
 	bodyRead bool
@@ -179,7 +182,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	asked := &request{Request: r, api: a, user: user, client: clientOf(r)}
-	if a.Broker != nil { // without one, no request lasts
+	if a.Broker != nil || IsBackup(r) { // without a broker, no other request lasts
 		rights, ctx, stop := a.watchRights(r, with, user, before)
 		defer stop()
 		asked.Request, asked.rights = r.WithContext(ctx), rights

@@ -3,6 +3,8 @@ package admin
 import (
 	"net/http"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/backupstream"
 )
 
 // endpoint is one method on one path.
@@ -59,6 +61,7 @@ func endpoints() []endpoint {
 		{get, "/api/search", management, scope{atLog, mergeSearch}, "Find messages by id, correlation id, header value or body text, newest first, as JSON lines with progress: text; vhost, queue, since, from, to, partial, limit, group, resume", searchMessages},
 		{get, "/api/log/{command}", administrator, ofLog, "Run 'millrace log' with --json: cat, tail, stat, explain, queue or ls; its flags and group are the parameters", readLog},
 		{get, "/api/digest", administrator, ofLog, "Show a digest of the durable state and its record number: group; 503 while the log keeps growing", digest},
+		{post, backupstream.Path, administrator, ofNode, "Stream a backup of all groups to 'millrace backup'", sendBackup},
 		{post, "/api/replay/{vhost}", administrator, ofHost, "Replay messages from the log: queue and at, or select; to_queue, or to_exchange and routing_key, or to_origin; missing, rate, dry_run", replayMessages},
 		{post, "/api/undo/{vhost}", administrator, ofHost, "Undo a purge, a queue deletion or another loss of messages: record, or queue and kind; force, dry_run", undo},
 		{post, "/api/rescue/{vhost}", administrator, ofHost, "Route unroutable messages again with the current bindings: exchange, routing_key, force, dry_run", rescue},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -26,21 +27,23 @@ type NodeConfig struct {
 	Admitted     func(*http.Request) (ended func())
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
+	Backup       Backup
 	PathPrefix   string
 	Version      string
 	Logger       *slog.Logger
 }
 
-// NodeAPI is the part of the API that needs no broker: the cluster's status, health checks, metrics and the console's login. It answers
-// other requests with the status 503. It is safe for concurrent use.
+// NodeAPI is the part of the API that needs no broker: the cluster's status, health checks, metrics, backups and the console's login.
+// It answers other requests with the status 503. It is safe for concurrent use.
 type NodeAPI struct{ api *API }
 
 // NewNodeAPI returns the API of a node. One serves for the life of the process.
 func NewNodeAPI(cfg NodeConfig) *NodeAPI {
 	a := newAPI(Config{
 		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted, PathPrefix: cfg.PathPrefix,
-		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger,
+		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger, Backup: cfg.Backup,
 	}, &nodeUsers{control: cfg.Access, failures: backoff.Logins{Longest: cfg.LoginWait}}, func() int64 { return minPool * poolDivisor })
+	a.control = cfg.Access
 	a.directory = func() *access.State {
 		if control := cfg.Access(); control != nil {
 			return control.State()
@@ -60,7 +63,7 @@ func isAboutNode(path string) bool {
 	if strings.Contains(path, "{vhost}") { // only a broker knows virtual hosts
 		return false
 	}
-	return path == "/api/cluster" || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
+	return path == "/api/cluster" || path == backupstream.Path || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
 }
 
 // Answers reports whether the node should answer a request itself even if it could relay it to a leader.

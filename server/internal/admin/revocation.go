@@ -15,6 +15,8 @@ const (
 	pollRightsEvery = time.Second
 	// reauthenticateEvery is how often a long request's credentials are checked again, because a login service announces no changes.
 	reauthenticateEvery = 10 * time.Second
+	// longestUnchecked is how long a request may continue on a node that has no copy of the users.
+	longestUnchecked = 3 * reauthenticateEvery
 )
 
 var errRevoked = &failure{http.StatusUnauthorized, "not_authorised", "the user's login expired or its permissions changed during the request"}
@@ -24,7 +26,7 @@ var errRevoked = &failure{http.StatusUnauthorized, "not_authorised", "the user's
 //
 // It is safe for concurrent use. A nil *rights, which the operator has, never ends.
 type rights struct {
-	control     *access.Control
+	control     func() *access.Control // returns nil while a cluster node changes its role
 	credentials access.Credentials
 	loopback    bool
 	login       access.Login
@@ -42,7 +44,7 @@ type rights struct {
 // watchRights returns the rights of a request whose user has just logged in, and a context that ends with them. before is a state from
 // before the login. The caller must call stop.
 func (a *API) watchRights(r *http.Request, with access.Credentials, user access.Login, before *access.State) (g *rights, ctx context.Context, stop func()) {
-	g = &rights{control: a.Broker.Control(), credentials: with, loopback: clientOf(r).Loopback, login: user}
+	g = &rights{control: a.control, credentials: with, loopback: clientOf(r).Loopback, login: user}
 	g.mu.state, g.mu.authenticated, g.mu.vhosts = before, time.Now(), make(map[string]struct{})
 	ctx, g.cancel = context.WithCancelCause(r.Context())
 	var poll func()
@@ -91,14 +93,18 @@ func (g *rights) validLocked(now time.Time) bool {
 	if !g.login.Expires.IsZero() && !now.Before(g.login.Expires) {
 		return false
 	}
-	state, due := g.control.State(), now.Sub(g.mu.authenticated) >= reauthenticateEvery
+	control := g.control()
+	if control == nil {
+		return now.Sub(g.mu.authenticated) < longestUnchecked
+	}
+	state, due := control.State(), now.Sub(g.mu.authenticated) >= reauthenticateEvery
 	if state == g.mu.state && !due {
 		return true
 	}
 	current, ok := g.login.Current(state, now)
 	if ok && due {
 		var err error
-		current, err = g.control.Authenticate(g.credentials, g.loopback)
+		current, err = control.Authenticate(g.credentials, g.loopback)
 		ok, g.mu.authenticated = err == nil && current.Identity() == g.login.Identity(), now
 	}
 	lost := func(tag string) bool { return !current.Has(tag) }

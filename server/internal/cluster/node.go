@@ -143,7 +143,8 @@ func (n *Node) load() (*memberState, error) {
 	}
 	n.setCluster(s.Cluster)
 	n.noteMembership(&s.Membership)
-	return s, errors.Join(os.RemoveAll(n.folder.join(incomingIndex)), os.RemoveAll(n.folder.join(store.Outgoing)))
+	_ = os.RemoveAll(n.folder.join(store.Outgoing)) // a killed backup of root's must not prevent the start
+	return s, os.RemoveAll(n.folder.join(incomingIndex))
 }
 
 // run is the node's goroutine. s and err are the results of load.

@@ -56,6 +56,7 @@ func routeRows() []row {
 		route("GET /api/log/{command=cat}?vhost={vhost}&kind=publish", administer, bodies),
 		route("GET /api/log/{command=queue}?vhost={vhost}&name=orders", administer, bodies),
 		route("GET /api/search?text=secret&vhost={vhost}&queue=orders", searchBodies, bodies),
+		route("POST /api/backup", administer, bodies),
 		route("GET /api/digest?vhost={vhost}", administer, names),
 		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),

@@ -3,12 +3,10 @@ package role
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
@@ -44,11 +43,11 @@ func (o memberOperator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Backup implements control.Operator.
 func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, error) {
 	m, data := o.member, o.member.node.data
-	present, err := groupdir.List(data)
+	count, err := m.groupsToCopy()
 	if err != nil {
 		return control.Backup{}, control.Refused(err)
 	}
-	groups := make([]int, max(m.groups.Count(), slices.Max(present)+1))
+	groups := make([]int, count)
 	if len(groups) == 1 {
 		b, err := m.backupReplica(ctx, 0, to)
 		return backup.Result(b, m.node.version, err)
@@ -58,16 +57,75 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 	}
 	var leaderless []string
 	done, err := backup.Groups(ctx, data, to, m.node.version, groups, func(group int, to string) (store.Backup, error) {
-		b, err := m.copyFromLeader(ctx, group, to)
-		if err != nil {
-			if b, err = m.copyFromAny(ctx, group, to); err == nil {
-				leaderless = append(leaderless, strconv.Itoa(group))
-			}
-		}
-		return b, err
+		return m.copyGroup(ctx, group, &leaderless, func(node string) (store.Backup, error) { return m.copyFrom(ctx, node, group, to) })
 	})
 	done.Leaderless = strings.Join(leaderless, ", ")
 	return done, err
+}
+
+// groupsToCopy counts the groups that the node knows or has a folder of.
+func (m *member) groupsToCopy() (int, error) {
+	present, err := groupdir.List(m.node.data)
+	if err != nil {
+		return 0, err
+	}
+	return max(m.groups.Count(), slices.Max(present)+1), nil
+}
+
+// sendBackup implements admin.Backup.
+func (m *member) sendBackup(ctx context.Context, to io.Writer) error {
+	return backup.Send(ctx, to, m.node.data, m.node.logger, m.sendGroups)
+}
+
+// sendGroups streams what memberOperator.Backup would write, in the order of [backup.Groups].
+func (m *member) sendGroups(ctx context.Context, s *backup.Sender) (done backupstream.Summary, err error) {
+	count, err := m.groupsToCopy()
+	if err != nil {
+		return done, err
+	}
+	source := func(group int) copyFunc {
+		return func(node string) (store.Backup, error) {
+			b, err := m.sendFrom(ctx, node, group, s)
+			if err == nil && node != m.cfg.Name {
+				done.Fetched = append(done.Fetched, group)
+			}
+			return b, err
+		}
+	}
+	if count == 1 {
+		b, err := source(0)(m.cfg.Name)
+		done.Backup, err = backup.Result(b, m.node.version, err)
+		return done, err
+	}
+	start := time.Now()
+	var problems, leaderless []string
+	for group := 1; group < count && ctx.Err() == nil; group++ {
+		if _, err := m.copyGroup(ctx, group, &leaderless, source(group)); err != nil {
+			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
+		}
+	}
+	var known uint64
+	if directory := m.directory.Control(); directory != nil {
+		known = directory.State().Revision().Record
+	}
+	b, err := m.copyGroup(ctx, 0, &leaderless, source(0))
+	if done.Backup, err = backup.Result(b, m.node.version, err); err != nil {
+		return done, fmt.Errorf("group 0: %w", err)
+	}
+	done.Time, done.Groups, done.Problems, done.Leaderless = start, count, strings.Join(problems, "; "), strings.Join(leaderless, ", ")
+	done.Outdated = slices.Contains(leaderless, "0") && known > done.Last
+	return done, nil
+}
+
+// sendFrom streams one node's replica of a group. That of another node never touches this node's disk.
+func (m *member) sendFrom(ctx context.Context, node string, group int, s *backup.Sender) (store.Backup, error) {
+	if node != m.cfg.Name {
+		return m.fetchGroup(ctx, node, group, func(files io.Reader) error { return s.Forward(group, files) })
+	}
+	if replica := m.groups.Node(group); replica != nil {
+		return s.Local(group, replica.Backup)
+	}
+	return store.Backup{}, backup.ErrNoReplica
 }
 
 // CopyIndex implements control.IndexCopier. A name below groups/N asks for the index of that group.
@@ -96,10 +154,24 @@ func (m *member) backupReplica(ctx context.Context, group int, to string) (store
 	return store.Backup{}, backup.ErrNoReplica
 }
 
+// copyFunc copies one node's replica of a group.
+type copyFunc func(node string) (store.Backup, error)
+
+// copyGroup copies a group from its leader. Failing that, it takes any replica and adds the group to leaderless.
+func (m *member) copyGroup(ctx context.Context, group int, leaderless *[]string, copyFrom copyFunc) (store.Backup, error) {
+	b, err := m.copyFromLeader(ctx, group, copyFrom)
+	if err != nil && ctx.Err() == nil {
+		if b, err = m.copyFromAny(copyFrom); err == nil {
+			*leaderless = append(*leaderless, strconv.Itoa(group))
+		}
+	}
+	return b, err
+}
+
 // copyFromLeader copies a group from its leader, which has all confirmed messages.
-func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done store.Backup, err error) {
+func (m *member) copyFromLeader(ctx context.Context, group int, copyFrom copyFunc) (done store.Backup, err error) {
 	from := func(node string) bool {
-		done, err = m.copyFrom(ctx, node, group, to)
+		done, err = copyFrom(node)
 		return err == nil
 	}
 	wait, cancel := context.WithTimeout(ctx, requestWait)
@@ -108,13 +180,13 @@ func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done
 		return done, nil
 	}
 	if leader, _ := m.groups.Leader(group); leader != "" {
-		return m.copyFrom(ctx, leader, group, to)
+		return copyFrom(leader)
 	}
 	return done, errNoLeader
 }
 
 // copyFromAny copies a group from the first node that has a replica.
-func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.Backup, error) {
+func (m *member) copyFromAny(copyFrom copyFunc) (store.Backup, error) {
 	nodes := []string{m.cfg.Name}
 	for _, other := range m.groups.Status().Members {
 		if !slices.Contains(nodes, other.Name) {
@@ -123,7 +195,7 @@ func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.B
 	}
 	var failures []error
 	for _, node := range nodes {
-		done, err := m.copyFrom(ctx, node, group, to)
+		done, err := copyFrom(node)
 		if err == nil {
 			return done, nil
 		}
@@ -132,18 +204,34 @@ func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.B
 	return store.Backup{}, errors.Join(failures...)
 }
 
+// copyFrom stores one node's replica of a group, and verifies it if it comes from another node.
 func (m *member) copyFrom(ctx context.Context, node string, group int, to string) (done store.Backup, err error) {
 	if node == m.cfg.Name {
 		return m.backupReplica(ctx, group, to)
 	}
-	if done, err = m.fetchGroup(ctx, node, group, to); err != nil {
-		err = errors.Join(fmt.Errorf("node %s: %w", node, err), os.RemoveAll(to))
+	done, err = m.fetchGroup(ctx, node, group, func(files io.Reader) error {
+		if err := backup.ReceiveFiles(files, to); err != nil {
+			return err
+		}
+		report, err := wal.VerifyWatched(filepath.Join(to, "log"), func(int64) error { return ctx.Err() })
+		if err == nil && len(report.Faults) > 0 {
+			err = fmt.Errorf("the copy is damaged: %w", report.Faults[0])
+		}
+		return err
+	})
+	if err != nil {
+		err = errors.Join(err, os.RemoveAll(to))
 	}
 	return done, err
 }
 
-// fetchGroup stores and verifies another node's copy of a group. After an error, the caller removes the folder.
-func (m *member) fetchGroup(ctx context.Context, node string, group int, to string) (done store.Backup, err error) {
+// fetchGroup passes another node's copy of a group to receive.
+func (m *member) fetchGroup(ctx context.Context, node string, group int, receive func(files io.Reader) error) (done store.Backup, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("node %s: %w", node, err)
+		}
+	}()
 	stream, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(backupStall, cancel)
@@ -160,14 +248,22 @@ func (m *member) fetchGroup(ctx context.Context, node string, group int, to stri
 	if err := json.Unmarshal([]byte(answer.Header.Get(backupHeader)), &done); err != nil {
 		return done, err
 	}
-	if err := backup.ReceiveFiles(answer.Body, to, func() { stalled.Reset(backupStall) }); err != nil {
-		return done, err
+	if group > 0 && done.Last == 0 { // the node has not got its first copy
+		return done, backup.ErrNoReplica
 	}
-	report, err := wal.VerifyWatched(filepath.Join(to, "log"), func(int64) error { return ctx.Err() })
-	if err == nil && len(report.Faults) > 0 {
-		err = fmt.Errorf("the copy is damaged: %w", report.Faults[0])
-	}
-	return done, err
+	return done, receive(watchedReader{answer.Body, stalled})
+}
+
+// watchedReader runs a timer for backupStall during each read.
+type watchedReader struct {
+	from    io.Reader
+	stalled *time.Timer
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	r.stalled.Reset(backupStall)
+	defer r.stalled.Stop()
+	return r.from.Read(p)
 }
 
 // serveBackup is the other node's side of fetchGroup. A start removes the links that a crash has left behind.
@@ -181,12 +277,10 @@ func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 	_ = conn.SetReadDeadline(time.Time{}) // the server's deadlines would end a long answer
 	extend := func() { _ = conn.SetWriteDeadline(time.Now().Add(backupStall)) }
 	var done store.Backup
-	dir, err := filepath.Abs(filepath.Join(groupdir.Path(m.node.data, group), store.Outgoing, rand.Text()))
+	dir, err := store.OutgoingPath(groupdir.Path(m.node.data, group))
 	if err == nil {
 		defer os.RemoveAll(dir)
-		if err = os.Mkdir(filepath.Dir(dir), 0o750); err == nil || errors.Is(err, fs.ErrExist) {
-			done, err = m.backupReplica(r.Context(), group, dir)
-		}
+		done, err = m.backupReplica(r.Context(), group, dir)
 	}
 	if extend(); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

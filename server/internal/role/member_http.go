@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
@@ -27,14 +28,22 @@ func (m *member) openAPI(cfg *Settings) {
 	m.leaders = &groupLeaders{member: m, router: admin.NewRouter()}
 	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Process: m.process, Version: n.version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
-		Cluster: groupAPI{m.groups, 0}, Access: m.access, LoginWait: cfg.Broker.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
+		Cluster: groupAPI{m.groups, 0}, Access: m.users, LoginWait: cfg.Broker.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
 		Admitted: n.ports.AdmitRequest, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, Version: n.version, Logger: n.logger,
-		PathPrefix: cfg.PathPrefix,
+		PathPrefix: cfg.PathPrefix, Backup: m.sendBackup,
 	})
 	m.http = n.ports.NewHTTPServer(m.serveRelayedRequest)
 	m.http.MaxHeaderBytes *= 2 // the other node has applied the limit, and added to the header
 	m.http.IdleTimeout = 2 * relay.IdleTimeout
 	m.http.ConnContext = WithConn
+}
+
+// users returns the node's copy of the users in any role, or nil while it has none.
+func (m *member) users() *access.Control {
+	if t, _ := m.serving(0); t != nil && !t.closing() {
+		return t.broker.Control()
+	}
+	return m.access()
 }
 
 // extendAPI implements clusterHooks.
@@ -60,6 +69,8 @@ func (m *member) ServeAPI(w http.ResponseWriter, r *http.Request) {
 // route passes a request to a leader. The node answers requests about itself, and all requests while there is no leader.
 func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client) {
 	switch {
+	case admin.IsBackup(r): // outside any term, so that it neither ends with one nor delays a hand-over
+		m.ownAPI(client).ServeHTTP(w, r)
 	case m.api.Answers(r):
 		if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.answerAPI(client, w, r) }) {
 			m.ownAPI(client).ServeHTTP(w, r)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -120,6 +122,15 @@ func (s *single) close() error {
 	err := s.term.close()
 	s.node.mu.clients.Wait()
 	return err
+}
+
+// sendBackup implements admin.Backup on a single node.
+func (t *term) sendBackup(ctx context.Context, to io.Writer) error {
+	return backup.Send(ctx, to, t.node.data, t.node.logger, func(_ context.Context, s *backup.Sender) (done backupstream.Summary, err error) {
+		b, err := s.Local(0, t.broker.Backup)
+		done.Backup, err = backup.Result(b, t.node.version, err)
+		return done, err
+	})
 }
 
 // singleOperator answers the control socket of a single node.

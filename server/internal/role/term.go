@@ -119,6 +119,8 @@ func (t *term) openAPI(cfg *Settings) {
 	}
 	if t.cluster != nil {
 		t.cluster.extendAPI(t.group, &api, &pages)
+	} else {
+		api.Backup = t.sendBackup
 	}
 	t.metrics = metrics.New(pages)
 	api.Metrics = t.metrics

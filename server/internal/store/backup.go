@@ -9,10 +9,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
+	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -26,7 +27,7 @@ type Backup struct {
 
 // Outgoing is the only place within a data folder that may hold backups. They are hard links that wait to be sent, and a node's start
 // removes them.
-const Outgoing = "outgoing"
+const Outgoing = groupdir.Outgoing
 
 // OutgoingPath returns the absolute path for a new backup in [Outgoing]. The caller removes that backup.
 func OutgoingPath(data string) (string, error) {
@@ -118,7 +119,7 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 }
 
 func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to string) (done Backup, err error) {
-	remove, err := makeTarget(data, to)
+	remove, err := MakeTarget(data, to)
 	if err != nil {
 		return Backup{}, notStarted{err}
 	}
@@ -150,31 +151,24 @@ func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to 
 	return done, syncFolders(to)
 }
 
-// makeTarget is [MakeEmpty] for a folder that must be outside the data folder.
-func makeTarget(data, to string) (remove func() error, err error) {
+// MakeTarget creates the folder of a backup, or checks that it is empty. It must be outside the data folder, or in [Outgoing]. The returned
+// function removes the log and index that a backup put there.
+func MakeTarget(data, to string) (remove func() error, err error) {
 	if !filepath.IsAbs(to) {
 		return nil, fmt.Errorf("%s is not an absolute path", to)
-	}
-	own, err := filepath.EvalSymlinks(data)
-	if err == nil {
-		own, err = filepath.Abs(own)
-	}
-	if err != nil {
-		return nil, err
 	}
 	parent, err := filepath.EvalSymlinks(filepath.Dir(to))
 	if err != nil {
 		return nil, err
 	}
-	within := filepath.Join(parent, filepath.Base(to))
-	if parent != filepath.Join(own, Outgoing) && (within == own || strings.HasPrefix(within, own+string(filepath.Separator))) {
-		return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
+	if groupdir.Contains(filepath.Join(data, Outgoing), parent) {
+		err = checkRoom(filepath.Join(data, "log"), parent)
+	} else if groupdir.Contains(data, filepath.Join(parent, filepath.Base(to))) {
+		err = fmt.Errorf("%s is inside the data folder %s", to, data)
 	}
-	return MakeEmpty(to)
-}
-
-// MakeEmpty creates a folder or checks that it is empty. The returned function removes the log and index that a backup put there.
-func MakeEmpty(to string) (remove func() error, err error) {
+	if err != nil {
+		return nil, err
+	}
 	if err := os.Mkdir(to, 0o750); !errors.Is(err, fs.ErrExist) {
 		return func() error { return os.RemoveAll(to) }, err
 	}
@@ -182,12 +176,34 @@ func MakeEmpty(to string) (remove func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(entries) > 0 {
-		return nil, fmt.Errorf("%s is not empty: it contains %s", to, entries[0].Name())
+	for _, entry := range entries {
+		if entry.Name() != groupdir.LostAndFound {
+			return nil, fmt.Errorf("%s is not empty: it contains %s", to, entry.Name())
+		}
 	}
 	return func() error {
 		return errors.Join(os.RemoveAll(filepath.Join(to, "log")), os.RemoveAll(filepath.Join(to, "index")))
 	}, nil
+}
+
+// checkRoom keeps a log that has its own disk, and so cannot be linked, from filling the disk of the index.
+func checkRoom(log, dir string) error {
+	var from, to syscall.Stat_t
+	var disk syscall.Statfs_t
+	if errors.Join(syscall.Stat(log, &from), syscall.Stat(dir, &to), syscall.Statfs(dir, &disk)) != nil || from.Dev == to.Dev {
+		return nil // the copy reports errors
+	}
+	room := int64(disk.Bavail) * int64(disk.Bsize) / 10 * 9
+	entries, err := os.ReadDir(log)
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil {
+			room -= info.Size()
+		}
+	}
+	if room < 0 {
+		return fmt.Errorf("%s is on another file system than %s, which has no room for a copy of it", log, dir)
+	}
+	return err
 }
 
 // CopyIndex copies the index's last checkpoint to a new folder of this name in the data folder. The caller removes it later. Only the next

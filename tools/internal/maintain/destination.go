@@ -112,7 +112,7 @@ func (d destination) contents() (names []string, err error) {
 	for _, entry := range entries {
 		name := entry.Name()
 		_, notAside := time.Parse(asidePrefix+asideTime, name)
-		if name != "lost+found" && name != groupdir.Restoring && !isLeftover(name) && notAside != nil {
+		if name != groupdir.LostAndFound && name != groupdir.Restoring && !isLeftover(name) && notAside != nil {
 			names = append(names, name)
 		}
 	}

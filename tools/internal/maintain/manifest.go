@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/backupstream"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -84,9 +86,14 @@ func parseManifest(path string, text []byte) (m manifest, err error) {
 	return m, nil
 }
 
+func (m *manifest) encode() ([]byte, error) {
+	text, err := json.MarshalIndent(m, "", "  ")
+	return append(text, '\n'), err
+}
+
 // write writes the manifest atomically.
 func (m *manifest) write(dir string) error {
-	text, err := json.MarshalIndent(m, "", "  ")
+	text, err := m.encode()
 	if err != nil {
 		return err
 	}
@@ -95,7 +102,7 @@ func (m *manifest) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(append(text, '\n'))
+	_, err = file.Write(text)
 	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}
@@ -112,20 +119,48 @@ func (m *manifest) bytes() (n int64) {
 	return n
 }
 
-// sum lists the files of a backup with their checksums.
-func (m *manifest) sum(ctx context.Context, dir string, progress *terminal.Progress) error {
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+// listFiles lists the files of a backup's folder, without their checksums.
+func listFiles(dir string) (files []backupFile, err error) {
+	err = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if name == groupdir.LostAndFound {
+			return fs.SkipDir
+		}
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		name, err := filepath.Rel(dir, path)
+		info, err := entry.Info()
+		if err == nil {
+			files = append(files, backupFile{Name: name, Bytes: info.Size()})
+		}
+		return err
+	})
+	return files, err
+}
+
+// sum fills in the checksums of the files.
+func (m *manifest) sum(ctx context.Context, dir string, progress *terminal.Progress) error {
+	for i, f := range m.Files {
+		crc, _, err := copyFile(ctx, io.Discard, filepath.Join(dir, f.Name), progress)
 		if err != nil {
 			return err
 		}
-		crc, n, err := copyFile(ctx, io.Discard, path, progress)
-		m.Files = append(m.Files, backupFile{Name: filepath.ToSlash(name), Bytes: n, CRC: fmt.Sprintf("%08x", crc)})
-		return err
-	})
+		m.Files[i].CRC = fmt.Sprintf("%08x", crc)
+	}
+	return nil
+}
+
+// listing wraps take, so that each file that it reads is added to files with its checksum.
+func listing(ctx context.Context, files *[]backupFile, progress *terminal.Progress, take func(backupstream.File) error) func(backupstream.File) error {
+	return func(f backupstream.File) error {
+		sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+		f.Reader = io.TeeReader(f.Reader, sum)
+		if err := take(f); err != nil {
+			return err
+		}
+		*files = append(*files, backupFile{Name: f.Name, Bytes: f.Size, CRC: fmt.Sprintf("%08x", sum.Sum32())})
+		progress.Add(f.Size)
+		return ctx.Err()
+	}
 }
 
 // copyFile copies a file to a writer, and returns its checksum and length.

@@ -55,7 +55,7 @@ func MarkRefused(err error) error {
 func Groups(
 	ctx context.Context, data, to, version string, groups []int, copyGroup func(group int, to string) (store.Backup, error),
 ) (done control.Backup, err error) {
-	remove, err := makeFolder(data, to)
+	remove, err := store.MakeTarget(data, to)
 	if err != nil {
 		return done, control.Refused(err)
 	}
@@ -95,25 +95,4 @@ func Groups(
 	done, _ = Result(b, version, nil)
 	done.Groups, done.Problems = slices.Max(groups)+1, strings.Join(problems, "; ")
 	return done, errors.Join(os.Remove(last), groupdir.Sync(parent, to, filepath.Dir(to)))
-}
-
-// makeFolder creates a folder outside the data folder, or checks that it is empty. remove undoes that, and deletes the copy of group 0.
-func makeFolder(data, to string) (remove func() error, err error) {
-	if !filepath.IsAbs(to) {
-		return nil, fmt.Errorf("%s is not an absolute path", to)
-	}
-	own, err := os.Stat(data)
-	if err != nil {
-		return nil, err
-	}
-	parent, err := filepath.EvalSymlinks(filepath.Dir(to))
-	if err != nil {
-		return nil, err
-	}
-	for dir := parent; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if info, err := os.Stat(dir); err == nil && os.SameFile(info, own) {
-			return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
-		}
-	}
-	return store.MakeEmpty(to)
 }

@@ -19,8 +19,23 @@ const pieceSize = 1 << 20
 
 // SendFiles writes the files below a folder as a tar stream. It calls progress at least once per MiB.
 func SendFiles(to io.Writer, dir string, progress func()) error {
-	files, folder := tar.NewWriter(to), os.DirFS(dir)
-	err := fs.WalkDir(folder, ".", func(name string, entry fs.DirEntry, err error) error {
+	files := tar.NewWriter(to)
+	err := eachFile(dir, func(name string, size int64, file io.Reader) error {
+		if err := files.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o640}); err != nil {
+			return err
+		}
+		return copyPieces(files, file, size, progress)
+	})
+	if err != nil {
+		return err
+	}
+	return files.Close()
+}
+
+// eachFile opens the files below a folder, one at a time.
+func eachFile(dir string, use func(name string, size int64, file io.Reader) error) error {
+	folder := os.DirFS(dir)
+	return fs.WalkDir(folder, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
@@ -33,19 +48,12 @@ func SendFiles(to io.Writer, dir string, progress func()) error {
 		if err != nil {
 			return err
 		}
-		if err := files.WriteHeader(&tar.Header{Name: name, Size: info.Size(), Mode: 0o640}); err != nil {
-			return err
-		}
-		return copyPieces(files, file, info.Size(), progress)
+		return use(name, info.Size(), file)
 	})
-	if err != nil {
-		return err
-	}
-	return files.Close()
 }
 
-// ReceiveFiles writes and syncs the files that SendFiles has sent. It reports progress in the same way.
-func ReceiveFiles(from io.Reader, to string, progress func()) error {
+// ReceiveFiles writes and syncs the files that SendFiles has sent.
+func ReceiveFiles(from io.Reader, to string) error {
 	folders := []string{to}
 	for files := tar.NewReader(from); ; {
 		head, err := files.Next()
@@ -70,7 +78,8 @@ func ReceiveFiles(from io.Reader, to string, progress func()) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(copyPieces(file, files, head.Size, progress), file.Sync(), file.Close()); err != nil {
+		_, err = io.Copy(file, files)
+		if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ func FuzzReceiveFiles(f *testing.F) {
 		stream.Truncate(stream.Len() - min(max(cut, 0), stream.Len()))
 
 		root := t.TempDir()
-		failure := ReceiveFiles(&stream, filepath.Join(root, "copy"), func() {})
+		failure := ReceiveFiles(&stream, filepath.Join(root, "copy"))
 		err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err

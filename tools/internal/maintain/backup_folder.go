@@ -1,0 +1,223 @@
+package maintain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/backupstream"
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/terminal"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// backupEntries are the entries that a backup's folder may have, the manifest first.
+var backupEntries = []string{manifestName, manifestName + ".tmp", "log", "index", logscan.GroupsDir("")}
+
+// writeFolder makes the backup in a folder that is empty or missing.
+func (b *backup) writeFolder(ctx context.Context) (m manifest, err error) {
+	to, existed, err := b.checkFolder()
+	if err != nil {
+		return m, err
+	}
+	defer func() {
+		if err != nil && !errors.Is(err, control.ErrRefused) { // after a refusal, the files may be those of another backup
+			err = errors.Join(err, removeBackup(to, existed))
+		}
+	}()
+	done, files, err := b.fill(ctx, to, existed)
+	if err != nil {
+		return m, err
+	}
+	if m, err = b.describe(done, files); err != nil {
+		return m, err
+	}
+	if err := b.checkDirectory(&m, to); err != nil {
+		return m, err
+	}
+	return m, m.write(to)
+}
+
+// checkFolder returns the real path of the destination, which must be empty and outside the data folder.
+func (b *backup) checkFolder() (to string, existed bool, err error) {
+	if to, err = filepath.Abs(b.to); err != nil {
+		return "", false, err
+	}
+	if real, err := filepath.EvalSymlinks(to); err == nil {
+		to, existed = real, true
+	} else if parent, err := filepath.EvalSymlinks(filepath.Dir(to)); err == nil {
+		to = filepath.Join(parent, filepath.Base(to))
+	}
+	entries, err := os.ReadDir(to)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", false, err
+	}
+	for _, entry := range entries {
+		if entry.Name() != groupdir.LostAndFound {
+			return "", false, fmt.Errorf("%s is not empty: it contains %s%s", b.to, entry.Name(), b.hint(to))
+		}
+	}
+	if b.remote == nil && groupdir.Contains(b.data, to) {
+		return "", false, fmt.Errorf("%s is inside the data folder %s", to, b.data)
+	}
+	return to, existed, nil
+}
+
+// fill puts all files but the manifest into the folder. If a local broker's stream fails, that broker is asked to write them itself. That
+// also works with an older version, a full data disk, and a group whose node fails halfway.
+func (b *backup) fill(ctx context.Context, to string, existed bool) (done backupstream.Summary, files []backupFile, err error) {
+	var failure error
+	if b.running() {
+		done, files, failure = b.receive(ctx, to, existed)
+		if b.socket == nil || !errors.Is(failure, errNoStream) && !errors.Is(failure, backupstream.ErrBroken) {
+			return done, files, failure
+		}
+		if err := removeBackup(to, existed); err != nil || b.isHidden(ctx, filepath.Dir(to)) {
+			return done, nil, errors.Join(failure, err)
+		}
+	}
+	if done, err = b.copy(ctx, to); err != nil {
+		return done, nil, errors.Join(failure, err)
+	}
+	var m manifest
+	if m.Files, err = listFiles(to); err != nil {
+		return done, nil, err
+	}
+	progress := terminal.NewProgress(b.command.ErrOrStderr(), "checksums", m.bytes(), terminal.Bytes)
+	defer progress.Close()
+	return done, m.Files, m.sum(ctx, to, progress)
+}
+
+// receive writes and syncs the files that the broker streams.
+func (b *backup) receive(ctx context.Context, to string, existed bool) (done backupstream.Summary, files []backupFile, err error) {
+	if !existed {
+		err = os.Mkdir(to, 0o750)
+	}
+	if err == nil {
+		err = os.Mkdir(logscan.LogDir(to), 0o750) // only one of two commands with the same destination succeeds
+	}
+	if err != nil {
+		return done, nil, control.Refused(err)
+	}
+	folders := []string{to}
+	done, files, err = b.stream(ctx, func(f backupstream.File) error {
+		path := filepath.Join(to, f.Name)
+		for dir := filepath.Dir(path); !slices.Contains(folders, dir); dir = filepath.Dir(dir) {
+			folders = append(folders, dir)
+		}
+		return b.save(f, path)
+	})
+	if err != nil {
+		return done, nil, err
+	}
+	for _, n := range done.Fetched {
+		report, err := wal.VerifyWatched(logscan.LogDir(groupdir.Path(to, n)), func(int64) error { return ctx.Err() })
+		if err == nil && len(report.Faults) > 0 {
+			err = fmt.Errorf("%w: the copy of group %d is damaged: %w", backupstream.ErrBroken, n, report.Faults[0])
+		}
+		if err != nil {
+			return done, nil, err
+		}
+	}
+	if err := groupdir.Sync(filepath.Dir(to)); err != nil && !existed && !errors.Is(err, fs.ErrPermission) {
+		return done, nil, err
+	}
+	return done, files, groupdir.Sync(folders...)
+}
+
+// save links or writes one file. It reads the contents in both cases, for their checksum.
+func (b *backup) save(f backupstream.File, path string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return err
+	}
+	if b.socket != nil && filepath.IsLocal(f.Staged) && os.Link(filepath.Join(b.data, f.Staged), path) == nil {
+		_, err := io.Copy(io.Discard, f)
+		return err
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, f)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// hint suggests what to do about a folder that is not empty.
+func (b *backup) hint(to string) string {
+	if _, err := readManifest(to); err != nil {
+		return ""
+	}
+	return "; use --force to replace that backup"
+}
+
+// replace makes the new backup beside the old one, and renames it when it is complete. It replaces nothing but a backup.
+func (b *backup) replace(ctx context.Context) (m manifest, err error) {
+	if _, err := readManifest(b.to); err != nil { // writeFolder refuses a folder that is not empty
+		return b.writeFolder(ctx)
+	}
+	to, err := filepath.EvalSymlinks(b.to)
+	if err != nil {
+		return m, err
+	}
+	if !canRename(to) {
+		return b.replaceWithin(ctx, to)
+	}
+	beside := fmt.Sprintf("%s.%08x.", to, rand.Uint32())
+	fresh := *b
+	fresh.to = beside + "new"
+	if m, err = fresh.writeFolder(ctx); err != nil {
+		return m, err
+	}
+	if err := os.Rename(to, beside+"old"); err != nil {
+		return m, errors.Join(err, os.RemoveAll(fresh.to))
+	}
+	return m, errors.Join(os.Rename(fresh.to, to), os.RemoveAll(beside+"old"))
+}
+
+// canRename reports whether a folder is no mount point and has a writable parent.
+func canRename(dir string) bool {
+	var own, parent unix.Statx_t
+	_, _ = unix.Statx(unix.AT_FDCWD, dir, 0, 0, &own), unix.Statx(unix.AT_FDCWD, dir+"/..", 0, 0, &parent) // the rename reports errors
+	mounted := own.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || own.Dev_major != parent.Dev_major || own.Dev_minor != parent.Dev_minor
+	return !mounted && unix.Access(dir+"/..", unix.W_OK) == nil
+}
+
+// replaceWithin is replace for a folder that cannot be renamed. The folder has no manifest while it has parts of both backups.
+func (b *backup) replaceWithin(ctx context.Context, to string) (m manifest, err error) {
+	fresh := *b
+	fresh.to = filepath.Join(to, fmt.Sprintf("%08x.new", rand.Uint32()))
+	if m, err = fresh.writeFolder(ctx); err != nil {
+		return m, err
+	}
+	if err := removeBackup(to, true); err != nil {
+		return m, fmt.Errorf("%w; the new backup is in %s", err, fresh.to)
+	}
+	for _, name := range slices.Backward(backupEntries) {
+		if err := os.Rename(filepath.Join(fresh.to, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return m, err
+		}
+	}
+	return m, errors.Join(os.Remove(fresh.to), groupdir.Sync(to))
+}
+
+// removeBackup removes a backup, and its folder unless that existed before.
+func removeBackup(to string, existed bool) error {
+	if !existed {
+		return os.RemoveAll(to)
+	}
+	var errs []error
+	for _, name := range backupEntries {
+		errs = append(errs, os.RemoveAll(filepath.Join(to, name)))
+	}
+	return errors.Join(errs...)
+}
