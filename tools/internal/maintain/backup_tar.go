@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
@@ -111,20 +110,16 @@ func (b *backup) addCopied(ctx context.Context, add func(backupstream.File) erro
 	return m, nil
 }
 
-// outgoingPath returns the path for a backup inside the data folder. Its parent belongs to the broker's user, who needs it too.
+// outgoingPath returns the path for a backup inside the data folder. The broker must be able to remove what a kill leaves there.
 func (b *backup) outgoingPath() (string, error) {
 	if _, err := os.Stat(filepath.Join(b.data, "log")); err != nil {
 		return "", err
 	}
+	if err := owner.Become(b.data); err != nil {
+		return "", err
+	}
 	path := filepath.Join(b.data, groupdir.Outgoing)
 	if err := os.Mkdir(path, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", err
-	}
-	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
-	if err != nil {
-		return "", err
-	}
-	if err := errors.Join(owner.Of(b.data).Give(dir), dir.Close()); err != nil {
 		return "", err
 	}
 	return filepath.Abs(filepath.Join(path, rand.Text()))

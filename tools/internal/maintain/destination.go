@@ -53,7 +53,8 @@ func (d destination) fill(write func(staging string) error) (err error) {
 	if err := d.check(); err != nil {
 		return err
 	}
-	if _, missing := os.Lstat(d.data); missing != nil {
+	_, missing := os.Lstat(d.data)
+	if missing != nil {
 		// The broker's user must be able to pass through new parents.
 		if err := errors.Join(os.MkdirAll(filepath.Dir(filepath.Clean(d.data)), 0o755), os.MkdirAll(d.data, 0o750)); err != nil {
 			return err
@@ -77,6 +78,9 @@ func (d destination) fill(write func(staging string) error) (err error) {
 	removeLeftovers(root)
 	defer removeLeftovers(root)
 	user := owner.OfNew(d.data)
+	if missing != nil { // at once, in case the restore is killed
+		giveFolder(root, ".", user)
+	}
 	staging, err := stage(root, user, write)
 	if err != nil {
 		return err
@@ -202,15 +206,8 @@ func (d destination) install(root *os.Root, user owner.User, staging string) err
 		return err
 	}
 	defer func() { _ = root.Remove(aside) }() // if it is empty
-	for _, name := range []string{".", aside} {
-		dir, err := root.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
-		if err == nil && owner.IsRoots(dir) {
-			err = user.Give(dir)
-		}
-		if dir.Close(); err != nil {
-			return err
-		}
-	}
+	giveFolder(root, ".", user)
+	giveFolder(root, aside, user)
 	var moves []move
 	for _, name := range old {
 		moves = append(moves, move{name, filepath.Join(aside, name)})
@@ -226,6 +223,18 @@ func (d destination) install(root *os.Root, user owner.User, staging string) err
 	}
 	_ = groupdir.Sync(d.data + "/..") // a parent that cannot be synced has not been written to
 	return nil
+}
+
+// giveFolder hands a folder of root's to user, unless the file system forbids that, as NFS may.
+func giveFolder(root *os.Root, name string, user owner.User) {
+	dir, err := root.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+	if owner.IsRoots(dir) {
+		_ = user.Give(dir)
+	}
 }
 
 // move is a rename within the data folder.
