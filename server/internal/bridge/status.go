@@ -18,6 +18,7 @@ const (
 	Running  State = "running"
 	Stalled  State = "stalled" // it is connected, but the destination blocks or refuses messages
 	Down     State = "down"    // it has failed, and has not been running since
+	Paused   State = "paused"  // its broker was restored from a backup, and no operator has resumed it
 )
 
 var states = map[forward.State]State{forward.Starting: Starting, forward.Running: Running, forward.Stalled: Stalled, forward.Down: Down}

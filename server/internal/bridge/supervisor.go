@@ -46,10 +46,13 @@ type Supervisor struct {
 	connections atomic.Uint64 // counts those to this broker, whose names must differ
 	pages       pages
 	cleanups    atomic.Int32 // calls of retryCleanup in progress
-	resumed     sync.Once
 	hosts       atomic.Pointer[Hosts]
 	followed    sync.Map   // the set of each *broker.VHost whose topology matters
 	planning    sync.Mutex // held from taking the stale plans until the new ones apply; it comes before mu
+
+	// Guarded by planning.
+	firstPlanned time.Time
+	paused       map[*broker.VHost][]Status
 
 	mu struct { // a leaf lock: the broker's watchers take it
 		sync.Mutex
@@ -62,7 +65,7 @@ type Supervisor struct {
 
 // New returns a supervisor that runs nothing until Start is called. The caller must call Stop or Abort if it has called Start.
 func New(cfg Config) *Supervisor {
-	s := &Supervisor{cfg: cfg, wake: make(chan struct{}, 1)}
+	s := &Supervisor{cfg: cfg, wake: make(chan struct{}, 1), paused: make(map[*broker.VHost][]Status)}
 	s.patient, s.abort = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(s.patient)
 	s.hosts.Store(&cfg.Hosts)
@@ -101,8 +104,9 @@ func (s *Supervisor) Abort() {
 
 // Links describes the links, sorted by their keys.
 func (s *Supervisor) Links() []Status {
-	var all []Status
-	for _, r := range s.currentRunners() {
+	runners := s.currentRunners()
+	all := s.pausedLinks() // second, so that a link whose pause ends meanwhile is not listed twice
+	for _, r := range runners {
 		if status, ok := r.status(); ok {
 			all = append(all, status)
 		}
@@ -158,9 +162,13 @@ func (s *Supervisor) accessChanged(before, after *access.State) {
 	for _, r := range s.runners() {
 		r.reviewOwner(before, after)
 	}
+	s.markAllStale()
+}
+
+func (s *Supervisor) markAllStale() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.allStale = true
+	s.mu.allStale = s.mu.started // nothing may be planned before Start
 	chans.Signal(s.wake)
 }
 
@@ -204,18 +212,37 @@ func (s *Supervisor) replan() {
 	if err := s.pages.find(s.cfg.Broker, wanted); err != nil {
 		s.cfg.Logger.Warn("cannot remove the sequence numbers of deleted bridges", "error", err)
 	}
-	resumed := make(map[Key]*runner)
-	s.resumed.Do(func() {
-		for vh := range present {
-			if planned[vh.Name] { // otherwise its links would pass for removed
-				s.resume(vh, resumed)
-			}
-		}
-	})
+	resumed := s.beginHosts(present, planned, wanted)
 	s.apply(wanted, resumed, func(vhost string) bool {
 		done, tried := planned[vhost]
 		return done || all && !tried // the host was deleted
 	})
+}
+
+// beginHosts returns the runners with pending cleanups of the virtual hosts that begin to run links: at the first plan, or after a pause.
+// It removes the plans of paused hosts from wanted.
+func (s *Supervisor) beginHosts(present map[*broker.VHost]bool, planned map[string]bool, wanted map[Key]*Plan) map[Key]*runner {
+	first := s.firstPlanned.IsZero()
+	if first {
+		s.firstPlanned = time.Now()
+	}
+	maps.DeleteFunc(s.paused, func(vh *broker.VHost, _ []Status) bool { return !present[vh] })
+	resumed := make(map[Key]*runner)
+	for vh := range present {
+		_, wasPaused := s.paused[vh]
+		switch done, tried := planned[vh.Name]; {
+		case !tried || !first && !wasPaused:
+		case IsPaused(vh):
+			if s.paused[vh] = withhold(vh, wanted, s.firstPlanned); first {
+				s.cfg.Logger.Warn("bridges are paused after a restore; 'millrace bridge resume' starts them", "vhost", vh.Name)
+			}
+		default:
+			if delete(s.paused, vh); done { // otherwise its links would pass for removed
+				s.resume(vh, resumed)
+			}
+		}
+	}
+	return resumed
 }
 
 // plan adds the plans of a virtual host to wanted. It returns false if a planner has panicked.

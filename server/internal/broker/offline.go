@@ -102,6 +102,31 @@ func RestateIndex(cfg Config) error {
 	return errors.Join(err, b.store.Close())
 }
 
+// AmendClientState lets amend read a data folder's state and call [VHost.StoreState], and syncs the records. It logs no start and no
+// settlement, so the next start finds the same messages and history. It uses only cfg.Data, cfg.SegmentSize, cfg.Repair and cfg.Logger.
+func AmendClientState(cfg Config, amend func(*Broker) error) (err error) {
+	b := newBroker(Config{
+		Data: cfg.Data, SegmentSize: cfg.SegmentSize, Repair: cfg.Repair, Logger: cfg.Logger, offline: true, keepsFloor: true,
+	}.withDefaults())
+	if err := b.store.Open(); err != nil {
+		return err
+	}
+	defer func() {
+		b.Stop()
+		b.term.End()
+		err = errors.Join(err, b.store.Close())
+	}()
+	for vh := range b.hosts {
+		if err := vh.readHidden(vh.RecoverBranches, vh.RecoverClientState); err != nil {
+			return err
+		}
+	}
+	if err := amend(b); err != nil {
+		return err
+	}
+	return b.AwaitAllSafe()
+}
+
 // openOffline opens a broker that has no clients and writes checkpoints only on request.
 func openOffline(cfg Config) (*Broker, error) {
 	return Open(Config{

@@ -86,7 +86,11 @@ func NewNode(cfg *Settings, definitions *DefinitionsFile, cluster *Cluster, back
 // Open opens the data folder. A member does not wait for its recovery or for a leader.
 func (n *Node) Open(ports Ports) error {
 	n.ports = ports
-	return n.open(n.settings.Load())
+	cfg := n.settings.Load()
+	if err := pauseRestoredBridges(cfg.Broker); err != nil {
+		return err
+	}
+	return n.open(cfg)
 }
 
 // Context returns the context for HTTP requests and WebSockets. Close cancels it.

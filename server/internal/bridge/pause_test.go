@@ -1,0 +1,79 @@
+package bridge_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server"
+)
+
+// restore starts the site again with the file that a restore leaves.
+func (s *site) restore() *site {
+	s.Must(os.WriteFile(filepath.Join(s.Server.Config.Data, groupdir.PauseBridges), nil, 0o600))
+	return s.restart()
+}
+
+func (s *site) wantPaused(want bool) {
+	s.t.Helper()
+	type finding struct{ Kind string }
+	var found []finding
+	if s.API(s.t, "GET", "attention", nil, &found); slices.Contains(found, finding{"bridge-paused"}) != want {
+		s.t.Fatalf("findings are %v; want a pause: %v", found, want)
+	}
+}
+
+func TestRestoredBridgesWaitForAnOperator(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}).restore(), newSite(t, server.Config{})
+	near.wantPaused(false) // it had no bridges
+	far.fill("from")
+	near.setShovel("guest", object{"src-uri": far.uri("guest")})
+	near.awaitRunning()
+	_, err := near.QueueDeclare("brief", true, false, false, false,
+		amqp.Table{"x-message-ttl": 20, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to"})
+	near.Must(err)
+	near.publish("", "brief", "expired")
+
+	near = near.restore().restore() // the second is like a crash before the file is removed
+	near.take("to", "expired")
+	far.fill("from", "kept")
+	near.Must(near.Stop())
+	_, err = server.Compact(t.Context(), near.Server.Config.Data, nil)
+	near.Must(err)
+	near.Must(os.RemoveAll(filepath.Join(near.Server.Config.Data, "index")))
+	near = near.restart()
+	near.awaitThat("a paused shovel", func(b shown) bool { return b.State == "paused" })
+	near.wantPaused(true)
+	far.WantReady("from", 1)
+
+	near.API(t, "POST", "bridges/resume", nil, nil)
+	near.take("to", "kept")
+	near = near.restart()
+	near.awaitRunning()
+	near.wantPaused(false)
+}
+
+func TestRestoredBrokerLeavesItsSourcesAlone(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	proxy := brokertest.StartProxy(t, far.AMQP)
+	near.setShovel("guest", fromExchange(proxy.Address))
+	near.awaitRunning()
+	before := proxy.Accepted()
+	near = near.restore()
+	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near.awaitGone()
+	near = near.restart()
+	near.wantPaused(true)
+	if far.awaitOwnQueues(1); proxy.Accepted() != before {
+		t.Error("a paused broker has connected to its source")
+	}
+	near.API(t, "POST", "bridges/resume", nil, nil)
+	far.awaitOwnQueues(0)
+}
