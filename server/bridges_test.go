@@ -2,11 +2,14 @@ package server_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server"
 )
 
@@ -110,4 +113,33 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 			next[way]++
 		}
 	}
+}
+
+func TestRestoredBridgesStayPausedUnderAnotherLeader(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, server.Config{})
+	first := all[0]
+	original := start(t, server.Config{Data: first.cfg.Data})
+	shovel := map[string]any{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
+	eventually(t, func() error {
+		return first.ask.Request("PUT", "/api/parameters/shovel/%2F/s", map[string]any{"value": shovel}, nil)
+	})
+	original.stop()
+	if err := os.WriteFile(filepath.Join(first.cfg.Data, groupdir.PauseBridges), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	is := func(state string) func() error {
+		return func() error {
+			var links []struct{ State string }
+			err := first.ask.Request("GET", "/api/bridges", nil, &links)
+			if err == nil && (len(links) != 1 || links[0].State != state) {
+				return fmt.Errorf("got %v, want a shovel that is %s", links, state)
+			}
+			return err
+		}
+	}
+	all.start(t).transfer(t)
+	eventually(t, is("paused"))
+	eventually(t, func() error { return first.ask.Request("POST", "/api/bridges/resume", nil, nil) })
+	eventually(t, is("running"))
 }

@@ -122,7 +122,7 @@ func (c Config) validateCluster() error {
 	return errors.Join(faults...)
 }
 
-// sharedSettings returns the settings that should be equal on all nodes, by flag name, because clients would otherwise notice which node
+// sharedSettings returns the settings that should be equal on all nodes, by flag name, because it would otherwise matter which node
 // leads. It leaves out secrets, and the settings that depend on the machine.
 func (c *Config) sharedSettings() map[string]string {
 	a, m, t := &c.AMQP1, &c.MQTT, &c.Transactions

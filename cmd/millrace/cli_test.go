@@ -28,6 +28,7 @@ func TestUnclearCommandLinesAreRefused(t *testing.T) {
 		"unknown sync level":        {[]string{"serve", "--sync", "maybe"}, []string{"maybe", "disk", "os"}},
 		"unknown log level":         {[]string{"serve", "--log-level", "loud"}, []string{"loud", "debug"}},
 		"size that is none":         {[]string{"serve", "--segment-size", "64Mib"}, []string{"64Mib", "MiB"}},
+		"negative period":           {[]string{"serve", "--backup-keep", "-7d"}, []string{"-7d", "positive"}},
 		"negative size":             {[]string{"serve", "--retain-bytes", "-1MiB"}, []string{"-1MiB"}},
 		"segments too small":        {[]string{"serve", "--segment-size", "1KiB"}, []string{"segment size"}},
 		"duration without a unit":   {[]string{"serve", "--retain-time", "10"}, []string{"retain-time"}},

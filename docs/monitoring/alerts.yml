@@ -142,6 +142,39 @@ groups:
           summary: "{{ $value }} prepared transactions of kind {{ $labels.kind }} in {{ $labels.vhost }} are overdue"
           description: "'millrace transaction ls' lists them. Check the producer or the transaction manager before you decide them by hand."
 
+      # The age of the newest backed-up record would raise an alert on an idle broker.
+      - alert: MillraceBackupBehind
+        expr: millrace_backup_oldest_unsent_age_seconds{job="millrace"} > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "'millrace attention' shows the cause. Check the target's credentials and free space, and the network to it."
+
+      - alert: MillraceBackupNeedsBase
+        expr: millrace_backup_needs_base{job="millrace"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} cannot restore new records"
+          description: "It has no base backup yet, or none since a gap. 'millrace attention' shows whether the upload fails."
+
+      - alert: MillraceBackupFailing
+        expr: millrace_backup_failing{job="millrace"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} keeps failing"
+          description: "'millrace attention' shows the cause."
+
+      - alert: MillraceBackupStopped
+        expr: millrace_backup_stopped{job="millrace"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} has stopped"
+          description: "'millrace attention' shows the cause. Fix it or choose another --backup-to, then restart the broker."
+
       - alert: MillraceBridgeDown
         expr: millrace_bridge_up{job="millrace"} == 0
         for: 5m

@@ -207,3 +207,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceGroupNoLeader",raft_group="0"}', value: 1}
           - {labels: '{alertname="MillraceGroupLagging",raft_group="1"}', value: 1}
+
+  - name: continuous backup
+    interval: 1m
+    input_series:
+      - {series: 'millrace_backup_newest_record_age_seconds{job="millrace",instance="idle"}', values: '0+60x40'}
+      - {series: 'millrace_backup_oldest_unsent_age_seconds{job="millrace",instance="idle"}', values: '0x40'}
+      - {series: 'millrace_backup_needs_base{job="millrace",instance="idle"}', values: '1x5 0x34'}
+      - {series: 'millrace_backup_oldest_unsent_age_seconds{job="millrace",instance="a"}', values: '0+60x40'}
+      - {series: 'millrace_backup_failing{job="millrace",instance="a"}', values: '1x40'}
+      - {series: 'millrace_backup_needs_base{job="millrace",instance="b"}', values: '1x40'}
+      - {series: 'millrace_backup_stopped{job="millrace",instance="c"}', values: '0x20 1x19'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="MillraceBackupBehind",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceBackupFailing",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceBackupNeedsBase",instance="b"}', value: 1}
+          - {labels: '{alertname="MillraceBackupStopped",instance="c"}', value: 1}

@@ -134,7 +134,7 @@ func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
 	needsPrometheus(t, "prometheus")
 	busyPort, poorPort := brokertest.FreePort(t), brokertest.FreePort(t)
 	busyAddress, poorAddress := fmt.Sprint("127.0.0.1:", busyPort), fmt.Sprint("127.0.0.1:", poorPort)
-	busy := brokertest.Start(t, t.TempDir(), "--metrics", busyAddress)
+	busy := brokertest.Start(t, t.TempDir(), "--metrics", busyAddress, "--backup-to", t.TempDir())
 	poorFlags := []string{"--metrics", poorAddress, "--memory-limit", "1MiB", "--disk-free-limit", "1000TiB"}
 	poor := brokertest.Start(t, t.TempDir(), poorFlags...)
 	p := startPrometheus(t, busyAddress, poorAddress)

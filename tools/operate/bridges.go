@@ -24,7 +24,9 @@ func bridgePath(kind, vhost, name string) string {
 }
 
 func bridgeCommands() []*cobra.Command {
-	return []*cobra.Command{bridgeList(), noun("add", "add a shovel or a federation upstream", shovelAdd(), upstreamAdd()), bridgeRestart(), bridgeDelete()}
+	return []*cobra.Command{
+		bridgeList(), noun("add", "add a shovel or a federation upstream", shovelAdd(), upstreamAdd()), bridgeRestart(), bridgeResume(), bridgeDelete(),
+	}
 }
 
 var bridgeTable = []column[api.Bridge]{
@@ -66,6 +68,17 @@ func bridgeRestart() *cobra.Command {
 		Example: "\n  millrace bridge restart orders-to-cloud",
 	}, func(ctx context.Context, a *client, kind, vhost, name string) error {
 		return a.do(ctx, http.MethodPost, path("bridges", vhost, kind, name, "restart"), nil, nil)
+	})
+}
+
+func bridgeResume() *cobra.Command {
+	return run(&cobra.Command{
+		Use: "resume", Short: "start the bridges that a restore has paused",
+		Long: "Start the bridges of all virtual hosts after a restore from a continuous backup. They then move messages from and to other\n" +
+			"brokers, and deleted bridges remove their queues there. Do this only if this broker replaces the original one.",
+		Example: "\n  millrace bridge resume",
+	}, func(ctx context.Context, _ *cobra.Command, a *client, _ []string) error {
+		return a.do(ctx, http.MethodPost, path("bridges", "resume"), nil, nil)
 	})
 }
 

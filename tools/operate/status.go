@@ -55,7 +55,29 @@ func statusText(o, n object) string {
 	diskAlarm := onlyIf(n.flag("disk_free_alarm"), "; ALARM: publishers are blocked until you free up space in "+terminal.Safe(n.text("db_dir")))
 	line("memory", "%s used; limit %s%s", size(n.number("mem_used")), size(n.number("mem_limit")), memoryAlarm)
 	line("disk", "%s free; minimum %s%s", size(n.number("disk_free")), size(n.number("disk_free_limit")), diskAlarm)
+	if s := api.As[*api.BackupSummary](o["millrace_backup"]); s != nil {
+		line("backup", "%s", backupText(s))
+	}
 	return b.String()
+}
+
+// backupText describes a continuous backup in one line. The findings have the cause of a problem.
+func backupText(s *api.BackupSummary) string {
+	state := "up to date"
+	switch {
+	case s.Stopped:
+		state = "STOPPED"
+	case s.Gap:
+		state = "has a gap"
+	case s.NewestBaseAge == nil:
+		state = "no base backup yet"
+	case s.OldestUnsentAge != nil:
+		state = duration(float64(*s.OldestUnsentAge)) + " behind"
+	}
+	if s.NewestRecordAge != nil {
+		state += "; newest record " + duration(float64(*s.NewestRecordAge)) + " old"
+	}
+	return terminal.Safe(s.Target) + ": " + state
 }
 
 // clusterSummary describes the cluster of an overview in one line. It is empty for a single node.

@@ -42,6 +42,8 @@ type Config struct {
 	Group  int
 	// RestartBridge restarts one of the links that Monitor shows, and reports whether it still exists.
 	RestartBridge func(bridge.Key) bool
+	// ResumeBridges ends the pause that follows a restore, and returns the number of virtual hosts that were paused.
+	ResumeBridges func() (int, error)
 	// SessionKeys returns the secrets from which the keys of the console's cookies are derived, so that all nodes of a cluster accept
 	// them. The first secret makes new cookies. If it is nil, a random key is used, and sessions end with the API.
 	SessionKeys func() [][]byte

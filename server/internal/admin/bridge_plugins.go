@@ -37,7 +37,7 @@ func (r *request) shovelObject(b *monitor.Bridge) object {
 	o := r.pluginObject(b)
 	o["name"], o["type"], o["state"] = b.Name, "dynamic", b.RabbitMQState()
 	setTexts(o, "", map[string]string{"reason": b.Cause})
-	if b.State == bridge.Starting || b.State == bridge.Down {
+	if b.State != bridge.Running && b.State != bridge.Stalled {
 		return o
 	}
 	o["forwarded"], o["pending"], o["remaining"], o["remaining_unacked"] = b.Forwarded, b.Pending, "unlimited", "unlimited"
@@ -104,7 +104,7 @@ func restartShovel(r *request) (any, error) { return r.restartLinks(r.isShovel) 
 func listFederationLinks(r *request) (any, error) {
 	all, onlyDown := []object{}, strings.HasSuffix(r.path, "/state/down")
 	for _, b := range r.api.Monitor.Bridges(r.seesVHost) {
-		if b.Kind == bridge.Shovel || onlyDown && b.State != bridge.Down {
+		if b.Kind == bridge.Shovel || onlyDown && b.State != bridge.Down && b.State != bridge.Paused {
 			continue
 		}
 		o, kind := r.pluginObject(&b), string(b.Kind)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"net/http"
 	"slices"
@@ -66,7 +67,7 @@ func bridgeEnd(e bridge.End, vhost string) api.BridgeEnd {
 func restartBridge(r *request) (any, error) {
 	kind, name := r.names["kind"], r.names["bridge"]
 	answer, err := r.restartLinks(func(b *monitor.Bridge) bool { return kindOf(b) == kind && b.Name == name })
-	if err == nil || kind != api.Upstream {
+	if !errors.Is(err, notFound) || kind != api.Upstream {
 		return answer, err
 	}
 	if _, ok := r.api.Broker.Access().VHostParameter(r.names["vhost"], spec.UpstreamComponent, name); ok {
@@ -79,6 +80,9 @@ func restartBridge(r *request) (any, error) {
 func (r *request) restartLinks(match func(*monitor.Bridge) bool) (any, error) {
 	found := false
 	for _, b := range r.api.Monitor.Bridges(r.seesVHost) {
+		if match(&b) && b.State == bridge.Paused {
+			return nil, &failure{http.StatusConflict, "conflict", "the bridge is paused after a restore; 'millrace bridge resume' starts it"}
+		}
 		if match(&b) && r.api.RestartBridge(b.Key) {
 			found = true
 			r.api.Logger.Info("bridge restarted", "vhost", b.VHost, "bridge", b.Key.String(), "user", r.user.Name)
@@ -88,4 +92,21 @@ func (r *request) restartLinks(match func(*monitor.Bridge) bool) (any, error) {
 		return nil, notFound
 	}
 	return done{}, nil
+}
+
+func resumeBridges(r *request) (any, error) {
+	hosts, err := r.api.ResumeBridges()
+	if err == nil && hosts > 0 {
+		r.api.Logger.Info("bridges resumed", "vhosts", hosts, "user", r.user.Name)
+	}
+	return done{}, err
+}
+
+// resumeInGroups fails if a group does not answer, because its bridges may still be paused.
+func resumeInGroups(r *request) (any, error) {
+	answer, err := doInGroups(r)
+	if err == nil && len(r.missing) > 0 {
+		return nil, r.errMissing()
+	}
+	return answer, err
 }

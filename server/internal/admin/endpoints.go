@@ -228,6 +228,7 @@ func endpoints() []endpoint {
 		{get, "/api/bridges", bridging, listed, "List shovels, federation links and unused upstreams, with state, cause, rate and backlog", listBridges},
 		{get, "/api/bridges/{vhost}", bridging, ofHost, "List the bridges of a virtual host", listBridges},
 		{post, "/api/bridges/{vhost}/{kind}/{bridge}/restart", bridging, ofHost, "Restart a shovel (kind shovel) or all links of an upstream (kind upstream)", restartBridge},
+		{post, "/api/bridges/resume", administrator, merged(resumeInGroups), "Start the bridges that a restore has paused", resumeBridges},
 		{get, "/api/shovels", monitoring, listed, "List shovels and their states", listShovels},
 		{get, "/api/shovels/{vhost}", monitoring, ofHost, "List the shovels of a virtual host", listShovels},
 		{get, "/api/shovels/vhost/{vhost}/{parameter}", monitoring, ofHost, "Show a shovel's state and its definition, without passwords", showShovel},

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -70,7 +71,29 @@ func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 			addFields(base.body, a.body, overviewTotals...)
 		}
 	}
+	if worst := worstBackup(all); worst != nil {
+		base.body["millrace_backup"] = api.As[object](worst.At(time.UnixMilli(r.api.Broker.Now())))
+	}
 	return base.body, nil
+}
+
+// worstBackup merges the continuous backups of the groups' overviews. It returns nil if none has one.
+func worstBackup(all []answerFrom[object]) (worst *api.BackupStatus) {
+	var without []int
+	for _, a := range all {
+		switch s := api.As[*api.BackupStatus](a.body["millrace_backup"]); {
+		case s == nil:
+			without = append(without, a.group)
+		case worst == nil:
+			worst = s
+		default:
+			worst.Add(s)
+		}
+	}
+	if worst != nil && len(without) > 0 {
+		worst.Stopped, worst.Problem = true, fmt.Sprintf("the leader of group %d runs without --backup-to", without[0])
+	}
+	return worst
 }
 
 // mergeNodes describes each node that leads a group as its own brokers see it.

@@ -96,6 +96,9 @@ func overview(r *request) (any, error) {
 		}
 	}
 	o["object_totals"] = objectOf(totals)
+	if backup := r.api.Monitor.Backup(); backup != nil && r.user.MayMonitor() {
+		o["millrace_backup"] = api.As[object](backup)
+	}
 	if r.statsDisabled() {
 		delete(o, "message_stats")
 		delete(o, "queue_totals")
@@ -162,6 +165,7 @@ func (r *request) listeners() (listeners, contexts []object) {
 func attention(r *request) (any, error) {
 	found := r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates())
 	if r.check(bridging) == nil { // causes name other hosts
+		found = append(found, r.api.Monitor.PauseFindings(r.maySee)...)
 		found = append(found, monitor.BridgeFindings(r.api.Monitor.MeasuredBridges(r.Context(), r.maySee), time.Now())...)
 	}
 	if isPart(r.Request) && r.user.MayMonitor() {

@@ -15,7 +15,7 @@ var bridgeMetrics = []metric{
 	{heading{"", "rabbitmq_shovel_dynamic", "Shovels, by status.", gauge}, linksByStatus(true)},
 	{heading{"", "rabbitmq_federation_links", "Federation links, by status.", gauge}, linksByStatus(false)},
 	{
-		heading{"", "millrace_bridge_up", "1 if the link is running, 0 if it is starting, stalled or down.", gauge},
+		heading{"", "millrace_bridge_up", "1 if the link is running, 0 if it is starting, stalled, down or paused.", gauge},
 		perLink(func(b *monitor.Bridge) int64 {
 			if b.State == bridge.Running {
 				return 1

@@ -54,7 +54,7 @@ func (v view) look(endpoint string) *scrape {
 	s.uptime, s.node, s.log, s.mqtt = v.Monitor.Uptime(), v.Monitor.Node(), v.Monitor.Log(), v.MQTT()
 	s.churn, s.history, s.logins = v.Broker.Churn(), v.Broker.HistoryCounts(), v.Broker.LoginCounts()
 	s.counts, s.clients = v.Broker.Counts()
-	s.links = v.Monitor.LinkTotals()
+	s.links, s.backup = v.Monitor.LinkTotals(), v.Monitor.Backup()
 	if v.Cluster != nil {
 		s.uptime = monitor.ProcessUptime()
 	}
@@ -86,6 +86,7 @@ func (v view) totals(p *page) {
 	all := func(m *heading) (string, bool) { return m.name, true }
 	v.sums(p, brokerMetrics, s, all)
 	v.sums(p, logMetrics, s, all)
+	v.sums(p, backupMetrics, s, all)
 	v.sums(p, amqp1Metrics, s, all)
 	v.sums(p, mqttMetrics, s, all)
 	p.metrics(memoryMetrics, s, all)
@@ -109,6 +110,7 @@ func (v view) perObject(p *page) {
 	v.objects(p, each, v.scope.VHost, func(string) bool { return true })
 	v.sums(p, brokerMetrics, s, func(m *heading) (string, bool) { return m.name, !single[m.name] })
 	v.sums(p, logMetrics, s, each)
+	v.sums(p, backupMetrics, s, each)
 	v.sums(p, amqp1Metrics, s, each)
 	v.sums(p, mqttMetrics, s, each)
 	p.metrics(memoryMetrics, s, each)

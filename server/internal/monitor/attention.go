@@ -45,6 +45,13 @@ const (
 	BridgeStalled = "bridge-stalled"
 	BridgeFault   = "bridge-fault"
 	BridgeBehind  = "bridge-behind"
+	BridgePaused  = "bridge-paused"
+
+	BackupStopped = "backup-stopped"
+	BackupGap     = "backup-gap"
+	BackupNoBase  = "backup-no-base"
+	BackupBehind  = "backup-behind"
+	BackupFault   = "backup-fault"
 )
 
 const (
@@ -91,6 +98,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, m.fullAccounts(pass)...)
 	if machine {
 		all = append(all, m.machine(certificates)...)
+		all = append(all, m.backupFindings()...)
 	}
 	return UrgentFirst(all)
 }

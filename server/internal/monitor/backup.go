@@ -1,15 +1,58 @@
 package monitor
 
-import "github.com/millrace-mq/millrace/internal/api"
+import (
+	"fmt"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+)
+
+// maxUnsentSeconds is how long a record may wait for the backup before that is reported.
+const maxUnsentSeconds = 60
 
 // WatchBackup sets the source of [Monitor.Backup], which must not wait for the target. Call it before the monitor is shared, and only
 // if there is a continuous backup.
 func (m *Monitor) WatchBackup(status func() api.BackupStatus) { m.backup = status }
 
-// Backup returns the state of this group's continuous backup. ok is false if there is none.
-func (m *Monitor) Backup() (s api.BackupStatus, ok bool) {
+// Backup returns the state of this group's continuous backup, or nil if there is none.
+func (m *Monitor) Backup() *api.BackupSummary {
 	if m.backup == nil {
-		return s, false
+		return nil
 	}
-	return m.backup(), true
+	s := m.backup()
+	return s.At(time.UnixMilli(m.broker.Now()))
+}
+
+// backupFindings returns the worst problem of the continuous backup. An old newest record is not one: the broker may be idle.
+func (m *Monitor) backupFindings() []Finding {
+	s := m.Backup()
+	f := Finding{Advice: "check the target's credentials and free space, and the network to it; the broker retries by itself"}
+	switch {
+	case s == nil:
+		return nil
+	case s.Stopped:
+		f.Kind, f.Text = BackupStopped, "has stopped"
+		f.Advice = "fix the cause or choose another --backup-to, then restart the broker"
+	case s.Gap:
+		f.Kind, f.Text = BackupGap, "has a gap: newer records cannot be restored until a new base backup is complete"
+	case s.NewestBaseAge == nil && s.Problem == "":
+		f.Kind, f.Text = BackupNoBase, "has no base backup yet, so nothing can be restored"
+		f.Advice = "wait for the first upload, which holds all stored messages"
+	case s.NewestBaseAge == nil: // the target may have one that could not be listed
+		f.Kind, f.Text = BackupNoBase, "has no known base backup, which a restore needs"
+	case s.OldestUnsentAge != nil && *s.OldestUnsentAge > maxUnsentSeconds:
+		f.Kind, f.Text = BackupBehind, fmt.Sprintf("is %v behind", time.Duration(*s.OldestUnsentAge)*time.Second)
+	case s.Problem != "":
+		f.Kind, f.Text = BackupFault, "has a fault"
+	default:
+		return nil
+	}
+	f.Text = fmt.Sprintf("the backup to %s %s", s.Target, f.Text)
+	if s.NewestRecordAge != nil {
+		f.Text += fmt.Sprintf("; its newest record is %v old", time.Duration(*s.NewestRecordAge)*time.Second)
+	}
+	if s.Problem != "" {
+		f.Text += "; cause: " + s.Problem
+	}
+	return []Finding{f}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -99,6 +100,19 @@ func BridgeFindings(all []Bridge, now time.Time) []Finding {
 	return slices.Concat(some(byKind[BridgeDown]), some(byKind[BridgeStalled]), some(byKind[BridgeFault]), some(byKind[BridgeBehind]))
 }
 
+// PauseFindings returns the virtual hosts whose bridges are paused. One without links counts too, since cleanups and new links wait.
+func (m *Monitor) PauseFindings(pass func(vhost string) bool) (found []Finding) {
+	for _, h := range m.Hosts(pass) {
+		if vh, ok := h.Leader().(*broker.VHost); ok && bridge.IsPaused(vh) {
+			found = append(found, Finding{
+				Kind: BridgePaused, VHost: h.Name, Text: "shovels and federation are paused, because this broker was restored from a backup",
+				Advice: "if it replaces the original broker, run 'millrace bridge resume'; in a rehearsal, leave them paused",
+			})
+		}
+	}
+	return some(found)
+}
+
 func (b *Bridge) finding(now time.Time) (Finding, bool) {
 	name := fmt.Sprintf("shovel %q", b.Name)
 	if b.Kind != bridge.Shovel {
@@ -110,6 +124,8 @@ func (b *Bridge) finding(now time.Time) (Finding, bool) {
 	}
 	failure += ": " + b.Cause
 	switch {
+	case b.State == bridge.Paused: // see PauseFindings
+		return Finding{}, false
 	case b.State == bridge.Down:
 		return Finding{
 			Kind: BridgeDown, Text: failure,
@@ -142,7 +158,7 @@ func (b *Bridge) RabbitMQState() string {
 	switch {
 	case b.State == bridge.Starting:
 		return "starting"
-	case b.State != bridge.Down:
+	case b.State == bridge.Running || b.State == bridge.Stalled:
 		return "running"
 	case b.Kind == bridge.Shovel:
 		return "terminated"

@@ -10,6 +10,7 @@ func bridgeStatusRows() []row {
 		route("GET /api/bridges", seeBridges, names),
 		route("GET /api/bridges/{vhost}", seeBridges, names),
 		route("POST /api/bridges/{vhost}/{kind=shovel}/{bridge=mover}/restart", seeBridges|enter, answers),
+		route("POST /api/bridges/resume", administer, answers),
 		route("GET /api/shovels", monitor, shows(`"mover"`)),
 		route("GET /api/shovels/{vhost}", monitor, shows(`"mover"`)),
 		route("GET "+shovel, monitor, names),

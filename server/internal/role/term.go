@@ -115,7 +115,7 @@ func (t *term) openAPI(cfg *Settings) {
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: n.ports.Listeners, Certificates: n.ports.Certificates, LogTool: cfg.LogTool,
 		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest, Definitions: t.configuredDefinitions,
-		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
+		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, ResumeBridges: t.bridges.EndPause, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
 	if t.cluster != nil {
 		t.cluster.extendAPI(t.group, &api, &pages)

@@ -32,6 +32,16 @@ export interface Overview {
   object_totals: { connections: number; channels: number; queues: number; exchanges: number; consumers: number };
   listeners?: { protocol: string; ip_address: string; port: number; tls: boolean }[];
   millrace_cluster?: { leader: string; nodes: number; running: number; may_fail: number; groups?: number };
+  millrace_backup?: Backup;
+}
+
+/** Backup is the state of the continuous backup. An age is absent if there is no such record or base backup. */
+export interface Backup {
+  newest_record_age_seconds?: number;
+  oldest_unsent_age_seconds?: number;
+  newest_base_age_seconds?: number;
+  gap: boolean;
+  stopped: boolean;
 }
 
 export type Role = 'leader' | 'follower' | 'learner' | 'joining';
@@ -364,7 +374,7 @@ export interface Bridge {
   name: string;
   kind: 'shovel' | 'upstream';
   id?: string;
-  state: 'starting' | 'running' | 'stalled' | 'down' | 'unused';
+  state: 'starting' | 'running' | 'stalled' | 'down' | 'paused' | 'unused';
   cause?: string;
   since?: string;
   from: BridgeEnd;

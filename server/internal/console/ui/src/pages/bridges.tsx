@@ -11,7 +11,7 @@ import { Name, visible } from '../parts/text';
 import { listOf, maySetPolicies, useScope } from '../scope';
 import type { Bridge, BridgeEnd } from '../types';
 
-const moods = { running: 'ok', starting: '', unused: '', stalled: 'warn', down: 'bad' } as const;
+const moods = { running: 'ok', starting: '', unused: '', stalled: 'warn', paused: 'warn', down: 'bad' } as const;
 
 export function Bridges() {
   const scope = useScope();
@@ -64,7 +64,7 @@ function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefi
   const [deleting, setDeleting] = useState<Bridge>();
   const actions = (bridge: Bridge) => (
     <>
-      {bridge.state !== 'unused' && (
+      {bridge.state !== 'unused' && bridge.state !== 'paused' && (
         <Action label={`Restart ${visible(bridge.name)}`} does={() => restart(bridge)}>
           Restart
         </Action>

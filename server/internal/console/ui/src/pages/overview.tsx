@@ -15,7 +15,7 @@ import { Name, visible } from '../parts/text';
 import { waitingIn } from '../parts/waiting';
 import { href, setQuery, tried } from '../route';
 import { mayMonitor, mayReadLog, useScope } from '../scope';
-import type { Finding, Node, Overview, QueueDepth, VHost } from '../types';
+import type { Backup, Finding, Node, Overview, QueueDepth, VHost } from '../types';
 
 export function OverviewPage() {
   const scope = useScope();
@@ -58,6 +58,7 @@ export function OverviewPage() {
               : `alarm below ${size(node.disk_free_limit)}`}
           </Tile>
         )}
+        {overview?.millrace_backup && <BackupTile of={overview.millrace_backup} />}
       </div>
       <div class="grid two">
         <HistoryPanel
@@ -101,6 +102,26 @@ function Tile({ label, value, unit, spark, children }: TileProps) {
       <div class="sub">{children}</div>
       {spark}
     </section>
+  );
+}
+
+/** wholeSeconds formats an age that has no fraction. */
+const wholeSeconds = (age: number) => (age < 10 ? `${age} s` : duration(age));
+
+function backupState(backup: Backup): string {
+  if (backup.stopped) return 'stopped';
+  if (backup.gap) return 'has a gap';
+  if (backup.newest_base_age_seconds === undefined) return 'no base backup yet';
+  const unsent = backup.oldest_unsent_age_seconds;
+  return unsent === undefined ? 'up to date' : `${wholeSeconds(unsent)} behind`;
+}
+
+function BackupTile({ of }: { of: Backup }) {
+  const age = of.newest_record_age_seconds;
+  return (
+    <Tile label="Backup age" value={age === undefined ? 'none' : wholeSeconds(age)}>
+      {backupState(of)}
+    </Tile>
   );
 }
 
