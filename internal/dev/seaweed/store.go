@@ -98,7 +98,7 @@ func (s *Store) startProcess(dir string) error {
 	return err
 }
 
-// createBucket also writes the object "ready", because S3 answers before the volumes do.
+// createBucket also writes the object "ready", because the first conditional put after a start takes about 20 s.
 func (s *Store) createBucket(ctx context.Context, address string) error {
 	client, err := minio.New(address, &minio.Options{
 		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: &http.Transport{DisableKeepAlives: true},
@@ -108,9 +108,12 @@ func (s *Store) createBucket(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+	var options minio.PutObjectOptions
+	options.SetMatchETagExcept("*")
 	for {
 		_ = client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // the put shows whether it exists
-		if _, err = client.PutObject(ctx, Bucket, "ready", strings.NewReader("yes"), 3, minio.PutObjectOptions{}); err == nil {
+		_, err = client.PutObject(ctx, Bucket, "ready", strings.NewReader("yes"), 3, options)
+		if err == nil || minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
 			return nil
 		}
 		select {
