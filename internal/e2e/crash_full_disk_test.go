@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"os/exec"
@@ -38,9 +39,11 @@ func startFlood(t testing.TB, b *brokertest.Broker, messages, size int) *flood {
 	sent := make(chan error, 1)
 	f.sent = sent
 	go func() {
+		padding := make([]byte, size)
 		for n := range messages {
+			rand.Read(padding) // otherwise the broker would make room by compressing the backlog
 			err := f.PublishWithContext(context.Background(), "", f.queue, false, false,
-				amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(fmt.Sprintf("%d %s", n, strings.Repeat("x", size)))})
+				amqp.Publishing{DeliveryMode: amqp.Persistent, Body: fmt.Appendf(nil, "%d %s", n, padding)})
 			if err != nil {
 				sent <- err
 				return

@@ -143,6 +143,7 @@ func (r *Compactor) compress(ctx context.Context, group []logFile, unlogged stat
 func (s *Store) isInterleaved(f *logFile) bool {
 	const (
 		blockBytes       = 256 << 10
+		routeBytes       = 2 // for each queue of a message: a compressed record lists them, where a segment names a shared set
 		maxAmplification = 4 // bytes decompressed per byte delivered
 	)
 	shares, err := s.measureLive([]logFile{*f})
@@ -154,7 +155,7 @@ func (s *Store) isInterleaved(f *logFile) bool {
 		return true
 	}
 	delivered := bytesOf(shares[0])
-	stored := min(delivered, f.written) // a message may be in several queues
+	stored := min(delivered, f.written+routeBytes*shares[0].Records) // a message may be in several queues
 	blocks, reads := max(stored/blockBytes, 1), int64(0)
 	for _, levels := range live.queues {
 		for _, level := range levels {

@@ -1,0 +1,322 @@
+package broker_test
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// untilCold is the time after which an idle broker has compressed all that it will.
+const untilCold = time.Hour + time.Minute
+
+// jsonOrders returns bodies of about 1 KiB, with random ids, amounts and prices.
+func jsonOrders(n int) (bodies []string) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for i := range n {
+		body := fmt.Appendf(nil, `{"order":%d,"id":"%016x%016x","customer":"user%d@example.com","items":[`, i, r.Uint64(), r.Uint64(), r.IntN(1e6))
+		for range 10 {
+			body = fmt.Appendf(body, `{"sku":"SKU-%05d","quantity":%d,"price":%.2f,"currency":"EUR","warehouse":"north-%d"},`,
+				r.IntN(1e5), 1+r.IntN(9), 200*r.Float64(), r.IntN(20))
+		}
+		bodies = append(bodies, string(body[:len(body)-1])+"]}")
+	}
+	return bodies
+}
+
+// coldFixture is a broker in fake time, whose disk the test controls.
+type coldFixture struct {
+	*fixture
+	free    atomic.Uint64
+	onWrite atomic.Pointer[func() error] // of a compacted file
+}
+
+func withColdFiles(t *testing.T, cfg broker.Config, test func(*coldFixture)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := &coldFixture{}
+		f.free.Store(1 << 40)
+		cfg.SegmentSize, cfg.CheckpointEvery = 64<<10, time.Second
+		cfg.Replicate = func(committed func()) { go committed() }
+		cfg.Alarms = alarm.Config{Every: time.Hour, Sources: alarm.Sources{Free: func(string) (uint64, error) { return f.free.Load(), nil }}}
+		cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
+			if hook := f.onWrite.Load(); hook != nil && strings.HasSuffix(file.Name(), ".old.tmp") {
+				if err := (*hook)(); err != nil {
+					return 0, err
+				}
+			}
+			return file.WriteAt(p, at)
+		}
+		f.fixture = openWith(t, cfg)
+		test(f)
+	})
+}
+
+// fillInTurn deals bodies to the queues q0, q1 and so on, and declares those that do not exist.
+func (f *fixture) fillInTurn(queues int, bodies []string) {
+	c := f.client()
+	defer c.close()
+	for i, body := range bodies {
+		name := fmt.Sprint("q", i%queues)
+		if i < queues && !c.exists(name) {
+			c.durable(name)
+		}
+		c.send(name, body)
+	}
+}
+
+// wantBodies compares a consumer's deliveries with what was sent.
+func (c *client) wantBodies(bodies []string) {
+	c.f.Helper()
+	for len(bodies) > 0 {
+		for body := range strings.SplitSeq(c.received(1), " ") {
+			if strings.TrimSuffix(body, "+") != bodies[0] {
+				c.f.Fatalf("got %s, want %s", body, bodies[0])
+			}
+			bodies = bodies[1:]
+		}
+	}
+	c.close()
+}
+
+func (f *fixture) wantThirdOf(before int64) {
+	f.Helper()
+	if now := f.logBytes(); now > before/3 {
+		f.Fatalf("the log has shrunk from %d bytes to %d", before, now)
+	}
+}
+
+func (f *fixture) wantNoCompaction(when string) {
+	f.Helper()
+	want(f, "compactions "+when, f.broker.CompactionStats().Runs, 0)
+}
+
+func TestColdMessagesShrinkToAThirdOnAnIdleBroker(t *testing.T) {
+	for _, kind := range []string{"queue", "stream"} {
+		t.Run(kind, func(t *testing.T) {
+			withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+				read := func() *client {
+					c := f.client()
+					c.consume("q0", queue.Consumer{Tag: "c"})
+					return c
+				}
+				if kind == "stream" {
+					f.client().stream("q0", nil)
+					read = func() *client { return f.readStream("q0", "c", "first") }
+				}
+				bodies := jsonOrders(1000)
+				f.fillInTurn(1, bodies)
+				elapse(59 * time.Minute)
+				f.wantNoCompaction("within an hour")
+				size, files := f.logBytes(), len(f.broker.LogFiles())
+				elapse(2 * time.Minute)
+				f.wantThirdOf(size)
+				want(f, "files are merged", len(f.broker.LogFiles()) < files/2, true)
+				elapse(2 * untilCold)
+				want(f, "files rewritten", f.broker.CompactionStats().Files, files-1)
+				read().wantBodies(bodies)
+				f.crash(loseIndex)
+				read().wantBodies(bodies)
+			})
+		})
+	}
+}
+
+func TestColdRandomBodiesAreNotRewritten(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.client().sendMixedBacklog()
+		elapse(2 * untilCold)
+		for _, file := range f.broker.LogFiles() {
+			want(f, file.Path+" is compressed", file.Old, false)
+		}
+	})
+}
+
+func TestColdHistoryIsCompressedOnlyOnceItHasExpired(t *testing.T) {
+	withColdFiles(t, broker.Config{RetainTime: 3 * time.Hour}, func(f *coldFixture) {
+		f.fillInTurn(1, jsonOrders(1000))
+		elapse(2 * untilCold)
+		f.wantNoCompaction("of the history")
+		size := f.logBytes()
+		elapse(2 * untilCold)
+		f.wantThirdOf(size)
+	})
+}
+
+func TestColdInterleavedQueuesAreCompressedOnlyOnATightDisk(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.fillInTurn(20, jsonOrders(500))
+		elapse(untilCold)
+		f.wantNoCompaction("with room on the disk")
+		f.fillInTurn(20, jsonOrders(500)) // age does not matter either
+		size := f.logBytes()
+		f.free.Store(500 << 10)
+		elapse(time.Minute)
+		f.wantThirdOf(size)
+	})
+}
+
+func TestColdFilesAheadOfAConsumerAreLeftAlone(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.fillInTurn(1, jsonOrders(1000))
+		elapse(time.Hour - 20*time.Second)
+		size, c := f.logBytes(), f.client()
+		c.consume("q0", queue.Consumer{Tag: "c", Limit: 5})
+		for i := range 40 {
+			c.received(5)
+			c.view.Release()
+			c.ack(queue.Tag(5*i+5), true)
+			elapse(time.Second)
+		}
+		for _, file := range f.broker.LogFiles()[1:] { // the first may be mostly dead
+			want(f, file.Path+" is compressed", file.Old, false)
+		}
+		c.close()
+		elapse(untilCold)
+		f.wantThirdOf(size)
+	})
+}
+
+func TestColdCompressionGivesWayToABackupAndOutlastsAFailure(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.fillInTurn(1, jsonOrders(1000))
+		size, writing, resume, held := f.logBytes(), make(chan struct{}), make(chan struct{}), make(chan func())
+		f.onWrite.Store(new(func() error { close(writing); <-resume; return nil }))
+		<-writing
+		f.onWrite.Store(nil)
+		go func() { held <- f.broker.Log().Hold() }()
+		synctest.Wait()
+		close(resume)
+		release := <-held
+		elapse(5 * time.Minute)
+		f.wantNoCompaction("before the end of the backup")
+		f.onWrite.Store(new(func() error { return unix.EIO }))
+		release()
+		elapse(5 * time.Minute)
+		f.onWrite.Store(nil)
+		elapse(untilCold)
+		f.wantThirdOf(size)
+	})
+}
+
+// Repair and catch-up can use another node's file only if it has the same name and fingerprint.
+func TestColdFilesComeOutEqualOnAFollowerThatWasDown(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		r := f.follow()
+		for range 5 {
+			f.fillInTurn(2, jsonOrders(100))
+			elapse(20 * time.Minute)
+			r.catchUp()
+		}
+		r.stop()
+		elapse(2 * untilCold)
+		r.wantRepairOf("*.seg", func(file []byte) int { return bytes.Index(file, []byte("SKU")) })
+		r.start()
+		elapse(5 * time.Minute)
+		files := f.broker.LogFiles()
+		for _, file := range files[:len(files)-1] {
+			name := filepath.Base(file.Path)
+			want(f, name+" is compressed", file.Old, true)
+			want(f, name, wal.Fingerprint(filepath.Join(r.cfg.Data, "log", name)), wal.Fingerprint(file.Path))
+		}
+		r.compare()
+		r.wantRepairOf("*.old", func(file []byte) int { return len(file) / 2 })
+	})
+}
+
+// wantRepairOf damages a copy of the oldest file of a kind, and repairs it from the leader's log.
+func (r *replica) wantRepairOf(pattern string, damageAt func(file []byte) int) {
+	f := r.leader
+	f.Helper()
+	paths, err := filepath.Glob(filepath.Join(r.cfg.Data, "log", pattern))
+	f.succeeds(err)
+	data, err := os.ReadFile(paths[0])
+	f.succeeds(err)
+	path, at := filepath.Join(f.TempDir(), filepath.Base(paths[0])), damageAt(data)
+	data[at] ^= 1
+	leader, err := wal.OpenReader(filepath.Join(f.cfg.Data, "log"))
+	f.succeeds(err, os.WriteFile(path, data, 0o600))
+	defer leader.Close()
+	repaired, err := wal.RepairFile(path, func(p wal.Piece) iter.Seq[[]byte] { return slices.Values([][]byte{leader.Piece(p)}) })
+	f.succeeds(err)
+	want(f, "the repaired byte", repaired[at], data[at]^1)
+}
+
+// BenchmarkColdBacklog drains JSON orders, one queue after the other, from the page cache and without sockets. The files are fresh, or old,
+// or on a tight disk, where even interleaved queues are compressed.
+func BenchmarkColdBacklog(b *testing.B) {
+	if testing.Short() {
+		b.Skip("it waits for the compactor")
+	}
+	bodies := jsonOrders(90_000) // more than the cache of blocks can hold
+	for _, run := range []struct {
+		queues int
+		files  string
+	}{{1, "fresh"}, {1, "old"}, {100, "fresh"}, {100, "old"}, {100, "tight"}} {
+		b.Run(fmt.Sprintf("queues=%d/%s", run.queues, run.files), func(b *testing.B) {
+			for b.Loop() {
+				benchmarkColdBacklog(b, run.queues, run.files, bodies)
+			}
+		})
+	}
+}
+
+func benchmarkColdBacklog(b *testing.B, queues int, files string, bodies []string) {
+	cfg, free := withFreeSpace(withoutSyncs(broker.Config{SegmentSize: 4 << 20, CheckpointEvery: 100 * time.Millisecond}))
+	f := openWith(b, cfg)
+	defer f.stop()
+	f.fillInTurn(queues, bodies)
+	if files == "tight" {
+		free.Store(32 << 20)
+	}
+	if files != "fresh" {
+		f.cfg.Clock.Start = time.Now().Add(untilCold)
+	}
+	f.restart()
+	size := f.logBytes() - cfg.SegmentSize // without the new, empty segment
+	for runs, wait := 0, 7*time.Second; files != "fresh"; wait = 2 * time.Second {
+		time.Sleep(wait) // pause: no event says that the compactor has nothing more to do
+		if f.broker.CompactionStats().Runs == runs {
+			break
+		}
+		runs = f.broker.CompactionStats().Runs
+	}
+	b.ReportMetric(float64(size)/float64(f.logBytes()-cfg.SegmentSize), "ratio")
+
+	cpuTime := func() time.Duration {
+		var usage unix.Rusage
+		f.succeeds(unix.Getrusage(unix.RUSAGE_SELF, &usage))
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	c, began, drained := f.client(), cpuTime(), 0
+	for i := range min(queues, 5) {
+		name := fmt.Sprint("q", i)
+		c.consume(name, queue.Consumer{Tag: name, NoAck: true})
+		for drained < (i+1)*len(bodies)/queues {
+			c.sink.await(b, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
+			for _, d := range c.sink.take() {
+				c.stored(d.LSN)
+				c.Outlet.Sent(1, int64(d.Size))
+				drained++
+			}
+			c.view.Release()
+		}
+	}
+	b.ReportMetric(float64((cpuTime()-began).Microseconds())/float64(drained), "drain-cpu-µs/msg")
+	b.ReportMetric(0, "ns/op")
+}
