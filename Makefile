@@ -285,6 +285,11 @@ bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, b
 bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, a rolling restart, catching up, elections, idle CPU; ARGS="-only failover"
 	go run ./benchmarks/cluster $(ARGS)
 
+.PHONY: bench-backup
+bench-backup: build ## compression of cold backlogs; a continuous backup's seconds at risk, cost and restore speed; ARGS="-to s3://bucket/prefix"
+	go test -run '^$$' -bench ColdBacklog -benchtime 1x ./server/internal/broker
+	go run ./benchmarks/backup $(ARGS)
+
 .PHONY: bench-groups
 bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
 	go run ./benchmarks/cluster -only groups $(ARGS)
