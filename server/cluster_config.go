@@ -133,7 +133,7 @@ func (c *Config) sharedSettings() map[string]string {
 		"heartbeat": c.Heartbeat, "stall-timeout": c.StallTimeout, "consumer-timeout": c.ConsumerTimeout, "quorum-nack-counts": c.NackCounts,
 		"segment-size": c.SegmentSize, "retain-bytes": c.RetainBytes, "retain-time": c.RetainTime, "keep-unroutable": c.KeepUnroutable,
 		"cluster-election-timeout": c.Cluster.ElectionTimeout, "cluster-handover-wait": c.Cluster.HandoverWait,
-		"backup-to": c.Backup.To, "backup-keep": cmp.Or(c.Backup.Keep, DefaultBackupKeep), "backup-key-file": c.Backup.KeyFile != "",
+		"backup-to": c.Backup.To, "backup-keep": c.Backup.keep(), "backup-key-file": c.Backup.KeyFile != "",
 
 		"ignore-transaction-headers": t.IgnoreHeaders, "transaction-check-after": t.CheckAfter, "transaction-checks": t.Checks,
 		"transaction-outcome-time": t.OutcomeTime, "max-transactions": t.MaxOpen, "max-transaction-messages": t.MaxMessages,

@@ -1,0 +1,105 @@
+package server_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
+	t.Parallel()
+	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	must(t, os.Symlink(data, link))
+	for backup, want := range map[server.BackupConfig]string{
+		{To: data}:                                   "inside the data folder",
+		{To: filepath.Join(link, "not", "yet")}:      "inside the data folder",
+		{To: "ftp://127.0.0.1/backup"}:               "s3://BUCKET/PREFIX",
+		{To: data + "-backup", Keep: -1}:             "negative",
+		{To: data + "-backup", KeyFile: link + "/k"}: "key file",
+		{KeyFile: "k"}:                               "needs --backup-to",
+	} {
+		if _, err := server.Open(server.Config{Data: data, Listen: freePort, Backup: backup}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want %q", backup, err, want)
+		}
+	}
+}
+
+// awaitLine waits until the backup has so many lines, each the child of the previous, and the last can restore all groups.
+func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id string) {
+	t.Helper()
+	eventually(t, func() error {
+		lines, err := catalog.Lines(t.Context())
+		if must(t, err); len(lines) != count || count > 1 && lines[count-1].Parent != lines[count-2].ID {
+			return fmt.Errorf("the lines are %+v, want a chain of %d", lines, count)
+		}
+		id = lines[count-1].ID
+		for group := range groups {
+			report, err := catalog.Group(id, group).Verify(t.Context(), nil)
+			if must(t, err); len(report.Faults) > 0 || len(report.Spans) != 1 {
+				return fmt.Errorf("group %d: %+v", group, report)
+			}
+		}
+		return nil
+	})
+	return id
+}
+
+func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T) {
+	t.Parallel()
+	backup := server.BackupConfig{To: t.TempDir()}
+	all := newNodes(t, server.Config{Backup: backup})
+	folder, err := bucket.Open(backup.To, bucket.Config{})
+	must(t, err)
+	catalog := offsite.New(folder, nil)
+	for i, repair := range []bool{false, true} {
+		alone := start(t, server.Config{Data: all[0].cfg.Data, Backup: backup, Repair: repair})
+		awaitLine(t, catalog, i+1, 1)
+		alone.stop()
+	}
+
+	for _, n := range all {
+		n.cfg.Cluster.Groups = 2
+	}
+	all.start(t)
+	line := awaitLine(t, catalog, 3, 2)
+	leader, follower, _ := all.await(t)
+	leader.stop()
+	eventually(t, func() error { return follower.ask.Request("PUT", "/api/vhosts/under-the-next-leader", struct{}{}, nil) })
+	for group := range 2 {
+		eventually(t, func() error {
+			chunks, err := catalog.Group(line, group).Chunks(t.Context())
+			must(t, err)
+			for entry, err := range catalog.Group(line, group).Entries(t.Context(), chunks[0]) {
+				if must(t, err); strings.Contains(string(entry.Batch), "under-the-next-leader") {
+					return nil
+				}
+			}
+			return fmt.Errorf("the backup of group %d lacks the virtual host", group)
+		})
+	}
+
+	for _, n := range all {
+		if n.stop(); n != follower {
+			must(t, os.RemoveAll(groupdir.Path(n.cfg.Data, 1)))
+		}
+	}
+	must(t, server.RecoverClusterGroup(follower.cfg.Data, 1, false))
+	all.start(t)
+	awaitLine(t, catalog, 4, 2)
+
+	for _, n := range all {
+		n.stop()
+	}
+	must(t, server.RecoverCluster(follower.cfg.Data))
+	follower.cfg.Cluster.Peers = follower.cfg.Cluster.NodeName + "=" + brokertest.FreeAddress(t, follower.ask.Name)
+	follower.start(t)
+	awaitLine(t, catalog, 5, 2)
+}

@@ -1,0 +1,194 @@
+package shipper_test
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func pass(d time.Duration) {
+	time.Sleep(d) // pause: the time is fake
+	synctest.Wait()
+}
+
+var errDown = errors.New("the bucket is down")
+
+// faulty is a folder with the faults of a remote bucket.
+type faulty struct {
+	bucket.Bucket
+	down, losesReplies, stallsBases, stallsChunks atomic.Bool
+	puts, lists                                   atomic.Int64
+}
+
+func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
+	f.puts.Add(1)
+	isChunk := strings.Contains(name, "/log/")
+	for f.stallsBases.Load() && strings.Contains(name, "/files/") || f.stallsChunks.Load() && isChunk {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second):
+		}
+	}
+	if f.down.Load() {
+		return errDown
+	}
+	err := f.Bucket.Put(ctx, name, data)
+	if err == nil && isChunk && f.losesReplies.Load() {
+		return errDown
+	}
+	return err
+}
+
+func (f *faulty) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Object, error] {
+	if f.lists.Add(1); f.down.Load() {
+		return func(yield func(bucket.Object, error) bool) { yield(bucket.Object{}, errDown) }
+	}
+	return f.Bucket.List(ctx, prefix, after)
+}
+
+// node is a broker that keeps no history of its own accord.
+type node struct {
+	*shipper.Shipper
+	t      *testing.T
+	bucket *faulty
+	keys   offsite.Keys
+	cfg    broker.Config
+	broker *broker.Broker
+	used   atomic.Uint64 // of a disk of diskBytes
+	errors atomic.Int64  // that the shipper has logged
+	writes int
+}
+
+const diskBytes = 1 << 40
+
+// inFakeTime runs a test with a node that is not started.
+func inFakeTime(t *testing.T, test func(*testing.T, *node)) {
+	folder := func() bucket.Bucket {
+		b, err := bucket.Open(t.TempDir(), bucket.Config{})
+		must(t, err)
+		return b
+	}
+	// Channels must not leave their bubble, and zstd has some. So its shared decoder is made outside, and its pooled encoders are dropped.
+	scratch := offsite.New(folder(), nil)
+	for range 2 {
+		must(t, scratch.EnsureLine(t.Context(), offsite.Line{ID: "scratch"}))
+		t.Cleanup(runtime.GC)
+	}
+	b := &faulty{Bucket: folder()}
+	synctest.Test(t, func(t *testing.T) { test(t, newNode(t, b)) })
+}
+
+func newNode(t *testing.T, b *faulty) *node {
+	n := &node{t: t, bucket: b, cfg: broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20}}
+	n.cfg.Alarms.Sources.Free = func(string) (uint64, error) { return diskBytes - n.used.Load(), nil }
+	t.Cleanup(n.stop)
+	return n
+}
+
+func (n *node) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "level=ERROR") {
+		n.errors.Add(1)
+	}
+	return n.t.Output().Write(line)
+}
+
+// start starts or restarts the broker.
+func (n *node) start() {
+	n.t.Helper()
+	n.stop()
+	pass(time.Second)
+	n.Shipper = shipper.NewTarget(n.bucket, n.keys, 36*time.Hour).NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
+	n.cfg.Uploader = n.Shipper
+	var err error
+	n.broker, err = broker.Open(n.cfg)
+	must(n.t, err)
+	n.broker.StartUploads()
+	pass(2 * time.Second)
+}
+
+func (n *node) stop() {
+	if b := n.broker; b != nil {
+		n.broker = nil
+		must(n.t, b.Close())
+	}
+}
+
+// write logs a record of about this size, which the next one makes obsolete.
+func (n *node) write(bytes int) error {
+	n.writes++
+	value := "\"" + strings.Repeat("x", bytes+n.writes) + "\""
+	return n.broker.ChangeAccess(access.SetParameter{Parameter: access.Parameter{Name: "filler", Value: value}})
+}
+
+// fill fills log files, and leaves time to retire them.
+func (n *node) fill(files int) {
+	n.t.Helper()
+	for range files * 20 {
+		must(n.t, n.write(50<<10))
+	}
+	pass(20 * time.Second)
+}
+
+func (n *node) group() *offsite.Group {
+	return offsite.New(n.bucket.Bucket, n.keys).Group(n.Status().Line, 0)
+}
+
+func (n *node) bases() []offsite.Base {
+	n.t.Helper()
+	bases, err := n.group().Bases(n.t.Context())
+	must(n.t, err)
+	return bases
+}
+
+// wantComplete checks that the bucket can restore the present, and so many separate spans of time.
+func (n *node) wantComplete(spans int) {
+	n.t.Helper()
+	if s := n.Status(); s.Problem != "" || s.Gap || !s.OldestUnsent.IsZero() || s.NewestRecord.IsZero() || s.NewestBase.IsZero() {
+		n.t.Fatalf("the status is %+v", s)
+	}
+	report, err := n.group().Verify(n.t.Context(), nil)
+	if err != nil || len(report.Faults) > 0 || len(report.Spans) != spans {
+		n.t.Fatalf("got %+v, %v; want %d spans and no fault", report, err, spans)
+	}
+	if got, want := n.lastUploaded(), n.broker.Log().Last(); got != want {
+		n.t.Fatalf("the backup ends with record %d, and the log with %d", got, want)
+	}
+}
+
+func (n *node) lastUploaded() segment.LSN {
+	n.t.Helper()
+	chunks, err := n.group().Chunks(n.t.Context())
+	must(n.t, err)
+	chunk, err := n.group().Chunk(n.t.Context(), chunks[len(chunks)-1])
+	must(n.t, err)
+	return chunk.Last
+}
+
+func (n *node) wantProblem(text string) {
+	n.t.Helper()
+	if s := n.Status(); !strings.Contains(s.Problem, text) || s.OldestUnsent.IsZero() {
+		n.t.Fatalf("the status is %+v, want unsent records and the problem %q", s, text)
+	}
+}

@@ -1,0 +1,243 @@
+package shipper_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/store"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+func TestRecordsArriveWithinTenSecondsAndIdleBrokerSendsNothing(t *testing.T) {
+	for _, level := range []wal.Level{wal.SyncDisk, wal.SyncOS} {
+		t.Run(level.String(), func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, n *node) {
+				n.cfg.Sync, n.cfg.CheckpointEvery = level, time.Hour
+				n.start()
+				for range 2 {
+					must(t, n.write(1))
+					pass(7 * time.Second)
+					n.wantComplete(1)
+					if log := n.broker.Log(); log.Durable() < log.Last() {
+						t.Error("an unsynced record was uploaded")
+					}
+					before := n.bucket.puts.Load() + n.bucket.lists.Load()
+					if pass(time.Minute); n.bucket.puts.Load()+n.bucket.lists.Load() != before {
+						t.Error("an idle broker sends requests")
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestUncommittedRecordsAreNotUploaded(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.cfg.Replicate = func(committed func()) { time.AfterFunc(time.Minute, committed) }
+		n.start()
+		pass(5 * time.Minute)
+		written := make(chan error, 1)
+		go func() { written <- n.write(1) }()
+		if pass(30 * time.Second); n.lastUploaded() != n.broker.Synced() || n.Status().OldestUnsent.IsZero() {
+			t.Errorf("record %d is uploaded, and %d is safe", n.lastUploaded(), n.broker.Synced())
+		}
+		must(t, <-written)
+		pass(10 * time.Second)
+		n.wantComplete(1)
+	})
+}
+
+func TestStopUploadsTheTailButDoesNotWaitLong(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		must(t, n.write(1))
+		last := n.broker.Log().Last()
+		if n.stop(); n.lastUploaded() < last {
+			t.Error("the backup lacks the tail")
+		}
+		n.bucket.stallsChunks.Store(true)
+		n.start()
+		began := time.Now()
+		if n.stop(); time.Since(began) > 4*time.Second {
+			t.Errorf("the stop took %v", time.Since(began))
+		}
+	})
+}
+
+func TestOutageAcrossRestartAndLostRepliesLeaveNoGap(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.bucket.down.Store(true)
+		n.fill(7)
+		if n.wantProblem(errDown.Error()); n.errors.Load() != 1 {
+			t.Errorf("%d errors were logged, want 1", n.errors.Load())
+		}
+		n.start()
+		n.fill(3)
+		n.bucket.losesReplies.Store(true)
+		n.bucket.down.Store(false)
+		pass(time.Minute)
+		n.wantComplete(1)
+		if files := len(n.broker.Log().Segments()); files > 5 {
+			t.Errorf("the log still has %d files", files)
+		}
+	})
+}
+
+func TestGapIsFollowedByBaseEvenAfterRestart(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.used.Store(diskBytes - 2<<20)
+		n.start()
+		n.bucket.down.Store(true)
+		if n.fill(4); !n.Status().Gap {
+			t.Fatalf("no gap in %+v", n.Status())
+		}
+		n.bucket.stallsBases.Store(true)
+		n.bucket.down.Store(false)
+		pass(20 * time.Second)
+		if n.start(); !n.Status().Gap {
+			t.Fatalf("no gap after a restart in %+v", n.Status())
+		}
+		n.bucket.stallsBases.Store(false)
+		pass(20 * time.Second)
+		n.wantComplete(2)
+	})
+}
+
+func TestSlowBaseDelaysNoChunkAndYieldsDiskSpace(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.bucket.down.Store(true)
+		n.start()
+		n.fill(3)
+		n.bucket.stallsBases.Store(true)
+		n.bucket.down.Store(false)
+		pass(20 * time.Second)
+		if n.fill(1); n.lastUploaded() != n.broker.Log().Last() {
+			t.Error("the chunks wait for the base")
+		}
+		pending, _ := filepath.Glob(filepath.Join(n.cfg.Data, store.Outgoing, "*"))
+		if len(pending) != 1 {
+			t.Fatalf("the pending bases are %q", pending)
+		}
+		n.used.Store(diskBytes - 1<<20)
+		pass(5 * time.Second)
+		if _, err := os.Stat(pending[0]); err == nil {
+			t.Error("the base keeps retired files on a full disk")
+		}
+		n.bucket.stallsBases.Store(false)
+		pass(time.Minute)
+		n.wantComplete(1)
+	})
+}
+
+func TestDailyBasesReplaceOldOnes(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		for day, want := range []int{1, 2, 3, 3} {
+			n.start()
+			n.start()
+			if got := len(n.bases()); got != want {
+				t.Errorf("day %d has %d bases, want %d", day, got, want)
+			}
+			n.stop()
+			pass(25 * time.Hour)
+		}
+	})
+}
+
+func TestDamagedLastChunkIsFollowedByBase(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		must(t, n.write(1))
+		n.stop()
+		chunks, _ := filepath.Glob(filepath.Join(n.bucket.String(), "*/0/log/*"))
+		must(t, os.Truncate(chunks[len(chunks)-1], 40))
+		if n.start(); len(n.bases()) != 2 || n.Status().Gap {
+			t.Errorf("%d bases, and the status %+v", len(n.bases()), n.Status())
+		}
+	})
+}
+
+func TestClonedFolderStopsUntilTheAdviceIsFollowed(t *testing.T) {
+	for ahead, want := range []string{"differs from the log's", "but the log ends with"} {
+		t.Run(fmt.Sprint(ahead), func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, n *node) {
+				n.start()
+				n.stop()
+				clone := newNode(t, n.bucket)
+				must(t, os.CopyFS(clone.cfg.Data, os.DirFS(n.cfg.Data)))
+				n.start()
+				n.fill(ahead)
+				n.stop()
+				n.bucket.down.Store(true)
+				clone.start()
+				for range 5 {
+					must(t, clone.write(1))
+				}
+				n.bucket.down.Store(false)
+				pass(20 * time.Second)
+				clone.wantProblem(want)
+
+				clone.used.Store(diskBytes)
+				clone.fill(4) // the records that differ are retired
+				if clone.start(); !clone.Status().Stopped {
+					t.Fatalf("after a restart, the status is %+v", clone.Status())
+				}
+				clone.wantProblem("rename the file backup-line in the data folder to backup-parent")
+				must(t, os.Rename(filepath.Join(clone.cfg.Data, groupdir.BackupLine), filepath.Join(clone.cfg.Data, groupdir.BackupParent)))
+				for _, each := range []*node{clone, n} {
+					each.start()
+					pass(time.Minute)
+					each.wantComplete(1)
+				}
+			})
+		})
+	}
+}
+
+func TestAnotherBrokersBackupIsLeftAlone(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.stop()
+		other, puts := newNode(t, n.bucket), n.bucket.puts.Load()
+		other.start()
+		if other.wantProblem("another broker"); n.bucket.puts.Load() != puts {
+			t.Error("something was written")
+		}
+		other.wantProblem("write " + n.Status().Line + " to the file backup-parent")
+		must(t, os.WriteFile(filepath.Join(other.cfg.Data, groupdir.BackupParent), []byte(n.Status().Line), 0o600))
+		pass(20 * time.Second)
+		other.wantComplete(1)
+	})
+}
+
+func TestOtherKeysWriteNothing(t *testing.T) {
+	keys := map[string]offsite.Keys{}
+	for _, digit := range []string{"a", "b"} {
+		path := filepath.Join(t.TempDir(), "key")
+		must(t, os.WriteFile(path, []byte(strings.Repeat(digit, 64)), 0o600))
+		var err error
+		keys[digit], err = offsite.ReadKeys(path)
+		must(t, err)
+	}
+	for _, change := range [][2]string{{"a", "b"}, {"a", "none"}, {"none", "a"}} {
+		t.Run(change[0]+" to "+change[1], func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, n *node) {
+				n.keys = keys[change[0]]
+				n.start()
+				n.stop()
+				n.keys = keys[change[1]]
+				puts := n.bucket.puts.Load()
+				n.start()
+				if n.wantProblem("--backup-key-file"); n.bucket.puts.Load() != puts {
+					t.Error("something was written")
+				}
+			})
+		})
+	}
+}
