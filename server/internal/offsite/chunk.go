@@ -48,6 +48,9 @@ func (c *Chunk) Add(e wal.Entry) {
 	if e.Continues {
 		word |= entryContinues
 	}
+	if size := len(c.content) + len(e.Batch); size > ChunkBytes/32 && cap(c.content) < ChunkBytes { // small steps would leave five times as much garbage
+		c.content = append(make([]byte, 0, ChunkBytes+ChunkBytes/4), c.content...)
+	}
 	c.content = append(binary.LittleEndian.AppendUint64(c.content, word), e.Batch...)
 	c.extend(Header(e))
 }

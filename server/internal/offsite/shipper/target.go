@@ -29,7 +29,7 @@ type Target struct {
 // NewTarget returns a target that keeps what a restore to any time within keep needs. It does no I/O.
 func NewTarget(b bucket.Bucket, keys offsite.Keys, keep time.Duration) *Target {
 	return &Target{
-		bucket: b, keys: keys, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, 3), baseSlots: make(semaphore, 1),
+		bucket: b, keys: keys, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, 2), baseSlots: make(semaphore, 1),
 		chunks: sync.Pool{New: func() any { return new(offsite.Chunk) }},
 	}
 }
