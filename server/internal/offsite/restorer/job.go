@@ -19,6 +19,10 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
+// maxSkew limits how far the directory goes past the time. Just after a recovery, a group's revision may name a record that was lost, and
+// whose number is assigned again days later.
+const maxSkew = 5 * time.Minute
+
 // job restores one group.
 type job struct {
 	source       *source
@@ -27,7 +31,7 @@ type job struct {
 	dir          string         // empty in a dry run
 	bases        []offsite.Base // those that are old enough, oldest first; at least one
 	since, until time.Time
-	atLeast      segment.LSN // records up to this one are taken whatever their time
+	atLeast      segment.LSN // records up to this one are taken for maxSkew longer
 
 	follower *follower.Follower // nil until the first batch
 	done     restoring.Group
@@ -148,7 +152,7 @@ func (j *job) feed(ctx context.Context, take func(wal.Entry) error) error {
 				continue
 			case h.First > j.last()+1:
 				return j.missing(h.First - 1)
-			case h.Time > j.until.UnixMilli() && h.First > j.atLeast:
+			case h.Time > j.until.UnixMilli() && (h.First > j.atLeast || h.Time > j.until.Add(maxSkew).UnixMilli()):
 				return nil
 			}
 			if err := take(e); err != nil {

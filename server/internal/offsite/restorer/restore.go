@@ -45,13 +45,13 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 		if err := j.run(ctx); err != nil {
 			return result, fmt.Errorf("%s%w", j.label, err)
 		}
-		if j.access != nil && j.access.Revision().Cluster == l.ID {
+		if j.access != nil && j != directory {
 			directory.atLeast = max(directory.atLeast, segment.LSN(j.access.Revision().Record))
 		}
 		result.Groups = slices.Insert(result.Groups, 0, j.done)
 	}
 	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
-		s.Warn("changes to users, permissions and virtual hosts after %s were not backed up; check them after the start", format(directory.done.Time))
+		s.Warn("changes to users, permissions and virtual hosts after %s may be missing; check them after the start", format(directory.done.Time))
 	}
 	if dir == "" {
 		return result, nil
