@@ -126,7 +126,7 @@ func (r *run) conserve() {
 	r.closeClients(func(string) bool { return true })
 	fates, err := r.ledger.Check(context.Background(), r.underTest())
 	r.must(err)
-	if n := fates[conservation.Transient]; n > 0 && r.script != nil {
+	if n := fates[conservation.Transient]; n > 0 && r.script != nil && !r.modelled {
 		r.failf("%d messages were in a queue that is not durable, although the script declares none", n)
 	}
 	for fate, n := range fates {

@@ -18,6 +18,9 @@
 // TestModelOnSeveralGroups spreads the virtual hosts over three raft groups. A change of leader restarts only those of its group, and all
 // other clients must stay connected.
 //
+// TestRestoresToRandomTimesMatchTheModel plays on a single node with a continuous backup, and saves the model at random times. It then
+// restores to each time, and compares a broker on that folder with the saved model.
+//
 // # Adding an operation
 //
 // Every feature that clients or operators can see needs one.

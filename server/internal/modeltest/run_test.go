@@ -17,13 +17,14 @@ import (
 
 // config says what a run plays.
 type config struct {
-	binary  string
-	root    string // an empty folder
-	seed    uint64
-	steps   int
-	timeout time.Duration
-	script  func(*run) // plays instead of the random operations, without the model
-	test    testing.TB // owns what a script starts
+	binary   string
+	root     string // an empty folder
+	seed     uint64
+	steps    int
+	timeout  time.Duration
+	script   func(*run) // plays instead of the random operations
+	modelled bool       // the script uses the model and its operations
+	test     testing.TB // owns what a script starts
 
 	clusterTest testing.TB // the test that owns the cluster; nil plays on a single node
 	groupCount  int        // of the cluster, if it has several
