@@ -61,3 +61,14 @@ func TestLinesFitOnATerminal(t *testing.T) {
 		t.Errorf("a pipe gets\n%s", out)
 	}
 }
+
+func TestABackupIsNotWrittenToATerminal(t *testing.T) {
+	brokertest.OnTerminal(t, "", func(screen *os.File) {
+		var said strings.Builder
+		root := command.Root("test", tools.BackupCommand(tools.Offline{}))
+		code := command.Run(t.Context(), root, command.Streams{Out: screen, Err: &said}, []string{"backup", "-", "--data", t.TempDir()})
+		if code != command.ExitUsage || !strings.Contains(said.String(), "is a terminal") {
+			t.Errorf("exit code %d: %s", code, &said)
+		}
+	})
+}

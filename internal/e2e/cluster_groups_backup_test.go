@@ -25,6 +25,9 @@ func TestBackupAndLogToolsCoverAllGroups(t *testing.T) {
 	if got := brokertest.Run(t, "backup", backup, "--data", last.Dir); got.Code != 0 {
 		t.Fatalf("backup: %+v", got)
 	}
+	if got := brokertest.Run(t, "backup", backup, "--force", "--url", last.API); got.Code != 0 {
+		t.Fatalf("backup --url: %+v", got)
+	}
 	cluster.Kill()
 
 	restored := brokertest.NewClusterOf(t, 3, "--segment-size", "1MiB")

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,6 +66,16 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 	}
 	for range 100 {
 		c.SendConfirmed("", "drained", brokertest.Persistent(bulk))
+	}
+	linked := filepath.Join(backups, "linked")
+	b.Operate(t, "backup", linked)
+	files, _ := filepath.Glob(filepath.Join(linked, "log", "*")) // the pattern is valid
+	if !slices.ContainsFunc(files, func(path string) bool {
+		copied, _ := os.Stat(path)
+		original, _ := os.Stat(filepath.Join(b.Dir, "log", filepath.Base(path)))
+		return os.SameFile(copied, original)
+	}) {
+		t.Errorf("none of %v is a hard link", files)
 	}
 	b.Kill()
 

@@ -19,7 +19,7 @@ func (f *fixture) follow(c *fakeCluster, users func() *access.Control, secrets .
 	n := admin.NewNodeAPI(admin.NodeConfig{
 		Cluster: c, Access: users, LoginWait: time.Millisecond, SessionKeys: keys(secrets),
 		Metrics:   metrics.NewNode(metrics.NodeConfig{Cluster: c, Access: users}),
-		Listeners: f.api.Listeners, Certificates: f.api.Certificates, Logger: f.api.Logger,
+		Listeners: f.api.Listeners, Certificates: f.api.Certificates, Logger: f.api.Logger, Backup: twoPieces,
 	})
 	f.handler = n
 	return n
@@ -38,7 +38,7 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 		for method := range methods {
 			method, path := strings.ToUpper(method), names.Replace(path)
 			leaderFirst := path == "/api/whoami" || path == "/api/version" || path == "/api/auth" || path == "/api/health/checks/alarms" || strings.HasSuffix(path, "connection-limit")
-			own := path == "/api/cluster" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
+			own := path == "/api/cluster" || path == "/api/backup" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
 			if got := n.Answers(httptest.NewRequest(method, path, nil)); got != (own && !leaderFirst) {
 				t.Errorf("Answers(%s %s) is %t", method, path, got)
 			}
@@ -46,7 +46,7 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 			if own || leaderFirst {
 				want = map[string]int{"": 401, "guest": 200, "tenant": 200, "none": 401}
 			}
-			if path == "/api/cluster" {
+			if path == "/api/cluster" || path == "/api/backup" {
 				want["tenant"] = 401
 			}
 			if needs(method, path) == "no login" {
