@@ -115,8 +115,8 @@ func (r *run) appendPoint(points []restorePoint) []restorePoint {
 		return points
 	}
 	r.awaitLog()
-	p.time = time.Now()
-	time.Sleep(time.Millisecond) // pause: the next batch must have a later time
+	r.attempt(noteTime) // the broker's clock may be a millisecond behind the test's
+	p.time = r.moments[len(r.moments)-1].time.Add(-time.Millisecond)
 	return append(points, p)
 }
 

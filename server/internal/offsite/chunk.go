@@ -22,8 +22,8 @@ const (
 
 // Chunk is a run of consecutive batches. The zero value is empty.
 type Chunk struct {
-	First, Last         segment.LSN
-	FirstTime, LastTime time.Time // of its first and last batch
+	First, Last segment.LSN
+	LastTime    time.Time // of its last batch
 
 	content []byte
 }
@@ -58,7 +58,7 @@ func (c *Chunk) Add(e wal.Entry) {
 func (c *Chunk) extend(h segment.BatchHeader) {
 	c.Last, c.LastTime = h.Last(), time.UnixMilli(h.Time)
 	if c.First == 0 {
-		c.First, c.FirstTime = h.First, c.LastTime
+		c.First = h.First
 	}
 }
 
@@ -69,7 +69,8 @@ func (c *Chunk) Entries() iter.Seq[wal.Entry] {
 			word, batch := binary.LittleEndian.Uint64(rest), rest[entryHeaderBytes:]
 			h, ok := segment.PeekBatch(batch, 0, segment.BatchEpoch(batch, 0))
 			if !ok || !yield(wal.Entry{
-				Batch: batch[:h.Length:h.Length], Begins: word&entryBegins != 0, Continues: word&entryContinues != 0, FileSize: int64(word >> entryFlagBits),
+				Batch: batch[:h.Length:h.Length], Begins: word&entryBegins != 0, Continues: word&entryContinues != 0,
+				FileSize: int64(word >> entryFlagBits),
 			}) {
 				return
 			}

@@ -175,7 +175,8 @@ func TestInterruptedCleaningHarmsNoRestore(t *testing.T) {
 	must(t, b.PutBase(t.Context(), ofFormerLeader))
 	must(t, b.PutBase(t.Context(), inProgress))
 	report := b.verify()
-	got := fmt.Sprintln(describe(report.Spans), report.Faults, report.Bases, report.Chunks, b.count(partFolder), b.count(gapFolder), otherLine.count(partFolder))
+	got := fmt.Sprintln(describe(report.Spans), report.Faults, report.Bases, report.Chunks,
+		b.count(partFolder), b.count(gapFolder), otherLine.count(partFolder))
 	if want := "6-9 12-12+ [] 3 2 4 0 1\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
