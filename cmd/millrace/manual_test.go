@@ -18,6 +18,7 @@ var manual = []struct{ page, transcripts string }{
 	{"README.md", "readme.txtar"},
 	{"docs/cookbook.md", "cookbook_*.txtar"},
 	{"docs/data-folder.md", "manual.txtar"},
+	{"docs/backup.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/undo.md", "undo.txtar"},
 	{"docs/deduplication.md", "deduplication.txtar"},
