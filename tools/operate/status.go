@@ -69,6 +69,8 @@ func backupText(s *api.BackupSummary) string {
 		state = "STOPPED"
 	case s.Gap:
 		state = "has a gap"
+	case s.NewestBaseAge == nil && s.Problem != "": // the target may have a base that could not be read
+		state = "failing"
 	case s.NewestBaseAge == nil:
 		state = "no base backup yet"
 	case s.OldestUnsentAge != nil:

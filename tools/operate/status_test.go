@@ -10,6 +10,7 @@ func TestStatusShowsTheAgeOfTheBackup(t *testing.T) {
 		"up to date; newest record 5m old": {"newest_record_age_seconds": 300, "newest_base_age_seconds": 0},
 		"4s behind; newest record 9s old":  {"newest_record_age_seconds": 9, "oldest_unsent_age_seconds": 4, "newest_base_age_seconds": 9},
 		"no base backup yet":               {},
+		"failing":                          {"problem": "wrong key"},
 		"STOPPED":                          {"stopped": true},
 	} {
 		backup["target"] = "s3://b/p"
