@@ -27,6 +27,7 @@ func BackupCommand(offline Offline) *cobra.Command {
 		Short: "back up a data folder; the broker can be running",
 		Long: `Copy the data folder to DEST, which must be new or empty. --force replaces an earlier backup. The backup contains
 every message that was confirmed before the command started. Use 'millrace restore' to restore it.
+A restored single node drops transient messages, as at any restart.
 
 A running broker keeps serving clients while it sends the files, and this command writes them. If DEST is on the
 same file system, finished log files are hard-linked and take no extra space until the broker deletes them.
