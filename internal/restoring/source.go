@@ -11,6 +11,7 @@ type Config struct {
 	Location string // s3://BUCKET/PREFIX or a folder
 	KeyFile  string
 	Line     string // if set, other lines are ignored
+	Command  string // as the user gave it, for advice that adds a flag
 	Warn     func(format string, args ...any)
 	// Progress begins a step. total is negative if unknown.
 	Progress func(step string, total int64, unit string) Progress
@@ -66,7 +67,8 @@ type Group struct {
 	Last  uint64    `json:"last"`
 	Time  time.Time `json:"time"`  // of the last record
 	Bytes int64     `json:"bytes"` // of the base and the records after it
-	// EndsEarly says that the backup ends before the requested time. It does not tell whether the group was idle or records are lost.
+	// EndsEarly says that the backup ends before the requested time, or if there is none, before that of another group.
+	// It does not tell whether the group was idle or records are lost.
 	EndsEarly bool            `json:"ends_early"`
 	Digest    json.RawMessage `json:"digest,omitempty"` // as from GET /api/digest; a dry run has none
 }

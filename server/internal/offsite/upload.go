@@ -1,6 +1,7 @@
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -25,7 +26,7 @@ func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
 		return Base{}, err
 	}
 	u := upload{group: g, last: base.Last}
-	if u.stored, err = g.shareableParts(ctx); err != nil {
+	if err := u.findParts(ctx); err != nil {
 		return Base{}, err
 	}
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
@@ -42,12 +43,21 @@ func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
 // PutBase completes a base by writing its list. The base's last record must be safe and synced. It does nothing if the bucket has a base
 // that is at least as new. If a part has been deleted since UploadFiles, the error matches bucket.ErrNotFound.
 func (g *Group) PutBase(ctx context.Context, base Base) error {
-	stored, err := g.parts(ctx)
-	if err != nil {
-		return err
-	}
+	incomplete := g.CheckParts(ctx, base)
 	bases, err := g.list(ctx, baseFolder)
 	if err != nil || len(bases) > 0 && bases[len(bases)-1] >= base.Last {
+		return err
+	}
+	if incomplete != nil {
+		return incomplete
+	}
+	return g.catalog.ensureJSON(ctx, g.name(baseFolder, base.Last), base)
+}
+
+// CheckParts returns an error that matches bucket.ErrNotFound if a part of a base is missing. It reads none of them.
+func (g *Group) CheckParts(ctx context.Context, base Base) error {
+	stored, err := g.parts(ctx)
+	if err != nil {
 		return err
 	}
 	for _, f := range base.Files {
@@ -57,7 +67,7 @@ func (g *Group) PutBase(ctx context.Context, base Base) error {
 			}
 		}
 	}
-	return g.catalog.ensureJSON(ctx, g.name(baseFolder, base.Last), base)
+	return nil
 }
 
 // describeLog returns a base with the last record and time of a log. It opens only the newest file, through a link in a folder of its
@@ -93,6 +103,7 @@ type upload struct {
 	group  *Group
 	last   segment.LSN
 	stored map[string]string // the names of parts, by hash
+	listed map[string]string // likewise for the newest base; a lost part gets its name back, which mends the bases that share it
 	buf    [partBytes]byte
 }
 
@@ -113,7 +124,7 @@ func (u *upload) file(ctx context.Context, dir, path string) (File, error) {
 		}
 		hash := hex.EncodeToString(mac(c.keys.sealing().naming, u.buf[:n]))
 		if u.stored[hash] == "" {
-			u.stored[hash] = formatLSN(u.last) + "-" + hash
+			u.stored[hash] = cmp.Or(u.listed[hash], formatLSN(u.last)+"-"+hash)
 			if err := c.ensure(ctx, u.group.partName(u.stored[hash]), u.buf[:n]); err != nil {
 				return f, err
 			}
@@ -123,30 +134,35 @@ func (u *upload) file(ctx context.Context, dir, path string) (File, error) {
 	return f, ctx.Err()
 }
 
-// shareableParts returns the names of the stored parts that no cleaning deletes, by hash.
-func (g *Group) shareableParts(ctx context.Context) (map[string]string, error) {
+// findParts notes the parts that no cleaning deletes, and that can therefore be shared.
+func (u *upload) findParts(ctx context.Context) error {
+	g := u.group
 	bases, err := g.list(ctx, baseFolder)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	newest, used := segment.LSN(0), map[string]bool{}
 	if len(bases) > 0 {
 		newest = bases[len(bases)-1]
 		base, err := g.base(ctx, newest)
 		if err != nil && !Unreadable(err) {
-			return nil, err
+			return err
 		}
 		base.addParts(used)
 	}
 	parts, err := g.parts(ctx)
-	byHash := map[string]string{}
+	u.stored, u.listed = map[string]string{}, map[string]string{}
+	for part := range used {
+		_, hash, _ := strings.Cut(part, "-")
+		u.listed[hash] = part
+	}
 	for part, uploadedFor := range parts {
 		if used[part] || uploadedFor > newest {
 			_, hash, _ := strings.Cut(part, "-")
-			byHash[hash] = part
+			u.stored[hash] = part
 		}
 	}
-	return byHash, err
+	return err
 }
 
 // parts lists the stored parts, each with the last record of the base that it was uploaded for.

@@ -2,9 +2,11 @@ package offsite
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -67,7 +69,7 @@ func (v *verifier) checkBase(ctx context.Context, base Base) error {
 			if _, read := v.sound[part]; !read {
 				content, err := v.group.catalog.get(ctx, v.group.partName(part))
 				v.sound[part] = err == nil
-				if err := v.note(len(content), err); err != nil {
+				if err := v.note(len(content), withRemedy(err)); err != nil {
 					return err
 				}
 			}
@@ -78,6 +80,18 @@ func (v *verifier) checkBase(ctx context.Context, base Base) error {
 		v.bases = append(v.bases, base)
 	}
 	return nil
+}
+
+// withRemedy adds advice to the error of a part. Later bases share a part without reading it, so damage does not pass with time.
+func withRemedy(err error) error {
+	const restart = "restart the broker (in a cluster, the group's leader)"
+	switch {
+	case errors.Is(err, ErrDamaged):
+		return fmt.Errorf("%w; to get a sound base backup, delete this object and %s", err, restart)
+	case errors.Is(err, bucket.ErrNotFound):
+		return fmt.Errorf("%w; if the newest times cannot be restored, %s to get a sound base backup", err, restart)
+	}
+	return err
 }
 
 // checkLog reads the chunks and finds the spans. The chunks must continue with record next; zero means unknown.

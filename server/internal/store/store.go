@@ -69,6 +69,7 @@ type Config struct {
 	DecidesFloor    bool   // log history floors through Term, as a leader does; otherwise the store only obeys those that it has applied
 	Uploads         bool   // the floor waits for a continuous backup: see SetUploaded
 	Repair          bool   // open even if log files are lost
+	SkipsDamage     bool   // a follower skips damaged records, as a single node does
 	Offline         bool   // there are no clients, so compaction is not throttled
 	MoveIndexTo     string // if set, Open moves the index there and rebuilds it
 	IndexFS         vfs.FS // nil is the operating system's
@@ -167,7 +168,9 @@ func (s *Store) openLog() (err error) {
 }
 
 // needsEveryRecord reports whether the store is one of several copies, which would differ from the others if it skipped a record.
-func (s *Store) needsEveryRecord() bool { return s.Follows() || s.cfg.Term.Cluster() != nil }
+func (s *Store) needsEveryRecord() bool {
+	return s.Follows() && !s.cfg.SkipsDamage || s.cfg.Term.Cluster() != nil
+}
 
 func errDamaged(dir string, records int) error {
 	return fmt.Errorf("%s: %d records are damaged, and a replica must not skip any: %w", dir, records, segment.ErrCorrupt)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -84,7 +85,7 @@ func (o *restoreOptions) continuous(from string, to destination) error {
 		return errors.New("this program cannot read continuous backups")
 	}
 	source, err := o.offline.OpenContinuous(restoring.Config{
-		Location: from, KeyFile: o.keyFile, Line: o.line,
+		Location: from, KeyFile: o.keyFile, Line: o.line, Command: o.commandLine(from),
 		Warn: func(format string, args ...any) { display.Warn(c, format, args...) },
 		Progress: func(step string, total int64, unit string) restoring.Progress {
 			return terminal.NewProgress(c.ErrOrStderr(), step, total, terminal.Unit(unit))
@@ -117,6 +118,18 @@ func (o *restoreOptions) continuous(from string, to destination) error {
 		return err
 	}
 	return o.afterRestore(to.data, result)
+}
+
+// commandLine returns the command in a form that can be pasted into a shell.
+func (o *restoreOptions) commandLine(from string) string {
+	quote := func(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
+	line := o.command.CommandPath() + " " + quote(from)
+	o.command.Flags().Visit(func(f *pflag.Flag) {
+		if line += " --" + f.Name; f.Value.String() != f.NoOptDefVal || f.NoOptDefVal == "" {
+			line += "=" + quote(f.Value.String())
+		}
+	})
+	return line
 }
 
 // times parses --since and --until. An empty value is an error: an unset shell variable must not restore the mistake to be undone.
@@ -152,7 +165,7 @@ func (o *restoreOptions) printResult(data string, result restoring.Result) error
 			verb = "would restore"
 		}
 		fmt.Fprintf(&text, "%s: %s%s up to record %d of %s, %d bytes\n", data, label, verb, g.Last, display.Time(g.Time), g.Bytes)
-		if g.EndsEarly {
+		if g.EndsEarly && o.until != "" { // otherwise the source has warned
 			display.Warn(o.command, "%sthe backup ends at %s, before --until: either nothing happened later, or it was not backed up", label, display.Time(g.Time))
 		}
 	}

@@ -41,7 +41,9 @@ type Config struct {
 	Cluster group.Cluster
 	// Replicated says that the batches are a cluster's although Cluster is nil, as in a restore.
 	Replicated bool
-	Logger     *slog.Logger
+	// SkipsDamage opens a log with damaged records, for a restore that has no sound copy of them.
+	SkipsDamage bool
+	Logger      *slog.Logger
 	// Disk and IndexFS replace the operating system's, for tests.
 	Disk    wal.Disk
 	IndexFS vfs.FS
@@ -122,7 +124,7 @@ func newFollower(cfg Config) *Follower {
 	})
 	f.term = group.NewTerm(group.Config{Cluster: cfg.Cluster, OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
 	f.store = store.New(st, store.Config{
-		Data: cfg.Data, SegmentSize: cfg.SegmentSize,
+		Data: cfg.Data, SegmentSize: cfg.SegmentSize, SkipsDamage: cfg.SkipsDamage,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, IndexFS: cfg.IndexFS,
 		Free: cfg.Disk.Free, DiskFree: func() uint64 { return cfg.DiskFree },
 		Term: f.term, Journal: noJournal{f}, Logger: cfg.Logger, Now: now, Stop: f.stop, Failed: f.Err,

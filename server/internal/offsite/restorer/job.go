@@ -32,6 +32,7 @@ type job struct {
 	bases        []offsite.Base // those that are old enough, oldest first; at least one
 	since, until time.Time
 	atLeast      segment.LSN // records up to this one are taken for maxSkew longer
+	skipsDamage  bool
 
 	follower *follower.Follower // nil until the first batch
 	done     restoring.Group
@@ -40,30 +41,43 @@ type job struct {
 
 func (j *job) last() segment.LSN { return segment.LSN(j.done.Last) }
 
-// run restores from the newest base that is sound.
-func (j *job) run(ctx context.Context) error {
-	for i := len(j.bases) - 1; ; i-- {
-		base := j.bases[i]
-		j.follower, j.done = nil, restoring.Group{
-			Group: j.group.number, Base: uint64(base.Last), Last: uint64(base.Last), Time: base.Time.UTC(), Bytes: base.Bytes(),
+// run restores from the newest base that is sound. If none leads to the time, it accepts one that was copied from a damaged log.
+func (j *job) run(ctx context.Context) (err error) {
+	var lastResort *offsite.Base
+	for i, base := range slices.Backward(j.bases) {
+		var unusable bool
+		if unusable, err = j.runFrom(ctx, base); unusable && lastResort == nil && errors.Is(err, segment.ErrCorrupt) {
+			lastResort = &base
 		}
-		if j.dir == "" {
-			return j.feed(ctx, func(wal.Entry) error { return nil })
-		}
-		err := j.download(ctx, base)
-		damaged := offsite.Unreadable(err)
-		if err == nil {
-			err = j.follow(ctx)
-			damaged = errors.Is(err, segment.ErrCorrupt) && j.last() == base.Last
-		}
-		if !damaged || i == 0 {
-			return err
+		if !unusable || i == 0 {
+			break
 		}
 		j.source.Warn("%sthe base backup of %s is unusable, so an older one is tried: %v", j.label, format(base.Time), err)
-		if err := errors.Join(os.RemoveAll(filepath.Join(j.dir, "log")), os.RemoveAll(filepath.Join(j.dir, "index"))); err != nil {
-			return err
-		}
 	}
+	if lastResort != nil && (errors.Is(err, segment.ErrCorrupt) || errors.Is(err, offsite.ErrMissing) || offsite.Unreadable(err)) {
+		j.source.Warn("%sno sound base backup leads to that time, so that of %s is used without its damaged records", j.label, format(lastResort.Time))
+		j.skipsDamage = true
+		_, err = j.runFrom(ctx, *lastResort)
+	}
+	return err
+}
+
+// runFrom replaces any earlier attempt. It reports whether an error lies in the base.
+func (j *job) runFrom(ctx context.Context, base offsite.Base) (unusable bool, err error) {
+	j.follower, j.done = nil, restoring.Group{
+		Group: j.group.number, Base: uint64(base.Last), Last: uint64(base.Last), Time: base.Time.UTC(), Bytes: base.Bytes(),
+	}
+	if j.dir == "" {
+		return false, j.feed(ctx, func(wal.Entry) error { return nil })
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(j.dir, "log")), os.RemoveAll(filepath.Join(j.dir, "index"))); err != nil {
+		return false, err
+	}
+	if err := j.download(ctx, base); err != nil {
+		return offsite.Unreadable(err), err
+	}
+	err = j.follow(ctx)
+	return errors.Is(err, segment.ErrCorrupt) && j.last() == base.Last, err
 }
 
 func (j *job) download(ctx context.Context, base offsite.Base) error {
@@ -110,6 +124,7 @@ func (j *job) open(first wal.Entry) (err error) {
 	}
 	j.follower, err = follower.Open(follower.Config{
 		Data: j.dir, SegmentSize: min(max(first.FileSize&^(least-1), least), most), Replicated: first.Batch != nil && offsite.Header(first).Term != 0,
+		SkipsDamage: j.skipsDamage,
 	})
 	if err == nil && j.follower.Applied() != j.last() {
 		err = fmt.Errorf("%w: the base backup ends with record %d instead of %d", segment.ErrCorrupt, j.follower.Applied(), j.last())

@@ -50,6 +50,15 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 		}
 		result.Groups = slices.Insert(result.Groups, 0, j.done)
 	}
+	if until.Equal(endOfTime) {
+		newest := slices.MaxFunc(result.Groups, func(a, b restoring.Group) int { return a.Time.Compare(b.Time) })
+		for i, g := range result.Groups {
+			if result.Groups[i].EndsEarly = g.Time.Before(newest.Time); result.Groups[i].EndsEarly {
+				s.Warn("group %d: the backup ends at %s, %v before that of group %d: either nothing happened later, or it was not backed up",
+					g.Group, format(g.Time), newest.Time.Sub(g.Time), newest.Group)
+			}
+		}
+	}
 	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
 		s.Warn("changes to users, permissions and virtual hosts after %s may be missing; check them after the start", format(directory.done.Time))
 	}
@@ -60,7 +69,7 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 }
 
 // choose returns the only line that has records around a time, or else the only one that had begun by then. Gaps do not count, so that a
-// rehearsal never stands in for production.
+// rehearsal never stands in for production. Nor does a child replace a parent that ended before it: that broker may only have been idle.
 func (s *source) choose(lines []*line, at time.Time) (*line, error) {
 	var around, ended []*line
 	for _, l := range lines {
@@ -81,7 +90,8 @@ func (s *source) choose(lines []*line, at time.Time) (*line, error) {
 	case len(around) == 0:
 		return nil, fmt.Errorf("no line covers that time: %s", join(lines))
 	case len(around) > 1:
-		return nil, fmt.Errorf("several lines fit, so choose one with --line: %s", join(around))
+		return nil, fmt.Errorf("several lines fit, so choose one with --line: %s. Unless the newest line is from a test restore, run: %s --line %s",
+			join(around), s.Command, around[len(around)-1].ID)
 	}
 	s.Warn("using line %s; --line chooses another: %s", around[0].ID, join(lines)) // an idle broker's line looks like one that has ended
 	return around[0], nil

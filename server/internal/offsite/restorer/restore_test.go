@@ -236,7 +236,8 @@ func TestRestoreDoesNotGuessBetweenLines(t *testing.T) {
 	f := backUp(t, history{line: "a", records: 12, bases: []int{2}}, history{line: "rehearsal", start: 4, records: 4, bases: []int{2}})
 	f.restores(10, 10)
 	f.refuses(0, 7, "--line", "line a covers", "line rehearsal covers")
-	f.refuses(0, 0, "--line")
+	f.cfg.Command = "millrace restore bucket"
+	f.refuses(0, 0, "run: millrace restore bucket --line rehearsal")
 	f.cfg.Line = "rehearsal"
 	f.restores(7, 3)
 	parent, _ := os.ReadFile(filepath.Join(f.data, groupdir.BackupParent))
@@ -252,6 +253,10 @@ func TestGroupsMayBeIdleOrAddedLaterButNotMissing(t *testing.T) {
 		history{line: "a", group: 1, groups: 2, records: 2, bases: []int{2}},
 		history{line: "a", group: 2, groups: 3, start: 6, records: 6, bases: []int{2}})
 	f.lists(2, 12)
+	if groups := f.restores(0, 10, 2, 6).Groups; !groups[1].EndsEarly || groups[2].EndsEarly {
+		t.Errorf("restored %+v, want group 1 to end early", groups)
+	}
+	f.says(f.warnings, "group 1: the backup ends at 2020-01-01T00:00:02.000Z, 10s before that of group 2")
 	f.restores(5, 5, 2)
 	f.restores(11, 10, 2, 5)
 	for n := range 3 {

@@ -26,7 +26,11 @@ const (
 var errNoRoom = errors.New("the upload was given up to free disk space")
 
 // sendBases uploads a base whenever one is due, and then cleans. It checks after each chunk, so an idle log gets none.
+// It also cleans at first, because objects may have expired since the last base, or that cleaning was interrupted.
 func (w *lineWriter) sendBases(ctx context.Context) {
+	if at := w.progress.get(); at.restorable() && time.Since(at.baseCreated) < baseInterval { // otherwise a base comes first
+		w.clean(ctx)
+	}
 	for {
 		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.baseLast || time.Since(at.baseCreated) < baseInterval) {
 			select {
@@ -40,9 +44,13 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 		if w.retry(ctx, baseTask, w.sendBase) != nil {
 			return
 		}
-		if err := w.group.Clean(ctx, time.Now().Add(-w.target.keep)); err != nil && ctx.Err() == nil {
-			w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base", "error", err)
-		}
+		w.clean(ctx)
+	}
+}
+
+func (w *lineWriter) clean(ctx context.Context) {
+	if err := w.group.Clean(ctx, time.Now().Add(-w.target.keep)); err != nil && ctx.Err() == nil {
+		w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base or start", "error", err)
 	}
 }
 
@@ -102,6 +110,9 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 		}
 	})
 	base, err = w.group.UploadFiles(ctx, dir)
+	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
+		err = fmt.Errorf("the log is damaged after record %d", base.Last)
+	}
 	base.Created = copied.Time.UTC()
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed
 }

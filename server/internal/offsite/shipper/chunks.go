@@ -24,6 +24,11 @@ const (
 // uploadable returns the last record that neither a crash nor a change of leader can replace.
 func (s *Shipper) uploadable() segment.LSN { return min(s.store.Term().Safe(), s.store.Log.Durable()) }
 
+// lost reports whether an error of the log means that a batch can never be uploaded. A cluster can replace a damaged one.
+func (s *Shipper) lost(err error) bool {
+	return errors.Is(err, wal.ErrGone) || s.cfg.Cluster == nil && errors.Is(err, segment.ErrCorrupt)
+}
+
 // sendLog uploads chunks until the tail is sent or the line is superseded.
 func (w *lineWriter) sendLog(ctx context.Context) error {
 	log := w.store.Log
@@ -78,7 +83,7 @@ func (w *lineWriter) catchUp(ctx context.Context) error {
 			if err = w.adopt(ctx, next); errors.Is(err, offsite.ErrDamaged) {
 				err = w.resume(ctx)
 			}
-		case errors.Is(err, wal.ErrGone) && ctx.Err() == nil:
+		case w.lost(err) && ctx.Err() == nil:
 			w.progress.noteGap(next)
 			err = w.resume(ctx)
 		default:

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
+	"github.com/millrace-mq/millrace/server/internal/offsite/restorer"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
 )
 
@@ -174,6 +176,24 @@ func (n *node) wantComplete(spans int) {
 	}
 	if got, want := n.lastUploaded(), n.broker.Log().Last(); got != want {
 		n.t.Fatalf("the backup ends with record %d, and the log with %d", got, want)
+	}
+}
+
+type unwatched struct{}
+
+func (unwatched) Add(int64) {}
+func (unwatched) Close()    {}
+
+// wantRestorable checks that a restore reaches the end of the log.
+func (n *node) wantRestorable() {
+	n.t.Helper()
+	source, err := restorer.Open(restoring.Config{
+		Location: n.bucket.String(), Warn: n.t.Logf, Progress: func(string, int64, string) restoring.Progress { return unwatched{} },
+	})
+	must(n.t, err)
+	result, err := source.Restore(n.t.Context(), n.t.TempDir(), time.Time{}, time.Time{})
+	if must(n.t, err); result.Groups[0].Last != uint64(n.broker.Log().Last()) {
+		n.t.Errorf("restored %+v, want record %d", result, n.broker.Log().Last())
 	}
 }
 

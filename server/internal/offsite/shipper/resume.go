@@ -57,7 +57,13 @@ func (w *lineWriter) open(ctx context.Context) error {
 		w.progress.noteGap(gaps[len(gaps)-1] - 1)
 	}
 	if len(bases) > 0 {
-		w.noteBase(bases[len(bases)-1])
+		newest := bases[len(bases)-1]
+		if err := w.group.CheckParts(ctx, newest); offsite.Unreadable(err) {
+			newest.Created = time.Time{} // so that the next one is due
+		} else if err != nil {
+			return err
+		}
+		w.noteBase(newest)
 	}
 	return w.resume(ctx)
 }
@@ -73,14 +79,23 @@ func (w *lineWriter) resume(ctx context.Context) error {
 		known = max(known, chunks[len(chunks)-1])
 		if err = w.adopt(ctx, chunks[len(chunks)-1]); err == nil {
 			uploaded := w.progress.get().uploaded
-			if _, err := w.store.Log.Entries(uploaded + 1).Next(); !errors.Is(err, wal.ErrGone) {
+			if _, err = w.store.Log.Entries(uploaded + 1).Next(); !w.lost(err) {
 				return nil
+			}
+			if files := w.store.Log.Segments(); len(files) > 0 && files[len(files)-1].Base <= uploaded+1 { // a restore cannot append to a damaged file
+				return fmt.Errorf("%w; uploads continue with the next log file, which a restart begins at once", err)
 			}
 		} else if !errors.Is(err, offsite.ErrDamaged) {
 			return err
 		}
 	}
-	return w.skipToEnd(ctx, known)
+	if err := w.skipToEnd(ctx, known); err != nil {
+		return err
+	}
+	if errors.Is(err, segment.ErrCorrupt) {
+		w.progress.logger.Error("continuous backup has skipped a damaged record; run 'millrace log verify'", "error", err)
+	}
+	return nil
 }
 
 // skipToEnd continues with the newest batch, so that even an idle log gets a chunk to compare. known is a record that the bucket has, or 0.
@@ -125,7 +140,7 @@ func (w *lineWriter) adopt(ctx context.Context, first segment.LSN) error {
 	entries := w.store.Log.Entries(first)
 	for theirs := range chunk.Entries() {
 		switch ours, err := entries.Next(); {
-		case errors.Is(err, wal.ErrGone):
+		case errors.Is(err, wal.ErrGone), errors.Is(err, segment.ErrCorrupt):
 			entries = w.store.Log.Entries(offsite.Header(theirs).Last() + 1)
 		case errors.Is(err, wal.ErrDiverged), err == nil && !offsite.SameBatch(ours, theirs):
 			return w.diverged(fmt.Sprintf("its record %d differs from the log's", offsite.Header(theirs).First))

@@ -1,9 +1,11 @@
 package shipper_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -160,6 +162,73 @@ func TestDamagedLastChunkIsFollowedByBase(t *testing.T) {
 		if n.start(); len(n.bases()) != 2 || n.Status().Gap {
 			t.Errorf("%d bases, and the status %+v", len(n.bases()), n.Status())
 		}
+	})
+}
+
+func TestDamagedUnsentRecordIsFollowedByBase(t *testing.T) {
+	t.Run("restart", func(t *testing.T) { damageUnsentRecord(t, (*node).start) })
+	t.Run("full file", func(t *testing.T) { damageUnsentRecord(t, func(n *node) { n.fill(2) }) })
+}
+
+func damageUnsentRecord(t *testing.T, beginFile func(*node)) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.bucket.down.Store(true)
+		must(t, n.write(100))
+		pass(20 * time.Second)
+		files := n.broker.Log().Segments()
+		path := files[len(files)-1].Path
+		content, err := os.ReadFile(path)
+		must(t, err)
+		file, err := os.OpenFile(path, os.O_WRONLY, 0)
+		must(t, err)
+		defer file.Close()
+		_, err = file.WriteAt([]byte("y"), int64(bytes.Index(content, []byte("xxxxxxxx"))))
+		must(t, err)
+		n.bucket.down.Store(false)
+		pass(20 * time.Second)
+		n.wantProblem("next log file")
+		beginFile(n)
+		must(t, n.write(1))
+		pass(20 * time.Second)
+		n.wantComplete(2)
+		n.wantRestorable()
+	})
+}
+
+func TestAdviceMendsADamagedPart(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.bucket.down.Store(true)
+		n.start()
+		n.fill(2)
+		n.bucket.down.Store(false)
+		n.cfg.RetainBytes = 1 << 30
+		n.start()
+		files := n.bases()[0].Files
+		sealed := files[slices.IndexFunc(files, func(f offsite.File) bool { return strings.HasPrefix(f.Path, "log/") })]
+		part := filepath.Join(n.bucket.String(), n.Status().Line, "0/files", sealed.Parts[0])
+		must(t, os.Truncate(part, 40))
+		report, err := n.group().Verify(t.Context(), nil)
+		if must(t, err); !strings.Contains(fmt.Sprint(report.Faults), "delete this object and restart") {
+			t.Errorf("no advice in %v", report.Faults)
+		}
+		must(t, os.Remove(part))
+		n.start()
+		n.wantComplete(1)
+	})
+}
+
+func TestStartDeletesWhatHasExpired(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		for _, hours := range []time.Duration{25, 25, 12} {
+			n.start()
+			n.stop()
+			pass(hours * time.Hour)
+		}
+		if n.start(); len(n.bases()) != 2 {
+			t.Errorf("%d bases are left, want 2", len(n.bases()))
+		}
+		n.wantComplete(1)
 	})
 }
 
