@@ -66,7 +66,7 @@ func VerifyWatched(dir string, read func(bytes int64) error) (Report, error) {
 		return v.report, fmt.Errorf("verify %s: %w", dir, err)
 	}
 	defer releaseAll(candidates)
-	end := v.end(dir, v.readable(candidates, func(c *candidate) { c.checkTables(decoder); c.readPages() }))
+	end := v.end(dir, v.readable(candidates, func(c *candidate) { c.checkTables(decoder); c.readPages(); c.releasePages() }))
 	v.report.First, v.report.Last = end.recovery.First, end.recovery.Last
 	v.report.Dropped = end.recovery.Dropped
 	for _, c := range end.beyond {
@@ -80,12 +80,20 @@ func VerifyWatched(dir string, read func(bytes int64) error) (Report, error) {
 		if err := guarded(mappingsOf(end.kept), func() error { check(c); return nil }); err != nil {
 			v.fault(c.path, 0, 0, err.Error())
 		}
+		c.releasePages()
 		if err := read(c.size); err != nil {
 			return v.report, err
 		}
 	}
 	v.report.Superseded, v.report.Faults = v.superseded, v.faults
 	return v.report, nil
+}
+
+// releasePages keeps resident memory from growing with the log.
+func (c *candidate) releasePages() {
+	if c.mapping != nil {
+		_ = c.mapping.ReleasePages() // the kernel can reclaim them anyway
+	}
 }
 
 // list opens the files of a directory. If a file vanishes before it is opened, another may have replaced it, so the
