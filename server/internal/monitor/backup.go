@@ -26,7 +26,7 @@ func (m *Monitor) Backup() *api.BackupSummary {
 // backupFindings returns the worst problem of the continuous backup. An old newest record is not one: the broker may be idle.
 func (m *Monitor) backupFindings() []Finding {
 	s := m.Backup()
-	f := Finding{Advice: "check the target's credentials and free space, and the network to it; the broker retries by itself"}
+	f := Finding{Advice: "fix the cause if one is named, or check the network to the target; the broker retries by itself"}
 	switch {
 	case s == nil:
 		return nil

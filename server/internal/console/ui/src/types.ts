@@ -40,6 +40,7 @@ export interface Backup {
   newest_record_age_seconds?: number;
   oldest_unsent_age_seconds?: number;
   newest_base_age_seconds?: number;
+  problem?: string;
   gap: boolean;
   stopped: boolean;
 }

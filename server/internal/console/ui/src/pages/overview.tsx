@@ -111,7 +111,7 @@ const wholeSeconds = (age: number) => (age < 10 ? `${age} s` : duration(age));
 function backupState(backup: Backup): string {
   if (backup.stopped) return 'stopped';
   if (backup.gap) return 'has a gap';
-  if (backup.newest_base_age_seconds === undefined) return 'no base backup yet';
+  if (backup.newest_base_age_seconds === undefined) return backup.problem ? 'failing' : 'no base backup yet';
   const unsent = backup.oldest_unsent_age_seconds;
   return unsent === undefined ? 'up to date' : `${wholeSeconds(unsent)} behind`;
 }
