@@ -98,7 +98,7 @@ func (j *job) download(ctx context.Context, base offsite.Base) error {
 func (j *job) follow(ctx context.Context) (err error) {
 	defer func() {
 		if j.follower != nil {
-			err = cmp.Or(err, j.follower.Close(), os.Remove(filepath.Join(j.dir, "LOCK")))
+			err = cmp.Or(err, j.follower.Close(), os.Remove(filepath.Join(j.dir, "LOCK")), wal.RemoveSpares(filepath.Join(j.dir, "log")))
 		}
 	}()
 	if err := j.feed(ctx, j.take); err != nil {

@@ -278,3 +278,12 @@ func TestTheDirectoryCatchesUpWithItsCopies(t *testing.T) {
 	f.restores(0, 6, 4)
 	f.says(f.warnings, "may be missing")
 }
+
+func TestRestoreLeavesNoPreallocatedFiles(t *testing.T) {
+	f, dir := backUp(t, history{line: "a", records: 8, bases: []int{2}}), t.TempDir()
+	_, err := f.source().Restore(t.Context(), dir, time.Time{}, at(8))
+	f.must(err)
+	if spares, _ := filepath.Glob(filepath.Join(dir, "log", "spare-*")); len(spares) > 0 {
+		t.Errorf("the restored log has %v", spares)
+	}
+}
