@@ -21,11 +21,8 @@ func New(b bucket.Bucket, keys Keys) *Catalog { return &Catalog{b, keys} }
 func (c *Catalog) put(ctx context.Context, name string, content []byte) error {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
-	object, err := e.encode(c.keys.sealing(), name, content)
-	if err == nil {
-		err = c.bucket.Put(ctx, name, object)
-	}
-	if err != nil || len(object) > 2*ChunkBytes { // after an error, an HTTP client may still be reading the buffer
+	err := c.bucket.Put(ctx, name, e.encode(c.keys.sealing(), name, content))
+	if err != nil || len(content) > 2*ChunkBytes { // after an error, an HTTP client may still be reading the buffer
 		e.buf = nil
 	}
 	return err

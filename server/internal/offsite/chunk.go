@@ -40,7 +40,27 @@ func (c *Chunk) Reset() {
 }
 
 // Add copies an entry, which must follow the chunk's last.
-func (c *Chunk) Add(e wal.Entry) {
+func (c *Chunk) Add(e wal.Entry) { c.finishEntry(e, append(c.beginEntry(), e.Batch...)) }
+
+// AddNext is like Add for the next entry of a log, and saves a copy. After an error, the chunk is unchanged.
+func (c *Chunk) AddNext(from *wal.Entries) error {
+	e, extended, err := from.AppendNext(c.beginEntry())
+	if err == nil {
+		c.finishEntry(e, extended)
+	}
+	return err
+}
+
+// beginEntry returns the content, followed by space for an entry's header.
+func (c *Chunk) beginEntry() []byte {
+	if len(c.content) > ChunkBytes/32 && cap(c.content) < ChunkBytes { // small steps would leave five times as much garbage
+		c.content = append(make([]byte, 0, ChunkBytes+ChunkBytes/4), c.content...)
+	}
+	return append(c.content, make([]byte, entryHeaderBytes)...)
+}
+
+// finishEntry takes the result of beginEntry, to which the entry's batch has been appended.
+func (c *Chunk) finishEntry(e wal.Entry, extended []byte) {
 	word := uint64(e.FileSize) << entryFlagBits
 	if e.Begins {
 		word |= entryBegins
@@ -48,10 +68,8 @@ func (c *Chunk) Add(e wal.Entry) {
 	if e.Continues {
 		word |= entryContinues
 	}
-	if size := len(c.content) + len(e.Batch); size > ChunkBytes/32 && cap(c.content) < ChunkBytes { // small steps would leave five times as much garbage
-		c.content = append(make([]byte, 0, ChunkBytes+ChunkBytes/4), c.content...)
-	}
-	c.content = append(binary.LittleEndian.AppendUint64(c.content, word), e.Batch...)
+	binary.LittleEndian.PutUint64(extended[len(c.content):], word)
+	c.content = extended
 	c.extend(Header(e))
 }
 

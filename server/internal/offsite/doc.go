@@ -25,7 +25,7 @@
 //
 //	4 bytes   "MRBK"
 //	1 byte    version: 1
-//	1 byte    1 if the content is compressed with zstd, otherwise 0
+//	1 byte    1 if the content is an S2 block, otherwise 0
 //	8 bytes   the key's id; zeros without encryption
 //	12 bytes  a random nonce; zeros without encryption
 //	n bytes   the content; with a key, sealed by AES-256-GCM with the fields above and the object's name as additional data

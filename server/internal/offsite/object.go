@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/klauspost/compress/zstd"
+	"github.com/klauspost/compress/s2"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -38,35 +38,26 @@ const (
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	// encoders is a pool so that all groups share the memory, and an idle broker frees it.
-	encoders     = sync.Pool{New: func() any { return new(encoder) }}
-	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
-		return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxContentBytes))
-	})
+	encoders = sync.Pool{New: func() any { return new(encoder) }}
 )
 
 // encoder turns content into objects. The zero value is ready.
-type encoder struct {
-	zstd *zstd.Encoder
-	buf  []byte
-}
+type encoder struct{ buf []byte }
 
-// encode returns the object, which is valid until the next call.
-func (e *encoder) encode(k key, name string, content []byte) (object []byte, err error) {
-	if e.zstd == nil {
-		e.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-			zstd.WithEncoderCRC(false), zstd.WithWindowSize(512<<10))
-		if err != nil {
-			return nil, err
-		}
-	}
+// encode returns the object, which is valid until the next call. It uses S2 because zstd's fastest level took a fifth of a busy broker's
+// CPU time.
+func (e *encoder) encode(k key, name string, content []byte) []byte {
 	header := [headerBytes]byte{versionAt: version}
 	copy(header[:], magic)
-	if e.compressible(content) {
-		header[compressedAt] = 1
-		object = e.zstd.EncodeAll(content, append(e.buf[:0], header[:]...))
+	if size := headerBytes + s2.MaxEncodedLen(len(content)) + tagBytes + crc32.Size; cap(e.buf) < size {
+		e.buf = make([]byte, 0, size+min(size, ChunkBytes)/4) // full chunks differ a little in size
+	}
+	object := append(e.buf[:0], header[:]...)
+	if n := len(s2.Encode(object[headerBytes:cap(object)], content)); n < len(content) {
+		object[compressedAt] = 1
+		object = object[:headerBytes+n]
 	} else {
-		object = slices.Grow(e.buf[:0], headerBytes+len(content)+tagBytes+crc32.Size)
-		object = append(append(object, header[:]...), content...)
+		object = append(object, content...)
 	}
 	if k.aead != nil {
 		copy(object[keyAt:], k.id[:])
@@ -74,21 +65,7 @@ func (e *encoder) encode(k key, name string, content []byte) (object []byte, err
 		rand.Read(nonce)
 		object = k.aead.Seal(object[:headerBytes], nonce, object[headerBytes:], additionalData(name, object))
 	}
-	e.buf = binary.LittleEndian.AppendUint32(object, checksum(name, object))
-	return e.buf, nil
-}
-
-// compressible reports whether samples of the content shrink by a quarter. A smaller gain is not worth the CPU time.
-func (e *encoder) compressible(content []byte) bool {
-	const samples, sampleBytes = 4, 16 << 10
-	if len(content) < 2*samples*sampleBytes {
-		return true
-	}
-	e.buf = e.buf[:0]
-	for i := range samples {
-		e.buf = e.zstd.EncodeAll(content[len(content)/(2*samples)*(2*i+1):][:sampleBytes], e.buf)
-	}
-	return len(e.buf) <= samples*sampleBytes*3/4
+	return binary.LittleEndian.AppendUint32(object, checksum(name, object))
 }
 
 // decode returns an object's content. It may overwrite the object.
@@ -106,11 +83,10 @@ func decode(keys Keys, name string, object []byte) ([]byte, error) {
 	if err != nil || object[compressedAt] == 0 {
 		return content, err
 	}
-	d, err := decompressor()
-	if err != nil {
-		return nil, err
+	if n, err := s2.DecodedLen(content); err != nil || n > maxContentBytes {
+		return nil, fmt.Errorf("%w: invalid length", ErrDamaged)
 	}
-	if content, err = d.DecodeAll(content, nil); err != nil {
+	if content, err = s2.Decode(nil, content); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return content, nil

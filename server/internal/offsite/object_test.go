@@ -77,8 +77,7 @@ func TestObjectsAreCompressedIfThatHelpsAndEncrypted(t *testing.T) {
 	var e encoder
 	for _, keys := range []Keys{nil, keysOf(t, oldKey)} {
 		for limit, content := range map[int][]byte{100: nil, 1000: bytes.Repeat([]byte("a password"), 20_000), 200_100: random(200_000)} {
-			object, err := e.encode(keys.sealing(), "a", content)
-			must(t, err)
+			object := e.encode(keys.sealing(), "a", content)
 			if len(object) > limit || keys != nil && content != nil && bytes.Contains(object, content[:10]) {
 				t.Errorf("the object has %d bytes, want at most %d and no plain text", len(object), limit)
 			}
@@ -91,10 +90,8 @@ func TestObjectsAreCompressedIfThatHelpsAndEncrypted(t *testing.T) {
 
 func TestDamageIsToldFromAWrongKey(t *testing.T) {
 	keys := keysOf(t, oldKey)
-	sealed, err := new(encoder).encode(keys.sealing(), "a", []byte("content"))
-	must(t, err)
-	plain, err := new(encoder).encode(key{}, "a", []byte("content"))
-	must(t, err)
+	sealed := new(encoder).encode(keys.sealing(), "a", []byte("content"))
+	plain := new(encoder).encode(key{}, "a", []byte("content"))
 	refused := func(keys Keys, name string, object []byte, kind error, text string) {
 		t.Helper()
 		if _, err := decode(keys, name, slices.Clone(object)); !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
@@ -152,8 +149,7 @@ func BenchmarkEncode(b *testing.B) {
 			b.SetBytes(ChunkBytes)
 			b.ReportAllocs()
 			for b.Loop() {
-				_, err := e.encode(k, "a", content)
-				must(b, err)
+				e.encode(k, "a", content)
 			}
 		})
 	}

@@ -119,14 +119,13 @@ func (w *lineWriter) cut(ctx context.Context, entries *wal.Entries) (*offsite.Ch
 	}
 	chunk := w.target.chunks.Get().(*offsite.Chunk)
 	for limit := w.uploadable(); chunk.Last < limit && chunk.Len() < offsite.ChunkBytes; {
-		entry, err := entries.Next()
+		err := chunk.AddNext(entries)
 		if err != nil && chunk.Len() > 0 { // the next attempt meets the error again
 			break
 		} else if err != nil {
 			w.recycle(chunk)
 			return nil, fmt.Errorf("read the log: %w", err)
 		}
-		chunk.Add(entry)
 	}
 	return chunk, nil
 }

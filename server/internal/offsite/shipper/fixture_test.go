@@ -5,7 +5,6 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -87,18 +86,9 @@ const diskBytes = 1 << 40
 
 // inFakeTime runs a test with a node that is not started.
 func inFakeTime(t *testing.T, test func(*testing.T, *node)) {
-	folder := func() bucket.Bucket {
-		b, err := bucket.Open(t.TempDir(), bucket.Config{})
-		must(t, err)
-		return b
-	}
-	// Channels must not leave their bubble, and zstd has some. So its shared decoder is made outside, and its pooled encoders are dropped.
-	scratch := offsite.New(folder(), nil)
-	for range 2 {
-		must(t, scratch.EnsureLine(t.Context(), offsite.Line{ID: "scratch"}))
-		t.Cleanup(runtime.GC)
-	}
-	b := &faulty{Bucket: folder()}
+	folder, err := bucket.Open(t.TempDir(), bucket.Config{})
+	must(t, err)
+	b := &faulty{Bucket: folder}
 	synctest.Test(t, func(t *testing.T) { test(t, newNode(t, b)) })
 }
 
