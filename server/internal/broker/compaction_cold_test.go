@@ -158,12 +158,21 @@ func TestColdHistoryIsCompressedOnlyOnceItHasExpired(t *testing.T) {
 	})
 }
 
-func TestColdInterleavedQueuesAreCompressedOnlyOnATightDisk(t *testing.T) {
+func TestColdInterleavedQueuesAreNotCompressed(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
 		f.fillInTurn(20, jsonOrders(500))
 		elapse(untilCold)
 		f.wantNoCompaction("with room on the disk")
-		f.fillInTurn(20, jsonOrders(500)) // age does not matter either
+		f.fillInTurn(20, jsonOrders(500))
+		f.free.Store(500 << 10)
+		elapse(time.Minute)
+		f.wantNoCompaction("on a tight disk")
+	})
+}
+
+func TestColdAgeDoesNotMatterOnATightDisk(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		f.fillInTurn(1, jsonOrders(1000))
 		size := f.logBytes()
 		f.free.Store(500 << 10)
 		elapse(time.Minute)
@@ -258,7 +267,7 @@ func (r *replica) wantRepairOf(pattern string, damageAt func(file []byte) int) {
 }
 
 // BenchmarkColdBacklog drains JSON orders, one queue after the other, from the page cache and without sockets. The files are fresh, or old,
-// or on a tight disk, where even interleaved queues are compressed.
+// or on a tight disk.
 func BenchmarkColdBacklog(b *testing.B) {
 	if testing.Short() {
 		b.Skip("it waits for the compactor")

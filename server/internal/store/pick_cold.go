@@ -29,7 +29,7 @@ type appraisal struct {
 // and the logged floor. Clocks and readers only delay a group, unless the disk is tight.
 type coldPicker struct {
 	now      time.Time
-	tight    bool          // neither age nor interleaving matters
+	tight    bool          // age does not matter
 	target   int64         // approximate limit for the size of a new file, in bytes
 	tailWait time.Duration // for which the newest group still waits for the floor to pass more files
 	isBusy   func(logFile) bool
@@ -72,7 +72,7 @@ func (c *coldPicker) groupLength(files []logFile) (n int, pending time.Duration)
 		if !ok {
 			return 0, samplePause
 		}
-		worthwhile := a.shrinks && (c.tight || !a.interleaved)
+		worthwhile := a.shrinks && !a.interleaved // on a tight disk too, which only a fast drain relieves for good
 		filler := n > 0 && f.size <= c.target/16 // restarts and elections leave such files, which need not split a group
 		if compressed += a.compressed; !worthwhile && !filler || n > 0 && compressed > c.target {
 			return n, 0
