@@ -52,6 +52,8 @@ func needs(method, path string) string {
 		return "administrator"
 	case path == "/api/digest", path == "/api/backup", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
+	case path == "/api/bridges/resume":
+		return "administrator"
 	case strings.HasPrefix(path, "/api/bridges"), strings.HasSuffix(path, "/restart"):
 		return "monitoring or policymaker"
 	case strings.HasPrefix(path, "/api/shovels") && !reads:
@@ -74,6 +76,7 @@ func needs(method, path string) string {
 // from another machine (API-02, API-03, API-12).
 func TestWhoMayUseWhat(t *testing.T) {
 	f := newFixture(t)
+	f.api.ResumeBridges = func() (int, error) { return 0, nil }
 	if err := f.broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "other"}}); err != nil {
 		t.Fatal(err)
 	}
