@@ -73,7 +73,7 @@ func (c *coldPicker) groupLength(files []logFile) (n int, pending time.Duration)
 			return 0, samplePause
 		}
 		worthwhile := a.shrinks && !a.interleaved // on a tight disk too, which only a fast drain relieves for good
-		filler := n > 0 && f.size <= c.target/16 // restarts and elections leave such files, which need not split a group
+		filler := n > 0 && f.size <= c.target/16  // restarts and elections leave such files, which need not split a group
 		if compressed += a.compressed; !worthwhile && !filler || n > 0 && compressed > c.target {
 			return n, 0
 		}
