@@ -39,10 +39,14 @@ func keepReading() {
 	header := &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	sets := new([2]unix.CapUserData)
 	_ = unix.Capget(header, &sets[0]) // otherwise none is kept
-	kept := sets[0].Permitted & (1<<unix.CAP_DAC_READ_SEARCH | 1<<unix.CAP_NET_BIND_SERVICE)
+	reading := uintptr(unix.CAP_DAC_READ_SEARCH)
+	if sets[0].Permitted&(1<<reading) == 0 {
+		reading = unix.CAP_DAC_OVERRIDE // Docker grants only this one, which also allows writing
+	}
+	kept := sets[0].Permitted & (1<<reading | 1<<unix.CAP_NET_BIND_SERVICE)
 	*sets = [2]unix.CapUserData{{Effective: kept, Permitted: kept, Inheritable: kept}}
 	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_CAPSET, uintptr(unsafe.Pointer(header)), uintptr(unsafe.Pointer(sets)), 0)
-	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, unix.CAP_DAC_READ_SEARCH, 0, 0, 0)
+	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, reading, 0, 0, 0)
 }
 
 // reclaim gives the user the broker's files that root has left with an earlier version. It never leaves the folder, and skips files with a
