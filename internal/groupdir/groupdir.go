@@ -1,6 +1,7 @@
 package groupdir
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -39,8 +40,17 @@ func CheckRestored(data string) error {
 	return fmt.Errorf("data folder %s holds an unfinished restore; run 'millrace restore' again", data)
 }
 
-// Outgoing names the folder in a group's folder in which backups wait to be sent.
+// Outgoing names the only place in a group's folder that may hold backups. They are hard links that wait to be sent, and a node's start
+// removes them.
 const Outgoing = "outgoing"
+
+// OutgoingPath returns the absolute path for a new backup in [Outgoing]. The caller removes that backup.
+func OutgoingPath(folder string) (string, error) {
+	if err := os.Mkdir(filepath.Join(folder, Outgoing), 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return filepath.Abs(filepath.Join(folder, Outgoing, rand.Text()))
+}
 
 // LostAndFound names the folder that an otherwise empty mount point may have.
 const LostAndFound = "lost+found"

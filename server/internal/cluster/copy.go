@@ -12,8 +12,8 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -64,7 +64,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		return head, err
 	}
 	defer c.close()
-	dir, err := filepath.Abs(r.node.folder.join(store.Outgoing, newID().String()))
+	dir, err := filepath.Abs(r.node.folder.join(groupdir.Outgoing, newID().String()))
 	if err != nil {
 		return head, err
 	}

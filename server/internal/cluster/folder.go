@@ -215,7 +215,7 @@ func Recover(data string) error {
 		if err != nil && !errors.Is(err, ErrMemberFile) {
 			return err
 		}
-		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
+		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(groupdir.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
-	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -143,7 +142,7 @@ func (n *Node) load() (*memberState, error) {
 	}
 	n.setCluster(s.Cluster)
 	n.noteMembership(&s.Membership)
-	_ = os.RemoveAll(n.folder.join(store.Outgoing)) // a killed backup of root's must not prevent the start
+	_ = os.RemoveAll(n.folder.join(groupdir.Outgoing)) // a killed backup of root's must not prevent the start
 	return s, os.RemoveAll(n.folder.join(incomingIndex))
 }
 

@@ -102,7 +102,9 @@ func TestRestorableTimesEndAtGaps(t *testing.T) {
 		"base 2, chunk 3 4, gap 6, chunk 6 6, chunk 7 9, base 8": "2-4 8-9+",
 	} {
 		b := newBackup(t, history)
-		spans, err := b.Spans(t.Context())
+		bases, err := b.Bases(t.Context())
+		must(t, err)
+		spans, err := b.Spans(t.Context(), bases)
 		must(t, err)
 		if report := b.verify(); describe(spans) != want || describe(report.Spans) != want || report.Faults != nil {
 			t.Errorf("%s: listed %s, verified %s with faults %v; want %s", history, describe(spans), describe(report.Spans), report.Faults, want)

@@ -16,13 +16,9 @@ type Span struct {
 	Open bool
 }
 
-// Spans returns the times that the group can be restored to, oldest first. It reads one chunk for each base, so it finds the gaps that the
-// broker has left, but not every object that was lost or damaged later. [Group.Verify] finds those.
-func (g *Group) Spans(ctx context.Context) ([]Span, error) {
-	bases, err := g.Bases(ctx)
-	if err != nil {
-		return nil, err
-	}
+// Spans returns the times that the group can be restored to, oldest first, given its [Group.Bases]. It reads one chunk for each base, so it
+// finds the gaps that the broker has left, but not every object that was lost or damaged later. [Group.Verify] finds those.
+func (g *Group) Spans(ctx context.Context, bases []Base) ([]Span, error) {
 	chunks, gaps, err := g.listLog(ctx)
 	if err != nil {
 		return nil, err

@@ -43,17 +43,13 @@ func (o memberOperator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Backup implements control.Operator.
 func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, error) {
 	m, data := o.member, o.member.node.data
-	count, err := m.groupsToCopy()
+	groups, err := m.groupsToCopy()
 	if err != nil {
 		return control.Backup{}, control.Refused(err)
 	}
-	groups := make([]int, count)
 	if len(groups) == 1 {
 		b, err := m.backupReplica(ctx, 0, to)
 		return backup.Result(b, m.node.version, err)
-	}
-	for i := range groups {
-		groups[i] = i
 	}
 	var leaderless []string
 	done, err := backup.Groups(ctx, data, to, m.node.version, groups, func(group int, to string) (store.Backup, error) {
@@ -63,13 +59,16 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 	return done, err
 }
 
-// groupsToCopy counts the groups that the node knows or has a folder of.
-func (m *member) groupsToCopy() (int, error) {
+// groupsToCopy lists the groups that the node knows or has a folder of.
+func (m *member) groupsToCopy() (groups []int, err error) {
 	present, err := groupdir.List(m.node.data)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	return max(m.groups.Count(), slices.Max(present)+1), nil
+	for group := range max(m.groups.Count(), slices.Max(present)+1) {
+		groups = append(groups, group)
+	}
+	return groups, nil
 }
 
 // sendBackup implements admin.Backup.
@@ -77,9 +76,9 @@ func (m *member) sendBackup(ctx context.Context, to io.Writer) error {
 	return backup.Send(ctx, to, m.node.data, m.node.logger, m.sendGroups)
 }
 
-// sendGroups streams what memberOperator.Backup would write, in the order of [backup.Groups].
+// sendGroups streams what memberOperator.Backup would write.
 func (m *member) sendGroups(ctx context.Context, s *backup.Sender) (done backupstream.Summary, err error) {
-	count, err := m.groupsToCopy()
+	groups, err := m.groupsToCopy()
 	if err != nil {
 		return done, err
 	}
@@ -92,29 +91,21 @@ func (m *member) sendGroups(ctx context.Context, s *backup.Sender) (done backups
 			return b, err
 		}
 	}
-	if count == 1 {
+	if len(groups) == 1 {
 		b, err := source(0)(m.cfg.Name)
 		done.Backup, err = backup.Result(b, m.node.version, err)
 		return done, err
 	}
-	start := time.Now()
-	var problems, leaderless []string
-	for group := 1; group < count && ctx.Err() == nil; group++ {
-		if _, err := m.copyGroup(ctx, group, &leaderless, source(group)); err != nil {
-			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
+	var leaderless []string
+	var known uint64 // the directory's revision just before it is copied
+	done.Backup, err = backup.EachGroup(ctx, m.node.version, groups, func(group int) (store.Backup, error) {
+		if directory := m.directory.Control(); group == 0 && directory != nil {
+			known = directory.State().Revision().Record
 		}
-	}
-	var known uint64
-	if directory := m.directory.Control(); directory != nil {
-		known = directory.State().Revision().Record
-	}
-	b, err := m.copyGroup(ctx, 0, &leaderless, source(0))
-	if done.Backup, err = backup.Result(b, m.node.version, err); err != nil {
-		return done, fmt.Errorf("group 0: %w", err)
-	}
-	done.Time, done.Groups, done.Problems, done.Leaderless = start, count, strings.Join(problems, "; "), strings.Join(leaderless, ", ")
-	done.Outdated = slices.Contains(leaderless, "0") && known > done.Last
-	return done, nil
+		return m.copyGroup(ctx, group, &leaderless, source(group))
+	})
+	done.Leaderless, done.Outdated = strings.Join(leaderless, ", "), slices.Contains(leaderless, "0") && known > done.Last
+	return done, backup.MarkRefused(err)
 }
 
 // sendFrom streams one node's replica of a group. That of another node never touches this node's disk.
@@ -277,7 +268,7 @@ func (m *member) serveBackup(w http.ResponseWriter, r *http.Request) {
 	_ = conn.SetReadDeadline(time.Time{}) // the server's deadlines would end a long answer
 	extend := func() { _ = conn.SetWriteDeadline(time.Now().Add(backupStall)) }
 	var done store.Backup
-	dir, err := store.OutgoingPath(groupdir.Path(m.node.data, group))
+	dir, err := groupdir.OutgoingPath(groupdir.Path(m.node.data, group))
 	if err == nil {
 		defer os.RemoveAll(dir)
 		done, err = m.backupReplica(r.Context(), group, dir)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,25 +24,13 @@ type Backup struct {
 	Time        time.Time   // the backup holds everything confirmed before this time
 }
 
-// Outgoing is the only place within a data folder that may hold backups. They are hard links that wait to be sent, and a node's start
-// removes them.
-const Outgoing = groupdir.Outgoing
-
-// OutgoingPath returns the absolute path for a new backup in [Outgoing]. The caller removes that backup.
-func OutgoingPath(data string) (string, error) {
-	if err := os.Mkdir(filepath.Join(data, Outgoing), 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", err
-	}
-	return filepath.Abs(filepath.Join(data, Outgoing, rand.Text()))
-}
-
-// ClearOutgoing removes the backups that a crash has left in [Outgoing], unless a process has the data folder open.
+// ClearOutgoing removes the backups that a crash has left in [groupdir.Outgoing], unless a process has the data folder open.
 func ClearOutgoing(data string) error {
 	lock, err := lockFolder(data)
 	if err != nil {
 		return nil // the folder is new, or Open will report the cause
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(data, Outgoing)), lock.Close())
+	return errors.Join(os.RemoveAll(filepath.Join(data, groupdir.Outgoing)), lock.Close())
 }
 
 // ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
@@ -79,7 +66,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	if err != nil {
 		s.Scrubber.findMissing()
 	}
-	if err == nil && filepath.Base(filepath.Dir(to)) != Outgoing {
+	if err == nil && filepath.Base(filepath.Dir(to)) != groupdir.Outgoing {
 		s.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
 	return done, err
@@ -151,7 +138,7 @@ func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to 
 	return done, syncFolders(to)
 }
 
-// MakeTarget creates the folder of a backup, or checks that it is empty. It must be outside the data folder, or in [Outgoing]. The returned
+// MakeTarget creates the folder of a backup, or checks that it is empty. It must be outside the data folder, or in [groupdir.Outgoing]. The returned
 // function removes the log and index that a backup put there.
 func MakeTarget(data, to string) (remove func() error, err error) {
 	if !filepath.IsAbs(to) {
@@ -161,7 +148,7 @@ func MakeTarget(data, to string) (remove func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if groupdir.Contains(filepath.Join(data, Outgoing), parent) {
+	if groupdir.Contains(filepath.Join(data, groupdir.Outgoing), parent) {
 		err = checkRoom(filepath.Join(data, "log"), parent)
 	} else if groupdir.Contains(data, filepath.Join(parent, filepath.Base(to))) {
 		err = fmt.Errorf("%s is inside the data folder %s", to, data)

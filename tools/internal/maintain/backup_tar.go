@@ -4,10 +4,8 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -70,7 +68,13 @@ func (b *backup) addStreamed(ctx context.Context, add func(backupstream.File) er
 // addCopied makes a backup of hard links inside the data folder. It opens the files and removes their names before it writes anything, so
 // that a closed pipe or a kill leaves nothing behind.
 func (b *backup) addCopied(ctx context.Context, add func(backupstream.File) error) (m manifest, err error) {
-	dir, err := b.outgoingPath()
+	if _, err := os.Stat(filepath.Join(b.data, "log")); err != nil {
+		return m, err
+	}
+	if err := owner.Become(b.data); err != nil { // the broker must be able to remove what a kill leaves behind
+		return m, err
+	}
+	dir, err := groupdir.OutgoingPath(b.data)
 	if err != nil {
 		return m, err
 	}
@@ -108,19 +112,4 @@ func (b *backup) addCopied(ctx context.Context, add func(backupstream.File) erro
 		}
 	}
 	return m, nil
-}
-
-// outgoingPath returns the path for a backup inside the data folder. The broker must be able to remove what a kill leaves there.
-func (b *backup) outgoingPath() (string, error) {
-	if _, err := os.Stat(filepath.Join(b.data, "log")); err != nil {
-		return "", err
-	}
-	if err := owner.Become(b.data); err != nil {
-		return "", err
-	}
-	path := filepath.Join(b.data, groupdir.Outgoing)
-	if err := os.Mkdir(path, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", err
-	}
-	return filepath.Abs(filepath.Join(path, rand.Text()))
 }

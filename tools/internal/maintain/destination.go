@@ -134,7 +134,7 @@ func isLeftover(name string) bool {
 	return strings.HasPrefix(name, stagingPrefix) || name == "log.unfinished" || name == "index.unfinished" || name == "groups.unfinished"
 }
 
-// removeLeftovers frees the space of staging folders. Those of another user stay, and are in nobody's way.
+// removeLeftovers deletes staging folders. It ignores errors, because a leftover does not block a restore or a start.
 func removeLeftovers(root *os.Root) {
 	entries, _ := fs.ReadDir(root.FS(), ".")
 	for _, entry := range entries {

@@ -109,7 +109,7 @@ func (m *manifest) write(dir string) error {
 	if err := os.Rename(path+".tmp", path); err != nil {
 		return err
 	}
-	return syncFolder(dir)
+	return groupdir.Sync(dir)
 }
 
 func (m *manifest) bytes() (n int64) {
@@ -189,13 +189,4 @@ func copyFile(ctx context.Context, to io.Writer, path string, progress *terminal
 			return crc, n, err
 		}
 	}
-}
-
-func syncFolder(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
 }

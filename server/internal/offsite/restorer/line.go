@@ -39,7 +39,7 @@ func (l *line) readGroups(ctx context.Context, catalog *offsite.Catalog) error {
 	for n, count := 0, slices.Max(append(present, 0))+1; n < min(count, groupdir.Max); n++ {
 		g := &group{Group: catalog.Group(l.ID, n), number: n}
 		if g.bases, g.fault = g.Bases(ctx); g.fault == nil {
-			g.spans, g.fault = g.Spans(ctx)
+			g.spans, g.fault = g.Spans(ctx, g.bases)
 		}
 		if g.fault != nil && !offsite.Unreadable(g.fault) {
 			return g.fault

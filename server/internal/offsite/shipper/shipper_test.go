@@ -12,7 +12,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
-	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -123,7 +122,7 @@ func TestSlowBaseDelaysNoChunkAndYieldsDiskSpace(t *testing.T) {
 		if n.fill(1); n.lastUploaded() != n.broker.Log().Last() {
 			t.Error("the chunks wait for the base")
 		}
-		pending, _ := filepath.Glob(filepath.Join(n.cfg.Data, store.Outgoing, "*"))
+		pending, _ := filepath.Glob(filepath.Join(n.cfg.Data, groupdir.Outgoing, "*"))
 		if len(pending) != 1 {
 			t.Fatalf("the pending bases are %q", pending)
 		}

@@ -50,8 +50,29 @@ func MarkRefused(err error) error {
 	return err
 }
 
-// Groups makes a backup of several groups, and leaves out those above 0 for which copyGroup fails. Group 0 comes last: a restored
+// EachGroup copies several groups, and leaves out those above 0 for which copyGroup fails. Group 0 comes last: a restored
 // group deletes the virtual hosts that the directory lacks, so the directory must not be the older copy.
+func EachGroup(ctx context.Context, version string, groups []int, copyGroup func(group int) (store.Backup, error)) (done control.Backup, err error) {
+	start := time.Now()
+	var problems []string
+	for _, group := range groups[1:] {
+		if _, err := copyGroup(group); err != nil {
+			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
+		}
+		if err := ctx.Err(); err != nil {
+			return done, err
+		}
+	}
+	b, err := copyGroup(0)
+	if err != nil {
+		return done, fmt.Errorf("group 0: %w", err)
+	}
+	done, err = Result(b, version, nil)
+	done.Time, done.Groups, done.Problems = start, slices.Max(groups)+1, strings.Join(problems, "; ")
+	return done, err
+}
+
+// Groups is [EachGroup] for a backup in a folder.
 func Groups(
 	ctx context.Context, data, to, version string, groups []int, copyGroup func(group int, to string) (store.Backup, error),
 ) (done control.Backup, err error) {
@@ -59,7 +80,7 @@ func Groups(
 	if err != nil {
 		return done, control.Refused(err)
 	}
-	parent, start := filepath.Dir(groupdir.Path(to, 1)), time.Now()
+	parent := filepath.Dir(groupdir.Path(to, 1))
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, os.RemoveAll(parent), remove())
@@ -68,31 +89,24 @@ func Groups(
 	if err := os.Mkdir(parent, 0o750); err != nil {
 		return done, err
 	}
-	var problems []string
-	for _, group := range groups[1:] {
+	last := filepath.Join(parent, "0") // a copy needs an empty folder
+	done, err = EachGroup(ctx, version, groups, func(group int) (store.Backup, error) {
+		if group == 0 {
+			return copyGroup(0, last)
+		}
 		b, err := copyGroup(group, groupdir.Path(to, group))
 		if err == nil && b.Last == 0 { // the node has not got its first copy
 			err = cmp.Or(os.RemoveAll(groupdir.Path(to, group)), ErrNoReplica)
 		}
-		if err != nil {
-			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
-		}
-		if err := ctx.Err(); err != nil {
-			return done, err
-		}
-	}
-	last := filepath.Join(parent, "0") // a copy needs an empty folder
-	b, err := copyGroup(0, last)
+		return b, err
+	})
 	if err != nil {
-		return done, fmt.Errorf("group 0: %w", err)
+		return done, err
 	}
 	for _, name := range []string{"index", "log"} {
 		if err := os.Rename(filepath.Join(last, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return done, err
 		}
 	}
-	b.Time = start
-	done, _ = Result(b, version, nil)
-	done.Groups, done.Problems = slices.Max(groups)+1, strings.Join(problems, "; ")
 	return done, errors.Join(os.Remove(last), groupdir.Sync(parent, to, filepath.Dir(to)))
 }

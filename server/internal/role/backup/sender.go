@@ -48,7 +48,7 @@ func Send(ctx context.Context, to io.Writer, data string, logger *slog.Logger, g
 
 // Local sends a group of this node. It is staged as hard links, so that a slow reader does not hold the log.
 func (s *Sender) Local(group int, copyTo func(ctx context.Context, to string) (store.Backup, error)) (done store.Backup, err error) {
-	dir, err := store.OutgoingPath(groupdir.Path(s.data, group))
+	dir, err := groupdir.OutgoingPath(groupdir.Path(s.data, group))
 	if err != nil {
 		return done, err
 	}
@@ -60,7 +60,7 @@ func (s *Sender) Local(group int, copyTo func(ctx context.Context, to string) (s
 		return done, ErrNoReplica
 	}
 	err = eachFile(dir, func(name string, size int64, file io.Reader) error {
-		staged := filepath.Join(groupdir.Path("", group), store.Outgoing, filepath.Base(dir), name)
+		staged := filepath.Join(groupdir.Path("", group), groupdir.Outgoing, filepath.Base(dir), name)
 		return s.add(group, backupstream.File{Reader: file, Name: name, Size: size, Staged: staged})
 	})
 	return done, s.abort(group, err)
