@@ -35,7 +35,7 @@ type broker struct {
 	atRisk time.Duration // the highest age that an unsent record can have reached
 }
 
-// withBroker starts a broker, calls use once it has its first base, and then kills it and deletes its data.
+// withBroker starts a broker, calls use once its backup is complete, and then kills it and deletes its data.
 func (b *bench) withBroker(ctx context.Context, ships bool, use func(*broker) error) (err error) {
 	folder, err := scratch.Make(b.data, scratch.Bench)
 	if err != nil {
@@ -65,9 +65,10 @@ func (b *bench) withBroker(ctx context.Context, ships bool, use func(*broker) er
 	if err := n.Process.AwaitAMQP(ctx, n.AMQP); err != nil {
 		return err
 	}
-	if err := n.await(ctx, func(s api.BackupStatus) bool { return !s.NewestBase.IsZero() }); err != nil {
+	if err := n.await(ctx, func(s api.BackupStatus) bool { return !s.NewestBase.IsZero() && s.OldestUnsent.IsZero() }); err != nil {
 		return err
 	}
+	n.atRisk = 0 // the start is not part of the workload
 	return use(n)
 }
 

@@ -10,13 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 )
 
-// w3 has no warm-up, because all the broker's work counts.
-func w3(messages int) load.Workload {
-	w, _ := load.Find("W3")
-	w.Messages, w.WarmUp = messages, 0
-	return w
-}
-
 func (b *bench) reportRisk(atRisk time.Duration, under string) {
 	b.Target(atRisk <= 10*time.Second, "at most %.1f s were at risk under %s; the target is 10", atRisk.Seconds(), under)
 }
@@ -31,8 +24,8 @@ func (b *bench) paced(ctx context.Context) error {
 	return err
 }
 
-func (b *bench) cost(ctx context.Context) (err error) {
-	b.Table(fmt.Sprintf("W3 with %d messages, until all are shipped: without / with a backup", b.messages),
+func (b *bench) cost(ctx context.Context, w load.Workload) (err error) {
+	b.Table(fmt.Sprintf("%s, until %d messages are shipped: without / with a backup", w.ID, b.messages),
 		"round", "CPU µs per message", "peak MiB without mapped files", "peak MiB with them", "seconds at risk")
 	var ratios []float64
 	var added []int64
@@ -40,7 +33,7 @@ func (b *bench) cost(ctx context.Context) (err error) {
 	for round := range b.rounds {
 		var pair [2]sample
 		for _, i := range []int{round % 2, 1 - round%2} { // neither side is always first
-			if pair[i], err = b.sample(ctx, w3(b.messages), i == 1); err != nil {
+			if pair[i], err = b.sample(ctx, w, i == 1); err != nil {
 				return err
 			}
 		}
@@ -54,13 +47,13 @@ func (b *bench) cost(ctx context.Context) (err error) {
 	ratio, memory := scorecard.Percentile(ratios, 50), scorecard.Percentile(added, 50)
 	b.Target(ratio <= 1.5, "%.2f times the CPU time in the median round; the target is 1.5", ratio)
 	b.Target(memory <= 64<<20, "%d MiB more without mapped files in the median round; the target is 64", memory>>20)
-	b.reportRisk(atRisk, "W3")
+	b.reportRisk(atRisk, w.ID)
 	return nil
 }
 
 // restore times the whole command for a backlog that was published after the base, so that every message is replayed from a chunk.
 func (b *bench) restore(ctx context.Context) error {
-	w := w3(b.messages)
+	w := w3JSON(b.messages)
 	w.Mode, w.QueueName = load.ModePublish, "backlog"
 	return b.withBroker(ctx, true, func(n *broker) error {
 		if err := n.run(ctx, w); err != nil {
@@ -74,7 +67,7 @@ func (b *bench) restore(ctx context.Context) error {
 		}
 		seconds, megabytes := time.Since(began).Seconds(), float64(b.messages)*float64(w.Size.Mean())/1e6
 		fmt.Fprintf(b.Out, "\n%s", out)
-		b.Target(megabytes/seconds >= 100, "%.0f MB of bodies were restored at %.0f MB/s; the target is 100", megabytes, megabytes/seconds)
+		b.Target(megabytes/seconds >= 100, "%.0f MB of JSON were restored at %.0f MB/s; the target is 100", megabytes, megabytes/seconds)
 		return nil
 	})
 }

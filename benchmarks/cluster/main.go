@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -43,17 +41,6 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}, progress: errOut}
 	flags := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	flags.SetOutput(b.progress)
-	only := driver.OnlyFlag(flags, []driver.Part{
-		{Name: "throughput", Measure: b.throughput},
-		{Name: "serial", Measure: b.serial},
-		{Name: "failover", Measure: b.failover},
-		{Name: "rolling", Measure: b.rolling},
-		{Name: "catchup", Measure: b.catchUp},
-		{Name: "elections", Measure: b.elections},
-		{Name: "idle", Measure: b.idle},
-		{Name: "idle-groups", Measure: b.idleGroups},
-		{Name: "groups", Measure: b.groups},
-	})
 	serve := flags.String("serve", "", "more flags of millrace serve, separated by spaces")
 	flags.StringVar(&b.millrace, "millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
@@ -69,22 +56,21 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.IntVar(&b.groupsRate, "groups-rate", 21_000, "groups: messages per second, of all publishers together")
 	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups: number of rounds, in which the sizes take turns")
 	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups: duration of each load")
-	if flags.Parse(args) != nil {
+	parts, ok := driver.Parse(flags, args, []driver.Part{
+		{Name: "throughput", Measure: b.throughput},
+		{Name: "serial", Measure: b.serial},
+		{Name: "failover", Measure: b.failover},
+		{Name: "rolling", Measure: b.rolling},
+		{Name: "catchup", Measure: b.catchUp},
+		{Name: "elections", Measure: b.elections},
+		{Name: "idle", Measure: b.idle},
+		{Name: "idle-groups", Measure: b.idleGroups},
+		{Name: "groups", Measure: b.groups},
+	})
+	if !ok {
 		return driver.ExitFailed
 	}
 	b.serveFlags = strings.Fields(*serve)
-	parts, err := only()
-	if min(b.rounds, b.failovers, b.queued, b.behind, b.catchUpRate, b.groupsRate, b.groupsRounds) <= 0 ||
-		min(b.runTime, b.loadTime, b.idleTime, b.groupsTime) <= 0 {
-		err = errors.Join(err, errors.New("numbers and durations must be positive"))
-	}
-	if flags.NArg() > 0 {
-		err = errors.Join(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
-	}
-	if err != nil {
-		fmt.Fprintln(b.progress, "cluster:", err)
-		return driver.ExitFailed
-	}
 	scratch.Clear(b.data)
 	return driver.Run(ctx, "cluster", parts, &b.Card, errOut, errOut)
 }

@@ -49,12 +49,15 @@ func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *mag
 	most := min(max(allMagazines/w.Producers, leastMagazine), magazineSize)
 	count := len(routes)
 	const around = 80 // what method, header and frames take
-	for typical := w.Size.Mean() + around; count*typical < most || !w.Size.fixed() && count < sizedSlots; {
+	for typical := w.Size.Mean() + around; count*typical < most || count < len(w.Bodies) || !w.Size.fixed() && count < sizedSlots; {
 		count += len(routes)
 	}
 	m := &magazine{stamped: w.stamped(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
 	content := newBody(w.Size.most())
 	for i, size := range w.Size.sample(count) {
+		if len(w.Bodies) > 0 {
+			copy(content, w.Bodies[i%len(w.Bodies)])
+		}
 		buf, s := encode(m.buf, routes[i%len(routes)], content[:size])
 		s.start, s.end = len(m.buf), len(buf)
 		m.buf, m.mostFrames = buf, max(m.mostFrames, s.frames)

@@ -37,6 +37,8 @@ type Workload struct {
 	Persistent bool
 	Headers    amqp.Table // the same in every message
 	Label      *Label     // nil for none
+	// Bodies are sent in turn instead of one fixed pattern, and then Size must be their size. The stamp replaces their first bytes.
+	Bodies [][]byte
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.
 	Window int
 	// Batches has a producer wait for all confirms each time that it has sent a window.

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"runtime"
 	"testing"
 	"time"
@@ -153,5 +154,21 @@ func TestAPunctualThreadIsGivenBackAsItWas(t *testing.T) {
 	before := slack()
 	if punctual()(); slack() != before {
 		t.Errorf("timer slack %d ns, was %d", slack(), before)
+	}
+}
+
+func TestAllGivenBodiesAreSentInTurn(t *testing.T) {
+	t.Parallel()
+	w := &Workload{Size: Bytes(magazineSize), Producers: 1}
+	for _, letter := range []byte("abc") {
+		w.Bodies = append(w.Bodies, bytes.Repeat([]byte{letter}, magazineSize))
+	}
+	m := newMagazine(w, []route{{}}, 0, func(dst []byte, _ route, body []byte) ([]byte, slot) {
+		return append(dst, body...), slot{body: len(dst)}
+	})
+	for i := range 4 {
+		if sent, _ := m.take(1, func(int) stamp { return stamp{} }); !bytes.Equal(sent[stampSize:], w.Bodies[i%3][stampSize:]) {
+			t.Errorf("message %d has the body %.8q", i, sent[stampSize:])
+		}
 	}
 }

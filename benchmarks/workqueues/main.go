@@ -41,13 +41,6 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}}
 	flags := flag.NewFlagSet("workqueues", flag.ContinueOnError)
 	flags.SetOutput(errOut)
-	only := driver.OnlyFlag(flags, []driver.Part{
-		{Name: "cpu", Measure: b.cpu},
-		{Name: "memory", Measure: b.memory},
-		{Name: "due", Measure: b.due},
-		{Name: "selector", Measure: b.selector},
-		{Name: "transactions", Measure: b.transactions},
-	})
 	millrace := flags.String("millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.match, "match", "", "cpu, memory, due: measure only the rows whose name contains this text")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
@@ -56,30 +49,29 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.IntVar(&b.backlog, "backlog", 10_000_000, "memory, due, selector: messages in the queue")
 	flags.IntVar(&b.open, "open", 100_000, "transactions: how many are left open")
 	flags.DurationVar(&b.watch, "watch", 10*time.Second, "due, selector: how long delays are measured")
-	if flags.Parse(args) != nil {
-		return driver.ExitFailed
-	}
-	var err error
-	if b.millrace, err = contender.Parse(*millrace, client.TLS{}); err == nil && (!b.millrace.Started() || *millrace == contender.Itself) {
-		err = fmt.Errorf("-millrace must be the path of an executable, not %q", *millrace)
-	}
-	parts, unknown := only()
-	err = errors.Join(err, unknown)
-	if min(b.rounds, b.messages, b.open) <= 0 || b.watch <= 0 {
-		err = errors.Join(err, errors.New("numbers and durations must be positive"))
-	}
-	if b.backlog < leastBacklog {
-		err = errors.Join(err, fmt.Errorf("-backlog must be at least %d", leastBacklog))
-	}
-	if flags.NArg() > 0 {
-		err = errors.Join(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
-	}
-	if err != nil {
-		fmt.Fprintln(errOut, "workqueues:", err)
+	parts, ok := driver.Parse(flags, args, []driver.Part{
+		{Name: "cpu", Measure: b.cpu},
+		{Name: "memory", Measure: b.memory},
+		{Name: "due", Measure: b.due},
+		{Name: "selector", Measure: b.selector},
+		{Name: "transactions", Measure: b.transactions},
+	}, func() error { return b.checkFlags(*millrace) })
+	if !ok {
 		return driver.ExitFailed
 	}
 	scratch.Clear(b.data)
 	return driver.Run(ctx, "workqueues", parts, &b.Card, errOut, io.Discard)
+}
+
+// checkFlags also sets the executable to measure.
+func (b *bench) checkFlags(millrace string) (err error) {
+	if b.millrace, err = contender.Parse(millrace, client.TLS{}); err == nil && (!b.millrace.Started() || millrace == contender.Itself) {
+		err = fmt.Errorf("-millrace must be the path of an executable, not %q", millrace)
+	}
+	if b.backlog < leastBacklog {
+		err = errors.Join(err, fmt.Errorf("-backlog must be at least %d", leastBacklog))
+	}
+	return err
 }
 
 // wanted reports whether -match selects a row.

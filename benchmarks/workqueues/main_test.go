@@ -31,7 +31,8 @@ func TestPartsRunAtASmallSize(t *testing.T) {
 func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 	for args, want := range map[string]string{
 		"-only cpu,speed":            `unknown part "speed"`,
-		"-rounds 0":                  "must be positive",
+		"-rounds 0":                  "-rounds must be positive",
+		"-watch -1s":                 "-watch must be positive",
 		"-backlog 10":                "must be at least 100000",
 		"-millrace amqp://127.0.0.1": "must be the path of an executable",
 		"cpu":                        `unexpected argument "cpu"`,

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -36,23 +37,40 @@ type Part struct {
 	Measure func(context.Context) error
 }
 
-// OnlyFlag declares -only. The result returns the parts that it names, once the flags are parsed.
-func OnlyFlag(flags *flag.FlagSet, parts []Part) func() ([]Part, error) {
+// Parse adds -only to the flags, parses args, and returns the chosen parts. Numbers and durations must be positive, and the program's own
+// checks must pass. Otherwise Parse writes all faults to the flags' output, and reports false.
+func Parse(flags *flag.FlagSet, args []string, parts []Part, checks ...func() error) (chosen []Part, ok bool) {
 	var names []string
 	for _, p := range parts {
 		names = append(names, p.Name)
 	}
 	only := flags.String("only", strings.Join(names, ","), "parts to measure")
-	return func() (chosen []Part, err error) {
-		for name := range strings.SplitSeq(*only, ",") {
-			if i := slices.Index(names, name); i >= 0 {
-				chosen = append(chosen, parts[i])
-			} else {
-				err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
-			}
-		}
-		return chosen, err
+	if flags.Parse(args) != nil {
+		return nil, false
 	}
+	var err error
+	for name := range strings.SplitSeq(*only, ",") {
+		if i := slices.Index(names, name); i >= 0 {
+			chosen = append(chosen, parts[i])
+		} else {
+			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
+		}
+	}
+	flags.Visit(func(f *flag.Flag) {
+		if value := reflect.Indirect(reflect.ValueOf(f.Value)); value.CanInt() && value.Int() <= 0 {
+			err = errors.Join(err, fmt.Errorf("-%s must be positive", f.Name))
+		}
+	})
+	if flags.NArg() > 0 {
+		err = errors.Join(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
+	}
+	for _, check := range checks {
+		err = errors.Join(err, check())
+	}
+	if err != nil {
+		fmt.Fprintf(flags.Output(), "%s: %v\n", flags.Name(), err)
+	}
+	return chosen, err == nil
 }
 
 // Run measures the parts, which report to card, and returns the exit code. It writes errors to errOut, and durations to timings.
