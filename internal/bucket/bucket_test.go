@@ -139,10 +139,7 @@ var contract = map[string]func(*testing.T, Bucket){
 		_, err = b.Folders(ctx, "")
 		wantError(t, err, "canceled")
 	},
-	"the check leaves nothing": func(t *testing.T, b Bucket) {
-		must(t, Check(t.Context(), b))
-		wantNames(t, b, "", "")
-	},
+	"the check passes": func(t *testing.T, b Bucket) { must(t, Check(t.Context(), b)) },
 	"names stay inside": func(t *testing.T, b Bucket) {
 		for _, name := range []string{"", ".", "../x", "a//b"} {
 			_, err := b.Get(t.Context(), name)

@@ -18,6 +18,7 @@ func TestLeftoversOfACrashAreHiddenAndRemoved(t *testing.T) {
 	must(t, os.Chtimes("object", old, old))
 	wantNames(t, b, "", "", "object")
 
+	must(t, Check(t.Context(), b)) // it must leave no file either
 	must(t, b.Put(t.Context(), "a/b/c", nil))
 	must(t, b.Delete(t.Context(), "a/b/c"))
 	if left, _ := filepath.Glob("*"); !slices.Equal(left, []string{scratchPrefix + "writing", "object"}) {

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -156,4 +157,29 @@ func TestKeysComeFromTheFileOrTheEnvironment(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "variable")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
 	must(t, open(t, "s3://backups", Config{}).Put(t.Context(), "a", nil))
+}
+
+// No other test may verify a certificate, because a process reads SSL_CERT_FILE only once.
+func TestHTTPSTrustsAPrivateCAAndChecksTheName(t *testing.T) {
+	data := strings.Repeat("data", 50_000)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			http.ServeContent(w, r, "", time.Now(), strings.NewReader(data))
+		} else if got, _ := io.ReadAll(r.Body); string(got) != data || r.Header.Get("X-Amz-Content-Sha256") != "UNSIGNED-PAYLOAD" {
+			t.Errorf("want the plain data without a SHA-256, got %d bytes with %v", len(got), r.Header)
+		}
+	}))
+	defer server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	t.Setenv("SSL_CERT_FILE", ca)
+	at := func(endpoint string) Bucket {
+		return open(t, "s3://backups", Config{Endpoint: endpoint, Region: "us-east-1", AccessKey: "key", SecretKey: secret})
+	}
+
+	must(t, at(server.URL).Put(t.Context(), "a", []byte(data)))
+	if got, err := at(server.URL).Get(t.Context(), "a"); string(got) != data {
+		t.Errorf("got %d bytes and error %v", len(got), err)
+	}
+	wantError(t, Check(t.Context(), at(strings.Replace(server.URL, "127.0.0.1", "localhost", 1))), "failed to verify certificate")
 }
