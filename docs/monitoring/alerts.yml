@@ -143,8 +143,9 @@ groups:
           description: "'millrace transaction ls' lists them. Check the producer or the transaction manager before you decide them by hand."
 
       # The age of the newest backed-up record would raise an alert on an idle broker.
+      # A node's groups share one target, so they share one alert.
       - alert: MillraceBackupBehind
-        expr: millrace_backup_oldest_unsent_age_seconds{job="millrace"} > 300
+        expr: max without (raft_group) (millrace_backup_oldest_unsent_age_seconds{job="millrace"}) > 300
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -152,7 +153,7 @@ groups:
           description: "'millrace attention' shows the cause. Check the target's credentials and free space, and the network to it."
 
       - alert: MillraceBackupNeedsBase
-        expr: millrace_backup_needs_base{job="millrace"} == 1
+        expr: max without (raft_group) (millrace_backup_needs_base{job="millrace"}) == 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -160,7 +161,7 @@ groups:
           description: "It has no base backup yet, or none since a gap. 'millrace attention' shows whether the upload fails."
 
       - alert: MillraceBackupFailing
-        expr: millrace_backup_failing{job="millrace"} == 1
+        expr: max without (raft_group) (millrace_backup_failing{job="millrace"} unless millrace_backup_stopped{job="millrace"} == 1) == 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -168,7 +169,7 @@ groups:
           description: "'millrace attention' shows the cause."
 
       - alert: MillraceBackupStopped
-        expr: millrace_backup_stopped{job="millrace"} == 1
+        expr: max without (raft_group) (millrace_backup_stopped{job="millrace"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -215,7 +215,9 @@ tests:
       - {series: 'millrace_backup_oldest_unsent_age_seconds{job="millrace",instance="idle"}', values: '0x40'}
       - {series: 'millrace_backup_needs_base{job="millrace",instance="idle"}', values: '1x5 0x34'}
       - {series: 'millrace_backup_oldest_unsent_age_seconds{job="millrace",instance="a"}', values: '0+60x40'}
-      - {series: 'millrace_backup_failing{job="millrace",instance="a"}', values: '1x40'}
+      - {series: 'millrace_backup_failing{job="millrace",instance="a",raft_group="0"}', values: '1x40'}
+      - {series: 'millrace_backup_failing{job="millrace",instance="a",raft_group="1"}', values: '1x40'}
+      - {series: 'millrace_backup_failing{job="millrace",instance="c"}', values: '1x40'}
       - {series: 'millrace_backup_needs_base{job="millrace",instance="b"}', values: '1x40'}
       - {series: 'millrace_backup_stopped{job="millrace",instance="c"}', values: '0x20 1x19'}
     promql_expr_test:
