@@ -49,7 +49,7 @@ func (c *cluster) setUpBackup(ctx context.Context) (err error) {
 // breakBucket begins an outage, and lets it last until each group has tried an upload. Clients must not notice it.
 func (r *run) breakBucket(outages ...seaweed.Outage) {
 	outage := outages[r.rand.IntN(len(outages))]
-	r.note("break the bucket: outage %d", outage)
+	r.note("break the bucket: %v", outage)
 	r.store.SetOutage(outage)
 	r.pause(10*time.Second, 12*time.Second)
 	r.awaitService()

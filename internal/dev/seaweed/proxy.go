@@ -23,6 +23,10 @@ const (
 	LostReplies         // puts are carried out, and then their connections close
 )
 
+func (o Outage) String() string {
+	return [...]string{"none", "disconnected", "overloaded", "hanging", "lost replies"}[o]
+}
+
 // A proxy passes requests to the store's Unix socket, which needs no route into the namespace.
 type proxy struct {
 	socket string
