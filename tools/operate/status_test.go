@@ -11,6 +11,7 @@ func TestStatusShowsTheAgeOfTheBackup(t *testing.T) {
 		"4s behind; newest record 9s old":  {"newest_record_age_seconds": 9, "oldest_unsent_age_seconds": 4, "newest_base_age_seconds": 9},
 		"no base backup yet":               {},
 		"failing":                          {"problem": "wrong key"},
+		"has a gap":                        {"gap": true, "newest_base_age_seconds": 9},
 		"STOPPED":                          {"stopped": true},
 	} {
 		backup["target"] = "s3://b/p"
