@@ -123,7 +123,8 @@ func findingsText(findings []api.Finding, t terminal.Terminal) string {
 func attentionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "attention", Short: "list current problems and how to fix them",
-		Long: "List current problems and how to fix them. The exit code is 1 if a problem is urgent: clients are blocked or soon will be,\nor one more node failure would stop the cluster.",
+		Long: "List current problems and how to fix them. The exit code is 1 if a problem is urgent: clients are blocked or soon will be,\n" +
+			"one more node failure would stop the cluster, or the continuous backup has stopped or is over an hour behind.",
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)

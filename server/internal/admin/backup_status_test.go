@@ -17,22 +17,26 @@ func (f *fixture) setBackup(s api.BackupStatus) {
 func TestBackupNeedsAttentionOnlyIfSomethingIsAtRisk(t *testing.T) {
 	f := newFixture(t)
 	f.addUser("tenant", []string{"policymaker"}, "/")
-	old := time.Now().Add(-time.Hour)
+	recent, old := time.Now().Add(-5*time.Minute), time.Now().Add(-2*time.Hour)
 	for s, want := range map[api.BackupStatus]string{
 		{NewestBase: old, NewestRecord: old}:                           "",
 		{NewestBase: old, NewestRecord: old, OldestUnsent: time.Now()}: "",
-		{NewestBase: old, OldestUnsent: old}:                           "backup-behind",
+		{NewestBase: old, OldestUnsent: old}:                           "backup-behind, urgent",
+		{NewestBase: old, OldestUnsent: recent}:                        "backup-behind",
+		{OldestUnsent: old, Problem: "denied"}:                         "backup-no-base, urgent",
 		{NewestRecord: old}:                                            "backup-no-base",
 		{NewestBase: old, Gap: true}:                                   "backup-gap",
 		{NewestBase: old, Problem: "denied"}:                           "backup-fault",
-		{Problem: "denied", Stopped: true}:                             "backup-stopped",
+		{Problem: "denied", Stopped: true}:                             "backup-stopped, urgent",
 	} {
 		f.setBackup(s)
 		f.user = "guest"
 		got := ""
 		for _, found := range get[[]api.Finding](f, "/api/attention") {
 			if strings.HasPrefix(found.Kind, "backup") && strings.Contains(found.Text, s.Problem) {
-				got += found.Kind
+				if got += found.Kind; found.Urgent {
+					got += ", urgent"
+				}
 			}
 		}
 		if got != want {

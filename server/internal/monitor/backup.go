@@ -7,8 +7,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 )
 
-// maxUnsentSeconds is how long a record may wait for the backup before that is reported.
-const maxUnsentSeconds = 60
+// A record may wait this long for the backup before that is reported, and before it is urgent. Retries never fix some causes, such as
+// revoked credentials.
+const (
+	maxUnsentSeconds    = 60
+	urgentUnsentSeconds = 3600
+)
 
 // WatchBackup sets the source of [Monitor.Backup], which must not wait for the target. Call it before the monitor is shared, and only
 // if there is a continuous backup.
@@ -47,6 +51,7 @@ func (m *Monitor) backupFindings() []Finding {
 	default:
 		return nil
 	}
+	f.Urgent = s.Stopped || s.OldestUnsentAge != nil && *s.OldestUnsentAge > urgentUnsentSeconds
 	f.Text = fmt.Sprintf("the backup to %s %s", s.Target, f.Text)
 	if s.NewestRecordAge != nil {
 		f.Text += fmt.Sprintf("; its newest record is %v old", time.Duration(*s.NewestRecordAge)*time.Second)
