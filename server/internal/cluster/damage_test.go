@@ -1,10 +1,12 @@
 package cluster_test
 
 import (
+	"crypto/rand"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // awaitLogged waits until some node has logged a text.
@@ -42,6 +44,54 @@ func TestFollowerFindsDamageThatNobodyReads(t *testing.T) {
 				s.awaitLogged("this node's data is damaged")
 				s.awaitHealthy()
 				s.awaitEqual()
+				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
+				s.wantContents(want...)
+			})
+		})
+	}
+}
+
+// A compressed file has no batches, so the others cannot send the damaged parts.
+func TestNodeGetsACopyIfTheOthersHaveCompressedItsDamagedSegment(t *testing.T) {
+	for name, withIndex := range map[string]bool{"found by the background check": true, "found at the start": false} {
+		t.Run(name, func(t *testing.T) {
+			running(t, func(s *sim) {
+				s.leader().sendBacklog()
+				noise := make([]byte, 60<<10) // it cannot be compressed, so the segments before it do not wait for more
+				rand.Read(noise)
+				s.leader().send(string(noise))
+				s.leader().sendBacklog()
+				want, m := s.contents(), s.others(s.leader())[0]
+				id := m.id()
+				for _, each := range s.machines {
+					each.kill()
+				}
+				path, _ := m.linkOf("order 9 ")
+				pass(2 * time.Hour)
+				for _, other := range s.others(m) {
+					other.start()
+				}
+				pass(time.Minute)
+				for _, other := range s.others(m) {
+					s.await("compression", func() bool {
+						_, err := os.Stat(filepath.Join(other.data, "log", filepath.Base(path)))
+						return err != nil
+					})
+				}
+				data, err := os.ReadFile(path)
+				s.must(err)
+				clear(data[8<<10 : 18<<10]) // more than a batch
+				s.must(os.WriteFile(path, data, 0o640))
+				if !withIndex {
+					s.must(os.RemoveAll(filepath.Join(m.data, "index")))
+				}
+				m.start()
+				m.awaitSetAside()
+				s.awaitHealthy()
+				s.awaitEqual()
+				if m.verify(); m.id() == id {
+					t.Error("the node has its old id")
+				}
 				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
 				s.wantContents(want...)
 			})
