@@ -32,7 +32,7 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 	}
 }
 
-// awaitLine waits until the backup has so many lines, each the child of the previous, and the last can restore all groups.
+// awaitLine waits until the backup has count lines. The newest must be the child of the previous one, and be able to restore all groups.
 func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id string) {
 	t.Helper()
 	eventually(t, func() error {

@@ -27,7 +27,7 @@ func TestTheServiceIsBackedUpAndRestoredAsInTheCookbook(t *testing.T) {
 	m.install(release(t).deb)
 	asRoot := func(script string) {
 		t.Helper()
-		m.run("systemctl", "reset-failed", "millrace") // or systemd refuses so many starts
+		m.run("systemctl", "reset-failed", "millrace") // resets systemd's start rate limit
 		m.run("bash", "-euc", "set -o pipefail; export MILLRACE_DATA=/var/lib/millrace\n"+script)
 		if others := m.run("find", "/var/lib/millrace", "-ignore_readdir_race", "!", "-user", "millrace", "!", "-name", "lost+found"); others != "" {
 			t.Fatalf("after %s\nthe service does not own:\n%s", script, others)

@@ -13,7 +13,8 @@ import (
 // A restored broker has the bridges of the original, which may still be running. So its virtual hosts with bridges begin paused. They have
 // no runners, and so neither links nor cleanups. A pause never begins while a supervisor runs.
 
-// pauseKey is in the client state of a paused virtual host, which is replicated but is no part of the definitions.
+// pauseKey is in the client state of a paused virtual host, which is replicated but is no part of the definitions. It needs no check
+// of the feature level: it is stored only before a node founds a cluster, which begins at that node's level and so refuses older versions.
 var pauseKey = schema.BridgePause.Key("restored")
 
 // IsPaused reports whether the bridges of a virtual host wait for [Supervisor.EndPause].

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// A pass appraises only so many files, because a start may find thousands.
+	// samplesPerPass limits the files whose compressed size one pass estimates. After a start, thousands may need an estimate.
 	samplesPerPass = 32
 	samplePause    = time.Second
 	// coldRetry is the pause after a compression that was given up. It doubles with each failure, up to coldAge.

@@ -8,7 +8,7 @@ import (
 const (
 	// coldAge is the age from which a live segment is compressed.
 	coldAge = time.Hour
-	// One compaction of cold segments reads at most so much. That bounds its memory, and the time for which dead files wait.
+	// These limit the input of one compression. That bounds its memory, and how long it delays the compaction of dead files.
 	maxColdBytes   = 512 << 20
 	maxColdRecords = 1 << 20
 	// never is a delay that needs no timer.
