@@ -176,6 +176,14 @@ groups:
           summary: "The backup of {{ $labels.instance }} has stopped"
           description: "'millrace attention' shows the cause. Fix it or choose another --backup-to, then restart the broker."
 
+      - alert: MillraceBackupMissing
+        expr: max by (raft_group) (max_over_time(millrace_backup_stopped{job="millrace"}[1d])) unless on (raft_group) millrace_backup_stopped{job="millrace"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A continuous backup that ran in the last day no longer reports"
+          description: "Check that every node is up and runs with --backup-to."
+
       - alert: MillraceBridgeDown
         expr: millrace_bridge_up{job="millrace"} == 0
         for: 5m

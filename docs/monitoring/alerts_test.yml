@@ -220,6 +220,7 @@ tests:
       - {series: 'millrace_backup_failing{job="millrace",instance="c"}', values: '1x40'}
       - {series: 'millrace_backup_needs_base{job="millrace",instance="b"}', values: '1x40'}
       - {series: 'millrace_backup_stopped{job="millrace",instance="c"}', values: '0x20 1x19'}
+      - {series: 'millrace_backup_stopped{job="millrace",instance="d",raft_group="2"}', values: '0x10 stale'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
@@ -229,5 +230,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceBackupBehind",instance="a"}', value: 1}
           - {labels: '{alertname="MillraceBackupFailing",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceBackupMissing"}', value: 1}
           - {labels: '{alertname="MillraceBackupNeedsBase",instance="b"}', value: 1}
           - {labels: '{alertname="MillraceBackupStopped",instance="c"}', value: 1}

@@ -47,7 +47,7 @@ func (m *Monitor) backupFindings() []Finding {
 	case s.OldestUnsentAge != nil && *s.OldestUnsentAge > maxUnsentSeconds:
 		f.Kind, f.Text = BackupBehind, fmt.Sprintf("is %v behind", time.Duration(*s.OldestUnsentAge)*time.Second)
 	case s.Problem != "":
-		f.Kind, f.Text = BackupFault, "has a fault"
+		f.Kind, f.Text = BackupFault, "is failing"
 	default:
 		return nil
 	}

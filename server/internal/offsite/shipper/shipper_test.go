@@ -64,6 +64,10 @@ func TestStopUploadsTheTailButDoesNotWaitLong(t *testing.T) {
 		}
 		n.bucket.stallsChunks.Store(true)
 		n.start()
+		must(t, n.write(1))
+		if pass(10 * time.Second); n.lastUploaded() >= n.broker.Log().Last() {
+			t.Fatal("the upload has not stalled")
+		}
 		began := time.Now()
 		if n.stop(); time.Since(began) > 4*time.Second {
 			t.Errorf("the stop took %v", time.Since(began))
