@@ -11,7 +11,6 @@ type Config struct {
 	Location string // s3://BUCKET/PREFIX or a folder
 	KeyFile  string
 	Line     string // if set, other lines are ignored
-	Command  string // as the user gave it, for advice that adds a flag
 	Warn     func(format string, args ...any)
 	// Progress begins a step. total is negative if unknown.
 	Progress func(step string, total int64, unit string) Progress

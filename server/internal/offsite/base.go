@@ -18,6 +18,7 @@ type Base struct {
 	Time    time.Time   `json:"time"`    // of that record's batch: the earliest time that the base can restore
 	Created time.Time   `json:"created"` // when the copy was made
 	Groups  int         `json:"groups"`  // in the cluster at that time; 1 on a single node
+	Whole   bool        `json:"whole"`   // its log has every record from record 1 on
 	Files   []File      `json:"files"`
 }
 

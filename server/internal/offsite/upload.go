@@ -19,7 +19,7 @@ import (
 const partBytes = 4 << 20
 
 // UploadFiles uploads a folder that Store.Backup has made. It skips the parts that the newest base or an unfinished attempt has uploaded.
-// The caller sets the result's Created and Groups, and passes it to [Group.PutBase]; the folder is no longer needed for that.
+// The caller sets the result's Created, Groups and Whole, and passes it to [Group.PutBase], which does not need the folder.
 func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
 	base, err := describeLog(filepath.Join(dir, "log"))
 	if err != nil {

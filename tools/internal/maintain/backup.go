@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -100,8 +99,7 @@ func (b *backup) describe(done backupstream.Summary, files []backupFile) (m mani
 		return m, err
 	}
 	for n := range groupdir.Max {
-		log := logscan.LogDir(groupdir.Path("", n))
-		if n == 0 || slices.ContainsFunc(files, func(f backupFile) bool { return strings.HasPrefix(f.Name, log) }) {
+		if n == 0 || m.hasFolder(logscan.LogDir(groupdir.Path("", n))) {
 			m.Groups = append(m.Groups, n)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
@@ -79,6 +80,10 @@ func (b *backup) fill(ctx context.Context, to string, existed bool) (done backup
 	var failure error
 	if b.running() {
 		done, files, failure = b.receive(ctx, to, existed)
+		if b.remote != nil && errors.Is(failure, backupstream.ErrBroken) && removeBackup(to, existed) == nil {
+			display.Warn(b.command, "trying once more: %v", failure) // if a peer was lost, the broker now asks another
+			return b.receive(ctx, to, existed)
+		}
 		if b.socket == nil || !errors.Is(failure, errNoStream) && !errors.Is(failure, backupstream.ErrBroken) {
 			return done, files, failure
 		}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
@@ -38,6 +39,23 @@ func TestABrokenStreamLeavesNoBackup(t *testing.T) {
 		if left, _ := os.ReadDir(dir); !errors.Is(err, backupstream.ErrBroken) || len(left) > 0 || strings.Contains(out.String(), manifestName) {
 			t.Errorf("%s: the error %v left %v", to, err, left)
 		}
+	}
+}
+
+func TestARemoteBackupSurvivesOneBrokenStream(t *testing.T) {
+	var asked atomic.Bool
+	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		stream := backupstream.NewWriter(w)
+		_ = stream.Add(backupstream.File{Reader: strings.NewReader("x"), Name: "log/1.seg", Size: 1})
+		if asked.Swap(true) {
+			_ = stream.Finish(backupstream.Summary{})
+		}
+	}))
+	defer broker.Close()
+	dir := t.TempDir()
+	err := runBackup(t, io.Discard, dir, "--url", broker.URL)
+	if m, _ := readManifest(dir); err != nil || len(m.Files) != 1 {
+		t.Errorf("the backup has %v after the error %v", m.Files, err)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
@@ -119,6 +121,10 @@ func (m *manifest) bytes() (n int64) {
 	return n
 }
 
+func (m *manifest) hasFolder(name string) bool {
+	return slices.ContainsFunc(m.Files, func(f backupFile) bool { return strings.HasPrefix(f.Name, name+"/") })
+}
+
 // listFiles lists the files of a backup's folder, without their checksums.
 func listFiles(dir string) (files []backupFile, err error) {
 	err = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -140,11 +146,14 @@ func listFiles(dir string) (files []backupFile, err error) {
 // sum fills in the checksums of the files.
 func (m *manifest) sum(ctx context.Context, dir string, progress *terminal.Progress) error {
 	for i, f := range m.Files {
-		crc, _, err := copyFile(ctx, io.Discard, filepath.Join(dir, f.Name), progress)
+		file, err := os.Open(filepath.Join(dir, f.Name))
 		if err != nil {
 			return err
 		}
-		m.Files[i].CRC = fmt.Sprintf("%08x", crc)
+		m.Files[i], err = checksum(ctx, f.Name, file, progress)
+		if err := errors.Join(err, file.Close()); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -163,30 +172,19 @@ func listing(ctx context.Context, files *[]backupFile, progress *terminal.Progre
 	}
 }
 
-// copyFile copies a file to a writer, and returns its checksum and length.
-func copyFile(ctx context.Context, to io.Writer, path string, progress *terminal.Progress) (crc uint32, n int64, err error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return 0, 0, err
+// checksum reads a file to its end, and describes it.
+func checksum(ctx context.Context, name string, from io.Reader, progress *terminal.Progress) (f backupFile, err error) {
+	sum, buffer := crc32.New(crc32.MakeTable(crc32.Castagnoli)), make([]byte, 256<<10)
+	for err == nil && ctx.Err() == nil {
+		var n int
+		n, err = from.Read(buffer)
+		sum.Write(buffer[:n])
+		f.Bytes += int64(n)
+		progress.Add(int64(n))
 	}
-	defer file.Close()
-	buffer := make([]byte, 1<<20)
-	for {
-		if err := ctx.Err(); err != nil {
-			return crc, n, err
-		}
-		got, err := file.Read(buffer)
-		crc = crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), buffer[:got])
-		n += int64(got)
-		progress.Add(int64(got))
-		if _, err := to.Write(buffer[:got]); err != nil {
-			return crc, n, err
-		}
-		if err == io.EOF {
-			return crc, n, nil
-		}
-		if err != nil {
-			return crc, n, err
-		}
+	if err != nil && err != io.EOF {
+		return f, err
 	}
+	f.Name, f.CRC = name, fmt.Sprintf("%08x", sum.Sum32())
+	return f, ctx.Err()
 }

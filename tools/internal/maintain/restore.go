@@ -9,13 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // RestoreCommand is 'millrace restore'.
@@ -45,11 +43,14 @@ one unbroken history; a restored broker begins a new one.`,
 	force := logscan.ForceFlag(c, "move the old contents to DIR.before-TIME, or else DIR/before-TIME; nothing is deleted")
 	options := restoreFlags(c, offline, asJSON)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r := restore{from: args[0], destination: destination{data: *data, force: *force, command: c}}
-		if handled, err := options.run(r.from, r.destination); handled {
+		if in, ok := c.InOrStdin().(*os.File); ok && args[0] == "-" && terminal.Of(in).IsTerminal() {
+			return command.Usagef("standard input is a terminal; redirect it from a backup")
+		}
+		to := destination{data: *data, force: *force, command: c}
+		if handled, err := options.run(args[0], to); handled {
 			return err
 		}
-		m, err := r.run(c.Context())
+		m, err := restoreOneOff(c, args[0], to)
 		if err != nil {
 			return err
 		}
@@ -65,78 +66,54 @@ one unbroken history; a restored broker begins a new one.`,
 		if err != nil {
 			return err
 		}
-		err = r.verify(0)
-		for _, n := range m.Groups {
-			if n > 0 {
-				err = cmp.Or(r.verify(n), err)
-			}
+		faults, err := verifyLogs(c, *data, m.Groups) // the log had these at the time of the backup
+		for _, fault := range faults {
+			_ = display.Printf(out, "%s\n", fault) // as text even with --json, like earlier releases
+			err = cmp.Or(err, command.ErrFaults)
 		}
 		return err
 	}
 	return c
 }
 
-// restore is one run of 'millrace restore'.
-type restore struct {
-	from string
-	destination
-}
-
-func (r *restore) run(ctx context.Context) (m manifest, err error) {
-	if r.from == "-" {
-		in := r.command.InOrStdin()
-		if file, ok := in.(*os.File); ok && terminal.Of(file).IsTerminal() {
-			return m, command.Usage(errors.New("standard input is a terminal; redirect it from a backup"))
-		}
-		return r.fromArchive(ctx, "standard input", in)
-	}
-	if info, err := os.Stat(r.from); err == nil && !info.IsDir() {
-		file, err := os.Open(r.from)
-		if err != nil {
-			return m, err
-		}
-		defer file.Close()
-		return r.fromArchive(ctx, r.from, file)
-	}
-	if m, err = readManifest(r.from); err != nil {
+func restoreOneOff(c *cobra.Command, from string, to destination) (m manifest, err error) {
+	if isArchive(from) {
+		err = to.fill(func(staging string) (err error) {
+			m, err = readArchive(c, from, staging)
+			return err
+		})
 		return m, err
 	}
-	return m, r.fill(func(staging string) error {
-		progress := terminal.NewProgress(r.command.ErrOrStderr(), "restore", m.bytes(), terminal.Bytes)
+	if m, err = readManifest(from); err != nil {
+		return m, err
+	}
+	return m, to.fill(func(staging string) error {
+		progress := terminal.NewProgress(c.ErrOrStderr(), "restore", m.bytes(), terminal.Bytes)
 		defer progress.Close()
-		return unpacker{r.from, staging, progress}.folder(ctx, m)
+		return unpacker{from, staging, progress}.folder(c.Context(), m)
 	})
 }
 
-func (r *restore) fromArchive(ctx context.Context, name string, in io.Reader) (m manifest, err error) {
-	err = r.fill(func(staging string) (err error) {
-		// Ctrl-C can end a read of this pipe, but not one of standard input.
-		archive, feed := io.Pipe()
-		defer archive.Close()
-		defer context.AfterFunc(ctx, func() { feed.CloseWithError(ctx.Err()) })()
-		go func() {
-			_, err := io.Copy(feed, in)
-			feed.CloseWithError(err)
-		}()
-		progress := terminal.NewProgress(r.command.ErrOrStderr(), "restore", -1, terminal.Bytes)
-		defer progress.Close()
-		m, err = unpacker{name, staging, progress}.archive(ctx, archive)
-		return err
-	})
-	return m, err
-}
-
-// verify reports the faults that the log already had at the time of the backup.
-func (r *restore) verify(group int) error {
-	report, err := wal.Verify(logscan.LogDir(groupdir.Path(r.data, group)))
-	if err != nil {
-		return err
+// readArchive checks a tar archive, and extracts it unless to is "".
+func readArchive(c *cobra.Command, from, to string) (manifest, error) {
+	ctx, name, in := c.Context(), "standard input", c.InOrStdin()
+	if from != "-" {
+		file, err := os.Open(from)
+		if err != nil {
+			return manifest{}, err
+		}
+		defer file.Close()
+		name, in = from, file
 	}
-	for _, fault := range report.Faults {
-		_ = display.Printf(r.command.OutOrStdout(), "%s\n", fault)
-	}
-	if len(report.Faults) > 0 {
-		return command.ErrFaults
-	}
-	return nil
+	// Ctrl-C can end a read of this pipe, but not one of standard input.
+	archive, feed := io.Pipe()
+	defer archive.Close()
+	defer context.AfterFunc(ctx, func() { feed.CloseWithError(ctx.Err()) })()
+	go func() {
+		_, err := io.Copy(feed, in)
+		feed.CloseWithError(err)
+	}()
+	progress := terminal.NewProgress(c.ErrOrStderr(), "archive", -1, terminal.Bytes)
+	defer progress.Close()
+	return unpacker{name, to, progress}.archive(ctx, archive)
 }

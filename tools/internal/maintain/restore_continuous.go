@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -85,7 +85,7 @@ func (o *restoreOptions) continuous(from string, to destination) error {
 		return errors.New("this program cannot read continuous backups")
 	}
 	source, err := o.offline.OpenContinuous(restoring.Config{
-		Location: from, KeyFile: o.keyFile, Line: o.line, Command: o.commandLine(from),
+		Location: from, KeyFile: o.keyFile, Line: o.line,
 		Warn: func(format string, args ...any) { display.Warn(c, format, args...) },
 		Progress: func(step string, total int64, unit string) restoring.Progress {
 			return terminal.NewProgress(c.ErrOrStderr(), step, total, terminal.Unit(unit))
@@ -118,18 +118,6 @@ func (o *restoreOptions) continuous(from string, to destination) error {
 		return err
 	}
 	return o.afterRestore(to.data, result)
-}
-
-// commandLine returns the command in a form that can be pasted into a shell.
-func (o *restoreOptions) commandLine(from string) string {
-	quote := func(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
-	line := o.command.CommandPath() + " " + quote(from)
-	o.command.Flags().Visit(func(f *pflag.Flag) {
-		if line += " --" + f.Name; f.Value.String() != f.NoOptDefVal || f.NoOptDefVal == "" {
-			line += "=" + quote(f.Value.String())
-		}
-	})
-	return line
 }
 
 // times parses --since and --until. An empty value is an error: an unset shell variable must not restore the mistake to be undone.
@@ -165,14 +153,32 @@ func (o *restoreOptions) printResult(data string, result restoring.Result) error
 			verb = "would restore"
 		}
 		fmt.Fprintf(&text, "%s: %s%s up to record %d of %s, %d bytes\n", data, label, verb, g.Last, display.Time(g.Time), g.Bytes)
-		if g.EndsEarly && o.until != "" { // otherwise the source has warned
-			display.Warn(o.command, "%sthe backup ends at %s, before --until: either nothing happened later, or it was not backed up", label, display.Time(g.Time))
-		}
+	}
+	if note := earlyEnds(result.Groups); note != "" {
+		display.Warn(o.command, "%s", note)
 	}
 	if *o.asJSON {
 		return display.JSON(o.command.OutOrStdout(), result)
 	}
 	return display.Print(o.command.OutOrStdout(), text.String())
+}
+
+// earlyEnds returns one sentence about the groups that end early, or "".
+func earlyEnds(groups []restoring.Group) string {
+	var early []int
+	for _, g := range groups {
+		if g.EndsEarly {
+			early = append(early, g.Group)
+		}
+	}
+	switch len(early) {
+	case 0:
+		return ""
+	case len(groups):
+		newest := slices.MaxFunc(groups, func(a, b restoring.Group) int { return a.Time.Compare(b.Time) })
+		return "the backup ends at " + display.Time(newest.Time) + ", before --until: either nothing happened later, or it was not backed up"
+	}
+	return "the backup ends earlier for " + display.Groups(early) + ", as is normal when a group is idle; records are missing only if uploads were behind"
 }
 
 // afterRestore says what a start will do, and reports the faults that the log already had when its base backup was made.
@@ -185,6 +191,6 @@ func (o *restoreOptions) afterRestore(data string, result restoring.Result) erro
 	for _, g := range result.Groups {
 		groups = append(groups, g.Group)
 	}
-	faults, err := o.verifyLogs(data, groups)
+	faults, err := verifyLogs(o.command, data, groups)
 	return cmp.Or(err, o.printFaults(faults))
 }

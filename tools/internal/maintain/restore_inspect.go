@@ -3,9 +3,9 @@ package maintain
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"path/filepath"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/restoring"
@@ -38,18 +38,22 @@ func (o *restoreOptions) inspectContinuous(source restoring.Source) error {
 }
 
 // inspectOneOff is --list, --verify and --dry-run for a backup of 'millrace backup'.
-func (o *restoreOptions) inspectOneOff(from string, to destination) error {
-	if isArchive(from) {
-		return command.Usagef("--%s needs a folder; unpack the archive with tar first", o.given("list", "verify", "dry-run"))
+func (o *restoreOptions) inspectOneOff(from string, to destination) (err error) {
+	var m manifest
+	if !isArchive(from) {
+		m, err = readManifest(from)
+	} else if m, err = readArchive(o.command, from, ""); err != nil && o.verify && o.command.Context().Err() == nil {
+		return o.printVerdict([]string{err.Error()}, m.bytes())
 	}
-	m, err := readManifest(from)
 	if err != nil {
 		return err
 	}
 	m.warnMissing(o.command)
 	switch {
+	case o.verify && isArchive(from): // checking the records too would need room for the whole backup
+		return o.printVerdict(nil, m.bytes())
 	case o.verify:
-		return o.verifyOneOff(from, m)
+		return o.verifyFolder(from, m)
 	case o.list:
 		return o.printLines(restoring.Line{Kind: "line", Groups: max(1, len(m.Groups)), Spans: []restoring.Span{{From: m.Time.Time, To: m.Time.Time}}})
 	}
@@ -68,23 +72,17 @@ func warnIfRefused(to destination) {
 	}
 }
 
-func (o *restoreOptions) verifyOneOff(from string, m manifest) (err error) {
+func (o *restoreOptions) verifyFolder(from string, m manifest) (err error) {
 	var faults []string
 	ctx, progress := o.command.Context(), terminal.NewProgress(o.command.ErrOrStderr(), "checksums", m.bytes(), terminal.Bytes)
 	for _, f := range m.Files {
-		path := filepath.Join(from, filepath.FromSlash(f.Name))
-		if crc, n, err := copyFile(ctx, io.Discard, path, progress); err != nil {
+		if err := (unpacker{from, "", progress}).file(ctx, f); err != nil {
 			faults = append(faults, err.Error())
-		} else if n != f.Bytes || fmt.Sprintf("%08x", crc) != f.CRC {
-			faults = append(faults, path+" is damaged: it has changed since the backup was made")
 		}
 	}
 	progress.Close()
-	if len(m.Groups) == 0 {
-		m.Groups = []int{0}
-	}
 	if len(faults) == 0 { // otherwise the same damage would be counted twice
-		faults, err = o.verifyLogs(from, m.Groups)
+		faults, err = verifyLogs(o.command, from, m.Groups)
 	}
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
@@ -92,11 +90,15 @@ func (o *restoreOptions) verifyOneOff(from string, m manifest) (err error) {
 	return o.printVerdict(faults, m.bytes())
 }
 
-func (o *restoreOptions) verifyLogs(data string, groups []int) (faults []string, err error) {
+// verifyLogs returns the faults in the logs of some groups, or else of group 0.
+func verifyLogs(c *cobra.Command, data string, groups []int) (faults []string, err error) {
+	if len(groups) == 0 {
+		groups = []int{0}
+	}
 	for _, n := range groups {
-		report, err := (&verification{command: o.command, data: groupdir.Path(data, n)}).checkLog()
+		report, err := (&verification{command: c, data: groupdir.Path(data, n)}).checkLog()
 		if err != nil {
-			return nil, err
+			return faults, err
 		}
 		for _, fault := range report.Faults {
 			faults = append(faults, fault.Error())

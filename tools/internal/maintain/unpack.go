@@ -2,10 +2,10 @@ package maintain
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -20,7 +20,7 @@ import (
 // largestManifest has room for half a million files.
 const largestManifest = 64 << 20
 
-// unpacker lays a backup out as a data folder, and checks it against its manifest.
+// unpacker lays a backup out as a data folder, and checks it against its manifest. If to is "", it only checks.
 type unpacker struct {
 	from, to string
 	progress *terminal.Progress
@@ -29,19 +29,22 @@ type unpacker struct {
 // folder copies a backup's folder.
 func (u unpacker) folder(ctx context.Context, m manifest) error {
 	for _, want := range m.Files {
-		file, err := os.Open(filepath.Join(u.from, want.Name))
-		if err != nil {
-			return err
-		}
-		got, err := u.write(ctx, want.Name, file)
-		if err := errors.Join(err, file.Close()); err != nil {
-			return err
-		}
-		if err := u.compare(got, want); err != nil {
+		if err := u.file(ctx, want); err != nil {
 			return err
 		}
 	}
 	return u.finish(m)
+}
+
+// file copies one file of a backup's folder.
+func (u unpacker) file(ctx context.Context, want backupFile) error {
+	file, err := os.Open(filepath.Join(u.from, want.Name))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	got, err := u.write(ctx, want.Name, file)
+	return cmp.Or(err, u.compare(got, want))
 }
 
 // archive extracts a tar of a backup's folder. The manifest usually comes last, so the files are checked at the end.
@@ -71,6 +74,9 @@ func (u unpacker) archive(ctx context.Context, in io.Reader) (m manifest, err er
 			return m, err
 		}
 		delete(files, want.Name)
+	}
+	if u.to == "" {
+		return m, u.checkLayout(m)
 	}
 	for name := range files { // as in a folder, only listed files count
 		if err := os.Remove(filepath.Join(u.to, name)); err != nil {
@@ -109,6 +115,9 @@ func (u unpacker) write(ctx context.Context, name string, from io.Reader) (got b
 	if top, _, ok := strings.Cut(name, "/"); !ok || !fs.ValidPath(name) || top != "log" && top != "index" && top != "groups" {
 		return got, fmt.Errorf("%s: %q does not belong in a data folder", u.from, name)
 	}
+	if u.to == "" {
+		return checksum(ctx, name, from, u.progress)
+	}
 	if err := os.MkdirAll(filepath.Join(u.to, path.Dir(name)), 0o750); err != nil {
 		return got, err
 	}
@@ -116,21 +125,8 @@ func (u unpacker) write(ctx context.Context, name string, from io.Reader) (got b
 	if err != nil {
 		return got, err
 	}
-	defer func() { err = errors.Join(err, to.Close()) }()
-	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	for ctx.Err() == nil {
-		n, err := io.CopyN(io.MultiWriter(to, sum), from, 4<<20)
-		got.Bytes += n
-		u.progress.Add(n)
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			return got, err
-		}
-	}
-	got.CRC = fmt.Sprintf("%08x", sum.Sum32())
-	return got, ctx.Err()
+	got, err = checksum(ctx, name, io.TeeReader(from, to), u.progress)
+	return got, errors.Join(err, to.Close())
 }
 
 func (u unpacker) compare(got, want backupFile) error {
@@ -143,13 +139,21 @@ func (u unpacker) compare(got, want backupFile) error {
 	return nil
 }
 
-// finish checks that the files make a data folder, and adds the groups that the backup lacks.
-func (u unpacker) finish(m manifest) error {
-	if logs, _ := os.ReadDir(filepath.Join(u.to, "log")); len(logs) == 0 {
+// checkLayout checks that the files make a data folder.
+func (u unpacker) checkLayout(m manifest) error {
+	if !m.hasFolder("log") {
 		return fmt.Errorf("%s has no log", u.from)
 	}
-	if _, err := os.Stat(filepath.Join(u.to, "groups")); err == nil && len(m.Groups) == 0 {
+	if m.hasFolder("groups") && len(m.Groups) == 0 {
 		return fmt.Errorf(`%s: "groups" does not belong in a data folder with one raft group`, u.from)
+	}
+	return nil
+}
+
+// finish checks the layout, and adds the groups that the backup lacks.
+func (u unpacker) finish(m manifest) error {
+	if err := u.checkLayout(m); err != nil {
+		return err
 	}
 	for _, n := range m.Missing { // without a folder, the highest group would not be formed
 		dir := groupdir.Path(u.to, n)

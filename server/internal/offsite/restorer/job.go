@@ -126,6 +126,9 @@ func (j *job) open(first wal.Entry) (err error) {
 		Data: j.dir, SegmentSize: min(max(first.FileSize&^(least-1), least), most), Replicated: first.Batch != nil && offsite.Header(first).Term != 0,
 		SkipsDamage: j.skipsDamage,
 	})
+	if err == nil && !j.since.After(j.done.Time) { // the base has some of the wanted history
+		j.follower.KeepAll()
+	}
 	if err == nil && j.follower.Applied() != j.last() {
 		err = fmt.Errorf("%w: the base backup ends with record %d instead of %d", segment.ErrCorrupt, j.follower.Applied(), j.last())
 	}

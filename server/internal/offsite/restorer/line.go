@@ -94,8 +94,18 @@ func (l *line) spans() []restoring.Span {
 	return common
 }
 
-func (l *line) hasSpan(match func(offsite.Span) bool) bool {
-	return slices.ContainsFunc(l.groups, func(g *group) bool { return slices.ContainsFunc(g.spans, match) })
+// extent returns the first and last time that any group can restore. Both are zero if there is none.
+func (l *line) extent() (first, last time.Time) {
+	var times []time.Time
+	for _, g := range l.groups {
+		for _, s := range g.spans {
+			times = append(times, s.From, s.To)
+		}
+	}
+	if len(times) == 0 {
+		return first, last
+	}
+	return slices.MinFunc(times, time.Time.Compare), slices.MaxFunc(times, time.Time.Compare)
 }
 
 // check returns an error unless a group's backup is unbroken between two times.

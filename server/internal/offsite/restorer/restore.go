@@ -14,7 +14,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
 // Restore implements restoring.Source.
@@ -53,10 +52,7 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 	if until.Equal(endOfTime) {
 		newest := slices.MaxFunc(result.Groups, func(a, b restoring.Group) int { return a.Time.Compare(b.Time) })
 		for i, g := range result.Groups {
-			if result.Groups[i].EndsEarly = g.Time.Before(newest.Time); result.Groups[i].EndsEarly {
-				s.Warn("group %d: the backup ends at %s, %v before that of group %d: either nothing happened later, or it was not backed up",
-					g.Group, format(g.Time), newest.Time.Sub(g.Time), newest.Group)
-			}
+			result.Groups[i].EndsEarly = g.Time.Before(newest.Time)
 		}
 	}
 	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
@@ -68,33 +64,36 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 	return result, finish(dir, result, directory.access)
 }
 
-// choose returns the only line that has records around a time, or else the only one that had begun by then. Gaps do not count, so that a
-// rehearsal never stands in for production. Nor does a child replace a parent that ended before it: that broker may only have been idle.
+// choose returns the line that was live at a time: of those that had begun, the one that ends last. It refuses if another was written
+// beside it, because either may be a test restore. A gap does not end a line.
 func (s *source) choose(lines []*line, at time.Time) (*line, error) {
-	var around, ended []*line
+	if len(lines) == 1 {
+		return lines[0], nil
+	}
+	var begun []*line
+	var from, to time.Time // of the line that ends last
 	for _, l := range lines {
-		switch {
-		case !l.hasSpan(func(s offsite.Span) bool { return !s.From.After(at) }):
-		case l.hasSpan(func(s offsite.Span) bool { return !s.To.Before(at) }):
-			around = append(around, l)
-		default:
-			ended = append(ended, l)
+		if first, last := l.extent(); !last.IsZero() && !first.After(at) {
+			if begun = append(begun, l); last.After(to) {
+				from, to = first, last
+			}
 		}
 	}
-	if len(around) == 0 {
-		around = ended
+	if !to.Before(at) { // then lines that ended earlier do not matter
+		from = at
 	}
+	live := slices.DeleteFunc(begun, func(l *line) bool {
+		_, last := l.extent()
+		return last.Before(from)
+	})
 	switch {
-	case len(lines) == 1:
-		return lines[0], nil
-	case len(around) == 0:
+	case len(live) == 0:
 		return nil, fmt.Errorf("no line covers that time: %s", join(lines))
-	case len(around) > 1:
-		return nil, fmt.Errorf("several lines fit, so choose one with --line: %s. Unless the newest line is from a test restore, run: %s --line %s",
-			join(around), s.Command, around[len(around)-1].ID)
+	case len(live) > 1:
+		return nil, fmt.Errorf("several lines were written at the same time, so choose one with --line: %s", join(live))
 	}
-	s.Warn("using line %s; --line chooses another: %s", around[0].ID, join(lines)) // an idle broker's line looks like one that has ended
-	return around[0], nil
+	s.Warn("using line %s; --line chooses another: %s", live[0].ID, join(lines)) // an idle broker's line looks like one that has ended
+	return live[0], nil
 }
 
 func join(lines []*line) string {
@@ -112,8 +111,11 @@ func (s *source) plan(ctx context.Context, l *line, since, until time.Time) (job
 		if needed.After(until) {
 			continue
 		}
-		if needed.After(from) {
+		if needed.After(from) && g.number >= l.groups[0].bases[0].Groups { // it was added later; group 0 has passed its check
 			from = needed
+		}
+		if bases := g.basesUpTo(until); len(bases) > 0 && bases[0].Whole && bases[0].Time.After(from) {
+			from = bases[0].Time
 		}
 		if err := l.check(ctx, g, from, until); err != nil {
 			return nil, err

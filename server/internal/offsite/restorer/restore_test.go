@@ -40,6 +40,7 @@ type history struct {
 	start         int // record n is written at second start+n
 	records       int // an even number; each chunk has two
 	bases         []int
+	whole         bool                  // as the bases say
 	changes       map[int]access.Change // in place of messages
 }
 
@@ -119,7 +120,7 @@ func (f *fixture) upload(h history) {
 			_, err := replica.Backup(ctx, dir)
 			f.must(err)
 			base, err := group.UploadFiles(ctx, dir)
-			base.Created, base.Groups = base.Time, h.groups
+			base.Created, base.Groups, base.Whole = base.Time, h.groups, h.whole
 			f.must(err, group.PutBase(ctx, base))
 		}
 	}
@@ -232,12 +233,29 @@ func TestAnOlderBaseReplacesADamagedOne(t *testing.T) {
 	f.refuses(0, 0, "missing", "00:06.000Z")
 }
 
+func TestSinceMayPrecedeBasesThatHaveEveryRecord(t *testing.T) {
+	f := backUp(t, history{line: "a", groups: 2, records: 6, bases: []int{4}, whole: true},
+		history{line: "a", group: 1, groups: 2, records: 4, bases: []int{3}})
+	f.refuses(1, 0, "before the oldest base") // of group 1
+	f.refuses(3, 3, "before the oldest base")
+	_, err := f.source().Restore(t.Context(), "", at(3), time.Time{})
+	f.must(err)
+}
+
+func TestRestoreTakesTheLineThatWasLive(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 6, bases: []int{2}}, history{line: "b", start: 10, records: 4, bases: []int{2}})
+	f.refuses(0, 1, "no line covers")
+	f.restores(9, 6)
+	f.restores(13, 3)
+	f.restores(0, 4)
+	f.says(f.warnings, "using line b")
+}
+
 func TestRestoreDoesNotGuessBetweenLines(t *testing.T) {
 	f := backUp(t, history{line: "a", records: 12, bases: []int{2}}, history{line: "rehearsal", start: 4, records: 4, bases: []int{2}})
 	f.restores(10, 10)
 	f.refuses(0, 7, "--line", "line a covers", "line rehearsal covers")
-	f.cfg.Command = "millrace restore bucket"
-	f.refuses(0, 0, "run: millrace restore bucket --line rehearsal")
+	f.refuses(0, 0, "at the same time", "--line")
 	f.cfg.Line = "rehearsal"
 	f.restores(7, 3)
 	parent, _ := os.ReadFile(filepath.Join(f.data, groupdir.BackupParent))
@@ -256,7 +274,6 @@ func TestGroupsMayBeIdleOrAddedLaterButNotMissing(t *testing.T) {
 	if groups := f.restores(0, 10, 2, 6).Groups; !groups[1].EndsEarly || groups[2].EndsEarly {
 		t.Errorf("restored %+v, want group 1 to end early", groups)
 	}
-	f.says(f.warnings, "group 1: the backup ends at 2020-01-01T00:00:02.000Z, 10s before that of group 2")
 	f.restores(5, 5, 2)
 	f.restores(11, 10, 2, 5)
 	for n := range 3 {

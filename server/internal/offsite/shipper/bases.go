@@ -97,6 +97,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	if err != nil {
 		return base, err
 	}
+	whole := w.logIsWhole() // then so is the earlier copy
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -113,7 +114,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
 		err = fmt.Errorf("the log is damaged after record %d", base.Last)
 	}
-	base.Created = copied.Time.UTC()
+	base.Created, base.Whole = copied.Time.UTC(), whole
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed
 }
 
@@ -124,6 +125,17 @@ func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, erro
 		return store.Backup{}, context.Canceled
 	}
 	return w.store.Backup(ctx, dir)
+}
+
+// logIsWhole reports whether no log file has been retired or compacted yet.
+func (w *lineWriter) logIsWhole() bool {
+	files := w.store.Log.Segments()
+	for i, f := range files {
+		if f.Old || i > 0 && f.Base != files[i-1].Last+1 {
+			return false
+		}
+	}
+	return len(files) > 0 && files[0].Base == 1
 }
 
 // unsharedBytes returns the size of a copy's log files that have no other link. It grows as the log retires files.
