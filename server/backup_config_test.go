@@ -32,12 +32,12 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 	}
 }
 
-// awaitLine waits until the backup has count lines. The newest must be the child of the previous one, and be able to restore all groups.
+// awaitLine waits until the backup has count lines, each of which ends the previous, and the last can restore all groups.
 func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id string) {
 	t.Helper()
 	eventually(t, func() error {
 		lines, err := catalog.Lines(t.Context())
-		if must(t, err); len(lines) != count || count > 1 && lines[count-1].Parent != lines[count-2].ID {
+		if must(t, err); len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
 			return fmt.Errorf("the lines are %+v, want a chain of %d", lines, count)
 		}
 		id = lines[count-1].ID
@@ -77,10 +77,16 @@ func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T
 		eventually(t, func() error {
 			chunks, err := catalog.Group(line, group).Chunks(t.Context())
 			must(t, err)
-			for entry, err := range catalog.Group(line, group).Entries(t.Context(), chunks[0]) {
-				if must(t, err); strings.Contains(string(entry.Batch), "under-the-next-leader") {
-					return nil
+			next := chunks[0]
+			for range chunks {
+				chunk, err := catalog.Group(line, group).Chunk(t.Context(), next)
+				must(t, err)
+				for entry := range chunk.Entries() {
+					if strings.Contains(string(entry.Batch), "under-the-next-leader") {
+						return nil
+					}
 				}
+				next = chunk.Last + 1
 			}
 			return fmt.Errorf("the backup of group %d lacks the virtual host", group)
 		})

@@ -21,6 +21,20 @@ type spare struct {
 	unwrittenFrom int64 // see firstUnwritten
 }
 
+// EndSegment tries to begin a new segment, with a topology snapshot, if a record is in the active one. It does nothing in a replica.
+// The caller must hold no lock that forbids an append.
+func (l *Log) EndSegment(record segment.LSN) error {
+	l.mu.Lock()
+	s := l.mu.active
+	if l.isReplica() || s == nil || s.base > record {
+		l.mu.Unlock()
+		return nil
+	}
+	l.mu.snapshotAt = l.Written() - snapshotShare*l.mu.snapshotBytes // so that one is due
+	l.mu.Unlock()
+	return l.rotateFrom(s)
+}
+
 // rotateLocked begins a new segment with room for b and for all route sets of b. If it had to wait for a spare it returns
 // without a new segment: the lock was released meanwhile, and the caller checks everything again.
 func (l *Log) rotateLocked(b *segment.Batch) error {
@@ -106,12 +120,13 @@ func (l *Log) writeSnapshotLocked(vital bool) error {
 	return nil
 }
 
+const snapshotShare = 32 // topology snapshots take at most one byte in 32
+
 // snapshotDueLocked reports whether the next segment should begin with a topology snapshot, when written is the number of bytes
 // appended by then. The first segment after a start does. Later ones do as long as snapshots are a small share of the log. A file
 // with the newest snapshot, and all files behind it, are kept until there is another (see Retire).
 func (l *Log) snapshotDueLocked(written int64) bool {
-	const share = 32 // snapshots take at most one byte in 32
-	return l.cfg.Catalogue != nil && (l.mu.active == nil || written-l.mu.snapshotAt >= share*l.mu.snapshotBytes)
+	return l.cfg.Catalogue != nil && (l.mu.active == nil || written-l.mu.snapshotAt >= snapshotShare*l.mu.snapshotBytes)
 }
 
 // activateLocked writes the header, gives the file its name and makes it the active segment. continues says that it will not

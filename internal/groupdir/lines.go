@@ -23,12 +23,23 @@ func OwnLine(data, fresh string) (string, error) {
 	return fresh, writeLines(data, BackupLine, []string{fresh})
 }
 
-// Lines returns the lines that a data folder's files name, newest first. Older ones count too: a newer one may have ended before it
-// reached the bucket.
+// EndedMark follows the id of an earlier line that the same data has written, as opposed to one that it was restored from.
+const EndedMark = ":ended"
+
+// MarkEnded returns the ids, each followed by [EndedMark].
+func MarkEnded(ids []string) (marked []string) {
+	for _, id := range ids {
+		marked = append(marked, id+EndedMark)
+	}
+	return marked
+}
+
+// Lines returns the ancestors of a data folder's next line, newest first; see [EndedMark]. Older ones count too: a newer one may have
+// ended before it reached the bucket.
 func Lines(data string) ([]string, error) {
 	own, err := readLines(data, BackupLine)
 	parents, parentErr := readLines(data, BackupParent)
-	return append(own, parents...), errors.Join(err, parentErr)
+	return append(MarkEnded(own), parents...), errors.Join(err, parentErr)
 }
 
 // EndLine makes the folder's continuous backup begin a new line, which descends from the present one. ofCluster has the lines of the
@@ -40,7 +51,7 @@ func EndLine(data string, ofCluster ...string) error {
 	}
 	known, err := Lines(data)
 	if err == nil {
-		err = writeLines(data, BackupParent, append(ofCluster, known...))
+		err = writeLines(data, BackupParent, append(MarkEnded(ofCluster), known...))
 	}
 	if err != nil {
 		return err

@@ -10,8 +10,12 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// ChunkBytes is the size at which a chunk should be uploaded.
-const ChunkBytes = 4 << 20
+// A group puts one chunk at a time, so these sizes and the bucket's latency limit its rate.
+const (
+	chunkStoredBytes = 12 << 20  // after compression; it limits the broker's memory
+	chunkRawBytes    = 16 << 20  // before compression; it limits a restore's memory
+	pieceBytes       = 512 << 10 // compressed at a time
+)
 
 const (
 	entryHeaderBytes = 8
@@ -20,30 +24,37 @@ const (
 	entryFlagBits    = 2
 )
 
-// Chunk is a run of consecutive batches. The zero value is empty.
-type Chunk struct {
+// extent says which records a chunk has.
+type extent struct {
 	First, Last segment.LSN
 	LastTime    time.Time // of its last batch
-
-	content []byte
 }
 
-// Len returns the chunk's bytes before compression.
-func (c *Chunk) Len() int { return len(c.content) }
+// ChunkBuilder compresses consecutive batches for [Group.PutChunk]. The zero value is empty.
+type ChunkBuilder struct {
+	extent
+	encoder encoder
+	piece   []byte // the entries that the encoder lacks
+}
+
+// Full reports whether further entries belong in the next chunk.
+func (c *ChunkBuilder) Full() bool {
+	return len(c.encoder.buf)+len(c.piece) >= chunkStoredBytes || c.encoder.raw+len(c.piece) >= chunkRawBytes
+}
 
 // Reset empties the chunk. It keeps the memory, unless a very large batch has grown it.
-func (c *Chunk) Reset() {
-	if cap(c.content) > 3*ChunkBytes {
-		c.content = nil
+func (c *ChunkBuilder) Reset() {
+	if cap(c.piece) > chunkStoredBytes {
+		c.piece = nil
 	}
-	*c = Chunk{content: c.content[:0]}
+	*c = ChunkBuilder{encoder: encoder{buf: c.encoder.buf[:0]}, piece: c.piece[:0]}
 }
 
 // Add copies an entry, which must follow the chunk's last.
-func (c *Chunk) Add(e wal.Entry) { c.finishEntry(e, append(c.beginEntry(), e.Batch...)) }
+func (c *ChunkBuilder) Add(e wal.Entry) { c.finishEntry(e, append(c.beginEntry(), e.Batch...)) }
 
 // AddNext is like Add for the next entry of a log, and saves a copy. After an error, the chunk is unchanged.
-func (c *Chunk) AddNext(from *wal.Entries) error {
+func (c *ChunkBuilder) AddNext(from *wal.Entries) error {
 	e, extended, err := from.AppendNext(c.beginEntry())
 	if err == nil {
 		c.finishEntry(e, extended)
@@ -51,16 +62,11 @@ func (c *Chunk) AddNext(from *wal.Entries) error {
 	return err
 }
 
-// beginEntry returns the content, followed by space for an entry's header.
-func (c *Chunk) beginEntry() []byte {
-	if len(c.content) > ChunkBytes/32 && cap(c.content) < ChunkBytes { // small steps would leave five times as much garbage
-		c.content = append(make([]byte, 0, ChunkBytes+ChunkBytes/4), c.content...)
-	}
-	return append(c.content, make([]byte, entryHeaderBytes)...)
-}
+// beginEntry returns the piece, followed by space for an entry's header.
+func (c *ChunkBuilder) beginEntry() []byte { return append(c.piece, make([]byte, entryHeaderBytes)...) }
 
 // finishEntry takes the result of beginEntry, to which the entry's batch has been appended.
-func (c *Chunk) finishEntry(e wal.Entry, extended []byte) {
+func (c *ChunkBuilder) finishEntry(e wal.Entry, extended []byte) {
 	word := uint64(e.FileSize) << entryFlagBits
 	if e.Begins {
 		word |= entryBegins
@@ -68,19 +74,32 @@ func (c *Chunk) finishEntry(e wal.Entry, extended []byte) {
 	if e.Continues {
 		word |= entryContinues
 	}
-	binary.LittleEndian.PutUint64(extended[len(c.content):], word)
-	c.content = extended
+	binary.LittleEndian.PutUint64(extended[len(c.piece):], word)
 	c.extend(Header(e))
+	if c.piece = extended; len(c.piece) < pieceBytes {
+		return
+	}
+	if len(c.encoder.buf) > pieceBytes && cap(c.encoder.buf) < chunkStoredBytes { // small steps would leave five times as much garbage
+		c.encoder.buf = append(make([]byte, 0, chunkStoredBytes+3*pieceBytes), c.encoder.buf...)
+	}
+	c.encoder.write(c.piece)
+	c.piece = c.piece[:0]
 }
 
-func (c *Chunk) extend(h segment.BatchHeader) {
+func (c *extent) extend(h segment.BatchHeader) {
 	c.Last, c.LastTime = h.Last(), time.UnixMilli(h.Time)
 	if c.First == 0 {
 		c.First = h.First
 	}
 }
 
-// Entries yields the chunk's entries, which are valid until Reset.
+// Chunk is a downloaded run of consecutive batches.
+type Chunk struct {
+	extent
+	content []byte
+}
+
+// Entries yields the chunk's entries.
 func (c *Chunk) Entries() iter.Seq[wal.Entry] {
 	return func(yield func(wal.Entry) bool) {
 		for rest := c.content; len(rest) > entryHeaderBytes; {
@@ -99,7 +118,7 @@ func (c *Chunk) Entries() iter.Seq[wal.Entry] {
 
 // parseChunk reports false unless the content consists of consecutive batches from record first on.
 func parseChunk(content []byte, first segment.LSN) (*Chunk, bool) {
-	c, parsed := &Chunk{Last: first - 1, content: content}, 0
+	c, parsed := &Chunk{extent{Last: first - 1}, content}, 0
 	for e := range c.Entries() {
 		h := Header(e)
 		if h.First != c.Last+1 {

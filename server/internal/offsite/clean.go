@@ -65,3 +65,66 @@ func (g *Group) delete(ctx context.Context, folder string, numbers []segment.LSN
 	}
 	return nil
 }
+
+// handoverSlack allows for clock skew, and for groups that learn late of a new line.
+const handoverSlack = time.Minute
+
+// CleanAncestors deletes the lines that a line's own broker ended before the cutoff, provided that all of its groups have a base.
+// It stops at a line that was written after its end: only a copy of the data folder has ended that one.
+func (c *Catalog) CleanAncestors(ctx context.Context, line Line, groups int, cutoff time.Time) error {
+	if !line.EndsParent {
+		return nil
+	}
+	for n := range groups {
+		if bases, err := c.Group(line.ID, n).Bases(ctx); len(bases) == 0 {
+			return err
+		}
+	}
+	return c.cleanParent(ctx, line, cutoff)
+}
+
+// cleanParent deletes older lines first, and a line's description last. So the next run finds whatever a crash has left.
+func (c *Catalog) cleanParent(ctx context.Context, child Line, cutoff time.Time) error {
+	parent, err := c.Line(ctx, child.Parent)
+	if Unreadable(err) {
+		return nil
+	} else if err != nil || !parent.Created.Before(child.Created) { // the order rules out a cycle
+		return err
+	}
+	if inUse, err := c.writtenAfter(ctx, child.Parent, child.Created.Add(handoverSlack)); inUse || err != nil {
+		return err
+	}
+	if parent.EndsParent {
+		err = c.cleanParent(ctx, parent, cutoff)
+	}
+	if err != nil || child.Created.After(cutoff) {
+		return err
+	}
+	for object, err := range c.bucket.List(ctx, child.Parent+"/", "") { // "line/" sorts after the groups
+		if err == nil {
+			err = c.bucket.Delete(ctx, object.Name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writtenAfter reports whether any group of a line has a record later than t.
+func (c *Catalog) writtenAfter(ctx context.Context, line string, t time.Time) (bool, error) {
+	numbers, err := c.Groups(ctx, line)
+	for _, n := range numbers {
+		g := c.Group(line, n)
+		chunks, err := g.Chunks(ctx)
+		if err != nil {
+			return false, err
+		} else if len(chunks) == 0 {
+			continue
+		}
+		if last, err := g.Chunk(ctx, chunks[len(chunks)-1]); err != nil || last.LastTime.After(t) {
+			return true, err
+		}
+	}
+	return false, err
+}

@@ -4,7 +4,7 @@
 //	group := offsite.New(bucket, keys).Group(line, 0)
 //	bases, err := group.Bases(ctx)
 //	err = group.Download(ctx, bases[0], dir, nil)
-//	for entry, err := range group.Entries(ctx, bases[0].Last+1) { … }
+//	chunks, err := group.Chunks(ctx)
 //
 // # Layout
 //
@@ -25,10 +25,9 @@
 //
 //	4 bytes   "MRBK"
 //	1 byte    version: 1
-//	1 byte    1 if the content is an S2 block, otherwise 0
 //	8 bytes   the key's id; zeros without encryption
 //	12 bytes  a random nonce; zeros without encryption
-//	n bytes   the content; with a key, sealed by AES-256-GCM with the fields above and the object's name as additional data
+//	n bytes   the content as an S2 block; with a key, sealed by AES-256-GCM with the fields above and the object's name as additional data
 //	4 bytes   CRC-32C of the name and all the above, which tells damage from a wrong key
 //
 // A chunk's content is a sequence of entries. Each has 8 bytes with FileSize<<2 | Continues<<1 | Begins, and then the batch as in the log.

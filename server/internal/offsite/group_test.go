@@ -39,7 +39,7 @@ func newBackup(t *testing.T, history string) backup {
 		case "gap":
 			must(t, b.MarkGap(t.Context(), first))
 		case "chunk":
-			var c Chunk
+			var c ChunkBuilder
 			for lsn := first; lsn <= last; lsn++ {
 				c.Add(wal.Entry{Batch: batchOf(lsn)})
 			}
@@ -127,16 +127,6 @@ func TestVerifyNamesTheBadObjectAndTheRemainingTimes(t *testing.T) {
 	}
 }
 
-func TestEntriesNeverSkipARecord(t *testing.T) {
-	var got []any
-	for e, err := range newBackup(t, "chunk 1 3, chunk 4 4, chunk 7 8").Entries(t.Context(), 3) {
-		got = append(got, Header(e).First, errors.Is(err, ErrMissing))
-	}
-	if want := "[3 false 4 false 0 true]"; fmt.Sprint(got) != want {
-		t.Errorf("got %v, want %s", got, want)
-	}
-}
-
 func TestIdleGroupDoesNotLimitTheOthers(t *testing.T) {
 	span := func(from, to int64, open bool) Span { return Span{time.Unix(from, 0), time.Unix(to, 0), open} }
 	busy := []Span{span(1, 4, false), span(6, 9, true)}
@@ -202,7 +192,7 @@ func TestOldKeyCanBeDroppedAfterItsObjectsHaveExpired(t *testing.T) {
 	b.catalog.keys = keysOf(t, newerKey, oldKey)
 	must(t, b.catalog.EnsureLine(ctx, Line{ID: "a"}))
 	must(t, b.PutBase(ctx, b.upload(3, []byte("unchanged"))))
-	var c Chunk
+	var c ChunkBuilder
 	c.Add(wal.Entry{Batch: batchOf(4)})
 	must(t, b.PutChunk(ctx, &c))
 	must(t, b.Clean(ctx, time.Unix(3, 0)))

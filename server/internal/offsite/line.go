@@ -14,9 +14,11 @@ import (
 // Line describes one unbroken history.
 type Line struct {
 	ID      string    `json:"id"`
-	Parent  string    `json:"parent,omitempty"` // the line that it was restored from
+	Parent  string    `json:"parent,omitempty"` // the line that its data comes from
 	Created time.Time `json:"created"`
 	Cluster string    `json:"cluster,omitempty"` // the cluster's name
+	// EndsParent says that the parent's broker went on with this line. After a restore it is false, because that broker may still exist.
+	EndsParent bool `json:"ends_parent,omitempty"`
 }
 
 // Line reads a line's description, which proves the keys. The error matches bucket.ErrNotFound if there is no such line.

@@ -4,18 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // ErrMissing matches the error for records that no chunk has, although later ones exist.
 var ErrMissing = errors.New("missing from the backup")
 
 // PutChunk uploads a chunk that is not empty. The error matches bucket.ErrExists if another chunk begins with the same record.
-func (g *Group) PutChunk(ctx context.Context, c *Chunk) error {
-	return g.catalog.put(ctx, g.name(chunkFolder, c.First), c.content)
+// Whatever the result, the builder needs a Reset before its next use.
+func (g *Group) PutChunk(ctx context.Context, c *ChunkBuilder) error {
+	return g.catalog.put(ctx, g.name(chunkFolder, c.First), &c.encoder, c.piece)
 }
 
 // MarkGap notes that the chunks skip to record next. Call it before uploading a chunk that does not follow the previous one. The mark lets
@@ -42,38 +41,6 @@ func (g *Group) Chunk(ctx context.Context, first segment.LSN) (*Chunk, error) {
 		return nil, damaged(name, "its batches are incomplete or out of order")
 	}
 	return c, nil
-}
-
-// Entries yields the consecutive batches from record next to the end of the last chunk, or to the first error. The entries stay valid.
-func (g *Group) Entries(ctx context.Context, next segment.LSN) iter.Seq2[wal.Entry, error] {
-	return func(yield func(wal.Entry, error) bool) {
-		if err := g.readFrom(ctx, next, yield); err != nil {
-			yield(wal.Entry{}, err)
-		}
-	}
-}
-
-func (g *Group) readFrom(ctx context.Context, next segment.LSN, yield func(wal.Entry, error) bool) error {
-	chunks, err := g.Chunks(ctx)
-	if err != nil {
-		return err
-	}
-	for _, first := range chunks[max(0, countUpTo(chunks, next)-1):] {
-		if first > next {
-			return g.missing(next, first-1)
-		}
-		c, err := g.Chunk(ctx, first)
-		if err != nil {
-			return err
-		}
-		for e := range c.Entries() {
-			if Header(e).Last() >= next && !yield(e, nil) {
-				return nil
-			}
-		}
-		next = max(next, c.Last+1)
-	}
-	return nil
 }
 
 func (g *Group) missing(first, last segment.LSN) error {

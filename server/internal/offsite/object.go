@@ -25,14 +25,14 @@ const (
 	magic   = "MRBK"
 	version = 1
 
-	versionAt    = 4
-	compressedAt = 5
-	keyAt        = 6
-	nonceAt      = 14
-	headerBytes  = 26
-	tagBytes     = 16
+	versionAt   = 4
+	keyAt       = 5
+	nonceAt     = 13
+	headerBytes = 25
+	tagBytes    = 16
 
-	maxContentBytes = segment.MaxBatch + 64<<20 // a nearly full chunk, and then the largest batch
+	frontBytes      = headerBytes + binary.MaxVarintLen32 // for the header and the content's length
+	maxContentBytes = segment.MaxBatch + 64<<20           // a nearly full chunk, and then the largest batch
 )
 
 var (
@@ -41,24 +41,36 @@ var (
 	encoders = sync.Pool{New: func() any { return new(encoder) }}
 )
 
-// encoder turns content into objects. The zero value is ready.
-type encoder struct{ buf []byte }
+// encoder turns content into an object, piece by piece. The zero value is ready.
+type encoder struct {
+	buf []byte // frontBytes of space, and then the compressed pieces
+	raw int    // their bytes before compression
+}
 
-// encode returns the object, which is valid until the next call. It uses S2 because zstd's fastest level took a fifth of a busy broker's
-// CPU time.
-func (e *encoder) encode(k key, name string, content []byte) []byte {
-	header := [headerBytes]byte{versionAt: version}
+// write compresses a piece. It uses S2 because zstd's fastest level took a fifth of a busy broker's CPU time.
+//
+// S2 blocks form one block if they are joined without the lengths with which they begin. To save a copy, a piece's length is written over
+// the preceding bytes, which are then put back.
+func (e *encoder) write(piece []byte) {
+	end := max(len(e.buf), frontBytes)
+	e.buf = slices.Grow(e.buf, frontBytes+s2.MaxEncodedLen(len(piece))+tagBytes+crc32.Size)[:end]
+	var saved [binary.MaxVarintLen64]byte
+	at := end - binary.PutUvarint(saved[:], uint64(len(piece)))
+	copy(saved[:], e.buf[at:end])
+	block := s2.Encode(e.buf[at:cap(e.buf)], piece)
+	copy(e.buf[at:end], saved[:])
+	e.buf, e.raw = e.buf[:at+len(block)], e.raw+len(piece)
+}
+
+// encode writes the last piece and empties the encoder. It returns the object, which is valid until the next write.
+func (e *encoder) encode(k key, name string, last []byte) []byte {
+	e.write(last)
+	header := [frontBytes]byte{versionAt: version}
 	copy(header[:], magic)
-	if size := headerBytes + s2.MaxEncodedLen(len(content)) + tagBytes + crc32.Size; cap(e.buf) < size {
-		e.buf = make([]byte, 0, size+min(size, ChunkBytes)/4) // full chunks differ a little in size
-	}
-	object := append(e.buf[:0], header[:]...)
-	if n := len(s2.Encode(object[headerBytes:cap(object)], content)); n < len(content) {
-		object[compressedAt] = 1
-		object = object[:headerBytes+n]
-	} else {
-		object = append(object, content...)
-	}
+	front := binary.AppendUvarint(header[:headerBytes], uint64(e.raw))
+	object := e.buf[frontBytes-len(front):]
+	copy(object, front)
+	*e = encoder{buf: e.buf[:0]}
 	if k.aead != nil {
 		copy(object[keyAt:], k.id[:])
 		nonce := object[nonceAt:headerBytes]
@@ -80,8 +92,8 @@ func decode(keys Keys, name string, object []byte) ([]byte, error) {
 		return nil, fmt.Errorf("backup format %d needs a newer version of Millrace", object[versionAt])
 	}
 	content, err := unseal(keys, name, object[:end])
-	if err != nil || object[compressedAt] == 0 {
-		return content, err
+	if err != nil {
+		return nil, err
 	}
 	if n, err := s2.DecodedLen(content); err != nil || n > maxContentBytes {
 		return nil, fmt.Errorf("%w: invalid length", ErrDamaged)

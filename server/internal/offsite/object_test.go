@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/s2"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -88,6 +90,19 @@ func TestObjectsAreCompressedIfThatHelpsAndEncrypted(t *testing.T) {
 	}
 }
 
+func TestPiecesFormOneObject(t *testing.T) {
+	var e encoder
+	pieces := [][]byte{random(1), bytes.Repeat([]byte("abc"), 30_000), nil, random(70_000), make([]byte, 128), bytes.Repeat(random(99), 99)}
+	for _, keys := range []Keys{nil, keysOf(t, oldKey)} {
+		for _, piece := range pieces {
+			e.write(piece)
+		}
+		if got, err := decode(keys, "a", e.encode(keys.sealing(), "a", nil)); !bytes.Equal(got, slices.Concat(pieces...)) {
+			t.Errorf("the content differs: %v", err)
+		}
+	}
+}
+
 func TestDamageIsToldFromAWrongKey(t *testing.T) {
 	keys := keysOf(t, oldKey)
 	sealed := new(encoder).encode(keys.sealing(), "a", []byte("content"))
@@ -124,17 +139,17 @@ func TestTwoNodesHaveTheSameBatch(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	var c Chunk
+	var c ChunkBuilder
 	c.Add(entry("a", 1, 1))
-	f.Add(slices.Concat([]byte(magic), []byte{version}, make([]byte, headerBytes-compressedAt), c.content))
+	f.Add(slices.Concat([]byte(magic), []byte{version}, make([]byte, headerBytes-keyAt), s2.Encode(nil, c.piece)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		content, _ := decode(nil, "a", withChecksum("a", data))
 		if c, ok := parseChunk(content, 5); ok {
-			var again Chunk
+			var again ChunkBuilder
 			for e := range c.Entries() {
 				again.Add(e)
 			}
-			if !bytes.Equal(again.content, content) {
+			if got, _ := decode(nil, "a", again.encoder.encode(key{}, "a", again.piece)); !bytes.Equal(got, content) {
 				t.Error("the entries make another chunk")
 			}
 		}
@@ -142,11 +157,11 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkEncode(b *testing.B) {
-	for name, content := range map[string][]byte{"random": random(ChunkBytes), "zeros": make([]byte, ChunkBytes)} {
+	for name, content := range map[string][]byte{"random": random(partBytes), "zeros": make([]byte, partBytes)} {
 		b.Run(name, func(b *testing.B) {
 			var e encoder
 			k := keysOf(b, oldKey).sealing()
-			b.SetBytes(ChunkBytes)
+			b.SetBytes(partBytes)
 			b.ReportAllocs()
 			for b.Loop() {
 				e.encode(k, "a", content)

@@ -103,7 +103,7 @@ type upload struct {
 	group  *Group
 	last   segment.LSN
 	stored map[string]string // the names of parts, by hash
-	listed map[string]string // likewise for the newest base; a lost part gets its name back, which mends the bases that share it
+	listed map[string]string // the names in the newest base, by hash. A lost part is uploaded under its old name, so older bases work again
 	buf    [partBytes]byte
 }
 

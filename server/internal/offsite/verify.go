@@ -114,7 +114,7 @@ func (v *verifier) checkLog(ctx context.Context, next segment.LSN) error {
 			next, t.open = 0, false
 			continue
 		}
-		_ = v.note(c.Len(), nil)
+		_ = v.note(len(c.content), nil)
 		next = max(next, c.Last+1)
 		if len(t.spans) > 0 && first <= t.last+1 {
 			t.extend(c)

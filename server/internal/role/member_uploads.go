@@ -63,7 +63,8 @@ func (g *uploadingGroup) Ancestors(ctx context.Context) ([]string, error) {
 	}
 	asking.Wait()
 	own, err := groupdir.Lines(m.node.data)
-	return slices.Concat(g.first.Layout().Lines(g.first.ClusterID())[1:], own, strings.Fields(strings.Join(answers, " "))), err
+	recovered := groupdir.MarkEnded(g.first.Layout().Lines(g.first.ClusterID())[1:])
+	return slices.Concat(recovered, own, strings.Fields(strings.Join(answers, " "))), err
 }
 
 // Groups implements shipper.Cluster. After a restore, the folder has groups that the cluster has yet to form.

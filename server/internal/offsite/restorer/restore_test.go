@@ -107,7 +107,7 @@ func (f *fixture) upload(h history) {
 	replica, err := follower.Open(follower.Config{Data: f.TempDir(), SegmentSize: 64 << 10})
 	f.must(err)
 	defer replica.Close()
-	var chunk offsite.Chunk
+	var chunk offsite.ChunkBuilder
 	for n, entries := 1, log.Entries(1); n <= h.records; n++ {
 		e, err := entries.Next()
 		f.must(err, replica.Take(e))

@@ -49,7 +49,12 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 }
 
 func (w *lineWriter) clean(ctx context.Context) {
-	if err := w.group.Clean(ctx, time.Now().Add(-w.target.keep)); err != nil && ctx.Err() == nil {
+	cutoff := time.Now().Add(-w.target.keep)
+	err := w.group.Clean(ctx, cutoff)
+	if err == nil && w.cfg.Group == 0 {
+		err = w.target.catalog.CleanAncestors(ctx, w.line, w.groups(), cutoff)
+	}
+	if err != nil && ctx.Err() == nil {
 		w.progress.logger.Warn("old backup objects were not deleted; this is retried after the next base or start", "error", err)
 	}
 }
@@ -62,9 +67,7 @@ func (w *lineWriter) sendBase(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("base backup: %w", err)
 	}
-	if base.Groups = 1; w.cfg.Cluster != nil {
-		base.Groups = w.cfg.Cluster.Groups()
-	}
+	base.Groups = w.groups()
 	for w.progress.get().uploaded < base.Last { // after that, the record is safe and synced
 		w.awaited.Store(uint64(base.Last))
 		if chans.Signal(w.wake); !chans.Await(ctx, w.moved) {
@@ -112,7 +115,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 	})
 	base, err = w.group.UploadFiles(ctx, dir)
 	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
-		err = fmt.Errorf("the log is damaged after record %d", base.Last)
+		err = cmp.Or(w.store.Log.EndSegment(base.Last+1), fmt.Errorf("the log is damaged after record %d", base.Last))
 	}
 	base.Created, base.Whole = copied.Time.UTC(), whole
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed

@@ -17,6 +17,8 @@ import (
 const (
 	// chunkInterval leaves half of the 10 s that may be at risk to the sync and the upload.
 	chunkInterval = 5 * time.Second
+	// dueBytes of new records are uploaded at once. Chunks are larger only while the bucket is behind.
+	dueBytes = 4 << 20
 	// safeTimeout keeps records that cannot be committed from delaying earlier ones.
 	safeTimeout = time.Second
 )
@@ -42,7 +44,7 @@ func (w *lineWriter) sendLog(ctx context.Context) error {
 		w.noteUnsent(uploaded)
 		// A leader without a lease is about to lose its term, and may have no successor.
 		due := func() bool {
-			return log.Written()-written >= offsite.ChunkBytes || time.Since(began) >= chunkInterval ||
+			return log.Written()-written >= dueBytes || time.Since(began) >= chunkInterval ||
 				!w.store.Term().Leased() && w.uploadable() > uploaded
 		}
 		poll := time.NewTicker(pollInterval)
@@ -102,25 +104,25 @@ func (w *lineWriter) sendChunks(ctx context.Context) (err error) {
 	entries := w.store.Log.Entries(last + 1)
 	var older, newer *upload
 	for full := true; full && older.wait() == nil && last < w.uploadable() && !w.superseded(); {
-		var chunk *offsite.Chunk
+		var chunk *offsite.ChunkBuilder
 		if chunk, err = w.cut(ctx, entries); err != nil {
 			break
 		}
-		last, full = chunk.Last, chunk.Len() >= offsite.ChunkBytes
+		last, full = chunk.Last, chunk.Full()
 		older, newer = newer, w.startUpload(ctx, chunk, newer)
 	}
 	return cmp.Or(newer.wait(), err)
 }
 
 // cut reads the next chunk, which the caller must pass to recycle.
-func (w *lineWriter) cut(ctx context.Context, entries *wal.Entries) (*offsite.Chunk, error) {
+func (w *lineWriter) cut(ctx context.Context, entries *wal.Entries) (*offsite.ChunkBuilder, error) {
 	if err := w.target.chunkSlots.acquire(ctx); err != nil {
 		return nil, err
 	}
-	chunk := w.target.chunks.Get().(*offsite.Chunk)
-	for limit := w.uploadable(); chunk.Last < limit && chunk.Len() < offsite.ChunkBytes; {
+	chunk := w.target.chunks.get()
+	for limit := w.uploadable(); chunk.Last < limit && !chunk.Full(); {
 		err := chunk.AddNext(entries)
-		if err != nil && chunk.Len() > 0 { // the next attempt meets the error again
+		if err != nil && chunk.Last > 0 { // the next attempt meets the error again
 			break
 		} else if err != nil {
 			w.recycle(chunk)
@@ -130,20 +132,21 @@ func (w *lineWriter) cut(ctx context.Context, entries *wal.Entries) (*offsite.Ch
 	return chunk, nil
 }
 
-func (w *lineWriter) recycle(chunk *offsite.Chunk) {
-	chunk.Reset()
-	w.target.chunks.Put(chunk)
+func (w *lineWriter) recycle(chunk *offsite.ChunkBuilder) {
+	w.target.chunks.put(chunk)
 	w.target.chunkSlots.release()
 }
 
-// startUpload compresses a chunk at once, and puts it once the previous upload has succeeded.
-func (w *lineWriter) startUpload(ctx context.Context, chunk *offsite.Chunk, previous *upload) *upload {
+// startUpload puts a chunk once the previous upload has succeeded.
+func (w *lineWriter) startUpload(ctx context.Context, chunk *offsite.ChunkBuilder, previous *upload) *upload {
 	u := &upload{done: make(chan struct{})}
 	go func() {
 		defer close(u.done)
 		defer w.recycle(chunk)
-		err := offsite.New(orderedBucket{w.target.bucket, previous}, w.target.keys).Group(w.line.ID, w.cfg.Group).PutChunk(ctx, chunk)
-		if u.err = cmp.Or(previous.wait(), err); u.err == nil {
+		if u.err = previous.wait(); u.err != nil {
+			return
+		}
+		if u.err = w.group.PutChunk(ctx, chunk); u.err == nil {
 			w.advance(chunk.Last, chunk.LastTime)
 			w.progress.report(logTask, nil)
 		}
@@ -177,17 +180,4 @@ func (u *upload) wait() error {
 	}
 	<-u.done
 	return u.err
-}
-
-// orderedBucket delays puts until an upload has succeeded.
-type orderedBucket struct {
-	bucket.Bucket
-	after *upload
-}
-
-func (b orderedBucket) Put(ctx context.Context, name string, data []byte) error {
-	if err := b.after.wait(); err != nil {
-		return err
-	}
-	return b.Bucket.Put(ctx, name, data)
 }

@@ -40,6 +40,7 @@ type faulty struct {
 	bucket.Bucket
 	down, losesReplies, stallsBases, stallsChunks atomic.Bool
 	puts, lists                                   atomic.Int64
+	chunkLatency                                  time.Duration
 }
 
 func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
@@ -54,6 +55,9 @@ func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
 	}
 	if f.down.Load() {
 		return errDown
+	}
+	if isChunk {
+		time.Sleep(f.chunkLatency) // pause: the time is fake
 	}
 	err := f.Bucket.Put(ctx, name, data)
 	if err == nil && isChunk && f.losesReplies.Load() {
@@ -154,7 +158,7 @@ func (n *node) bases() []offsite.Base {
 	return bases
 }
 
-// wantComplete checks that the bucket can restore the present, and so many separate spans of time.
+// wantComplete checks that the bucket has the newest record, no faults, and the given number of restorable spans.
 func (n *node) wantComplete(spans int) {
 	n.t.Helper()
 	if s := n.Status(); s.Problem != "" || s.Gap || !s.OldestUnsent.IsZero() || s.NewestRecord.IsZero() || s.NewestBase.IsZero() {

@@ -29,6 +29,14 @@ func (s *Shipper) stoppedHeading(line string) string {
 	return fmt.Sprintf("%s/%s: ", s.target.bucket, line)
 }
 
+func (s *Shipper) checkNotStopped(line string) error {
+	note, _ := os.ReadFile(s.stoppedPath()) // usually there is none
+	if how, found := strings.CutPrefix(string(note), s.stoppedHeading(line)); found {
+		return fmt.Errorf("%w: %s", errDiverged, how)
+	}
+	return nil
+}
+
 // open finds the line, and the position in it.
 func (w *lineWriter) open(ctx context.Context) error {
 	id, err := w.lineID(ctx)
@@ -36,9 +44,8 @@ func (w *lineWriter) open(ctx context.Context) error {
 		return err
 	}
 	w.progress.reset(id)
-	note, _ := os.ReadFile(w.stoppedPath()) // usually there is none
-	if how, found := strings.CutPrefix(string(note), w.stoppedHeading(id)); found {
-		return fmt.Errorf("%w: %s", errDiverged, how)
+	if err := w.checkNotStopped(id); err != nil {
+		return err
 	}
 	line := offsite.Line{ID: id, Created: time.Now().UTC(), Cluster: w.store.Control.State().ClusterName()}
 	if w.line, err = w.target.openLine(ctx, line, w.ancestors); err != nil {
@@ -82,8 +89,8 @@ func (w *lineWriter) resume(ctx context.Context) error {
 			if _, err = w.store.Log.Entries(uploaded + 1).Next(); !w.lost(err) {
 				return nil
 			}
-			if files := w.store.Log.Segments(); len(files) > 0 && files[len(files)-1].Base <= uploaded+1 { // a restore cannot append to a damaged file
-				return fmt.Errorf("%w; uploads continue with the next log file, which a restart begins at once", err)
+			if stuck := w.leaveFile(uploaded + 1); stuck != nil {
+				return fmt.Errorf("%w; uploads continue with the next log file: %w", err, stuck)
 			}
 		} else if !errors.Is(err, offsite.ErrDamaged) {
 			return err
@@ -96,6 +103,20 @@ func (w *lineWriter) resume(ctx context.Context) error {
 		w.progress.logger.Error("continuous backup has skipped a damaged record; run 'millrace log verify'", "error", err)
 	}
 	return nil
+}
+
+// leaveFile makes sure that the newest batch is in a later file than a lost record, because a restore cannot append to a damaged file.
+func (w *lineWriter) leaveFile(lost segment.LSN) error {
+	log := w.store.Log
+	if err := log.EndSegment(lost); err != nil {
+		return err
+	}
+	for _, file := range log.Segments() {
+		if lost < file.Base && file.Base <= log.Last() {
+			return nil
+		}
+	}
+	return errors.New("it is not ready yet")
 }
 
 // skipToEnd continues with the newest batch, so that even an idle log gets a chunk to compare. known is a record that the bucket has, or 0.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,7 +40,7 @@ type Config struct {
 type Cluster interface {
 	// Line returns the id of the present line, or "" while it is unknown. It must not block.
 	Line() string
-	// Ancestors returns the lines from which the cluster descends, newest first.
+	// Ancestors returns the lines from which the cluster descends, in the form of groupdir.Lines.
 	Ancestors(context.Context) ([]string, error)
 	// Groups returns the number of groups.
 	Groups() int
@@ -191,11 +192,25 @@ func (s *Shipper) lineID(ctx context.Context) (string, error) {
 	}
 }
 
-func (s *Shipper) ancestors(ctx context.Context) ([]string, error) {
+func (s *Shipper) ancestors(ctx context.Context) (ids []string, err error) {
 	if s.cfg.Cluster != nil {
-		return s.cfg.Cluster.Ancestors(ctx)
+		ids, err = s.cfg.Cluster.Ancestors(ctx)
+	} else {
+		ids, err = groupdir.Lines(s.cfg.Data)
 	}
-	return groupdir.Lines(s.cfg.Data)
+	for i := range ids {
+		if id := strings.TrimSuffix(ids[i], groupdir.EndedMark); s.checkNotStopped(id) != nil { // another broker has continued it
+			ids[i] = id
+		}
+	}
+	return ids, err
+}
+
+func (s *Shipper) groups() int {
+	if s.cfg.Cluster == nil {
+		return 1
+	}
+	return s.cfg.Cluster.Groups()
 }
 
 // lineWriter is a shipper's work on one line.

@@ -95,6 +95,65 @@ func TestOutageAcrossRestartAndLostRepliesLeaveNoGap(t *testing.T) {
 	})
 }
 
+func TestBacklogReachesADistantBucketAtOver100MiBPerSecond(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.bucket.chunkLatency, n.cfg.SegmentSize, n.cfg.Sync = 100*time.Millisecond, 8<<20, wal.SyncOS
+		n.start()
+		n.bucket.down.Store(true)
+		n.fill(22)
+		puts := n.bucket.puts.Load()
+		for n.bucket.down.Store(false); n.bucket.puts.Load() == puts; {
+			pass(10 * time.Millisecond)
+		}
+		pass(200 * time.Millisecond)
+		n.wantComplete(1)
+	})
+}
+
+func TestOnlyLinesThatThisBrokerHasEndedExpire(t *testing.T) {
+	repair := func(n *node) {
+		n.stop()
+		must(n.t, groupdir.EndLine(n.cfg.Data))
+		n.start()
+	}
+	for name, c := range map[string]struct {
+		begin func(original, next *node)
+		want  string // the number of lines after each day
+	}{
+		"repaired twice": {func(_, n *node) { repair(n); repair(n) }, "[3 1]"},
+		"restored and repaired": {func(_, n *node) {
+			must(n.t, os.Rename(filepath.Join(n.cfg.Data, groupdir.BackupLine), filepath.Join(n.cfg.Data, groupdir.BackupParent)))
+			n.start()
+			repair(n)
+		}, "[3 2]"},
+		"clone whose original goes on": {func(o, n *node) { repair(n); n.stop(); pass(time.Hour); o.start() }, "[2 2]"},
+		"clone that was noticed":       {func(o, n *node) { o.start(); n.start(); repair(n) }, "[2 2]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, original *node) {
+				original.start()
+				original.stop()
+				n := newNode(t, original.bucket)
+				must(t, os.CopyFS(n.cfg.Data, os.DirFS(original.cfg.Data)))
+				c.begin(original, n)
+				original.stop()
+				var counts []int
+				for range 2 {
+					n.stop()
+					pass(24 * time.Hour)
+					n.start()
+					lines, err := n.bucket.Folders(t.Context(), "")
+					must(t, err)
+					counts = append(counts, len(lines))
+				}
+				if n.wantComplete(1); fmt.Sprint(counts) != c.want || counts[1] > 1 && len(original.bases()) == 0 {
+					t.Errorf("got %v lines, want %s; the first has %d bases", counts, c.want, len(original.bases()))
+				}
+			})
+		})
+	}
+}
+
 func TestGapIsFollowedByBaseEvenAfterRestart(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, n *node) {
 		n.used.Store(diskBytes - 2<<20)
@@ -171,9 +230,10 @@ func TestDamagedLastChunkIsFollowedByBase(t *testing.T) {
 func TestDamagedUnsentRecordIsFollowedByBase(t *testing.T) {
 	t.Run("restart", func(t *testing.T) { damageUnsentRecord(t, (*node).start) })
 	t.Run("full file", func(t *testing.T) { damageUnsentRecord(t, func(n *node) { n.fill(2) }) })
+	t.Run("idle", func(t *testing.T) { damageUnsentRecord(t, func(*node) {}) })
 }
 
-func damageUnsentRecord(t *testing.T, beginFile func(*node)) {
+func damageUnsentRecord(t *testing.T, duringOutage func(*node)) {
 	inFakeTime(t, func(t *testing.T, n *node) {
 		n.start()
 		n.bucket.down.Store(true)
@@ -188,10 +248,10 @@ func damageUnsentRecord(t *testing.T, beginFile func(*node)) {
 		defer file.Close()
 		_, err = file.WriteAt([]byte("y"), int64(bytes.Index(content, []byte("xxxxxxxx"))))
 		must(t, err)
+		duringOutage(n)
 		n.bucket.down.Store(false)
-		pass(20 * time.Second)
-		n.wantProblem("next log file")
-		beginFile(n)
+		pass(30 * time.Second)
+		n.wantComplete(2)
 		must(t, n.write(1))
 		pass(20 * time.Second)
 		n.wantComplete(2)

@@ -1,36 +1,41 @@
 package shipper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
+// chunksAtOnce lets a node compress one chunk while it uploads another.
+const chunksAtOnce = 2
+
 // Target is a node's backup location. The node's shippers share it, so their memory does not grow with the number of groups.
 type Target struct {
 	bucket  bucket.Bucket
-	keys    offsite.Keys
 	catalog *offsite.Catalog
 	keep    time.Duration
 
 	checked               atomic.Bool // the bucket has passed bucket.Check
-	chunkSlots, baseSlots semaphore   // each slot takes about 9 MiB while in use
-	chunks                sync.Pool
+	chunkSlots, baseSlots semaphore   // while in use, a chunk takes up to 14 MiB and a base 8 MiB
+	chunks                builders
 }
 
 // NewTarget returns a target that keeps what a restore to any time within keep needs. It does no I/O.
 func NewTarget(b bucket.Bucket, keys offsite.Keys, keep time.Duration) *Target {
 	return &Target{
-		bucket: b, keys: keys, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, 2), baseSlots: make(semaphore, 1),
-		chunks: sync.Pool{New: func() any { return new(offsite.Chunk) }},
+		bucket: b, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, chunksAtOnce), baseSlots: make(semaphore, 1),
+		chunks: builders{free: make(chan weak.Pointer[offsite.ChunkBuilder], chunksAtOnce)},
 	}
 }
 
@@ -43,6 +48,7 @@ func (t *Target) openLine(ctx context.Context, line offsite.Line, ancestors func
 		var ids []string
 		if ids, err = ancestors(ctx); err == nil {
 			line.Parent, err = t.findParent(ctx, line.ID, ids)
+			line.Parent, line.EndsParent = strings.CutSuffix(line.Parent, groupdir.EndedMark)
 		}
 	}
 	if errors.Is(err, offsite.ErrKey) {
@@ -61,7 +67,7 @@ func (t *Target) openLine(ctx context.Context, line offsite.Line, ancestors func
 // findParent returns the first ancestor that the bucket has, or "" if it has no other lines.
 func (t *Target) findParent(ctx context.Context, own string, ancestors []string) (string, error) {
 	for _, id := range ancestors {
-		if _, err := t.catalog.Line(ctx, id); !errors.Is(err, bucket.ErrNotFound) {
+		if _, err := t.catalog.Line(ctx, strings.TrimSuffix(id, groupdir.EndedMark)); !errors.Is(err, bucket.ErrNotFound) {
 			return id, err
 		}
 	}
@@ -86,3 +92,25 @@ func (s semaphore) acquire(ctx context.Context) error {
 }
 
 func (s semaphore) release() { <-s }
+
+// builders lends chunk builders to the holders of chunk slots, and frees them while the node is idle.
+// A sync.Pool alone would keep one for each processor.
+type builders struct {
+	free   chan weak.Pointer[offsite.ChunkBuilder]
+	recent sync.Pool // never read; it keeps a free builder through one garbage collection
+}
+
+func (b *builders) get() *offsite.ChunkBuilder {
+	select {
+	case free := <-b.free:
+		return cmp.Or(free.Value(), new(offsite.ChunkBuilder))
+	default:
+		return new(offsite.ChunkBuilder)
+	}
+}
+
+func (b *builders) put(chunk *offsite.ChunkBuilder) {
+	chunk.Reset()
+	b.recent.Put(chunk)
+	b.free <- weak.Make(chunk)
+}
