@@ -172,7 +172,9 @@ func ordersScene(c *scene) {
 	deliveries, err := c.ch.Consume("shipping", "shipper", false, false, false, false, nil)
 	c.must(err)
 	settle := func(settle func(amqp.Delivery) error) {
-		c.must(settle(<-deliveries))
+		d := <-deliveries
+		synctest.Wait() // otherwise the journal may write the delivery and its settlement in one batch or in two
+		c.must(settle(d))
 		c.pass(time.Second)
 	}
 	settle(func(d amqp.Delivery) error { return d.Ack(false) })
@@ -186,6 +188,7 @@ func ordersScene(c *scene) {
 	if !ok || got.MessageId != "o-1" {
 		c.t.Fatalf("billing gave %q", got.MessageId)
 	}
+	synctest.Wait()
 	c.must(got.Ack(false))
 	c.pass(time.Second) // acknowledgements are written a little later
 	_, err = c.ch.QueueDelete("forgotten", false, false, false)
