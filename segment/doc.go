@@ -1,7 +1,7 @@
 // Package segment defines the format of one log file.
 //
 // It has the record number (LSN), builders and decoders for every part of a file, a scan that continues past damage, and
-// a read-only mapping with leases. docs/format.md gives the layouts byte by byte.
+// a read-only mapping with leases. docs/spec/format.md gives the layouts byte by byte.
 //
 // The package does not open, create, name or delete files, and does not interpret queues or topology. It does not decide
 // where a log ends: it finds damage and proposes a cut (Scan.Cut), which package wal applies.
@@ -48,6 +48,6 @@
 // # Adding a record kind
 //
 // Give it a new number in types.go, and a file like horizon.go: an Append method of Batch, and a decoder that checks every bound and returns
-// ErrCorrupt. Add a fuzz target, a golden file and a section in docs/format.md. Apply the record, idempotently, in
+// ErrCorrupt. Add a fuzz target, a golden file and a section in docs/spec/format.md. Apply the record, idempotently, in
 // server/internal/state/apply_record.go. If older versions must not skip it, add a required feature bit to the segment header.
 package segment

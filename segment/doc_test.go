@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// Each row must appear in its section of docs/format.md, with the offset that the code uses.
+// Each row must appear in its section of docs/spec/format.md, with the offset that the code uses.
 func TestDocumentedOffsetsMatchTheCode(t *testing.T) {
-	page, err := os.ReadFile("../docs/format.md")
+	page, err := os.ReadFile("../docs/spec/format.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -91,7 +91,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s differs; a change of format needs a new version or feature bit, and docs/format.md\n%s", name, got)
+		t.Errorf("%s differs; a change of format needs a new version or feature bit, and docs/spec/format.md\n%s", name, got)
 	}
 }
 

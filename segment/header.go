@@ -37,7 +37,7 @@ const FeatureContinues uint64 = 1 << 2
 const FeatureMessagesOnly uint64 = 1 << 3
 
 // FeatureWholeState is the required feature bit of a file, of either kind, whose records may hold state that earlier versions kept
-// outside the log or not at all, such as delivery counts and used ids: see docs/format.md. A reader that does not know the bit would
+// outside the log or not at all, such as delivery counts and used ids: see docs/spec/format.md. A reader that does not know the bit would
 // misread those records or lose that state.
 const FeatureWholeState uint64 = 1 << 4
 

@@ -2,7 +2,7 @@ package segment
 
 import "encoding/binary"
 
-// Layout of a record; see docs/format.md.
+// Layout of a record; see docs/spec/format.md.
 const (
 	recordLength = 0  // u32, with this prefix, without padding
 	recordCRC    = 4  // u32

@@ -25,7 +25,7 @@ type Settle struct {
 	// Successor is the publish that the entry went on as, 0 if it did not.
 	Successor LSN
 	// Mark is what the queue keeps with entries that stay in it, or 0. For SettleReturn and SettleWait it is their new delivery counts,
-	// and for SettleDead the cause of their death: see docs/format.md.
+	// and for SettleDead the cause of their death: see docs/spec/format.md.
 	Mark uint32
 	// Wait is set with SettleWait.
 	Wait Wait

@@ -13,7 +13,7 @@ type Range struct{ From, To LSN }
 // Kind says what a record's payload is.
 type Kind uint8
 
-// The kinds of records. Older versions must refuse a log with a new kind (see docs/format.md).
+// The kinds of records. Older versions must refuse a log with a new kind (see docs/spec/format.md).
 const (
 	KindPublish          Kind = 1
 	KindSettle           Kind = 2

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-const footerHead = 80 // bytes; docs/format.md
+const footerHead = 80 // bytes; docs/spec/format.md
 
 // footerAt is where the footer of a sealed file begins.
 func footerAt(file []byte) int64 {

@@ -73,7 +73,7 @@ func TestEveryKeyOfTheAuthPluginsReachesItsFlag(t *testing.T) {
 }
 
 func TestTheManualsProviderSettingsAreValid(t *testing.T) {
-	page, err := os.ReadFile("../../docs/logins.md")
+	page, err := os.ReadFile("../../docs/reference/logins.md")
 	examples := regexp.MustCompile("(?s)```ini\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(examples) == 0 {
 		t.Fatalf("no examples: %v", err)

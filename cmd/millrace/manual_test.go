@@ -17,18 +17,18 @@ import (
 var manual = []struct{ page, transcripts string }{
 	{"README.md", "readme.txtar"},
 	{"docs/cookbook.md", "cookbook_*.txtar"},
-	{"docs/data-folder.md", "manual.txtar"},
+	{"docs/reference/data-folder.md", "manual.txtar"},
 	{"docs/backup.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/undo.md", "undo.txtar"},
 	{"docs/deduplication.md", "deduplication.txtar"},
-	{"docs/selectors.md", "selectors.txtar"},
+	{"docs/reference/selectors.md", "selectors.txtar"},
 	{"docs/work-queues.md", "work_queues.txtar"},
 	{"docs/transactions.md", "transactions.txtar"},
-	{"docs/amqp-1-0.md", "amqp1.txtar"},
-	{"docs/limits.md", "limits.txtar"},
-	{"docs/events.md", "events.txtar"},
-	{"docs/log-tools.md", "[lmr]*.txtar"},
+	{"docs/reference/amqp-1-0.md", "amqp1.txtar"},
+	{"docs/reference/limits.md", "limits.txtar"},
+	{"docs/reference/events.md", "events.txtar"},
+	{"docs/reference/log-tools.md", "[lmr]*.txtar"},
 }
 
 // What the manual shows of a command is what a transcript has of it, so it is what the command prints. The times that a
@@ -43,7 +43,7 @@ func TestManualAndCookbookShowWhatCommandsPrint(t *testing.T) {
 
 // The page may say more than the help, behind the same words.
 func TestConfigurationSaysOfFlagsWhatTheHelpSays(t *testing.T) {
-	const page = "../../docs/configuration.md"
+	const page = "../../docs/reference/configuration.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func exampleIn(t *testing.T, page, language string) string {
 	return string(found[1])
 }
 
-const loginsPage = "../../docs/logins.md"
+const loginsPage = "../../docs/reference/logins.md"
 
 func needsProgram(t *testing.T, names ...string) {
 	t.Helper()

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/conformance.md.
+// Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/spec/conformance.md.
 const (
 	whyHandshake = "RabbitMQ closes the socket on faults in the handshake; a close with a reason helps to find them (CONN-12)"
 	whyDecoding  = "RabbitMQ fails inside where it cannot decode a table or properties, and answers 541 or drops the socket (WIRE-14)"

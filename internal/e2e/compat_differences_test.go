@@ -55,7 +55,7 @@ func (d difference) covers(scenario string) bool {
 }
 
 // differences is the authoritative list of differences from RabbitMQ that
-// scenarios can observe. docs/conformance.md documents it.
+// scenarios can observe. docs/spec/conformance.md documents it.
 var differences = []difference{
 	{in3 | in4, "e2e/TestMessageExpiresBehindOthers", "TTL-02", "a message expires at any position in the queue; RabbitMQ checks only the head"},
 	{in3 | in4, "e2e/TestPolicyExpiresWhatIsInTheQueueAlready", "POL-04", "a policy's TTL applies to messages that are already queued; RabbitMQ applies it only to new ones"},
@@ -125,9 +125,9 @@ var differences = []difference{
 	{in4, "e2e/TestWhatAStreamRefuses/no-ack", "STR-02", "the reply code is the same, but RabbitMQ 4 words the text differently"},
 }
 
-// docs/conformance.md must contain the table of differences.
+// docs/spec/conformance.md must contain the table of differences.
 func TestDifferencesAreDocumented(t *testing.T) {
-	const page, heading = "../../docs/conformance.md", "## Differences from RabbitMQ\n"
+	const page, heading = "../../docs/spec/conformance.md", "## Differences from RabbitMQ\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -39,11 +39,11 @@
 //	micromamba create -y -p ~/rabbitmq -c conda-forge rabbitmq-server
 //	export PATH=~/rabbitmq/bin:$PATH
 //
-// An intended difference needs a row in compat_differences_test.go and in docs/conformance.md. Any other difference fails the run. So does
+// An intended difference needs a row in compat_differences_test.go and in docs/spec/conformance.md. Any other difference fails the run. So does
 // a listed one that no longer occurs, unless it is marked "sometimes". `make compat-rabbitmq ARGS=-compat.why` prints how each one fails.
 //
 // Events, the management API and metrics are compared with RabbitMQ 4, or without it with the answers of 4.2.5 in testdata. Their intended
-// differences are listed beside the tests, and in docs/events.md, docs/http-api.md and docs/monitoring.md. To record the answers again:
+// differences are listed beside the tests, and in docs/reference/events.md, docs/reference/http-api.md and docs/monitoring.md. To record the answers again:
 //
 //	go test -count=1 -v ./internal/e2e -run 'AreThoseOfRabbitMQ|AnswersAsRabbitMQ' -update
 //

@@ -34,7 +34,7 @@ func (k BranchKind) String() string {
 	return [...]string{"prepare", "held", "check", "commit", "rollback", "forget"}[k-BranchPrepared]
 }
 
-// BranchRecord is the body of a publish to the queue of branch records. docs/format.md has the layout.
+// BranchRecord is the body of a publish to the queue of branch records. docs/spec/format.md has the layout.
 type BranchRecord struct {
 	Kind BranchKind
 	ID   BranchID

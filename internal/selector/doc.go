@@ -1,5 +1,5 @@
 // Package selector parses and evaluates message selectors: the subset of SQL-92 that JMS defines, extended with fields of a JSON
-// body. docs/selectors.md describes the language. AMQP 1.0 has two dialects of it: [ParseJMS] and [ParseSQL].
+// body. docs/reference/selectors.md describes the language. AMQP 1.0 has two dialects of it: [ParseJMS] and [ParseSQL].
 // They differ only in their syntax and names.
 //
 // The package knows no protocol. A [Message] supplies headers, properties and the body; package msgfield does so for stored messages.

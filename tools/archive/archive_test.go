@@ -305,6 +305,6 @@ func golden(t *testing.T, name string, got []byte) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s differs; what exists must stay readable, see docs/archive.md\n%s", name, got)
+		t.Errorf("%s differs; what exists must stay readable, see docs/spec/archive.md\n%s", name, got)
 	}
 }

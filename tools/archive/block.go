@@ -10,7 +10,7 @@ import (
 // magic begins an archive; the last octet is the format's version. An archive of another version is refused.
 const magic = "MRARCHV\x01"
 
-// Layout of a block's head; docs/archive.md. Integers are little endian.
+// Layout of a block's head; docs/spec/archive.md. Integers are little endian.
 const (
 	blockMagic  = 0  // 4 octets
 	blockType   = 4  // u8

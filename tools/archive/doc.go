@@ -1,7 +1,7 @@
 // Package archive reads and writes portable message archives. An archive keeps each message's content header and body
 // byte for byte, along with its origin: LSN, time, virtual host, exchange, routing key and queues.
 //
-// docs/archive.md specifies the format: a magic number, then checksummed zstd blocks. Blocks use the Protocol Buffers
+// docs/spec/archive.md specifies the format: a magic number, then checksummed zstd blocks. Blocks use the Protocol Buffers
 // wire format, so a reader in another language takes about a page of code. A [Writer] or [Reader] needs only a stream,
 // and holds one block in memory: about 1 MiB, or one large message.
 //

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// TestDocumentIsTrue holds docs/archive.md against the constants: each line must stand there as it is written here.
+// TestDocumentIsTrue holds docs/spec/archive.md against the constants: each line must stand there as it is written here.
 func TestDocumentIsTrue(t *testing.T) {
-	page, err := os.ReadFile("../../docs/archive.md")
+	page, err := os.ReadFile("../../docs/spec/archive.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestDocumentIsTrue(t *testing.T) {
 	}
 	for _, line := range want {
 		if !bytes.Contains(page, []byte("\n"+line)) {
-			t.Errorf("docs/archive.md has no line %q", line)
+			t.Errorf("docs/spec/archive.md has no line %q", line)
 		}
 	}
 }

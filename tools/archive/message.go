@@ -25,7 +25,7 @@ type Message struct {
 	Original segment.LSN
 }
 
-// The fields of a message, in the order in which they are written; docs/archive.md.
+// The fields of a message, in the order in which they are written; docs/spec/archive.md.
 const (
 	messageLSN      protowire.Number = 1
 	messageTime     protowire.Number = 2

@@ -83,7 +83,7 @@ func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) (
 	return o.buffer, nil
 }
 
-// showNative replaces the packed header in which a message tells what only MQTT or AMQP 0-10 can say (docs/format.md) by a table.
+// showNative replaces the packed header in which a message tells what only MQTT or AMQP 0-10 can say (docs/spec/format.md) by a table.
 func showNative(properties []property, flags segment.Flags) {
 	for _, p := range properties {
 		headers, _ := p.value.(amqp.Table)

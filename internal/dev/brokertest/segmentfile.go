@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The parts of the log file format that tests need. See docs/format.md for the full format.
+// The parts of the log file format that tests need. See docs/spec/format.md for the full format.
 const (
 	SegmentHeaderSize = 4096
 	HeaderVersionAt   = 8

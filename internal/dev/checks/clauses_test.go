@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// A test must cite every supported clause of docs/conformance.md. Otherwise nobody would notice a regression.
+// A test must cite every supported clause of docs/spec/conformance.md. Otherwise nobody would notice a regression.
 func TestEverySupportedClauseIsTested(t *testing.T) {
-	const page = "docs/conformance.md"
+	const page = "docs/spec/conformance.md"
 	text := read(t, page)
 	cited := map[string]bool{}
 	clause := regexp.MustCompile(`\b[A-Z]+-[0-9]{2}\b`)
@@ -38,7 +38,7 @@ var amqp1Rule = regexp.MustCompile(`A1-([A-Z][A-Z0-9]*-[0-9]{2})\b`)
 
 // Every rule of AMQP 1.0 that the code cites must have a row, and a test must cite a rule of every row.
 func TestRulesOfAMQP1AreExplainedAndTested(t *testing.T) {
-	const page = "docs/conformance-amqp-1-0.md"
+	const page = "docs/spec/conformance-amqp-1-0.md"
 	rules := regexp.MustCompile(`([A-Z][A-Z0-9]*)-([0-9]{2})(?: to ([0-9]{2}))?`)
 	rowOf, untested := map[string]string{}, map[string]bool{}
 	for _, row := range regexp.MustCompile(`(?m)^\| [A-Z][^|]*`).FindAllString(read(t, page), -1) {
@@ -65,9 +65,9 @@ func TestRulesOfAMQP1AreExplainedAndTested(t *testing.T) {
 	}
 }
 
-// The code names the clause that a line obeys; docs/conformance.md is where a clause is explained.
+// The code names the clause that a line obeys; docs/spec/conformance.md is where a clause is explained.
 func TestEveryClauseCitedIsExplained(t *testing.T) {
-	const page = "docs/conformance.md"
+	const page = "docs/spec/conformance.md"
 	text := read(t, page)
 	clause := regexp.MustCompile(`\b(WIRE|HDR|ERR|CONN|CHAN|EXCH|ROUTE|TOPIC|HEADERS|CC|AE|QUEUE|QARG|PUB|CONF|TX|QOS|CONS|ACK|REPLY|FLOW|TTL|DLX|LEN|PRIO|SAC|QQ|STR|POL|AUTH|ORD|DUR|API|DEF)-[0-9]{2}\b`)
 	number := regexp.MustCompile(`-[0-9]{2}`) // rules out most lines much faster than clause does

@@ -41,7 +41,7 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 	return keys
 }
 
-// ExactTopic returns the topic that a message from MQTT carries if its routing key is ambiguous. docs/format.md has the layout.
+// ExactTopic returns the topic that a message from MQTT carries if its routing key is ambiguous. docs/spec/format.md has the layout.
 func ExactTopic(h *amqp.Header) string {
 	const hasTopic, hasOrigin, originSize = 8, 16, 8
 	_, data, _ := xnative.Of(h, segment.FlagNative)

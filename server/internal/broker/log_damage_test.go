@@ -116,7 +116,7 @@ func TestMessagesOfAQueueDeclaredInALostBlockAreNotGivenUp(t *testing.T) {
 }
 
 // loseLastBlock clears the last block of an old-generation file, and the tables that tell what was in it
-// (docs/format.md).
+// (docs/spec/format.md).
 func loseLastBlock(t *testing.T, path string) {
 	t.Helper()
 	data, err := os.ReadFile(path)

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// fold is what a reader knows of the queues who has nothing but the log and docs/format.md. It counts what survives a
+// fold is what a reader knows of the queues who has nothing but the log and docs/spec/format.md. It counts what survives a
 // restart: of the rest the log does not tell when it left.
 type fold struct {
 	*fixture
@@ -333,7 +333,7 @@ func (m *foldModel) check(when string) {
 	m.Fatalf("%s, in %s: %s\n%s", when, filepath.Base(m.cfg.Data), why, strings.Join(m.history, " "))
 }
 
-// Who folds the log by the rules of docs/format.md knows what is in the queues, whatever happened to them.
+// Who folds the log by the rules of docs/spec/format.md knows what is in the queues, whatever happened to them.
 func TestLogAloneTellsWhatIsInTheQueues(t *testing.T) {
 	t.Parallel()
 	for seed := range testsize.Pick[uint64](1, 4, 20) {

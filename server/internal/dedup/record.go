@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Record holds the keys that one batch adds to one window. docs/format.md has its encoding.
+// Record holds the keys that one batch adds to one window. docs/spec/format.md has its encoding.
 type Record struct {
 	Rule     Rule
 	Scope    segment.QueueID // the queue, or the holding queue of the exchange

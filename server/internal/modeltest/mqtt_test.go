@@ -139,7 +139,7 @@ func publishMQTT(r *run) {
 	r.acceptedIf(m.QoS > 0 && !closes && !want.Failed(), h, m)
 }
 
-// publishAnswer returns the code that a publisher gets, or that its connection is closed. See "Sessions" in docs/mqtt.md.
+// publishAnswer returns the code that a publisher gets, or that its connection is closed. See "Sessions" in docs/reference/mqtt.md.
 func publishAnswer(outcome model.Outcome, qos int, v5 bool) (code mqtt.ReasonCode, closes bool) {
 	switch refused := outcome.Refused && qos > 0; {
 	case !v5:

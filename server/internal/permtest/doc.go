@@ -12,7 +12,7 @@
 //
 // users_test.go has the columns, and the rows_*_test.go files have the rows. coverage_test.go fails if the product has a route, listener,
 // method or packet without a row. It cannot find a new argument or header: add a row if that reaches other objects or messages.
-// Take a row's rights from docs/users.md, not from the code:
+// Take a row's rights from docs/reference/users.md, not from the code:
 //
 //	route("DELETE /api/queues/{vhost}/{queue}/contents", use|read, changes),
 //	method("queue.purge", read, changes, &amqp.QueuePurge{Queue: "orders"}),

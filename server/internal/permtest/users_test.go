@@ -1,6 +1,6 @@
 package permtest
 
-// rights is a set of things that a user may do. It follows docs/users.md, and RabbitMQ where that page is silent.
+// rights is a set of things that a user may do. It follows docs/reference/users.md, and RabbitMQ where that page is silent.
 type rights uint32
 
 const (

@@ -32,7 +32,7 @@ type removedLane struct {
 const maxRemovalBytes = 4 << 20
 
 // Removal encodes the messages that are ready after PreparePurge, or all messages if unsettled is set. applied is the last applied record.
-// It returns nil if the messages are too scattered, or the index cannot be read. docs/format.md has the layout.
+// It returns nil if the messages are too scattered, or the index cannot be read. docs/spec/format.md has the layout.
 func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {

@@ -115,7 +115,7 @@ func (h *History) hold(added Hold) {
 	}
 }
 
-// appendTo appends the payload of a topology record. docs/format.md has the layout.
+// appendTo appends the payload of a topology record. docs/spec/format.md has the layout.
 func (f *Floor) appendTo(dst []byte) []byte {
 	var released []byte
 	for _, r := range f.Released {

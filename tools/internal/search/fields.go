@@ -125,7 +125,7 @@ func (t *Term) userProperties(native []byte, headers amqp.RawTable) {
 	}
 }
 
-// mqttProperties returns the properties in the value of x-native. docs/format.md has the layout.
+// mqttProperties returns the properties in the value of x-native. docs/spec/format.md has the layout.
 func mqttProperties(native []byte) mqtt.Properties {
 	const hasTopic, hasOrigin, hasProperties, originSize = 8, 16, 32, 8
 	_, native, _ = xnative.Split(native)

@@ -30,7 +30,7 @@ func ExportCommand() *cobra.Command {
 		Short: "export messages to an archive file",
 		Long: `Export messages to an archive file: all messages in the log, those that match the filters, or with --held the
 contents of queues. Properties, headers and bodies are copied byte for byte. 'millrace log import' and
-'millrace replay' publish an archive; docs/archive.md describes the format.
+'millrace replay' publish an archive; docs/spec/archive.md describes the format.
 
 Without --held, the archive contains every matching message that is still in the log, including acked ones. Without
 --vhost, all virtual hosts are exported. The broker can be running.`,

@@ -126,7 +126,7 @@ func (s *session) forgetPackets(kind schema.KeyPrefix, packets []uint16) (change
 }
 
 // record returns the change that brings the session's record up to date. A session needs none if a crash would leave nothing of it to
-// keep, publish or delete. docs/format.md has the layout.
+// keep, publish or delete. docs/spec/format.md has the layout.
 func (s *session) record() broker.StateChange {
 	change := broker.StateChange{Key: schema.MQTTSession.Key(s.key.name)}
 	if s.expiry == 0 && s.will == nil && !s.durable {

@@ -15,7 +15,7 @@ import (
 // userHash identifies the user of a session in few bytes. It is 0 for a session that was imported, or stored by an older version.
 type userHash uint64
 
-// user returns the hash of the connection's user. docs/format.md defines it.
+// user returns the hash of the connection's user. docs/spec/format.md defines it.
 func (c *conn) user() userHash {
 	id := c.Client.User().Identity()
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d\x00%s\x00%s", id.ID, id.Backend, id.Name))

@@ -236,7 +236,7 @@ func TestOnlyAClosedLinkUnsubscribes(t *testing.T) {
 func TestAWithdrawnTopicDetachesItsSubscribers(t *testing.T) { // A1-LINK-18
 	srv := serve(t)
 	srv.API(t, "PUT", "users/ann", map[string]any{"password": "secret", "tags": ""}, nil)
-	srv.API(t, "PUT", "permissions/%2F/ann", map[string]any{ // as in docs/users.md
+	srv.API(t, "PUT", "permissions/%2F/ann", map[string]any{ // as in docs/reference/users.md
 		"configure": `^(amq\.(sub|dyn)-|jms\.\w+:billing:)`, "write": `^amq\.(default|topic)$`, "read": `^(amq\.(sub-|dyn-|topic$)|jms\.\w+:billing:)`,
 	}, nil)
 	ann := container("billing")
