@@ -20,7 +20,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/reference/data-folder.md", "manual.txtar"},
 	{"docs/backup.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
-	{"docs/undo.md", "undo.txtar"},
+	{"docs/reference/undo.md", "undo.txtar"},
 	{"docs/deduplication.md", "deduplication.txtar"},
 	{"docs/reference/selectors.md", "selectors.txtar"},
 	{"docs/work-queues.md", "work_queues.txtar"},
