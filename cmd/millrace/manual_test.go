@@ -21,10 +21,8 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/backup.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/reference/undo.md", "undo.txtar"},
-	{"docs/deduplication.md", "deduplication.txtar"},
-	{"docs/reference/selectors.md", "selectors.txtar"},
-	{"docs/work-queues.md", "work_queues.txtar"},
-	{"docs/transactions.md", "transactions.txtar"},
+	{"docs/work-queues.md", "work_queues.txtar selectors.txtar"},
+	{"docs/transactions.md", "deduplication.txtar transactions.txtar"},
 	{"docs/reference/amqp-1-0.md", "amqp1.txtar"},
 	{"docs/reference/limits.md", "limits.txtar"},
 	{"docs/reference/events.md", "events.txtar"},
@@ -36,7 +34,7 @@ var manual = []struct{ page, transcripts string }{
 func TestManualAndCookbookShowWhatCommandsPrint(t *testing.T) {
 	for _, m := range manual {
 		t.Run(m.page, func(t *testing.T) {
-			holdPage(t, filepath.Join("../..", m.page), filepath.Join("testdata/script", m.transcripts))
+			holdPage(t, filepath.Join("../..", m.page), m.transcripts)
 		})
 	}
 }
@@ -99,11 +97,15 @@ func holdPage(t *testing.T, name, transcripts string) {
 }
 
 // printedInTranscripts is what commands print, by command, in the order in which they run.
-func printedInTranscripts(t *testing.T, pattern string) map[string][]string {
+func printedInTranscripts(t *testing.T, patterns string) map[string][]string {
 	t.Helper()
-	scripts, err := filepath.Glob(pattern)
-	if err != nil {
-		t.Fatal(err)
+	var scripts []string
+	for pattern := range strings.FieldsSeq(patterns) {
+		matches, err := filepath.Glob(filepath.Join("testdata/script", pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		scripts = append(scripts, matches...)
 	}
 	run := regexp.MustCompile(`^(?:! )?exec (millrace .*?)( &\w+&)?$`)
 	compared := regexp.MustCompile(`^(?:cmp stdout|like) (\S+)$`)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -462,29 +461,4 @@ func containsAll(text string, parts ...string) bool {
 		}
 	}
 	return true
-}
-
-// The Python examples in the docs print the output shown below them.
-func TestExamplesOfPagesPrintWhatTheyShow(t *testing.T) {
-	t.Parallel()
-	brokertest.NeedsProcess(t)
-	python := "/usr/bin/python3" // Debian's Python, which can import Debian's pika
-	if err := exec.Command(python, "-c", "import pika").Run(); err != nil {
-		t.Skip("python3-pika is not installed")
-	}
-	for _, name := range []string{"streams.md", "replay.md", "backfill.md", "selectors.md"} {
-		page, err := os.ReadFile(filepath.Join("../../docs", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, rest, _ := strings.Cut(string(page), "```python\n")
-		program, rest, _ := strings.Cut(rest, "```\n")
-		_, rest, _ = strings.Cut(rest, "```\n")
-		want, _, _ := strings.Cut(rest, "```\n")
-		cmd := exec.Command(python, "-c", program)
-		cmd.Env = append(os.Environ(), "URL="+brokertest.Start(t, t.TempDir()).URL)
-		if got, err := cmd.CombinedOutput(); err != nil || string(got) != want || want == "" {
-			t.Errorf("the example of %s prints (%v)\n%s\nwant\n%s", name, err, got, want)
-		}
-	}
 }

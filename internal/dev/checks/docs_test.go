@@ -94,7 +94,7 @@ func TestGuaranteesNameTestsThatExist(t *testing.T) {
 	for _, f := range goFiles(t) {
 		sources.Write(f.text)
 	}
-	named := regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(read(t, "docs/guarantees.md"), -1)
+	named := regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(read(t, "docs/spec/guarantees.md"), -1)
 	if len(named) == 0 {
 		t.Error("the page names no test")
 	}

@@ -18,5 +18,5 @@
 //
 //   - TestBranchesAreWhole… kill a broker or change the leader around each prepare, commit and rollback (-branch.kills, -branch.changes).
 //   - TestBridgeDoublesNothing… kill brokers and cut connections under bridges. Each of -bridge.faults adds 2,500 messages.
-//   - TestExactlyOnce… are the proofs that docs/deduplication.md cites. `make soak` runs them at full size.
+//   - TestExactlyOnce… check deduplication and transactions. `make soak` runs them with a million messages and 1,000 kills.
 package main

@@ -30,7 +30,7 @@ if [ -n "$mqtt" ]; then
 	done
 	collect
 	client have_proton "Debian's python3-qpid-proton" "the example for AMQP 1.0" \
-		bash "$here/example.sh" "$url" "$root/docs/reference/amqp-1-0.md" python "$python"
+		bash "$here/example.sh" "$url" "$root/docs/protocols.md" python "$python"
 else
 	skip "AMQP 1.0" "these clients need a Millrace of this script's own"
 fi

@@ -1,0 +1,54 @@
+package checks
+
+import (
+	"io/fs"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const manualIndex = "docs/README.md"
+
+// guides lists the pages directly in docs, which users read from top to bottom.
+func guides(t *testing.T) []string {
+	t.Helper()
+	pages, err := fs.Glob(repository, "docs/*.md")
+	if len(pages) == 0 {
+		t.Fatalf("no guide found: %v", err)
+	}
+	return pages
+}
+
+func TestGuidesAreShort(t *testing.T) {
+	words := 0
+	for _, page := range guides(t) {
+		words += len(strings.Fields(read(t, page)))
+	}
+	if words > 25_000 {
+		t.Errorf("the guides have %d words, more than 25,000; move details to docs/reference", words)
+	}
+}
+
+// An example may declare a test of its own.
+func TestGuidesNameNoTests(t *testing.T) {
+	test := regexp.MustCompile(`(func )?\b(Test|Benchmark|Fuzz)[A-Z]\w+`)
+	for _, page := range guides(t) {
+		for _, name := range test.FindAllString(read(t, page), -1) {
+			if !strings.HasPrefix(name, "func ") && name != "TestMain" {
+				t.Errorf("%s names %s; move that to docs/spec or a doc.go", page, name)
+			}
+		}
+	}
+}
+
+func TestIndexListsEveryPage(t *testing.T) {
+	index := read(t, manualIndex)
+	for _, name := range files(t) {
+		page, inDocs := strings.CutPrefix(name, "docs/")
+		generatedReport := path.Base(name) == "report.md"
+		if inDocs && path.Ext(name) == ".md" && name != manualIndex && !generatedReport && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("%s does not link to %s", manualIndex, page)
+		}
+	}
+}
