@@ -8,7 +8,7 @@
 //
 //	lsn          the record number
 //	time         when the record was appended: RFC 3339 with milliseconds, UTC
-//	kind         publish, settle, horizon, restore, topology, consumer, start, catalogue (a topology snapshot), route-set
+//	kind         publish, settle, horizon, restore, topology, consumer, start, catalogue (a topology snapshot), route-set, internal
 //	vhost        the virtual host's name, or # and its id if the name is unknown; absent if the record has none
 //
 // vhost_deleted is present and true if [Entry.VHostDeleted] is set. The other fields depend on the kind:
@@ -24,6 +24,7 @@
 //	topology     change: its fields, with the operation in op; the same for consumer and start
 //	catalogue    entries: one such change for each object that exists
 //	route-set    set, queues
+//	internal     subject: which of the broker's own state the record stores or releases
 //
 // Properties use AMQP's names with underscores: content_type, content_encoding, headers, delivery_mode, priority,
 // correlation_id, reply_to, expiration, message_id, timestamp, type, user_id, app_id, cluster_id. Absent ones are

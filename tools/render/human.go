@@ -34,15 +34,15 @@ func (r *Renderer) head(e *Entry) {
 	r.print("  ")
 	r.paint(terminal.Dim, e.Time.In(r.cfg.Zone).Format(TimeFormat))
 	r.print("  ")
-	if e.Branch {
-		r.paint(terminal.Cyan, history.TransactionKind)
-	} else {
-		r.paint(terminal.Cyan, history.KindOf(e.Record))
-	}
+	r.paint(terminal.Cyan, e.kind(history.KindOf(e.Record)))
 }
 
 func (r *Renderer) human(e *Entry) {
 	r.head(e)
+	if e.Bookkeeping != "" {
+		r.printf("  %s in vhost %s\n", safe(e.Bookkeeping), safe(r.vhostName(e.Record.VHost())))
+		return
+	}
 	var err error
 	switch e.Record.Kind() {
 	case segment.KindPublish:

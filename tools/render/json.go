@@ -205,18 +205,16 @@ func (r *Renderer) json(e *Entry) {
 	record := e.Record
 	o.number("lsn", uint64(record.LSN()))
 	o.time("time", e.Time)
-	if e.Branch {
-		o.text("kind", history.TransactionKind)
-	} else {
-		o.text("kind", record.Kind().String())
-	}
+	o.text("kind", e.kind(record.Kind().String()))
 	if id := record.VHost(); id != 0 {
 		o.text("vhost", r.vhostName(id))
 	}
 	if e.VHostDeleted {
 		o.flag("vhost_deleted")
 	}
-	if err := r.fields(o, e); err != nil {
+	if e.Bookkeeping != "" {
+		o.text("subject", e.Bookkeeping)
+	} else if err := r.fields(o, e); err != nil {
 		o.text("error", err.Error())
 		o.key("payload_base64")
 		o.buffer = appendBase64(o.buffer, maskedPayload(record))

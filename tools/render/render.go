@@ -80,6 +80,19 @@ type Entry struct {
 	Queues       []segment.QueueID // of a publish: where it went
 	// Branch says that the record belongs to a prepared transaction, although the log stores it as a publish.
 	Branch bool
+	// Bookkeeping is the result of [history.Topology.Bookkeeping]. If it is set, only Hex shows the record's content.
+	Bookkeeping string
+}
+
+// kind returns the name of the entry's kind, given the one that the record has by itself.
+func (e *Entry) kind(own string) string {
+	switch {
+	case e.Branch:
+		return history.TransactionKind
+	case e.Bookkeeping != "":
+		return history.InternalKind
+	}
+	return own
 }
 
 // Renderer writes records to a stream.
@@ -125,7 +138,7 @@ func (r *Renderer) Write(e Entry) error {
 
 func (r *Renderer) raw(e *Entry) {
 	p, err := e.Record.Publish()
-	if err != nil || e.Branch { // another kind
+	if err != nil || e.Branch || e.Bookkeeping != "" { // another kind
 		return
 	}
 	b := r.body(&p, e.Record.Flags())

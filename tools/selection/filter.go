@@ -21,8 +21,9 @@ type Names interface {
 // Filter is a Selection ready for use.
 type Filter struct {
 	bounds
-	names    Names
-	branches branchNames // nil if names cannot tell
+	names       Names
+	branches    branchNames      // nil if names cannot tell
+	bookkeeping bookkeepingNames // likewise
 
 	kinds      []history.Kind // none is all
 	vhosts     []string
@@ -50,6 +51,7 @@ type Filter struct {
 func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
 	f.branches, _ = names.(branchNames)
+	f.bookkeeping, _ = names.(bookkeepingNames)
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -123,16 +125,18 @@ func (f *Filter) Failed() (uint64, error) {
 
 // Match reports whether a record is asked for, which the log took in at a time; queues are those of a publish.
 func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueID) bool {
-	kind, lsn, isBranch := r.Kind(), r.LSN(), f.isBranchRecord(r, queues)
+	kind, lsn, hidden := r.Kind(), r.LSN(), f.hiddenKind(r, queues)
 	var matches bool
 	switch {
-	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, isBranch),
+	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, hidden),
 		lsn < f.from || f.Past(lsn, when) || when.Before(f.fromTime),
 		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
 		len(f.vhosts) > 0 && !f.ofVHost(r):
-	case isBranch:
+	case hidden == history.TransactionKind:
 		matches = f.matchBranch(r, when, queues)
 	case f.queues != nil && !f.ofQueue(r, queues):
+	case hidden == history.InternalKind: // an expression such as reason == "drop" is about messages, unless --kind asks for these
+		matches = !f.messages && (f.where == nil || len(f.kinds) > 0 && f.where.other(f, r, hidden, when))
 	case kind == segment.KindPublish:
 		matches = f.matchPublish(r, when, queues)
 	default:
@@ -218,8 +222,20 @@ type branchNames interface {
 	IsBranchRecord(segment.Record, []segment.QueueID) bool
 }
 
-func (f *Filter) isBranchRecord(r segment.Record, queues []segment.QueueID) bool {
-	return f.branches != nil && f.branches.IsBranchRecord(r, queues)
+// bookkeepingNames is implemented by the same [Names] as branchNames.
+type bookkeepingNames interface {
+	Bookkeeping(segment.Record, []segment.QueueID) string
+}
+
+// hiddenKind returns the kind of a record that the log only stores like a message or its removal, and "" for all others.
+func (f *Filter) hiddenKind(r segment.Record, queues []segment.QueueID) string {
+	switch {
+	case f.branches != nil && f.branches.IsBranchRecord(r, queues):
+		return history.TransactionKind
+	case f.bookkeeping != nil && f.bookkeeping.Bookkeeping(r, queues) != "":
+		return history.InternalKind
+	}
+	return ""
 }
 
 // matchBranch tests a record of a prepared transaction. The tests for messages apply to a held message, and the kind publish never does.

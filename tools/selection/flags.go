@@ -143,11 +143,11 @@ func Kinds() []string {
 	for i := range history.Kinds {
 		names[i] = history.Kinds[i].Name
 	}
-	return append(names, transactions.Name)
+	return append(names, history.TransactionKind, history.InternalKind)
 }
 
-// transactions is a kind that no record has by itself: see [Filter.ofKind].
-var transactions = history.Kind{Name: history.TransactionKind}
+// hiddenKinds are the kinds that a record has because of its queue: see [Filter.hiddenKind].
+var hiddenKinds = []history.Kind{{Name: history.TransactionKind}, {Name: history.InternalKind}}
 
 // formerKinds are the names that --kind had at first, which are those of the log and of JSON. They go on working.
 var formerKinds = []history.Kind{
@@ -159,7 +159,7 @@ var formerKinds = []history.Kind{
 
 // kinds reads what --kind says.
 func (s *Selection) kinds() (asked []history.Kind, err error) {
-	known := slices.Concat(history.Kinds, formerKinds, []history.Kind{transactions})
+	known := slices.Concat(history.Kinds, formerKinds, hiddenKinds)
 	for _, name := range s.Kinds {
 		i := slices.IndexFunc(known, func(k history.Kind) bool { return k.Name == name })
 		if i < 0 {
@@ -170,10 +170,10 @@ func (s *Selection) kinds() (asked []history.Kind, err error) {
 	return asked, nil
 }
 
-func (f *Filter) ofKind(r segment.Record, isBranch bool) bool {
+func (f *Filter) ofKind(r segment.Record, hidden string) bool {
 	return len(f.kinds) == 0 || slices.ContainsFunc(f.kinds, func(k history.Kind) bool {
-		if isBranch {
-			return k.Name == transactions.Name
+		if hidden != "" {
+			return k.Name == hidden
 		}
 		return k.Has(r)
 	})

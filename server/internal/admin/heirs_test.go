@@ -58,11 +58,11 @@ func TestReplayLeavesOutClientStateAndUnreadableQueues(t *testing.T) {
 	f := newFixture(t)
 	f.declareAs("guest", "q", "")
 	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
-		_, err := io.WriteString(out, `{"kind":"publish","lsn":1,"exchange":"","routing_key":"wdevice","queues":["client state"]}`+"\n"+
+		_, err := io.WriteString(out, `{"kind":"internal","lsn":1,"subject":"MQTT session state"}`+"\n"+
 			`{"kind":"publish","lsn":2,"exchange":"amq.topic","routing_key":"retained","queues":["client state"]}`+"\n")
 		return err
 	}
-	if text := f.want(200, "POST", "/api/replay/%2F", `{"select":{},"to_queue":"q","dry_run":true}`); strings.Contains(text, "wdevice") || !strings.Contains(text, `"messages":1`) {
+	if text := f.want(200, "POST", "/api/replay/%2F", `{"select":{},"to_queue":"q","dry_run":true}`); strings.Contains(text, "internal") || !strings.Contains(text, `"messages":1`) {
 		t.Errorf("found %s", text)
 	}
 	if err := f.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: "/", Write: ".*", Read: "^q$"}}); err != nil {

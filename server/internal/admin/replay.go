@@ -167,9 +167,6 @@ func (f *foundMessages) totals() object {
 	return o
 }
 
-// hiddenQueues are what 'millrace log' calls the queues for MQTT sessions and wills, and for deduplication. Their records are not messages.
-var hiddenQueues = []any{"client state", "deduplication keys"}
-
 // findMessages runs a command that prints one line per message, and collects those that are not in without.
 func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, args []string) error {
 	out := lineReader{each: func(line []byte) error {
@@ -179,10 +176,6 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 			ID   segment.QueueID
 			Size int64
 			Time string
-
-			Exchange any
-			Key      any `json:"routing_key"`
-			Queues   []any
 		}
 		if err := json.Unmarshal(line, &record); err != nil {
 			return err
@@ -191,9 +184,6 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 			found.time, found.schedule = record.Time, replaySchedule{queue: record.ID, asOf: segment.LSN(record.LSN)}
 		}
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
-			return nil
-		}
-		if record.Exchange == "" && len(record.Queues) == 1 && record.Key != record.Queues[0] && slices.Contains(hiddenQueues, record.Queues[0]) {
 			return nil
 		}
 		found.lsns.Add(record.LSN)

@@ -98,6 +98,7 @@ func (s *recordPrinter) print(r segment.Record, when time.Time, queues []segment
 	host, _ := s.log.VHostName(r.VHost())
 	return s.renderer.Write(render.Entry{
 		Record: r, Time: when, Queues: queues, VHostDeleted: s.log.Former.Count(r, host), Branch: s.log.IsBranchRecord(r, queues),
+		Bookkeeping: s.log.Bookkeeping(r, queues),
 	})
 }
 

@@ -217,6 +217,9 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 			continue
 		}
 		if r.LSN() == lsn {
+			if _, isNote := reader.Topology.DuplicateOf(r, reader.Queues); !isNote && reader.Bookkeeping(r, reader.Queues) != "" {
+				return nil, errNoMessage(lsn, history.InternalKind)
+			}
 			if r.Kind() != segment.KindPublish {
 				return nil, errNoMessage(lsn, history.KindOf(r))
 			}

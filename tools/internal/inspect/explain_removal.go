@@ -11,6 +11,14 @@ import (
 
 // causeText describes a removal whose cause says more than its reason. It is empty for all other events.
 func (e *explanation) causeText(event history.Event, by string, out terminal.Terminal) string {
+	if q := e.names.Queue(event.Queue); q != nil && event.What == history.Dropped && event.Cause != segment.RemovedDamaged {
+		switch {
+		case q.HoldsClientState():
+			return "no longer retained: replaced, cleared or expired"
+		case q.Keeps != "" && !q.HoldsDelayed():
+			return "replaced by a newer message"
+		}
+	}
 	dropped := out.Paint(terminal.Red, "dropped") + ": "
 	switch event.Cause {
 	case segment.RemovedMoved:

@@ -218,11 +218,11 @@ func newTotals(f statFlags) *totals {
 	}
 }
 
-// add counts the current record. MQTT session state and prepared transactions are stored as publishes, but do not count as messages.
+// add counts the current record. Bookkeeping and prepared transactions are stored as publishes, but do not count as messages.
 func (t *totals) add(log *logscan.Reader, host string) {
 	r, when, queues := log.Record(), log.Time, log.Queues
 	t.records.add(len(r))
-	t.ofKind(r, log.IsBranchRecord(r, queues)).add(len(r))
+	t.ofKind(log).add(len(r))
 	if t.first == 0 {
 		t.first, t.from = r.LSN(), when
 	}
@@ -248,11 +248,15 @@ func (t *totals) add(log *logscan.Reader, host string) {
 	t.keys.add(host, prefixOf(key, t.flags.words), size)
 }
 
-func (t *totals) ofKind(r segment.Record, isBranch bool) *count {
+func (t *totals) ofKind(log *logscan.Reader) *count {
+	r := log.Record()
 	name := r.Kind().String()
-	if isBranch {
+	switch {
+	case log.IsBranchRecord(r, log.Queues):
 		name = history.TransactionKind
-	} else if !t.flags.asJSON {
+	case log.Bookkeeping(r, log.Queues) != "":
+		name = history.InternalKind
+	case !t.flags.asJSON:
 		name = history.KindOf(r)
 	}
 	return counter(t.kinds, name)

@@ -43,7 +43,7 @@ func TestSettingsOfABridgeAreNeitherShownNorSearched(t *testing.T) {
 		state := w.Change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
 		record = w.Publish("", schema.BridgeCleanup.Key("link"), "hunter2", segment.QueueID(state))
 	})
-	for _, command := range []string{"cat", "cat --json", "tail", fmt.Sprint("explain ", record)} {
+	for _, command := range []string{"cat", "cat --json", "tail", fmt.Sprint("cat --output hex --from ", record)} {
 		code, out, errOut := logtest.Run(t, append(strings.Fields(command), "--data", data)...)
 		if code != 0 || out == "" || strings.Contains(out+errOut, "hunter2") {
 			t.Errorf("%s: exit code %d: %s%s", command, code, out, errOut)

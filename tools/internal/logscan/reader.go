@@ -258,6 +258,11 @@ func (r *Reader) IsBranchRecord(record segment.Record, queues []segment.QueueID)
 	return r.Topology.IsBranchRecord(record, queues)
 }
 
+// Bookkeeping lets a filter recognize the broker's own records.
+func (r *Reader) Bookkeeping(record segment.Record, queues []segment.QueueID) string {
+	return r.Topology.Bookkeeping(record, queues)
+}
+
 // QueueName returns a queue's name as of the current record.
 func (r *Reader) QueueName(id segment.QueueID) (string, bool) { return r.Topology.QueueName(id) }
 
@@ -275,11 +280,7 @@ func (r *Reader) IsInternal() bool {
 	if publish, _ := r.Record().Publish(); history.IsSecret(&publish) {
 		return true
 	}
-	if len(r.Queues) != 1 || r.Record().Flags()&segment.FlagNative != 0 {
-		return false
-	}
-	q := r.Topology.Queue(r.Queues[0])
-	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || r.IsBranchRecord(r.Record(), r.Queues)
+	return r.Bookkeeping(r.Record(), r.Queues) != "" || r.IsBranchRecord(r.Record(), r.Queues)
 }
 
 func (r *Reader) updateProgress() {
