@@ -16,11 +16,11 @@ import (
 // manual are the pages that show what commands print, and the transcripts that have it.
 var manual = []struct{ page, transcripts string }{
 	{"README.md", "readme.txtar"},
-	{"docs/cookbook.md", "cookbook_*.txtar"},
+	{"docs/recover.md", "shop_*.txtar undo.txtar operate.txtar work_queues.txtar"},
+	{"docs/security.md", "shop_users.txtar"},
+	{"docs/troubleshooting.md", "shop_*.txtar"},
 	{"docs/reference/data-folder.md", "manual.txtar"},
-	{"docs/backup.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
-	{"docs/reference/undo.md", "undo.txtar"},
 	{"docs/work-queues.md", "work_queues.txtar selectors.txtar"},
 	{"docs/transactions.md", "deduplication.txtar transactions.txtar"},
 	{"docs/reference/amqp-1-0.md", "amqp1.txtar"},
@@ -31,7 +31,7 @@ var manual = []struct{ page, transcripts string }{
 
 // What the manual shows of a command is what a transcript has of it, so it is what the command prints. The times that a
 // command is shown are those that the transcripts run it, in their order. A line that is only … stands for lines left out.
-func TestManualAndCookbookShowWhatCommandsPrint(t *testing.T) {
+func TestManualShowsWhatCommandsPrint(t *testing.T) {
 	for _, m := range manual {
 		t.Run(m.page, func(t *testing.T) {
 			holdPage(t, filepath.Join("../..", m.page), m.transcripts)

@@ -8,8 +8,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// shopDefinitions are the users and the topology of the shop, which docs/cookbook.md tells of.
-const shopDefinitions = "../../docs/examples/cookbook/shop.json"
+// shopDefinitions are the users and the topology of the shop in the guides' examples.
+const shopDefinitions = "../../docs/examples/shop/shop.json"
 
 // shopScene is an afternoon of a web shop. Users web and importer publish to the exchange shop; billing and mail have a
 // consumer each, and audit has none. The importer sends a lot of stock, and among it an order that no consumer can read.

@@ -9,20 +9,20 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// cookbookScripts returns the cookbook's commands for the Debian package.
-func cookbookScripts(t *testing.T) (backup, restore string) {
+// backupScripts returns the guide's commands for the Debian package.
+func backupScripts(t *testing.T) (backup, restore string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/cookbook.md")
+	page, err := os.ReadFile("../../docs/backup.md")
 	_, section, _ := strings.Cut(string(page), "### With the Debian package\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(strings.ReplaceAll(section, "sudo ", ""), -1)
 	if len(blocks) != 2 {
-		t.Fatalf("the cookbook has the scripts %q: %v", blocks, err)
+		t.Fatalf("the guide has the scripts %q: %v", blocks, err)
 	}
 	return blocks[0], blocks[1]
 }
 
-func TestTheServiceIsBackedUpAndRestoredAsInTheCookbook(t *testing.T) {
+func TestTheServiceIsBackedUpAndRestoredAsInTheGuide(t *testing.T) {
 	m := startMachine(t)
 	m.install(release(t).deb)
 	asRoot := func(script string) {
@@ -33,7 +33,7 @@ func TestTheServiceIsBackedUpAndRestoredAsInTheCookbook(t *testing.T) {
 			t.Fatalf("after %s\nthe service does not own:\n%s", script, others)
 		}
 	}
-	backup, restore := cookbookScripts(t)
+	backup, restore := backupScripts(t)
 	m.publish("backed up")
 	asRoot(backup)
 	m.withChannel(func(c *amqp.Channel) error {
