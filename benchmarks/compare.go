@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/suite"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -222,12 +223,11 @@ func machine() []string {
 	var system unix.Utsname
 	kernel := ""
 	if unix.Uname(&system) == nil {
-		kernel = ", Linux " + unix.ByteSliceToString(system.Release[:])
+		kernel = ", " + unix.ByteSliceToString(system.Sysname[:]) + " " + unix.ByteSliceToString(system.Release[:])
 	}
 	memory := ""
-	var info unix.Sysinfo_t
-	if unix.Sysinfo(&info) == nil {
-		memory = fmt.Sprintf(", %d GiB of memory", uint64(info.Totalram)*uint64(info.Unit)>>30)
+	if total, err := platform.TotalMemory(); err == nil {
+		memory = fmt.Sprintf(", %d GiB of memory", total>>30)
 	}
 	return []string{
 		time.Now().UTC().Format("2 January 2006, 15:04 UTC"),

@@ -3,11 +3,11 @@ package segment
 import (
 	"fmt"
 	"os"
-	"slices"
 	"sync/atomic"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Mapping is a segment file seen through memory, read only. Its maker owns one lease; readers take
@@ -75,22 +75,12 @@ func (m *Mapping) BringIn(from, to int64) (missed bool) {
 	if m.Cached(from, to) {
 		return false
 	}
-	_ = unix.Madvise(m.part(from, to), unix.MADV_POPULATE_READ)
+	platform.Populate(m.part(from, to))
 	return true
 }
 
 // Cached reports whether the kernel has all pages of a part, or does not tell. from is a multiple of the page size. The caller has a lease.
-func (m *Mapping) Cached(from, to int64) bool {
-	var resident [64]byte
-	page := os.Getpagesize()
-	for part := range slices.Chunk(m.part(from, to), len(resident)*page) {
-		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&resident)))
-		if errno == 0 && slices.Contains(resident[:(len(part)+page-1)/page], 0) {
-			return false
-		}
-	}
-	return true
-}
+func (m *Mapping) Cached(from, to int64) bool { return platform.Resident(m.part(from, to)) }
 
 func (m *Mapping) part(from, to int64) []byte {
 	size := int64(len(m.data))

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -294,7 +295,7 @@ func TestSyncToEndsWithItsContext(t *testing.T) {
 		if armed.Load() {
 			<-block
 		}
-		return datasync(file)
+		return platform.Datasync(file)
 	}}})
 	await(t, "spares", func() bool {
 		l.mu.Lock()

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -129,5 +130,5 @@ func editMapped(file *os.File, edit func([]byte)) (err error) {
 		err = errors.Join(err, unix.Munmap(data))
 	}()
 	edit(data)
-	return nil
+	return platform.FlushMapping(data)
 }

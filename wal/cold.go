@@ -5,8 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -104,12 +103,10 @@ func (s *segmentFile) readFarAhead(on bool) {
 	if s.farAhead.Load() == on || s.farAhead.Swap(on) == on {
 		return
 	}
-	advice := unix.MADV_NOHUGEPAGE
 	if on {
-		advice = unix.MADV_HUGEPAGE
 		s.wasFarAhead.Store(true)
 	}
-	_ = unix.Madvise(s.mapping.Bytes(), advice) // a kernel without huge pages reads ahead as usual
+	platform.PreferHugePages(s.mapping.Bytes(), on) // a kernel without huge pages reads ahead as usual
 }
 
 // forgetWarm is called by the page releaser, when the file was read since its last round. The caller holds a lease.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -120,7 +121,7 @@ func (p part) copyTo(ctx context.Context, path string) (linked bool, err error) 
 
 // notLinkable reports whether a file must be copied because a hard link is impossible there.
 func notLinkable(err error) bool {
-	return isAny(err, unix.EXDEV, unix.EMLINK, unix.EPERM, unix.EOPNOTSUPP, unix.ENOSYS)
+	return isAny(err, unix.EXDEV, unix.EMLINK, unix.EPERM, errors.ErrUnsupported)
 }
 
 func (p part) copyBytes(ctx context.Context, path string) (err error) {
@@ -145,7 +146,7 @@ func (p part) copyBytes(ctx context.Context, path string) (err error) {
 		}
 		rest -= n
 	}
-	return datasync(to)
+	return platform.Datasync(to)
 }
 
 func syncDir(path string) error {

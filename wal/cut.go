@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -87,5 +88,5 @@ func shorten(path string, n name, from segment.LSN) error {
 	if err := file.Truncate(int64(at)); err != nil {
 		return err
 	}
-	return datasync(file)
+	return platform.Datasync(file)
 }

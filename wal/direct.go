@@ -2,12 +2,12 @@ package wal
 
 import (
 	"errors"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -49,7 +49,7 @@ func (l *Log) startDirect() {
 	if l.cfg.Direct == DirectNever {
 		return
 	}
-	inPlace := overwritesInPlace(l.dir)
+	inPlace := platform.OverwritesInPlace(l.dir) // a direct write happens after Append has returned, when it is too late for ErrFull
 	if inPlace {
 		l.direct.sector.Store(minSector)
 	}
@@ -65,13 +65,6 @@ func (l *Log) startDirect() {
 		l.addWriteBuffer()
 	}
 	l.background.Go(l.runFlusher)
-}
-
-// overwritesInPlace reports whether a write to a file's reserved blocks needs no further space. A direct write happens after
-// Append has returned, when it is too late for ErrFull.
-func overwritesInPlace(dir *os.File) bool {
-	var stat unix.Statfs_t
-	return unix.Fstatfs(int(dir.Fd()), &stat) == nil && (stat.Type == unix.EXT4_SUPER_MAGIC || stat.Type == unix.XFS_SUPER_MAGIC)
 }
 
 // runFlusher is the flusher's goroutine. It creates and frees the write buffer, and flushes batches that no sync waits for.

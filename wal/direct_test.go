@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -33,8 +34,8 @@ func openDirect(t *testing.T, cfg Config) *Log {
 		cfg.SegmentSize = 1 << 20
 	}
 	l := openLog(t, cfg)
-	if !overwritesInPlace(l.dir) {
-		t.Skip("the temporary folder is on neither ext4 nor XFS")
+	if !platform.OverwritesInPlace(l.dir) {
+		t.Skip("direct writes need Linux, and a temporary folder on ext4 or XFS")
 	}
 	return l
 }
@@ -43,7 +44,7 @@ func openDirect(t *testing.T, cfg Config) *Log {
 func onDirectWrites(before func() error) Disk {
 	disk := unsyncedDisk()
 	disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
-		if flags, _ := unix.FcntlInt(file.Fd(), unix.F_GETFL, 0); flags&unix.O_DIRECT != 0 {
+		if isDirect(file) {
 			if err := before(); err != nil {
 				return 0, err
 			}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -31,7 +32,7 @@ func (d Disk) withDefaults() Disk {
 		d.WriteAt, d.vectored = (*os.File).WriteAt, true
 	}
 	if d.Datasync == nil {
-		d.Datasync = datasync
+		d.Datasync = platform.Datasync
 	}
 	if d.Allocate == nil {
 		d.Allocate = allocate
@@ -90,14 +91,6 @@ func (d Disk) sync(file *os.File) error {
 	return nil
 }
 
-func datasync(file *os.File) error {
-	for {
-		if err := unix.Fdatasync(int(file.Fd())); !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
-}
-
 // blockSize is what file systems read and allocate at once, or a multiple of it. It divides the size of a segment.
 const blockSize = segment.HeaderSize
 
@@ -107,8 +100,8 @@ var zeros [256 << 10]byte
 
 // allocate reserves the blocks, which fails at once on a full disk. The file gets its size last, so a file of full size is a finished one.
 func allocate(file *os.File, size int64, rest func(int64) error) error {
-	err := reserveBlocks(file, unix.FALLOC_FL_KEEP_SIZE, size)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
+	err := reserveBlocks(file, size, platform.Reserve)
+	if errors.Is(err, errors.ErrUnsupported) {
 		return fill(file, size, rest)
 	}
 	if err == nil {
@@ -117,7 +110,7 @@ func allocate(file *os.File, size int64, rest func(int64) error) error {
 	if err != nil {
 		return err
 	}
-	return datasync(file)
+	return platform.Datasync(file)
 }
 
 // fill gives a file its blocks where the file system cannot reserve them.
@@ -127,44 +120,26 @@ func fill(file *os.File, size int64, rest func(int64) error) error {
 		if _, err := file.WriteAt(zeros[:n], at); err != nil {
 			return err
 		}
-		if err := writeBack(file, at, n); err != nil {
+		if err := platform.WriteBack(file, at, n); err != nil {
 			return err
 		}
 		if err := rest(n); err != nil {
 			return err
 		}
 	}
-	return datasync(file)
+	return platform.Datasync(file)
 }
 
 // reserveBlocks reserves the blocks of a file up to size, in sixteen pieces. btrfs keeps what was reserved at once until none of it is
 // needed: of a file that is cut, it would give nothing back.
-func reserveBlocks(file *os.File, mode uint32, size int64) error {
+func reserveBlocks(file *os.File, size int64, reserve func(file *os.File, at, n int64) error) error {
 	piece := (size/16 + 4095) &^ 4095
-	for at := int64(0); at < size; {
-		n := min(piece, size-at)
-		if err := unix.Fallocate(int(file.Fd()), mode, at, n); errors.Is(err, unix.EINTR) {
-			continue
-		} else if err != nil {
+	for at := int64(0); at < size; at += piece {
+		if err := reserve(file, at, min(piece, size-at)); err != nil {
 			return err
 		}
-		at += n
 	}
 	return nil
-}
-
-// writeBack starts writing a part of a file to disk, and waits for the part before it. So the disk always has something to do, but
-// never so much that others wait long. It writes data only: one commit of the file system's journal at the end is enough.
-func writeBack(file *os.File, at, n int64) error {
-	err := unix.SyncFileRange(int(file.Fd()), at, n, unix.SYNC_FILE_RANGE_WRITE)
-	if before := max(at-n, 0); err == nil && before < at {
-		err = unix.SyncFileRange(int(file.Fd()), before, at-before,
-			unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
-	}
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.ESPIPE) {
-		return nil // the sync at the end does it all
-	}
-	return err
 }
 
 // Free is how many bytes the file system of a folder has room for, for a process without privileges.
@@ -173,17 +148,7 @@ func Free(folder string) (uint64, error) {
 	if err := unix.Statfs(folder, &stat); err != nil {
 		return 0, fmt.Errorf("statfs %s: %w", folder, err)
 	}
-	return available(&stat), nil
-}
-
-// available is how many bytes a file system has room for. It counts in fragments (f_frsize); blocks (f_bsize) are what it
-// likes to be read and written in, which on FUSE may be larger or smaller.
-func available(stat *unix.Statfs_t) uint64 {
-	unit := uint64(stat.Frsize)
-	if unit == 0 { // older than fragments
-		unit = uint64(stat.Bsize)
-	}
-	return stat.Bavail * unit
+	return platform.Available(&stat), nil
 }
 
 // noRoom reports whether err means that something has run out for now: disk space, the user's quota, the size that a process may give its

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -165,10 +166,10 @@ func dropCache(b *testing.B, paths []string) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := unix.Fdatasync(int(file.Fd())); err != nil {
+		if err := platform.Datasync(file); err != nil {
 			b.Fatal(err)
 		}
-		if err := unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		if err := platform.DropCache(file, 0); err != nil {
 			b.Fatal(err)
 		}
 		file.Close()
@@ -214,7 +215,7 @@ func writeWay(b *testing.B, size, syncEvery int, mapped bool) {
 		}
 		at += int64(size)
 		if n++; syncEvery > 0 && n%syncEvery == 0 {
-			if err := datasync(file.File); err != nil {
+			if err := platform.Datasync(file.File); err != nil {
 				b.Fatal(err)
 			}
 		}

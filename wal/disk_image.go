@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // diskImage reads parts of a file past the page cache. It sees what the disk holds, and evicts nothing that consumers need. Each part
@@ -18,7 +20,7 @@ type diskImage struct {
 }
 
 func openImage(path string, size int64) (*diskImage, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
+	file, err := platform.OpenDirect(path, os.O_RDONLY)
 	if errors.Is(err, unix.EINVAL) { // the file system has no direct I/O
 		file, err = os.Open(path)
 	}
@@ -45,7 +47,7 @@ func (m *diskImage) load(at int64, length int) error {
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
-		case isAny(err, unix.EIO, unix.EBADMSG, unix.EUCLEAN, unix.ENODATA):
+		case isAny(err, unix.EIO, unix.EBADMSG, platform.ErrCorrupt, unix.ENODATA):
 			return unreadable(m.file.Name(), from)
 		case err != nil:
 			return fmt.Errorf("read %s at %d: %w", m.file.Name(), from, err)

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -40,13 +41,13 @@ func (f *faulty) disk() Disk {
 		},
 		Datasync: func(file *os.File) error {
 			if only := f.only.Load(); only != nil && only != file {
-				return datasync(file)
+				return platform.Datasync(file)
 			}
 			f.syncs.Add(1)
 			if err := f.sync.Swap(nil); err != nil { // once: a retry would succeed
 				return *err
 			}
-			return datasync(file)
+			return platform.Datasync(file)
 		},
 		Allocate: func(file *os.File, size int64, rest func(int64) error) error {
 			if err := f.allocate.Load(); err != nil {

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 // coldLog returns a log whose first two segments are only on disk, and some of their records: far apart, but now and then adjacent.
 func coldLog(t *testing.T) (l *Log, wanted []segment.LSN) {
 	l = openLog(t, Config{Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 8 << 20})
-	if !overwritesInPlace(l.dir) {
+	if !platform.OverwritesInPlace(l.dir) {
 		t.Skip("direct reads need ext4 or XFS")
 	}
 	l.direct.sector.Store(minSector)

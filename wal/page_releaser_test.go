@@ -7,10 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 func TestWhatWasReadLeavesMemory(t *testing.T) {
+	if platform.Portable {
+		t.Skip("reads /proc")
+	}
 	dir := t.TempDir()
 	l := openLog(t, Config{Dir: dir, SegmentSize: 1 << 20})
 	body := make([]byte, 1024)

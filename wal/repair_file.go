@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -48,7 +49,7 @@ func ReplaceFile(path string, repaired []byte) error {
 		return err
 	}
 	_, err = file.Write(repaired)
-	if err := errors.Join(err, datasync(file), file.Close()); err != nil {
+	if err := errors.Join(err, platform.Datasync(file), file.Close()); err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
 	return errors.Join(os.Rename(temporary, path), lock.File.Sync())

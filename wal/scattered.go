@@ -5,10 +5,10 @@ import (
 	"sync"
 	"syscall"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -140,13 +140,7 @@ func (s *segmentFile) inHugePages() bool {
 	return s.wasFarAhead.Load() && s.piecemeal.Load() < s.size/64
 }
 
-// readCached reads without waiting for the disk, so Go's scheduler need not know of the call.
-func (c *copier) readCached(fd uintptr) {
-	vector := unix.Iovec{Base: &c.into[0]}
-	vector.SetLen(len(c.into))
-	n, _, errno := unix.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&vector)), 1, uintptr(c.offset), 0, unix.RWF_NOWAIT)
-	c.filled = errno == 0 && int(n) == len(c.into)
-}
+func (c *copier) readCached(fd uintptr) { c.filled = platform.ReadCached(fd, c.into, c.offset) }
 
 type descriptor struct {
 	*os.File
@@ -176,7 +170,7 @@ func (r *descriptors) open(s *segmentFile) *descriptor {
 		f.Close()
 		return nil
 	}
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // without it the kernel may read more than is asked for
+	platform.DisableReadAhead(f)
 	file := &descriptor{File: f}
 	file.raw, _ = f.SyscallConn() // fails only for a nil file
 	s.reading.Store(file)

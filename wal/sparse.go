@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal/internal/aio"
 )
@@ -119,7 +120,7 @@ func (r pageRange) request() {
 
 // await waits for the pages in a system call, and maps them.
 func (r pageRange) await() {
-	_ = unix.Madvise(r.file.mapping.Bytes()[r.from:r.to], unix.MADV_POPULATE_READ)
+	platform.Populate(r.file.mapping.Bytes()[r.from:r.to])
 }
 
 // prefetcher is a view's state for reading page by page.

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // After a failed write-back, Linux marks the pages clean and keeps them cached. The next process would read records that the disk does not
@@ -39,7 +41,7 @@ func checkCachedTail(candidates []*candidate, newest *candidate) (err error) {
 }
 
 func (c *candidate) dropIfStale(from, to int64) error {
-	file, err := os.OpenFile(c.path, os.O_RDONLY|unix.O_DIRECT, 0)
+	file, err := platform.OpenDirect(c.path, os.O_RDONLY)
 	if errors.Is(err, unix.EINVAL) { // the file system cannot bypass its cache
 		return nil
 	} else if err != nil {
@@ -51,7 +53,7 @@ func (c *candidate) dropIfStale(from, to int64) error {
 		return err
 	}
 	// Only clean pages can be dropped.
-	return errors.Join(fmt.Errorf("%s: %w", c.path, errStalePages), datasync(file), unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED))
+	return errors.Join(fmt.Errorf("%s: %w", c.path, errStalePages), platform.Datasync(file), platform.DropCache(file, 0))
 }
 
 // differsFromDisk compares a part of the mapping with a direct read, before which the kernel writes back any dirty pages.

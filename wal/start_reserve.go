@@ -7,8 +7,7 @@ import (
 	"slices"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -70,11 +69,11 @@ func openStartFile(path string, size int64) (*os.File, error) {
 	}
 	before, has, err := allocatedSize(file)
 	if before == 0 {
-		writeInPlace(file)
+		platform.WriteInPlace(file)
 	}
 	if err == nil && has < max(size, before) { // XFS asks for free blocks for those that the file has, too
-		err = reserveBlocks(file, 0, max(size, before))
-		if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
+		err = reserveBlocks(file, max(size, before), platform.Extend)
+		if errors.Is(err, errors.ErrUnsupported) {
 			err = allocate(file, max(size, before), func(int64) error { return nil })
 		}
 	}
@@ -86,16 +85,6 @@ func openStartFile(path string, size int64) (*os.File, error) {
 		err = errors.Join(err, os.Remove(path))
 	}
 	return nil, fmt.Errorf("reserve disk space for a start: %w", err)
-}
-
-// writeInPlace tells btrfs to write each block of an empty file where it is. Else the second write to a block takes a new one, and on a
-// full disk a start would fail. btrfs then keeps no checksums of the file; records have their own. Other file systems write in place or
-// refuse, which changes nothing.
-func writeInPlace(file *os.File) {
-	const noCopyOnWrite = 0x00800000 // FS_NOCOW_FL
-	if flags, err := unix.IoctlGetUint32(int(file.Fd()), unix.FS_IOC_GETFLAGS); err == nil {
-		_ = unix.IoctlSetPointerInt(int(file.Fd()), unix.FS_IOC_SETFLAGS, int(flags|noCopyOnWrite))
-	}
 }
 
 // allocatedSize returns the size of a file, and how many bytes of it have blocks.

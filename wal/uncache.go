@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -85,7 +86,7 @@ func (s *segmentFile) dropPages(to int64) error {
 		return err
 	}
 	defer file.Close()
-	if err := unix.Fadvise(int(file.Fd()), 0, to, unix.FADV_DONTNEED); err != nil {
+	if err := platform.DropCache(file, to); err != nil {
 		return fmt.Errorf("fadvise: %w", err)
 	}
 	return nil

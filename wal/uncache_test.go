@@ -1,32 +1,17 @@
+//go:build linux && !portable
+
 package wal
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/segment"
 )
-
-// cachedPages is how many pages of a segment the kernel has in memory.
-func cachedPages(t testing.TB, s *segmentFile) (n int) {
-	t.Helper()
-	data := s.mapping.Bytes()
-	pages := make([]byte, (len(data)+os.Getpagesize()-1)/os.Getpagesize())
-	if _, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)),
-		uintptr(unsafe.Pointer(&pages[0]))); errno != 0 {
-		t.Fatalf("mincore: %v", errno)
-	}
-	for _, page := range pages {
-		n += int(page & 1)
-	}
-	return n
-}
 
 func TestNewFilesTakeTheMemoryOfConsumedOnes(t *testing.T) {
 	var needed atomic.Uint64 // the preallocator asks too

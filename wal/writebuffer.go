@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // writeBuffer is memory that holds the end of the log while appends bypass the page cache. An append copies its batch into the buffer,
@@ -85,11 +87,10 @@ func roundUp(n, unit int64) int64   { return roundDown(n+unit-1, unit) }
 func newWriteBuffer(size int64, disk Disk) (*writeBuffer, error) {
 	b := &writeBuffer{disk: disk, chunk: min(max(roundDown(size/minChunks, directPage), directPage), hugePage)}
 	b.wanted, size = minChunks*b.chunk, max(size/b.chunk, minChunks)*b.chunk
-	fd, err := unix.MemfdCreate("write-buffer", unix.MFD_CLOEXEC)
-	if err != nil {
+	var err error
+	if b.memory, err = platform.MemoryFile("write-buffer"); err != nil {
 		return nil, fmt.Errorf("write buffer: %w", err)
 	}
-	b.memory = os.NewFile(uintptr(fd), "write buffer")
 	if err = b.memory.Truncate(size); err == nil {
 		err = b.mapChunks(size)
 	}
@@ -141,7 +142,7 @@ func openDirectly(s *segmentFile) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.OpenFile(s.path, os.O_RDWR|unix.O_DIRECT, 0)
+	file, err := platform.OpenDirect(s.path, os.O_RDWR)
 	if err != nil {
 		return nil, err
 	}
@@ -233,17 +234,12 @@ func (b *writeBuffer) addIdleChunk() error {
 }
 
 // allocate gives memory to one more chunk. A huge page saves most page faults of readers and most descriptors of a write.
-// MADV_COLLAPSE makes one from Linux 6.1 on, where at least one small page is present.
 func (b *writeBuffer) allocate() error {
-	chunk, fd := b.allocated, int(b.memory.Fd())
-	if b.chunk == hugePage && unix.Fallocate(fd, 0, chunk, directPage) == nil {
-		_ = unix.Madvise(b.chunks[chunk:chunk+b.chunk], unix.MADV_COLLAPSE)
+	chunk := b.allocated
+	if b.chunk == hugePage && platform.Extend(b.memory, chunk, directPage) == nil {
+		platform.MakeHugePage(b.chunks[chunk : chunk+b.chunk])
 	}
-	err := error(unix.EINTR)
-	for errors.Is(err, unix.EINTR) {
-		err = unix.Fallocate(fd, 0, chunk, b.chunk)
-	}
-	if err != nil {
+	if err := platform.Extend(b.memory, chunk, b.chunk); err != nil {
 		return fmt.Errorf("write buffer: %w", err)
 	}
 	b.idle, b.allocated = append(b.idle, chunk), chunk+b.chunk

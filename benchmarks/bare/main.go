@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command bare makes the system calls of the workloads tasks, rpc and connect, and little else. Its CPU time is a lower bound for a broker's.
 //
 //	go build -o bin/bare ./benchmarks/bare

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -74,7 +75,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	}
 	// A process group of its own: an interrupt from the keyboard is for us, and we stop it in good order. If we are
 	// killed it is told to stop: the thread that starts it lives as long as we do, like all that no goroutine keeps.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	c.cmd.SysProcAttr = platform.EndWithParent(&syscall.SysProcAttr{Setpgid: true}, syscall.SIGTERM)
 	c.cmd.Stderr = &c.stderr
 	stdout, err := c.cmd.StdoutPipe()
 	if err != nil {

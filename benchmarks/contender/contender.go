@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -173,7 +174,7 @@ func (c *Contender) Started() bool { return c.executable != "" }
 // Running is a broker that can be connected to.
 type Running struct {
 	Address client.Address
-	Meter   *Meter // nil: nobody knows its processes
+	Meter   *Meter // nil if its processes are unknown, or the system has no /proc
 	Version string // of one that was started; "": ask it
 
 	child *child // nil: it was there before
@@ -189,7 +190,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		if s.TLS && c.tlsAddress.TLS != nil {
 			r.Address = c.tlsAddress
 		}
-		if len(c.pids) > 0 {
+		if len(c.pids) > 0 && !platform.Portable {
 			r.Meter = NewMeter(c.pids...)
 		}
 		return r, nil
@@ -199,9 +200,12 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	meter := NewMeter(child.pid())
-	meter.Data = child.data()
-	return &Running{Address: child.address, Meter: meter, Version: child.version, child: child}, nil
+	r := &Running{Address: child.address, Version: child.version, child: child}
+	if !platform.Portable {
+		r.Meter = NewMeter(child.pid())
+		r.Meter.Data = child.data()
+	}
+	return r, nil
 }
 
 // CPU is the time that the process of a broker that was started here has used until now, user and system. Unlike

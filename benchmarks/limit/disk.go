@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // ring is a file that is written from its beginning to its end over and over.
@@ -63,7 +64,7 @@ func syncs(ctx context.Context, d time.Duration, to *ring, size int) (Result, er
 		if err := to.write(bytes); err != nil {
 			return Result{}, err
 		}
-		if err := unix.Fdatasync(int(to.file.Fd())); err != nil {
+		if err := platform.Datasync(to.file); err != nil {
 			return Result{}, os.NewSyscallError("fdatasync", err)
 		}
 		if err := times.RecordValue(int64(time.Since(before))); err != nil {
@@ -89,12 +90,12 @@ func sequential(ctx context.Context, d time.Duration, to *ring) (Result, error) 
 			return Result{}, err
 		}
 		if written += writeSize; written%(64*writeSize) == 0 { // more than a disk's queue, less than the kernel holds back
-			if err := unix.Fdatasync(int(to.file.Fd())); err != nil {
+			if err := platform.Datasync(to.file); err != nil {
 				return Result{}, os.NewSyscallError("fdatasync", err)
 			}
 		}
 	}
-	if err := unix.Fdatasync(int(to.file.Fd())); err != nil {
+	if err := platform.Datasync(to.file); err != nil {
 		return Result{}, os.NewSyscallError("fdatasync", err)
 	}
 	return Result{

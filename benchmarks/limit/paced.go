@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // paced is the least that a broker does for lone messages of 1 KiB, in one thread that knows no protocol. It reads each, writes it to
@@ -32,8 +34,7 @@ func paced(ctx context.Context, d time.Duration, to *ring, rate, shared int) (Re
 	others.Go(func() {
 		defer from.far.(*net.TCPConn).CloseWrite()
 		for message, due := make([]byte, pacedSize), time.Duration(0); due < d && ctx.Err() == nil; due += time.Second / time.Duration(rate) {
-			wait := unix.NsecToTimespec(max(0, due-time.Since(start)).Nanoseconds()) // time.Sleep counts in ms
-			_ = unix.Nanosleep(&wait, nil)
+			platform.SleepPrecisely(due - time.Since(start))
 			if _, err := from.far.Write(message); err != nil {
 				return
 			}
@@ -93,7 +94,7 @@ func passLone(peers [2]net.Conn, to *ring, shared int) (bytes int, cpu time.Dura
 			_, err = consumer.Write(buf[:n])
 		}
 		if bytes += n; err == nil && bytes-synced >= shared*pacedSize {
-			if synced, err = bytes, unix.Fdatasync(int(to.file.Fd())); err == nil {
+			if synced, err = bytes, platform.Datasync(to.file); err == nil {
 				_, err = publisher.Write(buf[:answerSize])
 			}
 		}

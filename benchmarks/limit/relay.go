@@ -76,11 +76,11 @@ func pass(from, into net.Conn, to *ring) (bytes int64, cpu time.Duration, err er
 }
 
 func threadCPU() time.Duration {
-	var used unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_THREAD, &used); err != nil {
+	var used unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
 		return 0
 	}
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+	return time.Duration(used.Nano())
 }
 
 // flood writes as fast as it goes.

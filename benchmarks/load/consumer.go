@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -110,7 +111,7 @@ func (c *consumer) turn() {
 	c.fresh = 0
 	c.linger()
 	for c.published != nil && uint64(c.progress.count.Load()) > c.published() && !c.progress.free() {
-		sleepPrecisely(stepTime) // the broker has had our acknowledgements, and nothing else is to be said
+		platform.SleepPrecisely(stepTime) // the broker has had our acknowledgements, and nothing else is to be said
 	}
 }
 
@@ -125,7 +126,7 @@ func (c *consumer) linger() {
 		if left <= 0 {
 			return
 		}
-		sleepPrecisely(min(left, lingerTime))
+		platform.SleepPrecisely(min(left, lingerTime))
 	}
 }
 

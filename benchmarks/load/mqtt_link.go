@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -340,7 +341,7 @@ func (p *topicProducer) sleep(d time.Duration) {
 		time.Sleep(d)
 		return
 	}
-	sleepPrecisely(d)
+	platform.SleepPrecisely(d)
 }
 
 func (p *topicProducer) wait() bool {

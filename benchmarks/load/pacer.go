@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // pacer says when messages are due. A late sender sends at once what has become due meanwhile, and the
@@ -32,22 +32,10 @@ func (p *pacer) ready(now time.Duration) uint64 {
 // to 50 µs later with others: that would count as the broker's latency. It does so until release is called.
 func punctual() (release func()) {
 	runtime.LockOSThread()
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // without it, it is late
+	platform.SetThreadTimerSlack(time.Nanosecond)
 	return func() {
-		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // as it was: a broker that this thread starts later would inherit it
+		platform.SetThreadTimerSlack(0) // as it was: a broker that this thread starts later would inherit it
 		runtime.UnlockOSThread()
-	}
-}
-
-// sleepPrecisely sleeps to within some µs on a punctual goroutine, where time.Sleep wakes up to a millisecond late.
-func sleepPrecisely(d time.Duration) {
-	for d > 0 {
-		left := unix.Timespec{}
-		request := unix.NsecToTimespec(d.Nanoseconds())
-		if err := unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &request, &left); err != unix.EINTR {
-			return
-		}
-		d = time.Duration(left.Nano())
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/processors"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // phase is a part of a run that has its own connections.
@@ -245,7 +246,7 @@ func wakeInTurn(ctx context.Context, producers []*producer, clock clock) {
 			}
 			continue
 		}
-		sleepPrecisely(p.pace.due(message) - clock.now())
+		platform.SleepPrecisely(p.pace.due(message) - clock.now())
 		select {
 		case p.wake <- struct{}{}:
 		default: // it has not seen the last one yet

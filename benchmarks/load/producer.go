@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -190,7 +191,7 @@ func (p *producer) fixTotal(sent uint64) {
 // rest waits until a message is due.
 func (p *producer) rest(d time.Duration) error {
 	if p.wake == nil {
-		sleepPrecisely(d)
+		platform.SleepPrecisely(d)
 		return nil
 	}
 	select {

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -140,20 +140,19 @@ func TestPacerCatchesUp(t *testing.T) {
 
 func TestPreciseSleepIsNotShort(t *testing.T) {
 	start := time.Now()
-	sleepPrecisely(2 * time.Millisecond)
+	platform.SleepPrecisely(2 * time.Millisecond)
 	if slept := time.Since(start); slept < 2*time.Millisecond {
 		t.Errorf("slept %v", slept)
 	}
-	sleepPrecisely(-1)
+	platform.SleepPrecisely(-1)
 }
 
 func TestAPunctualThreadIsGivenBackAsItWas(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	slack := func() int { n, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); return n }
-	before := slack()
-	if punctual()(); slack() != before {
-		t.Errorf("timer slack %d ns, was %d", slack(), before)
+	before := platform.TimerSlack()
+	if punctual()(); platform.TimerSlack() != before {
+		t.Errorf("timer slack %d ns, was %d", platform.TimerSlack(), before)
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command regression compares two builds of the broker and lists the workloads whose CPU time per message has risen.
 // 'make bench-workloads BASE=ref' builds both and runs it.
 //

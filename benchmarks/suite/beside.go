@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -47,7 +48,7 @@ func startBeside(generator string, a client.Address, n *Neighbour) (*beside, err
 	b := &beside{cmd: exec.Command("nice", args...), ended: make(chan error, 1), folder: folder, seconds: seconds}
 	b.cmd.ExtraFiles = []*os.File{folder.Lease}
 	// As a broker that is started here: interrupts are ours, and it does not outlive us.
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	b.cmd.SysProcAttr = platform.EndWithParent(&syscall.SysProcAttr{Setpgid: true}, syscall.SIGTERM)
 	b.cmd.Stdout, b.cmd.Stderr = &b.stdout, &b.stderr
 	if err := b.cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start a neighbour: %w", err), folder.Remove())
@@ -148,6 +149,8 @@ func (cfg *Config) measureBeside(ctx context.Context, m load.Measurement, meter 
 	if err := b.begun(ctx); err != nil {
 		return nil, err
 	}
-	m.Meter = &both{broker: meter, neighbour: contender.NewMeter(b.cmd.Process.Pid), beside: b}
+	if !platform.Portable { // meters read /proc
+		m.Meter = &both{broker: meter, neighbour: contender.NewMeter(b.cmd.Process.Pid), beside: b}
+	}
 	return m.Run(ctx)
 }

@@ -9,8 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,7 +31,9 @@ func currentBinary(t *testing.T) string {
 	failOn(t, err)
 	found, err := os.Stat(path)
 	failOn(t, err)
-	self, err := os.Stat("/proc/self/exe")
+	executable, err := os.Executable()
+	failOn(t, err)
+	self, err := os.Stat(executable)
 	failOn(t, err)
 	if found.Size() != self.Size() {
 		t.Fatalf("%s is not the test binary; TestMain must register millrace with testscript.Main", path)
@@ -114,10 +114,11 @@ func (b *releasedBroker) api() releasedAPI { return b.apiAt("tcp", b.httpAddr) }
 func (b *releasedBroker) controlSocket() releasedAPI {
 	b.t.Helper()
 	// The folder's path may be too long for a socket address.
-	dir, err := os.Open(b.Dir)
+	short, err := os.MkdirTemp("/tmp", "millrace-")
 	failOn(b.t, err)
-	b.t.Cleanup(func() { _ = dir.Close() })
-	return b.apiAt("unix", filepath.Join("/proc/self/fd", strconv.Itoa(int(dir.Fd())), "control.sock"))
+	b.t.Cleanup(func() { _ = os.RemoveAll(short) })
+	failOn(b.t, os.Symlink(b.Dir, short+"/data"))
+	return b.apiAt("unix", short+"/data/control.sock")
 }
 
 func (b *releasedBroker) apiAt(network, address string) releasedAPI {

@@ -1,10 +1,9 @@
 package main
 
 import (
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Go's monitor thread wants to wake every 20 µs while anything runs, and is woken by the next write to the log when nothing did. At
@@ -16,10 +15,9 @@ const (
 	timerSlack       = time.Millisecond
 )
 
-// relaxTimers gives all threads timerSlack, unless whoever started the process has chosen one. Later threads inherit it. In an executable
-// built with cgo it does nothing, which costs only time.
+// relaxTimers gives all threads timerSlack, unless whoever started the process has chosen one.
 func relaxTimers() {
-	if now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil && time.Duration(now) == kernelTimerSlack {
-		_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
+	if platform.TimerSlack() == kernelTimerSlack {
+		platform.SetTimerSlack(timerSlack)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 var (
@@ -54,7 +55,7 @@ func TestBrokersAreCompared(t *testing.T) {
 	}
 	cmd := exec.Command(brokertest.Binary(t), append(args, flag.Args()...)...)
 	cmd.Dir = filepath.Join("..", "..")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = platform.EndWithParent(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("millrace bench run: %v", err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 const (
@@ -90,7 +91,7 @@ func startShop(t *testing.T, url, database string, orders int) (kill func()) {
 	t.Helper()
 	var said brokertest.LockedBuffer
 	service := exec.Command(debianPython, shopExample, url+"%2F", database, fmt.Sprint(orders))
-	service.Stderr, service.SysProcAttr = &said, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	service.Stderr, service.SysProcAttr = &said, platform.EndWithParent(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	if err := service.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // lookLoad publishes to a running broker. Most messages go to a queue whose
@@ -288,7 +289,7 @@ func TestTailFollowsARunningBroker(t *testing.T) {
 	c.SendConfirmed("", q, brokertest.Persistent("before"))
 	for _, end := range []string{"interrupt", "pipe"} {
 		follower := exec.Command(brokertest.Binary(t), "log", "tail", "-f", "-n", "1", "--kind", "publish", "-o", "raw", "--data", b.Dir)
-		follower.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		follower.SysProcAttr = platform.EndWithParent(&syscall.SysProcAttr{}, syscall.SIGKILL)
 		var stderr bytes.Buffer
 		follower.Stderr = &stderr
 		out, err := follower.StdoutPipe()

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // The scale tests measure the resource use and restart time of a broker with a
@@ -237,7 +237,7 @@ func (s *scale) forget() {
 		}
 		defer file.Close()
 		// Dirty pages cannot be dropped.
-		return errors.Join(file.Sync(), unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED))
+		return errors.Join(file.Sync(), platform.DropCache(file, 0))
 	})
 	if err != nil {
 		s.t.Fatal(err)

@@ -89,7 +89,8 @@ func TestNobodyElseMayAsk(t *testing.T) {
 // A killed broker leaves its socket, at which nobody answers.
 func TestASocketThatWasLeftIsReplaced(t *testing.T) {
 	data := t.TempDir()
-	left, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(data, "control.sock"), Net: "unix"})
+	t.Chdir(data) // the full path may be too long for a socket
+	left, err := net.ListenUnix("unix", &net.UnixAddr{Name: "control.sock", Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,8 +147,9 @@ func TestWhatCannotBeReadIsRefused(t *testing.T) {
 	data := t.TempDir()
 	s := serve(t, data, nil)
 	defer s.Close()
+	t.Chdir(data) // the full path may be too long for a socket
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		return net.Dial("unix", filepath.Join(data, "control.sock"))
+		return net.Dial("unix", "control.sock")
 	}
 	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	for _, row := range []struct {

@@ -1,29 +1,22 @@
 package control
 
 import (
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // name is the socket's in the data folder.
 const name = "control.sock"
 
-// longest is the longest path of a socket that fits into its address, sun_path of unix(7).
-const longest = 107
-
 // within calls fn with a path by which the kernel finds a file of a folder, however long the folder's own path is.
 func within(folder, name string, fn func(path string) error) error {
-	if path := filepath.Join(folder, name); len(path) <= longest {
+	if path := filepath.Join(folder, name); len(path) <= platform.MaxSocketPath {
 		return fn(path)
 	}
-	dir, err := os.Open(folder)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return fn(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), name))
+	return platform.WithShortPath(folder, func(short string) error { return fn(filepath.Join(short, name)) })
 }
 
 // listen replaces any existing socket, so the caller must hold the folder's lock. Only the owner can

@@ -41,9 +41,9 @@ func (t Terminal) Broken() bool {
 	if !ok {
 		return false
 	}
-	of := []unix.PollFd{{Fd: int32(file.Fd())}} // POLLERR is told without asking
+	of := []unix.PollFd{{Fd: int32(file.Fd()), Events: unix.POLLOUT}}
 	n, err := unix.Poll(of, 0)
-	return err == nil && n == 1 && of[0].Revents&unix.POLLERR != 0
+	return err == nil && n == 1 && of[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0 // Linux reports the first, macOS the second
 }
 
 // Width is the number of columns; 0 is no limit, as for a pipe.

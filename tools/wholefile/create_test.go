@@ -49,7 +49,7 @@ func TestWhatIsNoFileIsWrittenTo(t *testing.T) {
 	}
 	defer r.Close()
 	defer w.Close()
-	pipe := fmt.Sprintf("/proc/self/fd/%d", w.Fd())
+	pipe := fmt.Sprintf("/dev/fd/%d", w.Fd())
 	target, link := filepath.Join(dir, "target"), filepath.Join(dir, "link")
 	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link)); err != nil {
 		t.Fatal(err)

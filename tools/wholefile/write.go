@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Write makes or replaces the file at path. What write gives is buffered. After an error all is as it was.
@@ -84,11 +84,11 @@ func rename(from, to string, replace bool) error {
 	if replace {
 		return os.Rename(from, to)
 	}
-	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	err := platform.RenameExclusive(from, to)
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return taken(to)
-	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOSYS):
+	case errors.Is(err, errors.ErrUnsupported):
 		return os.Rename(from, to)
 	}
 	return err

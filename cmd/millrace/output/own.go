@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // socketWait is how long the kernel may hold up a single write to a socket. It is short, for the runtime writes a panic in hundreds of
@@ -32,9 +34,9 @@ func Own(file *os.File) io.Writer {
 		wait := unix.NsecToTimeval(socketWait.Nanoseconds())
 		_ = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &wait)
 	case unix.S_IFIFO, unix.S_IFCHR:
-		own, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
+		own, err := unix.Open(platform.ProcPath(fmt.Sprint("self/fd/", fd)), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 		if err == nil {
-			_ = unix.Dup3(own, fd, 0)
+			_ = unix.Dup2(own, fd)
 			_ = unix.Close(own)
 		}
 	}

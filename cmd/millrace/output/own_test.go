@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 const panics = "OUTPUT_TEST_PANICS"
@@ -46,15 +47,17 @@ func full(t *testing.T, fds [2]int) (reader, writer *os.File) {
 
 func pipe(t *testing.T) (fds [2]int) {
 	t.Helper()
-	if err := syscall.Pipe2(fds[:], syscall.O_CLOEXEC); err != nil {
+	if err := syscall.Pipe(fds[:]); err != nil {
 		t.Fatal(err)
 	}
+	syscall.CloseOnExec(fds[0])
+	syscall.CloseOnExec(fds[1])
 	return fds
 }
 
 func socket(t *testing.T) [2]int {
 	t.Helper()
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	fds, err := platform.SocketPair()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,6 +69,9 @@ func socket(t *testing.T) [2]int {
 func TestAPanicEndsTheProcessWhoeverReadsIt(t *testing.T) {
 	for name, pair := range map[string]func(*testing.T) [2]int{"pipe": pipe, "socket": socket} {
 		t.Run(name, func(t *testing.T) {
+			if name == "pipe" && platform.Portable {
+				t.Skip("a pipe can be reopened only through /proc")
+			}
 			_, stderr := full(t, pair(t))
 			cmd := exec.Command(os.Args[0])
 			cmd.Env, cmd.Stderr = append(os.Environ(), panics+"=1"), stderr

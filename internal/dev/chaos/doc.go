@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command chaos checks that a cluster keeps its promises under faults. Run it if you change replication, or how a node changes its role.
 //
 //	make chaos CHAOS=1h

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Linux assigns ports from 32768 up to outgoing connections and to listeners on port 0, and the scripts in internal/dev/clients use those
@@ -15,15 +17,15 @@ import (
 const firstPort, portCount = 12400, 7600
 
 // Ports is a set of reserved TCP ports. No other user of this package gets them, even while nothing listens on them. A reservation is a
-// socket in Linux's abstract namespace, so it applies to all processes and ends with this one. The zero value is an empty set.
-type Ports struct{ reservations []net.Listener }
+// UDP socket with the same number, so it applies to all processes and ends with this one. The zero value is an empty set.
+type Ports struct{ reservations []io.Closer }
 
 // Reserve adds count ports that are free on host, and returns them.
 func (p *Ports) Reserve(host string, count int) (ports []int, err error) {
 	for range 200 {
 		port := firstPort + rand.IntN(portCount)
-		var reservation, listener net.Listener
-		if reservation, err = net.Listen("unix", fmt.Sprint("@millrace-test-port-", port)); err != nil {
+		var reservation, listener io.Closer
+		if reservation, err = net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port)); err != nil {
 			continue
 		}
 		p.reservations = append(p.reservations, reservation)
@@ -38,8 +40,12 @@ func (p *Ports) Reserve(host string, count int) (ports []int, err error) {
 	return nil, errors.Join(fmt.Errorf("found no %d free ports on %s", count, host), err)
 }
 
-// Assign reserves a port for each of the addresses, and sets them to host:port.
+// Assign reserves a port for each of the addresses, and sets them to host:port. In a portable build every loopback host is 127.0.0.1,
+// because macOS has no other.
 func (p *Ports) Assign(host string, addresses ...*string) error {
+	if platform.Portable && net.ParseIP(host).IsLoopback() {
+		host = "127.0.0.1"
+	}
 	ports, err := p.Reserve(host, len(addresses))
 	for i, port := range ports {
 		*addresses[i] = fmt.Sprint(host, ":", port)

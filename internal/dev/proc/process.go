@@ -1,12 +1,15 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Process is a running or exited child process. It is safe for concurrent use.
@@ -22,10 +25,7 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	if cmd.Stdout == nil && cmd.Stderr == nil {
 		cmd.Stdout, cmd.Stderr = &p.Output, &p.Output
 	}
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	cmd.SysProcAttr = platform.EndWithParent(cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{}), syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

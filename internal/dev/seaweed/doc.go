@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package seaweed starts SeaweedFS, a real S3 store, for `make backups`. The program weed must be on the PATH:
 //
 //	micromamba create -y -p ~/seaweedfs -c conda-forge seaweedfs

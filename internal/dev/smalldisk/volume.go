@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -64,8 +65,8 @@ umount "$2" 2>/dev/null || umount -l "$2"`
 
 // Mount makes a file system and mounts it below dir, an empty folder.
 func Mount(dir string, kind Kind) (*Volume, error) {
-	if os.Geteuid() != 0 {
-		return nil, fmt.Errorf("%w: only root can mount a small %s", ErrUnavailable, kind.Name)
+	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
+		return nil, fmt.Errorf("%w: only root on Linux can mount a small %s", ErrUnavailable, kind.Name)
 	}
 	image, folder := filepath.Join(dir, "image"), filepath.Join(dir, "disk")
 	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, kind.size), os.Mkdir(folder, 0o700)); err != nil {
@@ -196,7 +197,7 @@ func grow(file *os.File, size int64) error {
 	if err != nil {
 		return err
 	}
-	if err = unix.Fallocate(int(file.Fd()), 0, info.Size(), size); !errors.Is(err, unix.EOPNOTSUPP) {
+	if err = fallocate(file, info.Size(), size); !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
 	_, err = io.CopyN(file, rand.NewChaCha8([32]byte{}), size)
@@ -204,7 +205,7 @@ func grow(file *os.File, size int64) error {
 }
 
 // sync brings the count of free space up to date. Some file systems update it only when they write.
-func (v *Volume) sync() error { return v.control("sync", unix.Syncfs) }
+func (v *Volume) sync() error { return v.control("sync", syncfs) }
 
 // control calls do with a descriptor of the file system's root. It never acts on the file system around it, which the folder belongs to
 // after a failed Remount.

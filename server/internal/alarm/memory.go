@@ -2,7 +2,6 @@ package alarm
 
 import (
 	"bufio"
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -13,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Limit is how much memory the process may hold: a number of bytes, or a share of what there is. The zero
@@ -54,12 +53,11 @@ func collect() { debug.FreeOSMemory() }
 
 // Usable is the memory that the process may use: the machine's, or what its control groups allow.
 func Usable() uint64 {
-	limit := uint64(math.MaxUint64)
-	var info unix.Sysinfo_t
-	if unix.Sysinfo(&info) == nil {
-		limit = uint64(info.Totalram) * uint64(cmp.Or(info.Unit, 1))
+	limit, err := platform.TotalMemory()
+	if err != nil {
+		limit = math.MaxUint64
 	}
-	file, err := os.Open("/proc/self/cgroup")
+	file, err := os.Open(platform.ProcPath("self/cgroup"))
 	if err != nil {
 		return limit
 	}

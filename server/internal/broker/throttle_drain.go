@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // A consumer that drains a backlog hurts light publishers as a heavy publisher does (see throttle.go). Its writer never
@@ -31,7 +31,7 @@ func (t *Throttle) Yield() {
 
 func yield() {
 	runtime.Gosched()
-	_, _ = unix.RawSyscallNoError(unix.SYS_SCHED_YIELD, 0, 0, 0)
+	platform.YieldThread()
 }
 
 // SentCold is called by a connection's writer after it has sent bytes that were read from disk. It may sleep.

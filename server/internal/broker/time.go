@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Clock supplies the broker's time, together with Go's monotonic clock. Zero fields select the machine's clocks; tests set their own.
@@ -23,7 +23,7 @@ func (c Clock) withDefaults() Clock {
 		c.Wall = time.Now
 	}
 	if c.Suspended == nil {
-		c.Suspended = suspended
+		c.Suspended = platform.Suspended
 	}
 	return c
 }
@@ -114,16 +114,6 @@ const (
 	leastSuspension = 5 * time.Millisecond // anything less may come from reading two clocks one after the other
 	leastDifference = time.Minute          // smaller changes are not logged
 )
-
-// suspended returns the difference between CLOCK_BOOTTIME, which runs during a suspension, and CLOCK_MONOTONIC, which does not. In this
-// order, a pause between the two reads can only make the result too small, and the next call corrects that.
-func suspended() time.Duration {
-	var boot, monotonic unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &boot) != nil || unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) != nil {
-		return 0
-	}
-	return time.Duration(boot.Nano() - monotonic.Nano())
-}
 
 // Now returns the broker's time in milliseconds since 1970. Lifetimes, delays and timeouts must use it instead of time.Now.
 func (b *Broker) Now() int64 { return b.clock.time.now() }

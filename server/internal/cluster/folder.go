@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
@@ -71,7 +72,7 @@ func (f folder) uncache(dir string) {
 	names, _ := logFiles(f.join(dir))
 	for _, name := range names {
 		if file, err := os.Open(f.join(dir, name)); err == nil {
-			_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED)
+			_ = platform.DropCache(file, 0)
 			file.Close()
 		}
 	}

@@ -11,9 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -160,5 +159,5 @@ func (f folder) sync(file *os.File) error {
 	if f.disk.Datasync != nil {
 		return f.disk.Datasync(file)
 	}
-	return unix.Fdatasync(int(file.Fd()))
+	return platform.Datasync(file)
 }

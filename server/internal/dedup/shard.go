@@ -7,6 +7,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // slot is a key of 80 bits and its expiry time.
@@ -186,7 +188,7 @@ const minMapped = 64 << 10
 
 func (s *shard) allocate(n int) {
 	if size := n * int(slotBytes); size >= minMapped {
-		if data, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE); err == nil {
+		if data, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|platform.MapPopulate); err == nil {
 			s.mapped = &mapping{data: data}
 			s.mapped.cleanup = runtime.AddCleanup(s.mapped, unmap, data)
 			s.slots = unsafe.Slice((*slot)(unsafe.Pointer(&data[0])), n)

@@ -3,7 +3,7 @@ package frontend
 import (
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // A consumer that acks each message alone makes the broker wake up, read and write for one or two messages at a time. If its prefetch is
@@ -92,7 +92,7 @@ func (c *Conn) awaitGathered() {
 // awaitOnce raises the socket's low-water mark, which also signals the poller if that much is there already.
 func (r *reading) awaitOnce(fd uintptr) (done bool) {
 	bytes := r.gather
-	if r.gather = 0; bytes == 0 || unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes) != nil {
+	if r.gather = 0; bytes == 0 || !platform.SetLowWater(fd, bytes) {
 		return true
 	}
 	r.gathering = true
@@ -102,5 +102,5 @@ func (r *reading) awaitOnce(fd uintptr) (done bool) {
 // stopGathering must be called before the reader waits for input without the timer.
 func (r *reading) stopGathering(fd uintptr) {
 	r.gathering = false
-	_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, 1) // the same call has succeeded on this socket
+	platform.SetLowWater(fd, 1) // the same call has succeeded on this socket
 }

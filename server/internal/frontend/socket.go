@@ -10,6 +10,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
@@ -158,9 +159,7 @@ func (c *Conn) Descriptor() (fd int, ok bool) {
 // with Nagle's algorithm sends its next request only after that ack. It costs a system call.
 func (c *Conn) QuickAck() { c.socket.quickAck() }
 
-func (s *socket) quickAck() {
-	s.control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
-}
+func (s *socket) quickAck() { s.control(platform.QuickAck) }
 
 // HungUp reports whether the client has closed its side, without reading what it sent.
 func (c *Conn) HungUp() bool { return c.socket.hungUp(c.net) }
@@ -169,11 +168,9 @@ func (s *socket) hungUp(nc net.Conn) bool {
 	if stream, ok := nc.(Multiplexed); ok {
 		return stream.HungUp()
 	}
-	events := 0
-	open := s.control(func(fd uintptr) {
-		events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-	})
-	return events > 0 || !open && s.tcp != nil
+	closed := false
+	open := s.control(func(fd uintptr) { closed = platform.HungUp(fd) })
+	return closed || !open && s.tcp != nil
 }
 
 // resetOnClose makes Close drop unsent output and reset the connection.
@@ -197,9 +194,8 @@ func (c *Conn) progress() (acked uint64, pending bool) {
 		return stream.Progress()
 	}
 	c.socket.control(func(fd uintptr) {
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			acked, pending = info.Bytes_acked, info.Notsent_bytes > 0 || info.Unacked > 0
-		}
+		state := platform.ReadTCPState(fd)
+		acked, pending = state.Progress, state.Pending
 	})
 	return acked, pending
 }
@@ -214,11 +210,10 @@ func discardInput(nc net.Conn) {
 			}
 		}
 	}
-	// With MSG_TRUNC the kernel drops the bytes, so there is no buffer and no copy.
 	raw, _ := tcp.SyscallConn()
 	for ended := false; !ended; {
 		err := raw.Read(func(fd uintptr) bool {
-			n, _, errno := unix.Syscall6(unix.SYS_RECVFROM, fd, 0, 1<<20, unix.MSG_TRUNC, 0, 0)
+			n, errno := platform.Discard(fd)
 			if errors.Is(errno, unix.EAGAIN) {
 				return false
 			}

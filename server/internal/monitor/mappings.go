@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // Mappings counts the memory mappings of the process. Each log file of each group takes one. A figure that is unknown is 0.
@@ -35,10 +37,10 @@ func CountMappings() Mappings {
 }
 
 func readMappings() (m Mappings) {
-	if text, err := os.ReadFile("/proc/sys/vm/max_map_count"); err == nil {
+	if text, err := os.ReadFile(platform.ProcPath("sys/vm/max_map_count")); err == nil {
 		m.Limit, _ = strconv.Atoi(strings.TrimSpace(string(text))) // it stays unknown
 	}
-	file, err := os.Open("/proc/self/maps")
+	file, err := os.Open(platform.ProcPath("self/maps"))
 	if err != nil {
 		return m
 	}

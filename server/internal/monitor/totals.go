@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -134,8 +135,10 @@ func (m *Monitor) Node() Node {
 
 // OpenFiles returns how many file descriptors the process has open, and how many it may open. An unknown number is 0.
 func OpenFiles() (open, limit int) {
-	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
-		open = len(entries)
+	if dir, err := os.Open(platform.DescriptorDir); err == nil {
+		names, _ := dir.Readdirnames(0)
+		open = len(names)
+		dir.Close()
 	}
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) == nil {

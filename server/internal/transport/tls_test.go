@@ -102,7 +102,10 @@ func (p *pair) encrypt(data []byte) []byte {
 func (p *pair) arrive(data []byte) {
 	must(p.theirs.TCPConn.Write(data))
 	brokertest.Eventually(p.t, "the input has arrived", func() (all bool) {
-		_ = p.records.raw.Control(func(fd uintptr) { all = must(unix.IoctlGetInt(int(fd), unix.SIOCINQ)) == len(data) })
+		_ = p.records.raw.Control(func(fd uintptr) {
+			n, _, _ := unix.Recvfrom(int(fd), make([]byte, len(data)+1), unix.MSG_PEEK)
+			all = max(n, 0) == len(data)
+		})
 		return all
 	})
 }

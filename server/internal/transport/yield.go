@@ -1,21 +1,22 @@
 package transport
 
 import (
-	"os"
 	"runtime"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
-// pollEvent returns an eventfd in Go's network poller, or nil if there was no descriptor for it.
+// pollEvent returns an eventfd in Go's network poller, or nil if the system gives none.
 var pollEvent = sync.OnceValue(func() syscall.RawConn {
-	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	file, err := platform.EventFile()
 	if err != nil {
 		return nil
 	}
-	raw, _ := os.NewFile(uintptr(fd), "poll event").SyscallConn() // fails only for a nil file
+	raw, _ := file.SyscallConn() // fails only for a nil file
 	return raw
 })
 

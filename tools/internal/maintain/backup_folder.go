@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -191,10 +192,7 @@ func (b *backup) replace(ctx context.Context) (m manifest, err error) {
 
 // canRename reports whether a folder is no mount point and has a writable parent.
 func canRename(dir string) bool {
-	var own, parent unix.Statx_t
-	_, _ = unix.Statx(unix.AT_FDCWD, dir, 0, 0, &own), unix.Statx(unix.AT_FDCWD, dir+"/..", 0, 0, &parent) // the rename reports errors
-	mounted := own.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || own.Dev_major != parent.Dev_major || own.Dev_minor != parent.Dev_minor
-	return !mounted && unix.Access(dir+"/..", unix.W_OK) == nil
+	return !platform.IsMountPoint(dir) && unix.Access(dir+"/..", unix.W_OK) == nil
 }
 
 // replaceWithin is replace for a folder that cannot be renamed. The folder has no manifest while it has parts of both backups.

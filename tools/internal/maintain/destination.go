@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/filelock"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/owner"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 )
 
@@ -157,7 +158,7 @@ func stage(root *os.Root, user owner.User, write func(staging string) error) (st
 	defer private.Close()
 	path := filepath.Join(root.Name(), name)
 	// The user cannot enter the folder, but could put a link in its place. A descriptor's path always leads to the folder itself.
-	pinned := fmt.Sprintf("/proc/self/fd/%d", private.Fd())
+	pinned := platform.ProcPath(fmt.Sprint("self/fd/", private.Fd()))
 	if _, err := os.Stat(pinned); err == nil && user.Other() {
 		path = pinned
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 var (
@@ -57,7 +58,7 @@ func (c *client) start(t *testing.T, cluster *brokertest.Cluster) {
 		}
 	}
 	var stderr brokertest.LockedBuffer
-	cmd.Stderr, cmd.SysProcAttr = &stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stderr, cmd.SysProcAttr = &stderr, platform.EndWithParent(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -15,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/server/internal/transport"
 )
@@ -325,50 +322,6 @@ func TestIdleSocketsDoNotLockNodesOut(t *testing.T) {
 	check(t, err)
 	if err := receive(t, awaitRead(idle[0])); err != io.EOF {
 		t.Errorf("the oldest socket read %v, want EOF", err)
-	}
-}
-
-// dropInput makes a socket lose every packet that it is sent, as in a partition.
-func dropInput(t *testing.T, c *conn) {
-	program := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	var err error
-	check(t, c.raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program)
-	}))
-	if err != nil {
-		t.Skipf("cannot filter a socket: %v", err)
-	}
-}
-
-func TestPartitionEndsAConnectionButBackPressureDoesNot(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the kernel's timers")
-	}
-	t.Parallel()
-	blocked, unread := pair(t, Client)
-	blockedFailed := flood(blocked)
-
-	failures := make(map[string]<-chan error)
-	for _, c := range []struct {
-		service Service
-		output  string
-	}{{Raft, ""}, {Raft, "entry"}, {Client, "frame"}} {
-		dialed, served := pair(t, c.service)
-		dropInput(t, served)
-		dropInput(t, dialed)
-		_, err := dialed.Write([]byte(c.output))
-		check(t, err)
-		failures[fmt.Sprint(c)] = awaitRead(dialed)
-	}
-	for name, failed := range failures {
-		if err := receive(t, failed); err != errDead && !errors.Is(err, unix.ETIMEDOUT) {
-			t.Errorf("%s: got %v, want %v", name, err, errDead)
-		}
-	}
-
-	// The blocked connection has now waited longer than the others.
-	if _, err := io.CopyN(io.Discard, unread, 32<<20); err != nil || len(blockedFailed) > 0 {
-		t.Errorf("the blocked connection failed: %v", err)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 )
 
@@ -33,9 +34,7 @@ func (c *conn) watchAs(service Service) error {
 		keepAlive.Idle = raftIdle
 		c.isRaft.Store(true)
 		var setErr error
-		err := c.raw.Control(func(fd uintptr) {
-			setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(raftStall.Milliseconds()))
-		})
+		err := c.raw.Control(func(fd uintptr) { setErr = platform.SetSendTimeout(fd, raftStall) })
 		if err := errors.Join(err, setErr); err != nil {
 			return err
 		}
@@ -60,27 +59,21 @@ func (n *Network) watch() {
 
 // check shuts the connection down if it is dead, so that its owner reads and writes errors. It forgets one that its owner has closed.
 func (c *conn) check() {
-	var info *unix.TCPInfo
-	var infoErr error
-	err := c.raw.Control(func(fd uintptr) { info, infoErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
-	if err != nil {
+	var state platform.TCPState
+	if c.raw.Control(func(fd uintptr) { state = platform.ReadTCPState(fd) }) != nil {
 		c.network.forget(c)
-	}
-	if err != nil || infoErr != nil {
 		return
 	}
-	if info.Unacked == 0 && info.Notsent_bytes == 0 && !c.isRaft.Load() {
+	if !state.Pending && !c.isRaft.Load() {
 		c.skipChecks = idleSkips
 	}
-	// Both times are ages: nothing has been acknowledged since the last retransmission.
-	if info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent {
+	if state.Unanswered {
 		c.silentChecks++
 	} else {
 		c.silentChecks = 0
 	}
 	// The kernel repeats a probe that it could not send more often, so the counts alone may be reached during a short outage.
-	silence := time.Duration(info.Last_ack_recv) * time.Millisecond
-	if (c.silentChecks >= maxSilence || info.Probes >= maxSilence) && silence >= maxSilence*checkEvery {
+	if (c.silentChecks >= maxSilence || state.Probes >= maxSilence) && state.Silence >= maxSilence*checkEvery {
 		c.dead.Store(true)
 		_ = c.tcp.SetLinger(0) // Close then drops the unsent bytes, which would otherwise arrive long after the partition
 		_ = c.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })

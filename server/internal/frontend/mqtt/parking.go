@@ -3,13 +3,12 @@ package mqtt
 import (
 	"container/heap"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // parking holds the idle connections, which may be most of 100,000. A parked connection has no goroutine and uses
@@ -17,6 +16,7 @@ import (
 // passes. Deliveries do not wake a connection, because its writer does not need the reader.
 //
 // TLS connections cannot be parked: the kernel reports only raw bytes, and it takes a reader to assemble a TLS record.
+// A portable build parks no connections.
 type parking struct {
 	file *os.File // an epoll descriptor, registered with Go's poller
 	raw  syscall.RawConn
@@ -37,14 +37,10 @@ var errParked = errors.New("connection rests")
 
 // openLocked sets up epoll when the first connection is parked.
 func (r *parking) openLocked(s *Server) error {
-	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	file, err := platform.NewPollSet()
 	if err != nil {
-		return fmt.Errorf("epoll: %w", err)
+		return err
 	}
-	if err := unix.SetNonblock(fd, true); err != nil { // so that Go polls it like a socket
-		return errors.Join(fmt.Errorf("epoll: %w", err), unix.Close(fd))
-	}
-	file := os.NewFile(uintptr(fd), "epoll")
 	raw, err := file.SyscallConn()
 	if err != nil {
 		return errors.Join(err, file.Close())
@@ -67,18 +63,18 @@ func (r *parking) close() {
 // run wakes connections until the descriptor is closed.
 func (r *parking) run(s *Server) {
 	defer close(r.done)
-	events := make([]unix.EpollEvent, 256)
+	events := make([]platform.PollEvent, 256)
 	for {
 		n := 0
 		err := r.raw.Read(func(fd uintptr) bool {
-			n, _ = unix.EpollWait(int(fd), events, 0)
+			n = platform.PollReady(fd, events)
 			return n > 0
 		})
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
 		r.mu.Lock()
-		for _, e := range events[:max(n, 0)] {
+		for _, e := range events[:n] {
 			if c := r.mu.byFD[e.Fd]; c != nil {
 				r.wakeLocked(c)
 			}
@@ -115,7 +111,7 @@ func (r *parking) wakeLocked(c *conn) {
 	delete(r.mu.byFD, fd)
 	r.mu.due.remove(c)
 	c.parkedFD = 0
-	_ = r.raw.Control(func(epoll uintptr) { _ = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_DEL, int(fd), nil) })
+	_ = r.raw.Control(func(epoll uintptr) { platform.PollRemove(epoll, int(fd)) })
 	go c.serveWoken()
 }
 
@@ -135,7 +131,7 @@ func (c *conn) rest() bool {
 	c.recount(&c.in.counted, c.inputBytes())
 	c.Shrink()
 	fd, ok := c.Descriptor()
-	if !ok || !c.Client.Rest() {
+	if !ok || platform.Portable || !c.Client.Rest() {
 		return false
 	}
 	c.published = nil
@@ -153,9 +149,8 @@ func (c *conn) rest() bool {
 			return false
 		}
 	}
-	event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP, Fd: int32(fd)}
 	err := error(nil)
-	if failed := r.raw.Control(func(epoll uintptr) { err = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_ADD, fd, &event) }); failed != nil || err != nil {
+	if failed := r.raw.Control(func(epoll uintptr) { err = platform.PollAdd(epoll, fd) }); failed != nil || err != nil {
 		c.Client.Wake()
 		return false
 	}

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package aio
 
 import (
@@ -11,16 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// MaxParts is the most parts of one Read.
-const MaxParts = 128
-
-// Part is a range of a file. Its offset, length and address must be multiples of the disk's sector size.
-type Part struct {
-	Path   string
-	Offset int64
-	Into   []byte
-}
 
 // request and event are the kernel's struct iocb and struct io_event. Opcode 0 is a read.
 type request struct {
