@@ -1,8 +1,7 @@
 # A bare `make` lists the targets. Variables are set on the command line: make run ARGS="--sync os".
+# macOS has GNU Make 3.81, bash 3.2 and BSD tools, so this file uses neither .ONESHELL nor .SHELLFLAGS.
 .DEFAULT_GOAL := help
-SHELL := /bin/bash
-.SHELLFLAGS := -euo pipefail -c
-.ONESHELL:
+SHELL := /bin/bash -euo pipefail
 .SUFFIXES:
 
 # Only the race detector needs cgo. Without it, tests use the same allocator and zstd as a release, and link in half the time.
@@ -17,6 +16,7 @@ PKG       = ./...
 CRASH     = 200
 CHAOS     = 4m30s
 SUITE     = compare
+ARCHS     = amd64 arm64
 PART      =
 ARGS      =
 
@@ -30,7 +30,7 @@ IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLAC
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
 # 'make lint' runs vet. Test binaries link much faster without a debugger's tables.
-quick test models: OVERLAP += -vet=off -ldflags=-w
+quick test models portable-core: OVERLAP += -vet=off -ldflags=-w
 
 ### Every day
 
@@ -49,7 +49,7 @@ run: build ## build and start the broker on ./millrace-data; ARGS are more flags
 	@exec ./bin/millrace serve --data ./millrace-data $(ARGS)
 
 .PHONY: cluster
-cluster: build ## build and start three nodes on 127.0.0.1 to 127.0.0.3, with data in ./millrace-cluster; ARGS are more flags of millrace serve
+cluster: build ## build and start three nodes on this machine, with data in ./millrace-cluster; ARGS are more flags of millrace serve
 	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
 
 .PHONY: quick
@@ -60,20 +60,19 @@ quick: ## the tests that start no process or load generator, at their smallest s
 .PHONY: test
 test: ## the tests of every package except those of 'make models', and one end-to-end path for each protocol; needs only Go
 	go build ./...
-	{
-		go test $(OVERLAP) -count=1 ./cmd/millrace
-		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
-	} &
-	status=0
-	go test $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /permtest) || status=$$?
-	wait $$!
+	{ \
+		go test $(OVERLAP) -count=1 ./cmd/millrace; \
+		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e; \
+	} & \
+	status=0; \
+	go test $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /permtest) || status=$$?; \
+	wait $$!; \
 	exit $$status
 
 .PHONY: lint
 lint: ## the part of the gate that runs no broker
-	@unformatted=$$(go tool gofumpt -l .)
+	@unformatted=$$(go tool gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
-	set -x
 	go vet ./...
 	go tool staticcheck ./...
 	go test -short ./internal/dev/checks
@@ -93,9 +92,10 @@ models: ## the model test, the conservation check and the permission matrix; nee
 
 # Package checks only reads source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
+race race-core: export MILLRACE_QUICK = 1
+race race-core: export RAPID_CHECKS = 20
 .PHONY: race
 race: ## the tests of every package with the race detector, except internal/e2e, the model test and tools/packaging
-	export MILLRACE_QUICK=1 RAPID_CHECKS=20
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /dev/checks)
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
@@ -105,7 +105,6 @@ NODES = ./server $(addprefix ./server/internal/,cluster/... group role/...)
 
 .PHONY: race-core
 race-core: ## the part of 'make race' that CI has time for: the log, the broker, front ends, bridges, the server and the cluster
-	export MILLRACE_QUICK=1 RAPID_CHECKS=20
 	go test $(TESTFLAGS) $(OVERLAP) -short $(CORE)
 	go test $(TESTFLAGS) $(OVERLAP) $(NODES)
 
@@ -125,6 +124,26 @@ e2e-core: ## all black-box tests without the race detector, then those of smoke,
 	CGO_ENABLED=0 go test -timeout 20m -count=1 -parallel 4 ./internal/e2e
 	MILLRACE_QUICK=1 go test $(TESTFLAGS) -count=1 -parallel 4 -run 'Smoke|Torture|OfLeader|^TestCluster.*MQTT' ./internal/e2e
 
+# Nobody runs these binaries, and they compile faster without optimisation.
+.PHONY: darwin
+darwin: ## compile and link the program for macOS on ARCHS
+	for arch in $(ARCHS); do GOOS=darwin GOARCH=$$arch go build -gcflags=all='-N -l -dwarf=false' -o /dev/null ./cmd/millrace; done
+
+# Through GOFLAGS, the tag also reaches the binaries that tests build.
+PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
+
+.PHONY: portable
+portable: ## 'make test' with the fallbacks for macOS
+	$(PORTABLE) $(MAKE) test
+
+FALLBACKS = ./wal ./segment ./internal/platform ./internal/bucket ./cmd/millrace/output ./tools/wholefile ./server/control \
+	$(addprefix ./server/internal/,frontend frontend/mqtt bridge transport cluster/peer alarm dedup)
+
+.PHONY: portable-core
+portable-core: ## the part of 'make portable' that CI has time for: the main users of fallbacks, full disks, and each protocol end to end
+	$(PORTABLE) MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(OVERLAP) $(FALLBACKS)
+	$(PORTABLE) go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
+
 .PHONY: matrix-cluster
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
 	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.relay
@@ -136,22 +155,22 @@ floods: ## flood a broker that has 256 MiB of memory, beside a client that must 
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME
-	@grep -ro --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort |
-	while read -r package target; do
-		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) "$$package" </dev/null
+	@grep -ro --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort | \
+	while read -r package target; do \
+		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) "$$package" </dev/null; \
 	done
 
 # 'go test -fuzz' compiles all dependencies again to see their coverage, and links once for each target. That takes longer than a short run.
 .PHONY: fuzz-once
 fuzz-once: ## 2,000 inputs for every fuzz target, guided only by the coverage of its own package
-	@work=$$(mktemp -d)
-	trap 'rm -r "$$work"' EXIT
-	for package in $$(grep -rl --include='*_test.go' --exclude-dir=node_modules '^func Fuzz' $(PKG:/...=) | xargs -n 1 dirname | sort -u); do
-		go test -c -gcflags=-d=libfuzzer -o "$$work/test" "$$package"
-		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' "$$package"/*_test.go | cut -d ' ' -f 2); do
-			echo "$$package $$target"
-			(cd "$$package" && "$$work/test" -test.run '^$$' -test.fuzz "^$$target$$" -test.fuzztime 2000x -test.fuzzcachedir "$$work/cache/$$package")
-		done
+	@work=$$(mktemp -d); \
+	trap 'rm -r "$$work"' EXIT; \
+	for package in $$(grep -rl --include='*_test.go' --exclude-dir=node_modules '^func Fuzz' $(PKG:/...=) | xargs -n 1 dirname | sort -u); do \
+		go test -c -gcflags=-d=libfuzzer -o "$$work/test" "$$package"; \
+		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' "$$package"/*_test.go | cut -d ' ' -f 2); do \
+			echo "$$package $$target"; \
+			(cd "$$package" && "$$work/test" -test.run '^$$' -test.fuzz "^$$target$$" -test.fuzztime 2000x -test.fuzzcachedir "$$work/cache/$$package"); \
+		done; \
 	done
 
 .PHONY: crash
@@ -182,20 +201,19 @@ upgrade: $(FROM) ## upgrade a running cluster of commit RELEASE node by node und
 # Go's build cache needs the same folder each time. Dependencies are compiled as for the tests, so they are in that cache already.
 # The release's own packages compile faster without optimisation.
 $(RELEASE_DIR)/millrace:
-	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || {
-		echo "this clone lacks commit $(RELEASE): run 'git fetch --unshallow', or name its binary with 'make upgrade FROM=path'" >&2
-		exit 2
-	}
-	mkdir -p $(@D)/source
-	trap 'rm -r $(@D)/source' EXIT
-	git archive $(RELEASE) | tar -x -C $(@D)/source
+	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || { \
+		echo "this clone lacks commit $(RELEASE): run 'git fetch --unshallow', or name its binary with 'make upgrade FROM=path'" >&2; \
+		exit 2; \
+	}; \
+	mkdir -p $(@D)/source; \
+	trap 'rm -r $(@D)/source' EXIT; \
+	git archive $(RELEASE) | tar -x -C $(@D)/source; \
 	go build -C $(@D)/source -pgo=off -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -ldflags=-w -o $@ ./cmd/millrace
 
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
-	export MILLRACE_SOAK=1
-	go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
-	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
+	MILLRACE_SOAK=1 go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
+	MILLRACE_SOAK=1 go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: console-test
 console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs also takes the screenshots, in 12 minutes
@@ -230,37 +248,37 @@ bench: ## Go benchmarks of PKG; with BASE=ref the same at that commit too, in tu
 ifeq ($(BASE),)
 	go test -run '^$$' -bench '$(BENCH)' -benchmem $(PKG)
 else
-	@work=$$(mktemp -d)
-	trap 'git worktree remove --force "$$work/base"; echo "results: $$work"' EXIT
-	git worktree add --quiet --detach "$$work/base" "$(BASE)"
-	measure() { go test -run '^$$' -bench '$(BENCH)' -benchmem $(PKG); }
-	for round in $$(seq $(ROUNDS)); do
-		echo "round $$round of $(ROUNDS)" >&2
-		(cd "$$work/base" && measure) >>"$$work/base.txt"
-		measure >>"$$work/head.txt"
-	done
+	@work=$$(mktemp -d); \
+	trap 'git worktree remove --force "$$work/base"; echo "results: $$work"' EXIT; \
+	git worktree add --quiet --detach "$$work/base" "$(BASE)"; \
+	measure() { go test -run '^$$' -bench '$(BENCH)' -benchmem $(PKG); }; \
+	for round in $$(seq $(ROUNDS)); do \
+		echo "round $$round of $(ROUNDS)" >&2; \
+		(cd "$$work/base" && measure) >>"$$work/base.txt"; \
+		measure >>"$$work/head.txt"; \
+	done; \
 	go tool benchstat base="$$work/base.txt" head="$$work/head.txt"
 endif
 
 # Numbers of one run tell nothing, so only what fails is shown. Built as for 'make race', whose packages are in Go's cache then.
 .PHONY: bench-once
 bench-once: ## every Go benchmark once and with small sizes, so that none rots
-	@log=$$(mktemp)
-	trap 'rm "$$log"' EXIT
-	packages=$$(grep -rl --include='*_test.go' '^func Benchmark' . | xargs -n 1 dirname | sort -u)
-	go test $(TESTFLAGS) -short -run '^$$' -bench . -benchtime 1x $$packages >"$$log" 2>&1 || { cat "$$log"; exit 1; }
+	@log=$$(mktemp); \
+	trap 'rm "$$log"' EXIT; \
+	packages=$$(grep -rl --include='*_test.go' '^func Benchmark' . | xargs -n 1 dirname | sort -u); \
+	go test $(TESTFLAGS) -short -run '^$$' -bench . -benchtime 1x $$packages >"$$log" 2>&1 || { cat "$$log"; exit 1; }; \
 	echo "$$(grep -c 'ns/op' "$$log") benchmarks run"
 
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.
 .PHONY: bench-workloads
 bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside commit BASE: what is slower by more than 2 %; ARGS="-only W3,W9 -time 5m", "-only apps" or "-in-turns"
 	@[ -n "$(BASE)" ] || { echo 'say what to compare with: make bench-workloads BASE=main'; exit 2; }
-	work=$$(mktemp -d)
-	trap 'git worktree remove --force "$$work/tree"; rm -rf "$$work"' EXIT
-	git worktree add --quiet --detach "$$work/tree" "$(BASE)"
-	$(MAKE) -s -C "$$work/tree" build
-	mv "$$work/tree/bin/millrace" "$$work/base"
-	go build -o "$$work/regression" ./benchmarks/regression
+	work=$$(mktemp -d); \
+	trap 'git worktree remove --force "$$work/tree"; rm -rf "$$work"' EXIT; \
+	git worktree add --quiet --detach "$$work/tree" "$(BASE)"; \
+	$(MAKE) -s -C "$$work/tree" build; \
+	mv "$$work/tree/bin/millrace" "$$work/base"; \
+	go build -o "$$work/regression" ./benchmarks/regression; \
 	"$$work/regression" -base "$$work/base" -head bin/millrace $(ARGS)
 
 .PHONY: bench-compare

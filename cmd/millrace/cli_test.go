@@ -260,7 +260,7 @@ func TestUnusableDataPathIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, dir := range map[string]string{
-		"a file": file, "below a file": filepath.Join(file, "data"), "where nothing can be made": "/proc/millrace/data",
+		"a file": file, "below a file": filepath.Join(file, "data"), "where nothing can be made": "/proc/data",
 	} {
 		t.Run(name, func(t *testing.T) {
 			brokertest.Run(t, append(brokertest.ServeArgs(dir), "--log-level", "error")...).WantRefusal(t, 1, filepath.Dir(dir))

@@ -34,6 +34,7 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //	mklog SCENARIO DIR               makes a data folder, the same in each run (scenario_test.go)
 //	like FILE                        compares what was printed with a file, but for numbers
 //	damage FILE TEXT                 changes the last place of a file that says TEXT
+//	now FILE                         writes the time to a file
 //	broker start DIR [FLAG…]         runs a broker; its URL is in $URL, and its host and port in $ADDRESS
 //	broker publish DIR QUEUE BODY…   declares a durable queue and publishes persistent messages to it
 //	broker delete DIR QUEUE          deletes a queue, with what it holds
@@ -53,6 +54,7 @@ func TestTranscripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			env.Setenv("TZ", "UTC")
+			env.Setenv("COPYFILE_DISABLE", "1") // the tar of macOS would add files of its own
 			env.Values[brokersKey{}] = map[string]*brokertest.Broker{}
 			return nil
 		},
@@ -66,6 +68,7 @@ func TestTranscripts(t *testing.T) {
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {
 				ts.Setenv("URL", brokertest.StartRabbitMQ(t, proc.RabbitMQHome()).URL)
 			},
+			"now":     writeNow,
 			"exits":   exits,
 			"until":   until,
 			"damage":  damage,
@@ -82,6 +85,14 @@ func TestTranscripts(t *testing.T) {
 			},
 		},
 	})
+}
+
+// writeNow writes the time to a file, with the milliseconds that BSD's date lacks.
+func writeNow(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: now FILE")
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), time.Now().UTC().AppendFormat(nil, "2006-01-02T15:04:05.000Z"), 0o644))
 }
 
 func until(ts *testscript.TestScript, neg bool, args []string) {

@@ -184,6 +184,11 @@ func TestTheStatefulSetFitsTheProgram(t *testing.T) {
 
 // The script uses the standard ports, so it gets a network of its own.
 func TestTheLocalClusterSurvivesAKilledNode(t *testing.T) {
+	t.Run("Linux", func(t *testing.T) { killNodeOfLocalCluster(t, "linux-gnu", "127.0.0.2:5672") })
+	t.Run("macOS", func(t *testing.T) { killNodeOfLocalCluster(t, "darwin24", "127.0.0.1:5673") })
+}
+
+func killNodeOfLocalCluster(t *testing.T, system, addressOfB string) {
 	brokertest.SkipIfShort(t)
 	if out, err := exec.Command("unshare", "--map-root-user", "--net", "ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
 		t.Skipf("cannot make a network namespace: %v: %s", err, out)
@@ -191,7 +196,7 @@ func TestTheLocalClusterSurvivesAKilledNode(t *testing.T) {
 	folder := t.TempDir()
 	var printed brokertest.LockedBuffer
 	cmd := exec.Command("unshare", "--map-root-user", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
-		"./local-cluster", brokertest.Binary(t), folder, "--cluster-election-timeout", "1s")
+		"env", "OSTYPE="+system, "./local-cluster", brokertest.Binary(t), folder, "--cluster-election-timeout", "1s")
 	cmd.Stdout, cmd.Stderr = &printed, &printed
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -207,6 +212,7 @@ func TestTheLocalClusterSurvivesAKilledNode(t *testing.T) {
 	await := func(text string) {
 		eventually(t, text, func() bool { return strings.Contains(printed.String(), text) })
 	}
+	await("b  amqp://guest:guest@" + addressOfB)
 	await("Try this")
 	text, _ := os.ReadFile(filepath.Join(folder, "a.pid"))
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/platform"
 )
 
 // ErrUnavailable matches errors caused by a missing feature or privilege.
@@ -186,7 +188,7 @@ func (v *Volume) Thaw() error {
 func (v *Volume) Free() (int64, error) {
 	var stat unix.Statfs_t
 	err := v.control("measure", func(fd int) error { return unix.Fstatfs(fd, &stat) })
-	return int64(stat.Bavail) * stat.Frsize, err
+	return int64(platform.Available(&stat)), err
 }
 
 func (v *Volume) filler() string { return filepath.Join(v.Folder, "filler") }
