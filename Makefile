@@ -216,7 +216,7 @@ soak: ## the tests at their largest sizes: more seeds, rounds and cut points
 	MILLRACE_SOAK=1 go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: console-test
-console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs also takes the screenshots, in 12 minutes
+console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes
 	server/internal/console/ui/verify
 	node server/internal/console/ui/test/browser.mjs bin/millrace
 	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))

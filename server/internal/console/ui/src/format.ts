@@ -1,4 +1,4 @@
-// Formatting of numbers and times.
+// Formatting of numbers and times. Sizes and durations are spelled as by the Go package internal/units.
 import type { Stats } from './types';
 
 const whole = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
@@ -25,15 +25,13 @@ export function perSecond(rate: number | undefined): string {
 export const outRate = (stats: Stats | undefined): number =>
   (stats?.ack_details?.rate ?? 0) + (stats?.deliver_no_ack_details?.rate ?? 0) + (stats?.get_no_ack_details?.rate ?? 0);
 
-/** bytes returns a number and its unit. */
-export function bytes(n: number): [string, string] {
-  const units = ['B', 'KB', 'MB', 'GB', 'TB', 'PB'];
+/** size formats bytes in decimal units: 512 B, 1.5 kB, 268 MB. */
+export function size(n: number): string {
+  const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
   let unit = 0;
-  for (; n >= 1000 && unit < units.length - 1; unit++) n /= 1000;
-  return [n < 10 && unit > 0 ? n.toFixed(1) : n.toFixed(0), units[unit] as string];
+  for (; n >= 999.5 && unit < units.length - 1; unit++) n /= 1000;
+  return `${n.toFixed(unit > 0 && n < 99.95 ? 1 : 0)} ${units[unit]}`;
 }
-
-export const size = (n: number): string => bytes(n).join(' ');
 
 /** dateTime formats ms since 1970 as local time, with the date unless it is today. */
 export function dateTime(at: number): string {
@@ -43,25 +41,23 @@ export function dateTime(at: number): string {
   return `${time.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })} ${clock}`;
 }
 
-/** duration formats seconds in the two largest units. */
+const [second, minute, hour, day] = [1000, 60_000, 3_600_000, 86_400_000];
+
+/** duration rounds seconds to at most two units: 250ms, 1.5s, 1m30s, 2d3h. */
 export function duration(seconds: number): string {
-  if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
-  if (seconds < 10) return `${seconds.toFixed(1)} s`;
-  const units: [string, number][] = [
-    ['d', 86400],
-    ['h', 3600],
-    ['min', 60],
-    ['s', 1],
-  ];
-  const first = units.findIndex(([, length]) => seconds >= length);
-  let left = Math.round(seconds);
-  const shown: string[] = [];
-  for (const [unit, length] of units.slice(first, first + 2)) {
-    const n = Math.floor(left / length);
-    left -= n * length;
-    if (n > 0 || shown.length === 0) shown.push(`${n} ${unit}`);
-  }
-  return shown.join(' ');
+  const exact = Math.max(seconds * second, 0); // the browser's clock may be behind the broker's
+  const step = exact < second ? 1 : exact < 10 * second ? 100 : exact < hour ? second : exact < day ? minute : hour;
+  const ms = Math.round(exact / step) * step;
+  if (ms < second) return ms ? `${ms}ms` : '0s';
+  const parts = {
+    d: Math.floor(ms / day),
+    h: Math.floor((ms % day) / hour),
+    m: Math.floor((ms % hour) / minute),
+    s: (ms % minute) / second,
+  };
+  return Object.entries(parts)
+    .map(([unit, n]) => (n ? n + unit : ''))
+    .join('');
 }
 
 export const counted = (n: number, one: string, many = `${one}s`): string => `${count(n)} ${n === 1 ? one : many}`;

@@ -12,10 +12,10 @@ export interface Range {
 }
 
 export const ranges: [Range, ...Range[]] = [
-  { label: '10 min', seconds: 600, tickMinutes: 2 },
-  { label: 'Hour', seconds: 3600, tickMinutes: 10 },
-  { label: 'Day', seconds: 86_400, tickMinutes: 4 * 60 },
-  { label: 'Week', seconds: 604_800, tickMinutes: 24 * 60 },
+  { label: '10m', seconds: 600, tickMinutes: 2 },
+  { label: '1h', seconds: 3600, tickMinutes: 10 },
+  { label: '1d', seconds: 86_400, tickMinutes: 4 * 60 },
+  { label: '7d', seconds: 604_800, tickMinutes: 24 * 60 },
 ];
 
 const rangeKey = 'millrace-range';

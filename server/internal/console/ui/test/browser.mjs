@@ -11,6 +11,7 @@ import layout from './steps/layout.mjs';
 import login from './steps/login.mjs';
 import logout from './steps/logout.mjs';
 import mqtt from './steps/mqtt.mjs';
+import names from './steps/names.mjs';
 import outages from './steps/outages.mjs';
 import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
@@ -46,4 +47,11 @@ try {
   await search(test, program);
 } finally {
   await test.close();
+}
+
+const fresh = await openConsole(program); // without the extreme names of the steps above
+try {
+  await names(fresh);
+} finally {
+  await fresh.close();
 }

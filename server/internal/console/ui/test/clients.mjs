@@ -9,7 +9,7 @@ const shortString = (text) => join([Buffer.byteLength(text)], text);
 const longString = (text) => join(u32(Buffer.byteLength(text)), text);
 
 const frame = (type, channel, payload) => join([type], u16(channel), longString(payload), [0xce]);
-const [connection, channel, basic] = [10, 20, 60];
+const [connection, channel, queueClass, basic] = [10, 20, 50, 60];
 const method = (classID, id, ...fields) => frame(1, classID === connection ? 0 : 1, join(u16(classID), u16(id), ...fields));
 
 /** amqpClient opens a connection of that name with one channel. */
@@ -69,6 +69,8 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
       const publish = method(basic, 40, u16(0), shortString(exchange), shortString(key), [0]);
       socket.write(join(publish, frame(2, 1, header), frame(3, 1, body)));
     },
+    /** declareTemporaryQueue declares an exclusive queue that the broker names. */
+    declareTemporaryQueue: () => call(method(queueClass, 10, u16(0), shortString(''), [4], u32(0))),
     /** consume acks each message at once, or perSecond messages per second. */
     async consume(queue, { tag = '', prefetch = 100, perSecond } = {}) {
       ackAll = perSecond === undefined;

@@ -87,20 +87,20 @@ function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefi
             {
               title: 'Name',
               class: 'several',
-              clip: true,
+              wraps: true,
               cell: ({ name, vhost }) => (
-                <div>
+                <>
                   <p class="name">
                     <Name of={name} />
                   </p>
                   {scope.hosts.length > 1 && !scope.vhost && <p class="dim">{visible(vhost)}</p>}
-                </div>
+                </>
               ),
             },
-            { title: 'From', class: 'several', clip: true, cell: ({ from }) => <End of={from} /> },
-            { title: 'To', class: 'several', clip: true, cell: ({ to }) => <End of={to} /> },
-            { title: 'State', class: 'several', clip: true, cell: (bridge) => <State of={bridge} /> },
-            { title: 'Rate /s', num: true, cell: (bridge) => perSecond(bridge.forwarded_details?.rate) },
+            { title: 'From', wraps: true, cell: ({ from }) => <End of={from} /> },
+            { title: 'To', wraps: true, cell: ({ to }) => <End of={to} /> },
+            { title: 'State', wraps: true, cell: (bridge) => <State of={bridge} /> },
+            { title: 'Rate/s', num: true, cell: (bridge) => perSecond(bridge.forwarded_details?.rate) },
             { title: 'Backlog', num: true, cell: ({ backlog }) => count(backlog) },
             { title: 'Actions', untitled: true, num: true, cell: (bridge) => maySetPolicies(scope) && actions(bridge) },
           ]}
@@ -121,24 +121,26 @@ function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefi
 
 function End({ of }: { of: BridgeEnd }) {
   const parts = (['queue', 'exchange', 'key', 'address'] as const).filter((part) => of[part]);
-  const what = visible(parts.map((part) => `${part} ${of[part]}`).join(', '));
+  const what = parts.map((part) => `${part} ${of[part]}`).join(', ');
   return (
-    <div>
-      <p title={what}>{what}</p>
-      <p class="dim" title={of.uri}>
-        {visible(of.uri ?? (what && 'this broker'))}
+    <>
+      <p>
+        <Name of={what} empty="" />
       </p>
-    </div>
+      <p class="dim">
+        <Name of={of.uri ?? (what && 'this broker')} empty="" />
+      </p>
+    </>
   );
 }
 
 const State = ({ of }: { of: Bridge }) => (
-  <div>
+  <>
     <p>
       <Chip kind={moods[of.state]} title={of.since ? `since ${dateTime(Date.parse(of.since))}` : ''}>
         {of.state}
       </Chip>
     </p>
     {of.cause && <p class="hint">{visible(of.cause)}</p>}
-  </div>
+  </>
 );

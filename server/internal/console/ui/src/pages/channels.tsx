@@ -1,9 +1,10 @@
 import { path } from '../api';
 import { count, perSecond } from '../format';
 import { useLive } from '../live';
+import { type Column, vhostColumn } from '../parts/columns';
 import { Consumers } from '../parts/consumers';
 import { Chip, Facts, Head, Missing, Panel } from '../parts/panel';
-import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
+import { Filter, LiveTable } from '../parts/table';
 import { Name } from '../parts/text';
 import { href } from '../route';
 import { useScope } from '../scope';
@@ -51,7 +52,6 @@ const columns: Column<Channel>[] = [
   {
     title: 'Channel',
     sort: 'name',
-    grow: 3,
     cell: (channel) => (
       <span class="named">
         <a class="name" href={href('channels', channel.name)}>
@@ -64,14 +64,14 @@ const columns: Column<Channel>[] = [
       </span>
     ),
   },
-  { title: 'User', width: 100, extra: true, sort: 'user', cell: ({ user }) => <Name of={user} /> },
+  { title: 'User', width: 124, rank: 6, sort: 'user', cell: ({ user }) => <Name of={user} /> },
   vhostColumn,
-  { ...countColumn('Consumers', 'consumer_count', 100), extra: true },
-  { ...countColumn('Unconfirmed', 'messages_unconfirmed', 110), extra: true },
-  { ...countColumn('Unacked', 'messages_unacknowledged', 88), wide: true },
-  rateColumn('Publish/s', 'publish_details'),
-  rateColumn('Deliver/s', 'deliver_get_details'),
-  { ...rateColumn('Ack/s', 'ack_details'), wide: true },
+  { ...countColumn('Consumers', 'consumer_count', 100), rank: 5 },
+  { ...countColumn('Unconfirmed', 'messages_unconfirmed', 110), rank: 7 },
+  countColumn('Unacked', 'messages_unacknowledged', 88),
+  { ...rateColumn('Publish/s', 'publish_details'), rank: 3 },
+  { ...rateColumn('Deliver/s', 'deliver_get_details'), rank: 3 },
+  { ...rateColumn('Ack/s', 'ack_details'), rank: 4 },
 ];
 
 export function Channels() {
@@ -87,6 +87,7 @@ export function Channels() {
           fields={fields}
           columns={columns}
           id={({ name }) => name}
+          nameOf={connectionName}
           label="Channels"
           empty="No open channels."
         />

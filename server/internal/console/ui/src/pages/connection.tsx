@@ -126,7 +126,7 @@ function Subscriptions({ of }: { of: Connection }) {
           of={own ?? []}
           id={({ filter }) => filter}
           columns={[
-            { title: 'Topic filter', clip: true, cell: ({ filter }) => <Name of={filter} mono /> },
+            { title: 'Topic filter', wraps: true, cell: ({ filter }) => <Name of={filter} mono /> },
             { title: 'QoS', num: true, cell: ({ qos }) => qos },
           ]}
         />

@@ -16,9 +16,9 @@ const idOf = ({ session, handle }: InSession<IncomingLink | OutgoingLink>) => `$
 const noteOf = (links: unknown[]) => (links.length > maxLinks ? `first ${maxLinks} of ${count(links.length)}` : links.length);
 
 const linkColumns = [
+  { title: 'Link name', wraps: true, cell: ({ link_name }: { link_name: string }) => <Name of={link_name} /> },
   { title: 'Session', num: true, cell: ({ session }: { session: number }) => session },
   { title: 'Handle', num: true, cell: ({ handle }: { handle: number }) => handle },
-  { title: 'Link name', clip: true, wide: true, cell: ({ link_name }: { link_name: string }) => <Name of={link_name} /> },
 ];
 
 const creditColumn = { title: 'Credit', num: true, cell: ({ credit }: { credit: number }) => count(credit) };
@@ -51,7 +51,7 @@ function Publishers({ of }: { of: InSession<IncomingLink>[] }) {
             ...linkColumns,
             {
               title: 'Target',
-              clip: true,
+              wraps: true,
               cell: ({ target_address }) =>
                 target_address ? <Name of={target_address} /> : <span class="hint">no address</span>,
             },
@@ -82,7 +82,7 @@ function Consumers({ of, vhost }: { of: InSession<OutgoingLink>[]; vhost: string
             ...linkColumns,
             {
               title: 'Source',
-              clip: true,
+              wraps: true,
               cell: (link) => (
                 <span class="named">
                   <Name of={link.source_address ?? ''} />
@@ -93,7 +93,7 @@ function Consumers({ of, vhost }: { of: InSession<OutgoingLink>[]; vhost: string
             },
             {
               title: 'Queue',
-              clip: true,
+              wraps: true,
               cell: ({ queue_name }) =>
                 queue_name && (
                   <a class="name" href={href('queues', vhost, queue_name)}>
@@ -101,7 +101,7 @@ function Consumers({ of, vhost }: { of: InSession<OutgoingLink>[]; vhost: string
                   </a>
                 ),
             },
-            { title: 'Filter', clip: true, cell: (link) => link.filter.length > 0 && <Name of={filterText(link)} mono /> },
+            { title: 'Filter', wraps: true, cell: (link) => link.filter.length > 0 && <Name of={filterText(link)} mono /> },
             creditColumn,
           ]}
         />

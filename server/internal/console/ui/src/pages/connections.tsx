@@ -1,7 +1,8 @@
 import { path } from '../api';
 import { count, duration, size } from '../format';
+import { type Column, vhostColumn } from '../parts/columns';
 import { Chip, Head } from '../parts/panel';
-import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
+import { Filter, LiveTable } from '../parts/table';
 import { Name } from '../parts/text';
 import { href } from '../route';
 import { useScope } from '../scope';
@@ -28,7 +29,7 @@ export const protocolOf = (connection: Connection) =>
   isMQTT(connection) || isAMQP1(connection) ? connection.protocol.replaceAll('-', '.') : connection.protocol;
 
 /** keepAliveOf is the MQTT keep-alive or the AMQP heartbeat. */
-export const keepAliveOf = ({ timeout }: Connection) => (timeout ? `${count(timeout)} s` : 'off');
+export const keepAliveOf = ({ timeout }: Connection) => (timeout ? duration(timeout) : 'off');
 
 export const ConnectionState = ({ of: { state } }: { of: Connection }) =>
   state === 'blocked' || state === 'flow' ? <Chip kind="warn">{state}</Chip> : null;
@@ -36,8 +37,8 @@ export const ConnectionState = ({ of: { state } }: { of: Connection }) =>
 const trafficColumn = (title: string, field: 'recv_oct_details' | 'send_oct_details'): Column<Connection> => ({
   title,
   num: true,
-  width: 88,
-  wide: true,
+  width: 100,
+  rank: 3,
   sort: `${field}.rate`,
   cell: (connection) => `${size(connection[field].rate)}/s`,
 });
@@ -55,16 +56,16 @@ const columns: Column<Connection>[] = [
       </span>
     ),
   },
-  { title: 'From', width: 120, extra: true, sort: 'peer_host', cell: ({ peer_host }) => <Name of={peer_host} /> },
-  { title: 'User', width: 100, wide: true, sort: 'user', cell: ({ user }) => <Name of={user} /> },
+  { title: 'From', width: 120, rank: 4, sort: 'peer_host', cell: ({ peer_host }) => <Name of={peer_host} /> },
+  { title: 'User', width: 124, rank: 2, sort: 'user', cell: ({ user }) => <Name of={user} /> },
   vhostColumn,
   { title: 'Protocol', width: 116, sort: 'protocol', cell: protocolOf },
-  { title: 'Keep-alive', num: true, width: 94, wide: true, sort: 'timeout', cell: keepAliveOf },
+  { title: 'Keep-alive', num: true, width: 94, rank: 7, sort: 'timeout', cell: keepAliveOf },
   {
     title: 'Channels',
     num: true,
     width: 84,
-    extra: true,
+    rank: 6,
     sort: 'channels',
     cell: (connection) => (isMQTT(connection) ? '' : count(connection.channels)),
   },
@@ -73,8 +74,8 @@ const columns: Column<Connection>[] = [
   {
     title: 'Connected',
     num: true,
-    width: 116,
-    extra: true,
+    width: 100,
+    rank: 5,
     sort: 'connected_at',
     cell: (connection) => duration((Date.now() - connection.connected_at) / 1000),
   },
@@ -93,6 +94,7 @@ export function Connections() {
           fields={fields}
           columns={columns}
           id={({ name }) => name}
+          nameOf={displayName}
           label="Connections"
           empty="No open connections."
         />

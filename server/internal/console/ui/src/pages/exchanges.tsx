@@ -1,10 +1,11 @@
 import { useState } from 'preact/hooks';
 import { create, path } from '../api';
 import { perSecond } from '../format';
+import { type Column, vhostColumn } from '../parts/columns';
 import { Dialog, Field, HostField, table } from '../parts/dialog';
 import { ExchangeFeatures } from '../parts/features';
 import { Head } from '../parts/panel';
-import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
+import { Filter, LiveTable } from '../parts/table';
 import { Name } from '../parts/text';
 import { go, href } from '../route';
 import { listOf, useScope } from '../scope';
@@ -22,7 +23,6 @@ const columns: Column<Exchange>[] = [
   {
     title: 'Name',
     sort: 'name',
-    grow: 2,
     cell: ({ vhost, name }) => (
       <a class="name" href={href('exchanges', vhost, name || 'amq.default')}>
         <Name of={name} empty="(default)" />
@@ -30,10 +30,10 @@ const columns: Column<Exchange>[] = [
     ),
   },
   vhostColumn,
-  { title: 'Type', sort: 'type', width: 160, wide: true, cell: ({ type }) => type },
-  { title: 'Features', wide: true, cell: (exchange) => <ExchangeFeatures of={exchange} /> },
+  { title: 'Type', sort: 'type', width: 160, rank: 2, cell: ({ type }) => type },
+  { title: 'Features', width: 120, grows: true, rank: 4, cell: (exchange) => <ExchangeFeatures of={exchange} /> },
   rateColumn('In/s', 'publish_in_details'),
-  rateColumn('Out/s', 'publish_out_details'),
+  { ...rateColumn('Out/s', 'publish_out_details'), rank: 3 },
 ];
 
 export function Exchanges() {
@@ -53,6 +53,7 @@ export function Exchanges() {
           fields="name,vhost,type,durable,internal,auto_delete,arguments,policy,message_stats"
           columns={columns}
           id={({ vhost, name }) => path(vhost, name)}
+          nameOf={({ name }) => name}
           label="Exchanges"
           empty="No exchanges."
         />

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { count, counted } from '../format';
+import { count, counted, size } from '../format';
 import { type LogRecord, messageOf, timeOf, useLog } from '../log';
 import { Bars } from '../parts/bars';
 import { Input } from '../parts/input';
@@ -10,7 +10,7 @@ import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
 import { RescueDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
-import { Name, visible } from '../parts/text';
+import { Name, Names, visible } from '../parts/text';
 import { go, setQuery, useRoute } from '../route';
 import { useScope } from '../scope';
 import { searchFor } from './search';
@@ -92,7 +92,7 @@ export function LogPage() {
         )}
       </Head>
       <Filters asked={asked} />
-      <div class="grid two">
+      <div class={chosen > 0 ? 'grid two' : 'grid'}>
         <Panel
           title={records ? counted(total, 'record') : 'Records'}
           note={
@@ -133,6 +133,7 @@ export function LogPage() {
         </Panel>
         {chosen > 0 && (
           <Panel
+            detailOf={chosen}
             title={`Record ${count(chosen)}`}
             note={
               shown?.kind === 'publish' &&
@@ -223,6 +224,7 @@ function Filters({ asked }: { asked: Record<string, string> }) {
 function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; onChoose: (record: number) => void }) {
   return (
     <Rows
+      stacks
       label="Records"
       of={of}
       id={({ lsn }) => lsn}
@@ -239,13 +241,16 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
         { title: 'Time', class: 'dim', cell: ({ time }) => timeOf(time) },
         {
           title: 'Details',
-          clip: true,
+          wraps: true,
           cell: ({ kind, exchange, routing_key: key = '', queues, change, reason, step, transaction = '' }) =>
             queues?.[0] === 'client state' && key.startsWith('\0') ? (
               <span class="dim">MQTT session state</span>
             ) : kind === 'publish' ? (
               <>
-                <span class="dim">{visible(exchange || '(default)')}</span> <Name of={key} empty="" mono />
+                <span class="dim">
+                  <Name of={exchange || '(default)'} />
+                </span>{' '}
+                <Name of={key} empty="" mono />
               </>
             ) : (
               visible(step ? `${step} ${transaction}` : `${change?.op ?? reason ?? kind}`)
@@ -253,13 +258,19 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
         },
         {
           title: 'Queues',
-          clip: true,
+          wraps: true,
           cell: ({ kind, queues, queue, change }) => {
             if (kind !== 'publish') return visible(`${queue ?? change?.name ?? ''}`);
-            return queues?.length ? visible(queues.join(', ')) : <Chip kind="warn">unroutable</Chip>;
+            return queues?.length ? <Names of={queues} /> : <Chip kind="warn">unroutable</Chip>;
           },
         },
-        { title: 'Size', num: true, wide: true, cell: ({ size, span }) => (size ?? span) !== undefined && count(size ?? span) },
+        {
+          title: 'Size',
+          num: true,
+          wide: true,
+          cell: (record) =>
+            record.size === undefined ? record.span !== undefined && counted(record.span, 'record') : size(record.size),
+        },
       ]}
     />
   );

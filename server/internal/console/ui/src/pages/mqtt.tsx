@@ -2,11 +2,12 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count, counted, dateTime, duration, size } from '../format';
 import { useAnswer } from '../log';
+import { type Column, vhostColumn } from '../parts/columns';
 import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
 import { Body, maxBodyBytes } from '../parts/messages';
 import { Chip, Head } from '../parts/panel';
 import { Action } from '../parts/rows';
-import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
+import { Filter, LiveTable } from '../parts/table';
 import { Name, visible } from '../parts/text';
 import { href } from '../route';
 import { listOf, mayReadLog, useScope } from '../scope';
@@ -61,19 +62,19 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
     columns: [
       client,
       vhostColumn,
-      { title: 'State', width: 110, sort: 'connected', cell: (row) => <SessionState of={row} /> },
+      { title: 'State', width: 92, sort: 'connected', cell: (row) => <SessionState of={row} /> },
       {
         title: 'Subscriptions',
         num: true,
         width: 130,
-        wide: true,
+        rank: 3,
         sort: 'subscriptions',
         cell: (row) => count(row.subscriptions),
       },
       {
         title: 'Queued',
         num: true,
-        wide: true,
+        rank: 2,
         width: 110,
         sort: 'messages',
         cell: (row) => row.queue && <a href={href('queues', row.vhost, row.queue)}>{count(row.messages)}</a>,
@@ -82,7 +83,7 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
         title: 'Expires in',
         num: true,
         width: 120,
-        wide: true,
+        rank: 4,
         sort: 'expires_in_seconds',
         cell: (row) => (row.expires_in_seconds === undefined ? '' : duration(row.expires_in_seconds)),
       },
@@ -94,8 +95,8 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
     columns: [
       client,
       vhostColumn,
-      { title: 'Topic filter', sort: 'filter', cell: (row) => <Name of={row.filter} mono /> },
-      { title: 'QoS', num: true, width: 80, sort: 'qos', cell: (row) => row.qos },
+      { title: 'Topic filter', width: 180, grows: true, sort: 'filter', cell: (row) => <Name of={row.filter} mono /> },
+      { title: 'QoS', num: true, width: 64, rank: 2, sort: 'qos', cell: (row) => row.qos },
     ],
   },
   retained: {
@@ -114,14 +115,14 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
     columns: [
       { title: 'Topic', sort: 'topic', cell: (row) => <Name of={row.topic} mono /> },
       vhostColumn,
-      { title: 'Payload', cell: (row) => <Payload of={row} /> },
-      { title: 'Size', num: true, wide: true, width: 100, cell: (row) => size(row.bytes) },
-      { title: 'QoS', num: true, width: 56, wide: true, sort: 'qos', cell: (row) => row.qos },
-      { title: 'Published', num: true, width: 140, extra: true, sort: 'published_at', cell: (row) => dateTime(row.published_at) },
+      { title: 'Payload', width: 92, grows: true, cell: (row) => <Payload of={row} /> },
+      { title: 'Size', num: true, rank: 2, width: 100, cell: (row) => size(row.bytes) },
+      { title: 'QoS', num: true, width: 56, rank: 3, sort: 'qos', cell: (row) => row.qos },
+      { title: 'Published', num: true, width: 140, rank: 4, sort: 'published_at', cell: (row) => dateTime(row.published_at) },
       {
         title: 'Record',
         num: true,
-        extra: true,
+        rank: 5,
         width: 130,
         sort: 'record',
         cell: (row) => <RecordLink of={row.record} vhost={row.vhost} />,
@@ -178,7 +179,7 @@ async function remove(list: string, { item }: Deletion, vhost: string, query: Re
 
 const deleteColumn = ({ name }: Deletion, ask: (row: Row) => void): Column<Row> => ({
   title: 'Action',
-  width: 84,
+  width: 80,
   num: true,
   cell: (row) => (
     <Action label={`Delete ${visible(name(row))}`} does={() => ask(row)} bad>
@@ -261,6 +262,7 @@ export function MQTTPage({ list }: { list: string }) {
             expressionOf={list === 'retained' ? filterExpression : undefined}
             columns={deletion ? [...shown.columns, deleteColumn(deletion, ask)] : shown.columns}
             id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
+            nameOf={(row) => row.topic ?? row.client_id}
             label={shown.title}
             empty={`No ${shown.title.toLowerCase()}.`}
           />

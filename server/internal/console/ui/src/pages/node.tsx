@@ -95,16 +95,16 @@ function VirtualHosts() {
     >
       <Rows
         bare
+        stacks
         label="Virtual hosts"
         of={hosts ?? []}
         id={({ name }) => name}
         columns={[
-          { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
+          { title: 'Name', class: 'name', wraps: true, cell: ({ name }) => <Name of={name} /> },
           {
             title: 'Description',
             class: 'dim',
-            clip: true,
-            wide: true,
+            wraps: true,
             cell: ({ description }) => <Name of={description} empty="" />,
           },
           ...(groups.length > 1 ? [{ title: 'Group', cell: ({ group }: VHost) => `group ${group}` }] : []),
@@ -115,6 +115,7 @@ function VirtualHosts() {
           },
           {
             title: 'Actions',
+            untitled: true,
             num: true,
             cell: ({ name }) =>
               may && (

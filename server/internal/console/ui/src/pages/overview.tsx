@@ -105,21 +105,18 @@ function Tile({ label, value, unit, spark, children }: TileProps) {
   );
 }
 
-/** wholeSeconds formats an age that has no fraction. */
-const wholeSeconds = (age: number) => (age < 10 ? `${age} s` : duration(age));
-
 function backupState(backup: Backup): string {
   if (backup.stopped) return 'stopped';
   if (backup.gap) return 'has a gap';
   if (backup.newest_base_age_seconds === undefined) return backup.problem ? 'failing' : 'no base backup yet';
   const unsent = backup.oldest_unsent_age_seconds;
-  return unsent === undefined ? 'up to date' : `${wholeSeconds(unsent)} behind`;
+  return unsent === undefined ? 'up to date' : `${duration(unsent)} behind`;
 }
 
 function BackupTile({ of }: { of: Backup }) {
   const age = of.newest_record_age_seconds;
   return (
-    <Tile label="Backup age" value={age === undefined ? 'none' : wholeSeconds(age)}>
+    <Tile label="Backup age" value={age === undefined ? 'none' : duration(age)}>
       {backupState(of)}
     </Tile>
   );
@@ -149,7 +146,7 @@ function DeepestQueues({ at }: { at: number }) {
           columns={[
             {
               title: 'Queue',
-              clip: true,
+              wraps: true,
               cell: ({ vhost, name }) => (
                 <a class="name" href={href('queues', vhost, name) + asOf}>
                   <Name of={name} />

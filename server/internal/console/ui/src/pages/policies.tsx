@@ -82,11 +82,11 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
           of={policies}
           id={({ vhost, name }) => path(vhost, name)}
           columns={[
-            { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
-            { title: 'Virtual host', clip: true, cell: ({ vhost }) => <Name of={vhost} /> },
-            { title: 'Pattern', clip: true, cell: ({ pattern }) => <Name of={pattern} mono /> },
+            { title: 'Name', class: 'name', wraps: true, cell: ({ name }) => <Name of={name} /> },
+            { title: 'Virtual host', wraps: true, cell: ({ vhost }) => <Name of={vhost} /> },
+            { title: 'Pattern', wraps: true, cell: ({ pattern }) => <Name of={pattern} mono /> },
             { title: 'Apply to', cell: (policy) => policy['apply-to'] },
-            { title: 'Definition', class: 'mono several', clip: true, cell: (policy) => <Definition of={policy} /> },
+            { title: 'Definition', class: 'mono', wraps: true, cell: (policy) => <Definition of={policy} /> },
             { title: 'Priority', num: true, cell: ({ priority }) => priority },
             { title: 'Actions', untitled: true, num: true, cell: (policy) => editable && actions(policy) },
           ]}
@@ -110,11 +110,11 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
 }
 
 const Definition = ({ of }: { of: Policy }) => (
-  <div>
+  <>
     {Object.entries(of.definition).map(([key, value]) => (
       <p key={key}>{visible(`${key}: ${JSON.stringify(value)}`)}</p>
     ))}
-  </div>
+  </>
 );
 
 /** PolicyDialog edits a policy, or creates one if none is given. */

@@ -132,7 +132,9 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
     ['Dead-letter routing key', own.dead_letter_routing_key && <Name of={own.dead_letter_routing_key} mono />],
     ['Policy', queue.policy && <Name of={queue.policy} />],
     ['Operator policy', queue.operator_policy && <Name of={queue.operator_policy} />],
-    ...Object.entries(settings).map(([key, value]): Fact => [visible(key), visible(JSON.stringify(value))]),
+    ...Object.entries(settings)
+      .filter(([key]) => !/^(x-)?dead-letter-(exchange|routing-key)$/.test(key))
+      .map(([key, value]): Fact => [visible(key), visible(JSON.stringify(value))]),
   ];
 }
 

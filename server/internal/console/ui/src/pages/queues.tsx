@@ -1,11 +1,13 @@
 import { useState } from 'preact/hooks';
 import { create, path } from '../api';
 import { count, outRate, perSecond } from '../format';
+import { parseDuration, parseSize } from '../parse';
+import { type Column, vhostColumn } from '../parts/columns';
 import { Checkbox, Dialog, Field, HostField, table } from '../parts/dialog';
 import { QueueFeatures, StateChip } from '../parts/features';
 import { Head } from '../parts/panel';
 import { Spark } from '../parts/spark';
-import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
+import { Filter, LiveTable } from '../parts/table';
 import { Name } from '../parts/text';
 import { waitingIn, waitingTexts } from '../parts/waiting';
 import { go, href, setQuery, useRoute } from '../route';
@@ -30,7 +32,6 @@ const columns: Column<QueueRow>[] = [
   {
     title: 'Name',
     sort: 'name',
-    grow: 6,
     cell: (queue) => (
       <span class="named">
         <a class="name" href={href('queues', queue.vhost, queue.name)}>
@@ -41,14 +42,14 @@ const columns: Column<QueueRow>[] = [
     ),
   },
   vhostColumn,
-  { title: 'Type', width: 76, wide: true, sort: 'type', cell: ({ type }) => type },
-  { title: 'Features', grow: 5, extra: true, cell: (queue) => <QueueFeatures of={queue} /> },
+  { title: 'Type', width: 76, rank: 5, sort: 'type', cell: ({ type }) => type },
+  { title: 'Features', width: 170, grows: true, rank: 7, cell: (queue) => <QueueFeatures of={queue} /> },
   { title: 'Ready', num: true, width: 100, sort: 'messages_ready', cell: (queue) => count(queue.messages_ready) },
   {
     title: 'Unacked',
     num: true,
     width: 88,
-    wide: true,
+    rank: 3,
     sort: 'messages_unacknowledged',
     cell: (queue) => count(queue.messages_unacknowledged),
   },
@@ -56,15 +57,15 @@ const columns: Column<QueueRow>[] = [
     title: 'Waiting',
     num: true,
     width: 84,
-    extra: true,
+    rank: 8,
     cell: (queue) => <span title={waitingTexts(queue).join(', ')}>{count(waitingIn(queue))}</span>,
   },
-  { title: 'Last 10 min', width: 100, extra: true, cell: (queue) => <Trend of={queue} /> },
+  { title: 'Last 10m', width: 88, rank: 6, cell: (queue) => <Trend of={queue} /> },
   {
     title: 'In/s',
     num: true,
     width: 74,
-    wide: true,
+    rank: 4,
     sort: 'message_stats.publish_details.rate',
     cell: (queue) => perSecond(queue.message_stats?.publish_details?.rate),
   },
@@ -72,11 +73,11 @@ const columns: Column<QueueRow>[] = [
     title: 'Out/s',
     num: true,
     width: 74,
-    wide: true,
+    rank: 4,
     sort: 'message_stats.ack_details.rate',
     cell: (queue) => perSecond(outRate(queue.message_stats)),
   },
-  { title: 'Consumers', num: true, width: 108, wide: true, sort: 'consumers', cell: (queue) => count(queue.consumers) },
+  { title: 'Consumers', num: true, width: 108, rank: 2, sort: 'consumers', cell: (queue) => count(queue.consumers) },
 ];
 
 const orders: [order: string, text: string][] = [
@@ -122,6 +123,7 @@ export function Queues() {
           parameters={{ lengths_age: `${trendSeconds}`, lengths_incr: '30' }}
           columns={columns}
           id={(queue) => path(queue.vhost, queue.name)}
+          nameOf={({ name }) => name}
           label="Queues"
           empty="No queues yet. Declare one from a client, or click “New queue”."
         />
@@ -131,13 +133,16 @@ export function Queues() {
   );
 }
 
+/** maxAgeOf keeps RabbitMQ's spelling, in which M is a month, and converts any other duration to it. */
+const maxAgeOf = (text: string) => (/^\d+[YMDhms]$/.test(text) ? text : `${Math.ceil(parseDuration(text) / 1000)}s`);
+
 /** argumentsOf turns the fields of the dialog into queue arguments. Empty fields are left out. */
 function argumentsOf(fields: Record<string, string>) {
   const { type, ttl, maxLength, overflow, deadLetter, retryDelays, lastValue, ids, groups, maxAge, maxBytes, more } = fields;
   return {
     ...table(more, 'Arguments'),
     ...(type && { 'x-queue-type': type }),
-    ...(ttl && { 'x-message-ttl': Math.round(Number(ttl) * 1000) }),
+    ...(ttl && { 'x-message-ttl': parseDuration(ttl) }),
     ...(maxLength && { 'x-max-length': Number(maxLength) }),
     ...(deadLetter && { 'x-dead-letter-exchange': deadLetter }),
     ...(overflow && { 'x-overflow': overflow }),
@@ -145,8 +150,8 @@ function argumentsOf(fields: Record<string, string>) {
     ...(lastValue && { 'x-last-value-key': lastValue }),
     ...(ids && { 'x-deduplicate-ids': ids }),
     ...(groups && { 'x-message-groups': true }),
-    ...(maxAge && { 'x-max-age': maxAge }),
-    ...(maxBytes && { 'x-max-length-bytes': Number(maxBytes) }),
+    ...(maxAge && { 'x-max-age': maxAgeOf(maxAge) }),
+    ...(maxBytes && { 'x-max-length-bytes': parseSize(maxBytes) }),
   };
 }
 
@@ -175,13 +180,13 @@ function NewQueue({ onClose }: { onClose: () => void }) {
       </div>
       {type === 'stream' ? (
         <div key="stream" class="fields">
-          <Field label="Max age" name="maxAge" hint="For example 12h or 7D." />
-          <Field label="Max size (bytes)" name="maxBytes" type="number" />
+          <Field label="Max age" name="maxAge" hint="For example 12h or 7d." />
+          <Field label="Max size" name="maxBytes" hint="For example 20GB." />
         </div>
       ) : (
         <>
           <div class="fields">
-            <Field label="Message TTL (seconds)" name="ttl" type="number" />
+            <Field label="Message TTL" name="ttl" hint="For example 30s or 1h." />
             <Field label="Max length (messages)" name="maxLength" type="number" />
           </div>
           <div class="fields">

@@ -7,7 +7,7 @@ import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Head, Panel } from '../parts/panel';
 import { Rows } from '../parts/rows';
-import { Name, visible } from '../parts/text';
+import { Name, Names, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
 import '../search.css';
@@ -209,6 +209,7 @@ function Results({ query, chosen }: { query: string; chosen: string }) {
 function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
   return (
     <Rows
+      stacks
       label="Results"
       of={of}
       id={idOf}
@@ -230,6 +231,7 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
         {
           title: 'Match',
           class: 'matches',
+          wraps: true,
           cell: ({ matches }) =>
             matches.map(({ field, name, before, text, after }, i) => (
               <div key={i}>
@@ -244,12 +246,11 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
         },
         {
           title: 'Queues',
-          class: 'queues',
-          wide: true,
+          wraps: true,
           cell: ({ queues, dead_lettered: dead, retained }) => (
             <>
               {dead && <Chip kind="warn">dead letter</Chip>} {retained && <Chip>retained</Chip>}{' '}
-              {queues?.length ? visible(queues.join(', ')) : <span class="dim">none</span>}
+              {queues?.length ? <Names of={queues} /> : <span class="dim">none</span>}
             </>
           ),
         },
@@ -264,13 +265,13 @@ function Details({ of }: { of: Result }) {
   const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '' } : {};
   const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ ...log, record: `${record}` })}`;
   return (
-    <Panel title="Message" note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
+    <Panel title="Message" detailOf={idOf(of)} note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
       <p class="hint">
         Virtual host <Name of={of.vhost ?? ''} />, routing key <Name of={of.routing_key ?? ''} mono />
       </p>
       {mayReadLog(scope) && <Journey of={of.lsn} log={log} onRecord={(record) => go(inLog(record))} />}
       <Content of={messageOf(of)} />
-      {of.body_truncated && <p class="hint">Search results show the first 4 KiB of a body.</p>}
+      {of.body_truncated && <p class="hint">Search results show the first 4KiB of a body.</p>}
     </Panel>
   );
 }

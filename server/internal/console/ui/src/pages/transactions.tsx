@@ -95,6 +95,7 @@ function List({ address }: { address: string }) {
           of={page.items}
           id={({ vhost, record }) => `${record} ${vhost}`}
           columns={[
+            { title: 'ID', wraps: true, cell: ({ id }) => <Name of={id} mono /> },
             {
               title: 'Record',
               cell: (of) => (
@@ -103,8 +104,7 @@ function List({ address }: { address: string }) {
                 </Action>
               ),
             },
-            { title: 'ID', clip: true, cell: ({ id }) => <Name of={id} mono /> },
-            { title: 'User', clip: true, cell: ({ user }) => <Name of={user} /> },
+            { title: 'User', wraps: true, cell: ({ user }) => <Name of={user} /> },
             { title: 'State', cell: ({ state }) => <Chip kind={moods[state]}>{state}</Chip> },
             { title: 'Prepared', wide: true, cell: (of) => dateTime(Date.parse(of.prepared_at)) },
             { title: 'Messages', num: true, wide: true, cell: ({ messages }) => count(messages) },
@@ -146,7 +146,7 @@ function Details({ of: listed }: { of: Transaction }) {
         ['Prepared', dateTime(Date.parse(of.prepared_at))],
         ['Publishes', of.messages > 0 && `${counted(of.messages, 'message')}, ${size(of.bytes)}`],
         ['Acks', of.acks > 0 && counted(of.acks, 'message')],
-        ['Queues', of.queues && <Name of={of.queues.join(', ')} />],
+        ['Queues', of.queues?.map((name) => <Name key={name} of={name} />)],
         ['Check-backs', of.check_queue && `${count(of.checks)} sent to queue ${visible(of.check_queue)}`],
         ['Decided by', of.decided_by && <Name of={of.decided_by} />],
       ]}

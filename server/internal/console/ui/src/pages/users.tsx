@@ -29,10 +29,10 @@ export function Users() {
           of={users ?? []}
           id={({ name }) => name}
           columns={[
-            { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
+            { title: 'Name', class: 'name', wraps: true, cell: ({ name }) => <Name of={name} /> },
             {
               title: 'Tags',
-              clip: true,
+              wraps: true,
               cell: ({ tags }) => (
                 <span class="chips">
                   {tags.map((tag) => (
@@ -43,7 +43,7 @@ export function Users() {
             },
             {
               title: 'Permissions',
-              clip: true,
+              wraps: true,
               cell: (user) => (
                 <Permissions
                   of={permissions?.filter((permission) => permission.user === user.name)}

@@ -59,11 +59,15 @@ function BindingList({ title, of, total, shows, fault, now }: ListProps) {
         of={of ?? []}
         id={(binding) => `${binding.source} ${binding.destination_type} ${binding.destination} ${binding.properties_key}`}
         columns={[
-          { title: 'Name', clip: true, cell: (binding) => <End of={binding} shows={shows} /> },
           {
-            title: 'Key',
-            clip: true,
-            cell: (binding) => <Key of={binding} />,
+            title: 'Name and key',
+            wraps: true,
+            cell: (binding) => (
+              <>
+                <End of={binding} shows={shows} />
+                <Key of={binding} />
+              </>
+            ),
           },
           { title: 'Actions', num: true, cell: (binding) => now && binding.source && <Unbind of={binding} /> },
         ]}
@@ -76,14 +80,9 @@ function BindingList({ title, of, total, shows, fault, now }: ListProps) {
 function Key({ of }: { of: Binding }) {
   const { key, others } = bindingKeyOf(of);
   return (
-    <>
-      <Name of={key} empty="" mono />{' '}
-      {others && (
-        <span class="mono dim" title={visible(others)}>
-          {visible(others)}
-        </span>
-      )}
-    </>
+    <p class="dim">
+      <Name of={key} empty="" mono /> {others && <span class="mono">{visible(others)}</span>}
+    </p>
   );
 }
 

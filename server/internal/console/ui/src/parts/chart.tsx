@@ -1,20 +1,15 @@
 // The chart of a queue or of the overview: depth above rates, with marks for events.
-import { useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { count, dateTime, perSecond } from '../format';
 import { type History, nearestSample, type Range, ranges } from '../history';
 import type { Mark, Samples } from '../types';
+import { useWidth } from '../width';
+import { markLabels, mostImportant, rare, spaced } from './marks';
 import { Empty, Panel } from './panel';
 import { Plot, type Series } from './plot';
 import { visible } from './text';
 
-const markLabels: Record<Mark['kind'], string> = {
-  purge: 'purge',
-  consumers: 'consumers changed',
-  policy: 'policy changed',
-  start: 'broker started',
-};
-
-const markReach = 0.012; // the tooltip lists marks within this part of the chart's width
+const markSpacing = 14; // pixels
 const maxTooltipMarks = 4;
 const maxListedMarks = 100;
 
@@ -79,12 +74,12 @@ function seriesOf(samples: Samples, subject: Props['subject']): { depth: Series[
 
 function Chart({ samples, range, subject, moment, pick }: Omit<Props, 'history'> & { samples: Samples; range: Range }) {
   const { from, to, times, marks } = samples;
-  const box = useRef<HTMLDivElement>(null);
+  const [width, box] = useWidth();
   const [cursor, setCursor] = useState<number>(); // from 0 to 1, so it stays under the pointer while time passes
   const timeAt = (part: number) => from + part * (to - from);
   const position = (at: number) => Math.min(Math.max((at - from) / (to - from), 0), 1) * 100;
-  const partOf = ({ clientX }: MouseEvent) => {
-    const { left = 0, width = 1 } = box.current?.getBoundingClientRect() ?? {};
+  const partOf = ({ clientX, currentTarget }: MouseEvent) => {
+    const { left } = (currentTarget as Element).getBoundingClientRect();
     return Math.min(Math.max((clientX - left) / width, 0), 1);
   };
   const selected = cursor === undefined ? undefined : nearestSample(samples, timeAt(cursor));
@@ -107,14 +102,12 @@ function Chart({ samples, range, subject, moment, pick }: Omit<Props, 'history'>
   const all = [...depth, ...rates];
   const announced = selected ?? times.length - 1;
   const positions = times.map(position);
-  // Marks of one kind that would cover each other are drawn once.
-  const drawn = new Map(marks.map((mark) => [`${mark.kind} ${Math.round(position(mark.at) * 2)}`, mark]));
-  const overlay = (withGlyphs: boolean) => (
+  const markGap = ((to - from) * markSpacing) / width; // ms
+  const drawn = spaced(marks, markGap);
+  const rules = () => (
     <>
-      {[...drawn].map(([key, { kind, at }]) => (
-        <div key={key} class={`rule ${kind}`} style={{ left: `${position(at)}%` }}>
-          {withGlyphs && <i class={`glyph ${kind}`} />}
-        </div>
+      {rare(drawn).map(({ kind, at }) => (
+        <div key={at} class={`rule ${kind}`} style={{ left: `${position(at)}%` }} />
       ))}
       {moment !== undefined && moment >= from && <div class="rule moment" style={{ left: `${position(moment)}%` }} />}
       {selected !== undefined && <div class="rule cursor" style={{ left: `${positions[selected]}%` }} />}
@@ -139,10 +132,13 @@ function Chart({ samples, range, subject, moment, pick }: Omit<Props, 'history'>
       onClick={(event) => open(nearestSample(samples, timeAt(partOf(event))))}
     >
       <Plot title="Messages" series={depth} positions={positions} minStep={1} selected={selected}>
-        {overlay(true)}
+        {rules()}
+        {drawn.map(({ kind, at }) => (
+          <i key={at} class={`glyph ${kind}`} style={{ left: `${position(at)}%` }} />
+        ))}
       </Plot>
       <Plot title="Messages per second" series={rates} positions={positions} minStep={0.1} selected={selected}>
-        {overlay(false)}
+        {rules()}
       </Plot>
       <div class="time-axis">
         {ticksOf(samples, range).map(([at, label]) => (
@@ -152,7 +148,7 @@ function Chart({ samples, range, subject, moment, pick }: Omit<Props, 'history'>
         ))}
       </div>
       {cursor !== undefined && selected !== undefined && (
-        <Tooltip samples={samples} series={all} selected={selected} cursor={cursor} />
+        <Tooltip samples={samples} series={all} selected={selected} cursor={cursor} reach={markGap} />
       )}
     </div>
   );
@@ -178,11 +174,12 @@ interface TooltipProps {
   series: Series[];
   selected: number;
   cursor: number;
+  reach: number; // marks within so many ms are listed
 }
 
-function Tooltip({ samples: { from, to, step, times, consumers, marks }, series, selected, cursor }: TooltipProps) {
+function Tooltip({ samples: { to, step, times, consumers, marks }, series, selected, cursor, reach }: TooltipProps) {
   const at = times[selected] ?? to;
-  const near = marks.filter((mark) => Math.abs(mark.at - at) <= Math.max(step, (to - from) * markReach));
+  const near = marks.filter((mark) => Math.abs(mark.at - at) <= Math.max(step, reach));
   const side = cursor > 0.5 ? 'right' : 'left';
   const distance = (cursor > 0.5 ? 1 - cursor : cursor) * 100;
   return (
@@ -198,25 +195,25 @@ function Tooltip({ samples: { from, to, step, times, consumers, marks }, series,
         <i />
         consumers <b>{count(consumers[selected])}</b>
       </p>
-      {near.slice(-maxTooltipMarks).map((mark, i) => (
+      {mostImportant(near, maxTooltipMarks).map((mark, i) => (
         <p key={i} class="event">
           <i class={`glyph ${mark.kind}`} />
           <span>{visible(mark.text)}</span>
         </p>
       ))}
-      {near.length > maxTooltipMarks && <p class="dim">and {count(near.length - maxTooltipMarks)} earlier</p>}
+      {near.length > maxTooltipMarks && <p class="dim">and {count(near.length - maxTooltipMarks)} more</p>}
     </div>
   );
 }
 
 /** Events lists the marks, newest first. It serves phones and screen readers, which have no tooltip. */
 function Events({ of, onOpen }: { of: Mark[]; onOpen: ((at: number) => void) | undefined }) {
-  const newest = of.toSorted((a, b) => b.at - a.at).slice(0, maxListedMarks);
+  const listed = mostImportant(of, maxListedMarks);
   return (
     <details class="events">
       <summary>Events ({count(of.length)})</summary>
       <ul>
-        {newest.map(({ at, kind, text }, i) => (
+        {listed.map(({ at, kind, text }, i) => (
           <li key={i}>
             <i class={`glyph ${kind}`} />
             <time class="dim">{dateTime(at)}</time>
@@ -229,7 +226,7 @@ function Events({ of, onOpen }: { of: Mark[]; onOpen: ((at: number) => void) | u
           </li>
         ))}
       </ul>
-      {of.length > newest.length && <p class="hint">and {count(of.length - newest.length)} earlier</p>}
+      {of.length > listed.length && <p class="hint">and {count(of.length - listed.length)} more</p>}
     </details>
   );
 }

@@ -50,7 +50,7 @@ export function ClusterPanel() {
         of={status.members}
         id={({ name, id }) => `${name} ${id}`}
         columns={[
-          { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
+          { title: 'Name', class: 'name', wraps: true, cell: ({ name }) => <Name of={name} /> },
           { title: 'Role', cell: ({ role }) => role },
           { title: 'State', cell: (member) => <State of={member} hasLeader={hasLeader} /> },
           { title: 'Lag (records)', num: true, cell: ({ up, lag }) => count(up && hasLeader ? lag : undefined) },
@@ -58,8 +58,8 @@ export function ClusterPanel() {
           { title: 'Version', class: 'dim', cell: ({ version }) => visible(version) },
           {
             title: 'Differing settings',
-            class: 'dim several',
-            clip: true,
+            class: 'dim',
+            wraps: true,
             cell: ({ differs }) => visible(differs?.join(', ') ?? ''),
           },
         ]}
@@ -88,9 +88,9 @@ function Placement({ of }: { of: Group[] }) {
       id={({ group }) => group}
       columns={[
         { title: 'Group', class: 'name', cell: ({ group }) => `Group ${group}` },
-        { title: 'Leader', cell: ({ leader }) => visible(leader) || '–' },
-        { title: 'Replicas', cell: ({ members }) => visible((members ?? []).map(replica).join(', ')) },
-        { title: 'Virtual hosts', class: 'several', clip: true, cell: ({ vhosts }) => visible(vhosts.join(', ')) },
+        { title: 'Leader', wraps: true, cell: ({ leader }) => visible(leader) || '–' },
+        { title: 'Replicas', wraps: true, cell: ({ members }) => visible((members ?? []).map(replica).join(', ')) },
+        { title: 'Virtual hosts', wraps: true, cell: ({ vhosts }) => visible(vhosts.join(', ')) },
         { title: 'State', cell: (group) => <Health of={[group]} /> },
       ]}
     />

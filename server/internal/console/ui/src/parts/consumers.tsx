@@ -18,9 +18,9 @@ export function Consumers({ of, beside }: { of: Consumer[]; beside: 'Connection'
           columns={[
             {
               title: beside,
-              clip: true,
+              wraps: true,
               cell: (consumer) => (
-                <div class="two-lines">
+                <>
                   <span class="named">
                     {beside === 'Queue' ? <QueueLink of={consumer} /> : <ConnectionLink of={consumer} />}
                     {consumer.activity_status === 'waiting' && <Chip>waiting</Chip>}
@@ -28,7 +28,7 @@ export function Consumers({ of, beside }: { of: Consumer[]; beside: 'Connection'
                   <span class="hint">
                     <Name of={consumer.consumer_tag} />
                   </span>
-                </div>
+                </>
               ),
             },
             { title: 'Unacked', num: true, cell: (consumer) => count(consumer.messages_unacknowledged) },

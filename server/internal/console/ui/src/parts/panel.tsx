@@ -1,4 +1,5 @@
 import type { ComponentChildren } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
 import type { Failure } from '../api';
 
 export function Head({
@@ -23,12 +24,17 @@ interface PanelProps {
   title: string;
   note?: ComponentChildren;
   legend?: [color: string, text: string][];
+  detailOf?: string | number; // the row that was chosen in a list; the panel comes into view when it changes
   children: ComponentChildren;
 }
 
-export function Panel({ title, note, legend, children }: PanelProps) {
+export function Panel({ title, note, legend, detailOf, children }: PanelProps) {
+  const panel = useRef<HTMLElement>(null);
+  useEffect(() => {
+    if (detailOf) panel.current?.firstElementChild?.scrollIntoView({ block: 'nearest' });
+  }, [detailOf]);
   return (
-    <section class="panel" aria-label={title}>
+    <section ref={panel} class={detailOf ? 'panel detail' : 'panel'} aria-label={title}>
       <div class="top">
         <h2>{title}</h2>
         {legend && (

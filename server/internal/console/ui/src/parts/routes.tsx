@@ -3,12 +3,8 @@ import { href } from '../route';
 import { bindingKeyOf } from '../topic';
 import type { Binding, Destinations, Route } from '../types';
 import { Empty } from './panel';
-import { visible } from './text';
+import { Name } from './text';
 
-const row = 44;
-const width = 860;
-const key = { x: 330, width: 170 };
-const end = key.x + key.width + 90;
 const widest = 20; // of a path
 
 interface Path {
@@ -52,83 +48,57 @@ export function Routes(props: Props) {
         {exchange ? 'No bindings.' : 'The default exchange routes each message to the queue named by its routing key.'}
       </Empty>
     );
-  const height = paths.length * row + 8;
-  const middle = Math.min(height / 2, 220);
+  const middle = Math.min(paths.length / 2, 5); // the SVG is stretched over the rows, and each is one unit high
   const most = Math.max(...paths.map(({ rate }) => rate ?? 0));
-  const heightOf = (i: number) => i * row + row / 2 + 4;
   const drawn = [...paths.entries()].sort(([, a], [, b]) => Number(!!a.taken) - Number(!!b.taken)); // matches are drawn on top
   return (
-    <div class="scrolls">
-      <svg
-        class="routes"
-        viewBox={`0 0 ${width} ${height}`}
-        role="group"
-        aria-label={`Bindings of ${exchange || 'the default exchange'}`}
-      >
-        <text x="16" y={middle + 4} class="strong">
-          {short(exchange || '(default)', 15)}
-        </text>
-        {!!published && (
-          <text x="16" y={middle + 22} class="rate">
-            {perSecond(published)}/s
-          </text>
-        )}
+    <div class="routes" role="group" aria-label={`Bindings of ${exchange || 'the default exchange'}`}>
+      <div class="source" style={{ height: `${(200 * middle) / paths.length}%` }}>
+        <b>
+          <Name of={exchange} empty="(default)" />
+        </b>
+        <Rate of={published} />
+      </div>
+      <svg viewBox={`0 0 2 ${paths.length}`} preserveAspectRatio="none" aria-hidden="true">
         {drawn.map(([i, path]) => (
           <path
             key={idOf(path)}
             class={path.taken ? 'taken' : path.binding ? (path.rate ? 'flows' : '') : 'lost'}
             {...(path.rate ? { style: { strokeWidth: Math.max(2, (path.rate / most) * widest) } } : {})}
-            d={`M130,${middle}C240,${middle} 220,${heightOf(i)} ${key.x},${heightOf(i)}L${end - 12},${heightOf(i)}`}
+            d={`M0,${middle}C1,${middle} 1,${i + 0.5} 2,${i + 0.5}`}
           />
         ))}
-        {paths.map((path, i) => (
-          <End key={idOf(path)} of={path} y={heightOf(i)} />
-        ))}
       </svg>
+      <div class="destinations">
+        {paths.map((path) => (
+          <End key={idOf(path)} of={path} />
+        ))}
+      </div>
     </div>
   );
 }
 
+const Rate = ({ of }: { of: number | undefined }) => <span class="rate">{!!of && `${perSecond(of)}/s`}</span>;
+
 /** End shows a binding's key and destination. */
-function End({ of: { binding, taken, rate }, y }: { of: Path; y: number }) {
-  const speed = !!rate && (
-    <text x={width - 8} y={y + 4} class="rate end">
-      {perSecond(rate)}/s
-    </text>
-  );
-  const box = (text: string) => (
-    <>
-      <rect x={key.x + 8} y={y - 12} width={key.width} height="24" rx="4" />
-      <text x={key.x + 8 + key.width / 2} y={y + 4} class="key">
-        {short(text, 21)}{' '}
-      </text>
-    </>
-  );
+function End({ of: { binding, taken, rate } }: { of: Path }) {
   if (!binding)
     return (
-      <g>
-        {box('no binding')}
-        <text x={end} y={y + 4} class="lost">
-          unroutable{' '}
-        </text>
-        {speed}
-      </g>
+      <div>
+        <span class="key">no binding</span> <span class="lost">unroutable</span> <Rate of={rate} />
+      </div>
     );
-  const shown = bindingKeyOf(binding);
+  const { key, others } = bindingKeyOf(binding);
   return (
     <a href={href(binding.destination_type === 'queue' ? 'queues' : 'exchanges', binding.vhost, binding.destination)}>
-      {box(shown.key || shown.others || 'any')}
-      <text x={end} y={y + 4} class={taken ? 'strong' : ''}>
-        {short(binding.destination, 26)}
-        {binding.destination_type === 'exchange' && <tspan class="dim"> exchange</tspan>}{' '}
-      </text>
-      {speed}
+      <span class="key">
+        <Name of={key || others || 'any'} />
+      </span>{' '}
+      <span class={taken ? 'strong' : ''}>
+        <Name of={binding.destination} />
+        {binding.destination_type === 'exchange' && <span class="dim"> exchange</span>}
+      </span>{' '}
+      <Rate of={rate} />
     </a>
   );
-}
-
-/** short truncates text without splitting a character. */
-function short(text: string, most: number): string {
-  const characters = [...visible(text)];
-  return characters.length <= most ? characters.join('') : `${characters.slice(0, most - 1).join('')}…`;
 }

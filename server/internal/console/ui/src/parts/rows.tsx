@@ -1,11 +1,12 @@
 import type { ComponentChildren } from 'preact';
+import { useWidth } from '../width';
 
 interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
   num?: boolean;
   class?: string;
-  clip?: boolean; // shares the width that other columns leave, and cuts long text
+  wraps?: boolean; // for names and other text of any length
   wide?: boolean; // hidden on a phone
   untitled?: boolean; // only screen readers get the title
 }
@@ -16,19 +17,20 @@ interface Props<T> {
   id: (row: T) => string | number;
   label?: string;
   bare?: boolean; // no header row
-  stacks?: boolean; // on a phone, each cell gets a line of its own
+  stacks?: boolean; // if the columns do not fit, each cell gets a line of its own
   chosen?: (row: T) => boolean;
 }
 
-const classOf = <T,>({ num, clip, wide, class: other }: Column<T>) =>
-  [num && 'num', clip && 'clip', wide && 'wide', other].filter(Boolean).join(' ');
+const classOf = <T,>({ num, wraps, wide, class: other }: Column<T>) =>
+  [num && 'num', wraps && 'wraps', wide && 'wide', other].filter(Boolean).join(' ');
 
 /** Rows is a table that is short enough to be rendered in full. */
 export function Rows<T>({ of, columns, id, label, bare, stacks, chosen }: Props<T>) {
-  const share = `${100 / Math.max(columns.filter(({ clip }) => clip).length, 1)}%`;
+  const [width, box] = useWidth();
+  const needed = columns.reduce((sum, { wraps }) => sum + (wraps ? 150 : 92), 0); // pixels
   return (
-    <div class="scrolls">
-      <table aria-label={label} class={stacks ? 'stacks' : ''} style={{ '--share': share }}>
+    <div class="scrolls" ref={box}>
+      <table aria-label={label} class={stacks && width < needed ? 'stacks' : ''}>
         {!bare && (
           <thead>
             <tr>
@@ -45,7 +47,7 @@ export function Rows<T>({ of, columns, id, label, bare, stacks, chosen }: Props<
             <tr key={id(row)} class={chosen?.(row) ? 'chosen' : ''}>
               {columns.map((column) => (
                 <td key={column.title} class={classOf(column)} data-title={column.untitled ? undefined : column.title}>
-                  {column.cell(row)}
+                  <div>{column.cell(row)}</div>
                 </td>
               ))}
             </tr>

@@ -6,29 +6,10 @@ import { useAllLive } from '../live';
 import { setQuery, useRoute } from '../route';
 import { useScope } from '../scope';
 import type { Page } from '../types';
+import { useWidth } from '../width';
+import { type Column, fitting, tracks, vhostColumn } from './columns';
 import { Input } from './input';
 import { Empty } from './panel';
-import { Name } from './text';
-
-export interface Column<T> {
-  title: string;
-  cell: (row: T) => ComponentChildren;
-  sort?: string; // the field that the broker sorts by
-  num?: boolean;
-  width?: number; // in pixels; columns without one share the rest
-  grow?: number; // the share of the rest, 1 by default
-  wide?: boolean; // hidden on a phone
-  extra?: boolean; // hidden on a phone and in a narrow window
-}
-
-/** vhostColumn is shown only if the list can span several virtual hosts. */
-export const vhostColumn: Column<{ vhost: string }> = {
-  title: 'Virtual host',
-  width: 104,
-  wide: true,
-  sort: 'vhost',
-  cell: ({ vhost }) => <Name of={vhost} />,
-};
 
 interface Props<T> {
   from: string; // the address of the list
@@ -38,21 +19,24 @@ interface Props<T> {
   expressionOf?: ((filter: string) => string | undefined) | undefined;
   columns: Column<T>[];
   id: (row: T) => string;
+  nameOf: (row: T) => string; // the text of the first column
   label: string;
   empty: ComponentChildren;
 }
 
-const rowHeight = 36; // --row in style.css
+const narrowWidth = 600; // pixels; a narrower table gives a name three lines instead of two
 const pageSize = 100;
 const beyond = 12; // rows drawn above and below what can be seen
 const redraws = 10_000; // ms
 const mostHeight = 10_000_000; // pixels; browsers limit the height of an element
 
 export function LiveTable<T extends object>(props: Props<T>) {
-  const { from, fields, parameters, expressionOf, id, label, empty } = props;
+  const { from, fields, parameters, expressionOf, id, nameOf, label, empty } = props;
   const { vhost, hosts } = useScope();
   const spansHosts = !vhost && hosts.length > 1;
-  const columns = props.columns.filter((column) => spansHosts || column !== (vhostColumn as unknown));
+  const [width, table] = useWidth();
+  const narrow = width < narrowWidth;
+  const rowHeight = narrow ? 64 : 42;
   const { query } = useRoute();
   const [name, sort, reverse] = ['name', 'sort', 'reverse'].map((part) => query.get(part) ?? '');
   const asked = new URLSearchParams({ ...parameters, columns: fields, page_size: `${pageSize}` });
@@ -66,9 +50,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
   const body = useRef<HTMLTableSectionElement>(null);
   const last = useRef({ list: '', total: 0, rows: new Map<number, T>(), bodies: [] as unknown[] });
   const lines = useRef(new WeakMap<object, VNode>()); // caches rendered rows while the page scrolls
-  const columnCount = useRef(columns.length);
-  if (columnCount.current !== columns.length) lines.current = new WeakMap();
-  columnCount.current = columns.length;
+  const longestName = useRef(0); // never shrinks, so that columns do not come and go while the page scrolls
   const [, redraw] = useReducer((n: number) => n + 1, 0);
   useEffect(() => {
     const timer = setInterval(() => {
@@ -96,11 +78,19 @@ export function LiveTable<T extends object>(props: Props<T>) {
       found = page.filtered_count;
       page.items.forEach((row, n) => {
         rows.set((pages[i] ?? 0) * pageSize + n, row);
+        longestName.current = Math.max(longestName.current, nameOf(row).length);
       });
     });
     last.current = { list, total: found, rows, bodies };
   }
   const { total: length, rows } = last.current; // the old rows stay until the new ones arrive
+
+  const offered = props.columns.filter((column) => spansHosts || column !== (vhostColumn as unknown));
+  const columns = fitting(offered, width, longestName.current, sort);
+  const titles = columns.map(({ title }) => title).join();
+  const cachedTitles = useRef(titles);
+  if (cachedTitles.current !== titles) lines.current = new WeakMap();
+  cachedTitles.current = titles;
 
   useLayoutEffect(() => {
     let start = 0; // of the rows, in the page
@@ -123,7 +113,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
       removeEventListener('scroll', look);
       removeEventListener('resize', measure);
     };
-  }, []);
+  }, [rowHeight]);
 
   const failure = answers.find((answer) => answer.failure)?.failure;
   const behind = failure?.status === 400 && first > 0; // the list has become shorter
@@ -139,7 +129,14 @@ export function LiveTable<T extends object>(props: Props<T>) {
   };
   const drawn = Array.from({ length: Math.max(0, Math.min(end, length) - first) }, (_, i) => first + i);
   return (
-    <table class="long" role="table" style={shape(columns)} aria-label={label} aria-rowcount={length + 1}>
+    <table
+      ref={table}
+      class={narrow ? 'long narrow' : 'long'}
+      role="table"
+      style={{ '--columns': tracks(columns), '--row': `${rowHeight}px` }}
+      aria-label={label}
+      aria-rowcount={length + 1}
+    >
       <thead role="rowgroup">
         <tr role="row">
           {columns.map((column) => (
@@ -147,7 +144,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
               key={column.title}
               role="columnheader"
               scope="col"
-              class={classOf(column)}
+              class={column.num ? 'num' : ''}
               aria-sort={column.sort && column.sort === sort ? (reverse ? 'descending' : 'ascending') : undefined}
             >
               {column.sort ? (
@@ -162,7 +159,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
         </tr>
       </thead>
       <tbody role="rowgroup" ref={body}>
-        <Gap rows={first} />
+        <Gap height={first * rowHeight} />
         {drawn.map((i) => {
           const row = rows.get(i);
           if (!row) {
@@ -177,7 +174,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
           const line = lines.current.get(row) ?? (
             <tr role="row" key={id(row)} aria-rowindex={i + 2}>
               {columns.map((column) => (
-                <td role="cell" key={column.title} class={classOf(column)}>
+                <td role="cell" key={column.title} class={column.num ? 'num' : ''}>
                   {column.cell(row)}
                 </td>
               ))}
@@ -186,38 +183,18 @@ export function LiveTable<T extends object>(props: Props<T>) {
           lines.current.set(row, line);
           return line;
         })}
-        <Gap rows={length - first - drawn.length} />
+        <Gap height={(length - first - drawn.length) * rowHeight} />
       </tbody>
     </table>
   );
 }
 
-const classOf = <T,>({ num, wide, extra }: Column<T>) =>
-  [num && 'num', wide && 'wide', extra && 'extra'].filter(Boolean).join(' ');
-
-/**
- * shape returns the column widths for each screen size. Each row is a grid, because a real table is laid out again whenever a
- * row is added. Columns shrink when space is short, so no content can push one out of view.
- */
-function shape<T>(columns: Column<T>[]) {
-  const track = ({ width, grow = 1 }: Column<T>) => (width ? `minmax(0, ${width}px)` : `minmax(100px, ${grow}fr)`);
-  const usual = columns.filter(({ extra }) => !extra);
-  return {
-    '--all-columns': columns.map(track).join(' '),
-    '--usual-columns': usual.map(track).join(' '),
-    '--few-columns': usual
-      .filter(({ wide }) => !wide)
-      .map(track)
-      .join(' '),
-  };
-}
-
 /** Gap takes the place of rows that are not rendered. */
-function Gap({ rows }: { rows: number }) {
-  if (rows <= 0) return null;
+function Gap({ height }: { height: number }) {
+  if (height <= 0) return null;
   return (
     <tr class="gap" aria-hidden="true">
-      <td style={{ height: `${Math.min(rows * rowHeight, mostHeight)}px` }} />
+      <td style={{ height: `${Math.min(height, mostHeight)}px` }} />
     </tr>
   );
 }

@@ -16,14 +16,31 @@ export const visible = (text: string): string => text.replace(invisible, picture
 export const visibleLines = (text: string): string =>
   text.replace(invisible, (c) => ('\n\t'.includes(c) ? c : c === '\r' ? '' : picture(c)));
 
+const shortName = 24; // characters
+
+/** breakable lets a name wrap after its separators. */
+const breakable = (text: string) => text.split(/(?<=[.:_/])/).map((part) => [part, <wbr />]);
+
 /** Name isolates a name's text direction, and shows a placeholder for an empty name. */
 export function Name({ of, empty = '(empty)', mono }: { of: string; empty?: string; mono?: boolean }) {
   if (!of) return <span class="dim">{empty}</span>;
   const text = visible(of);
   return (
     <bdi class={mono ? 'text mono' : 'text'} title={text.length > 10 ? text : undefined}>
-      {text}
+      {text.length > shortName ? breakable(text) : text}
     </bdi>
+  );
+}
+
+/** Names lists short names in full. Of a longer list it shows the first, and has the others in a tooltip. */
+export function Names({ of: [first = '', ...others] }: { of: string[] }) {
+  const all = [first, ...others].join(', ');
+  if (others.length === 0) return <Name of={first} />;
+  if (all.length <= 2 * shortName) return <bdi>{visible(all)}</bdi>;
+  return (
+    <>
+      <Name of={first} /> <span title={others.map(visible).join('\n')}>and {others.length} more</span>
+    </>
   );
 }
 

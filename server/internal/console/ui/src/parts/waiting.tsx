@@ -89,6 +89,11 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
           id={({ record }) => record}
           columns={[
             {
+              title: 'Message ID',
+              wraps: true,
+              cell: ({ properties }) => <Name of={`${properties.message_id ?? ''}`} empty="–" mono />,
+            },
+            {
               title: 'Record',
               cell: (message) => (
                 <Action label={`Show record ${message.record}`} does={() => setShown(message)}>
@@ -96,12 +101,7 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
                 </Action>
               ),
             },
-            {
-              title: 'Message ID',
-              clip: true,
-              cell: ({ properties }) => <Name of={`${properties.message_id ?? ''}`} empty="–" mono />,
-            },
-            { title: 'State', cell: stateText },
+            { title: 'State', wraps: true, cell: stateText },
             { title: 'Actions', untitled: true, num: true, cell: actions },
           ]}
         />

@@ -11,7 +11,7 @@ export default async function ({ step, broker, api, region, row, open, heading, 
         .click();
       await region('Sessions').getByRole('link', { name: 'Session 0' }).waitFor();
       await region('Publishing links')
-        .getByRole('row', { name: /^0 0 <b>sender invoices mixed 0 2,000$/ })
+        .getByRole('row', { name: /^<b>sender 0 0 invoices mixed 0 2,000$/ })
         .waitFor();
       await seen("jms-selector: region = 'eu'", region('Consuming links'));
       await accessible('an AMQP 1.0 connection');

@@ -106,13 +106,13 @@ export default async function ({
   });
 
   await step('remembers the time range, and says when the log does not reach that far', async () => {
-    await button('Week').click();
+    await button('7d').click();
     const asked = page.waitForRequest(/\/api\/charts\/.*age=604800/);
     await open('queues/%2F/growing?at=2020-01-01T00:00:00Z');
     await page.reload();
     await asked;
     await seen('The log no longer goes back to');
-    assert.equal(await button('Week').getAttribute('aria-pressed'), 'true');
-    await button('10 min').click();
+    assert.equal(await button('7d').getAttribute('aria-pressed'), 'true');
+    await button('10m').click();
   });
 }

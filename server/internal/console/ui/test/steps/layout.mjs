@@ -1,22 +1,10 @@
 // Long names must not push anything out of view.
 import assert from 'node:assert/strict';
 import { amqpClient, mqttClient } from '../clients.mjs';
+import { overflows, survey } from '../survey.mjs';
 
-/** layoutProblems runs in the page. Only the routing diagram may scroll sideways. */
-function layoutProblems() {
-  const problems = [];
-  for (const box of document.querySelectorAll('html, .panel, dialog[open], .scrolls:has(table)')) {
-    const excess = box.scrollWidth - box.clientWidth;
-    if (excess > 1) problems.push(`${box.tagName} ${box.ariaLabel ?? box.className} overflows by ${excess} px`);
-  }
-  for (const cell of document.querySelectorAll('.long td:first-child, td.clip')) {
-    const { width } = cell.getBoundingClientRect();
-    if (width > 0 && width < 60) problems.push(`a name has only ${width} px`);
-  }
-  return problems;
-}
-
-export default async function ({ step, page, broker, api, dialog, button, region, open, seen, eventually }) {
+export default async function (test) {
+  const { step, page, broker, api, button, region, eventually } = test;
   const name = (kind) => kind.padEnd(255, 'W');
   const [vhost, queue, exchange, user, policy, key] = ['vhost', 'queue', 'exchange', 'user', 'policy', 'key'].map(name);
 
@@ -38,21 +26,15 @@ export default async function ({ step, page, broker, api, dialog, button, region
     device.subscribe(name('filter'));
     device.retain(name('topic'), name('payload'));
     const { name: connection } = await eventually(async () => (await api('GET', `/api/vhosts/${vhost}/connections`))[0]);
-    const dialogOf = (opener) => async () => {
-      await button(opener).first().click();
-      await dialog.waitFor();
-    };
     const browse = async () => {
       await button(/^Browse the first/).click();
       await region('Messages').locator('summary').first().click();
     };
     const queuePage = `queues/${vhost}/${queue}`;
-    // The address, a text that shows that the page has loaded, and what to do then.
     const views = [
       ['', 'unroutableWWW'],
       ['queues', 'queueWWW'],
-      [queuePage, 'connectionWWW', browse],
-      [queuePage, 'keyWWW', dialogOf('Replay…')],
+      [queuePage, 'connectionWWW', browse, 'Replay…'],
       [`${queuePage}?at=${new Date().toISOString()}`, 'exchangeWWW'],
       ['exchanges', 'exchangeWWW'],
       [`exchanges/${vhost}/${exchange}?try=key&key=${key}`, 'Routes to 1 queue'],
@@ -62,35 +44,20 @@ export default async function ({ step, page, broker, api, dialog, button, region
       [`channels/${encodeURIComponent(`${connection} (1)`)}`, 'tagWWW'],
       ['mqtt/sessions', 'deviceWWW'],
       ['mqtt/subscriptions', 'filterWWW'],
-      ['mqtt/retained', 'payloadWWW'],
-      ['mqtt/retained', 'topicWWW', dialogOf(/^payloadWWW/)],
+      ['mqtt/retained', 'payloadWWW', /^payloadWWW/],
       [`log?queue=${queue}`, 'keyWWW'],
       [`search?text=${name('body')}`, 'queueWWW'],
-      ['users', 'vhostWWW'],
-      ['users', 'userWWW', dialogOf(/^Add permissions for userWWW/)],
+      ['users', 'vhostWWW', /^Add permissions for userWWW/],
       ['policies', 'max-length: 10'],
-      ['bridges', 'upstreamWWW'],
-      ['bridges', 'upstreamWWW', dialogOf('New shovel')],
-      ['nodes', 'vhostWWW', dialogOf(/^Delete vhostWWW/)],
+      ['bridges', 'upstreamWWW', 'New shovel'],
+      ['nodes', 'vhostWWW', /^Delete vhostWWW/],
     ];
-    const problems = [];
     try {
-      for (const [address, text, then] of views) {
-        await open(address);
-        await seen(text, page.getByRole('main'));
-        await then?.();
-        for (const width of [390, 1000]) {
-          await page.setViewportSize({ width, height: 1000 });
-          for (const problem of await page.evaluate(layoutProblems))
-            problems.push(`#/${address.slice(0, 20)} at ${width} px: ${problem}`);
-        }
-        await page.keyboard.press('Escape');
-      }
+      assert.deepEqual(await survey(test, views, [390, 1000], [overflows]), []);
     } finally {
       client.close();
       device.close();
       await page.setViewportSize({ width: 1440, height: 1000 });
     }
-    assert.deepEqual(problems, []);
   });
 }

@@ -9,10 +9,10 @@ export default async function ({ step, broker, api, dialog, button, field, regio
     for (const topic of ['old/1', 'old/2']) device.retain(topic, 'off');
     device.retain('<b>state', '{"valve":"<open>"}');
     await open('connections');
-    await row(/^meter-7 .* MQTT 3\.1\.1 300 s/)
+    await row(/^meter-7 .* MQTT 3\.1\.1 5m/)
       .getByRole('link')
       .click();
-    await seen('300 s', region('Client'));
+    await seen('5m', region('Client'));
     await seen('plant/#', region('Subscriptions'));
     device.close();
   });

@@ -1,6 +1,9 @@
 // A stopped broker, and a cluster without a leader.
+import assert from 'node:assert/strict';
+import { cutNames, overflows, survey } from '../survey.mjs';
 
-export default async function ({ step, page, broker, api, open, heading, seen, accessible, logIn, faults }) {
+export default async function (test) {
+  const { step, page, broker, api, open, heading, seen, accessible, logIn, faults } = test;
   await step('reports a stopped broker, and resumes when it is back', async () => {
     await open('queues/%2F/orders');
     await heading('orders');
@@ -31,6 +34,13 @@ export default async function ({ step, page, broker, api, open, heading, seen, a
     await seen('no leader');
     await seen(status.waiting);
     await page.getByRole('row', { name: /^b follower down/ }).waitFor();
+    const pods = [0, 1, 2].map((n) => member(`millrace-${n}.millrace-headless.messaging.svc.cluster.local`));
+    status = {
+      ...status,
+      members: pods,
+      groups: [{ group: 0, leader: pods[0].name, members: pods, vhosts: ['production-eu'], may_fail: 1 }],
+    };
+    assert.deepEqual(await survey(test, [['nodes', 'Group 0']], [390, 1280, 1440], [overflows, cutNames]), []);
     await open('queues');
     await page.unroute('**/api/cluster');
   });

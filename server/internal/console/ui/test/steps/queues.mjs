@@ -117,10 +117,18 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await button('New queue').click();
     await field('Name', dialog).fill('prices');
     await field('Type', dialog).selectOption('stream');
-    await field('Max age', dialog).fill('7D');
+    await field('Max age', dialog).fill('1d 12h');
+    await field('Max size', dialog).fill('2 gigs');
+    await button('Create', dialog).click();
+    await seen('is not a size', dialog);
+    await field('Max size', dialog).fill('1.5GiB');
     await button('Create', dialog).click();
     await heading('prices');
-    assert.deepEqual((await api('GET', '/api/queues/%2F/prices')).arguments, { 'x-queue-type': 'stream', 'x-max-age': '7D' });
+    assert.deepEqual((await api('GET', '/api/queues/%2F/prices')).arguments, {
+      'x-queue-type': 'stream',
+      'x-max-age': '129600s',
+      'x-max-length-bytes': 1.5 * 2 ** 30,
+    });
     await broker.publish('', 'prices', 200);
     await seen('200 stored');
     assert.equal(await button(/^(Purge|Move)/).count(), 0);
