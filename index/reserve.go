@@ -59,13 +59,15 @@ func sizeOn(disk uint64) (s size, reserves bool) {
 	return size{4 << 20, 5 << 20}, true // 20.5 MiB
 }
 
-func newReserve(folder vfs.FS, dir string, on bool) *reserve {
+func newReserve(cfg Config) *reserve {
 	total := uint64(math.MaxUint64)
-	if disk, err := folder.GetDiskUsage(folder.PathDir(dir)); err == nil {
+	if cfg.Small {
+		total = 0
+	} else if disk, err := cfg.FS.GetDiskUsage(cfg.FS.PathDir(cfg.Dir)); err == nil {
 		total = disk.TotalBytes
 	}
 	s, reserves := sizeOn(total)
-	r := &reserve{fs: folder, dir: dir, on: on && reserves, size: s}
+	r := &reserve{fs: cfg.FS, dir: cfg.Dir, on: cfg.Reserve && !cfg.ReadOnly && reserves, size: s}
 	r.mu.spares = make(map[string]bool)
 	return r
 }

@@ -30,6 +30,7 @@ type Config struct {
 	Logger     *slog.Logger // nil = discard
 	ReadOnly   bool         // changes nothing in the folder, which must hold a view
 	Reserve    bool         // reserve disk space and descriptors for the time when others have used up the rest
+	Small      bool         // use the file sizes of the smallest disks, which have no reserve
 
 	FS vfs.FS // nil = the disk; tests inject faults and crashes
 }
@@ -113,7 +114,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, lock: lock, reserve: newReserve(cfg.FS, cfg.Dir, cfg.Reserve && !cfg.ReadOnly)}
+	s := &Store{cfg: cfg, lock: lock, reserve: newReserve(cfg)}
 	s.source.Store = s
 	s.reserve.adopt()
 	s.disk = newDisk(cfg.FS, cfg.Dir, s.reserve)

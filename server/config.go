@@ -23,6 +23,9 @@ import (
 type Config struct {
 	// Data is the folder for all durable state; it is created if missing.
 	Data string
+	// Temporary says that the caller discards Data after Shutdown. The index then reserves no disk space, and with wal.SyncOS the folder
+	// may be unusable after a power cut. See [TemporaryConfig].
+	Temporary bool
 	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if there is another
 	// port for AMQP, or a required one for MQTT.
 	Listen string
@@ -166,7 +169,7 @@ func (c Config) Validate() error {
 	if c.DiskFreeLimit < 0 {
 		faults = append(faults, fmt.Errorf("free disk space limit %d is negative", c.DiskFreeLimit))
 	}
-	faults = append(faults, c.MemoryLimit.Validate(), c.Transactions.Validate(), c.Backup.validate(c.Data))
+	faults = append(faults, c.MemoryLimit.Validate(), c.Transactions.Validate(), c.Backup.validate(c.Data), c.validateTemporary())
 	if _, ok := directWrites[c.DirectWrites]; !ok {
 		faults = append(faults, fmt.Errorf("unknown direct-writes mode %q; use auto, always or never", c.DirectWrites))
 	}

@@ -35,7 +35,7 @@ func (c *Config) broker() broker.Config {
 		FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.loopbackUsers(), Limits: access.NodeLimits(c.Limits),
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
 		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
-		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize,
+		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize, Temporary: c.Temporary,
 	}
 }
 

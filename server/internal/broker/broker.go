@@ -31,6 +31,8 @@ type Config struct {
 	Data string
 	// Sync is the durability that a confirm guarantees.
 	Sync wal.Level
+	// Temporary says that the data folder is discarded after use: see store.Config.
+	Temporary bool
 	// SyncGather is how long a sync may be delayed for publishers that do not wait for it: 5 ms by default; negative disables it.
 	// A cluster delays no sync.
 	SyncGather time.Duration
@@ -332,7 +334,7 @@ func newBroker(cfg Config) *Broker {
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		DecidesFloor: !cfg.keepsFloor, Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
 		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
-		Publishes: publishesOf, Uploads: cfg.Uploader != nil,
+		Publishes: publishesOf, Uploads: cfg.Uploader != nil, Temporary: cfg.Temporary,
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
 			Direct: cfg.Direct, WriteBuffer: WriteBuffer(b.alarms.MemoryLimit(), cfg.Logs),

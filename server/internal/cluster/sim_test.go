@@ -16,13 +16,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -273,7 +273,7 @@ func (m *machine) resume() {
 
 func (m *machine) brokerConfig() broker.Config {
 	cfg := broker.Config{
-		Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second, Logger: m.logger(), Disk: m.disk(), IndexFS: unsyncedFS{vfs.Default},
+		Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second, Logger: m.logger(), Disk: m.disk(), IndexFS: store.UnsyncedFS(),
 		Clock: broker.Clock{Wall: m.wall},
 	}
 	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = 1<<20, cfg.Disk.Free
@@ -382,25 +382,3 @@ func (s *sim) awaitEqual() {
 		})
 	}
 }
-
-type unsyncedFS struct{ vfs.FS }
-
-func (fs unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return unsynced(fs.FS.Create(name, category))
-}
-
-func (fs unsyncedFS) OpenDir(name string) (vfs.File, error) { return unsynced(fs.FS.OpenDir(name)) }
-
-func unsynced(file vfs.File, err error) (vfs.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedFile{file}, nil
-}
-
-type unsyncedFile struct{ vfs.File }
-
-func (unsyncedFile) Sync() error                    { return nil }
-func (unsyncedFile) SyncData() error                { return nil }
-func (unsyncedFile) SyncTo(int64) (bool, error)     { return true, nil }
-func (unsyncedFile) Preallocate(int64, int64) error { return nil }

@@ -58,7 +58,7 @@ func (s *Store) openIndex() (err error) {
 }
 
 func (s *Store) indexConfig() index.Config {
-	return index.Config{Dir: s.cfg.indexDir(), Logger: s.cfg.Logger, FS: s.cfg.IndexFS, Reserve: true}
+	return index.Config{Dir: s.cfg.indexDir(), Logger: s.cfg.Logger, FS: s.cfg.IndexFS, Reserve: true, Small: s.cfg.Temporary}
 }
 
 // resetIndex sets the index aside and opens an empty one.

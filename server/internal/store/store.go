@@ -71,6 +71,7 @@ type Config struct {
 	Repair          bool   // open even if log files are lost
 	SkipsDamage     bool   // a follower skips damaged records, as a single node does
 	Offline         bool   // there are no clients, so compaction is not throttled
+	Temporary       bool   // the folder is discarded after use, so the index is small; see also skipsSyncs
 	MoveIndexTo     string // if set, Open moves the index there and rebuilds it
 	IndexFS         vfs.FS // nil is the operating system's
 
@@ -107,6 +108,9 @@ type Journal interface {
 
 // New returns a store for an empty state. It does not touch the disk until Open.
 func New(st *state.State, cfg Config) *Store {
+	if cfg.skipsSyncs() {
+		cfg.IndexFS, cfg.Log.Disk.Datasync = UnsyncedFS(), func(*os.File) error { return nil }
+	}
 	s := &Store{State: st, cfg: cfg, backup: make(chan struct{}, 1)}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	s.Scrubber = &Scrubber{store: s, grown: make(chan struct{}, 1), damaged: make(map[string]bool)}
@@ -163,6 +167,9 @@ func (s *Store) openLog() (err error) {
 	s.cfg.LogOpened(s.Log)
 	if cfg.Member != nil && !cfg.Follows || cfg.After != nil {
 		return nil // the node has synced the folders when it first opened them, as a follower
+	}
+	if s.cfg.skipsSyncs() {
+		return nil
 	}
 	return syncFolders(s.cfg.Data)
 }
