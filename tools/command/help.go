@@ -6,24 +6,35 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // help formats a command's description, usage line, subcommands, examples and flags. On a
-// terminal the flags are wrapped to its width.
-func help(c *cobra.Command) string {
+// terminal the flags are wrapped to its width. The first group of flags comes before the examples.
+func help(c *cobra.Command, groups ...FlagGroup) string {
 	var b strings.Builder
 	width := terminal.Of(c.OutOrStdout()).Width()
 	text := cmp.Or(c.Long, sentence(c.Short))
 	fmt.Fprintf(&b, "%s\n\nUsage: %s\n", filled(strings.TrimSpace(text), width), usageLine(c))
 	children(&b, c, width)
+	grouped, rest := SplitFlags(c.LocalFlags(), groups)
+	list := func(flags ...*pflag.FlagSet) {
+		for _, set := range flags {
+			if set.HasAvailableFlags() {
+				fmt.Fprintf(&b, "\n%s:\n%s", set.Name(), set.FlagUsagesWrapped(width))
+			}
+		}
+	}
+	if len(grouped) > 0 {
+		list(grouped[0])
+		grouped = grouped[1:]
+	}
 	if c.Example != "" {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", continued(strings.Trim(c.Example, "\n"), width))
 	}
-	if flags := c.LocalFlags(); flags.HasAvailableFlags() {
-		fmt.Fprintf(&b, "\nFlags:\n%s", flags.FlagUsagesWrapped(width))
-	}
+	list(append(grouped, rest)...)
 	if c.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "\nRun '%s COMMAND --help' for more about a command.\n", c.CommandPath())
 	}
