@@ -282,12 +282,12 @@ bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside c
 	"$$work/regression" -base "$$work/base" -head bin/millrace $(ARGS)
 
 .PHONY: bench-compare
-bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
+bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/results/SUITE; ARGS are more flags of millrace bench run
 	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
-		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
+		--out docs/results/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
 
 .PHONY: bench-amqp1
-bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
+bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/results/amqp1: 2 minutes
 	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
 
 .PHONY: bench-amqp010
@@ -326,7 +326,7 @@ scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle 
 
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
-figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"
+figures: build ## measure the marked tables of docs/performance.md and docs/reference/measurements.md: 35 minutes on a quiet machine; ARGS="-only limit,parts"
 	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
 
 ### Generated files and releases

@@ -7,7 +7,7 @@
 // The part "rolling" restarts each node behind haproxy, under the pika and Paho programs of rolling_clients.py. It counts lost messages and
 // bindings, repeated jobs and disconnects, beside RabbitMQ 4. It needs the packages haproxy, python3-pika and python3-paho-mqtt.
 //
-// docs/performance.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
+// benchmarks/README.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
 //
 // Each broker process has a goroutine that waits for it to exit. The catch-up part runs its load in one more, and the groups part in two
 // for each virtual host.

@@ -1,4 +1,4 @@
-// Command figures measures the tables of docs/performance.md and writes them into that page; see 'make figures'. Two
+// Command figures measures the manual's performance tables and writes them into their pages; see 'make figures'. Two
 // comments mark and name each table. A table that cannot be measured is left unchanged, and the exit code is then 1.
 package main
 
@@ -54,21 +54,21 @@ func main() {
 	f := &figures{}
 	flag.StringVar(&f.millrace, "millrace", "bin/millrace", "executable to measure")
 	flag.StringVar(&f.commit, "commit", "", "commit that it was built from, for the suites' reports")
-	flag.StringVar(&f.reports, "reports", "docs", "folder in which the suites' reports are written")
+	flag.StringVar(&f.reports, "reports", "docs/results", "folder in which the suites' reports are written")
 	flag.Float64Var(&f.scale, "scale", 1, "multiply numbers of messages, to try it out")
-	page := flag.String("page", "docs/performance.md", "page to write the tables into")
+	pages := flag.String("page", "docs/performance.md,docs/reference/measurements.md", "pages to write the tables into")
 	only := flag.String("only", "", "only these tables, such as limit,parts")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := f.write(ctx, *page, *only); err != nil {
+	if err := f.write(ctx, strings.Split(*pages, ","), *only); err != nil {
 		fmt.Fprintln(os.Stderr, "figures:", err)
 		os.Exit(1)
 	}
 }
 
 // write measures and writes one table after the other.
-func (f *figures) write(ctx context.Context, page, only string) error {
+func (f *figures) write(ctx context.Context, pages []string, only string) error {
 	var faults []error
 	for _, s := range steps {
 		if only != "" && !slices.Contains(strings.Split(only, ","), s.name) {
@@ -77,7 +77,7 @@ func (f *figures) write(ctx context.Context, page, only string) error {
 		began := time.Now()
 		table, err := s.run(f, ctx)
 		if err == nil {
-			err = replaceTable(page, s.name, table)
+			err = replaceTable(pages, s.name, table)
 		}
 		if ctx.Err() != nil {
 			return errors.Join(append(faults, context.Cause(ctx))...)
@@ -90,19 +90,20 @@ func (f *figures) write(ctx context.Context, page, only string) error {
 	return errors.Join(faults...)
 }
 
-// replaceTable puts a table between the comments of that name.
-func replaceTable(page, name, table string) error {
-	text, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
+// replaceTable puts a table between the comments of that name, on the first page that has them.
+func replaceTable(pages []string, name, table string) error {
 	begin, end := "<!-- "+name+" -->\n", "<!-- end -->"
-	before, rest, found := strings.Cut(string(text), begin)
-	_, after, ended := strings.Cut(rest, end)
-	if !found || !ended {
-		return fmt.Errorf("%s has no place for it: %q and %q", page, begin, end)
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			return err
+		}
+		before, rest, _ := strings.Cut(string(text), begin)
+		if _, after, found := strings.Cut(rest, end); found {
+			return os.WriteFile(page, []byte(before+begin+strings.TrimSpace(table)+"\n"+end+after), 0o644)
+		}
 	}
-	return os.WriteFile(page, []byte(before+begin+strings.TrimSpace(table)+"\n"+end+after), 0o644)
+	return fmt.Errorf("no page has the comments %q and %q", begin, end)
 }
 
 // output runs a command in the background of this one and returns what it prints. Progress goes to the terminal.

@@ -3,7 +3,7 @@
 //
 //	make bench-work-queues ARGS="-only cpu -match groups"
 //
-// docs/performance.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
+// benchmarks/README.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
 //
 // Each measurement has a broker process of its own. The selector and transactions parts run each consumer in a goroutine, and wait for them.
 package main

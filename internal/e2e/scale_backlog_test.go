@@ -24,7 +24,7 @@ import (
 
 // The scale tests measure the resource use and restart time of a broker with a
 // large backlog. Small versions run with the suite and check that nothing is
-// lost. The numbers in docs/performance.md come from
+// lost. The numbers in docs/reference/measurements.md come from
 //
 //	go test ./internal/e2e -run Scale -v -count 1 -timeout 60m -args -scale.full -scale.dir /some/disk
 var (

@@ -32,7 +32,7 @@ func scaled(n int) int {
 	return n / 1000
 }
 
-// figure prints a row for docs/performance.md.
+// figure prints a row for docs/reference/measurements.md.
 func (s *scale) figure(what, format string, values ...any) {
 	s.t.Logf("figure: %s | %s", what, fmt.Sprintf(format, values...))
 }

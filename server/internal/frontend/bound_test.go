@@ -5,7 +5,7 @@ import (
 	"unsafe"
 )
 
-// What docs/performance.md says of a connection that does not read. Bodies are not in it: deliveries name records of the
+// What docs/reference/measurements.md says of a connection that does not read. Bodies are not in it: deliveries name records of the
 // log, and what is copied is copied for one write.
 func TestConnectionThatDoesNotReadHoldsNoMoreThanItsBound(t *testing.T) {
 	const (
