@@ -11,11 +11,12 @@
 //	compat_    the comparison with RabbitMQ
 //	crash_     kills, damaged files, full disks, I/O errors
 //	log_       the tools that read, copy and repair a log
+//	manual_    the shell examples of the guides
 //	mqtt_      MQTT
 //	process_   signals, output, file descriptors, idle CPU
 //	scale_     memory and time at large sizes
 //
-// The tests of flags, configuration, the manual and released names are in cmd/millrace.
+// The tests of flags, configuration, printed output and released names are in cmd/millrace.
 //
 // Give each protocol one test named TestSmoke…. `make test` runs only those, so they must not depend on the machine's speed.
 //
@@ -43,7 +44,7 @@
 // a listed one that no longer occurs, unless it is marked "sometimes". `make compat-rabbitmq ARGS=-compat.why` prints how each one fails.
 //
 // Events, the management API and metrics are compared with RabbitMQ 4, or without it with the answers of 4.2.5 in testdata. Their intended
-// differences are listed beside the tests, and in docs/reference/events.md, docs/reference/http-api.md and docs/monitoring.md. To record the answers again:
+// differences are listed beside the tests, and in docs/reference/events.md, docs/reference/http-api.md and docs/reference/metrics.md. To record the answers again:
 //
 //	go test -count=1 -v ./internal/e2e -run 'AreThoseOfRabbitMQ|AnswersAsRabbitMQ' -update
 //
