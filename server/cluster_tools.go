@@ -36,5 +36,5 @@ func RefuseClusterMember(data string) error {
 	}
 	return fmt.Errorf("%s belongs to a cluster node, so its log must not be changed. To repair or compact it, stop the node, "+
 		"empty the folder and start the node: it copies the data from the others. To rebuild only the index, delete the subfolder index. "+
-		"If the others are damaged too, keep the folder and see 'Damage on every node' in docs/cluster.md", data)
+		"If the others are damaged too, keep the folder and see 'Damage on every node' in docs/troubleshooting.md", data)
 }

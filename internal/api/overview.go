@@ -20,7 +20,7 @@ type ObjectTotals struct {
 
 // Finding is a problem that an operator should look at, and a row of GET /api/attention.
 type Finding struct {
-	Kind   string `json:"kind"`   // docs/operations.md explains each
+	Kind   string `json:"kind"`   // docs/reference/attention.md explains each
 	Urgent bool   `json:"urgent"` // clients are blocked, soon will be, or would be after one more failure; or the backup is stuck
 	Text   string `json:"text"`
 	Advice string `json:"advice"`

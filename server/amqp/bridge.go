@@ -1,6 +1,6 @@
 package amqp
 
-// These additions to the transfer extension tell a broker what has already happened to a message. docs/reference/moving.md describes them.
+// These additions to the transfer extension tell a broker what has already happened to a message. docs/spec/transfer.md describes them.
 const (
 	// BridgeProperty is true in the server's properties if it has them. In AMQP 1.0 it names a link capability and a delivery annotation.
 	BridgeProperty = "millrace_bridge"

@@ -1,7 +1,7 @@
 package amqp
 
 // With these additions to the transfer extension, the link of a federated queue asks only for messages that a consumer wants.
-// The broker must have [BridgeProperty]. docs/reference/moving.md describes them.
+// The broker must have [BridgeProperty]. docs/spec/transfer.md describes them.
 const (
 	// DemandArgument is an argument of basic.consume that lists selectors. The consumer gets the messages that match any of them.
 	DemandArgument = "x-transfer-demand"

@@ -2,7 +2,7 @@ package amqp
 
 import "encoding/binary"
 
-// These additions to the transfer extension let a client forward each message exactly once. docs/reference/moving.md describes them.
+// These additions to the transfer extension let a client forward each message exactly once. docs/spec/transfer.md describes them.
 const (
 	// OnceProperty is true in the server's properties if it has them.
 	OnceProperty = "millrace_once"

@@ -1,7 +1,7 @@
 package amqp
 
 // The transfer extension lets Millrace's tools move messages between brokers without changing them. AMQP itself cannot publish to one
-// queue under another routing key, nor take a message without counting a delivery. docs/reference/moving.md describes the extension.
+// queue under another routing key, nor take a message without counting a delivery. docs/spec/transfer.md describes the extension.
 const (
 	// TransferProperty is true in the server's properties if it has the extension, and in the client's if it uses tickets.
 	TransferProperty = "millrace_transfer"

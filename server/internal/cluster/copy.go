@@ -81,7 +81,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		if result.Damaged { // on either node's disk
 			if report, err := wal.Verify(filepath.Join(dir, logDir)); err == nil && len(report.Faults) > 0 {
 				s.opening.Damaged(report.Faults[0])
-				return fmt.Errorf("%s; the leader's log is damaged: if no node has a sound copy, see 'Damage on every node' in docs/cluster.md", result.Error)
+				return fmt.Errorf("%s; the leader's log is damaged: if no node has a sound copy, see 'Damage on every node' in docs/troubleshooting.md", result.Error)
 			}
 		}
 		return errors.New(result.Error)

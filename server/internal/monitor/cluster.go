@@ -150,7 +150,7 @@ func adviseOnDamage(found []Finding) []Finding {
 			f.Advice = "it may be unable to catch up until the leader's damaged log is repaired"
 		case DamagedRecords:
 			f.Advice = "check the disk, and start any stopped node: a sound copy repairs the log automatically. If no node has one, " +
-				"you need 'millrace cluster recover' and 'millrace log verify --repair'; first read 'Damage on every node' in docs/cluster.md"
+				"you need 'millrace cluster recover' and 'millrace log verify --repair'; first read 'Damage on every node' in docs/troubleshooting.md"
 		}
 	}
 	return found

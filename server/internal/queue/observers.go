@@ -78,7 +78,7 @@ func (c *Consumer) showNext(now int64) (size uint32, shown bool) {
 	m := r.chosen[0]
 	r.chosen = r.chosen[1:]
 	d := c.copyOf(&m, uint64(m.LSN), now)
-	if c.Transfers { // the flag tells it not to schedule its copy: see docs/reference/moving.md
+	if c.Transfers { // the flag tells it not to schedule its copy: see docs/spec/transfer.md
 		_, e, _ := c.queue.lanes.lookup(m.LSN)
 		d.Redelivered = e.Wait.Kind() != segment.WaitScheduled || e.Wait.Until() <= now
 	}
