@@ -15,7 +15,7 @@
 //
 //   - The syncer does group commit: each fdatasync covers everything appended during the previous one. A lone append
 //     waits for one sync; under load one sync covers hundreds. Only [Log.SyncWithin] delays a sync. The syncer calls
-//     OnSynced and OnFailure.
+//     OnSynced and OnFailure. After a rotation it syncs each file on a short-lived goroutine.
 //   - The preallocator creates spare segments, writes long topology snapshots into them in advance (see [SnapshotAhead]),
 //     and seals full segments.
 //   - The page releaser unmaps pages that were read, so that they do not count as the process's memory. It also drops

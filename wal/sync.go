@@ -1,9 +1,11 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -169,31 +171,36 @@ func (l *Log) syncOnce(force bool) error {
 	return nil
 }
 
-// syncFiles flushes the write buffer. Then it syncs the segments with records above durable and up to target, in order, and the
-// directory when one of them is new.
+// syncFiles flushes the write buffer. Then it syncs the segments with records above durable and up to target, and the directory when one
+// of them is new. The syncs run concurrently, so that a rotation does not triple the wait for a confirm. Recovery cannot rely on their
+// order anyway, since the kernel may write any of the files earlier.
 func (l *Log) syncFiles(durable, target segment.LSN) error {
 	if err := l.flush(l.deleteSpare); err != nil {
 		return err
 	}
 	list := l.list()
-	if newest := list[len(list)-1].epoch; newest > l.syncerState.named {
-		if err := l.disk.sync(l.dir); err != nil {
-			return err
-		}
-		l.syncerState.named = newest
+	newest := list[len(list)-1].epoch
+	for list[len(list)-1].base > target {
+		list = list[:len(list)-1]
 	}
-	for _, s := range list {
-		if s.base > target {
-			break
-		}
-		if s.lastLSN() <= durable {
-			continue
-		}
-		if err := l.timedSync(s.file); err != nil {
-			return err
-		}
+	first := len(list) - 1
+	for first > 0 && list[first-1].lastLSN() > durable {
+		first--
 	}
-	return nil
+	unsynced, unnamed := list[first:], newest > l.syncerState.named
+	if len(unsynced) == 1 && !unnamed {
+		return l.timedSync(unsynced[0].file)
+	}
+	var syncs sync.WaitGroup
+	errs := make([]error, 1+len(unsynced))
+	for i, s := range unsynced {
+		syncs.Go(func() { errs[1+i] = l.timedSync(s.file) })
+	}
+	if unnamed {
+		errs[0], l.syncerState.named = l.disk.sync(l.dir), newest // after an error the log stops
+	}
+	syncs.Wait()
+	return cmp.Or(errs...)
 }
 
 // notifyLocked wakes SyncTo's callers; needs syncing.
