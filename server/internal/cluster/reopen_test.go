@@ -61,20 +61,22 @@ func TestNewLeaderRebuildsADeletedIndex(t *testing.T) {
 }
 
 func TestRunningSyncsDoNotSplitTheVote(t *testing.T) {
-	running(t, func(s *sim) {
-		old := s.leader()
-		term := old.status().Term
-		for _, m := range s.others(old) {
-			m.hang()
-		}
-		old.try("m", 10*time.Millisecond)
-		old.kill()
-		pass(900 * time.Millisecond) // both followers ask for pre-votes
-		for _, m := range s.others(old) {
-			m.resume()
-		}
-		if got := s.leader().status().Term; got != term+1 {
-			s.Errorf("the election took %d terms", got-term)
-		}
-	})
+	for _, syncTime := range []time.Duration{900 * time.Millisecond, 1900 * time.Millisecond} {
+		running(t, func(s *sim) {
+			old := s.leader()
+			term := old.status().Term
+			for _, m := range s.others(old) {
+				m.hang()
+			}
+			old.try("m", 10*time.Millisecond)
+			old.kill()
+			pass(syncTime) // both followers' election timeouts pass
+			for _, m := range s.others(old) {
+				m.resume()
+			}
+			if got := s.leader().status().Term; got != term+1 {
+				s.Errorf("with syncs of %v the election took %d terms", syncTime, got-term)
+			}
+		})
+	}
 }

@@ -262,8 +262,7 @@ func (r *replica) driveLocked(in input, fn func()) {
 				requests = append(requests, m)
 				continue
 			case pb.MsgStorageAppend:
-				r.rival.noteGrants(m.Responses)
-				m.Responses = append(m.Responses, requests...)
+				m.Responses = append(r.grantPreVotesLocked(m.Responses), requests...)
 			}
 			r.routeLocked(m, in)
 		}
