@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -22,7 +23,7 @@ import (
 // the name of a link to the executable or its first argument.
 
 // rabbitMQNames are the emulated tools.
-var rabbitMQNames = []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-upgrade", pluginsProgram}
+var rabbitMQNames = []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-upgrade", pluginsProgram, adminProgram}
 
 // IsRabbitMQ reports whether a program, named by its path, is one of RabbitMQ's.
 func IsRabbitMQ(program string) bool { return slices.Contains(rabbitMQNames, filepath.Base(program)) }
@@ -82,7 +83,11 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	f.String("data", command.DataFolder(), "")
 	f.String("url", os.Getenv("MILLRACE_URL"), "")
 	help := f.BoolP("help", "h", false, "")
-	c.declare(f)
+	if filepath.Base(program) == adminProgram {
+		c.declareAdminFlags(f)
+	} else {
+		c.declare(f)
+	}
 	err := f.Parse(args)
 	c.args = f.Args()
 	if err != nil {
@@ -109,10 +114,9 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if slices.ContainsFunc(ctlUnsupported, func(u ctlCommand) bool { return u.name == name }) { // these need no broker
 		return c.exit(o.do(c))
 	}
-	if c.client, err = connect(f); err != nil {
+	if err := c.connectFor(name, f); err != nil {
 		return c.exit(failed(codeUnavailable, "%s", err))
 	}
-	c.client.warnings = streams.Err
 	if o.banner != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
 		fmt.Fprintln(streams.Out, safeLines(c.expand(o.banner)))
 	}
@@ -120,6 +124,30 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 		return 0
 	}
 	return c.exit(o.do(c))
+}
+
+// connectFor finds the broker for a command. Start scripts enable plugins before they start the broker, and then wait for it.
+func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
+	timeout, _ := c.timeout(startTimeout)
+	for {
+		switch c.client, err = connect(f); {
+		case err == nil:
+			c.client.warnings = c.streams.Err
+			return nil
+		case name == "enable":
+			c.own, c.leader = singleNode, singleNode
+			return nil
+		case name != "wait" && name != "await_startup":
+			return err
+		}
+		select {
+		case <-time.After(awaitEvery):
+		case <-timeout:
+			return err
+		case <-c.Done():
+			return err
+		}
+	}
 }
 
 // declare adds the flags of all commands, including those that are accepted and ignored.
@@ -145,17 +173,21 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 	for _, ignored := range []string{"longnames", "local", "online", "offline", "implicitly-enabled", "all", "ram", "disc", "errors-only"} {
 		f.Bool(ignored, false, "")
 	}
-	for _, ignored := range []string{"vhost-pattern", "queue-pattern", "membership"} {
+	for _, ignored := range []string{"vhost-pattern", "queue-pattern", "membership", "address", "erlang-cookie"} {
 		f.String(ignored, "", "")
 	}
+	f.StringP("pid", "P", "", "")
 	f.StringP("node", "n", "", "")
 	f.StringVarP(&c.flags.timeout, "timeout", "t", "", "")
 }
 
 // commandsOf returns the commands of a tool.
 func commandsOf(program string) []ctlCommand {
-	if filepath.Base(program) == pluginsProgram {
+	switch filepath.Base(program) {
+	case pluginsProgram:
 		return ctlPlugins
+	case adminProgram:
+		return ctlAdmin
 	}
 	return ctlCommands
 }

@@ -24,6 +24,8 @@ const (
 	// awaitTimeout is how long the await commands wait without --timeout, and awaitEvery how often they ask.
 	awaitTimeout = 2 * time.Minute
 	awaitEvery   = 250 * time.Millisecond
+	// startTimeout is how long wait and await_startup look for a broker that does not run yet.
+	startTimeout = 10 * time.Second
 )
 
 var ctlCluster = []ctlCommand{
@@ -224,14 +226,7 @@ func awaitOnlineNodes(c *ctl) error {
 
 // await waits until a cluster meets a condition. A single node only has to answer.
 func (c *ctl) await(what string, met func(*api.ClusterStatus) bool) error {
-	limit := awaitTimeout
-	if seconds, err := strconv.ParseInt(c.flags.timeout, 10, 32); err == nil {
-		limit = time.Duration(seconds) * time.Second
-	}
-	var timeout <-chan time.Time
-	if limit >= 0 && c.flags.timeout != "infinity" {
-		timeout = time.After(limit)
-	}
+	timeout, limit := c.timeout(awaitTimeout)
 	for {
 		v, err := c.cluster()
 		answer, ok := errors.AsType[*refused](err)
@@ -247,4 +242,17 @@ func (c *ctl) await(what string, met func(*api.ClusterStatus) bool) error {
 			return c.Err()
 		}
 	}
+}
+
+// timeout starts a timer for --timeout, or else for standard. The channel is nil if there is no limit.
+func (c *ctl) timeout(standard time.Duration) (<-chan time.Time, time.Duration) {
+	limit := standard
+	if seconds, err := strconv.ParseInt(c.flags.timeout, 10, 32); err == nil {
+		limit = time.Duration(seconds) * time.Second
+	}
+	var timeout <-chan time.Time
+	if limit >= 0 && c.flags.timeout != "infinity" {
+		timeout = time.After(limit)
+	}
+	return timeout, limit
 }

@@ -39,6 +39,7 @@ var ctlNode = []ctlCommand{
 		"is_booting", "", "health", "Asking node $n for its boot status ...",
 		checking("/api/whoami", "RabbitMQ on node $n is fully booted (check with is_running), stopped or has not started booting yet"),
 	},
+	{"node_health_check", "", "health", "Checking health of node $n ...", checking("/api/health/checks/local-alarms", "Health check passed")},
 	{"check_local_alarms", "", "health", "Asking node $n to report any local resource alarms ...", checking("/api/health/checks/local-alarms", noAlarms)},
 	{
 		"check_alarms", "", "health", "Asking node $n to report any known resource alarms ...",

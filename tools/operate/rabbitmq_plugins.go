@@ -4,19 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/plugins"
 )
 
 // pluginsProgram enables and disables RabbitMQ's plugins. Millrace's equivalents are always enabled.
 const pluginsProgram = "rabbitmq-plugins"
-
-// builtIn are the plugins whose features Millrace includes.
-var builtIn = []string{
-	"rabbitmq_amqp1_0", "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
-	"rabbitmq_exchange_federation", "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_federation_prometheus",
-	"rabbitmq_jms_topic_exchange", "rabbitmq_management", "rabbitmq_management_agent",
-	"rabbitmq_prometheus", "rabbitmq_queue_federation", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding",
-	"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_shovel_prometheus", "rabbitmq_web_dispatch",
-}
 
 var ctlPlugins = []ctlCommand{
 	{"list", "[pattern]", "(built in)", "Listing plugins with pattern \".*\" ...", listPlugins},
@@ -29,7 +22,7 @@ func listPlugins(c *ctl) error {
 	if !c.flags.minimal && !c.flags.quiet {
 		fmt.Fprint(c.streams.Out, safeLines(c.expand(" Configured: E = explicitly enabled; e = implicitly enabled\n | Status: * = running on $n\n |/\n")))
 	}
-	for _, name := range builtIn {
+	for _, name := range plugins.BuiltIn {
 		if len(c.args) > 0 && !strings.Contains(name, c.args[0]) {
 			continue
 		}
@@ -45,12 +38,15 @@ func listPlugins(c *ctl) error {
 func enablePlugins(c *ctl) error {
 	var unknown []string
 	for _, name := range c.args {
-		if !slices.Contains(builtIn, name) {
+		if !slices.Contains(plugins.BuiltIn, name) {
 			unknown = append(unknown, ":"+name)
 		}
 	}
 	if len(unknown) > 0 {
 		return failed(codeSoftware, "{:plugins_not_found, [%s]}", strings.Join(unknown, ", "))
+	}
+	if slices.Contains(c.args, plugins.WebMQTT) {
+		fmt.Fprintln(c.streams.Err, "warning: this command opens no port; MQTT over WebSocket needs the setting mqtt-ws, such as MILLRACE_MQTT_WS=:15675")
 	}
 	return saying(strings.Join(c.args, "\n"))(c)
 }
