@@ -349,8 +349,8 @@ deb: ## build a Debian package into ./bin/release; VERSION=1.2.3 names its versi
 	tools/packaging/build deb
 
 .PHONY: release
-release: ## build packages and tarballs for amd64 and arm64, with checksums, into ./bin/release
-	tools/packaging/build deb tar amd64 arm64
+release: ## build Debian packages and tarballs for Linux and macOS, for amd64 and arm64, with checksums, into ./bin/release
+	tools/packaging/build deb tar darwin amd64 arm64
 
 .PHONY: packaging
 packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test

@@ -37,7 +37,7 @@ func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
 	}
 
 	broker := brokertest.StartWrapped(t, nil, binary, filepath.Join(dir, "data"))
-	broker.Connect(t)
+	wantMessageCarried(t, broker.Connect(t).Conn)
 	t.Run("its threads have more timer slack", func(t *testing.T) { wantRelaxedTimers(t, broker.PID()) })
 }
 

@@ -2,6 +2,7 @@ package packaging_test
 
 import (
 	"debug/elf"
+	"debug/macho"
 	"errors"
 	"fmt"
 	"os"
@@ -136,17 +137,39 @@ func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wantMessageCarried(t, conn)
+	if code := broker.Stop(); code != 0 {
+		t.Errorf("the broker did not stop cleanly: exit code %d", code)
+	}
+}
+
+func TestTheArm64TarballForMacOSHasItsBroker(t *testing.T) {
+	t.Parallel()
+	brokertest.SkipIfShort(t)
+	dir, name := t.TempDir(), "millrace-"+version+"-darwin-arm64"
+	run(t, "env", "VERSION="+version, "OUT="+dir, "./build", "darwin", "arm64")
+	run(t, "sh", "-euc", `cd "$0"; sha256sum --check SHA256SUMS; tar -xzf "$1.tar.gz"; test ! -e "$1/millrace.service"`, dir, name)
+	program, err := macho.Open(filepath.Join(dir, name, "millrace"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	if program.Cpu != macho.CpuArm64 {
+		t.Errorf("the broker is for %v", program.Cpu)
+	}
+}
+
+// wantMessageCarried publishes a message, gets it back and closes the connection.
+func wantMessageCarried(t testing.TB, conn *amqp.Connection) {
+	t.Helper()
 	channel, err := conn.Channel()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, declared := channel.QueueDeclare("q", true, false, false, false, nil)
-	published := channel.Publish("", "q", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte("from arm64")})
-	if m, ok, err := channel.Get("q", true); declared != nil || published != nil || err != nil || !ok || string(m.Body) != "from arm64" {
+	published := channel.Publish("", "q", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte("hello")})
+	if m, ok, err := channel.Get("q", true); declared != nil || published != nil || err != nil || !ok || string(m.Body) != "hello" {
 		t.Errorf("got %q, %t: %v", m.Body, ok, errors.Join(declared, published, err))
 	}
 	_ = conn.Close()
-	if code := broker.Stop(); code != 0 {
-		t.Errorf("the broker did not stop cleanly: exit code %d", code)
-	}
 }
