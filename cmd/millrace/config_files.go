@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/cmd/millrace/settings"
 	"github.com/millrace-mq/millrace/server"
 )
@@ -26,6 +27,9 @@ func configFiles(path string) (files, notes []string, err error) {
 		path, more = os.Getenv("RABBITMQ_CONFIG_FILE"), os.Getenv("RABBITMQ_CONFIG_FILES")
 		if path != "" && !isFile(path) && filepath.Ext(path) != ".conf" {
 			path += ".conf"
+		}
+		if image.Active() {
+			path, more = image.Root.ConfigFiles(path, more)
 		}
 	}
 	folder := filepath.Dir(path)

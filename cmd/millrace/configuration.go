@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/cmd/millrace/settings"
 	"github.com/millrace-mq/millrace/server"
 )
@@ -45,7 +46,8 @@ type configuration struct {
 // configure reads the files, the environment and the command line; each overrides the ones before it. All errors are reported together.
 func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	known := new(serveFlags).newSet()
-	files, notes, err := configFiles(cmp.Or(path, os.Getenv(configVariable)))
+	path = cmp.Or(path, os.Getenv(configVariable))
+	files, notes, err := configFiles(path)
 	if err != nil {
 		return configuration{serveFlags: new(serveFlags)}, fmt.Errorf("configuration: %w", err)
 	}
@@ -57,9 +59,16 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 		variables = slices.DeleteFunc(variables, func(s settings.Setting) bool { return strings.HasPrefix(s.From.Variable, "RABBITMQ_NODE_") })
 	}
 	given = slices.Concat(given, secrets, variables, settings.FromCommandLine(commandLine))
+	environ := os.Environ()
+	if image.Active() {
+		var imageNotes []string
+		given, imageNotes = image.Root.Settings(given, path != "")
+		notes, environ = append(notes, imageNotes...), image.Environ()
+	}
 	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
-	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, os.Environ()))
+	c.MQTT.Optional = c.MQTT.Optional || c.places["mqtt"] == image.Default
+	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ))
 	return c, errors.Join(fileErr, secretErr, wrong, blame(given, faults))
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/benchmarks"
+	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools"
@@ -27,6 +28,9 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	if image.Active() {
+		image.Root.SelectDataFolder()
+	}
 	streams := command.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
 	for i, name := range os.Args[:min(2, len(os.Args))] { // a link to the executable, or its first argument
 		if operate.IsRabbitMQ(name) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/trim"
@@ -95,7 +96,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	limitGarbage(cfg.MemoryLimit)
 	s, err := server.Open(cfg)
 	if err != nil {
-		return err
+		return image.Advise(err)
 	}
 	fmt.Fprintln(out, startLine(s, cfg))
 	if api := s.HTTPAddr(); api != nil {
@@ -103,6 +104,9 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	}
 	if line := mqttLine(s); line != "" {
 		fmt.Fprintln(out, line)
+	}
+	for _, address := range s.Addrs(true) {
+		cfg.Logger.Info("started TLS (SSL) listener on " + address.String()) // Testcontainers for Go waits for these words
 	}
 	cfg.Logger.Info("Server startup complete", "version", cfg.Version, "data", cfg.Data) // RabbitMQ's wording, which operators search for
 	served := make(chan error, 1)

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,15 +29,11 @@ type image struct {
 	health  []string
 }
 
-// instructions are those of a Dockerfile, a line each.
+// instructions returns the lines of a Dockerfile or a unit, without comments and with continued lines joined.
 func instructions(t testing.TB, name string) (lines []string) {
 	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
 	joined := ""
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(readFile(t, name))) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
@@ -83,11 +80,17 @@ func (i *image) play(instruction string) {
 		}
 		to = path.Join(i.root, to)
 		i.m.run("mkdir", "-p", path.Dir(to))
-		i.m.run("cp", "-r", from, to)
+		i.m.run("cp", "-aT", from, to)
 		if owner := given["--chown"]; owner != "" {
 			i.m.run("chown", "-R", owner, to)
 		}
 	case "RUN":
+		if _, packages, ok := strings.Cut(rest, "apt-get install -y "); ok { // the machine has no network
+			if _, err := i.m.try("dpkg", strings.Fields("--status "+packages)...); err != nil {
+				t.Skipf("the image needs Debian's packages %s", packages)
+			}
+			return
+		}
 		i.m.run("sh", "-euc", "cd "+i.folder+"; export PATH=$PATH:/usr/local/go/bin HOME=/root GOPROXY=off GOFLAGS=-mod=mod; "+rest)
 	case "ENV":
 		i.env = strings.Fields(rest)
@@ -128,6 +131,17 @@ func (i *image) inside(command []string) []string {
 	return append(append(args, "/usr/sbin/chroot", "--userspec="+i.user, i.root), command...)
 }
 
+// start runs a command with more variables as the unit "image", and waits until the health check passes.
+func (i *image) start(command []string, variables ...string) {
+	started := *i
+	started.env = slices.Concat(i.env, variables)
+	i.m.run("systemd-run", append([]string{"--unit=image", "--"}, started.inside(command)...)...)
+	i.m.eventually("a healthy broker", func() bool {
+		_, err := i.m.try("env", i.inside(i.health)...)
+		return err == nil
+	})
+}
+
 func TestTheImageServesAndStopsCleanly(t *testing.T) {
 	// The machine can read Go's build cache but cannot add to it. The Dockerfile compiles as a release does, so after
 	// this call it only has to link.
@@ -138,19 +152,13 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 	}
 	i.m.run("mkdir", "-p", i.root+"/proc")
 	i.m.run("mount", "--bind", "/proc", i.root+"/proc")
-	i.env = append(i.env, "MILLRACE_DEFAULT_USER=me", "MILLRACE_DEFAULT_PASS=secret")
-	i.m.run("systemd-run", append([]string{"--unit=image", "--"}, i.inside(i.command)...)...)
-	i.m.eventually("a healthy broker", func() bool {
-		check := i.inside(i.health)
-		_, err := i.m.try(check[0], check[1:]...)
-		return err == nil
-	})
+	i.start(i.command, "MILLRACE_DEFAULT_USER=me", "MILLRACE_DEFAULT_PASS=secret")
 	i.m.run("ip", "address", "add", "192.0.2.1/32", "dev", "lo") // clients come from outside of a container
 	conn, err := amqp.DialConfig("amqp://me:secret@192.0.2.1:5672/", amqp.Config{Dial: i.m.dial})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, i.m.run("journalctl", "--unit=image", "--output=cat"))
 	}
-	_ = conn.Close()
+	wantMessageCarried(t, conn)
 	if owner := i.m.run("stat", "--format=%u", i.root+"/var/lib/millrace/log"); owner != "10001" {
 		t.Errorf("the log belongs to user %s", owner)
 	}
@@ -164,6 +172,7 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 	if others := i.m.run("find", i.root+"/volume", i.root+"/var/lib/millrace", i.root+"/var/lib/millrace-backup", "!", "-uid", "10001"); others != "" {
 		t.Errorf("after a backup and a restore by root, the image's user does not own:\n%s", others)
 	}
+	i.wantStandIn()
 }
 
 func TestTheDockerfileIsValid(t *testing.T) {

@@ -1,34 +1,39 @@
-# An image with only Millrace in it. Build it from the root of the repository:
+# Millrace, as an image that can stand in for RabbitMQ's: see docs/reference/container.md. Build it from the root of the repository:
 #
 #   docker build -f tools/packaging/container/Dockerfile -t millrace .
 #   docker run -p 5672:5672 -v millrace:/var/lib/millrace -e MILLRACE_DEFAULT_USER=me -e MILLRACE_DEFAULT_PASS=secret millrace
 FROM golang:1.26-bookworm AS build
+# Health checks and start commands in compose files need a shell.
+RUN apt-get update && apt-get install -y bash-static busybox-static
 WORKDIR /src
 COPY . .
 ARG VERSION=
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/millrace ./cmd/millrace && \
-    mkdir /out/data && \
-    echo 'millrace:x:10001:10001::/:' >/out/passwd
+    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/usr/bin/millrace ./cmd/millrace
+WORKDIR /out
+# A restore by root gives a new volume to the user named millrace.
+RUN mkdir -p /empty bin etc/rabbitmq/conf.d usr/local/bin var/lib && \
+    mkdir -m 1777 tmp var/lib/rabbitmq var/lib/rabbitmq/mnesia && \
+    cp --parents /etc/ssl/certs/ca-certificates.crt /usr/share/doc/bash-static/copyright /usr/share/doc/busybox-static/copyright . && \
+    cp /bin/bash-static bin/bash && cp /bin/busybox bin && ln -s /bin/busybox usr/bin/env && \
+    for name in $(busybox --list | grep -vx busybox); do ln -s busybox "bin/$name"; done && \
+    for name in rabbitmqctl rabbitmqadmin rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade; do ln -s millrace "usr/bin/$name"; done && \
+    install /src/tools/packaging/container/scripts/* usr/local/bin && \
+    printf '%s\n' root:x:0:0::/: millrace:x:10001:10001::/: rabbitmq:x:10001:10001::/: >etc/passwd && \
+    printf '%s\n' root:x:0: millrace:x:10001: rabbitmq:x:10001: >etc/group
 
 FROM scratch
-# For TLS to other servers.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/millrace /usr/bin/millrace
-# A restore by root gives a new volume to the user of this name.
-COPY --from=build /out/passwd /etc/passwd
+COPY --from=build /out /
 # A new volume takes over the folder's owner.
-COPY --from=build --chown=10001:10001 /out/data /var/lib/millrace
-COPY --from=build --chown=10001:10001 /out/data /var/lib/millrace-backup
+COPY --from=build --chown=10001:10001 /empty /var/lib/millrace
+COPY --from=build --chown=10001:10001 /empty /var/lib/millrace-backup
 USER 10001:10001
-# Listen on all interfaces: the default, 127.0.0.1, is unreachable from outside the container.
-ENV PATH=/usr/bin \
+# MILLRACE_IMAGE makes the broker listen on all interfaces, and use the files and volumes of RabbitMQ's image.
+ENV PATH=/usr/local/bin:/usr/bin:/bin \
     MILLRACE_DATA=/var/lib/millrace \
-    MILLRACE_LISTEN=0.0.0.0:5672 \
-    MILLRACE_HTTP=0.0.0.0:15672 \
-    MILLRACE_METRICS=0.0.0.0:15692
+    MILLRACE_IMAGE=true
 VOLUME /var/lib/millrace
-EXPOSE 5672 15672 15692
+EXPOSE 1883 5672 15672 15692
 HEALTHCHECK --interval=15s --timeout=5s --start-period=5m CMD ["/usr/bin/millrace", "health"]
-ENTRYPOINT ["/usr/bin/millrace"]
+ENTRYPOINT ["/usr/local/bin/docker-entrypoint.sh"]
 CMD ["serve"]

@@ -17,7 +17,6 @@ x-node: &node
     MILLRACE_CLUSTER_PEERS: mq-1:5680,mq-2:5680,mq-3:5680
     MILLRACE_CLUSTER_LISTEN: 0.0.0.0:5680
     MILLRACE_CLUSTER_SECRET_FILE: /run/secrets/cluster
-    MILLRACE_MQTT: 0.0.0.0:1883
     MILLRACE_DEFAULT_USER: ${MILLRACE_DEFAULT_USER:-admin}
     MILLRACE_DEFAULT_PASS: ${MILLRACE_DEFAULT_PASS:?the password of the first user}
     # Passed on if set. Back up to s3://bucket/prefix or to /var/lib/millrace-backup.
@@ -34,7 +33,7 @@ x-node: &node
   # Publishers are blocked above 60% of this; see --memory-limit.
   mem_limit: 2g
   stop_grace_period: 2m
-  restart: on-failure
+  restart: unless-stopped
 
 services:
   mq-1:

@@ -34,7 +34,7 @@ services:
     # Publishers are blocked above 60% of this; see --memory-limit.
     mem_limit: 2g
     stop_grace_period: 2m
-    restart: on-failure
+    restart: unless-stopped
 
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -45,7 +45,7 @@ services:
     ports:
       - "127.0.0.1:9090:9090"
     depends_on: [millrace]
-    restart: on-failure
+    restart: unless-stopped
 
   grafana:
     image: grafana/grafana:12.1.0
@@ -60,7 +60,7 @@ services:
     ports:
       - "127.0.0.1:3000:3000"
     depends_on: [prometheus]
-    restart: on-failure
+    restart: unless-stopped
 
 volumes:
   backup:

@@ -1,0 +1,58 @@
+package main_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestTheImageTakesTheSettingsOfRabbitMQsImage(t *testing.T) {
+	const (
+		guest         = "RABBITMQ_DEFAULT_USER=guest;RABBITMQ_DEFAULT_PASS=guest;"
+		definitions   = `RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-rabbitmq_management load_definitions "/d.json"`
+		ann           = "default_user = ann\ndefault_pass = secret\n"
+		open, closed  = "loopback-users=[none] ", "loopback-users=[guest] "
+		outside, only = "guest can log in from outside", "only from inside"
+	)
+	for name, test := range map[string]struct{ variables, file, want, warning string }{
+		"nothing set":            {"", "", closed + "listen=0.0.0.0:5672 mqtt=0.0.0.0:1883 http=0.0.0.0:15672 metrics=0.0.0.0:15692 mqtt-ws=", only},
+		"Testcontainers, Node":   {guest, "", open, outside},
+		"Testcontainers, Java":   {"RABBITMQ_DEFAULT_PASS=guest", "", open, outside},
+		"Testcontainers, Python": {guest + "RABBITMQ_NODE_PORT=5673", "", open + "listen=0.0.0.0:5673", outside},
+		"Testcontainers, Go":     {guest, ann + tlsLines + "listeners.tcp = none", closed + "default-user=ann default-pass=secret listen=none", ""},
+		"another user":           {"RABBITMQ_DEFAULT_USER=bob;RABBITMQ_DEFAULT_PASS=x", ann, closed + "default-user=bob", ""},
+		"empty variables":        {"RABBITMQ_DEFAULT_USER=;RABBITMQ_DEFAULT_PASS=;MILLRACE_METRICS=", "", closed + "metrics=", only},
+		"guest in the file":      {"", "default_user = guest", open, outside},
+		"guest restricted":       {guest, "loopback_users.guest = true", closed, ""},
+		"guest unrestricted":     {"", "loopback_users.guest = false", open, outside},
+		"an address":             {"RABBITMQ_NODE_PORT=5673;RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", ann, "listen=127.0.0.1:5673", ""},
+		"definitions":            {definitions, ann, "definitions=/d.json", ""},
+		"other Erlang arguments": {definitions + " -rabbit heartbeat 5", ann, "definitions=/d.json", "ERL_ARGS"},
+		"plugins":                {"RABBITMQ_ENABLED_PLUGINS_FILE=plugins", ann, "mqtt-ws=0.0.0.0:15675", "rabbitmq_stomp is not supported"},
+		"MILLRACE_CONFIG":        {"MILLRACE_CONFIG=rabbitmq.conf", "default_user = guest\nlisten = :1\nmqtt = none", closed + "listen=0.0.0.0:5672 mqtt=none", only},
+		"a cleared listener":     {"MILLRACE_CONFIG=rabbitmq.conf;MILLRACE_LISTEN=", ann + "listen = :1", "listen=:1", ""},
+		"outside the image":      {guest + "MILLRACE_IMAGE=;RABBITMQ_NODE_PORT=5673;" + definitions, ann, closed + "default-user=guest listen=127.0.0.1:5673 definitions=", "ERL_ARGS"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			folder := writeFiles(t, map[string]string{"rabbitmq.conf": test.file, "plugins": "% a comment\n[rabbitmq_web_mqtt,rabbitmq_stomp]."})
+			t.Setenv("MILLRACE_IMAGE", "true")
+			t.Setenv("RABBITMQ_CONFIG_FILE", filepath.Join(folder, "rabbitmq"))
+			t.Setenv("RABBITMQ_CONFIG_FILES", filepath.Join(folder, "none"))
+			for variable := range strings.SplitSeq(test.variables, ";") {
+				if name, value, ok := strings.Cut(variable, "="); ok {
+					if value == "plugins" || value == "rabbitmq.conf" {
+						value = filepath.Join(folder, value)
+					}
+					t.Setenv(name, value)
+				}
+			}
+			// A RabbitMQ on this machine may cause other warnings.
+			warnings := wantSettings(t, "", test.want)
+			for _, text := range []string{test.warning, outside, only, "ERL_ARGS", "comment"} {
+				if strings.Contains(warnings, text) != (text == test.warning) {
+					t.Errorf("want the warning %q, got:\n%s", test.warning, warnings)
+				}
+			}
+		})
+	}
+}
