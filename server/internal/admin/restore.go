@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -79,10 +80,15 @@ func rescue(r *request) (any, error) {
 	asked.Wanted = func(exchange, key []byte) bool {
 		return ofExchange(exchange, false) && ofKey(key, r.isMQTTExchange(string(exchange)))
 	}
+	rescued := func() {}
+	if vh, leads := c.Host.Leader().(*broker.VHost); leads && !asked.DryRun {
+		asked.Found, rescued = vh.CountRescue()
+	}
 	found, err := c.Rescue(asked)
 	if err != nil {
 		return nil, err
 	}
+	rescued()
 	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
 	answer.DryRun, answer.NoDryRun = asked.DryRun, found.NoDryRun
 	for q, f := range found.Forecasts {

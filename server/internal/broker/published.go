@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"cmp"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -208,58 +205,6 @@ func (c *Connection) Published() Published {
 	return p
 }
 
-// Unroutable counts the unroutable messages that had the same exchange and routing key.
-type Unroutable struct {
-	Exchange, Key string
-	Messages      uint64
-	Last          int64 // when, in ms
-}
-
-// unroutableKept is how many keys are remembered.
-const unroutableKept = 32
-
-// unroutables remembers the keys of recent unroutable messages. Its lock is a leaf.
-type unroutables struct {
-	sync.Mutex
-	byKeys map[string]*Unroutable
-}
-
-func (u *unroutables) note(keys amqp.Keys, now int64) {
-	u.Lock()
-	defer u.Unlock()
-	if one := u.byKeys[string(keys)]; one != nil {
-		one.Messages++
-		one.Last = now
-		return
-	}
-	if u.byKeys == nil {
-		u.byKeys = make(map[string]*Unroutable)
-	}
-	if len(u.byKeys) >= unroutableKept {
-		oldest, at := "", int64(0)
-		for keys, one := range u.byKeys {
-			if at == 0 || one.Last < at {
-				oldest, at = keys, one.Last
-			}
-		}
-		delete(u.byKeys, oldest)
-	}
-	exchange, key := keys.Split()
-	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), 1, now}
-}
-
-// Unroutable returns the keys of recent unroutable messages, newest first.
-func (vh *VHost) Unroutable() []Unroutable {
-	vh.unroutables.Lock()
-	defer vh.unroutables.Unlock()
-	all := make([]Unroutable, 0, len(vh.unroutables.byKeys))
-	for _, one := range vh.unroutables.byKeys {
-		all = append(all, *one)
-	}
-	slices.SortFunc(all, func(a, b Unroutable) int { return cmp.Compare(b.Last, a.Last) })
-	return all
-}
-
 // Published returns the counts of the virtual host's open and closed connections.
 func (vh *VHost) Published() (all Published) {
 	counts, _ := vh.clientCounts()
@@ -272,7 +217,9 @@ func (vh *VHost) Published() (all Published) {
 // countUnroutable notes a message that reaches no queue.
 func (c *Connection) countUnroutable(p *message.Message) {
 	c.publishing.Load().dropped++
-	c.vhost.unroutables.note(p.Keys, p.Time)
+	if !needsNoQueue(p) {
+		c.vhost.unroutables.note(p.Keys, p.Time)
+	}
 	c.vhost.broker.state.NoteActivity()
 }
 

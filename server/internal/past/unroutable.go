@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -20,6 +21,8 @@ type Rescue struct {
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
 	// Succeeds reports whether an exchange may have the messages of a deleted one, given the users who declared them.
 	Succeeds func(now, before access.Identity) bool
+	// Found, unless nil, gets the keys of each unroutable message that reaches a queue now.
+	Found func(amqp.Keys)
 }
 
 // Unroutable is the messages that no binding matched, or that are stranded or abandoned, and that have not been rescued.
@@ -56,6 +59,9 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		if len(reached) == 0 || total+len(reached) > MaxMessages { // the next rescue takes the rest
 			found.Left++
 			return nil
+		}
+		if r.Found != nil && p.unroutable {
+			r.Found(p.message.Keys)
 		}
 		for _, q := range reached {
 			if had[q] == nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,13 +19,14 @@ type RescueRequest struct {
 	Filters string // stands for Wanted, to match a request with its dry run
 	// Force gives a message that was sent to a queue's name to whichever queue has that name now.
 	Force, DryRun bool
+	Found         func(amqp.Keys) // see [past.Rescue]
 }
 
 // Rescue gives messages that no binding matched to the queues that they reach now, each once. A dry run only reports what it would do.
 // Errors are *refusal.Error unless the log fails.
 func (c *Caller) Rescue(asked RescueRequest) (*past.Unroutable, error) {
 	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
-	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds}
+	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds, Found: asked.Found}
 	if asked.Force {
 		r.Inherits = func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
 		r.Succeeds = func(_, _ access.Identity) bool { return true }

@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"bytes"
+	"cmp"
+	"regexp"
+	"slices"
+	"sync"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// Unroutable counts the unroutable messages that had the same exchange and routing key.
+type Unroutable struct {
+	Exchange, Key string
+	Messages      uint64
+	Last          int64 // when, in ms
+}
+
+// unroutableKept is how many keys are remembered.
+const unroutableKept = 32
+
+// unroutables remembers the keys of recent unroutable messages. Its lock is a leaf.
+type unroutables struct {
+	sync.Mutex
+	byKeys map[string]*Unroutable
+}
+
+func (u *unroutables) note(keys amqp.Keys, now int64) {
+	u.Lock()
+	defer u.Unlock()
+	if one := u.byKeys[string(keys)]; one != nil {
+		one.Messages++
+		one.Last = now
+		return
+	}
+	if u.byKeys == nil {
+		u.byKeys = make(map[string]*Unroutable)
+	}
+	if len(u.byKeys) >= unroutableKept {
+		oldest, at := "", int64(0)
+		for keys, one := range u.byKeys {
+			if at == 0 || one.Last < at {
+				oldest, at = keys, one.Last
+			}
+		}
+		delete(u.byKeys, oldest)
+	}
+	exchange, key := keys.Split()
+	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), 1, now}
+}
+
+// Unroutable returns the keys of recent unroutable messages, newest first.
+func (vh *VHost) Unroutable() []Unroutable {
+	vh.unroutables.Lock()
+	defer vh.unroutables.Unlock()
+	all := make([]Unroutable, 0, len(vh.unroutables.byKeys))
+	for _, one := range vh.unroutables.byKeys {
+		all = append(all, *one)
+	}
+	slices.SortFunc(all, func(a, b Unroutable) int { return cmp.Compare(b.Last, a.Last) })
+	return all
+}
+
+// CountRescue returns a function to call with each message that a rescue finds a queue for, and one to call if the rescue succeeds. The second
+// subtracts those messages from [VHost.Unroutable]. A key stays while it has messages that the log did not keep.
+func (vh *VHost) CountRescue() (found func(amqp.Keys), done func()) {
+	counts := make(map[string]uint64)
+	for _, u := range vh.Unroutable() {
+		counts[string(amqp.MakeKeys(u.Exchange, u.Key))] = 0
+	}
+	found = func(keys amqp.Keys) {
+		if _, listed := counts[string(keys)]; listed {
+			counts[string(keys)]++
+		}
+	}
+	return found, func() { vh.unroutables.subtract(counts) }
+}
+
+func (u *unroutables) subtract(counts map[string]uint64) {
+	u.Lock()
+	defer u.Unlock()
+	for keys, one := range u.byKeys {
+		if one.Messages -= min(one.Messages, counts[keys]); one.Messages == 0 {
+			delete(u.byKeys, keys)
+		}
+	}
+}
+
+// needsNoQueue reports whether a message is meant only for whoever listens at the moment, so that being unroutable is no loss. Such messages
+// are counted and logged like the others, but must not displace their keys. An exchange without bindings proves nothing: a forgotten binding
+// looks the same.
+func needsNoQueue(p *message.Message) bool {
+	exchange, key := p.Keys.Split()
+	switch {
+	case p.StateKey != "": // retained for later subscribers
+		return true
+	case len(exchange) == 0:
+		return isLateReply(&p.Header, key)
+	}
+	return bytes.Contains(exchange, []byte("celeryev")) || bytes.HasSuffix(exchange, []byte(".pidbox")) || string(exchange) == "springCloudBus"
+}
+
+// isLateReply reports whether a message is a transient answer for the temporary queue of a caller. The broker names such a queue, or the
+// caller does with a UUID.
+func isLateReply(h *amqp.Header, queue []byte) bool {
+	return h.DeliveryMode != amqp.Persistent && h.Has(amqp.PropertyCorrelationID) && len(h.ReplyTo()) == 0 && temporaryName.Match(queue)
+}
+
+var temporaryName = regexp.MustCompile(`^(amq\.|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$)`)
