@@ -179,6 +179,27 @@ func (a *client) find(ctx context.Context, path string) (object, error) {
 // object is a JSON object from the API.
 type object map[string]any
 
+// UnmarshalJSON keeps the digits of the numbers in a message's properties, which a float64 would round.
+func (o *object) UnmarshalJSON(data []byte) error {
+	if err := json.Unmarshal(data, (*map[string]any)(o)); err != nil || (*o)["properties"] == nil {
+		return err
+	}
+	var exact struct{ Properties exactValue }
+	err := json.Unmarshal(data, &exact)
+	(*o)["properties"] = exact.Properties.value
+	return err
+}
+
+// exactValue is any JSON value, with a [json.Number] for each number.
+type exactValue struct{ value any }
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (v *exactValue) UnmarshalJSON(data []byte) error {
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	return decoder.Decode(&v.value)
+}
+
 // at returns the value at a dotted path, or nil.
 func (o object) at(path string) any {
 	name, rest, nested := strings.Cut(path, ".")

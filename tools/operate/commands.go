@@ -102,14 +102,16 @@ func reportReplaced(c *cobra.Command, name string, previous, next object, fields
 }
 
 // arguments parses KEY=VALUE pairs.
-func arguments(pairs []string) (object, error) {
+func arguments(pairs []string) (object, error) { return parsePairs(pairs, parseValue) }
+
+func parsePairs(pairs []string, parse func(string) any) (object, error) {
 	all := object{}
 	for _, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok || key == "" {
 			return nil, command.Usagef("expected KEY=VALUE, got %q", pair)
 		}
-		all[key] = parseValue(value)
+		all[key] = parse(value)
 	}
 	return all, nil
 }
@@ -122,6 +124,15 @@ func parseValue(text string) any {
 			return json.Number(text)
 		}
 		return v
+	}
+	return text
+}
+
+// parseHeader is like parseValue, but keeps every number as it was typed: 1.0 stays a float, and a nested integer keeps all 64 bits.
+func parseHeader(text string) any {
+	var v exactValue
+	if json.Unmarshal([]byte(text), &v) == nil && v.value != nil {
+		return v.value
 	}
 	return text
 }

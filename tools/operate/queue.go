@@ -185,7 +185,7 @@ func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode
 	}
 	for _, m := range all {
 		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"),
-			onlyIf(m.flag("redelivered"), ", redelivered"))
+			onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")+onlyIf(m.flag("redelivered"), ", redelivered"))
 		if p := compact(m.at("properties")); p != "" {
 			fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
 		}
@@ -207,7 +207,7 @@ func queuePublish() *cobra.Command {
 	priority := c.Flags().Uint8("priority", 0, "give the message this `priority`")
 	pairs := c.Flags().StringArray("header", nil, "header as `KEY=VALUE`; VALUE is read as JSON if possible; can be repeated")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
-		headers, err := arguments(*pairs)
+		headers, err := parsePairs(*pairs, parseHeader)
 		if err != nil {
 			return err
 		}

@@ -69,10 +69,15 @@ func (s *waitingSelection) check(c *cobra.Command) error {
 // waitingRow is a waiting message, with some of RabbitMQ's fields for a fetched message.
 type waitingRow struct {
 	api.WaitingMessage
-	Properties      object
+	Properties      exactValue
 	Payload         string
 	PayloadEncoding string  `json:"payload_encoding"`
 	PayloadBytes    float64 `json:"payload_bytes"`
+}
+
+func (m waitingRow) property(path string) string {
+	all, _ := m.Properties.value.(map[string]any)
+	return textOf(object(all).at(path))
 }
 
 var waitingTable = []column[waitingRow]{
@@ -81,8 +86,8 @@ var waitingTable = []column[waitingRow]{
 	optional(left("DUE", func(m waitingRow) string { return m.Due })),
 	optional(left("PARKED AT", func(m waitingRow) string { return m.ParkedAt })),
 	optional(right("RETRIES", func(m waitingRow) int { return m.Retries })),
-	left("MESSAGE ID", func(m waitingRow) string { return textOf(m.Properties["message_id"]) }),
-	optional(left("GROUP", func(m waitingRow) string { return textOf(m.Properties.at("headers.x-group-id")) })),
+	left("MESSAGE ID", func(m waitingRow) string { return m.property("message_id") }),
+	optional(left("GROUP", func(m waitingRow) string { return m.property("headers.x-group-id") })),
 	wide(left("BODY", bodyPreview)),
 }
 

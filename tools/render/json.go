@@ -175,7 +175,11 @@ func appendFloat(dst []byte, f float64, bits int) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return append(strconv.AppendFloat(append(dst, '"'), f, 'g', -1, bits), '"')
 	}
-	return strconv.AppendFloat(dst, f, 'g', -1, bits)
+	start := len(dst)
+	if dst = strconv.AppendFloat(dst, f, 'g', -1, bits); !bytes.ContainsAny(dst[start:], ".e") {
+		dst = append(dst, ".0"...) // not an integer
+	}
+	return dst
 }
 
 // appendDecimal writes Value divided by ten to the power of Scale, exactly.

@@ -135,6 +135,7 @@ func endpoints() []endpoint {
 		{get, "/api/exchanges/{vhost}/{exchange}/route", inside, ofHost, "Explain how a message would be routed: routing_key, payload, and headers and properties as JSON", explainRoute},
 		{get, "/api/exchanges/{vhost}/{exchange}/destinations", inside, ofHost, "Show the message rate from an exchange to each queue; measured only while it is polled", showDestinations},
 		{post, "/api/exchanges/{vhost}/{exchange}/publish", inside, ofHost, "Publish a message: properties, routing_key, payload, payload_encoding", publish},
+		{post, "/api/exchanges/{vhost}/{exchange}/republish", administrator, ofHost, "Publish a message of the log again: record; to edit it, routing_key, properties, remove_properties, remove_headers, payload, payload_encoding", republishMessage},
 
 		{get, "/api/queues", management, listed, "List queues", listQueues},
 		{get, "/api/queues/detailed", management, listed, "Same as /api/queues", listQueues},

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -291,7 +290,7 @@ func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, erro
 		showSections(&p, &m.Header, o["payload_section"] != nil)
 	}
 	exchange, key := m.Keys.Split()
-	o["payload_bytes"], o["exchange"], o["routing_key"] = m.Size(), string(exchange), strings.ToValidUTF8(string(key), "�")
+	o["payload_bytes"], o["exchange"], o["routing_key"] = m.Size(), string(exchange), exactText(string(key))
 	o["properties"] = propertiesObject(&p)
 	defer clear(o) // decoded headers are much larger than encoded ones
 	return json.Marshal(o)
@@ -301,7 +300,7 @@ func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, erro
 // sections, so the type must not announce the sections themselves.
 func showSections(p *amqp.Properties, stored *amqp.Header, decoded bool) {
 	if decoded {
-		p.Type = ""
+		p.Present &^= amqp.PropertyType
 	}
 	if p.Headers == nil {
 		p.Headers = amqp.Table{}

@@ -62,8 +62,17 @@ func blocked(active alarm.Set) *failure {
 // maxProperties is the size of the largest content header: a frame of 128 KiB without its own 8 bytes.
 const maxProperties = 128<<10 - 8
 
-// publish sends a message and waits until it is as safe as a confirm promises.
+// publish is send for a message that is not encoded yet.
 func (c *connection) publish(r *request, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
+	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(body)), p))
+	if err != nil {
+		return false, err
+	}
+	return c.send(r, &message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}})
+}
+
+// send publishes a message and waits until it is as safe as a confirm promises.
+func (c *connection) send(r *request, m *message.Message) (routed bool, err error) {
 	api := r.api
 	if active := api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
@@ -74,16 +83,11 @@ func (c *connection) publish(r *request, exchange, key string, p *amqp.Propertie
 	if err := c.session.SelectConfirms(); err != nil {
 		return false, err
 	}
-	raw := amqp.AppendHeader(nil, uint64(len(body)), p)
-	if len(raw) > maxProperties {
+	if len(m.Header.Raw) > maxProperties {
 		return false, tooLarge("the properties exceed %d bytes and do not fit in an AMQP frame", maxProperties)
 	}
-	header, err := amqp.ParseHeader(raw)
-	if err != nil {
-		return false, err
-	}
-	m := message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}, Time: api.Broker.Now(), KeyMayBeTopic: r.typesTopics()}
-	if routed, err = c.session.Publish(&m); err != nil {
+	m.Time, m.KeyMayBeTopic = api.Broker.Now(), r.typesTopics()
+	if routed, err = c.session.Publish(m); err != nil {
 		return false, err
 	}
 	if err := c.Flush(); err != nil {
@@ -107,35 +111,24 @@ func (c *connection) publish(r *request, exchange, key string, p *amqp.Propertie
 	return routed, nil
 }
 
-func publish(r *request) (any, error) {
+// publishBody reads the body if the user may write to the exchange in the path.
+func (r *request) publishBody() (*body, error) {
 	if _, _, err := r.exchange(); err != nil {
 		return nil, err
 	}
 	if err := r.mayUse(access.Write, access.Exchange(r.exchangeName("exchange"))); err != nil {
 		return nil, err
 	}
-	b, err := r.body()
+	return r.body()
+}
+
+func publish(r *request) (any, error) {
+	b, err := r.publishBody()
 	if err != nil {
 		return nil, err
 	}
 	b.need("properties", "routing_key", "payload", "payload_encoding")
-	p := b.properties()
-	var content []byte
-	payload := b.text("payload")
-	switch encoding := b.text("payload_encoding"); encoding {
-	case "string":
-		content = []byte(payload)
-	case "base64":
-		if content, err = base64.StdEncoding.DecodeString(payload); err != nil {
-			b.fail(badRequest("payload is not base64: " + err.Error()))
-		}
-	default:
-		b.fail(badRequest(fmt.Sprintf("payload_encoding is %.100q, not string or base64", encoding)))
-	}
-	key := b.text("routing_key")
-	if len(key) > 255 {
-		b.fail(badRequest("routing_key is longer than 255 bytes"))
-	}
+	p, content, key := b.properties(), b.payload(), b.routingKey()
 	if b.fault != nil {
 		return nil, b.fault
 	}
@@ -147,71 +140,28 @@ func publish(r *request) (any, error) {
 	return object{"routed": routed}, err
 }
 
-// textProperties returns the properties that are strings, by their names in the API.
-func textProperties(p *amqp.Properties) map[string]*string {
-	return map[string]*string{
-		"content_type": &p.ContentType, "content_encoding": &p.ContentEncoding, "correlation_id": &p.CorrelationID, "reply_to": &p.ReplyTo,
-		"expiration": &p.Expiration, "message_id": &p.MessageID, "type": &p.Type, "user_id": &p.UserID, "app_id": &p.AppID, "cluster_id": &p.ClusterID,
-	}
-}
-
-// properties parses message properties, named as in RabbitMQ's API.
-func (b *body) properties() (p amqp.Properties) {
-	of, texts := b.nested("properties"), textProperties(&p)
-	for name := range of.fields {
-		switch name {
-		case "headers":
-			p.Headers = of.table(name)
-		case "delivery_mode":
-			p.DeliveryMode = of.octet(name)
-		case "priority":
-			p.Priority, p.Present = of.octet(name), p.Present|amqp.PropertyPriority
-		case "timestamp":
-			p.Timestamp = amqp.Timestamp(of.number(name, 0))
-		default:
-			to := texts[name]
-			if to == nil {
-				of.fail(badRequest(fmt.Sprintf("%.100q is not a message property", name)))
-				continue
-			}
-			if *to = of.text(name); len(*to) > 255 {
-				of.wrong(name, "a string of up to 255 bytes")
-			}
+// payload reads the body of a message. An empty one is not nil.
+func (b *body) payload() (content []byte) {
+	switch payload, encoding := b.text("payload"), b.text("payload_encoding"); encoding {
+	case "string":
+		content = []byte(payload)
+	case "base64":
+		var err error
+		if content, err = base64.StdEncoding.DecodeString(payload); err != nil {
+			b.fail(badRequest("payload is not base64: " + err.Error()))
 		}
+	default:
+		b.fail(badRequest(fmt.Sprintf("payload_encoding is %.100q, not string or base64", encoding)))
 	}
-	b.fail(of.fault)
-	return p
+	return content
 }
 
-func (b *body) octet(name string) uint8 {
-	n := b.number(name, 0)
-	if n < 0 || n > 255 {
-		b.wrong(name, "a number from 0 to 255")
+func (b *body) routingKey() string {
+	key := b.text("routing_key")
+	if len(key) > 255 {
+		b.fail(badRequest("routing_key is longer than 255 bytes"))
 	}
-	return uint8(n)
-}
-
-// propertiesObject returns the properties that are set.
-func propertiesObject(p *amqp.Properties) object {
-	o := object{}
-	for name, text := range textProperties(p) {
-		if *text != "" {
-			o[name] = plain(*text)
-		}
-	}
-	if p.Headers != nil {
-		o["headers"] = plainTable(p.Headers)
-	}
-	if p.DeliveryMode != 0 {
-		o["delivery_mode"] = p.DeliveryMode
-	}
-	if p.Present&amqp.PropertyPriority != 0 {
-		o["priority"] = p.Priority
-	}
-	if p.Timestamp != 0 {
-		o["timestamp"] = uint64(p.Timestamp)
-	}
-	return o
+	return key
 }
 
 // aliveness sends a message through a queue.

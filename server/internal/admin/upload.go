@@ -43,7 +43,7 @@ func bodyLimitOf(path string) bodyLimit {
 	switch {
 	case strings.HasPrefix(path, "/api/definitions"), path == "/api/all-configuration", path == "/api/users/bulk-delete":
 		return bodyLimit{bytes: largeBody, bulk: true}
-	case strings.HasSuffix(path, "/publish"):
+	case strings.HasSuffix(path, "/publish"), strings.HasSuffix(path, "/republish"):
 		return bodyLimit{bytes: largeBody}
 	case strings.HasPrefix(path, "/api/queues/{vhost}/{queue}/"), strings.HasSuffix(path, "/{limit}"), path == "/api/cluster-name":
 		return bodyLimit{bytes: smallBody}

@@ -2,6 +2,7 @@ package permtest
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -60,6 +61,8 @@ func routeRows() []row {
 		route("GET /api/digest?vhost={vhost}", administer, names),
 		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
+		republishRow(""),
+		republishRow(`, "payload": "forged", "payload_encoding": "string"`),
 		route("POST /api/undo/{vhost}", administer|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
 		route("POST /api/queues/{vhost}/{queue}/seek", administer|read|write, changes, `{"to": "9999-01-01T00:00:00Z"}`),
 		route("POST /api/undo/{vhost}?of=seek", administer|read|write, changes, `{"queue": "orders", "kind": "seek"}`).
@@ -300,6 +303,17 @@ func route(line string, needs rights, e effect, body ...string) row {
 		c.begin()
 		c.fetch("http", placeholder.ReplaceAllStringFunc(line, c.fill), c.expand(strings.Join(body, "")), authorize)
 	}}
+}
+
+// republishRow publishes the first of the owner's orders again, with further fields in the request.
+func republishRow(edit string) row {
+	r := route("POST /api/exchanges/{vhost}/{exchange}/republish", administer|read|write|topics, changesSilently)
+	r.play = func(c *cell) {
+		var first [1]struct{ Record int }
+		check(c.t, json.Unmarshal(c.admin("POST /api/queues/{vhost}/orders/get", `{"count": 1, "ackmode": "browse", "encoding": "auto"}`), &first))
+		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"record": %d, "routing_key": "plant.orders"%s}`, first[0].Record, edit)).play(c)
+	}
+	return r
 }
 
 // fill returns the value of a placeholder.

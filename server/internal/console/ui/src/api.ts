@@ -1,4 +1,5 @@
 // Requests to the management API. The browser sends the session's cookie, which no script can read.
+import { parseAnswer } from './exact';
 
 /** Failure is a refused request, with the broker's reason. */
 export class Failure extends Error {
@@ -46,7 +47,7 @@ export async function request(method: string, to: string, init: RequestInit = {}
 export async function send<T = unknown>(method: string, to: string, body?: unknown): Promise<T | undefined> {
   const response = await request(method, to, body === undefined ? {} : { body: JSON.stringify(body) });
   const text = await response.text();
-  return text ? (JSON.parse(text) as T) : undefined;
+  return text ? (parseAnswer(text) as T) : undefined;
 }
 
 /** create is a PUT that refuses to overwrite. subject names the object in the error. */

@@ -1,6 +1,7 @@
 // API responses that stay up to date. One event stream carries everything on the page, and is closed while the page is hidden.
 import { useEffect, useReducer } from 'preact/hooks';
 import { Failure, pieces, reason, request } from './api';
+import { parseAnswer } from './exact';
 
 interface Answer {
   readers: Set<() => void>;
@@ -70,7 +71,7 @@ async function open(): Promise<void> {
 }
 
 function take(data: string, gets: string[]): void {
-  const event = JSON.parse(data) as { get: number; status: number; body: unknown; missing_groups?: number[] };
+  const event = parseAnswer(data) as { get: number; status: number; body: unknown; missing_groups?: number[] };
   const answer = answers.get(gets[event.get] ?? '');
   if (!answer) return;
   answer.missing = event.missing_groups;

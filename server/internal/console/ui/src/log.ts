@@ -1,6 +1,7 @@
 // Runs the `millrace log` commands through the API.
 import { useEffect, useState } from 'preact/hooks';
 import { pieces, reason, request } from './api';
+import { parseAnswer } from './exact';
 import type { Message } from './types';
 
 /** LogRecord is a line of 'millrace log tail'. Its fields depend on the kind. */
@@ -11,6 +12,7 @@ export interface LogRecord {
   vhost?: string;
   queue?: string;
   reason?: string;
+  subject?: string; // of the broker's own bookkeeping
   step?: string; // of a transaction
   transaction?: string;
   span?: number;
@@ -28,8 +30,11 @@ export interface LogRecord {
 /** linesOf yields the objects of a JSON lines response. It throws if the last line reports an error. */
 export async function* linesOf<T extends object>(response: Response): AsyncGenerator<T> {
   for await (const line of pieces(response, '\n')) {
-    const object = JSON.parse(line) as T | { kind: 'error'; reason: string };
+    const object = parseAnswer(line) as T | { kind: 'error'; reason: string };
     if ('kind' in object && object.kind === 'error') throw new Error((object as { reason: string }).reason);
+    // A key that is not UTF-8 comes as an object.
+    if ('routing_key' in object && typeof object.routing_key === 'object')
+      object.routing_key = JSON.stringify(object.routing_key);
     yield object as Awaited<T>;
   }
 }

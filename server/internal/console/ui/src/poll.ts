@@ -1,6 +1,7 @@
 // Polling, for responses that must not wait in line in the live stream, or that the stream cannot carry.
 import { useEffect, useState } from 'preact/hooks';
 import { Failure, reason, request } from './api';
+import { parseAnswer } from './exact';
 import { type Live, refreshEvent } from './live';
 
 const retryDelay = 2000; // ms
@@ -25,7 +26,7 @@ export function usePolled<T>(address: string, delayAfter: (body: T) => number | 
       const { signal } = running;
       let delay: number | undefined = retryDelay;
       try {
-        const body = (await (await request('GET', address, { signal })).json()) as T;
+        const body = parseAnswer(await (await request('GET', address, { signal })).text()) as T;
         setLast({ address, body, failure: undefined });
         delay = delayAfter(body);
       } catch (error) {

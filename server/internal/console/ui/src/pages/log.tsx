@@ -6,8 +6,8 @@ import { Input } from '../parts/input';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Head, Panel } from '../parts/panel';
-import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
+import { RepublishDialog } from '../parts/republish';
 import { RescueDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
 import { Name, Names, visible } from '../parts/text';
@@ -136,8 +136,7 @@ export function LogPage() {
             detailOf={chosen}
             title={`Record ${count(chosen)}`}
             note={
-              shown?.kind === 'publish' &&
-              shown.body !== undefined && (
+              shown?.kind === 'publish' && (
                 <button type="button" class="btn small" onClick={() => open('publish')}>
                   Publish again…
                 </button>
@@ -153,15 +152,7 @@ export function LogPage() {
           </Panel>
         )}
       </div>
-      {doing === 'publish' && shown && (
-        <PublishDialog
-          vhost={shown.vhost ?? '/'}
-          exchange={shown.exchange ?? ''}
-          routingKey={shown.routing_key ?? ''}
-          like={messageOf(shown)}
-          onClose={() => open(undefined)}
-        />
-      )}
+      {doing === 'publish' && shown && <RepublishDialog of={shown} onClose={() => open(undefined)} />}
       {doing === 'rescue' && <RescueDialog vhost={records?.[0]?.vhost ?? '/'} onClose={() => open(undefined)} />}
       {doing === 'replay' && (
         <ReplayDialog vhost={vhost} source={{ select: replayed(flags) }} way="to_queue" onClose={() => open(undefined)} />
@@ -242,9 +233,9 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
         {
           title: 'Details',
           wraps: true,
-          cell: ({ kind, exchange, routing_key: key = '', queues, change, reason, step, transaction = '' }) =>
-            queues?.[0] === 'client state' && key.startsWith('\0') ? (
-              <span class="dim">MQTT session state</span>
+          cell: ({ kind, exchange, routing_key: key = '', subject, change, reason, step, transaction = '' }) =>
+            subject ? (
+              <span class="dim">Internal: {visible(subject)}</span>
             ) : kind === 'publish' ? (
               <>
                 <span class="dim">

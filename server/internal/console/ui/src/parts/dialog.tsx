@@ -165,11 +165,11 @@ export const Checkbox = ({ name, initially, onChange, children }: CheckboxProps)
 );
 
 /** table parses a field that holds a JSON object. An empty field gives an empty object. */
-export function table(text: string | undefined, what: string): Record<string, unknown> {
+export function table(text: string | undefined, what: string, parse = JSON.parse): Record<string, unknown> {
   if (!text?.trim()) return {};
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = parse(text);
   } catch (fault) {
     throw new Error(`${what}: ${(fault as Error).message}`);
   }

@@ -60,10 +60,15 @@ export const MessageList = ({ of }: { of: Message[] }) => (
   </div>
 );
 
+/** ambiguous matches text that needs quotes, because it would be invisible or look like another type. */
+const ambiguous = /^(|true|false|null|-?\d+(\.\d+)?(e[-+]?\d+)?)$|^[\s"[{]|\s$/;
+
 /** Content is a message in full: its properties, its headers and its body. */
 export function Content({ of }: { of: Message }) {
   const { headers, ...properties } = of.properties;
-  const rows = Object.entries({ ...properties, ...(headers as object) });
+  const rows = Object.entries(properties);
+  for (const [name, value] of Object.entries(headers ?? {}))
+    rows.push([Object.hasOwn(properties, name) || name === 'Exchange' ? `${name} (header)` : name, value]);
   return (
     <>
       <Facts
@@ -71,7 +76,7 @@ export function Content({ of }: { of: Message }) {
           ['Exchange', <Name key="exchange" of={of.exchange} empty="(default)" />],
           ...rows.map(([name, value]): [string, string] => [
             visible(name),
-            visible(typeof value === 'string' ? value : JSON.stringify(value)),
+            visible(typeof value === 'string' && !ambiguous.test(value) ? value : JSON.stringify(value)),
           ]),
         ]}
       />

@@ -1,29 +1,30 @@
 import { path, send } from '../api';
+import { parseExactly } from '../exact';
 import { topicHint } from '../topic';
-import type { Message } from '../types';
 import { Dialog, Field, table } from './dialog';
 
 interface Props {
   vhost: string;
   exchange: string; // empty for the default exchange
   routingKey: string;
-  like?: Message; // prefills the form
   onClose: () => void;
 }
 
-export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Props) {
+/** exactTable is like table, but keeps numbers as they were typed. */
+export const exactTable = (text: string | undefined, what: string) => table(text, what, parseExactly);
+
+/** publishTo sends a message and returns the notice to show. It throws if no queue gets the message. */
+export async function publishTo(vhost: string, exchange: string, verb: 'publish' | 'republish', message: object) {
+  const done = await send<{ routed: boolean }>('POST', `/api/exchanges${path(vhost, exchange || 'amq.default', verb)}`, message);
+  if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
+  return 'Message published.';
+}
+
+export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
   const publish = async ({ key = '', body, type, headers, mode }: Record<string, string>) => {
-    const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: table(headers, 'Headers') };
+    const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: exactTable(headers, 'Headers') };
     if (type) properties.content_type = type;
-    const to = `/api/exchanges${path(vhost, exchange || 'amq.default')}/publish`;
-    const done = await send<{ routed: boolean }>('POST', to, {
-      properties,
-      routing_key: key,
-      payload: body,
-      payload_encoding: 'string',
-    });
-    if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
-    return 'Message published.';
+    return publishTo(vhost, exchange, 'publish', { properties, routing_key: key, payload: body, payload_encoding: 'string' });
   };
   return (
     <Dialog
@@ -37,9 +38,9 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
       ) : (
         <input type="hidden" name="key" value={routingKey} />
       )}
-      <Field label="Body" name="body" rows={6} mono value={like?.payload ?? ''} />
+      <Field label="Body" name="body" rows={6} mono />
       <div class="fields">
-        <Field label="Content type" name="type" value={`${like?.properties.content_type ?? (like ? '' : 'application/json')}`} />
+        <Field label="Content type" name="type" value="application/json" />
         <Field
           label="Delivery mode"
           name="mode"
@@ -50,14 +51,7 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
           ]}
         />
       </div>
-      <Field
-        label="Headers"
-        name="headers"
-        rows={2}
-        mono
-        value={like?.properties.headers ? JSON.stringify(like.properties.headers) : ''}
-        hint={'JSON, for example {"tenant": "north"}'}
-      />
+      <Field label="Headers" name="headers" rows={2} mono hint={'JSON, for example {"tenant": "north"}'} />
     </Dialog>
   );
 }

@@ -1,0 +1,140 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// republishMessage publishes one message of the log again from its stored bytes, since JSON cannot carry AMQP's types. Unchanged, it is a
+// copy like that of a replay. Edited, it is a new message and passes every check of a publish.
+func republishMessage(r *request) (any, error) {
+	b, err := r.publishBody()
+	if err != nil {
+		return nil, err
+	}
+	b.need("record")
+	lsn, key, edit := segment.LSN(b.number("record", 0)), b.routingKey(), b.edit()
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	stored, err := r.readableMessage(lsn)
+	if err != nil {
+		return nil, err
+	}
+	if !b.has("routing_key") {
+		key = string(stored.Keys.RoutingKey())
+	}
+	var routed bool
+	err = r.connected(func(c *connection) (err error) {
+		exchange := r.exchangeName("exchange")
+		if edit.Body == nil && !edit.ChangesProperties() {
+			routed, err = c.publishCopy(r, lsn, broker.Address{Exchange: exchange, Key: key})
+			return err
+		}
+		var m message.Message
+		if err := r.memory.inTurn(func() (err error) { m, err = edit.Apply(&stored, amqp.MakeKeys(exchange, key)); return err }); err != nil {
+			return err
+		}
+		routed, err = c.send(r, &m)
+		return err
+	})
+	return object{"routed": routed}, err
+}
+
+// edit reads the changes to a message.
+func (b *body) edit() (e message.Edit) {
+	if b.properties(); len(b.nested("properties").fields) > 0 { // reports a wrong one now
+		e.Set = b.setProperties
+	}
+	for _, name := range b.list("remove_properties") {
+		e.Remove = append(e.Remove, b.property(name))
+	}
+	e.RemoveHeaders = b.list("remove_headers")
+	if b.has("payload") {
+		e.Body = b.payload()
+	}
+	return e
+}
+
+// readableMessage returns a user's message of the virtual host in the path. The user must be allowed to read one of its queues, or its
+// exchange.
+func (r *request) readableMessage(lsn segment.LSN) (m message.Message, err error) {
+	queues, err := r.queuesOfMessage(lsn)
+	if err != nil {
+		return m, err
+	}
+	view := r.api.Broker.NewView()
+	defer view.Release()
+	err = view.Read(lsn, func(record segment.Record) (err error) {
+		if err = r.memory.reserve(int64(len(record))); err == nil {
+			m, err = message.Stored(bytes.Clone(record))
+		}
+		return err
+	})
+	if errors.Is(err, wal.ErrGone) {
+		return m, noMessage(lsn)
+	}
+	if err != nil || slices.ContainsFunc(queues, func(name string) bool { return r.mayUse(access.Read, access.Queue(name)) == nil }) {
+		return m, err
+	}
+	exchange, key := m.Keys.Split()
+	if len(exchange) == 0 { // it has no read permission of its own
+		return m, r.mayUse(access.Read, access.Queue(append(queues, string(key))[0]))
+	}
+	return m, r.mayUse(access.Read, access.Exchange(string(exchange)))
+}
+
+// queuesOfMessage names the queues to which a record went, deleted ones too. It fails unless the record is a message of the virtual host.
+func (r *request) queuesOfMessage(lsn segment.LSN) ([]string, error) {
+	h, err := r.host()
+	if err != nil || r.api.LogTool == nil {
+		return nil, cmp.Or[error](err, notFound)
+	}
+	var found foundMessages
+	if found.from, err = (past.History{Log: r.api.Broker.Log(), Host: h, Stop: r.Context().Done()}).Created(); err != nil {
+		return nil, err
+	}
+	find := []string{"cat", "--vhost=" + h.Name, "--kind=publish", fmt.Sprintf("--from=%d", lsn), fmt.Sprintf("--to=%d", lsn)}
+	if err := r.api.findMessages(r.Context(), &found, nil, find); err != nil {
+		return nil, err
+	}
+	if len(found.first) == 0 {
+		return nil, noMessage(lsn)
+	}
+	var line struct{ Queues []string }
+	err = json.Unmarshal(found.first[0], &line)
+	return line.Queues, err
+}
+
+func noMessage(lsn segment.LSN) error {
+	return badRequest(fmt.Sprintf("the log has no message of this virtual host in record %d", lsn))
+}
+
+// publishCopy replays one record.
+func (c *connection) publishCopy(r *request, lsn segment.LSN, to broker.Address) (routed bool, err error) {
+	if active := r.api.Broker.Alarms().Active(); active != 0 {
+		return false, blocked(active)
+	}
+	address, err := r.addresser(c, &destination{Address: to})
+	defer address.close()
+	if err != nil {
+		return false, err
+	}
+	var n replayed
+	if err = c.republish(address, []segment.LSN{lsn}, nil, &n); n.Gone > 0 {
+		err = noMessage(lsn)
+	}
+	return n.Unrouted == 0, err
+}
