@@ -3,7 +3,9 @@ package e2e_test
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -105,6 +107,36 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 		t.Errorf("it says %q", out)
 	}
 	old.WantReady("q", 0)
+}
+
+func TestAMoveGoesOnWhenTemporaryQueuesVanish(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir())
+	old, now := from.Connect(t), to.Connect(t)
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	old.Must(os.WriteFile(file, []byte(`{"queues": [{"name": "tasks"}, {"name": "nowhere"}, {"name": "pidbox", "auto_delete": true},
+		{"name": "events", "arguments": {"x-expires": 60000}}, {"name": "results", "durable": false}]}`), 0o600))
+	old.Declare("pidbox", brokertest.QueueSpec{})
+	for _, queue := range []string{"tasks", "events", "results"} {
+		old.Declare(queue, brokertest.QueueSpec{})
+		now.Declare(queue, brokertest.QueueSpec{})
+	}
+	moving := startMove(t, "--definitions", file, "--from-url", from.URL, "--to-url", to.URL)
+	old.Send("", "events", "moves")
+	now.WantReady("events", 1)
+	_, err := now.QueueDelete("events", false, false, false)
+	now.Must(err)
+	for _, queue := range []string{"results", "events", "tasks", "results"} {
+		old.Send("", queue, "later")
+	}
+	now.WantReady("results", 2)
+	now.WantReady("tasks", 1)
+	old.WantReady("events", 1)
+	if out := moving.stop(); !strings.Contains(out, "moved 4 messages") {
+		t.Errorf("it says %q", out)
+	}
+	now.WantReady("results", 2)
 }
 
 // follower is a running 'millrace move --follow'.

@@ -269,7 +269,7 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 		tag, err = s.toQueue(ctx, r.Queue, m, header, p)
 	case r.Exchange == nil && r.Key == nil && m.Exchange == "" && m.Flags&segment.FlagMoved != 0 && len(m.Queues) == 1:
 		// It was moved directly to its queue, which its key need not name.
-		if tag, err = s.toQueue(ctx, m.Queues[0], m, header, p); errors.Is(err, errNoQueue) && !copies(header) {
+		if tag, err = s.toQueue(ctx, m.Queues[0], m, header, p); errors.Is(err, ErrNoQueue) && !copies(header) {
 			p.Keys = amqp.MakeKeys("", m.Queues[0]) // the broker returns it, like any other that reaches no queue
 			tag, err = s.send(ctx, p)
 		}

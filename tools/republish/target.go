@@ -91,7 +91,8 @@ func (t *target) exchange(name string) error {
 	return err
 }
 
-var errNoQueue = errors.New("no queue")
+// ErrNoQueue says that the broker lacks a queue to which messages should go.
+var ErrNoQueue = errors.New("no queue")
 
 // queue makes sure that a queue is there.
 func (t *target) queue(name string) error {
@@ -101,7 +102,7 @@ func (t *target) queue(name string) error {
 	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
 	if client.ClosedWith(err, amqp.NotFound) {
 		if !t.declare {
-			return fmt.Errorf("%w %q in virtual host %q of %s: declare it there, or use --declare", errNoQueue, name, t.address.VHost, t.address.Host)
+			return fmt.Errorf("%w %q in virtual host %q of %s: declare it there, or use --declare", ErrNoQueue, name, t.address.VHost, t.address.Host)
 		}
 		if t.rehearsing {
 			t.missing[name] = true

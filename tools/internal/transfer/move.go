@@ -57,8 +57,8 @@ Name the queues, or pass the source's definitions file with --definitions to mov
 
 The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
 
-The queues must exist on the target. If messages have a user-id property, log in to the target as a user with the
-impersonator tag.`,
+The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
+property, log in to the target as a user with the impersonator tag.`,
 		Example: `
   millrace move --definitions rabbit.json --from-url amqp://me:secret@rabbit/ --to-url amqp://me:secret@millrace/ --follow
   millrace move orders invoices --from-url amqp://me:secret@rabbit/shop --to-url amqp://me:secret@millrace/shop`,
@@ -87,6 +87,21 @@ impersonator tag.`,
 type vhostMove struct {
 	from, to client.Address
 	queues   []string
+	// temporary has all queues of a definitions file. It is true for those that a broker deletes by itself, which are left out once
+	// either broker has done so.
+	temporary map[string]bool
+}
+
+// parts separates the temporary queues from the others. They move on connections of their own, so that their end disturbs no other queue.
+func (b vhostMove) parts() (parts []vhostMove) {
+	for _, temporary := range []bool{false, true} {
+		part := b
+		part.queues = slices.DeleteFunc(slices.Clone(b.queues), func(q string) bool { return b.temporary[q] != temporary })
+		if len(part.queues) > 0 {
+			parts = append(parts, part)
+		}
+	}
+	return parts
 }
 
 // plan reads the flags, and the file that they name.
@@ -106,7 +121,7 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 		return nil, command.Usage(err)
 	}
 	if len(queues) > 0 {
-		return []vhostMove{{from, to, slices.Compact(slices.Sorted(slices.Values(queues)))}}, nil
+		return []vhostMove{{from, to, slices.Compact(slices.Sorted(slices.Values(queues))), nil}}, nil
 	}
 	found, err := m.queuesOf(m.definitions, from.VHost)
 	if err != nil {
@@ -114,7 +129,7 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 	}
 	var all []vhostMove
 	for _, vhost := range slices.Sorted(maps.Keys(found)) {
-		b := vhostMove{from, to, found[vhost]}
+		b := vhostMove{from, to, slices.Sorted(maps.Keys(found[vhost])), found[vhost]}
 		if namesHost(m.fromURL) && vhost != from.VHost {
 			continue
 		}
@@ -130,23 +145,26 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 	return all, nil
 }
 
-// queuesOf reads the queues of a definitions file, by virtual host. Files of a single virtual host do not name it.
-func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
+// queuesOf reads the queues of a definitions file, by virtual host, and whether each is temporary. Files of a single virtual host
+// do not name it.
+func (m *move) queuesOf(path, vhost string) (map[string]map[string]bool, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	var file struct {
 		Queues []struct {
-			Name      string
-			VHost     *string
-			Arguments map[string]any
+			Name       string
+			VHost      *string
+			Durable    any
+			AutoDelete any `json:"auto_delete"`
+			Arguments  map[string]any
 		}
 	}
 	if err := json.Unmarshal(textfile.Decode(data), &file); err != nil {
 		return nil, fmt.Errorf("definitions file %s: %w", path, err)
 	}
-	found := map[string][]string{}
+	found := map[string]map[string]bool{}
 	for _, q := range file.Queues {
 		if q.VHost != nil {
 			vhost = *q.VHost
@@ -157,7 +175,10 @@ func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
 		case strings.HasPrefix(q.Name, "amq."):
 			display.Warn(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
 		default:
-			found[vhost] = append(found[vhost], q.Name)
+			if found[vhost] == nil {
+				found[vhost] = map[string]bool{}
+			}
+			found[vhost][q.Name] = q.Durable == false || q.AutoDelete == true || q.Arguments["x-expires"] != nil
 		}
 	}
 	return found, nil
@@ -173,7 +194,13 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	interrupted := ctx
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	moved, errs := make([]int64, len(all)), make([]error, len(all))
+	var movers []*mover
+	for _, b := range all {
+		for _, part := range b.parts() {
+			movers = append(movers, &mover{vhostMove: part, command: m.command, follow: m.follow, force: m.force})
+		}
+	}
+	errs := make([]error, len(movers))
 	// A batch in flight is finished after the context ends. Otherwise its messages would be at both brokers.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
@@ -181,28 +208,32 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 		time.AfterFunc(confirmTimeout, func() { end(context.Cause(ctx)) })
 	})()
 	var running, checking sync.WaitGroup
-	checking.Add(len(all))
-	for i, b := range all {
+	checking.Add(len(movers))
+	for i, mover := range movers {
 		running.Go(func() {
-			mover := mover{vhostMove: b, follow: m.follow, force: m.force}
-			err := mover.open(work, m.senderConfig(b, progress))
+			config := m.senderConfig(mover.vhostMove, progress)
+			err := mover.open(work, config)
 			if err != nil {
 				stop(err)
 			}
 			checking.Done()
 			if checking.Wait(); ctx.Err() == nil {
-				err = mover.run(ctx, work)
+				err = mover.runWhileQueuesVanish(ctx, work, config)
 			}
-			if moved[i], errs[i] = mover.moved, mover.close(work, err); errs[i] != nil {
+			if errs[i] = mover.close(work, err); errs[i] != nil {
 				stop(errs[i])
 			}
 		})
 	}
 	running.Wait()
 	progress.Close()
-	for i, b := range all {
+	moved := map[string]int64{}
+	for _, mover := range movers {
+		moved[mover.from.VHost] += mover.moved
+	}
+	for _, b := range all {
 		if err := display.Printf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
-			terminal.Safe(b.from.String()), moved[i], len(b.queues), terminal.Safe(b.to.String())); err != nil {
+			terminal.Safe(b.from.String()), moved[b.from.VHost], len(b.queues), terminal.Safe(b.to.String())); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/spf13/cobra"
+
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -20,8 +22,9 @@ import (
 // nothing from it that is not likely to move: see check.
 type mover struct {
 	vhostMove
-	follow bool // goes on when all queues are empty
-	force  bool // does not check the destination
+	command *cobra.Command // takes warnings
+	follow  bool           // goes on when all queues are empty
+	force   bool           // does not check the destination
 
 	sender  *republish.Sender
 	conn    *client.Conn // receives the messages
@@ -60,7 +63,22 @@ func (m *mover) close(ctx context.Context, err error) error {
 		_, finished := m.sender.Finish(ctx)
 		err = cmp.Or(err, finished)
 	}
+	m.conn, m.queries, m.sender = nil, nil, nil
 	return err
+}
+
+// runWhileQueuesVanish is run, but starts again after a failure if one of its temporary queues has been deleted.
+func (m *mover) runWhileQueuesVanish(ctx, work context.Context, to republish.Config) error {
+	to.Declare = false
+	for {
+		before, err := len(m.queues), m.run(ctx, work)
+		if err == nil || ctx.Err() != nil || before == 0 || !m.temporary[m.queues[0]] {
+			return err
+		}
+		if err = m.close(work, err); m.open(work, to) != nil || len(m.queues) == before {
+			return err
+		}
+	}
 }
 
 // run returns when all queues are empty or, if it follows them, when ctx ends. A batch in progress continues until work ends.
@@ -69,7 +87,7 @@ func (m *mover) run(ctx, work context.Context) error {
 	destination := &moveDestination{mover: m, ctx: work}
 	var meter forward.Meter
 	err := forward.Run(context.WithoutCancel(work), source.open, destination.open, forward.Options{Prefetch: 2 * batchSize, Meter: &meter})
-	m.moved = meter.Status().Forwarded
+	m.moved += meter.Status().Forwarded
 	switch {
 	case err == nil && (m.follow || source.empty):
 		return nil

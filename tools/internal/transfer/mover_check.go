@@ -2,10 +2,14 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/republish"
 )
 
 // check refuses a move that cannot work. Unless forced, it also refuses one that may fail, if a failure counts as a delivery at the old
@@ -16,17 +20,9 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 	} else if same {
 		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
 	}
-	for _, queue := range m.queues {
-		if err := m.sender.Require(queue); err != nil {
-			return err
-		}
-	}
-	if m.conn.Transfers() || m.force {
-		return nil
-	}
-	there, _, err := m.remaining(false)
-	if err != nil {
-		return fmt.Errorf("%s: %w", m.from, err)
+	there, err := m.findQueues()
+	if err != nil || m.conn.Transfers() || m.force {
+		return err
 	}
 	for _, q := range there {
 		if err := m.mayRead(q.Queue); err != nil {
@@ -41,6 +37,36 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		}
 	}
 	return nil
+}
+
+// findQueues returns the queues that both brokers have, and leaves out those of a definitions file that have vanished. It fails if the new
+// broker lacks any other.
+func (m *mover) findQueues() ([]*amqp.QueueDeclareOk, error) {
+	there, _, err := m.remaining(false)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", m.from, err)
+	}
+	ready, vanished := map[string]uint32{}, map[string]bool{}
+	for _, q := range there {
+		ready[q.Queue] = q.MessageCount
+	}
+	for _, queue := range m.queues {
+		temporary, inFile := m.temporary[queue]
+		_, atSource := ready[queue]
+		err := m.sender.Require(queue)
+		switch missing := errors.Is(err, republish.ErrNoQueue); {
+		case !atSource && (temporary || inFile && missing):
+			vanished[queue] = true
+		case temporary && missing:
+			vanished[queue] = true
+			display.Warn(m.command, "temporary queue %s is not moved: %s does not have it; %s left at the source",
+				queue, m.to, display.Count(uint64(ready[queue]), "message"))
+		case err != nil:
+			return nil, err
+		}
+	}
+	m.queues = slices.DeleteFunc(m.queues, func(queue string) bool { return vanished[queue] })
+	return slices.DeleteFunc(there, func(q *amqp.QueueDeclareOk) bool { return vanished[q.Queue] }), nil
 }
 
 // mayRead refuses a queue of the old broker from which the user may not consume. RabbitMQ checks the permission before the arguments, so

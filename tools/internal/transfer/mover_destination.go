@@ -18,6 +18,7 @@ type moveDestination struct {
 
 	sent         uint64
 	batch        []unacked // sent, and not known to be confirmed
+	queue        string    // of the last message
 	largest      int       // body sent so far, in bytes
 	impersonates bool      // a message with another user's id has been sent
 }
@@ -32,12 +33,15 @@ func (d *moveDestination) open(_ context.Context, feedback forward.Feedback) (fo
 
 // Send implements [forward.Destination].
 func (d *moveDestination) Send(m *forward.Message) error {
-	if d.untried(m) || len(d.batch) == batchSize {
+	// A temporary queue has its batches to itself: if it vanishes, the whole batch stays at the old broker.
+	queue := string(m.Consumer)
+	if d.untried(m) || len(d.batch) == batchSize || d.temporary[queue] && queue != d.queue {
 		if err := d.Flush(); err != nil {
 			return err
 		}
 	}
-	moved := archived(m, d.from.VHost, string(m.Consumer))
+	d.queue = queue
+	moved := archived(m, d.from.VHost, queue)
 	if d.conn.Transfers() { // Millrace delivers no message that still waits
 		moved.Released = moved.Queues
 	}
