@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // Sizes says how large bodies are: all the same, evenly spread over a range, or some of each.
@@ -53,17 +55,11 @@ func ParseSizes(text string) (Sizes, error) {
 }
 
 func parseBytes(text string) (int, error) {
-	digits, unit := strings.TrimSpace(text), 1
-	for name, factor := range map[string]int{"KiB": 1 << 10, "MiB": 1 << 20} {
-		if number, ok := strings.CutSuffix(digits, name); ok {
-			digits, unit = strings.TrimSpace(number), factor
-		}
-	}
-	n, err := strconv.Atoi(digits)
-	if err != nil || n < 0 || n > maxSize/unit {
+	n, err := units.ParseSize(text)
+	if err != nil || n > maxSize {
 		return 0, fmt.Errorf("invalid body size %q; use bytes, KiB or MiB, up to %d bytes", text, maxSize)
 	}
-	return n * unit, nil
+	return int(n), nil
 }
 
 // String is what ParseSizes reads.

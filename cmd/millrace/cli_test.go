@@ -169,7 +169,7 @@ func TestLogVerifyLeavesOutWhatAStartDropped(t *testing.T) {
 	}
 	again := brokertest.Start(t, b.Dir, "--checkpoint-every", brokertest.Never)
 	again.Kill()
-	if got := brokertest.Run(t, "log", "verify", "--data", b.Dir); got.Code != 0 || !strings.Contains(got.Stdout, "index: 1 queues, 1 messages, same as in the log") {
+	if got := brokertest.Run(t, "log", "verify", "--data", b.Dir); got.Code != 0 || !strings.Contains(got.Stdout, "index: 1 queue, 1 message, same as in the log") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/cmd/millrace/internal/image"
 	"github.com/millrace-mq/millrace/cmd/millrace/settings"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // configVariable names the configuration file if no flag does.
@@ -92,6 +93,7 @@ func (f *serveFlags) newSet() *pflag.FlagSet {
 	flags := pflag.NewFlagSet("settings", pflag.ContinueOnError)
 	flags.SortFlags = false
 	f.declare(flags)
+	command.UseUnits(flags)
 	return flags
 }
 

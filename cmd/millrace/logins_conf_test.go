@@ -51,7 +51,7 @@ func TestEveryKeyOfTheAuthPluginsReachesItsFlag(t *testing.T) {
 		t.Fatalf("error %v, warnings %q", err, notes)
 	}
 	for name, want := range map[string][]string{
-		"http-cache-ttl": {"1m0s"}, "http-timeout": {"1.5s"}, "http-ca": {"http-ca"}, "http-verify-tls": {"false"},
+		"http-cache-ttl": {"1m"}, "http-timeout": {"1.5s"}, "http-ca": {"http-ca"}, "http-verify-tls": {"false"},
 		"oauth2-resource-type": {"broker"}, "oauth2-issuer": {"https://id/realm"}, "oauth2-verify-aud": {"false"}, "oauth2-verify-iss": {"true"},
 		"oauth2-scope-prefix": {"none"}, "oauth2-scope-claims": {"roles", "realm_access.roles"}, "oauth2-algorithms": {"RS256"},
 		"oauth2-discovery-path": {"other"}, "oauth2-discovery-params": {"appid=mq"}, "oauth2-ca": {"oauth2-ca"}, "oauth2-verify-tls": {"false"},

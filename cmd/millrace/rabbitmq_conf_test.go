@@ -47,8 +47,8 @@ const tlsLines = "listeners.ssl.default = 5671\nssl_options.certfile = c\nssl_op
 func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 	const httpLines = "\nauth_http.user_path = http://127.0.0.1/user"
 	for _, test := range [][2]string{
-		{"consumer_timeout = 31622400000", "consumer-timeout=8784h0m0s"},
-		{"consumer_timeout = 99999999999999999999999", "consumer-timeout=876000h0m0s"},
+		{"consumer_timeout = 31622400000", "consumer-timeout=366d"},
+		{"consumer_timeout = 99999999999999999999999", "consumer-timeout=36500d"},
 		{"consumer_timeout = +1000#one second", "consumer-timeout=1s"},
 		{"heartbeat = 0", "heartbeat=0s"},
 		{"heartbeat = 100000", "heartbeat=18h12m15s"},

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/trim"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -149,8 +150,8 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 // reports its name instead.
 func startLine(s *server.Server, cfg server.Config) string {
 	r := s.Recovery()
-	recovered := fmt.Sprintf("recovered %d queues, %d messages in %v (%d records replayed)",
-		r.Queues, r.Messages, r.Duration.Round(100*time.Microsecond), r.Replayed)
+	recovered := fmt.Sprintf("recovered %s, %s in %v (%s replayed)",
+		units.Count(r.Queues, "queue"), units.Count(r.Messages, "message"), r.Duration.Round(100*time.Microsecond), units.Count(r.Replayed, "record"))
 	if r.Rebuilt {
 		recovered += ", index rebuilt from the log"
 	}

@@ -2,13 +2,12 @@ package main
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 )
 
 func (f *serveFlags) backup(flags *pflag.FlagSet) {
@@ -19,13 +18,13 @@ func (f *serveFlags) backup(flags *pflag.FlagSet) {
 	flags.StringVar(&b.KeyFile, "backup-key-file", "", "`file` with the keys that encrypt the continuous backup; a restore needs it too")
 }
 
-// period is a flag's positive duration, which may be written in days or weeks.
+// period is a flag's positive duration.
 type period time.Duration
 
 // Set implements pflag.Value.
 func (p *period) Set(text string) error {
-	d, err := timeflag.Duration(text) // ignores a minus sign
-	if err != nil || d == 0 || strings.Contains(text, "-") {
+	d, err := units.ParseDuration(text)
+	if err != nil || d <= 0 {
 		return fmt.Errorf("%q is not a positive duration such as 36h or 30d", text)
 	}
 	*p = period(d)
@@ -33,13 +32,7 @@ func (p *period) Set(text string) error {
 }
 
 // String implements pflag.Value.
-func (p *period) String() string {
-	const day = period(24 * time.Hour)
-	if *p%day == 0 {
-		return fmt.Sprintf("%dd", *p/day)
-	}
-	return time.Duration(*p).String()
-}
+func (p *period) String() string { return units.Duration(time.Duration(*p)) }
 
 // Type implements pflag.Value.
 func (p *period) Type() string { return "period" }

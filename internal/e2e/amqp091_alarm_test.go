@@ -22,7 +22,7 @@ func wantFolderTold(t *testing.T, b *brokertest.Broker) {
 	folder := regexp.QuoteMeta(filepath.Join(b.Dir, "log"))
 	for what, c := range map[string]struct{ text, want string }{
 		"log":       {b.Stderr.String(), "alarm: publishers are blocked.* folder=" + folder + " free_bytes=[1-9][0-9]* free_limit_bytes=1099511627776000"},
-		"attention": {strings.Join(strings.Fields(brokertest.Run(t, "attention", "--data", b.Dir).Stdout), " "), "[0-9]+ MB free in " + folder + ", minimum 1099511627 MB"},
+		"attention": {strings.Join(strings.Fields(brokertest.Run(t, "attention", "--data", b.Dir).Stdout), " "), "[0-9.]+ [MGT]B free in " + folder + ", minimum 1.1 PB"},
 		"status":    {brokertest.Run(t, "status", "--data", b.Dir).Stdout, "publishers are blocked until you free up space in " + regexp.QuoteMeta(b.Dir)},
 	} {
 		if !regexp.MustCompile(c.want).MatchString(c.text) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 var (
@@ -168,7 +170,7 @@ func (r *Reader) advance() error {
 		}
 		r.end.join(end)
 		if r.totals != end && !r.damaged {
-			r.failed = fmt.Errorf("archive: expected %d messages, found %d", end.Messages, r.totals.Messages)
+			r.failed = fmt.Errorf("archive: expected %s, found %d", units.Count(end.Messages, "message"), r.totals.Messages)
 			return r.failed
 		}
 	default:
@@ -315,7 +317,7 @@ func (r *Reader) discard(n int) {
 func (r *Reader) cutOff(err error) error {
 	r.failed = fmt.Errorf("archive: %w", err)
 	if atEnd(err) {
-		r.failed = fmt.Errorf("archive: %w: it ends at byte %d, after %d messages", ErrCutOff, r.at, r.Totals().Messages)
+		r.failed = fmt.Errorf("archive: %w: it ends at byte %d, after %s", ErrCutOff, r.at, units.Count(r.Totals().Messages, "message"))
 	}
 	return r.failed
 }

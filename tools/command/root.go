@@ -115,6 +115,8 @@ func OnlyLooks(c *cobra.Command) { c.Annotations = map[string]string{readOnly: "
 
 // applyDefaults adds --help and argument checks to a command and its subcommands.
 func applyDefaults(c *cobra.Command) {
+	UseUnits(c.Flags())
+	UseUnits(c.PersistentFlags())
 	c.Flags().SortFlags = false
 	c.PersistentFlags().SortFlags = false
 	if c.Flags().Lookup("help") == nil {

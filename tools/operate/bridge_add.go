@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -246,7 +247,7 @@ func reportFederated(c *cobra.Command, name, target string, before, after []obje
 	for _, other := range slices.Sorted(maps.Keys(displaced)) {
 		note(c, "warning: policy %q has displaced policy %q on %s. To have both, delete it and add federation-upstream=%s to %[2]q, "+
 			"or federation-upstream-pattern if that has an upstream already.",
-			policy, other, count(displaced[other], strings.TrimSuffix(target, "s")), name)
+			policy, other, units.Count(displaced[other], strings.TrimSuffix(target, "s")), name)
 	}
 }
 

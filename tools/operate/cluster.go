@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -56,7 +57,7 @@ var memberTable = []column[api.MemberStatus]{
 	left("ROLE", func(m api.MemberStatus) string { return string(m.Role) }),
 	left("STATE", memberState),
 	right("LAG", func(m api.MemberStatus) string { return ifUp(m, fmt.Sprint(m.Lag)) }),
-	wide(right("DISK FREE", func(m api.MemberStatus) string { return ifUp(m, size(float64(m.DiskFree))) })),
+	wide(right("DISK FREE", func(m api.MemberStatus) string { return ifUp(m, units.RoundSize(m.DiskFree)) })),
 	left("VERSION", func(m api.MemberStatus) string { return m.Version }),
 	wide(left("ID", func(m api.MemberStatus) string { return m.ID })),
 }
@@ -145,7 +146,7 @@ func redundancy(mayFail int, t terminal.Terminal) string {
 	case mayFail == 0:
 		return t.Paint(terminal.Red, "No redundancy: one more node failure will stop the cluster.")
 	}
-	return count(mayFail, "node") + " may fail."
+	return units.Count(mayFail, "node") + " may fail."
 }
 
 func transferCommand() *cobra.Command {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -73,7 +74,7 @@ func connectionClose() *cobra.Command {
 		if *user != "" {
 			closed, err := closeConnectionsOf(ctx, a, *user)
 			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), "%s closed\n", count(closed, "connection"))
+				fmt.Fprintf(c.OutOrStdout(), "%s closed\n", units.Count(closed, "connection"))
 			}
 			return err
 		}

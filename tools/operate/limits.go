@@ -39,7 +39,7 @@ func limitCommands() []*cobra.Command {
 		return printTable(c.OutOrStdout(), append(hosts, users...), text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
 	})
 	set := limitChange("set LIMIT NUMBER", "set a limit for a virtual host or a user", "LIMIT", "NUMBER")
-	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited.\n"
+	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited. Bytes may have a unit, as in 10MB.\n"
 	for _, l := range limitNames {
 		set.Long += "\n  " + l.name + ": " + l.about
 	}

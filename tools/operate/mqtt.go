@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -179,7 +180,7 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 			return printJSON(c.OutOrStdout(), answer)
 		}
 		d := api.As[api.MQTTDeletion](answer)
-		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted\n", count(d.Deleted, item), onlyIf(*dryRun, "would be "))
+		fmt.Fprintf(c.OutOrStdout(), "%s %sdeleted\n", units.Count(d.Deleted, item), onlyIf(*dryRun, "would be "))
 		noteSkipped(c, d.Skipped, item)
 		if d.Refused > 0 {
 			return fmt.Errorf("no permission to delete %d more", d.Refused)

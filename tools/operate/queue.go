@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -184,7 +185,7 @@ func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode
 		fmt.Fprintln(c.ErrOrStderr(), "The queue has no ready messages.")
 	}
 	for _, m := range all {
-		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"),
+		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %s%s\n", m.text("exchange"), m.text("routing_key"), units.Count(int(m.number("payload_bytes")), "byte"),
 			onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")+onlyIf(m.flag("redelivered"), ", redelivered"))
 		if p := compact(m.at("properties")); p != "" {
 			fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -62,7 +63,7 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *client, na
 	if err := printTable(c.OutOrStdout(), queues, text("NAME", "name"), number("MESSAGES", "messages"), number("CONSUMERS", "consumers")); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", count(len(queues), "queue"))
+	_, err = fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", units.Count(len(queues), "queue"))
 	return err
 }
 
@@ -105,7 +106,7 @@ func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *c
 // noteSkipped reports the matches that a deletion leaves out.
 func noteSkipped(c *cobra.Command, n int, item string) {
 	if n > 0 {
-		note(c, "Skipped %s that the dry run did not show. Repeat the command to delete all matches.", count(n, item))
+		note(c, "Skipped %s that the dry run did not show. Repeat the command to delete all matches.", units.Count(n, item))
 	}
 }
 
@@ -129,6 +130,6 @@ func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *clie
 		}
 		deleted++
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s deleted\n", count(deleted, "queue"))
+	fmt.Fprintf(c.OutOrStdout(), "%s deleted\n", units.Count(deleted, "queue"))
 	return result
 }

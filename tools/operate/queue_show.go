@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -58,7 +59,7 @@ func describe(q object, past *chart) string {
 	if isStream { // consuming does not remove its messages
 		depth = "stored"
 	}
-	line(depth, "%s, %s", messages(int(q.number("messages_ready"))), size(q.number("message_bytes_ready")))
+	line(depth, "%s, %s", messages(int(q.number("messages_ready"))), units.RoundSize(q.number("message_bytes_ready")))
 	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
 	waiting, own := api.As[api.WaitingCounts](q), api.As[api.QueueDetails](q["millrace"])
 	for i, n := range byWaitState(waiting) {
@@ -67,7 +68,7 @@ func describe(q object, past *chart) string {
 		}
 	}
 	if n := waiting.BlockedGroups; n > 0 {
-		line("blocked", "%s", count(n, "group"))
+		line("blocked", "%s", units.Count(n, "group"))
 	}
 	if n := int(q.number("messages_deduplicated")); n > 0 {
 		line("deduplicated", "%s since startup", messages(n))
@@ -89,7 +90,7 @@ func describe(q object, past *chart) string {
 		line("oldest", "%s ago", duration(*own.OldestAge))
 	}
 	if n := own.HeadReturns; n > 0 {
-		line("next message", "requeued %s", count(n, "time"))
+		line("next message", "requeued %s", units.Count(n, "time"))
 	}
 	if own.EmptyIn != nil && !isStream {
 		line("empty in", "%s at this rate", duration(*own.EmptyIn))

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -97,7 +98,7 @@ const previewBytes = 40
 func bodyPreview(m waitingRow) string {
 	switch {
 	case m.PayloadEncoding != "string":
-		return "(" + size(m.PayloadBytes) + ")"
+		return "(" + units.RoundSize(m.PayloadBytes) + ")"
 	case m.PayloadBytes > previewBytes:
 		return m.Payload + "…"
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -73,7 +74,7 @@ func describeUndo(u api.Undo) []string {
 		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
 	if ms := u.QueueExpires; ms > 0 {
-		lines = append(lines, fmt.Sprintf("  the queue expires again if it is unused for %v", time.Duration(ms)*time.Millisecond))
+		lines = append(lines, fmt.Sprintf("  the queue expires again if it is unused for %v", units.Duration(time.Duration(ms)*time.Millisecond)))
 	}
 	copies := "dead letters"
 	switch u.Kind {
@@ -107,7 +108,7 @@ func describeUndo(u api.Undo) []string {
 }
 
 func toRestore(r api.QueueRestore) string {
-	return fmt.Sprintf("  to restore: %s, %s", messages(r.Messages), size(float64(r.Bytes)))
+	return fmt.Sprintf("  to restore: %s, %s", messages(r.Messages), units.RoundSize(r.Bytes))
 }
 
 // tally is a count and its label.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -49,12 +50,12 @@ func statusText(o, n object) string {
 	line("messages", "%s", depthText(o))
 	line("rates", "%s published, %s delivered, %s acked per second", o.rate("message_stats.publish"), o.rate("message_stats.deliver_get"), o.rate("message_stats.ack"))
 	t := api.As[api.ObjectTotals](o["object_totals"])
-	line("totals", "%s, %s, %s, %s, %s", count(t.Queues, "queue"), count(t.Exchanges, "exchange"),
-		count(t.Connections, "connection"), count(t.Channels, "channel"), count(t.Consumers, "consumer"))
+	line("totals", "%s, %s, %s, %s, %s", units.Count(t.Queues, "queue"), units.Count(t.Exchanges, "exchange"),
+		units.Count(t.Connections, "connection"), units.Count(t.Channels, "channel"), units.Count(t.Consumers, "consumer"))
 	memoryAlarm := onlyIf(n.flag("mem_alarm"), "; ALARM: publishers are blocked")
 	diskAlarm := onlyIf(n.flag("disk_free_alarm"), "; ALARM: publishers are blocked until you free up space in "+terminal.Safe(n.text("db_dir")))
-	line("memory", "%s used; limit %s%s", size(n.number("mem_used")), size(n.number("mem_limit")), memoryAlarm)
-	line("disk", "%s free; minimum %s%s", size(n.number("disk_free")), size(n.number("disk_free_limit")), diskAlarm)
+	line("memory", "%s used; limit %s%s", units.RoundSize(n.number("mem_used")), units.RoundSize(n.number("mem_limit")), memoryAlarm)
+	line("disk", "%s free; minimum %s%s", units.RoundSize(n.number("disk_free")), units.RoundSize(n.number("disk_free_limit")), diskAlarm)
 	if s := api.As[*api.BackupSummary](o["millrace_backup"]); s != nil {
 		line("backup", "%s", backupText(s))
 	}
@@ -90,7 +91,7 @@ func clusterSummary(overview object) string {
 	}
 	lead := "leader " + terminal.Safe(s.Leader)
 	if s.Groups > 1 {
-		lead = count(s.Groups, "group")
+		lead = units.Count(s.Groups, "group")
 	}
 	return fmt.Sprintf("%s; %d of %d nodes are up, %d may fail", lead, s.Running, s.Nodes, max(0, s.MayFail))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -90,15 +91,7 @@ func rateText(perSecond float64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(perSecond, 'f', 1, 64), ".0")
 }
 
-// count puts a number before a noun with a regular plural.
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-func messages(n int) string { return count(n, "message") }
+func messages(n int) string { return units.Count(n, "message") }
 
 func wide[T any](c column[T]) column[T] { c.extra = true; return c }
 
@@ -213,29 +206,7 @@ func shortened(text string, width int) string {
 	return text + "…"
 }
 
-// duration formats seconds for people.
+// duration formats measured seconds.
 func duration(seconds float64) string {
-	d := time.Duration(seconds * float64(time.Second))
-	switch {
-	case d < time.Minute:
-		return d.Round(time.Second).String()
-	case d < 48*time.Hour:
-		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
-	}
-	return fmt.Sprintf("%d days", int(d.Hours()/24))
-}
-
-// size formats a number of bytes for people.
-func size(n float64) string {
-	const unit = 1000
-	for _, name := range []string{"B", "kB", "MB", "GB", "TB"} {
-		if n < unit || name == "TB" {
-			if name == "B" || n >= 100 {
-				return fmt.Sprintf("%.0f %s", n, name)
-			}
-			return fmt.Sprintf("%.1f %s", n, name)
-		}
-		n /= unit
-	}
-	return ""
+	return units.RoundDuration(time.Duration(seconds * float64(time.Second)).Round(time.Second))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -230,7 +231,7 @@ func describeTransaction(t api.Transaction) string {
 	line("user", "%s", t.User)
 	line("prepared", "%s, record %d", t.PreparedAt, t.Record)
 	if n := t.Messages; n > 0 {
-		line("publishes", "%s, %s", messages(n), size(float64(t.Bytes)))
+		line("publishes", "%s, %s", messages(n), units.RoundSize(t.Bytes))
 	}
 	if n := t.Acks; n > 0 {
 		line("acks", "%s", messages(n))

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -71,7 +72,7 @@ func (r *Renderer) human(e *Entry) {
 	case segment.KindTopologySnapshot:
 		var entries []any
 		if entries, err = decodeCatalogue(e.Record.Payload()); err == nil {
-			r.printf("  %d entries\n", len(entries))
+			r.printf("  %s\n", units.Count(len(entries), "entry"))
 			const few = 20 // for who looks; a pipe gets all
 			for i, entry := range entries {
 				if r.cfg.Width > 0 && i == few {
@@ -144,7 +145,7 @@ func (r *Renderer) route(e *Entry, p *segment.Publish, flags segment.Flags, queu
 		}
 		r.print(safe(r.queueName(id)))
 	}
-	r.print("; " + bytesText(len(p.Body)))
+	r.print("; " + units.Count(len(p.Body), "byte"))
 	if flags&segment.FlagAMQP1 != 0 {
 		r.print(", AMQP 1.0")
 	}
@@ -198,7 +199,7 @@ func (r *Renderer) humanBody(p *segment.Publish, flags segment.Flags) {
 		r.dump(octets, "    ")
 	}
 	if left > 0 {
-		r.printf("    … %s more\n", bytesText(left))
+		r.printf("    … %s more\n", units.Count(left, "byte"))
 	}
 }
 
@@ -256,7 +257,7 @@ func (r *Renderer) humanSet(e *Entry) error {
 	if err != nil {
 		return err
 	}
-	r.printf("  %d: %d queues:", id, len(queues))
+	r.printf("  %d: %s:", id, units.Count(len(queues), "queue"))
 	for _, q := range queues {
 		r.print(" " + safe(r.queueName(q)))
 	}
@@ -309,7 +310,7 @@ func (r *Renderer) hex(e *Entry) {
 		octets, left = octets[:most], len(octets)-most
 	}
 	if r.dump(octets, ""); left > 0 {
-		r.printf("… %s more\n", bytesText(left))
+		r.printf("… %s more\n", units.Count(left, "byte"))
 	}
 }
 
@@ -322,13 +323,6 @@ func (r *Renderer) dump(octets []byte, indent string) {
 	for line := range strings.Lines(hex.Dump(octets)) {
 		r.print(indent + line)
 	}
-}
-
-func bytesText(n int) string {
-	if n == 1 {
-		return "1 byte"
-	}
-	return strconv.Itoa(n) + " bytes"
 }
 
 // safe is text that does nothing to a terminal.

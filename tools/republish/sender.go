@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/message/xnative"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -465,7 +466,7 @@ func (s *Sender) Finish(ctx context.Context) (Result, error) {
 	s.unhook()
 	s.hangUp()
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("%d messages were not confirmed in time", len(s.waiting))
+		err = fmt.Errorf("%s not confirmed in time", units.Count(len(s.waiting), "message"))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

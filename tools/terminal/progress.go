@@ -47,7 +47,7 @@ func newProgress(t Terminal, what string, total int64, unit Unit) *Progress {
 		progressbar.OptionClearOnFinish(),
 	}
 	if unit == Bytes {
-		options = append(options, progressbar.OptionShowBytes(true), progressbar.OptionUseIECUnits(true))
+		options = append(options, progressbar.OptionShowBytes(true))
 	} else {
 		options = append(options, progressbar.OptionShowIts(), progressbar.OptionSetItsString(string(unit)))
 	}

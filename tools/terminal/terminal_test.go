@@ -26,7 +26,7 @@ func TestProgressTellsHowFarItIs(t *testing.T) {
 	for want, p := range map[string]struct {
 		total int64
 		unit  Unit
-	}{"2.0/4.0 MiB": {4 << 20, Bytes}, "messages/": {4 << 20, Messages}, "records/": {-1, Records}} {
+	}{"2.1/4.2 MB": {4 << 20, Bytes}, "messages/": {4 << 20, Messages}, "records/": {-1, Records}} {
 		var b strings.Builder
 		bar := newProgress(Terminal{Writer: &b, fd: 0}, "export", p.total, p.unit)
 		bar.Add(2 << 20)

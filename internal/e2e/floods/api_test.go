@@ -79,11 +79,11 @@ func TestAPIRefusesWhatIsTooLarge(t *testing.T) {
 		status                   int
 		want                     string
 	}{
-		{flooder, "PUT", "/queues/flooder/q", `{"arguments":{"a":` + objects(2_900_000) + `}}`, 413, "1 MiB"},
+		{flooder, "PUT", "/queues/flooder/q", `{"arguments":{"a":` + objects(2_900_000) + `}}`, 413, "1MiB"},
 		{flooder, "PUT", "/queues/flooder/q", `{"arguments":{"a":` + objects(100_000) + `}}`, 413, "20000 JSON values"},
 		{flooder, "POST", flooderPublishes, `{"a":` + objects(2_900_000) + `}`, 413, "20000 JSON values"},
 		{"guest", "POST", "/definitions", `{"queues":` + objects(2_900_000) + `}`, 413, "--memory-limit"},
-		{flooder, "PUT", "/global-parameters/p", `{"value":"` + strings.Repeat("<", 500_000) + `"}`, 400, "1 MiB in total"},
+		{flooder, "PUT", "/global-parameters/p", `{"value":"` + strings.Repeat("<", 500_000) + `"}`, 400, "1MiB in total"},
 		{flooder, "GET", "/queues?use_regex=true&name=" + url.QueryEscape(strings.Repeat(`\pL{1000}`, 400)), "", 400, "5000 elements"},
 		{flooder, "GET", "/queues?name=" + strings.Repeat("x", 100<<10), "", 431, "Too Large"},
 	} {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -76,7 +77,7 @@ func (f *field) UnmarshalJSON(data []byte) error {
 		return json.Unmarshal(data, &f.value)
 	}
 	if len(data) > ordinaryBody {
-		return tooLarge("only string fields may be larger than %s", sizeText(ordinaryBody))
+		return tooLarge("only string fields may be larger than %s", units.Size(ordinaryBody))
 	}
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()

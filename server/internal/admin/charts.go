@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
 
@@ -33,7 +33,7 @@ func (r *request) chart(ofHosts bool, read func(age time.Duration) (*timeline.Hi
 	seconds := 600
 	if text := r.URL.Query().Get("age"); text != "" {
 		var err error
-		if seconds, err = strconv.Atoi(text); err != nil || seconds < 1 || seconds > longest {
+		if seconds, err = parseSeconds(text); err != nil || seconds < 1 || seconds > longest {
 			return nil, badRequest(fmt.Sprintf("age must be a number of seconds from 1 to %d", longest))
 		}
 	}
@@ -80,21 +80,21 @@ func addMarks(c *api.Chart, at int64, e *timeline.Events, ofHosts bool) {
 	}
 	var consumers []string
 	if n := e[timeline.Joined]; n > 0 {
-		consumers = append(consumers, monitor.Counted(n, "consumer")+" started")
+		consumers = append(consumers, units.Count(n, "consumer")+" started")
 	}
 	if n := e[timeline.Left]; n > 0 {
-		consumers = append(consumers, monitor.Counted(n, "consumer")+" stopped")
+		consumers = append(consumers, units.Count(n, "consumer")+" stopped")
 	}
 	if consumers != nil {
 		add("consumers", strings.Join(consumers, ", "))
 	}
 	if n := e[timeline.Policies]; n > 0 && ofHosts {
-		add("policy", "Policy changed for "+monitor.Counted(n, "queue"))
+		add("policy", "Policy changed for "+units.Count(n, "queue"))
 	} else if n > 0 {
 		add("policy", "Policy changed")
 	}
 	if n := e[timeline.Purged]; n > 0 {
-		add("purge", "Purged "+monitor.Counted(n, "message"))
+		add("purge", "Purged "+units.Count(n, "message"))
 	}
 }
 

@@ -68,7 +68,7 @@ func getMessages(r *request) (any, error) {
 		return nil, err
 	}
 	b.need("count", "encoding")
-	count, truncate := b.number("count", 1), b.number("truncate", -1)
+	count, truncate := b.number("count", 1), b.size("truncate", -1)
 	name := b.text("ackmode")
 	if name == "" {
 		name = "ack_requeue_true"

@@ -81,8 +81,8 @@ func TestBodyLimits(t *testing.T) {
 		want               string
 	}{
 		{"PUT", "/api/queues/%2F/a", strings.Repeat(" ", 1<<20), 201, ""},
-		{"PUT", "/api/queues/%2F/b", strings.Repeat(" ", 1<<20+1), 413, "larger than 1 MiB"},
-		{"POST", "/api/queues/%2F/q/get", strings.Repeat(" ", 64<<10+1), 413, "larger than 64 KiB"},
+		{"PUT", "/api/queues/%2F/b", strings.Repeat(" ", 1<<20+1), 413, "larger than 1MiB"},
+		{"POST", "/api/queues/%2F/q/get", strings.Repeat(" ", 64<<10+1), 413, "larger than 64KiB"},
 		{"PUT", "/api/queues/%2F/b", `{"arguments":{"a":[` + strings.Repeat("0,", 20_000) + `0]}}`, 413, "20000 JSON values"},
 		{"PUT", "/api/exchanges/%2F/x", `{"ignored":"\"` + strings.Repeat(",[", 20_000) + `"}`, 201, ""},
 		{"PUT", "/api/global-parameters/p", `{"value":` + strings.Repeat("[", 200) + strings.Repeat("]", 200) + `}`, 400, "nested"},
@@ -198,7 +198,7 @@ func TestPolicymakersCannotGrowGlobalParametersWithoutBound(t *testing.T) {
 	value := `{"value":"` + strings.Repeat("x", 600<<10) + `"}`
 	f.user = "ann"
 	f.want(201, "PUT", "/api/global-parameters/a", value)
-	if text := f.want(400, "PUT", "/api/global-parameters/b", value); !strings.Contains(text, "limited to 1 MiB") {
+	if text := f.want(400, "PUT", "/api/global-parameters/b", value); !strings.Contains(text, "limited to 1MiB") {
 		t.Errorf("the refusal: %s", text)
 	}
 	f.want(204, "PUT", "/api/global-parameters/a", `{"value":1}`)

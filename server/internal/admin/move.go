@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -102,7 +103,7 @@ func moveMessages(r *request) (any, error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		f := *r.api.failureOf(r, err)
 		if result.Moved > 0 {
-			f.reason = fmt.Sprintf("%v; %d messages were already moved", f.reason, result.Moved)
+			f.reason = fmt.Sprintf("%v; %s already moved", f.reason, units.Count(result.Moved, "message"))
 		}
 		return nil, &f
 	}

@@ -4,12 +4,12 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
@@ -31,8 +31,8 @@ func listMQTTRetained(r *request) (any, error) {
 	query := r.URL.Query()
 	l := &retainedList{truncate: retainedPreview, permits: make(map[string]*access.Cache)}
 	if query.Has("truncate") {
-		var err error
-		if l.truncate, err = strconv.Atoi(query.Get("truncate")); err != nil || l.truncate < 0 || l.truncate > maxRetainedPreview {
+		n, err := units.ParseSize(query.Get("truncate"))
+		if l.truncate = int(n); err != nil || l.truncate > maxRetainedPreview {
 			return nil, badRequest(fmt.Sprintf("truncate must be a number of bytes from 0 to %d", maxRetainedPreview))
 		}
 	}

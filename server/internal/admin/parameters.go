@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
@@ -180,7 +181,7 @@ func checkGlobalBytes(s *access.State, changed access.Parameter) error {
 		}
 	}
 	if total > maxGlobalBytes {
-		return badRequest(fmt.Sprintf("global parameters are limited to %s in total; only an administrator may exceed that", sizeText(maxGlobalBytes)))
+		return badRequest(fmt.Sprintf("global parameters are limited to %s in total; only an administrator may exceed that", units.Size(maxGlobalBytes)))
 	}
 	return nil
 }

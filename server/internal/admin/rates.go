@@ -5,7 +5,6 @@ import (
 	"math"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -79,12 +78,12 @@ const (
 const mostSamples = 500
 
 // rangesOf parses the time ranges of a request: GROUP_age is the length and GROUP_incr the step, in seconds. As in RabbitMQ, a range is
-// ignored unless both are integers.
+// ignored unless both are seconds or durations.
 func rangesOf(query url.Values) (map[string]monitor.Range, error) {
 	var ranges map[string]monitor.Range
 	for _, group := range []string{lengths, messageRates, dataRates} {
-		age, err := strconv.Atoi(query.Get(group + "_age"))
-		step, err2 := strconv.Atoi(query.Get(group + "_incr"))
+		age, err := parseSeconds(query.Get(group + "_age"))
+		step, err2 := parseSeconds(query.Get(group + "_incr"))
 		if err != nil || err2 != nil {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 const (
@@ -61,7 +62,7 @@ func (r *request) raw() ([]byte, error) {
 	var data []byte
 	for size := max(r.ContentLength, 0); ; size = min(max(2*size, 4<<10), limit) {
 		if r.ContentLength > limit || int64(len(data)) > limit {
-			return nil, tooLarge("the body is larger than %s, the limit of this endpoint", sizeText(limit))
+			return nil, tooLarge("the body is larger than %s, the limit of this endpoint", units.Size(limit))
 		}
 		room := int(size) + 1 - len(data) // one more byte, to see the end
 		if err := r.memory.reserve(byteCost * int64(room)); err != nil {
@@ -80,13 +81,6 @@ func (r *request) raw() ([]byte, error) {
 			}
 		}
 	}
-}
-
-func sizeText(bytes int64) string {
-	if bytes < 1<<20 {
-		return fmt.Sprint(bytes>>10, " KiB")
-	}
-	return fmt.Sprint(bytes>>20, " MiB")
 }
 
 // admitJSON refuses a text that would take too much memory once it is decoded, and reserves that memory otherwise.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -321,7 +322,11 @@ func (r *request) limitValue() (int64, error) {
 		return 0, err
 	}
 	b.need("value")
-	n := b.number("value", 0)
+	read := b.number
+	if name := r.names["limit"]; strings.HasSuffix(name, "-bytes") || strings.HasSuffix(name, "-memory") {
+		read = b.size
+	}
+	n := read("value", 0)
 	return n, b.fault
 }
 

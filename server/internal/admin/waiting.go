@@ -76,7 +76,7 @@ func listWaiting(r *request) (any, error) {
 	query, err := waitingQuery(strings.Join(given["state"], ","), given["message_id"], given["record"])
 	after, badAfter := wholeNumber(given, "after", 0)
 	count, badCount := wholeNumber(given, "count", defaultWaiting)
-	truncate, badTruncate := wholeNumber(given, "truncate", -1)
+	truncate, badTruncate := truncation(given, -1)
 	if err := cmp.Or(err, badAfter, badCount, badTruncate); err != nil {
 		return nil, err
 	}

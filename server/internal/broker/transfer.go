@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -94,8 +95,8 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	switch rules := q.Rules(); {
 	case !rules.Rejects:
 	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(length):
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for only %d of %d messages",
-			name, vh.Name, max(rules.MaxLength-int64(length), 0), messages)
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for only %d of %s",
+			name, vh.Name, max(rules.MaxLength-int64(length), 0), units.Count(messages, "message"))
 	case rules.MaxBytes >= 0:
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' rejects messages once it holds %d bytes, and the size of these messages is unknown",
 			name, vh.Name, rules.MaxBytes)

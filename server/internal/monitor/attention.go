@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
@@ -117,14 +118,6 @@ func UrgentFirst(all []Finding) []Finding {
 	return all
 }
 
-// Counted puts a number before a noun with a regular plural.
-func Counted[N int | int64 | uint64](n N, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
-}
-
 func order(f Finding) int {
 	if f.Urgent {
 		return 1
@@ -174,7 +167,7 @@ func parked(all []Queue) []Finding {
 	for _, q := range queues {
 		found = append(found, Finding{
 			Kind: ParkedMessages, VHost: q.VHost, Queue: q.Name,
-			Text:   Counted(q.Waiting.Parked, "message") + " parked after the last retry",
+			Text:   units.Count(q.Waiting.Parked, "message") + " parked after the last retry",
 			Advice: "inspect them with 'millrace queue waiting'; then use 'millrace queue release' or 'millrace queue cancel'",
 		})
 	}
@@ -264,7 +257,7 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 			exchange := cmp.Or(u.Exchange, "(the default exchange)")
 			found = append(found, Finding{
 				Kind: UnroutableKeys, VHost: h.Name, Exchange: new(u.Exchange), Key: new(strings.ToValidUTF8(u.Key, "\uFFFD")),
-				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", Counted(u.Messages, "message"), exchange, u.Key),
+				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", units.Count(u.Messages, "message"), exchange, u.Key),
 				Advice: "bind a queue with this key, or set an alternate exchange; then run 'millrace rescue' to route the messages that are still in the log",
 			})
 		}
@@ -292,7 +285,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 				late = append(late, Finding{
 					Kind: ConsumerTimeout, Urgent: true, VHost: c.VHost, Queue: o.Queue.Name,
 					Text: fmt.Sprintf("channel %d of %s has had an unacked message for %v; the consumer timeout closes it after %v", s.Number, c.Name,
-						(time.Duration(waited) * time.Millisecond).Round(time.Second), time.Duration(o.Timeout)*time.Millisecond),
+						units.RoundDuration(time.Duration(waited)*time.Millisecond), units.Duration(time.Duration(o.Timeout)*time.Millisecond)),
 					Advice: "ack sooner, or raise the queue's x-consumer-timeout",
 				})
 			}
@@ -306,7 +299,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 	}
 	for _, by := range slices.Sorted(maps.Keys(byLimit)) {
 		limited = append(limited, Finding{
-			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", Counted(byLimit[by], "connection"), by),
+			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", units.Count(byLimit[by], "connection"), by),
 			Advice: "'millrace connection ls' lists them; to allow more, raise the limit with 'millrace limits set'",
 		})
 	}
@@ -315,7 +308,7 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 
 // blockedText says how many publishers are blocked, and why; an alarm may have ended just now.
 func blockedText(blocked int, active alarm.Set) string {
-	text := Counted(blocked, "connection") + " blocked from publishing"
+	text := units.Count(blocked, "connection") + " blocked from publishing"
 	if active != 0 {
 		text += ": the broker is " + active.String()
 	}
@@ -327,7 +320,7 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 	n := m.Node()
 	if n.Alarms&alarm.Memory != 0 {
 		found = append(found, Finding{
-			Kind: LowMemory, Urgent: true, Text: fmt.Sprintf("memory alarm: %d MB used, limit %d MB; publishers are blocked", n.Memory/1e6, n.MemoryLimit/1e6),
+			Kind: LowMemory, Urgent: true, Text: fmt.Sprintf("memory alarm: %s used, limit %s; publishers are blocked", units.RoundSize(n.Memory), units.RoundSize(n.MemoryLimit)),
 			Advice: "check for consumers with many unacked messages, or raise --memory-limit",
 		})
 	}

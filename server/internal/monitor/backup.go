@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // A record may wait this long for the backup before that is reported, and before it is urgent. Retries never fix some causes, such as
@@ -45,7 +46,7 @@ func (m *Monitor) backupFindings() []Finding {
 	case s.NewestBaseAge == nil: // the target may have one that could not be listed
 		f.Kind, f.Text = BackupNoBase, "has no known base backup, which a restore needs"
 	case s.OldestUnsentAge != nil && *s.OldestUnsentAge > maxUnsentSeconds:
-		f.Kind, f.Text = BackupBehind, fmt.Sprintf("is %v behind", time.Duration(*s.OldestUnsentAge)*time.Second)
+		f.Kind, f.Text = BackupBehind, fmt.Sprintf("is %v behind", units.RoundDuration(time.Duration(*s.OldestUnsentAge)*time.Second))
 	case s.Problem != "":
 		f.Kind, f.Text = BackupFault, "is failing"
 	default:
@@ -54,7 +55,7 @@ func (m *Monitor) backupFindings() []Finding {
 	f.Urgent = s.Stopped || s.OldestUnsentAge != nil && *s.OldestUnsentAge > urgentUnsentSeconds
 	f.Text = fmt.Sprintf("the backup to %s %s", s.Target, f.Text)
 	if s.NewestRecordAge != nil {
-		f.Text += fmt.Sprintf("; its newest record is %v old", time.Duration(*s.NewestRecordAge)*time.Second)
+		f.Text += fmt.Sprintf("; its newest record is %v old", units.RoundDuration(time.Duration(*s.NewestRecordAge)*time.Second))
 	}
 	if s.Problem != "" {
 		f.Text += "; cause: " + s.Problem

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -118,9 +119,9 @@ func (b *Bridge) finding(now time.Time) (Finding, bool) {
 	if b.Kind != bridge.Shovel {
 		name = fmt.Sprintf("the link of %s %q to upstream %q", b.Kind, b.Local, b.Name)
 	}
-	failure := fmt.Sprintf("%s has been %s for %v", name, b.State, max(now.Sub(b.Since).Round(time.Second), time.Second))
+	failure := fmt.Sprintf("%s has been %s for %v", name, b.State, units.RoundDuration(max(now.Sub(b.Since).Round(time.Second), time.Second)))
 	if b.Backlog > 0 {
-		failure += fmt.Sprintf(", with %s waiting", Counted(b.Backlog, "message"))
+		failure += fmt.Sprintf(", with %s waiting", units.Count(b.Backlog, "message"))
 	}
 	failure += ": " + b.Cause
 	switch {

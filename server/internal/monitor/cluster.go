@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // Cluster is the part of a cluster.Node that views read.
@@ -121,12 +122,12 @@ func memberFinding(m *api.MemberStatus) (Finding, bool) {
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s is not responding", m.Name)
 		f.Advice = "start it, or check the network; if its disk is lost, start it with an empty data folder"
 	case m.DiskFull:
-		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s is out of disk space: %d MB free", m.Name, m.DiskFree/1e6)
+		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s is out of disk space: %s free", m.Name, units.RoundSize(m.DiskFree))
 		f.Advice = "free up space on its disk, or start it with an empty data folder on a larger disk"
 	case m.Receiving:
 		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is receiving a copy of the data folder", m.Name), catchUp
 	case !m.CaughtUp:
-		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is behind the leader by %d records", m.Name, m.Lag), catchUp
+		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is behind the leader by %s", m.Name, units.Count(m.Lag, "record")), catchUp
 	default:
 		return f, false
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 
@@ -51,7 +52,7 @@ func (m *Monitor) diskFills(n Node) (Finding, bool) {
 	if n.Alarms&alarm.Disk != 0 {
 		return Finding{
 			Kind: DiskFills, Urgent: true, Advice: advice,
-			Text: fmt.Sprintf("disk alarm: %d MB free in %s, minimum %d MB; publishers are blocked", n.DiskFree/1e6, n.Folder, n.DiskFreeLimit/1e6),
+			Text: fmt.Sprintf("disk alarm: %s free in %s, minimum %s; publishers are blocked", units.RoundSize(n.DiskFree), n.Folder, units.RoundSize(n.DiskFreeLimit)),
 		}, true
 	}
 	left, fills := m.DiskLeft(n)
@@ -59,6 +60,6 @@ func (m *Monitor) diskFills(n Node) (Finding, bool) {
 		return Finding{}, false
 	}
 	return Finding{
-		Kind: DiskFills, Urgent: left < time.Hour, Text: fmt.Sprintf("the disk will be full in %v at the current rate", left.Round(time.Minute)), Advice: advice,
+		Kind: DiskFills, Urgent: left < time.Hour, Text: fmt.Sprintf("the disk will be full in %v at the current rate", units.RoundDuration(left.Round(time.Minute))), Advice: advice,
 	}, true
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -32,7 +33,7 @@ func (m *Monitor) heldByHeader(h *state.Host, q *queue.Queue) []Finding {
 	}
 	return []Finding{{
 		Kind: HeldByHeader, VHost: h.Name,
-		Text:   Counted(n, "message") + " held because of the header x-transaction-id, and no client commits them",
+		Text:   units.Count(n, "message") + " held because of the header x-transaction-id, and no client commits them",
 		Advice: "if it is a tracing header, run '" + h.IgnoreCommand(message.HeaderTransactionID) + "'",
 	}}
 }

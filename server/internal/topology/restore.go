@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -112,8 +113,8 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
 	case m.Count > 0 && !q.Admits(m.Count, m.Bytes):
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
-			"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %s (%d bytes), and rejects "+
+			"messages over its limits; raise the limits first", q.Name, h.Name, units.Count(m.Count, "more message"), m.Bytes)
 	}
 	return nil
 }

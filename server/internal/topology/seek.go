@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -140,8 +141,8 @@ func (h *Host) checkRoom(q *queue.Queue, r *state.Restore, leaving *past.Leaving
 	case r.Cause == state.Undo:
 		advice = "consume some messages first"
 	}
-	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes); "+
-		"raise its length limits or %s", q.Name, h.Name, m.Count, m.Bytes, advice)
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %s (%d bytes); "+
+		"raise its length limits or %s", q.Name, h.Name, units.Count(m.Count, "more message"), m.Bytes, advice)
 }
 
 func (h *Host) setSeeking(q *queue.Queue, phase queue.SeekPhase) {

@@ -428,7 +428,7 @@ func (e *explanation) notes() (notes []string) {
 		}
 	}
 	if noted > few {
-		notes = append(notes, fmt.Sprintf("%d more queues have no name in the log or do not survive a restart.", noted-few))
+		notes = append(notes, fmt.Sprintf("More queues that have no name in the log or do not survive a restart: %d.", noted-few))
 	}
 	return notes
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -239,9 +240,9 @@ func narrowTable(files []fileLine, total fileLine, width int) string {
 	line := func(generation, first string, bytes int64, u *fileUse, from string) {
 		live, dead, retained := "", "", "" // as with --quick
 		if u != nil {
-			live, dead, retained = rounded(u.Live), rounded(u.Dead), rounded(u.Retained)
+			live, dead, retained = units.RoundSize(u.Live), units.RoundSize(u.Dead), units.RoundSize(u.Retained)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, rounded(bytes), live, dead, retained, from, u.pins())
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t  %s\n", generation, first, units.RoundSize(bytes), live, dead, retained, from, u.pins())
 	}
 	for _, f := range files {
 		line(f.Generation, fmt.Sprint(f.First), f.Bytes, f.fileUse, f.From.UTC().Format("01-02 15:04"))
@@ -251,19 +252,6 @@ func narrowTable(files []fileLine, total fileLine, width int) string {
 	rows := trimLines(text.String())
 	last, _, _ := strings.Cut(rows, "held by")
 	return terminal.FoldTable(rows, width, len(last))
-}
-
-// rounded formats a size with at most five digits.
-func rounded(bytes int64) string {
-	const step = 1024
-	if bytes < 10*step {
-		return fmt.Sprint(bytes)
-	}
-	units, at := "KMGTPE", 0
-	for bytes /= step; bytes >= 10*step; bytes /= step {
-		at++
-	}
-	return fmt.Sprintf("%d%ciB", bytes, units[at])
 }
 
 // trimLines removes the spaces at the end of each line.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -47,14 +48,13 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
 	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
 	limit := c.Flags().Int("limit", 10, "show at most this many messages, oldest first; 0 shows all")
-	var over durationFlag
-	c.Flags().Var(&over, "depth", "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
+	over := c.Flags().Duration("depth", 0, "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		m, err := logscan.ParsePosition(*at, time.Now())
 		if err != nil {
 			return err
 		}
-		return showQueue(c, *data, args[0], *host, m, o, *limit, *counts, time.Duration(over))
+		return showQueue(c, *data, args[0], *host, m, o, *limit, *counts, over.Abs())
 	}
 	return c
 }
@@ -248,7 +248,7 @@ func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Rendere
 		_ = display.Printf(out, "… %s more; --limit 0 shows all\n", display.Count(left, "message"))
 	}
 	if gone > 0 {
-		display.Warn(c, "%d messages could not be shown: they were removed in the meantime, or are damaged", gone)
+		display.Warn(c, "%s could not be shown: removed in the meantime, or damaged", units.Count(gone, "message"))
 	}
 	return nil
 }

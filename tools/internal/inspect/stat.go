@@ -16,7 +16,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/selection"
-	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 )
 
 // groupings are the values of --by.
@@ -49,30 +48,10 @@ those of log cat.`,
 	command.List(c, "by", groupings...)
 	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
 	c.Flags().IntVar(&f.top, "top", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
-	c.Flags().Var((*durationFlag)(&f.bucket), "bucket", "`time` covered by one line of the chart (default: about twenty lines in total)")
+	c.Flags().DurationVar(&f.bucket, "bucket", 0, "`time` covered by one line of the chart (default: about twenty lines in total)")
 	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, selected, f) }
 	return c
-}
-
-// durationFlag is a duration flag that also accepts days.
-type durationFlag time.Duration
-
-// Set implements pflag.Value.
-func (l *durationFlag) Set(text string) error {
-	d, err := timeflag.Duration(text)
-	*l = durationFlag(d)
-	return err
-}
-
-// Type implements pflag.Value.
-func (l *durationFlag) Type() string { return "duration" }
-
-func (l *durationFlag) String() string {
-	if *l == 0 {
-		return ""
-	}
-	return time.Duration(*l).String()
 }
 
 func (f *statFlags) check() error {
@@ -84,7 +63,7 @@ func (f *statFlags) check() error {
 	if f.words < 1 {
 		return command.Usagef("--words %d must be at least 1", f.words)
 	}
-	if f.bucket < 0 || f.bucket > 0 && f.bucket < time.Millisecond {
+	if f.bucket > 0 && f.bucket < time.Millisecond {
 		return command.Usagef("--bucket %s must be at least 1ms", f.bucket)
 	}
 	return nil
@@ -92,6 +71,7 @@ func (f *statFlags) check() error {
 
 // stat counts and prints the totals.
 func stat(c *cobra.Command, data string, selected *selection.Selection, f statFlags) error {
+	f.bucket = f.bucket.Abs() // as in --since, a minus sign means nothing
 	if err := f.check(); err != nil {
 		return err
 	}

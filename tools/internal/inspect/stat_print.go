@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/render"
@@ -123,7 +123,7 @@ func (t *totals) printChart(b *strings.Builder, out terminal.Terminal) {
 	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "messages\tper second\t  in %s from\n", shortDuration(periods[0].width))
+	fmt.Fprintf(w, "messages\tper second\t  in %s from\n", units.Duration(periods[0].width))
 	for _, p := range periods {
 		fmt.Fprintf(w, "%d\t%s\t  %s\n", p.Messages, perSecond(p), p.from.Format(render.TimeFormat))
 	}
@@ -166,18 +166,6 @@ func perSecond(p period) string {
 		return fmt.Sprintf("%.2f", rate)
 	}
 	return fmt.Sprintf("%.0f", rate)
-}
-
-// shortDuration is a duration without the zeros at its end: 5m and not 5m0s.
-func shortDuration(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }
 
 // writeTable writes a table and dims its heading.

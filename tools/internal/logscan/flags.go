@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -42,7 +43,7 @@ func SelectionFlags(c *cobra.Command) *selection.Selection {
 func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
 	if n, err := filter.Failed(); n > 0 {
 		first, _, _ := strings.Cut(err.Error(), "\n") // the other lines repeat the expression
-		display.Warn(c, "--where failed for %d records, which were skipped; first error: %s", n, first)
+		display.Warn(c, "--where failed for %s (skipped); first error: %s", units.Count(n, "record"), first)
 	}
 	return filter.Err()
 }

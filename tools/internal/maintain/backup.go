@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -69,7 +70,7 @@ The backup is complete when ` + manifestName + " exists.",
 		if *asJSON {
 			return display.JSON(out, m)
 		}
-		err = display.Printf(out, "%s: records %d to %d in %d files, %d bytes\n", name, m.First, m.Last, len(m.Files), m.bytes())
+		err = display.Printf(out, "%s: records %d to %d in %s, %d bytes\n", name, m.First, m.Last, units.Count(len(m.Files), "file"), m.bytes())
 		return errors.Join(err, m.showGroups(out))
 	}
 	return c

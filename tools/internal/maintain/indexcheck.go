@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -42,7 +43,8 @@ type indexReport struct {
 func (report *indexReport) summary() string {
 	switch {
 	case report.State == indexChecked && len(report.Faults) == 0:
-		return fmt.Sprintf("index: %d queues, %d messages, same as in the log\n", report.Queues, report.Messages)
+		return fmt.Sprintf("index: %s, %s, same as in the log\n",
+			units.Count(report.Queues, "queue"), units.Count(report.Messages, "message"))
 	case report.State == indexInUse:
 		return "index: not checked, because a broker is running\n"
 	case report.State == indexMissing:
@@ -250,7 +252,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexV
 		q, seen := reader.Topology.Queue(id), v.queues[id]
 		if n := seen.lsns.GetCardinality(); (q == nil || !q.Exists()) && seen.stored && n > 0 {
 			report.Faults = append(report.Faults, indexFault{
-				Path: dir, Queue: id, Reason: fmt.Sprintf("the index has %d messages for it, but the log has no such queue", n),
+				Path: dir, Queue: id, Reason: fmt.Sprintf("the index has %s for it, but the log has no such queue", units.Count(n, "message")),
 			})
 		}
 	}
@@ -283,10 +285,10 @@ func differences(t *history.Topology, q *history.Queue, held *history.Held, seen
 		}
 	}
 	if missing := roaring64.AndNot(kept, seen.lsns); !missing.IsEmpty() {
-		reasons = append(reasons, fmt.Sprintf("%d messages are in the log but not in the index: %s", missing.GetCardinality(), recordsOf(missing)))
+		reasons = append(reasons, fmt.Sprintf("%s in the log but not in the index: %s", units.Count(missing.GetCardinality(), "message"), recordsOf(missing)))
 	}
 	if extra := roaring64.AndNot(seen.lsns, roaring64.Or(logged, &seen.transient)); !extra.IsEmpty() {
-		reasons = append(reasons, fmt.Sprintf("%d messages are in the index but not in the log: %s", extra.GetCardinality(), recordsOf(extra)))
+		reasons = append(reasons, fmt.Sprintf("%s in the index but not in the log: %s", units.Count(extra.GetCardinality(), "message"), recordsOf(extra)))
 	}
 	return reasons
 }

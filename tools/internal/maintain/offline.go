@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -80,8 +81,9 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 				"records_read": done.Records, "records_kept": done.Survivors,
 			})
 		}
-		return display.Printf(out, "%s: %d bytes in %d files before, %d bytes in %d files now; %d records read, %d kept\n",
-			logscan.LogDir(*data), done.BytesBefore, done.FilesBefore, done.BytesAfter, done.FilesAfter, done.Records, done.Survivors)
+		return display.Printf(out, "%s: %d bytes in %s before, %d bytes in %s now; %s read, %d kept\n",
+			logscan.LogDir(*data), done.BytesBefore, units.Count(done.FilesBefore, "file"), done.BytesAfter, units.Count(done.FilesAfter, "file"),
+			units.Count(done.Records, "record"), done.Survivors)
 	}
 	return c
 }
@@ -117,7 +119,8 @@ a restart, this deletes queues that do not survive one.`,
 		if done.Aside != "" {
 			_ = display.Printf(out, "old index kept as %s\n", done.Aside)
 		}
-		return display.Printf(out, "index rebuilt: %d queues, %d messages, %d records replayed\n", done.Queues, done.Messages, done.Replayed)
+		return display.Printf(out, "index rebuilt: %s, %s, %s replayed\n",
+			units.Count(done.Queues, "queue"), units.Count(done.Messages, "message"), units.Count(done.Replayed, "record"))
 	}
 	return c
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/owner"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal"
@@ -98,7 +99,8 @@ func (v *verification) rebuild(aside string, checked indexReport) error {
 	}
 	r := repairLine{
 		Kind: "index", File: filepath.Join(v.data, "index"), Kept: done.Messages,
-		text: fmt.Sprintf("%s: rebuilt: %d queues, %d messages", filepath.Join(v.data, "index"), done.Queues, done.Messages),
+		text: fmt.Sprintf("%s: rebuilt: %s, %s",
+			filepath.Join(v.data, "index"), units.Count(done.Queues, "queue"), units.Count(done.Messages, "message")),
 	}
 	if done.Aside != "" {
 		if err := os.MkdirAll(aside, 0o750); err != nil {
@@ -127,8 +129,8 @@ func describeRepair(m wal.Repaired) repairLine {
 	case m.Lost < 0:
 		r.text = fmt.Sprintf("%s: unreadable, records %d to %d are lost; moved to %s", m.Path, m.From, m.To, m.Aside)
 	default:
-		r.text = fmt.Sprintf("%s: repaired as %s: %d records kept, %d lost; the damaged one was moved to %s",
-			m.Path, filepath.Base(m.Instead), m.Kept, m.Lost, m.Aside)
+		r.text = fmt.Sprintf("%s: repaired as %s: %s kept, %d lost; the damaged one was moved to %s",
+			m.Path, filepath.Base(m.Instead), units.Count(m.Kept, "record"), m.Lost, m.Aside)
 	}
 	return r
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -139,7 +140,8 @@ func (v *verification) printReport(report wal.Report, checked indexReport) (err 
 	line(verifyLine{
 		Kind: "summary", Segments: &segments, Records: &report.Records, Faults: &faults,
 		Index: checked.State, Queues: checked.Queues, Messages: checked.Messages,
-	}, "%s%d segments, %d records, %d faults", checked.summary(), segments, report.Records, faults)
+	}, "%s%s, %s, %s",
+		checked.summary(), units.Count(segments, "segment"), units.Count(report.Records, "record"), units.Count(faults, "fault"))
 	if err != nil && v.asJSON { // with text, the exit code only says whether there are faults
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -194,7 +195,8 @@ func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error)
 		})
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "%d messages, %d payload bytes: confirmed by %s\n", r.Messages, r.BodyBytes, terminal.Safe(d.target()))
+	fmt.Fprintf(&text, "%s, %s: confirmed by %s\n",
+		units.Count(r.Messages, "message"), units.Count(r.BodyBytes, "payload byte"), terminal.Safe(d.target()))
 	if failed != nil && r.Last != 0 {
 		fmt.Fprintf(&text, "confirmed up to record %d\n", r.Last)
 	}
@@ -202,7 +204,7 @@ func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error)
 		fmt.Fprintf(&text, "not routed to any queue: %d to %s\n", r.Unrouted[name], name)
 	}
 	if r.Nowhere > 0 {
-		fmt.Fprintf(&text, "%d messages not sent: they were not routed to any named queue\n", r.Nowhere)
+		fmt.Fprintf(&text, "%s not sent: not routed to any named queue\n", units.Count(r.Nowhere, "message"))
 	}
 	_ = d.printSkipped(&text, r.Letters)
 	if err := printMissingBindings(&text, r.Unbound, d.config.Address.VHost); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -144,7 +145,8 @@ func newArchiveTotals(path string, t archive.Totals) archiveTotals {
 
 // totalsText describes the number, records and times of messages.
 func totalsText(t archive.Totals) string {
-	text := fmt.Sprintf("%d messages, %d payload bytes", t.Messages, t.BodyBytes)
+	text := fmt.Sprintf("%s, %s",
+		units.Count(t.Messages, "message"), units.Count(t.BodyBytes, "payload byte"))
 	if t.First != 0 {
 		text += fmt.Sprintf(", records %d to %d", t.First, t.Last)
 	}

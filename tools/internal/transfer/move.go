@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -232,8 +233,8 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 		moved[mover.from.VHost] += mover.moved
 	}
 	for _, b := range all {
-		if err := display.Printf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
-			terminal.Safe(b.from.String()), moved[b.from.VHost], len(b.queues), terminal.Safe(b.to.String())); err != nil {
+		if err := display.Printf(m.command.OutOrStdout(), "%s: moved %s from %s to %s\n",
+			terminal.Safe(b.from.String()), units.Count(moved[b.from.VHost], "message"), units.Count(len(b.queues), "queue"), terminal.Safe(b.to.String())); err != nil {
 			return err
 		}
 	}

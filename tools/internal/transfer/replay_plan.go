@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/render"
@@ -124,7 +125,7 @@ func (p *plan) print(out io.Writer, d *delivery) error {
 	if err := d.printSkipped(out, p.letters); err != nil || !known {
 		return err
 	}
-	return display.Printf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
+	return display.Printf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", units.RoundDuration(takes))
 }
 
 // duration returns how long a replay takes at a pace, unless that depends on the broker.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -264,7 +265,7 @@ func (s *logSource) finish() error {
 	}
 	_ = logscan.ReportFilter(s.command, s.filter) // each has returned it
 	if missed := s.reader.Missed(); missed > 0 {
-		display.Warn(s.command, "%d records were skipped because the broker removed them in the meantime", missed)
+		display.Warn(s.command, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
 	}
 	return s.reader.Finish()
 }

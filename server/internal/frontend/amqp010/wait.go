@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"
@@ -35,7 +36,7 @@ func (c *conn) HandleWakeup() error {
 	}
 	incomplete := c.assembler.Pending() > 0
 	if check.Stalled || incomplete && c.checked && !check.Waited {
-		text := fmt.Sprintf("the rest of a command did not arrive within %v", c.Config.StallTimeout)
+		text := fmt.Sprintf("the rest of a command did not arrive within %v", units.Duration(c.Config.StallTimeout))
 		return &closeError{code: wire.CloseForced, text: text, final: true}
 	}
 	c.checked = incomplete

@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -53,7 +54,7 @@ func (c *conn) checkStalls() error {
 	}
 	if check.Stalled {
 		c.framingLost = true
-		return amqp.Errorf(amqp.ResourceError, 0, "the rest of a frame did not arrive within %v", timeout)
+		return amqp.Errorf(amqp.ResourceError, 0, "the rest of a frame did not arrive within %v", units.Duration(timeout))
 	}
 	for number, ch := range c.channels {
 		last := ch.checked
@@ -61,7 +62,7 @@ func (c *conn) checkStalls() error {
 			continue
 		}
 		if c.ExpectMore(); ch.checked == last && !check.Waited {
-			return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID, "the rest of a message on channel %d did not arrive within %v", number, timeout)
+			return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID, "the rest of a message on channel %d did not arrive within %v", number, units.Duration(timeout))
 		}
 	}
 	return nil

@@ -41,9 +41,9 @@ func TestMessageThatNeverEndsEndsItsConnection(t *testing.T) {
 		text  string
 		beats bool // keep sending heartbeats, which is possible only between frames
 	}{
-		"without its header": {encode(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}), "the rest of a message on channel 1 did not arrive within 30m0s", true},
-		"within the body":    {whole[:len(whole)-8-(5000-4088)], "the rest of a message on channel 1 did not arrive within 30m0s", true},
-		"within a frame":     {whole[:len(whole)-1], "the rest of a frame did not arrive within 30m0s", false},
+		"without its header": {encode(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}), "the rest of a message on channel 1 did not arrive within 30m", true},
+		"within the body":    {whole[:len(whole)-8-(5000-4088)], "the rest of a message on channel 1 did not arrive within 30m", true},
+		"within a frame":     {whole[:len(whole)-1], "the rest of a frame did not arrive within 30m", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, s *server) {

@@ -2,6 +2,7 @@ package amqp1
 
 import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
@@ -12,7 +13,7 @@ func (c *conn) HandleWakeup() error {
 		return nil
 	}
 	if check.Stalled {
-		if err := c.Fail(wire.Errorf(wire.ResourceLimitExceeded, "the rest of a frame did not arrive within %v", timeout)); err != nil {
+		if err := c.Fail(wire.Errorf(wire.ResourceLimitExceeded, "the rest of a frame did not arrive within %v", units.Duration(timeout))); err != nil {
 			return err
 		}
 		return frontend.ErrEnd
@@ -27,7 +28,7 @@ func (c *conn) HandleWakeup() error {
 			if p.checked = true; !stalled {
 				continue
 			}
-			if err := l.fail(wire.Errorf(wire.ResourceLimitExceeded, "the rest of a message did not arrive within %v", timeout)); err != nil {
+			if err := l.fail(wire.Errorf(wire.ResourceLimitExceeded, "the rest of a message did not arrive within %v", units.Duration(timeout))); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,8 @@
+// Package units reads and writes durations, sizes and counts, so that flags, API parameters and output spell them alike. Every duration
+// and size that it writes, it also reads. Syntax that is stored or defined by others, such as queue arguments and rabbitmq.conf, is not
+// its job.
+//
+//	d, err := units.ParseDuration("1.5 days")
+//	units.Duration(d)      // 1d12h
+//	units.RoundSize(12345) // 12.3 kB
+package units
