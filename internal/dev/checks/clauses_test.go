@@ -9,6 +9,23 @@ import (
 	"testing"
 )
 
+// clausesIn lists the clauses that a table cell names, such as "ACK-01 to 03, TX-04".
+func clausesIn(cell string) (ids []string) {
+	for _, m := range clauseRange.FindAllStringSubmatch(cell, -1) {
+		first, _ := strconv.Atoi(m[2])
+		last, _ := strconv.Atoi(m[3])
+		for n := first; n <= max(first, last); n++ {
+			ids = append(ids, fmt.Sprintf("%s-%02d", m[1], n))
+		}
+	}
+	return ids
+}
+
+var (
+	clauseRange = regexp.MustCompile(`([A-Z][A-Z0-9]*)-([0-9]{2})(?: to ([0-9]{2}))?`)
+	clauseCell  = regexp.MustCompile(`(?m)^\| [A-Z][^|]*`)
+)
+
 // A test must cite every supported clause of docs/spec/conformance.md. Otherwise nobody would notice a regression.
 func TestEverySupportedClauseIsTested(t *testing.T) {
 	const page = "docs/spec/conformance.md"
@@ -22,13 +39,15 @@ func TestEverySupportedClauseIsTested(t *testing.T) {
 			}
 		}
 	}
-	rows := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}) \| ([^|]*) \|$`).FindAllStringSubmatch(text, -1)
+	rows := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}[^|]*) \| ([^|]*) \|$`).FindAllStringSubmatch(text, -1)
 	if len(rows) == 0 {
 		t.Fatalf("%s has no clauses: this test looks for the wrong thing", page)
 	}
 	for _, row := range rows {
-		if !cited[row[1]] && !strings.HasPrefix(row[2], "Not supported") {
-			t.Errorf("%s says that %s is supported, but no test cites it", page, row[1])
+		for _, id := range clausesIn(row[1]) {
+			if !cited[id] && !strings.HasPrefix(row[2], "Not supported") {
+				t.Errorf("%s says that %s is supported, but no test cites it", page, id)
+			}
 		}
 	}
 }
@@ -39,16 +58,11 @@ var amqp1Rule = regexp.MustCompile(`A1-([A-Z][A-Z0-9]*-[0-9]{2})\b`)
 // Every rule of AMQP 1.0 that the code cites must have a row, and a test must cite a rule of every row.
 func TestRulesOfAMQP1AreExplainedAndTested(t *testing.T) {
 	const page = "docs/spec/conformance-amqp-1-0.md"
-	rules := regexp.MustCompile(`([A-Z][A-Z0-9]*)-([0-9]{2})(?: to ([0-9]{2}))?`)
 	rowOf, untested := map[string]string{}, map[string]bool{}
-	for _, row := range regexp.MustCompile(`(?m)^\| [A-Z][^|]*`).FindAllString(read(t, page), -1) {
+	for _, row := range clauseCell.FindAllString(read(t, page), -1) {
 		untested[row] = true
-		for _, m := range rules.FindAllStringSubmatch(row, -1) {
-			first, _ := strconv.Atoi(m[2])
-			last, _ := strconv.Atoi(m[3])
-			for n := first; n <= max(first, last); n++ {
-				rowOf[fmt.Sprintf("%s-%02d", m[1], n)] = row
-			}
+		for _, id := range clausesIn(row) {
+			rowOf[id] = row
 		}
 	}
 	for _, f := range goFiles(t) {
@@ -72,9 +86,8 @@ func TestEveryClauseCitedIsExplained(t *testing.T) {
 	clause := regexp.MustCompile(`\b(WIRE|HDR|ERR|CONN|CHAN|EXCH|ROUTE|TOPIC|HEADERS|CC|AE|QUEUE|QARG|PUB|CONF|TX|QOS|CONS|ACK|REPLY|FLOW|TTL|DLX|LEN|PRIO|SAC|QQ|STR|POL|AUTH|ORD|DUR|API|DEF)-[0-9]{2}\b`)
 	number := regexp.MustCompile(`-[0-9]{2}`) // rules out most lines much faster than clause does
 	explained := map[string]bool{}
-	for _, line := range strings.Split(text, "\n") {
-		// A line of a table that begins with a clause explains it.
-		if id := clause.FindString(line); id != "" && strings.HasPrefix(line, "| "+id) {
+	for _, cell := range clauseCell.FindAllString(text, -1) {
+		for _, id := range clausesIn(cell) {
 			explained[id] = true
 		}
 	}
