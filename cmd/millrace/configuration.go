@@ -30,8 +30,9 @@ func (f *configFlags) declare(c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.file, "config", "",
 		"configuration `file` in rabbitmq.conf format, or a folder of *.conf files; also set by "+configVariable)
+	flags.Bool(temporaryFlag, false, "run a small broker for tests, on free ports; its data is removed at exit")
 	flags.BoolVar(&f.print, "print-config", false, "print the effective settings and their sources, then exit")
-	flags.BoolVar(&f.asJSON, "json", false, "with --print-config: print JSON, one object per line")
+	flags.BoolVar(&f.asJSON, "json", false, "print JSON, one object per line: the settings with --print-config, the addresses with --temporary")
 }
 
 // configuration is the effective configuration of serve.
@@ -66,11 +67,12 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 		given, imageNotes = image.Root.Settings(given, path != "")
 		notes, environ = append(notes, imageNotes...), image.Environ()
 	}
+	given, temporaryErr := withTemporary(given)
 	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
 	c.MQTT.Optional = c.MQTT.Optional || c.places["mqtt"] == image.Default
 	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ))
-	return c, errors.Join(fileErr, secretErr, wrong, blame(given, faults))
+	return c, errors.Join(fileErr, secretErr, temporaryErr, wrong, blame(given, faults))
 }
 
 // withoutUnusedTLS drops RabbitMQ's TLS options if no port uses TLS. RabbitMQ accepts that; with Millrace's own names it is an error.
@@ -101,6 +103,7 @@ func (f *serveFlags) newSet() *pflag.FlagSet {
 func newConfiguration(given []settings.Setting) (c configuration, faults []error, wrong error) {
 	c.serveFlags = new(serveFlags)
 	c.flags, c.places = c.serveFlags.newSet(), settings.Places(given)
+	c.serveFlags.cfg.Temporary = isTemporary(given)
 	wrong = settings.Fill(c.flags, given)
 	var err error
 	c.Config, err = c.serveFlags.config()

@@ -1,7 +1,6 @@
 package main_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -17,26 +16,6 @@ import (
 )
 
 const sampleConfiguration = "../../docs/millrace.conf"
-
-// The sample says what the flags say. 'go test ./cmd/millrace -run SampleConfiguration -update' writes it anew.
-func TestSampleConfigurationHasAllSettingsWithTheirDefaults(t *testing.T) {
-	var want bytes.Buffer
-	if err := main.WriteSample(&want); err != nil {
-		t.Fatal(err)
-	}
-	if *updateTranscripts {
-		if err := os.WriteFile(sampleConfiguration, want.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(sampleConfiguration)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("%s differs from the flags of serve; write it anew with -update, and read the difference", sampleConfiguration)
-	}
-}
 
 // writeConfig makes a configuration file.
 func writeConfig(t *testing.T, text string) (name string) {

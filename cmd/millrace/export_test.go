@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"os"
 
 	"github.com/spf13/pflag"
 
@@ -13,6 +14,9 @@ func Main() { main() }
 
 // RootCommand is the tree of commands, for the list of what was released.
 var RootCommand = rootCommand
+
+// FlagGroups are the groups of the flags of serve.
+var FlagGroups = flagGroups
 
 // VersionOf words a version that Go recorded.
 var VersionOf = versionOf
@@ -27,6 +31,12 @@ func NewSettings() *pflag.FlagSet { return new(serveFlags).newSet() }
 func Configure(path string) (effective *pflag.FlagSet, notes []string, err error) {
 	c, err := configure(pflag.NewFlagSet("serve", pflag.ContinueOnError), path)
 	return c.flags, c.notes, err
+}
+
+// CheckServe returns the errors in the parsed flags of serve. It reads no configuration file.
+func CheckServe(commandLine *pflag.FlagSet) error {
+	_, err := configure(commandLine, os.DevNull)
+	return err
 }
 
 // SegmentSizeFor returns the size of the log's files that follows from some flags of serve.

@@ -19,3 +19,10 @@ type suite struct{ *testing.M }
 
 // Run implements testscript.TestingM.
 func (s suite) Run() int { return brokertest.Main(s.M) }
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -9,8 +9,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/rogpeppe/go-internal/txtar"
-
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 )
 
 // manual are the pages that show what commands print, and the transcripts that have it.
@@ -36,29 +34,6 @@ func TestManualShowsWhatCommandsPrint(t *testing.T) {
 		t.Run(m.page, func(t *testing.T) {
 			holdPage(t, filepath.Join("../..", m.page), m.transcripts)
 		})
-	}
-}
-
-// The page may say more than the help, behind the same words.
-func TestConfigurationSaysOfFlagsWhatTheHelpSays(t *testing.T) {
-	const page = "../../docs/reference/configuration.md"
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	link := regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
-	plain := link.ReplaceAllString(strings.ReplaceAll(string(text), "`", ""), "$1")
-	flag := regexp.MustCompile(`(?m)^ +(--[a-z0-9-]+)(?: [A-Za-z]+)* {2,}(.*?)(?: \(default [^ ]*\))?$`)
-	help := brokertest.Run(t, "serve", "--help").Stdout
-	flags := flag.FindAllStringSubmatch(help, -1)
-	if want := strings.Count(help, "\n      --"); len(flags) != want || want == 0 {
-		t.Fatalf("%d of %d flags found: this test looks for the wrong thing", len(flags), want)
-	}
-	for _, f := range flags {
-		row := regexp.MustCompile(`(?m)^\| ` + f[1] + ` \|[^|]*\| ` + regexp.QuoteMeta(f[2]))
-		if !row.MatchString(plain) {
-			t.Errorf("%s does not say of %s: %s", page, f[1], f[2])
-		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -33,11 +34,12 @@ func serveCommand() *cobra.Command {
 		Use:   "serve",
 		Short: "run the broker",
 		Long: "Run the broker until SIGINT or SIGTERM. SIGHUP reloads the configuration, definitions and TLS certificates.\n\n" +
-			"Every flag is also a key in the configuration file (max-queues = 100) and an environment variable\n" +
+			"Every setting is also a key in the configuration file (max-queues = 100) and an environment variable\n" +
 			"(MILLRACE_MAX_QUEUES=100). Flags override the environment, which overrides the file.\n\n" +
 			"Write sizes as 512KiB, 64MiB or 1GiB, and durations as 500ms, 10m or 72h.",
 		Example: `
   millrace serve
+  millrace serve --temporary --json
   millrace serve --data /var/lib/millrace --listen 0.0.0.0:5672 --definitions definitions.json
   MILLRACE_DEFAULT_PASS=… millrace serve --default-user ann --default-vhost /shop
   millrace serve --tls-listen 0.0.0.0:5671 --tls-cert server.pem --tls-key server.key
@@ -47,10 +49,11 @@ func serveCommand() *cobra.Command {
 	from.declare(c)
 	given.declare(c.Flags())
 	given.complete(c)
-	c.RunE = func(c *cobra.Command, _ []string) error {
+	command.GroupFlags(c, append([]command.FlagGroup{commonFlags}, flagGroups...)...)
+	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		config, err := configure(c.Flags(), from.file)
-		if from.asJSON && !from.print {
-			err = errors.Join(errors.New("--json needs --print-config"), err)
+		if from.asJSON && !from.print && !config.Temporary {
+			err = errors.Join(errors.New("--json needs --print-config or --temporary"), err)
 		}
 		if err != nil || from.print {
 			config.logNotes(newLogger(c.ErrOrStderr(), config.serveFlags.logFormat, nil))
@@ -61,6 +64,12 @@ func serveCommand() *cobra.Command {
 		if from.print {
 			return from.printConfig(c, config)
 		}
+		if config.Temporary {
+			if config.Data, err = os.MkdirTemp(filepath.Split(config.Data)); err != nil {
+				return fmt.Errorf("temporary data folder: %w", err)
+			}
+			defer func() { err = errors.Join(err, os.RemoveAll(config.Data)) }()
+		}
 		out, log := output.New(output.Own(os.Stdout), silent), output.New(output.Own(os.Stderr), linesLost(config.serveFlags.logFormat))
 		defer out.Finish()
 		defer log.Finish()
@@ -69,7 +78,7 @@ func serveCommand() *cobra.Command {
 		level := new(slog.LevelVar)
 		config.Logger = newLogger(log, config.serveFlags.logFormat, level)
 		config.LogTool = logTool(config.Data)
-		return serve(c.Context(), newReloader(config, level, func() (configuration, error) { return configure(c.Flags(), from.file) }), out)
+		return serve(c.Context(), newReloader(config, level, func() (configuration, error) { return configure(c.Flags(), from.file) }), out, from.asJSON)
 	}
 	return c
 }
@@ -77,7 +86,7 @@ func serveCommand() *cobra.Command {
 func silent(int) string { return "" }
 
 // serve runs the broker until ctx is canceled or the broker fails.
-func serve(ctx context.Context, r *reloader, out io.Writer) error {
+func serve(ctx context.Context, r *reloader, out io.Writer, asJSON bool) error {
 	cfg := r.started.Config
 	// Handle SIGHUP under nohup too: the sender wants a reload, and a reload caused by a closing terminal is harmless.
 	hangup := make(chan os.Signal, 1)
@@ -99,12 +108,10 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	if err != nil {
 		return image.Advise(err)
 	}
-	fmt.Fprintln(out, startLine(s, cfg))
-	if api := s.HTTPAddr(); api != nil {
-		fmt.Fprintln(out, "management API on", apiURL(api, cfg))
-	}
-	if line := mqttLine(s); line != "" {
-		fmt.Fprintln(out, line)
+	if asJSON {
+		announceJSON(out, s, cfg)
+	} else {
+		announce(out, s, cfg)
 	}
 	for _, address := range s.Addrs(true) {
 		cfg.Logger.Info("started TLS (SSL) listener on " + address.String()) // Testcontainers for Go waits for these words
@@ -143,6 +150,20 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 		case <-hangup:
 			notifyReload(cfg.Logger, func() { r.reload(s) })
 		}
+	}
+}
+
+// announce prints the addresses of a broker that has started.
+func announce(out io.Writer, s *server.Server, cfg server.Config) {
+	fmt.Fprintln(out, startLine(s, cfg))
+	if api := s.HTTPAddr(); api != nil {
+		fmt.Fprintln(out, "management API on", apiURL(api, cfg))
+	}
+	if line := mqttLine(s); line != "" {
+		fmt.Fprintln(out, line)
+	}
+	if cfg.Temporary {
+		fmt.Fprintln(out, "the data is removed at exit; other commands reach this broker with --data", cfg.Data)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // serveFlags receives the flags of serve: the configuration itself, and the values that need converting first. Each group of flags has
-// a method, and they are called in the order of the help text.
+// a method, and they are called in the order of the sample configuration.
 type serveFlags struct {
 	flags               *pflag.FlagSet
 	cfg                 server.Config
