@@ -30,12 +30,12 @@ func TestGuidesAreShort(t *testing.T) {
 	}
 }
 
-// An example may declare a test of its own.
+// An example may declare a test of its own, also with Python's TestCase.
 func TestGuidesNameNoTests(t *testing.T) {
 	test := regexp.MustCompile(`(func )?\b(Test|Benchmark|Fuzz)[A-Z]\w+`)
 	for _, page := range guides(t) {
 		for _, name := range test.FindAllString(read(t, page), -1) {
-			if !strings.HasPrefix(name, "func ") && name != "TestMain" {
+			if !strings.HasPrefix(name, "func ") && name != "TestMain" && name != "TestCase" {
 				t.Errorf("%s names %s; move that to docs/spec or a doc.go", page, name)
 			}
 		}
