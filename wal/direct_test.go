@@ -321,7 +321,7 @@ func TestDirectWritesOnEachFileSystem(t *testing.T) {
 	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
 		l := openLog(t, Config{Dir: filepath.Join(disk.Folder, "log"), Direct: DirectAlways, WriteBuffer: 256 << 10, SegmentSize: 1 << 20, Disk: realDisk()})
 		want := appendSized(t, l, 300, 10_000)
-		if direct := l.Stats().Direct > 0; direct != (disk.Name != smalldisk.Btrfs.Name) {
+		if direct := l.Stats().Direct > 0; direct != (disk.Name != smalldisk.Btrfs.Name && !platform.Portable) {
 			t.Errorf("direct writes: %v", direct)
 		}
 		wantBodies(t, l, want)

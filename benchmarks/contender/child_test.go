@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // script writes a program that stands in for millrace; it sees the folder as $3.
@@ -90,30 +88,5 @@ func TestChildsComplaintsAreErrors(t *testing.T) {
 		if err := c.stop(); err == nil || !strings.Contains(err.Error(), "level=ERROR") {
 			t.Errorf("error %v", err)
 		}
-	}
-}
-
-func TestCPUTimeOfAStartedBrokerIsKnown(t *testing.T) {
-	path, s := script(t, listen+"while :; do sleep 0.01; done")
-	c, err := Parse(path, client.TLS{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := c.Start(t.Context(), s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	used, err := r.CPU()
-	if err != nil || used <= 0 {
-		t.Errorf("%v, error %v", used, err)
-	}
-	if err := r.Stop(); err != nil {
-		t.Error(err)
-	}
-	if used, err := r.CPU(); err == nil {
-		t.Errorf("a broker that has ended used %v", used)
-	}
-	if used, err := (&Running{}).CPU(); err == nil {
-		t.Errorf("a broker whose process is not known used %v", used)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/client"
 )
 
 func TestMeterMeasuresThisProcess(t *testing.T) {
@@ -111,5 +113,30 @@ func TestMeterAddsUpATree(t *testing.T) {
 	}
 	if _, err := m.Resident(); err == nil {
 		t.Error("a broker that has ended is measured")
+	}
+}
+
+func TestCPUTimeOfAStartedBrokerIsKnown(t *testing.T) {
+	path, s := script(t, listen+"while :; do sleep 0.01; done")
+	c, err := Parse(path, client.TLS{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := c.Start(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	used, err := r.CPU()
+	if err != nil || used <= 0 {
+		t.Errorf("%v, error %v", used, err)
+	}
+	if err := r.Stop(); err != nil {
+		t.Error(err)
+	}
+	if used, err := r.CPU(); err == nil {
+		t.Errorf("a broker that has ended used %v", used)
+	}
+	if used, err := (&Running{}).CPU(); err == nil {
+		t.Errorf("a broker whose process is not known used %v", used)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ import (
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -42,7 +44,7 @@ func (p promises) check(t *testing.T, list string) {
 	}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
-		if _, kept := p[line]; !kept {
+		if _, kept := p[line]; !kept && !(platform.Portable && fromProc.MatchString(line)) {
 			t.Errorf("released, and gone or changed: %s%s", line, p.codeInstead(line))
 		}
 		p[line] = true
@@ -52,6 +54,9 @@ func (p promises) check(t *testing.T, list string) {
 		failOn(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
 	}
 }
+
+// fromProc matches the optional fields that need /proc.
+var fromProc = regexp.MustCompile(`^json millrace bench.*\[\]\.(broker|growth|machine)\b`)
 
 // codeInstead names the current exit code or HTTP status for a line that promises another one.
 func (p promises) codeInstead(line string) string {

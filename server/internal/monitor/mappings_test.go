@@ -1,6 +1,10 @@
 package monitor
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/platform"
+)
 
 func TestMappingsAreReportedFromFourFifthsOfTheLimit(t *testing.T) {
 	for m, want := range map[Mappings][2]bool{{799, 1000}: {}, {800, 1000}: {true, false}, {950, 1000}: {true, true}, {800, 0}: {}} {
@@ -8,7 +12,7 @@ func TestMappingsAreReportedFromFourFifthsOfTheLimit(t *testing.T) {
 			t.Errorf("%+v: %+v", m, f)
 		}
 	}
-	if m := CountMappings(); m.Used == 0 || m.Used > m.Limit {
+	if m := CountMappings(); m.Used == 0 && !platform.Portable || m.Used > m.Limit {
 		t.Errorf("this process: %+v", m)
 	}
 }
