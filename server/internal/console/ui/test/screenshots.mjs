@@ -38,6 +38,8 @@ async function declareShop() {
     ['shipping.eu', 'order.*.eu', deadLetters],
     ['shipping.uk', 'order.*.uk', deadLetters],
     ['shipping.dead'],
+    ['shipping.labels.retry'],
+    ['warehouse.reservations'],
   ]) {
     await api('PUT', `/api/queues/%2F/${name}`, { arguments: queueArguments ?? {} });
     if (key) await api('POST', `/api/bindings/%2F/e/orders/q/${name}`, { routing_key: key });
@@ -52,7 +54,7 @@ function publishOrders(client) {
     const now = seconds();
     for (const due = now * 120 + 700 * Math.sin(now / 37) + 90 * Math.sin(now / 7); sent < due; sent++) {
       const order = 4000 + sent;
-      const body = JSON.stringify({ order, total: `${19 + ((order * 37) % 200)}.90`, items: 1 + (order % 4) });
+      const body = JSON.stringify({ order, total: 19.5 + ((order * 37) % 200), items: 1 + (order % 4) });
       client.publish('orders', `order.${keys[sent % keys.length]}`, body, `order-${order}`);
     }
   }, 100);
@@ -92,11 +94,14 @@ async function takeScreenshots() {
   await shoot('console-queue', 664);
   await page.mouse.move(0, 0);
 
+  await open('queues');
+  await shoot('console-queues', 580);
+
   await open('exchanges/%2F/orders?try=key&key=order.paid.eu');
   await seen('Routes to 3 queues');
   await shoot('console-exchange', 736);
 
-  await open('log?exchange=orders&key=order.paid.eu');
+  await open('log?exchange=orders&key=order.paid.eu&selector=body.total > 200 AND body.items >= 3');
   await page.getByRole('table', { name: 'Records' }).getByRole('button').nth(1).click();
   await shoot('console-log', 1000);
 

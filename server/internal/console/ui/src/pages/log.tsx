@@ -13,7 +13,7 @@ import { Rows } from '../parts/rows';
 import { Name, Names, visible } from '../parts/text';
 import { go, setQuery, useRoute } from '../route';
 import { useScope } from '../scope';
-import { searchFor } from './search';
+import { searchFor, selectorExample } from './search';
 
 const mostFound = 200;
 const all = 'all'; // stands for "no filter" in the address
@@ -36,8 +36,8 @@ const kinds: [kind: string, text: string][] = [
   [all, 'All records'],
 ];
 
-/** filters are the form's fields, named after the flags of 'millrace log'. */
-const filters = ['where', 'queue', 'exchange', 'key', 'body'] as const;
+/** filters are the form's fields, named after the flags of 'millrace log'. The field for where appears only if a link sets it. */
+const filters = ['selector', 'where', 'queue', 'exchange', 'key', 'body'] as const;
 
 /** Bar is a line of 'millrace log stat --by time'. */
 interface Bar {
@@ -71,7 +71,7 @@ export function LogPage() {
     chosen > 0 && !listed ? { ...log, from: `${chosen}`, to: `${chosen}` } : undefined,
   ).body;
   const shown = listed ?? linked?.[0];
-  const text = asked.where || asked.body;
+  const text = asked.selector || asked.where || asked.body;
   return (
     <>
       <Head title="Log">
@@ -176,7 +176,7 @@ function Filters({ asked }: { asked: Record<string, string> }) {
     const fields: Record<string, string> = { record: '' };
     for (const [name, value] of new FormData(event.target as HTMLFormElement)) fields[name] = `${value}`.trim();
     const { text = '', ...others } = fields;
-    if (text) go(searchFor({ text, queue: others.queue ?? '' }));
+    if (text) go(searchFor({ text, selector: others.selector ?? '', queue: others.queue ?? '' }));
     else setQuery(others);
   };
   const choice = (name: string, label: string, options: [string, string][]) => (
@@ -202,7 +202,10 @@ function Filters({ asked }: { asked: Record<string, string> }) {
         </button>
       </div>
       <div class="query">
-        {input('where', 'Expression', 'Expression: size > 1000')}
+        {input('selector', 'Selector', selectorExample)}
+        {asked.where && input('where', 'Expression')}
+      </div>
+      <div class="query">
         {input('queue', 'Queue')}
         {input('exchange', 'Exchange')}
         {input('key', 'Routing key', 'Routing key: order.*.eu')}

@@ -22,7 +22,7 @@ interface Match {
 
 interface Result extends LogRecord {
   kind: 'publish';
-  matches: Match[];
+  matches?: Match[]; // of the text; a selector has none
   dead_lettered?: boolean;
   retained?: boolean;
   body_truncated?: boolean;
@@ -57,6 +57,8 @@ const fieldNames: Record<string, string> = {
   routing_key: 'Routing key',
   body: 'Body',
 };
+
+export const selectorExample = "Selector: tenant = 'north' AND body.total > 100";
 
 /** searchFor is the address of the page that searches messages. Empty values are left out. */
 export const searchFor = (query: Record<string, string>): string =>
@@ -111,13 +113,19 @@ function useSearch(query: string) {
   return { ...state, stop, resume: () => run(state) };
 }
 
-/** SearchPage finds messages in all history by one search text. */
+/** SearchPage finds messages in all history by a text, a selector or both. */
 export function SearchPage() {
   const { query } = useRoute();
   const scope = useScope();
   const [round, setRound] = useState(0); // the same search again finds newer messages
   const value = (name: string) => query.get(name) ?? '';
-  const filters = { text: value('text'), queue: value('queue'), partial: value('partial'), vhost: scope.vhost };
+  const filters = {
+    text: value('text'),
+    selector: value('selector'),
+    queue: value('queue'),
+    partial: value('partial'),
+    vhost: scope.vhost,
+  };
   const asked = new URLSearchParams(Object.entries(filters).filter(([, text]) => text)).toString();
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
@@ -152,13 +160,16 @@ export function SearchPage() {
             Search
           </button>
         </div>
+        <div class="query">
+          <Input class="mono" name="selector" label="Selector" placeholder={selectorExample} value={filters.selector} />
+        </div>
         <p class="hint">
           Searches all history{scope.vhost && ` of virtual host ${visible(scope.vhost)}`}
           {!mayReadLog(scope) && ', in the queues that you may read'}, including consumed messages. A message must contain every
           word; use "double quotes" for a phrase.
         </p>
       </form>
-      {filters.text && <Results key={`${round} ${asked}`} query={asked} chosen={value('record')} />}
+      {(filters.text || filters.selector) && <Results key={`${round} ${asked}`} query={asked} chosen={value('record')} />}
     </>
   );
 }
@@ -232,17 +243,21 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
           title: 'Match',
           class: 'matches',
           wraps: true,
-          cell: ({ matches }) =>
-            matches.map(({ field, name, before, text, after }, i) => (
-              <div key={i}>
-                <span class="dim">{visible(`${fieldNames[field] ?? field}${name ? ` ${name}` : ''}:`)}</span>{' '}
-                <bdi class="mono">
-                  {visible(before)}
-                  <mark>{visible(text)}</mark>
-                  {visible(after)}
-                </bdi>
-              </div>
-            )),
+          cell: ({ matches, body = '' }) =>
+            !matches?.length ? (
+              <bdi class="mono">{visible(body.slice(0, 80))}</bdi>
+            ) : (
+              matches.map(({ field, name, before, text, after }, i) => (
+                <div key={i}>
+                  <span class="dim">{visible(`${fieldNames[field] ?? field}${name ? ` ${name}` : ''}:`)}</span>{' '}
+                  <bdi class="mono">
+                    {visible(before)}
+                    <mark>{visible(text)}</mark>
+                    {visible(after)}
+                  </bdi>
+                </div>
+              ))
+            ),
         },
         {
           title: 'Queues',

@@ -39,4 +39,4 @@ export function fitting<T>(columns: Column<T>[], tableWidth: number, characters:
 
 /** tracks is the grid template of a row. Rows are grids because a real table is laid out again whenever a row is added. */
 export const tracks = <T,>(columns: Column<T>[]): string =>
-  columns.map(({ width, grows }) => (!width ? 'minmax(0, 2fr)' : grows ? `minmax(${width}px, 1fr)` : `${width}px`)).join(' ');
+  columns.map(({ width, grows }) => (!width ? 'minmax(0, 3fr)' : grows ? `minmax(${width}px, 1fr)` : `${width}px`)).join(' ');

@@ -36,7 +36,7 @@ export function Name({ of, empty = '(empty)', mono }: { of: string; empty?: stri
 export function Names({ of: [first = '', ...others] }: { of: string[] }) {
   const all = [first, ...others].join(', ');
   if (others.length === 0) return <Name of={first} />;
-  if (all.length <= 2 * shortName) return <bdi>{visible(all)}</bdi>;
+  if (all.length <= shortName) return <bdi>{visible(all)}</bdi>;
   return (
     <>
       <Name of={first} /> <span title={others.map(visible).join('\n')}>and {others.length} more</span>

@@ -1,6 +1,8 @@
 // Queues, streams and their messages. Later steps use the queues orders and others, and the exchange shop.
 import assert from 'node:assert/strict';
 
+const selector = "tenant = 'north' AND body.order > 1"; // the example in docs/console.md
+
 export default async function ({ step, page, broker, api, dialog, button, field, region, row, open, heading, seen }) {
   await step('creates a queue and publishes to it', async () => {
     await open('queues');
@@ -27,13 +29,27 @@ export default async function ({ step, page, broker, api, dialog, button, field,
   });
 
   await step('finds a message in the log and shows its journey', async () => {
-    await open('log');
-    await field('Expression').fill('headers["tenant"] == "north"');
+    await open(`log?${new URLSearchParams({ where: 'headers["tenant"] == "north"' })}`);
+    await seen('3 records');
+    await field('Expression').fill('');
+    await field('Selector').fill(selector);
     await field('Queue').fill('orders');
     await button('Search').click();
-    await seen('3 records');
+    await seen('2 records');
+    await button('Replay…').click();
+    await button('Replay 2 messages', dialog).waitFor();
+    await button('Cancel', dialog).click();
     await page.getByRole('table', { name: 'Records' }).getByRole('button').first().click();
     await seen('still in the queue');
+  });
+
+  await step('searches by a selector alone', async () => {
+    await open('search');
+    await heading('Search');
+    await field('Selector').fill(selector);
+    await button('Search').click();
+    await seen('2 messages found');
+    await seen('{"order":3}', region('Results'));
   });
 
   await step('purges a queue and brings the messages back', async () => {
