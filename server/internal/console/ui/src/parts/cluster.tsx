@@ -88,8 +88,17 @@ function Placement({ of }: { of: Group[] }) {
       id={({ group }) => group}
       columns={[
         { title: 'Group', class: 'name', cell: ({ group }) => `Group ${group}` },
-        { title: 'Leader', wraps: true, cell: ({ leader }) => visible(leader) || '–' },
-        { title: 'Replicas', wraps: true, cell: ({ members }) => visible((members ?? []).map(replica).join(', ')) },
+        { title: 'Leader', wraps: true, cell: ({ leader }) => <Name of={leader} empty="–" /> },
+        {
+          title: 'Replicas',
+          wraps: true,
+          cell: ({ members }) =>
+            members?.map((one) => (
+              <p key={one.name}>
+                <Name of={replica(one)} />
+              </p>
+            )),
+        },
         { title: 'Virtual hosts', wraps: true, cell: ({ vhosts }) => visible(vhosts.join(', ')) },
         { title: 'State', cell: (group) => <Health of={[group]} /> },
       ]}
