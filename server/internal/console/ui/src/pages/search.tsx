@@ -282,7 +282,7 @@ function Details({ of }: { of: Result }) {
   return (
     <Panel title="Message" detailOf={idOf(of)} note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
       <p class="hint">
-        Virtual host <Name of={of.vhost ?? ''} />, routing key <Name of={of.routing_key ?? ''} mono />
+        Virtual host <Name of={of.vhost ?? ''} />
       </p>
       {mayReadLog(scope) && <Journey of={of.lsn} log={log} onRecord={(record) => go(inLog(record))} />}
       <Content of={messageOf(of)} />

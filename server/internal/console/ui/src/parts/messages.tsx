@@ -68,12 +68,13 @@ export function Content({ of }: { of: Message }) {
   const { headers, ...properties } = of.properties;
   const rows = Object.entries(properties);
   for (const [name, value] of Object.entries(headers ?? {}))
-    rows.push([Object.hasOwn(properties, name) || name === 'Exchange' ? `${name} (header)` : name, value]);
+    rows.push([Object.hasOwn(properties, name) || ['Exchange', 'Routing key'].includes(name) ? `${name} (header)` : name, value]);
   return (
     <>
       <Facts
         of={[
           ['Exchange', <Name key="exchange" of={of.exchange} empty="(default)" />],
+          ['Routing key', <Name key="key" of={of.routing_key} mono />],
           ...rows.map(([name, value]): [string, string] => [
             visible(name),
             visible(typeof value === 'string' && !ambiguous.test(value) ? value : JSON.stringify(value)),
