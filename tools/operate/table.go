@@ -163,7 +163,7 @@ func tabulate[T any](all []T, columns []column[T], width int) string {
 			if widths[i] == 0 {
 				continue
 			}
-			cell = shortened(cell, widths[i])
+			cell = elided(cell, widths[i])
 			pad := strings.Repeat(" ", widths[i]-uniseg.StringWidth(cell))
 			if columns[i].right {
 				cell, pad = pad+cell, ""
@@ -192,6 +192,18 @@ func sum(widths []int) (n int) {
 		}
 	}
 	return n - len(gap)
+}
+
+// elided cuts the middle out of text that exceeds width, because generated names often differ only at the end.
+func elided(text string, width int) string {
+	if uniseg.StringWidth(text) <= width {
+		return text
+	}
+	end := text
+	for uniseg.StringWidth(end) > width/2 {
+		_, end, _, _ = uniseg.FirstGraphemeClusterInString(end, -1)
+	}
+	return shortened(text, width-uniseg.StringWidth(end)) + end
 }
 
 // shortened truncates text to width, with an ellipsis.
