@@ -32,7 +32,7 @@ type web struct {
 func (s *Server) openHTTP() {
 	s.web.serving, s.web.stopping = make(chan struct{}), make(chan struct{})
 	handlers := map[service]http.Handler{
-		serviceAPI: console.Handler(http.HandlerFunc(s.node.ServeAPI)),
+		serviceAPI: console.Handler(http.HandlerFunc(s.serveAPI)),
 		serviceMetrics: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer admitRequest(r)() // the handler refuses all but a few at once
 			s.node.ServeMetrics(w, r)

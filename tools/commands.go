@@ -3,9 +3,11 @@ package tools
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/inspect"
 	"github.com/millrace-mq/millrace/tools/internal/maintain"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/internal/transfer"
 )
 
@@ -22,13 +24,17 @@ type (
 func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
-		Short: "search and inspect the log in a data folder",
-		Long: `Search and inspect the log in a data folder. These commands are read-only and work while the broker is running,
-except for compact, rebuild-index and verify --repair, which need a stopped broker.`,
+		Short: "search and inspect the log",
+		Long: `Search and inspect the log in a data folder. With --url, search, explain, cat, tail and export read the log of a remote
+broker instead. These commands are read-only and work while the broker is running, except for compact, rebuild-index
+and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
+	audit := inspect.AuditCommand() // the broker runs only subcommands of log
+	audit.GroupID, audit.Hidden = "", true
+	c.AddCommand(inspect.SearchCommand(), audit)
 	for _, readOnly := range []*cobra.Command{
-		inspect.SearchCommand(), inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
+		inspect.LsCommand(), inspect.StatCommand(), inspect.CatCommand(),
 		inspect.TailCommand(), inspect.ExplainCommand(), inspect.QueueCommand(), inspect.BindingsCommand(),
 	} {
 		command.OnlyLooks(readOnly)
@@ -36,6 +42,11 @@ except for compact, rebuild-index and verify --repair, which need a stopped brok
 	}
 	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
 	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand())
+	for _, child := range c.Commands() {
+		if api.LogCommands[child.Name()] != nil {
+			remote.Answer(child)
+		}
+	}
 	return c
 }
 

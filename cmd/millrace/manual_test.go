@@ -15,6 +15,7 @@ import (
 var manual = []struct{ page, transcripts string }{
 	{"README.md", "readme.txtar"},
 	{"docs/recover.md", "shop_*.txtar undo.txtar operate.txtar work_queues.txtar"},
+	{"docs/find-a-message.md", "find_a_message.txtar"},
 	{"docs/security.md", "shop_users.txtar"},
 	{"docs/troubleshooting.md", "shop_*.txtar"},
 	{"docs/reference/data-folder.md", "manual.txtar"},

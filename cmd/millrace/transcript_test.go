@@ -3,13 +3,16 @@ package main_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,6 +23,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/server/control"
 )
 
 var withRabbitMQ = flag.Bool("compat", false, "also run the transcripts that need RabbitMQ, which may take a minute to start")
@@ -161,6 +165,9 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Setenv("URL", brokers[dir].URL)
 		_, address, _ := strings.Cut(brokers[dir].URL, "@")
 		ts.Setenv("ADDRESS", strings.TrimSuffix(address, "/"))
+		if slices.Contains(args, "--http") {
+			ts.Setenv("API", "http://guest:guest@"+managementAddress(ts, dir))
+		}
 		return
 	}
 	b := brokers[dir]
@@ -187,6 +194,18 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 	default:
 		ts.Fatalf("unknown: broker %s", args[0])
 	}
+}
+
+// managementAddress asks a broker for its management port.
+func managementAddress(ts *testscript.TestScript, dir string) string {
+	socket, err := control.Dial(ts.MkAbs(dir))
+	ts.Check(err)
+	response, err := (&http.Client{Transport: socket.Transport()}).Get("http://millrace/api/overview")
+	ts.Check(err)
+	defer response.Body.Close()
+	var overview struct{ Contexts []struct{ Port json.Number } }
+	ts.Check(json.NewDecoder(response.Body).Decode(&overview))
+	return "127.0.0.1:" + overview.Contexts[0].Port.String()
 }
 
 func startForScript(ts *testscript.TestScript, dir string, flags []string) *brokertest.Broker {

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/contexts"
 )
 
 // targetFlags adds --data and --url to a command.
@@ -45,7 +46,7 @@ func connect(flags *pflag.FlagSet) (*client, error) {
 		return clientAt(address)
 	}
 	if !flags.Changed("data") {
-		all, err := readContexts()
+		all, err := contexts.Read()
 		if err != nil {
 			return nil, err
 		}

@@ -1,77 +1,28 @@
 package operate
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/wholefile"
+	"github.com/millrace-mq/millrace/tools/internal/contexts"
 )
 
-// contexts are the saved URLs of brokers. They contain passwords, so only the file's owner may read it.
-type contexts struct {
-	Current string            `json:"current,omitempty"` // used without --url; empty selects the local broker
-	URLs    map[string]string `json:"urls"`
-}
-
-func contextsFile() (string, error) {
-	folder, err := os.UserConfigDir()
-	return filepath.Join(folder, "millrace", "contexts.json"), err
-}
-
-func readContexts() (c contexts, err error) {
-	file, err := contextsFile()
-	if err != nil {
-		return contexts{URLs: map[string]string{}}, nil // no home directory, so no contexts
-	}
-	data, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(data, &c)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return c, fmt.Errorf("contexts: %s: %w", file, err)
-	}
-	if c.URLs == nil {
-		c.URLs = make(map[string]string)
-	}
-	return c, nil
-}
-
-func (c *contexts) write() error {
-	file, err := contextsFile()
-	if err != nil {
-		return err
-	}
-	data, err := json.MarshalIndent(c, "", "  ")
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return err
-	}
-	return wholefile.WriteSecret(file, append(data, '\n'))
-}
-
 func contextCommands() []*cobra.Command {
-	local := func(use, about string, args []string, do func(c *cobra.Command, all *contexts, args []string) error) *cobra.Command {
+	local := func(use, about string, args []string, do func(c *cobra.Command, all *contexts.Saved, args []string) error) *cobra.Command {
 		return &cobra.Command{Use: use, Short: about, Args: command.Args(args...), RunE: func(c *cobra.Command, args []string) error {
-			all, err := readContexts()
+			all, err := contexts.Read()
 			if err != nil {
 				return err
 			}
 			return do(c, &all, args)
 		}}
 	}
-	add := local("add NAME URL", "save a broker's URL and switch to it", []string{"NAME", "URL"}, func(c *cobra.Command, all *contexts, args []string) error {
+	add := local("add NAME URL", "save a broker's URL and switch to it", []string{"NAME", "URL"}, func(c *cobra.Command, all *contexts.Saved, args []string) error {
 		if _, err := clientAt(args[1]); err != nil {
 			return err
 		}
@@ -79,21 +30,21 @@ func contextCommands() []*cobra.Command {
 			note(c, "Replaced the URL of context %q.", args[0])
 		}
 		all.URLs[args[0]], all.Current = args[1], args[0]
-		return all.write()
+		return all.Write()
 	})
 	add.Example = "\n  millrace context add production http://ann:secret@10.0.0.1:15672"
 	return []*cobra.Command{
 		add,
-		local("use [NAME]", "switch to a saved broker, or without NAME to the local one", []string{"[NAME]"}, func(_ *cobra.Command, all *contexts, args []string) error {
+		local("use [NAME]", "switch to a saved broker, or without NAME to the local one", []string{"[NAME]"}, func(_ *cobra.Command, all *contexts.Saved, args []string) error {
 			if all.Current = ""; len(args) == 1 {
 				if _, ok := all.URLs[args[0]]; !ok {
 					return fmt.Errorf("context %q not found", args[0])
 				}
 				all.Current = args[0]
 			}
-			return all.write()
+			return all.Write()
 		}),
-		local("ls", "list saved brokers, with passwords hidden", nil, func(c *cobra.Command, all *contexts, _ []string) error {
+		local("ls", "list saved brokers, with passwords hidden", nil, func(c *cobra.Command, all *contexts.Saved, _ []string) error {
 			var shown []object
 			for _, name := range slices.Sorted(maps.Keys(all.URLs)) {
 				o := object{"name": name, "current": name == all.Current}
@@ -104,12 +55,12 @@ func contextCommands() []*cobra.Command {
 			}
 			return printTable(c.OutOrStdout(), shown, text("NAME", "name"), text("CURRENT", "current"), text("URL", "url"))
 		}),
-		local("delete NAME", "delete a saved broker URL", []string{"NAME"}, func(_ *cobra.Command, all *contexts, args []string) error {
+		local("delete NAME", "delete a saved broker URL", []string{"NAME"}, func(_ *cobra.Command, all *contexts.Saved, args []string) error {
 			delete(all.URLs, args[0])
 			if all.Current == args[0] {
 				all.Current = ""
 			}
-			return all.write()
+			return all.Write()
 		}),
 	}
 }

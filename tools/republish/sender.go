@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"sync"
 	"time"
 
@@ -45,6 +46,8 @@ type Config struct {
 	// does again. They may be nil. Blocked is called by another goroutine.
 	Confirmed func(messages int64)
 	Blocked   func(reason string)
+	// Connect opens the connections to Address; nil is [client.Connect].
+	Connect func(context.Context, client.Address) (net.Conn, error)
 }
 
 // LeavesOut reports whether a message is not sent: a dead letter or a message that an exchange forwarded, where messages go as
@@ -124,6 +127,9 @@ const (
 // Open connects. The context ends only what Open and Send wait for: Finish can still tell what was confirmed.
 func Open(ctx context.Context, config Config) (*Sender, error) {
 	config.Window = cmp.Or(config.Window, 1000)
+	if config.Connect == nil {
+		config.Connect = client.Connect
+	}
 	s := &Sender{config: config, schedule: schedule{pace: config.Pace}, progress: config.Begin, noted: time.Now()}
 	s.mu.unrouted = map[string]uint64{}
 	s.ctx, s.hangUp = context.WithCancel(context.WithoutCancel(ctx))
@@ -144,7 +150,7 @@ func Open(ctx context.Context, config Config) (*Sender, error) {
 func (s *Sender) connect() (*client.Conn, error) {
 	config := client.Config{Product: s.config.Product, Name: s.config.Product}
 	var err error
-	if s.target, err = newTarget(s.ctx, s.config.Address, config, s.config.Declare); err != nil {
+	if s.target, err = newTarget(s.ctx, &s.config, config); err != nil {
 		return nil, err
 	}
 	s.target.declared, s.target.force = s.config.Known, s.config.Force
@@ -159,7 +165,7 @@ func (s *Sender) connect() (*client.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := client.Dial(s.ctx, s.config.Address, config)
+	conn, err := client.DialWith(s.ctx, s.config.Address, config, s.config.Connect)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -56,10 +57,10 @@ type way struct {
 // temporary reports whether the way's exchange is ours.
 func (w way) temporary() bool { return w.ticket == 0 && w.exchange != "" }
 
-func newTarget(ctx context.Context, a client.Address, config client.Config, declare bool) (*target, error) {
-	t := &target{address: a, config: config, declare: declare, known: map[string]bool{"": true}, ways: map[string]way{}, missing: map[string]bool{}, made: map[string]map[string]bool{}}
+func newTarget(ctx context.Context, c *Config, config client.Config) (*target, error) {
+	t := &target{address: c.Address, config: config, declare: c.Declare, known: map[string]bool{"": true}, ways: map[string]way{}, missing: map[string]bool{}, made: map[string]map[string]bool{}}
 	var err error
-	t.conn, err = client.Dial(ctx, a, config)
+	t.conn, err = client.DialWith(ctx, c.Address, config, c.Connect)
 	return t, err
 }
 
@@ -141,6 +142,8 @@ func (t *target) keys(queue, key string, copies bool) (amqp.Keys, amqp.Ticket, e
 		return amqp.MakeKeys(w.exchange, key), w.ticket, nil
 	case copies && !t.conn.Transfers():
 		return nil, 0, fmt.Errorf("queue %q: messages with CC or BCC headers need a temporary exchange: %w", queue, w.denied)
+	case strings.Contains(w.denied.Error(), "exchange 'amq.default'"): // --force needs that permission too; only the text says which is missing
+		return nil, 0, fmt.Errorf("queue %q: %w", queue, w.denied)
 	case !t.force:
 		return nil, 0, fmt.Errorf("queue %q: messages cannot keep their routing keys: %w; with --force the queue's name becomes their routing key", queue, w.denied)
 	}

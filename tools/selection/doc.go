@@ -1,4 +1,4 @@
-// Package selection filters log records by position, time, kind, names, routing key, headers, body or an expression over
+// Package selection filters log records by position, time, kind, names, routing key, headers, body, a selector or an expression over
 // all of these. It registers the flags for each command that reads records and compiles them into a [Filter]. The caller
 // reads the log and passes each record to the filter.
 //

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -24,6 +25,7 @@ type Filter struct {
 	names       Names
 	branches    branchNames      // nil if names cannot tell
 	bookkeeping bookkeepingNames // likewise
+	restricted  restrictedNames  // likewise
 
 	kinds      []history.Kind // none is all
 	vhosts     []string
@@ -33,6 +35,7 @@ type Filter struct {
 	headers    []headerTest
 	body       []byte
 	bodyLike   *regexp.Regexp
+	selector   *selector.Selector
 	where      *expression
 	unroutable bool
 
@@ -52,6 +55,7 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
 	f.branches, _ = names.(branchNames)
 	f.bookkeeping, _ = names.(bookkeepingNames)
+	f.restricted, _ = names.(restrictedNames)
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -83,12 +87,17 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 			return nil, fmt.Errorf("--body-regexp: %w", err)
 		}
 	}
+	if s.Selector != "" {
+		if f.selector, err = selector.Parse(s.Selector); err != nil {
+			return nil, fmt.Errorf("--selector: %w", err)
+		}
+	}
 	if s.Where != "" {
 		if f.where, err = compileExpression(s.Where); err != nil {
 			return nil, fmt.Errorf("--where: %w", err)
 		}
 	}
-	f.messages = len(f.exchange) > 0 || f.keys != nil || len(f.headers) > 0 || len(f.body) > 0 || f.bodyLike != nil
+	f.messages = len(f.exchange) > 0 || f.keys != nil || len(f.headers) > 0 || len(f.body) > 0 || f.bodyLike != nil || f.selector != nil
 	return f, nil
 }
 
@@ -129,6 +138,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 	var matches bool
 	switch {
 	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, hidden),
+		f.restricted != nil && f.restricted.Hidden(),
 		lsn < f.from || f.Past(lsn, when) || when.Before(f.fromTime),
 		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
 		len(f.vhosts) > 0 && !f.ofVHost(r):
@@ -163,6 +173,7 @@ func (f *Filter) matchMessage(lsn segment.LSN, p *segment.Publish, flags segment
 		f.keys != nil && !f.keys.match(p, flags),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
 		len(f.body) > 0 && !bytes.Contains(p.Body, f.body),
+		f.selector != nil && !f.matchSelector(p, flags),
 		f.bodyLike != nil && !f.matchBody(lsn, p.Body):
 		return false
 	}
@@ -216,6 +227,9 @@ func (f *Filter) isQueue(id segment.QueueID) bool {
 	name, ok := f.names.QueueName(id)
 	return ok && f.queues[name]
 }
+
+// restrictedNames is implemented by [Names] that know whether the user may see the record that is being matched.
+type restrictedNames interface{ Hidden() bool }
 
 // branchNames is implemented by [Names] that come from a log. Archives and brokers have only messages.
 type branchNames interface {

@@ -29,7 +29,8 @@ type Selection struct {
 	Where    string   // an expression
 	Limit    uint64   // 0 is none
 
-	Unroutable bool // only messages that no binding matched
+	Unroutable bool   // only messages that no binding matched
+	Selector   string // in the language of x-selector
 }
 
 // Flags registers the flags of a selection and returns where their values will be.
@@ -46,6 +47,7 @@ func Flags(flags *pflag.FlagSet) *Selection {
 	flags.StringArrayVar(&s.Headers, "header", nil, "select messages with this header: `name=value`, or name for any value (repeatable; all must match)")
 	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`; bodies are not decompressed")
 	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
+	flags.StringVar(&s.Selector, "selector", "", "select messages for which this SQL `condition` on headers, properties and JSON body is true, such as \"tenant = 'acme' AND body.total > 100\"")
 	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
 	flags.BoolVar(&s.Unroutable, "unroutable", false, "select unroutable messages")
 	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `number` of records")

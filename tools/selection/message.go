@@ -6,7 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/message/msgfield"
 	"github.com/millrace-mq/millrace/internal/message/routingkey"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -70,6 +72,15 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 func (m *keyMatcher) routes() bool {
 	m.found, _, _ = m.router.Route(m.found[:0], &m.message, &m.scratch) // the exchange is there
 	return len(m.found) > 0
+}
+
+func (f *Filter) matchSelector(p *segment.Publish, flags segment.Flags) bool {
+	header, err := amqp.ParseHeader(p.Header)
+	if err != nil {
+		return false
+	}
+	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(p.Keys, &header, flags, p.Body)}
+	return e.Matches(f.selector)
 }
 
 // headerTest asks for a header.

@@ -13,6 +13,7 @@ type Terminal struct {
 	io.Writer
 	fd     int // -1: not a terminal
 	colour bool
+	width  int // of a terminal on another machine
 }
 
 // Of finds out what a writer is. Colours are shown on a terminal, but for TERM=dumb and where NO_COLOR is set to
@@ -29,8 +30,13 @@ func Of(w io.Writer) Terminal {
 	return t
 }
 
+// Remote returns a writer whose output is shown on another machine: on a terminal of this width, or on none for 0.
+func Remote(w io.Writer, width int) Terminal {
+	return Terminal{Writer: w, fd: -1, width: max(width, 0)}
+}
+
 // IsTerminal says whether somebody may be watching.
-func (t Terminal) IsTerminal() bool { return t.fd >= 0 }
+func (t Terminal) IsTerminal() bool { return t.fd >= 0 || t.width > 0 }
 
 // HasColours says whether Paint colours.
 func (t Terminal) HasColours() bool { return t.colour }
@@ -49,7 +55,7 @@ func (t Terminal) Broken() bool {
 // Width is the number of columns; 0 is no limit, as for a pipe.
 func (t Terminal) Width() int {
 	if t.fd < 0 {
-		return 0
+		return t.width
 	}
 	width, _, err := term.GetSize(t.fd)
 	if err != nil {

@@ -87,6 +87,7 @@ type API struct {
 	// restrictedSearches admits one search at a time by users who are not administrators, so that they cannot occupy all logTools.
 	restrictedSearches chan struct{}
 	waitingSearches    atomic.Int32
+	tails              tails
 
 	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 

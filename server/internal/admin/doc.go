@@ -16,7 +16,8 @@
 // [Router] picks the group. For lists and totals, the API that is asked logs the user in, asks all groups with the same credentials
 // (parts.go), and merges their answers (merge*.go).
 //
-// For the web console, session.go handles logins, live.go streams updates and log.go reads the log.
+// For the web console, session.go handles logins, live.go streams updates and log.go reads the log. log_command.go serves
+// the log commands with --url.
 //
 // Objects are JSON with RabbitMQ's field names; package api declares Millrace's own answers.
 // A response without a body has status 201 if it created something,

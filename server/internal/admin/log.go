@@ -11,14 +11,12 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
 type LogTool func(ctx context.Context, out io.Writer, args ...string) error
-
-// selecting are the filter flags that the commands share.
-var selecting = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "where", "unroutable"}
 
 // logCommands are the commands that the API runs, with their allowed flags and positional argument. All are read-only and end by
 // themselves. They show the messages of all virtual hosts, so they need the administrator tag.
@@ -26,9 +24,9 @@ var logCommands = map[string]struct {
 	flags    []string
 	argument string
 }{
-	"cat":      {flags: append([]string{"limit"}, selecting...)},
-	"tail":     {flags: append([]string{"lines"}, selecting...)},
-	"stat":     {flags: append([]string{"by", "bucket", "words"}, selecting...)},
+	"cat":      {flags: append([]string{"limit"}, api.LogFilters...)},
+	"tail":     {flags: append([]string{"lines"}, api.LogFilters...)},
+	"stat":     {flags: append([]string{"by", "bucket", "words"}, api.LogFilters...)},
 	"explain":  {flags: []string{"message-id", "follow"}, argument: "record"},
 	"queue":    {flags: []string{"vhost", "at", "limit", "counts", "depth"}, argument: "name"},
 	"ls":       {flags: []string{"quick"}},
@@ -77,6 +75,10 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 		return ctx.Err()
 	}
 	defer func() { <-a.logTools }()
+	return a.runLogToolNow(ctx, out, args...)
+}
+
+func (a *API) runLogToolNow(ctx context.Context, out io.Writer, args ...string) error {
 	if a.hasGroups() {
 		args = slices.Insert(slices.Clone(args), 1, "--group="+strconv.Itoa(a.Group))
 	}
@@ -103,6 +105,7 @@ func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 type lines struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
+	timeout time.Duration // of each write
 	begun   bool
 }
 
@@ -110,7 +113,7 @@ type lines struct {
 func (r *request) streamLines(w http.ResponseWriter) (_ context.Context, out *lines, end func()) {
 	ctx, cancel := context.WithCancel(r.Context())
 	unwatch := context.AfterFunc(r.api.streams, cancel)
-	out = &lines{w: w, control: http.NewResponseController(w)}
+	out = &lines{w: w, control: http.NewResponseController(w), timeout: liveWrites}
 	_ = out.control.SetReadDeadline(time.Time{}) // the server's deadline would end a long response
 	return ctx, out, func() {
 		_ = out.control.SetWriteDeadline(time.Now().Add(liveWrites)) // for the rest of the response
@@ -140,7 +143,7 @@ func (l *lines) begin() {
 
 func (l *lines) Write(p []byte) (int, error) {
 	l.begin()
-	_ = l.control.SetWriteDeadline(time.Now().Add(liveWrites))
+	_ = l.control.SetWriteDeadline(time.Now().Add(l.timeout))
 	n, err := l.w.Write(p)
 	_ = l.control.Flush()
 	return n, err

@@ -17,8 +17,10 @@ import (
 // maxSearchLine bounds a line of a group's search. Results have only the start of a body.
 const maxSearchLine = 8 << 20
 
-// mergedSearch searches the logs of all groups at once. Results are passed on as they arrive, so they are newest first only within a
-// group. Record numbers belong to a group, so lines have resume in place of next: the value of that parameter that continues the search.
+// mergedSearch searches the logs of all groups at once. A result waits until no group can have a newer one. The groups are read
+// meanwhile, because one that had to wait would keep other users from their turn to search.
+//
+// Record numbers belong to a group, so lines have resume in place of next: the value of that parameter that continues the search.
 type mergedSearch struct {
 	limit int
 	// next has the record at which each unfinished group continues; 0 is the end of its log.
@@ -26,16 +28,21 @@ type mergedSearch struct {
 	percent  map[int]int64
 	searched map[int]int64
 	found    int
+
+	waiting map[int][]searchLine // each group's results and its last line
+	reached map[int]time.Time    // how far back each running group has searched; zero if it has not said
 }
 
 // searchLine is a line of a group's search. fields is nil after the group's last line, or if the line is malformed.
 type searchLine struct {
 	part   *part
 	fields map[string]json.RawMessage
+	size   int
 	known  struct {
 		Kind                         string
 		Reason                       any
 		LSN, Percent, Next, Searched int64
+		Time                         time.Time
 	}
 }
 
@@ -50,6 +57,7 @@ func mergeSearch(r *request) (any, error) {
 		}
 	}
 	s := &mergedSearch{next: make(map[int]int64), percent: make(map[int]int64), searched: make(map[int]int64)}
+	s.waiting, s.reached = make(map[int][]searchLine), make(map[int]time.Time)
 	s.limit, _ = strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit))) // the groups refuse a wrong one
 	if !query.Has("resume") {
 		for group := range r.api.groupCount() {
@@ -68,8 +76,8 @@ func mergeSearch(r *request) (any, error) {
 	return s, nil
 }
 
-// start asks the groups, and returns their lines and how many will end. A group may wait long for its turn to search.
-func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLine, running int) {
+// start asks the groups, and returns their lines. A group may wait long for its turn to search.
+func (s *mergedSearch) start(ctx context.Context, r *request) <-chan searchLine {
 	lines := make(chan searchLine)
 	for group, record := range s.next {
 		query := r.URL.Query()
@@ -77,6 +85,7 @@ func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLi
 		if record > 0 {
 			query.Set("to", strconv.FormatInt(record, 10))
 		}
+		s.reached[group] = time.Time{}
 		p := r.ask(group, query, nil)
 		go func() {
 			in := bufio.NewScanner(p.in)
@@ -84,7 +93,7 @@ func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLi
 			for more := true; more; {
 				line := searchLine{part: p}
 				if more = in.Scan() && json.Unmarshal(in.Bytes(), &line.known) == nil; more {
-					more = json.Unmarshal(in.Bytes(), &line.fields) == nil
+					more, line.size = json.Unmarshal(in.Bytes(), &line.fields) == nil, len(in.Bytes())
 				}
 				select {
 				case lines <- line:
@@ -94,7 +103,7 @@ func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLi
 			}
 		}()
 	}
-	return lines, len(s.next)
+	return lines
 }
 
 // write implements list.
@@ -104,11 +113,11 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 	}
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	lines, running := s.start(ctx, r)
+	lines := s.start(ctx, r)
 	ended := make(map[int]bool)
 	var faults []string
 	var progressed time.Time
-	for running > 0 && (s.found < s.limit || s.found == 0) {
+	for len(s.reached) > 0 && (s.found < s.limit || s.found == 0) {
 		var line searchLine
 		select {
 		case line = <-lines:
@@ -119,7 +128,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		group, known := line.part.group, &line.known
 		switch {
 		case line.fields == nil:
-			if running--; !ended[group] {
+			if delete(s.reached, group); !ended[group] {
 				r.missing = append(r.missing, group)
 			}
 		case line.part.status == http.StatusBadRequest && !out.begun:
@@ -130,24 +139,23 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		case known.Kind == "end":
 			ended[group] = true
 			s.percent[group], s.searched[group] = 100, known.Searched
-			if s.continueAt(group, known.Next); known.Next == 0 {
-				delete(s.next, group)
-			}
+			s.waiting[group] = append(s.waiting[group], line)
 		case known.Kind == "progress":
 			s.percent[group], s.searched[group] = known.Percent, known.Searched
-			if s.continueAt(group, known.Next); time.Since(progressed) > searchProgressEvery {
+			if s.reached[group] = cmp.Or(known.Time, s.reached[group]); len(s.waiting[group]) == 0 {
+				s.continueAt(group, known.Next)
+			}
+			if time.Since(progressed) > searchProgressEvery {
 				progressed = time.Now()
 				out.tell(s.summary("progress"))
 			}
 		default:
-			s.found++
-			if s.continueAt(group, known.LSN-1); known.LSN <= 1 {
-				delete(s.next, group)
+			if err := r.memory.reserve(int64(line.size)); err != nil {
+				return err
 			}
-			line.fields["group"], _ = json.Marshal(group) // a number
-			line.fields["resume"], _ = json.Marshal(s.resume())
-			out.tell(line.fields)
+			s.waiting[group], s.reached[group] = append(s.waiting[group], line), known.Time
 		}
+		s.sendResults(out)
 	}
 	out.tell(s.summary("end"))
 	if slices.Sort(r.missing); len(faults) > 0 {
@@ -156,6 +164,49 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		out.tell(object{"kind": "error", "reason": "the search is incomplete: " + unavailable(r.missing), "missing_groups": r.missing})
 	}
 	return nil
+}
+
+// sendResults sends the waiting results that are known to be the newest.
+func (s *mergedSearch) sendResults(out *lines) {
+	for {
+		group, ok := s.newest()
+		if !ok || s.found == s.limit {
+			return
+		}
+		line := s.waiting[group][0]
+		s.waiting[group] = s.waiting[group][1:]
+		s.found++
+		if s.continueAt(group, line.known.LSN-1); line.known.LSN <= 1 {
+			delete(s.next, group)
+		}
+		line.fields["group"], _ = json.Marshal(group) // a number
+		line.fields["resume"], _ = json.Marshal(s.resume())
+		out.tell(line.fields)
+	}
+}
+
+// newest returns the group whose first waiting result is the next to send, if that is known. It applies the last lines that are due.
+func (s *mergedSearch) newest() (group int, ok bool) {
+	var when time.Time
+	for g, waiting := range s.waiting {
+		if len(waiting) == 0 {
+			continue
+		}
+		if first := &waiting[0].known; first.Kind == "end" {
+			delete(s.waiting, g)
+			if s.continueAt(g, first.Next); first.Next == 0 {
+				delete(s.next, g)
+			}
+		} else if !ok || first.Time.After(when) || first.Time.Equal(when) && g < group {
+			group, when, ok = g, first.Time, true
+		}
+	}
+	for g, reached := range s.reached {
+		if len(s.waiting[g]) == 0 && (reached.IsZero() || reached.After(when)) {
+			return 0, false
+		}
+	}
+	return group, ok
 }
 
 // searchProgressEvery is the least time between two progress lines, however many groups report.

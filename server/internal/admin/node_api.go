@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/backoff"
@@ -63,7 +64,7 @@ func isAboutNode(path string) bool {
 	if strings.Contains(path, "{vhost}") { // only a broker knows virtual hosts
 		return false
 	}
-	return path == "/api/cluster" || path == backupstream.Path || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
+	return path == "/api/cluster" || path == backupstream.Path || path == api.AMQPPath || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
 }
 
 // Answers reports whether the node should answer a request itself even if it could relay it to a leader.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -104,7 +105,7 @@ func (b *body) selection(name string) (args []string) {
 	}
 	of := &body{fields: fields}
 	for flag := range fields {
-		if flag == "vhost" || flag == "kind" || !slices.Contains(selecting, flag) {
+		if flag == "vhost" || flag == "kind" || !slices.Contains(api.LogFilters, flag) {
 			of.fault = badRequest(fmt.Sprintf("%s has no field %.100q", name, flag))
 		}
 		if value := of.text(flag); value != "" {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,21 +13,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 const (
 	defaultSearchLimit = 50
 	maxSearchLimit     = 1000
-	// idsPerFlag keeps a --queue-ids flag well below the kernel's limit for one argument.
-	idsPerFlag = 4096
 )
 
-// searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators:
-// they see BCC headers, their errors name the objects of all virtual hosts, and an expression can use any amount of CPU.
-var searchFlags = []string{"since", "from", "to", "partial"}
+// searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators.
+var searchFlags = []string{"since", "from", "to", "partial", "selector"}
 
 // searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
 func searchMessages(r *request) (any, error) {
@@ -40,7 +36,7 @@ func searchMessages(r *request) (any, error) {
 		return nil, err
 	}
 	text, admin := query.Get("text"), r.user.Has(access.TagAdministrator)
-	if strings.TrimSpace(text) == "" {
+	if strings.TrimSpace(text) == "" && query.Get("selector") == "" {
 		return nil, badRequest("text is required")
 	}
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit)))
@@ -50,14 +46,14 @@ func searchMessages(r *request) (any, error) {
 	args := []string{"search", "--progress", "--limit=" + strconv.Itoa(limit)}
 	for name, values := range query {
 		switch {
-		case slices.ContainsFunc(values, func(v string) bool { return strings.ContainsRune(v, 0) }):
-			return nil, badRequest(fmt.Sprintf("%.100q must not contain a NUL character", name))
+		case hasNUL(values):
+			return nil, errNUL(name)
 		case name == "text", name == "limit", !admin && (name == "vhost" || name == "queue"):
-		case slices.Contains(searchFlags, name), admin && slices.Contains(selecting, name):
+		case slices.Contains(searchFlags, name), admin && slices.Contains(api.LogFilters, name):
 			for _, value := range values {
 				args = append(args, "--"+name+"="+value)
 			}
-		case slices.Contains(selecting, name):
+		case slices.Contains(api.LogFilters, name):
 			return nil, badRequest(fmt.Sprintf("the parameter %q needs the administrator tag", name))
 		default:
 			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
@@ -66,7 +62,16 @@ func searchMessages(r *request) (any, error) {
 	if admin {
 		return toolOutput{append(args, "--", text)}, nil
 	}
-	return &restrictedSearch{args: args, text: text, vhosts: query["vhost"], names: query["queue"], r: r}, nil
+	return &restrictedSearch{args: args, text: text, vhosts: query["vhost"], names: query["queue"]}, nil
+}
+
+// hasNUL reports whether a parameter cannot be passed on a command line.
+func hasNUL(values []string) bool {
+	return slices.ContainsFunc(values, func(v string) bool { return strings.ContainsRune(v, 0) })
+}
+
+func errNUL(parameter string) error {
+	return badRequest(fmt.Sprintf("%.100q must not contain a NUL character", parameter))
 }
 
 // restrictedSearch is the search of a user who is not an administrator. It covers the messages that the user could get with
@@ -77,15 +82,9 @@ type restrictedSearch struct {
 	text          string
 	vhosts, names []string // the filters; empty is all
 
-	r      *request
-	queues map[segment.QueueID]searchedQueue
-	out    *lines
-	found  int
-}
-
-type searchedQueue struct {
-	vhost, name string
-	permits     *access.Cache
+	readable readableQueues
+	out      *lines
+	found    int
 }
 
 // write implements list.
@@ -98,10 +97,10 @@ func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer release()
-	if err := s.findQueues(ctx); err != nil {
+	if err := s.readable.find(ctx, r, s.vhosts, s.names); err != nil {
 		return err
 	}
-	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.queueFlags(), []string{"--", s.text})...)
+	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.readable.flags(), []string{"--", s.text})...)
 	switch {
 	case err != nil && context.Cause(ctx) == errSearchTurnOver:
 		s.out.tell(object{"kind": "error", "reason": errSearchTurnOver.Error()})
@@ -151,46 +150,6 @@ func (a *API) takeSearchTurn(ctx context.Context) (_ context.Context, release fu
 	}, nil
 }
 
-// findQueues lists the queues that the user may read, including the deleted queues that an undo has joined to them.
-func (s *restrictedSearch) findQueues(ctx context.Context) error {
-	s.queues = make(map[segment.QueueID]searchedQueue)
-	for _, h := range s.r.api.Broker.Hosts() {
-		if len(s.vhosts) > 0 && !slices.Contains(s.vhosts, h.Name) || !s.r.mayEnter(h.Name) {
-			continue
-		}
-		permits := s.r.permits(h.Name)
-		for q, length := range h.QueueLengths() {
-			if length.Holds != queue.ForConsumers || q.Exclusive || len(s.names) > 0 && !slices.Contains(s.names, q.Name) {
-				continue
-			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if permits.Check(access.Read, access.Queue(q.Name)) != nil {
-				continue
-			}
-			s.queues[q.ID] = searchedQueue{h.Name, q.Name, permits}
-			for _, id := range q.Restores().Predecessors() {
-				s.queues[id] = s.queues[q.ID]
-			}
-		}
-	}
-	return nil
-}
-
-// queueFlags encodes the queues for --queue-ids, each as the difference to the previous id.
-func (s *restrictedSearch) queueFlags() []string {
-	flags := []string{"--queue-ids=0"} // no queue has this id; without the flag, the command would search everything
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(s.queues)), idsPerFlag) {
-		steps, previous := make([]string, len(ids)), segment.QueueID(0)
-		for i, id := range ids {
-			steps[i], previous = strconv.FormatUint(uint64(id-previous), 10), id
-		}
-		flags = append(flags, "--queue-ids="+strings.Join(steps, ","))
-	}
-	return flags
-}
-
 // forward sends the part of a line of the command that the user may see.
 func (s *restrictedSearch) forward(text []byte) error {
 	var line struct {
@@ -214,7 +173,7 @@ func (s *restrictedSearch) forward(text []byte) error {
 	var vhost string
 	var names []string
 	for _, id := range line.QueueIDs { // a permission may have been withdrawn since the search began
-		if q, ok := s.queues[id]; ok && q.permits.Check(access.Read, access.Queue(q.name)) == nil {
+		if q, ok := s.readable.queues[id]; ok && q.stillReadable() {
 			vhost, names = q.vhost, append(names, q.name)
 		}
 	}

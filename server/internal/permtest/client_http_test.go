@@ -2,12 +2,17 @@ package permtest
 
 import (
 	"bufio"
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/archive"
 )
 
 // fetch sends a request as the cell's user and records the answer. authorize adds the credentials.
@@ -22,6 +27,9 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 	} else {
 		do()
 	}
+	if strings.HasPrefix(r.URL.Path, api.LogCommandsPath+"/") && response.StatusCode == http.StatusOK {
+		answer = c.unframe(answer)
+	}
 	c.sent = append(c.sent, line+body...)
 	c.received = fmt.Appendf(c.received, "%v\n%s", response.Header, answer)
 	if response.StatusCode >= 500 {
@@ -31,6 +39,25 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 		c.refuse(fmt.Sprintf("%s %.200s", response.Status, answer))
 	}
 	return response
+}
+
+// unframe returns the output of a log command as plain text, in which secrets can be found.
+func (c *cell) unframe(answer []byte) (text []byte) {
+	var out []byte
+	for line := range bytes.Lines(answer) {
+		var frame api.LogFrame
+		check(c.t, json.Unmarshal(line, &frame))
+		out, text = append(out, frame.Out...), fmt.Appendf(text, "%s%s%s", frame.Err, frame.Result, frame.Reason)
+		if frame.End == api.LogFailed {
+			c.refuse(frame.Reason)
+		}
+	}
+	if r, err := archive.NewReader(bytes.NewReader(out)); err == nil {
+		for m, err := r.Next(); err == nil; m, err = r.Next() {
+			text = fmt.Appendf(text, "%s %s %s\n", m.Queues, m.Header, m.Body)
+		}
+	}
+	return append(text, out...)
 }
 
 func (c *cell) basicAuth(r *http.Request) {

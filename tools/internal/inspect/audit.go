@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -17,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -30,14 +32,16 @@ func AuditCommand() *cobra.Command {
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
 that made each one. Waiting messages that were released or cancelled are listed too, and transactions that were decided by
 hand. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age. The broker
-can be running.`,
+can be running. With --url, the user needs the administrator tag.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
-	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	logscan.SourceFlags(c)
+	logscan.GroupFlag(c)
+	asJSON := logscan.JSONFlag(c)
 	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
 	command.OnlyLooks(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *data, *since, *asJSON) }
+	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *asJSON) }
 	return c
 }
 
@@ -54,61 +58,39 @@ type auditEntry struct {
 	Detail    string      `json:"detail,omitempty"`
 }
 
-// auditLog is the log of one group, with its next entry.
-type auditLog struct {
-	*logscan.Reader
-	filter *selection.Filter
-	group  *int       // nil unless there are several
-	head   auditEntry // By is empty at the end
-}
-
-// advance finds the next entry. The copies of access changes in groups above 0 have no author, so each change is listed once.
-func (l *auditLog) advance() {
-	for l.head = (auditEntry{}); l.head.By == "" && l.Next(); {
-		if l.filter.Match(l.Record(), l.Time, l.Queues) {
-			l.head = l.entry()
-			l.head.Group, l.head.LSN, l.head.Time = l.group, uint64(l.LSN()), render.Time{Time: l.Time}
-		}
-	}
-}
-
-func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
-	groups, err := logscan.ReadGroups(c, data)
+// audit prints the entries of all groups by time, including those that a group has listed before a failure.
+func audit(c *cobra.Command, since string, asJSON bool) (failure error) {
+	logs, err := locate(c)
 	if err != nil {
 		return err
 	}
-	groups.WarnMissing(c)
-	selected, now := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now()
-	var logs []*auditLog
-	for _, n := range groups.Present {
-		l := &auditLog{}
-		if l.Reader, err = logscan.Open(c, groupdir.Path(data, n)); err != nil {
-			return err
-		}
-		defer l.Close()
-		if l.filter, err = selected.Compile(now, l.Reader); err != nil {
-			return command.Usage(err)
-		}
-		if groups.Several() {
-			l.group = &n
-		}
-		l.Begin(l.filter.Start(l.Log.Find))
-		l.advance()
-		logs = append(logs, l)
+	type cursor struct {
+		next func() (auditEntry, bool)
+		head auditEntry // By is empty at the end
+	}
+	var cursors []*cursor
+	for _, group := range logs.Groups {
+		next, stop := iter.Pull(func(yield func(auditEntry) bool) {
+			err := auditGroup(c, logs, group, since, func(e auditEntry) bool {
+				if logs.Labelled {
+					e.Group = &group
+				}
+				return yield(e)
+			})
+			failure = cmp.Or(failure, err)
+		})
+		defer stop()
+		head, _ := next()
+		cursors = append(cursors, &cursor{next, head})
 	}
 	out := c.OutOrStdout()
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
 	for {
-		var oldest *auditLog
-		for _, l := range logs {
-			if l.head.By != "" && (oldest == nil || l.Time.Before(oldest.Time)) {
-				oldest = l
-			}
+		if cursors = slices.DeleteFunc(cursors, func(at *cursor) bool { return at.head.By == "" }); len(cursors) == 0 {
+			return failure
 		}
-		if oldest == nil {
-			break
-		}
+		oldest := slices.MinFunc(cursors, func(a, b *cursor) int { return a.head.Time.Compare(b.head.Time.Time) })
 		if asJSON {
 			err = encoder.Encode(oldest.head)
 		} else {
@@ -117,13 +99,54 @@ func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
 		if err != nil {
 			return display.IgnoreClosedPipe(err)
 		}
-		oldest.advance()
+		oldest.head, _ = oldest.next()
 	}
-	for _, l := range logs {
-		failure = cmp.Or(failure, l.End())
-	}
-	return failure
 }
+
+// auditGroup yields the entries of one group. The copies of access changes in groups above 0 have no author, so each change is listed once.
+func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, yield func(auditEntry) bool) (err error) {
+	if logs.Broker != nil {
+		return auditAtBroker(c, logs.Broker, group, yield)
+	}
+	var l auditLog
+	if l.Reader, err = logscan.Open(c, logs.Folder(group)); err != nil {
+		return err
+	}
+	defer l.Close()
+	filter, err := l.Filter(&selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now())
+	if err != nil {
+		return err
+	}
+	for l.Begin(filter.Start(l.Log.Find)); l.Next(); {
+		if filter.Match(l.Record(), l.Time, l.Queues) {
+			e := l.entry()
+			if e.LSN, e.Time.Time = uint64(l.LSN()), l.Time; e.By != "" && !yield(e) {
+				return nil
+			}
+		}
+	}
+	return l.End()
+}
+
+func auditAtBroker(c *cobra.Command, broker *remote.Broker, group int, yield func(auditEntry) bool) error {
+	call := remote.NewCall(c, "audit", nil)
+	call.Flags.Set("json", "true")
+	stream, err := broker.Open(c, group, call)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for lines := json.NewDecoder(stream); lines.More(); {
+		var e auditEntry
+		if err = lines.Decode(&e); err != nil || !yield(e) {
+			break
+		}
+	}
+	return cmp.Or(stream.Err(), err)
+}
+
+// auditLog is the log of one group.
+type auditLog struct{ *logscan.Reader }
 
 // entry describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
 func (l *auditLog) entry() auditEntry {

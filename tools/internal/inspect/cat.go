@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -23,15 +24,17 @@ func CatCommand() *cobra.Command {
 		Long: `Print log records, oldest first: messages, acks and changes to queues. Without filters, all records are printed. A
 record's time is when it was written to the log.
 
---where takes an expression over these fields: ` + strings.Join(selection.Fields(), ", ") + ".",
+--selector takes the SQL of consumers' selectors, and reads JSON bodies. --where also tests records other than
+messages, with an expression over these fields: ` + strings.Join(selection.Fields(), ", ") + ".",
 		Example: `
   millrace log cat --data /var/lib/millrace --since 10m --queue orders
   millrace log cat --data /var/lib/millrace --from 2026-01-02T15:04:05.123Z --to 2026-01-02T15:05:00Z --kind publish,ack
   millrace log cat --data /var/lib/millrace --exchange shop --key 'order.*.eu' --header tenant=acme --limit 5
   millrace log cat --data /var/lib/millrace --where 'size > 1000 && headers["attempt"] > 3' --json | jq .properties
+  millrace log cat --url http://ann:secret@broker:15672 --selector "tenant = 'acme' AND body.total > 100"
   millrace log cat --data /var/lib/millrace --body-regexp '"total":\s*-' --output raw`,
 	}
-	data, selected, o := logscan.DataFlag(c), logscan.SelectionFlags(c), outputFlags(c)
+	data, selected, o := logscan.SourceFlags(c), logscan.SelectionFlags(c), outputFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) error { return cat(c, *data, selected, o) }
 	return c
 }
@@ -66,16 +69,23 @@ type recordPrinter struct {
 	filter   *selection.Filter
 	out      *bufio.Writer
 	renderer *render.Renderer
+
+	caller  *remote.Caller // nil for a local command
+	reached segment.LSN    // the last record that a remote tail has confirmed to its caller
 }
 
 func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *selection.Selection, o *output) (*recordPrinter, error) {
-	s := &recordPrinter{log: reader, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10)}
+	s := &recordPrinter{log: reader, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10), caller: remote.CallerOf(c)}
 	var err error
 	if s.filter, err = reader.Filter(selected, time.Now()); err != nil {
 		return nil, err
 	}
 	if s.renderer, err = o.renderer(s.out, reader); err != nil {
 		return nil, err
+	}
+	if s.caller != nil && s.caller.After != 0 { // a queue may have been deleted since the tail began
+		s.reached = segment.LSN(s.caller.After)
+		return s, nil
 	}
 	return s, reader.CheckNames(selected)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // ExplainCommand is 'millrace log explain'.
@@ -36,12 +37,12 @@ Give the message's record number, which log search and log cat print, or its --m
 		Example: `
   millrace log explain 4711 --data /var/lib/millrace
   millrace log explain 4711 --data /var/lib/millrace --follow
-  millrace log explain --message-id order-17 --data /var/lib/millrace
+  millrace log explain --message-id order-17 --url http://ann:secret@broker:15672
   millrace log explain 4711 --data /var/lib/millrace --json | jq 'select(.kind == "event")'`,
 		Args:              command.Args("[LSN]"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
+	data, asJSON := logscan.SourceFlags(c), logscan.JSONFlag(c)
 	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -91,7 +92,13 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 			// Its file was compacted during the read, so the record of its removal may be gone.
 			e, err = explainOne(reader, todo[i], restored)
 		}
-		if err != nil {
+		switch {
+		case i > 0 && errors.Is(err, errHidden): // a dead letter
+			display.Warn(c, "%v", err)
+			continue
+		case errors.Is(err, errOtherKind):
+			return fmt.Errorf("%w; see 'millrace log cat --from %d --to %[2]d%s'", err, todo[i], sourceOptions(c))
+		case err != nil:
 			return err
 		}
 		if asJSON || e.duplicates.note != nil || e.onlyTransaction || routes.isNew(e) {
@@ -120,13 +127,10 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		routes.printOmitted(c.OutOrStdout())
 	}
 	if len(todo) > maxExplained {
-		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained], groupOption(c))
+		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained], sourceOptions(c))
 	}
 	return reader.End()
 }
-
-// ErrNoSuchMessage marks a search for a message id that found nothing. With several groups, it counts only if all return it.
-var ErrNoSuchMessage = errors.New("not found in the log")
 
 // findID finds the first messages that have an id.
 func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) {
@@ -136,7 +140,7 @@ func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) 
 	held := make(map[segment.LSN]bool)
 	for len(found) < maxPerID && reader.Next() {
 		r := reader.Record()
-		if r.Kind() != segment.KindPublish {
+		if r.Kind() != segment.KindPublish || reader.Hidden() {
 			continue
 		}
 		publish, err := r.Publish()
@@ -160,13 +164,14 @@ func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) 
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, ErrNoSuchMessage)
+		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage)
 	}
 	return found, nil
 }
 
 // explanation is the information that the log has about a message.
 type explanation struct {
+	log           *logscan.Reader
 	record        segment.Record
 	publish       segment.Publish // of the record, or the message that it holds
 	when          time.Time
@@ -209,7 +214,7 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 	}
 	reader.Begin(reader.SnapshotBefore(lsn) - 1) // a settlement may name a consumer of the file before its own
 	reader.ShowProgress("follow", lsn)
-	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
+	e := &explanation{log: reader, story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
 	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && reader.Next() {
 		r := reader.Record()
 		e.noteGroupRetry(r)
@@ -217,6 +222,9 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 			continue
 		}
 		if r.LSN() == lsn {
+			if reader.Hidden() {
+				return nil, fmt.Errorf("record %d %w", lsn, errHidden)
+			}
 			if _, isNote := reader.Topology.DuplicateOf(r, reader.Queues); !isNote && reader.Bookkeeping(r, reader.Queues) != "" {
 				return nil, errNoMessage(lsn, history.InternalKind)
 			}
@@ -230,6 +238,9 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 			e.begin(reader)
 		} else if e.record == nil {
 			break
+		}
+		if r.Kind() == segment.KindRestore && reader.Hidden() { // the story would go on in that queue
+			continue
 		}
 		if err := e.story.Apply(r, reader.Time, reader.Queues, reader.Topology); err != nil {
 			reader.Fault(err)
@@ -251,12 +262,18 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 	e.names = reader.Topology
 	e.findDeathReasons(reader)
 	e.findHoldUps(reader)
-	e.findTransaction(reader)
+	if reader.Restricted() {
+		e.hideRoutes()
+	} else {
+		e.findTransaction(reader)
+	}
 	return e, reader.Interrupted()
 }
 
+var errOtherKind = errors.New("is not a message")
+
 func errNoMessage(lsn segment.LSN, kind string) error {
-	return fmt.Errorf("record %d is not a message: its kind is %s; see 'millrace log cat --from %[1]d --to %[1]d'", lsn, kind)
+	return fmt.Errorf("record %d %w: its kind is %s", lsn, errOtherKind, kind)
 }
 
 // begin is called with the message.

@@ -139,6 +139,9 @@ func (e *explanation) message() explainMessage {
 }
 
 func (e *explanation) queueName(id segment.QueueID) string {
+	if !e.log.MayRead(id) {
+		return hiddenQueue
+	}
 	name, ok := e.names.QueueName(id)
 	if !ok {
 		return "#" + name
@@ -193,7 +196,7 @@ func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal)
 			}
 			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, display.Name(m.Destination)))
 		}
-		for _, text := range stepTexts(s) {
+		for _, text := range e.stepTexts(s) {
 			fmt.Fprintf(b, "    %s\n", text)
 		}
 	}
@@ -243,7 +246,7 @@ func bindingText(s *router.Step, b router.Binding) string {
 	return text
 }
 
-func stepTexts(s *router.Step) (texts []string) {
+func (e *explanation) stepTexts(s *router.Step) (texts []string) {
 	if s.Held {
 		texts = append(texts, "holds it until its delay expires")
 	}
@@ -258,6 +261,8 @@ func stepTexts(s *router.Step) (texts []string) {
 		texts = append(texts, fmt.Sprintf("no binding matched, and the alternate exchange %s did not exist", display.Name(s.Alternate)))
 	case s.Alternate != "":
 		texts = append(texts, "no binding matched, so it went to the alternate exchange "+display.Name(s.Alternate))
+	case len(s.Matched) == 0 && !s.Held && e.log.Restricted():
+		texts = append(texts, "no binding to a queue that you may read matched")
 	case len(s.Matched) == 0 && !s.Held:
 		texts = append(texts, "no binding matched")
 	}

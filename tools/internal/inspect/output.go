@@ -65,11 +65,3 @@ func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, 
 		Separator: separator, Width: terminal.Of(o.command.OutOrStdout()).Width(), Terminal: terminal.Of(o.command.OutOrStdout()).IsTerminal(),
 	}), nil
 }
-
-// groupOption returns what a suggested command needs to read the same group as c: " --group N", or "" if there is only one.
-func groupOption(c *cobra.Command) string {
-	if !c.Flags().Changed("group") {
-		return ""
-	}
-	return " --group " + c.Flag("group").Value.String()
-}

@@ -107,14 +107,14 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		contents, last, err = reader.Replay(at, func(contents *history.Contents) { chart.sample(reader.Time, reader.LSN(), contents, reader.Topology) })
 	} else {
 		contents, last, counts, err = reader.Contents(at, func(t *history.Topology, last history.Moment) ([]*history.Queue, error) {
-			q, err := logscan.FindQueue(t, name, host, last)
+			q, err := reader.FindQueue(t, name, host, last)
 			return []*history.Queue{q}, err
 		})
 	}
 	if err != nil {
 		return err
 	}
-	q, err := logscan.FindQueue(reader.Topology, name, host, last)
+	q, err := reader.FindQueue(reader.Topology, name, host, last)
 	if err != nil && reader.LaterSnapshot != 0 {
 		err = fmt.Errorf("%w. For that time, the log only covers queues that still existed at record %d", err, reader.LaterSnapshot)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/search"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -62,6 +63,8 @@ type searchProgress struct {
 	Searched uint64      `json:"searched"`
 	Next     segment.LSN `json:"next"` // for --to, to resume
 	Time     render.Time `json:"time"` // how far back the search is complete
+
+	done, total int64 // bytes of records; 0 for a remote search
 }
 
 type searchEnd struct {
@@ -107,26 +110,49 @@ func newSearchLine(hit searchHit, r segment.Record, term *search.Term, asDeliver
 type searchOutput struct {
 	command *cobra.Command
 	flags   searchFlags
-	newest  segment.LSN // the first message printed
+	logs    *logscan.Logs
+
+	found       uint64
+	newest      segment.LSN // the first message printed
+	newestGroup int
+	oldest      time.Time // of the last message printed
 
 	bar      *terminal.Progress // nil while it is not drawn
-	barBytes int64
-	reported time.Time
+	barGroup int
+	barDone  int64
 }
 
-func (o *searchOutput) progress(s *searcher) error {
-	if time.Since(o.reported) < progressEvery {
-		return nil
+// event prints the head of a search.
+func (o *searchOutput) event(g *groupSearch) error {
+	if g.head.message == nil {
+		return o.progress(g.group, g.head.progress)
 	}
-	o.reported = time.Now()
+	g.totals.Found++
+	return o.message(g.group, g.head.message)
+}
+
+func (o *searchOutput) json(group int, line any) error {
+	out := o.command.OutOrStdout()
+	if o.logs.Labelled {
+		out = display.InGroup(out, group)
+	}
+	return display.JSON(out, line)
+}
+
+func (o *searchOutput) progress(group int, p *searchProgress) error {
 	if o.flags.progress {
-		return display.JSON(o.command.OutOrStdout(), searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}})
+		return o.json(group, p)
 	}
-	if o.bar == nil {
-		o.bar, o.barBytes = terminal.NewProgress(o.command.ErrOrStderr(), "searching", s.total, terminal.Bytes), 0
+	done, total, unit := p.done, p.total, terminal.Bytes
+	if total == 0 {
+		done, total, unit = int64(p.Searched), -1, terminal.Messages
 	}
-	o.bar.Add(s.done - o.barBytes)
-	o.barBytes = s.done
+	if o.bar == nil || group != o.barGroup {
+		o.closeBar()
+		o.bar, o.barGroup, o.barDone = terminal.NewProgress(o.command.ErrOrStderr(), "searching", total, unit), group, 0
+	}
+	o.bar.Add(done - o.barDone)
+	o.barDone = done
 	return nil
 }
 
@@ -138,17 +164,22 @@ func (o *searchOutput) closeBar() {
 	}
 }
 
-func (o *searchOutput) message(m *searchLine) error {
+func (o *searchOutput) message(group int, m *searchLine) error {
 	o.closeBar()
 	if o.newest == 0 {
-		o.newest = m.LSN
+		o.newest, o.newestGroup = m.LSN, group
 	}
+	o.found, o.oldest = o.found+1, m.Time.Time
 	if o.flags.asJSON {
-		return display.JSON(o.command.OutOrStdout(), m)
+		return o.json(group, m)
 	}
 	out := terminal.Of(o.command.OutOrStdout())
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d  %s  vhost %s", m.LSN, display.Time(m.Time.Time), display.Name(m.VHost))
+	fmt.Fprintf(&b, "%d  %s  ", m.LSN, display.Time(m.Time.Time))
+	if o.logs.Labelled {
+		fmt.Fprintf(&b, "group %d, ", group)
+	}
+	b.WriteString("vhost " + display.Name(m.VHost))
 	if m.VHostDeleted {
 		b.WriteString(" (deleted)")
 	}
@@ -170,17 +201,37 @@ func (o *searchOutput) message(m *searchLine) error {
 	return display.Print(o.command.OutOrStdout(), b.String()+"\n")
 }
 
-func (o *searchOutput) end(e searchEnd) error {
-	if o.flags.asJSON {
-		return display.JSON(o.command.OutOrStdout(), e)
+// end prints the totals of the searches that have not failed.
+func (o *searchOutput) end(searches []*groupSearch) error {
+	o.closeBar()
+	var searched uint64
+	var next segment.LSN
+	for _, g := range searches {
+		searched, next = searched+g.totals.Searched, max(next, g.totals.Next)
+		if o.flags.asJSON {
+			if err := o.json(g.group, g.totals); err != nil {
+				return err
+			}
+		}
 	}
-	out := o.command.OutOrStdout()
-	if e.Found == 0 {
-		return display.Printf(out, "No match in %s.\n", display.Count(e.Searched, "message"))
+	switch {
+	case o.flags.asJSON || len(searches) == 0:
+		return nil
+	case o.found == 0:
+		return display.Printf(o.command.OutOrStdout(), "No match in %s.\n", display.Count(searched, "message"))
 	}
-	more, group := "", groupOption(o.command)
-	if e.Next != 0 {
-		more = fmt.Sprintf(" For older ones, add --to %d%s.", e.Next, group)
+	more, options := "", groupOption(o.command)
+	if o.logs.Labelled {
+		options = fmt.Sprintf(" --group %d", o.newestGroup)
 	}
-	return display.Printf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n", display.Count(e.Found, "message"), more, o.newest, group)
+	if next != 0 && len(o.logs.Groups) > 1 {
+		more = fmt.Sprintf(" For older ones, raise --limit or add --to %s.", display.Time(o.oldest))
+	} else if next != 0 {
+		more = fmt.Sprintf(" For older ones, add --to %d%s.", next, options)
+	}
+	if o.logs.Broker != nil {
+		options += " --url " + o.logs.Broker.String()
+	}
+	return display.Printf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
+		display.Count(o.found, "message"), more, o.newest, options)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -24,14 +25,14 @@ type searcher struct {
 	log    *logscan.Reader
 	term   *search.Term
 	filter *selection.Filter
-	only   map[segment.QueueID]bool // messages that went to none of these queues are not examined at all; nil is all messages
-	limit  uint64                   // 0 is none
-	out    *searchOutput
+	limit  uint64 // 0 is none
+	emit   func(searchEvent) error
 
 	found, searched uint64
 	next            segment.LSN // all newer records are done; 0 if the search is complete
 	reached         time.Time   // about when that record was written
 	done, total     int64       // bytes of records
+	reported        time.Time
 }
 
 // progressBytes is how much is scanned between two checks of the clock and of Ctrl-C.
@@ -75,7 +76,11 @@ func (s *searcher) run() error {
 
 // report passes on the progress, and returns an error if the search must stop.
 func (s *searcher) report() error {
-	return cmp.Or(s.log.Interrupted(), s.out.progress(s))
+	if err := s.log.Interrupted(); err != nil || time.Since(s.reported) < progressEvery {
+		return err
+	}
+	defer func() { s.reported = time.Now() }() // emit waits while other groups are searched
+	return s.emit(searchEvent{progress: &searchProgress{"progress", 100 * s.done / max(s.total, 1), s.searched, s.next, render.Time{Time: s.reached}, s.done, s.total}})
 }
 
 // scan returns the messages in a range that contain the term. Progress does not go beyond doneAfter.
@@ -99,9 +104,9 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
-		if s.only != nil { // before the term, so that the duration of a search reveals nothing about other messages' content
+		if s.log.Restricted() { // before the term, so that the duration of a search reveals nothing about other messages' content
 			var err error
-			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.isSearched) {
+			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.log.MayRead) {
 				continue
 			}
 		}
@@ -115,8 +120,6 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 	}
 	return candidates, cursor.Err()
 }
-
-func (s *searcher) isSearched(id segment.QueueID) bool { return s.only == nil || s.only[id] }
 
 // choose returns the newest candidates that pass the filter, oldest first, and whether the limit has cut off others.
 func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (hits []searchHit, more bool, err error) {
@@ -160,9 +163,6 @@ func (s *searcher) describe(hit *searchHit) {
 	hit.vhost, _ = reader.VHostName(reader.Record().VHost())
 	hit.retained = false
 	for _, id := range reader.Queues {
-		if !s.isSearched(id) {
-			continue
-		}
 		if q := reader.Topology.Queue(id); q != nil && q.HoldsClientState() {
 			hit.retained = true
 			continue
@@ -182,12 +182,12 @@ func (s *searcher) show(hit searchHit) error {
 	if !cursor.Next() || cursor.LSN() != hit.lsn {
 		return cursor.Err()
 	}
-	line, err := newSearchLine(hit, cursor.Record(), s.term, s.only != nil)
+	line, err := newSearchLine(hit, cursor.Record(), s.term, s.log.Restricted())
 	if err != nil {
 		s.log.Fault(err)
 		return nil
 	}
 	line.VHostDeleted = s.log.Former.Count(cursor.Record(), hit.vhost)
 	s.found, s.next = s.found+1, hit.lsn-1
-	return cmp.Or(s.log.Interrupted(), s.out.message(line))
+	return cmp.Or(s.log.Interrupted(), s.emit(searchEvent{message: line}))
 }

@@ -2,6 +2,8 @@ package inspect
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -21,13 +24,13 @@ func TailCommand() *cobra.Command {
 		Use:   "tail",
 		Short: "print the last log records, and optionally follow the log",
 		Long: `Print the last log records. With --follow, keep printing new records until Ctrl-C or until --to is reached. The
-filters are those of log cat.`,
+filters are those of log cat. With --url, --follow continues after a restart or a change of leader.`,
 		Example: `
   millrace log tail --data /var/lib/millrace
-  millrace log tail --data /var/lib/millrace -f --queue orders --kind publish
+  millrace log tail --url http://ann:secret@broker:15672 -f --queue orders --kind publish
   millrace log tail --data /var/lib/millrace -n 0 -f --json | jq -c 'select(.size > 100000) | .lsn'`,
 	}
-	data, selected, o := logscan.DataFlag(c), logscan.SelectionFlags(c), outputFlags(c)
+	data, selected, o := logscan.SourceFlags(c), logscan.SelectionFlags(c), outputFlags(c)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
 	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
 	c.Flag("limit").Hidden = true
@@ -58,9 +61,12 @@ func tail(c *cobra.Command, data string, selected *selection.Selection, o *outpu
 	if err != nil {
 		return err
 	}
+	if follow && s.reached != 0 {
+		return s.resume(c)
+	}
 	ended, err := s.printLast(n)
 	if err == nil {
-		err = s.out.Flush()
+		err = s.flush(reader.LastRead())
 	}
 	if err != nil {
 		return display.IgnoreClosedPipe(err)
@@ -82,7 +88,10 @@ func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
 		if i := len(files) - back; i > 0 {
 			from = max(from, files[i].Base)
 		}
-		if last, ended = s.gather(from, n); uint64(len(last)) >= n || from == first || reader.Interrupted() != nil {
+		if last, ended, err = s.gather(from, n); err != nil {
+			return false, err
+		}
+		if uint64(len(last)) >= n || from == first || reader.Interrupted() != nil {
 			break
 		}
 	}
@@ -94,9 +103,12 @@ func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
 	return ended, nil
 }
 
+// maxRestrictedTail bounds the bytes of records that a broker's machine holds for a user who is not an administrator.
+const maxRestrictedTail = 64 << 20
+
 // gather returns the last n selected records at or after from.
-func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, ended bool) {
-	reader := s.log
+func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, ended bool, err error) {
+	reader, size := s.log, 0
 	reader.Begin(from)
 	next := 0 // the oldest, once there are n
 	for !s.filter.Done() && reader.Next() {
@@ -108,14 +120,53 @@ func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, e
 			continue
 		}
 		k := tailRecord{bytes.Clone(reader.Record()), reader.Time, slices.Clone(reader.Queues)}
-		if uint64(len(last)) < n {
+		if reader.Restricted() && size > maxRestrictedTail && n > 1 {
+			return nil, false, errors.New("these records are too large; lower --lines, or use 'millrace log cat'")
+		}
+		if size += len(k.record); uint64(len(last)) < n {
 			last = append(last, k)
 			continue
 		}
+		size -= len(last[next].record)
 		last[next] = k
 		next = (next + 1) % len(last)
 	}
-	return slices.Concat(last[next:], last[:next]), ended
+	return slices.Concat(last[next:], last[:next]), ended, nil
+}
+
+// flush writes the output, which is complete up to a record, and tells a remote caller where it can resume.
+func (s *recordPrinter) flush(upTo segment.LSN) error {
+	if err := s.out.Flush(); err != nil || s.caller == nil || upTo <= s.reached {
+		return err
+	}
+	s.reached = upTo
+	return s.caller.Reached(uint64(upTo))
+}
+
+// resume follows the log after the last record that a remote caller has.
+func (s *recordPrinter) resume(c *cobra.Command) error {
+	if from := s.log.CompleteFrom(); from > s.reached+1 {
+		display.Warn(c, "some of the records %d to %d were removed from the log in the meantime", s.reached+1, from-1)
+	}
+	s.log.Begin(s.reached)
+	return s.follow(c)
+}
+
+// printNew prints the current record of a tail, if it is selected.
+func (s *recordPrinter) printNew() error {
+	reader := s.log
+	switch {
+	case s.caller == nil:
+		return s.printIfSelected()
+	case reader.LSN() <= s.reached:
+		return nil
+	case reader.ToQueueAfter(segment.LSN(s.caller.Listed)): // only the broker knows whether the user may read it
+		return cmp.Or(s.flush(reader.LSN()-1), remote.ErrAgain)
+	}
+	if err := s.printIfSelected(); err != nil || !reader.CheckDue() {
+		return err
+	}
+	return s.flush(reader.LSN())
 }
 
 // pollInterval is how often --follow checks the log. Writes to a mapped file cause no notification.
@@ -131,14 +182,14 @@ func (s *recordPrinter) follow(c *cobra.Command) error {
 			if s.filter.Past(reader.LSN(), reader.Time) {
 				return s.end(c, reader.Finish)
 			}
-			if err := s.printIfSelected(); err != nil {
+			if err := s.printNew(); err != nil {
 				return display.IgnoreClosedPipe(err)
 			}
 			if s.filter.Done() {
 				return s.end(c, reader.Finish)
 			}
 		}
-		if err := s.out.Flush(); err != nil {
+		if err := s.flush(reader.LastRead()); err != nil {
 			return display.IgnoreClosedPipe(err)
 		}
 		if reader.Err() != nil {

@@ -126,11 +126,11 @@ func (r *Reader) CompleteFrom() segment.LSN {
 }
 
 // FindQueue returns the queue with a name. If host is empty, only one virtual host may have such a queue.
-func FindQueue(t *history.Topology, name, host string, at history.Moment) (*history.Queue, error) {
+func (r *Reader) FindQueue(t *history.Topology, name, host string, at history.Moment) (*history.Queue, error) {
 	var found []*history.Queue
 	var gone *history.Queue
 	for q := range t.Queues() {
-		if q.Name != name || q.Keeps != "" || host != "" && q.Host != host || segment.LSN(q.ID) > at.LSN {
+		if q.Name != name || q.Keeps != "" || host != "" && q.Host != host || segment.LSN(q.ID) > at.LSN || !r.MayRead(q.ID) {
 			continue
 		}
 		if q.Exists() {
@@ -151,6 +151,8 @@ func FindQueue(t *history.Topology, name, host string, at history.Moment) (*hist
 		return nil, command.Usagef("several virtual hosts have a queue %q: %s; choose one with --vhost", name, strings.Join(hosts, ", "))
 	case gone != nil:
 		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; use --at to see its earlier contents", name, as, gone.Deleted.LSN, display.Time(gone.Deleted.Time))
+	case r.Restricted():
+		return nil, fmt.Errorf("no queue %q that you may read exists %s", name, as)
 	}
 	hosts := slices.Collect(maps.Values(maps.Collect(t.VHosts())))
 	if host != "" && !slices.Contains(hosts, host) {

@@ -125,6 +125,9 @@ func (r *Reader) CheckNames(s *selection.Selection) error {
 
 // CheckNamesFromEnd is CheckNames after GoToEnd.
 func (r *Reader) CheckNamesFromEnd(s *selection.Selection) error {
+	if r.Restricted() {
+		return r.checkReadableNames(s)
+	}
 	faults := r.faults
 	defer func() { r.faults = faults }() // as in GoToEnd
 	k := NewNames()

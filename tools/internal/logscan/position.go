@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
@@ -52,6 +53,8 @@ func (r *Reader) checkReached(last history.Moment) error {
 		return r.Interrupted()
 	case r.Log.Last() == 0:
 		return ErrEmpty
+	case last.LSN == 0 && r.CompleteFrom() == 1:
+		return fmt.Errorf("that time is before the log's first record, of %s", display.Time(r.Time))
 	case last.LSN == 0:
 		return fmt.Errorf("the log no longer goes back to that time: its first record is %d", r.Log.First())
 	}

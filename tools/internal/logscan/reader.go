@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
@@ -37,6 +38,7 @@ type Reader struct {
 	cursor   *wal.Cursor
 	progress *terminal.Progress
 	until    Position // later records are not read
+	only     restriction
 
 	last             segment.LSN // the record read last
 	unreported       int64       // bytes of records since the last progress update
@@ -58,11 +60,15 @@ const maxFaults = 100
 
 // Open opens a data folder's log for a command. Call Begin, then Next.
 func Open(c *cobra.Command, data string) (*Reader, error) {
+	queues, err := parseQueueIDs(remote.FlagValues(c, queueIDsFlag))
+	if err != nil {
+		return nil, err
+	}
 	reader, err := wal.OpenReader(LogDir(data))
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress)}, nil
+	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: restriction{queues: queues}}, nil
 }
 
 // Close releases the log and erases the progress bar.
@@ -147,6 +153,9 @@ func (r *Reader) Next() bool {
 			r.Fault(err)
 		}
 	}
+	if r.Restricted() {
+		r.restrict(record)
+	}
 	return true
 }
 
@@ -182,7 +191,12 @@ func (r *Reader) mayPrecedeHost(id uint32) bool {
 }
 
 // Record returns the current record, which is valid until the reader moves.
-func (r *Reader) Record() segment.Record { return r.cursor.Record() }
+func (r *Reader) Record() segment.Record {
+	if r.only.cleaned != nil {
+		return r.only.cleaned
+	}
+	return r.cursor.Record()
+}
 
 // LSN returns the number of the current record.
 func (r *Reader) LSN() segment.LSN { return r.cursor.LSN() }
@@ -330,6 +344,10 @@ func (r *Reader) End() error {
 
 // Finish is End for a command that normally ends with Ctrl-C.
 func (r *Reader) Finish() error {
+	if r.Restricted() && (r.Err() != nil || len(r.Log.Faults())+len(r.faults) > 0) { // the details name files and other users' objects
+		display.Warn(r.command, "part of the log could not be read; an administrator can see the details")
+		return command.ErrFaults
+	}
 	if err := r.Err(); err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ type Options struct {
 	SkipBlindCopies bool
 }
 
-// Term is a compiled search term.
+// Term is a compiled search term. The zero Term matches every message.
 type Term struct {
 	options Options
 	words   []word // longest first, because that is usually the rarest
@@ -90,14 +90,29 @@ func Compile(text string, options Options) (*Term, error) {
 }
 
 // In reports whether a message with these record flags matches.
-func (t *Term) In(p *segment.Publish, flags segment.Flags) bool { return t.search(p, flags, false) }
+func (t *Term) In(p *segment.Publish, flags segment.Flags) bool {
+	return len(t.words) == 0 || t.search(p, flags, false)
+}
 
 // Matches returns the first places where a message matches, or nil if it does not.
 func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []Match {
+	if len(t.words) == 0 {
+		return t.summary(p)
+	}
 	if !t.search(p, flags, true) {
 		return nil
 	}
 	return t.matches
+}
+
+// summary stands in for the matches of the zero Term: a message's id and the start of its body.
+func (t *Term) summary(p *segment.Publish) []Match {
+	var id []byte
+	if header, err := amqp.ParseHeader(p.Header); err == nil {
+		id = header.Shortstr(amqp.PropertyMessageID)
+	}
+	start := newMatch("body", nil, t.Body(p), 0, 0, 2*margin)
+	return slices.DeleteFunc([]Match{{Field: "message_id", After: oneLine(id)}, start}, func(m Match) bool { return m.After == "" })
 }
 
 // Body returns a message's body as it is searched: decompressed, and converted from UTF-16. It is valid until the next call of any method.
@@ -185,13 +200,13 @@ func (t *Term) value(words []word, field string, name, value []byte) {
 		isNew := t.seen&(1<<i) == 0
 		t.seen, t.inValue = t.seen|1<<i, true
 		if t.report && len(t.matches) < maxMatches && (shownTo == 0 || isNew && (start < shownFrom || end > shownTo)) {
-			t.matches = append(t.matches, newMatch(field, name, text, start, end))
+			t.matches = append(t.matches, newMatch(field, name, text, start, end, margin))
 			shownFrom, shownTo = start-margin, end+margin
 		}
 	}
 }
 
-func newMatch(field string, name, value []byte, start, end int) Match {
+func newMatch(field string, name, value []byte, start, end, margin int) Match {
 	from, to := max(0, start-margin), min(end+margin, len(value))
 	for from > 0 && from < start && !utf8.RuneStart(value[from]) {
 		from++

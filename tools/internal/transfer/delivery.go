@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -33,6 +34,7 @@ type delivery struct {
 	source    source
 	archive   *archiveSource // the source, if it is an archive
 	url       string
+	via       *remote.Broker // the management API that carries the connections, if any
 	trust     client.TLS
 	exchange  string
 	key       string
@@ -50,7 +52,7 @@ type delivery struct {
 func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	d := &delivery{command: c}
 	f := c.Flags()
-	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS; without a vhost, messages stay in their own")
+	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, amqps:// for TLS, or Millrace's management URL; without a vhost, messages stay in their own")
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
 	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
@@ -93,9 +95,23 @@ func (d *delivery) check() error {
 	if flags.Changed("to-key") {
 		r.Key = &d.key
 	}
-	var err error
-	d.config.Address, err = client.ParseURL(d.url, d.trust)
 	d.config.Product, d.config.Blocked = product, d.warnBlocked
+	return d.parseURL()
+}
+
+// parseURL sets the destination's address.
+func (d *delivery) parseURL() (err error) {
+	if remote.IsURL(d.url) {
+		if d.via, err = remote.At(d.url); err != nil {
+			return err
+		}
+	}
+	if d.via == nil {
+		d.config.Address, err = client.ParseURL(d.url, d.trust)
+	} else {
+		d.config.Connect = d.via.Connect
+		d.config.Address, err = d.via.AMQP(d.trust)
+	}
 	return command.Usage(err)
 }
 
@@ -120,6 +136,9 @@ func (d *delivery) target() string {
 	}
 	if r.Key != nil {
 		where += ", with key " + strconv.Quote(*r.Key)
+	}
+	if d.via != nil {
+		return d.via.String() + where
 	}
 	return d.config.Address.String() + where
 }

@@ -11,13 +11,14 @@ import (
 
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
 // namesHost reports whether a broker's URL names a virtual host. A trailing slash does not: "/" is written as %2F.
 func namesHost(brokerURL string) bool {
 	u, err := url.Parse(brokerURL)
-	return err == nil && len(u.Path) > 1
+	return err == nil && len(u.Path) > 1 && !remote.IsURL(brokerURL)
 }
 
 // takeHost notes the virtual host of a message. It is the destination too, unless the user has named one. A second host is an error,

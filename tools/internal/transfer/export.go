@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/tools/wholefile"
@@ -36,12 +37,12 @@ contents of queues. Properties, headers and bodies are copied byte for byte. 'mi
 Without --held, the archive contains every matching message that is still in the log, including acked ones. Without
 --vhost, all virtual hosts are exported. The broker can be running.`,
 		Example: `
-  millrace log export --since 1h --exchange orders -o orders.archive
+  millrace log export --since 1h --exchange orders -o orders.archive --url http://ann:secret@broker:15672
   millrace log export --queue shipping --held -o shipping.archive --force
   millrace log export --queue shipping --at 2026-01-02T15:04:05Z -o - | ssh host millrace log import - --declare`,
 	}
 	s := &logSource{command: c, progressLabel: "export"}
-	data := logscan.DataFlag(c)
+	data := logscan.SourceFlags(c)
 	selected := logscan.SelectionFlags(c)
 	heldFlags(c, s)
 	out := c.Flags().StringP("output", "o", "", "write the archive to this `file`; - is standard output")
@@ -49,26 +50,53 @@ Without --held, the archive contains every matching message that is still in the
 	asJSON := logscan.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		s.data, s.selected, s.now = *data, *selected, time.Now()
-		if *out == "" {
+		caller := remote.CallerOf(c)
+		if *out == "" && caller == nil {
 			return command.Usagef("-o is missing; use -o FILE, or -o - for standard output")
 		}
 		if err := s.check(); err != nil {
 			return err
 		}
-		return export(c, s, *out, *force, *asJSON)
+		if caller != nil {
+			return answerExport(c, caller, s)
+		}
+		from, err := exportSource(s)
+		if err != nil {
+			return err
+		}
+		return export(c, from, s.head(from.String()), *out, *force, *asJSON)
 	}
 	return c
 }
 
-// export writes an archive and prints its totals.
-func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) error {
-	head := archive.Head{
-		Writer: product + " " + c.Root().Version, Source: s.String(), Selection: selectionText(c.Flags(), "held", "at"), Created: s.now,
+// exportable is a log: that of a data folder, or a remote one.
+type exportable interface {
+	source
+	// heldQueues returns the queues whose contents are selected. It precedes each.
+	heldQueues() ([]archive.Declaration, error)
+}
+
+// exportSource returns s, or the same selection at a remote broker.
+func exportSource(s *logSource) (exportable, error) {
+	broker, err := logscan.Broker(s.command)
+	if err != nil || broker == nil {
+		return s, err
 	}
+	return newRemoteSource(s, broker)
+}
+
+// head describes an archive of the selected messages.
+func (s *logSource) head(source string) archive.Head {
+	c := s.command
+	head := archive.Head{Writer: product + " " + c.Root().Version, Source: source, Selection: selectionText(c.Flags(), "held", "at"), Created: s.now}
 	if s.held {
-		head.Content, head.Queues = archive.Held, s.selected.Queues
-		head.At = s.position.Time
+		head.Content, head.Queues, head.At = archive.Held, s.selected.Queues, s.position.Time
 	}
+	return head
+}
+
+// export writes an archive and prints its totals.
+func export(c *cobra.Command, s exportable, head archive.Head, path string, force, asJSON bool) error {
 	if path == "-" {
 		if terminal.Of(c.OutOrStdout()).IsTerminal() {
 			return command.Usagef("an archive cannot be written to a terminal: use a file or a pipe")
@@ -95,12 +123,11 @@ func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) err
 	return errors.Join(err, s.finish(), printExported(err, out, path, totals, asJSON))
 }
 
-func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s *logSource) (archive.Totals, error) {
-	if s.held {
-		if err := s.open(); err != nil {
+func writeArchive(ctx context.Context, out io.Writer, head archive.Head, s exportable) (_ archive.Totals, err error) {
+	if head.Content == archive.Held {
+		if head.Declared, err = s.heldQueues(); err != nil {
 			return archive.Totals{}, err
 		}
-		head.Declared = s.declared
 	}
 	w, err := archive.NewWriter(out, head)
 	if err != nil {

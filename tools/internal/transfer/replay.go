@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
@@ -25,7 +26,9 @@ type replay struct {
 	log       logSource
 	archive   archiveSource
 	broker    brokerSource
+	remote    *remoteSource // nil unless it is the source
 	selected  *selection.Selection
+	folder    string // the node's data folder; that of log may be a group's
 	fromURL   string
 	speed     string
 	rate      float64
@@ -42,8 +45,9 @@ func ReplayCommand() *cobra.Command {
 		Short:   "publish past messages again",
 		GroupID: command.GroupHistory,
 		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
-can be running), an archive (--archive), or a queue on a running broker (--from-url and --from-queue). Messages go to
-their original exchanges, to another exchange (--to-exchange), or directly to a queue (--to-queue).
+can be running), the log of a remote broker (--url), an archive (--archive), or a queue on a running broker (--from-url
+and --from-queue). Without --to-url, messages go to the broker of --url or of the folder: to their original exchanges,
+to another exchange (--to-exchange), or directly to a queue (--to-queue).
 
 Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
 sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
@@ -67,11 +71,11 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
   millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
   millrace replay --archive orders.archive --rate 500 --progress-file orders.progress
   millrace replay --from-url amqp://production/ --from-queue poison --to-queue poison.copy --declare
-  millrace replay --since 1h --dry-run`,
+  millrace replay --url https://ann:secret@broker:15671 --since 1h --selector "body.total > 100" --dry-run`,
 	}
 	r := &replay{}
 	f := c.Flags()
-	data := logscan.DataFlag(c)
+	data := logscan.SourceFlags(c)
 	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export'; - is standard input")
 	f.StringVar(&r.fromURL, "from-url", "", "copy messages from the running broker at this `URL`, with --from-queue")
 	f.StringVar(&r.broker.queue, "from-queue", "", "copy the messages of this `queue`, with --from-url")
@@ -87,6 +91,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	r.selected = logscan.SelectionFlags(c)
 	heldFlags(c, &r.log)
 	r.log.command, r.archive.command, r.delivery.command = c, c, c
+	c.PreRun = func(*cobra.Command, []string) { r.folder = *data }
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		now := time.Now()
 		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
@@ -105,6 +110,10 @@ func (r *replay) check(c *cobra.Command) error {
 	if countGiven(flags, "data", "archive", "from-url") > 1 {
 		return command.Usagef("use only one of --data, --archive and --from-url")
 	}
+	broker, err := r.remoteBroker(c)
+	if err != nil {
+		return err
+	}
 	if err := r.delivery.check(); err != nil {
 		return err
 	}
@@ -117,14 +126,63 @@ func (r *replay) check(c *cobra.Command) error {
 		return r.delivery.fromArchive(&r.archive)
 	case flags.Changed("from-url") || flags.Changed("from-queue"):
 		return r.fromBroker(c)
-	default:
-		r.delivery.source = &r.log
-		if err := r.log.check(); err != nil {
-			return err
-		}
-		if r.log.held {
-			r.delivery.setDefaultRoute(&archive.Head{Content: archive.Held})
-		}
+	}
+	return r.fromLog(c, broker)
+}
+
+// remoteBroker returns the broker of --url, or nil. It is the destination unless --to-url names another.
+func (r *replay) remoteBroker(c *cobra.Command) (*remote.Broker, error) {
+	flags := c.Flags()
+	switch fromLog := countGiven(flags, "archive", "from-url", "from-queue") == 0; {
+	case !fromLog && !flags.Changed("url"):
+		return nil, nil
+	case !fromLog && flags.Changed("to-url"):
+		return nil, command.Usagef("use only one of --url and --to-url with this source")
+	}
+	broker, err := logscan.Broker(c)
+	if err != nil || broker == nil {
+		return nil, err
+	}
+	if !flags.Changed("to-url") {
+		r.delivery.via = broker
+	}
+	_, err = broker.AMQP(r.delivery.trust) // --tls-ca applies to the source too
+	return broker, command.Usage(err)
+}
+
+// fromLog makes a log the source: that of broker, or of the data folder if broker is nil.
+func (r *replay) fromLog(c *cobra.Command, broker *remote.Broker) (err error) {
+	d := r.delivery
+	if err := r.log.check(); err != nil {
+		return err
+	}
+	if r.log.held {
+		d.setDefaultRoute(&archive.Head{Content: archive.Held})
+	}
+	if broker != nil {
+		r.remote, err = newRemoteSource(&r.log, broker)
+		d.source = r.remote
+		return err
+	}
+	if d.source = &r.log; c.Flags().Changed("to-url") {
+		return nil
+	}
+	return r.toFolderBroker(c)
+}
+
+// toFolderBroker makes the broker that runs on the data folder the destination. The default stays if none answers.
+func (r *replay) toFolderBroker(c *cobra.Command) error {
+	var ports []string
+	running, err := remote.InFolder(r.folder)
+	if err == nil {
+		ports, err = running.LocalPorts(c.Context())
+	}
+	switch {
+	case err != nil:
+	case len(ports) > 0:
+		r.delivery.config.Address.Host = ports[0]
+	case !r.dryRun:
+		return fmt.Errorf("the broker in %s has no AMQP port without TLS; use --url or --to-url", r.folder)
 	}
 	return nil
 }
@@ -195,9 +253,9 @@ func (r *replay) run(c *cobra.Command) error {
 		if err := d.takeHost(r.broker.address.VHost); err != nil {
 			return err
 		}
-		if !r.dryRun {
-			d.source = &spooledSource{source: d.source}
-		}
+	}
+	if !r.dryRun && (r.remote != nil || d.source == source(&r.broker)) {
+		d.source = &spooledSource{source: d.source}
 	}
 	if hosts := r.selected.VHosts; len(hosts) == 1 && !namesHost(d.url) { // also if no message matches
 		d.config.Address.VHost = hosts[0]
@@ -215,8 +273,8 @@ func (r *replay) run(c *cobra.Command) error {
 // showPlan is the dry run. It checks the destination only if the user has named one, and a refusal is only a warning.
 func (r *replay) showPlan(c *cobra.Command) error {
 	d := r.delivery
-	plan, f, refusal := newPlan(&d.config), newForecast(d, &r.log), error(nil)
-	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url")
+	plan, f, refusal := newPlan(&d.config), newForecast(r), error(nil)
+	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url") || d.via != nil
 	ctx, giveUp := context.WithCancelCause(c.Context())
 	defer giveUp(nil)
 	d.config.Blocked = func(reason string) { giveUp(fmt.Errorf("the broker is blocking publishers (%s)", reason)) }
@@ -231,6 +289,9 @@ func (r *replay) showPlan(c *cobra.Command) error {
 	})
 	if err == nil {
 		err = plan.print(c.OutOrStdout(), d)
+	}
+	if r.remote != nil && f.basis != "" {
+		display.Warn(c, "these are the original routes; the bindings may have changed since")
 	}
 	for _, warning := range f.warnings(!connects) {
 		display.Warn(c, "%s", warning)
@@ -247,7 +308,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 // prepare checks all messages, and asks for confirmation at a terminal.
 func (r *replay) prepare(c *cobra.Command) error {
 	d := r.delivery
-	f, asks := newForecast(d, &r.log), !r.yes && !d.asJSON && interactive(c)
+	f, asks := newForecast(r), !r.yes && !d.asJSON && interactive(c)
 	err := d.rehearse(c.Context(), func(m *archive.Message) {
 		if asks {
 			f.add(m)
@@ -265,6 +326,9 @@ func (r *replay) prepare(c *cobra.Command) error {
 // checkFormerHost refuses the messages of a deleted virtual host whose name is in use again, or only warns if the user has named the
 // destination. All messages have been read.
 func (r *replay) checkFormerHost(c *cobra.Command) error {
+	if r.remote != nil && r.remote.facts.FormerHost != "" && !namesHost(r.delivery.url) {
+		return errors.New(r.remote.facts.FormerHost)
+	}
 	reader := r.log.reader
 	if reader == nil {
 		return nil

@@ -32,6 +32,7 @@ type forecast struct {
 	delivery *delivery
 	log      *logSource // has no topology unless it is the source
 	named    bool       // the URL names the virtual host
+	remote   bool       // the source is a remote log
 
 	messages   map[string]int    // by the receiver's description
 	duplicates map[string]uint64 // messages that a queue may drop, by its name
@@ -39,9 +40,9 @@ type forecast struct {
 	basis      string            // a note on where the routes come from
 }
 
-func newForecast(d *delivery, log *logSource) *forecast {
+func newForecast(r *replay) *forecast {
 	return &forecast{
-		delivery: d, log: log, named: namesHost(d.url),
+		delivery: r.delivery, log: &r.log, named: namesHost(r.delivery.url), remote: r.remote != nil,
 		messages: map[string]int{}, duplicates: map[string]uint64{}, missing: map[string]bool{},
 	}
 }
@@ -154,7 +155,8 @@ func (f *forecast) route(m *archive.Message) (queues []string, exchange string, 
 		f.basis = "These are the current bindings in the data folder; another broker's may differ.\n"
 		return queues, "", true
 	}
-	if !asPublished || f.delivery.archive == nil || f.delivery.archive.head.Content == archive.Held {
+	from := f.delivery.archive
+	if original := f.remote && !f.log.held || from != nil && from.head.Content != archive.Held; !asPublished || !original {
 		return nil, exchange, false
 	}
 	f.basis = "These are the original routes; the destination's bindings may differ.\n"

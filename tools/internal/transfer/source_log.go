@@ -36,6 +36,7 @@ type logSource struct {
 	found    *heldMessages         // for the next call of each; nil if that must open the log
 	declared []archive.Declaration // the queues that held them
 	host     string                // of the last message
+	queues   map[string]bool       // collects the queues of the messages, unless it is nil
 
 	current *history.Topology // at the end of the log, once it has been opened
 	former  logscan.FormerHosts
@@ -111,6 +112,11 @@ func (s *logSource) open() (err error) {
 		s.found, err = s.contents()
 	}
 	return err
+}
+
+func (s *logSource) heldQueues() ([]archive.Declaration, error) {
+	err := s.open()
+	return s.declared, err
 }
 
 func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) error {
@@ -206,7 +212,7 @@ func (s *logSource) selectedQueues(t *history.Topology, last history.Moment) (qu
 	}
 	for _, name := range s.selected.Queues {
 		for _, host := range hosts {
-			q, err := logscan.FindQueue(t, name, host, last)
+			q, err := s.reader.FindQueue(t, name, host, last)
 			if err != nil {
 				return nil, err
 			}
@@ -245,7 +251,9 @@ func (s *logSource) emit(fn func(*archive.Message) error, held *heldMessages) er
 			continue
 		}
 		if q := s.reader.Topology.Queue(id); q != nil && q.Keeps == "" { // an exchange's own queue has no name
-			m.Queues = append(m.Queues, q.Name)
+			if m.Queues = append(m.Queues, q.Name); s.queues != nil {
+				s.queues[q.Name] = true
+			}
 			if s.isReleased(&m, publish.Due(), id, held) {
 				m.Released = append(m.Released, q.Name)
 			}

@@ -1,0 +1,195 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+const (
+	// Each 'tail --follow' is a process that lasts. The limits are for one group, and leave room for administrators.
+	maxTails         = 32
+	maxTenantTails   = 16
+	maxTailsOfTenant = 4
+
+	// commandWrites is how long a caller may pause reading, as a pager does.
+	commandWrites = time.Minute
+)
+
+// showLogGroups tells a remote log command which groups to ask.
+func showLogGroups(r *request) (any, error) {
+	g := api.LogGroups{Count: r.api.groupCount(), VHosts: make(map[string]int)}
+	admin, used := r.user.MayAdminister(), make(map[int]bool)
+	for v := range r.api.Broker.Access().VHosts() {
+		if admin || r.mayEnter(v.Name) {
+			g.VHosts[v.Name], used[v.Group] = v.Group, true
+		}
+	}
+	for group := range g.Count {
+		if admin || used[group] || len(used) == 0 && group == r.api.Group {
+			g.Groups = append(g.Groups, group)
+		}
+	}
+	return g, nil
+}
+
+// showAMQPPorts lets a local replay find its broker. Package server also takes its success as the permission to open a WebSocket.
+func showAMQPPorts(r *request) (any, error) {
+	ports := api.AMQPPorts{Addresses: []string{}}
+	for _, l := range r.api.Listeners() {
+		if l.Protocol == "amqp" {
+			ports.Addresses = append(ports.Addresses, l.Address.String())
+		}
+	}
+	return ports, nil
+}
+
+// logCommand is a response that runs a command for 'millrace log … --url'.
+type logCommand struct {
+	args      []string // the command's name and flags
+	arguments []string
+	caller    api.LogCaller
+	follows   bool
+}
+
+func callLogCommand(r *request) (any, error) {
+	name, admin := r.names["command"], r.user.MayAdminister()
+	flags, known := api.LogCommands[name]
+	if !known || r.api.LogTool == nil {
+		return nil, notFound
+	}
+	if name == "audit" && !admin {
+		return nil, r.check(administrator)
+	}
+	query, err := r.groupOfLog()
+	if err != nil {
+		return nil, err
+	}
+	c := &logCommand{args: []string{name, "--json=false"}, arguments: query["argument"]}
+	for flag, values := range query {
+		switch {
+		case hasNUL(values):
+			return nil, errNUL(flag)
+		case flag == "argument":
+		case flag == "caller":
+			if json.Unmarshal([]byte(values[0]), &c.caller) != nil {
+				return nil, badRequest("the parameter caller is malformed")
+			}
+		case !slices.Contains(flags, flag):
+			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
+		case !admin && (flag == "where" || flag == "body-regexp"): // their cost has no bound
+			return nil, badRequest(fmt.Sprintf("--%s needs the administrator tag; use --selector", flag))
+		default:
+			for _, value := range values {
+				c.args = append(c.args, "--"+flag+"="+value)
+				if name == "tail" && flag == "follow" {
+					c.follows, _ = strconv.ParseBool(value) // the command refuses other values
+				}
+			}
+		}
+	}
+	return c, nil
+}
+
+// write implements list. A command that is killed sends no last frame, which tells the caller that the output is incomplete.
+func (c *logCommand) write(w http.ResponseWriter, r *request) error {
+	ctx, out, end := r.streamLines(w)
+	defer end()
+	out.timeout = commandWrites
+	ctx, release, err := c.admit(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var readable readableQueues
+	if !r.user.MayAdminister() {
+		c.caller.Listed = uint64(r.api.Broker.Log().Last())
+		if err := readable.find(ctx, r, r.URL.Query()["vhost"], nil); err != nil {
+			return err
+		}
+		c.args = append(c.args, readable.flags()...)
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	frames := &lineReader{each: func(frame []byte) error {
+		err := readable.recheck()
+		if err == nil && c.follows && r.api.Cluster != nil {
+			err = r.api.Broker.AwaitAllSafe() // the tail may resume at the next leader, which gives the numbers of unsafe records to others
+		}
+		if err == nil {
+			_, err = out.Write(append(frame, '\n'))
+		}
+		if err != nil {
+			stop(err)
+		}
+		return err
+	}}
+	run := r.api.runLogTool
+	if c.follows {
+		run = r.api.runLogToolNow
+	}
+	caller, _ := json.Marshal(c.caller) // strings and numbers always encode
+	err = run(ctx, frames, slices.Concat(c.args, []string{"--caller=" + string(caller), "--"}, c.arguments)...)
+	switch cause := context.Cause(ctx); {
+	case cause == errRevoked:
+		if checked, ok := w.(*response); ok { // it may refuse all writes now, and the caller would take that for a change of leader
+			out.w, out.control = checked.ResponseWriter, http.NewResponseController(checked.ResponseWriter)
+			checked.begun = true
+		}
+		out.tell(api.LogFrame{End: api.LogFailed, Reason: fmt.Sprint(errRevoked.reason)})
+	case cause == errSearchTurnOver:
+		out.tell(api.LogFrame{End: api.LogFailed, Reason: cause.Error()})
+	case err != nil && cause == nil && !out.begun:
+		return badRequest(err.Error())
+	}
+	return nil
+}
+
+// admit applies the limits for tails, and for users who are not administrators.
+func (c *logCommand) admit(ctx context.Context, r *request) (_ context.Context, release func(), err error) {
+	switch err = r.memory.reserve(streamCost); {
+	case err != nil:
+	case c.follows:
+		release, err = r.api.tails.enter(&r.user)
+	case r.user.MayAdminister():
+		release = func() {}
+	default:
+		return r.api.takeSearchTurn(ctx)
+	}
+	return ctx, release, err
+}
+
+// tails counts the commands that follow the log.
+type tails struct {
+	mu    sync.Mutex
+	users []access.Identity // one for each command
+}
+
+func (t *tails) enter(user *access.Login) (leave func(), err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	id, own := user.Identity(), 0
+	for _, other := range t.users {
+		if other == id {
+			own++
+		}
+	}
+	if len(t.users) >= maxTails || !user.MayAdminister() && (len(t.users) >= maxTenantTails || own >= maxTailsOfTenant) {
+		return nil, &failure{http.StatusTooManyRequests, "too_many_requests", "too many commands are following the log; stop one, or try again later"}
+	}
+	t.users = append(t.users, id)
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		i := slices.Index(t.users, id)
+		t.users = slices.Delete(t.users, i, i+1)
+	}, nil
+}

@@ -1,0 +1,33 @@
+package inspect
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+)
+
+// locate finds the logs for a command that merges the results of all groups.
+func locate(c *cobra.Command) (*logscan.Logs, error) {
+	broker, err := logscan.Broker(c)
+	if err != nil {
+		return nil, err
+	}
+	return logscan.Locate(c, broker, nil)
+}
+
+// groupOption returns what a suggested command needs to read the same group as c: " --group N", or "" if there is only one.
+func groupOption(c *cobra.Command) string {
+	if !c.Flags().Changed("group") {
+		return ""
+	}
+	return " --group " + c.Flag("group").Value.String()
+}
+
+// sourceOptions is groupOption, followed by the --url of a remote caller.
+func sourceOptions(c *cobra.Command) string {
+	if caller := remote.CallerOf(c); caller != nil {
+		return groupOption(c) + " --url " + caller.URL
+	}
+	return groupOption(c)
+}

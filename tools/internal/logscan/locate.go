@@ -1,0 +1,187 @@
+package logscan
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/contexts"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// GroupFlag gives a command --group.
+func GroupFlag(c *cobra.Command) {
+	c.Flags().Int("group", 0, "use only the raft group with this `number` (default: that of --vhost, or all)")
+}
+
+// SourceFlags gives a command --data and --url, and returns where the value of --data will be.
+func SourceFlags(c *cobra.Command) *string {
+	data := DataFlag(c)
+	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
+	c.Flags().StringArray(queueIDsFlag, nil, "read only the records of these queues")
+	c.Flag(queueIDsFlag).Hidden = true
+	return data
+}
+
+// Broker returns the remote broker whose log a command reads, or nil for a data folder. The environment and the current context count
+// only if there is no folder, so that they cannot redirect a script that reads one.
+func Broker(c *cobra.Command) (*remote.Broker, error) {
+	given := c.Flags().Changed
+	switch {
+	case given("url") && given("data"):
+		return nil, command.Usagef("use only one of --data and --url")
+	case given("url"):
+		return remote.At(c.Flag("url").Value.String())
+	case c.Flag("url") == nil, given("data"), os.Getenv("MILLRACE_DATA") != "", exists(command.DataFolder()):
+		return nil, nil
+	}
+	saved, _ := contexts.Read() // the command then reports its missing folder
+	if address := cmp.Or(os.Getenv("MILLRACE_URL"), saved.URLs[saved.Current]); address != "" {
+		return remote.At(address)
+	}
+	return nil, nil
+}
+
+// Logs are the logs that a command's flags select.
+type Logs struct {
+	Broker   *remote.Broker // nil for a data folder
+	Groups   []int          // at least one
+	Labelled bool           // there are several groups, and --group has not chosen one
+
+	command *cobra.Command
+	data    string
+}
+
+// Locate finds the logs for a command, at the result of [Broker].
+func Locate(c *cobra.Command, broker *remote.Broker, args []string) (*Logs, error) {
+	l := &Logs{Broker: broker, Groups: []int{0}, command: c, data: c.Flag("data").Value.String()}
+	if c.Flags().Changed("group") {
+		chosen, err := c.Flags().GetInt("group")
+		if l.Groups[0] = chosen; broker == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
+			return nil, fmt.Errorf("group %d is not in %s; see 'millrace cluster status'", chosen, l.data)
+		}
+		return l, err
+	}
+	all, err := l.readGroups()
+	if err != nil || !l.Labelled {
+		return l, err
+	}
+	if l.Groups, err = l.selectGroups(&all, args); err != nil {
+		return nil, err
+	}
+	if why := l.whyOneGroup(args); why != "" {
+		// A record number must not be taken for one of the only group that happens to be here.
+		if len(l.Groups) > 1 || len(all.Missing) > 0 && c.Name() == "explain" {
+			return nil, command.Usagef("%s; choose one with --group (this %s has %s)", why, l.place(), display.Groups(l.Groups))
+		}
+		l.Labelled = false
+		return l, c.Flags().Set("group", strconv.Itoa(l.Groups[0]))
+	}
+	return l, nil
+}
+
+// Folder returns the data folder of a group.
+func (l *Logs) Folder(group int) string { return groupdir.Path(l.data, group) }
+
+func (l *Logs) place() string {
+	if l.Broker != nil {
+		return "cluster"
+	}
+	return "folder"
+}
+
+// readGroups also sets Labelled.
+func (l *Logs) readGroups() (Groups, error) {
+	if l.Broker == nil {
+		g, err := ReadGroups(l.command, l.data)
+		l.Labelled = g.Several()
+		return g, err
+	}
+	g, err := l.Broker.Groups(l.command.Context())
+	l.Labelled = g.Count > 1
+	return Groups{Present: g.Groups, OfHost: g.VHosts}, err
+}
+
+// whyOneGroup says why the command cannot run for several groups, or returns "".
+func (l *Logs) whyOneGroup(args []string) string {
+	c, given := l.command, l.command.Flags().Changed
+	places := slices.Concat(remote.FlagValues(c, "from"), remote.FlagValues(c, "to"), remote.FlagValues(c, "at"))
+	isNumber := func(s string) bool { _, err := strconv.ParseUint(s, 10, 64); return err == nil }
+	switch name := c.Name(); {
+	case name == "explain" && len(args) > 0, slices.ContainsFunc(places, isNumber):
+		return "each group has its own record numbers"
+	case l.Broker != nil && (given("held") || given("at")):
+		return "--held and --at read one group at a time"
+	case l.Broker != nil:
+	case name == "export", name == "replay", name == "queue":
+		return name + " reads one group at a time"
+	case name == "tail" && given("follow"):
+		return "--follow reads one group at a time"
+	}
+	return ""
+}
+
+// selectGroups returns the groups that have the names which the command asks for. There is at least one.
+func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
+	c := l.command
+	names := selection.Selection{VHosts: remote.FlagValues(c, "vhost"), Queues: remote.FlagValues(c, "queue"), Exchange: remote.FlagValues(c, "exchange")}
+	if c.Name() == "queue" {
+		names.Queues = args
+	}
+	for _, host := range names.VHosts {
+		if n, ok := g.OfHost[host]; ok && !slices.Contains(groups, n) {
+			if slices.Contains(g.Missing, n) {
+				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", display.Name(host), n, l.data)
+			}
+			groups = append(groups, n)
+		}
+	}
+	switch {
+	case len(groups) > 1:
+		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", display.Groups(groups))
+	case len(groups) == 1:
+		return groups, nil
+	}
+	g.WarnMissing(c)
+	if len(names.VHosts)+len(names.Queues)+len(names.Exchange) == 0 {
+		return g.Present, nil
+	}
+	var first error
+	for _, n := range g.Present {
+		unknown := l.checkNames(n, &names)
+		if first = cmp.Or(first, unknown); unknown == nil {
+			groups = append(groups, n)
+		}
+	}
+	if len(groups) == 0 {
+		return nil, fmt.Errorf("no group in this %s has all these names; in group %d, %w", l.place(), g.Present[0], first)
+	}
+	return groups, c.Context().Err()
+}
+
+// checkNames returns an error if a group lacks one of the names. A group that cannot be read passes, so that the command reports it.
+func (l *Logs) checkNames(group int, names *selection.Selection) error {
+	if l.Broker != nil {
+		flags := url.Values{"lines": {"0"}, "vhost": names.VHosts, "queue": names.Queues, "exchange": names.Exchange}
+		if err := l.Broker.Run(l.command, group, remote.Call{Command: "tail", Flags: flags}); err != command.ErrFaults && !errors.Is(err, remote.ErrUnavailable) {
+			return err
+		}
+		return nil
+	}
+	reader, err := Open(l.command, l.Folder(group))
+	if err != nil {
+		return nil
+	}
+	defer reader.Close()
+	return reader.CheckNames(names)
+}

@@ -1,0 +1,120 @@
+package logscan
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// queueIDsFlag restricts a reader. With it, the broker passes the queues that a user who is not an administrator may read.
+const queueIDsFlag = "queue-ids"
+
+// restriction limits a reader to the records of some queues. Next still stops at all records, because they change the topology and the
+// contents of queues, but filters match none of the hidden ones.
+type restriction struct {
+	queues map[segment.QueueID]bool // nil is no restriction
+
+	// Of the current record:
+	hidden  bool
+	newest  segment.QueueID // of all its queues
+	cleaned segment.Record  // replaces a message that has headers which consumers do not get
+	batch   segment.Batch   // holds cleaned
+}
+
+// Restricted reports whether the user may read only some queues.
+func (r *Reader) Restricted() bool { return r.only.queues != nil }
+
+// MayRead reports whether the user may see a queue's name and messages.
+func (r *Reader) MayRead(id segment.QueueID) bool { return !r.Restricted() || r.only.queues[id] }
+
+// Hidden reports whether the user must not see the current record.
+func (r *Reader) Hidden() bool { return r.only.hidden }
+
+// ToQueueAfter reports whether the reader is restricted, and the current record is a message for a queue that was declared after a record.
+func (r *Reader) ToQueueAfter(lsn segment.LSN) bool { return segment.LSN(r.only.newest) > lsn }
+
+// restrict applies the restriction to the current record.
+func (r *Reader) restrict(record segment.Record) {
+	only := &r.only
+	only.hidden, only.newest, only.cleaned = true, 0, nil
+	switch record.Kind() {
+	case segment.KindPublish:
+		if len(r.Queues) > 0 {
+			only.newest = slices.Max(r.Queues)
+		}
+		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) })
+		only.hidden = len(r.Queues) == 0 || only.clean(record, r.Queues) != nil
+	case segment.KindSettle:
+		s, err := record.Settle()
+		only.hidden = err != nil || !r.MayRead(s.Queue)
+	case segment.KindRestore:
+		restore, err := record.Restore()
+		only.hidden = err != nil || !r.MayRead(restore.Queue)
+	case segment.KindHorizon:
+		h, err := record.Horizon()
+		only.hidden = err != nil || !r.MayRead(h.Queue)
+	}
+}
+
+// clean removes BCC and the broker's own header from a message, so that neither the output nor a filter reveals them.
+func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
+	private := r.Flags() & (segment.FlagBlindCopies | segment.FlagNative)
+	p, err := r.Publish()
+	if err != nil || private == 0 {
+		return err
+	}
+	link, _ := p.Link() // a malformed one is left out
+	x.batch.Reset()
+	x.batch.BeginPublish(segment.PublishHead{
+		Time: r.Time(), Flags: r.Flags() &^ segment.FlagBlindCopies, VHost: r.VHost(), Queues: queues, Keys: p.Keys,
+		Header: message.Visible(p.Header, private), BodySize: len(p.Body), Link: link, Due: p.Due(),
+	})
+	x.batch.AppendBody(p.Body)
+	if x.batch.EndPublish(); x.batch.Err() != nil {
+		return x.batch.Err()
+	}
+	x.cleaned, err = segment.RecordAt(x.batch.Seal(r.LSN(), 0, r.Time(), 0), segment.BatchHeaderSize)
+	return err
+}
+
+// checkReadableNames is CheckNamesFromEnd for a restricted reader. A forbidden name gets the same error as one that does not exist.
+func (r *Reader) checkReadableNames(s *selection.Selection) error {
+	k := NewNames()
+	for q := range r.Topology.Queues() {
+		if r.MayRead(q.ID) {
+			k.queues.add(q.Name, q.Host)
+			k.hosts[q.Host] = true
+		}
+	}
+	if err := k.Check(&selection.Selection{VHosts: s.VHosts, Queues: s.Queues}); err != nil {
+		return fmt.Errorf("among the queues that you may read, there is %w", err)
+	}
+	return nil
+}
+
+// parseQueueIDs reads lists of ids such as "5,2,1", which means 5, 7 and 8: each number is the difference to the previous id, so that
+// 100,000 ids fit on a command line. It returns nil if there is no list.
+func parseQueueIDs(lists []string) (map[segment.QueueID]bool, error) {
+	if len(lists) == 0 {
+		return nil, nil
+	}
+	ids := make(map[segment.QueueID]bool)
+	for _, list := range lists {
+		var id segment.QueueID
+		for field := range strings.SplitSeq(list, ",") {
+			step, err := strconv.ParseUint(field, 10, 64)
+			if err != nil {
+				return nil, command.Usage(fmt.Errorf("--queue-ids: %w", err))
+			}
+			id += segment.QueueID(step)
+			ids[id] = true
+		}
+	}
+	return ids, nil
+}

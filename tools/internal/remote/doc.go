@@ -1,0 +1,11 @@
+// Package remote runs a log command at a broker, through its management API. It has both ends of that exchange.
+//
+// The leader of a raft group runs the same command on its own folder, in a child process that [Answer] has prepared. So filters run
+// beside the data, and one implementation prints local and remote results. The output travels as frames (package api), and is complete
+// only if the last frame says so. The broker decides which flags a caller may set, and which queues the command may read.
+//
+//	broker, err := remote.At("https://ann:secret@broker:15671")
+//	err = broker.Run(c, group, remote.NewCall(c, "cat", nil))
+//
+// [Broker.Follow] runs a goroutine for each group, and an answering command one for its heartbeat.
+package remote
