@@ -10,6 +10,7 @@ const [program, folder] = process.argv.slice(2);
 if (!folder) throw new Error('usage: node test/screenshots.mjs PROGRAM FOLDER');
 
 const { broker, api, page, open, seen, region, logIn, close } = await openConsole(program);
+page.setDefaultTimeout(180_000); // the log is read at low priority, which is slow on a busy machine
 const began = Date.now();
 const seconds = () => (Date.now() - began) / 1000;
 const until = (second) => pause(Math.max(0, second - seconds()) * 1000);
@@ -79,6 +80,7 @@ async function playIncident() {
 
 async function takeScreenshots() {
   const shoot = async (name, height) => {
+    await page.getByText('Reading the log…').first().waitFor({ state: 'detached' });
     await pause(12_000); // rates are averages over several seconds
     await page.screenshot({ path: join(folder, `${name}.png`), clip: { x: 0, y: 0, width: 1440, height } });
   };
@@ -99,10 +101,11 @@ async function takeScreenshots() {
 
   await open('exchanges/%2F/orders?try=key&key=order.paid.eu');
   await seen('Routes to 3 queues');
-  await shoot('console-exchange', 736);
+  await shoot('console-exchange', 808);
 
   await open('log?exchange=orders&key=order.paid.eu&selector=body.total > 200 AND body.items >= 3');
   await page.getByRole('table', { name: 'Records' }).getByRole('button').nth(1).click();
+  await page.locator('.bars').waitFor();
   await shoot('console-log', 1000);
 
   await open('search?text=4711');
