@@ -28,7 +28,7 @@ func TestTablesFitAndShowNamesAsText(t *testing.T) {
 				t.Errorf("width %d: a line has %d: %s", width, n, line)
 			}
 		}
-		if strings.Contains(table, "\x1b") || !strings.Contains(table, "a-qu") || !strings.Contains(table, "f-it") || width == 0 && strings.Contains(table, "…") {
+		if strings.Contains(table, "\x1b") || !strings.Contains(table, "a-queue-") || !strings.Contains(table, "more-of-it") || width == 0 && strings.Contains(table, "…") {
 			t.Errorf("width %d:\n%s", width, table)
 		}
 	}

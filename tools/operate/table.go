@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -129,7 +130,7 @@ func printTable[T any](out io.Writer, all []T, columns ...column[T]) error {
 	return err
 }
 
-// tabulate fits a table into width, which is unlimited if 0. It first omits extra columns, then truncates the widest texts.
+// tabulate fits a table into width, which is unlimited if 0.
 func tabulate[T any](all []T, columns []column[T], width int) string {
 	rows := make([][]string, len(all)+1)
 	for _, c := range columns {
@@ -139,22 +140,8 @@ func tabulate[T any](all []T, columns []column[T], width int) string {
 		}
 	}
 	widths := widthsOf(rows)
-	for i := len(columns) - 1; i >= 0 && width > 0 && sum(widths) > width; i-- {
-		if columns[i].extra {
-			widths[i] = 0
-		}
-	}
-	for over := sum(widths) - width; width > 0 && over > 0; over-- {
-		longest := -1
-		for i := range widths {
-			if !columns[i].right && widths[i] > 6 && (longest < 0 || widths[i] > widths[longest]) {
-				longest = i
-			}
-		}
-		if longest < 0 {
-			break
-		}
-		widths[longest]--
+	if width > 0 {
+		narrow(widths, columns, width)
 	}
 	var b strings.Builder
 	for _, row := range rows {
@@ -173,6 +160,38 @@ func tabulate[T any](all []T, columns []column[T], width int) string {
 		b.WriteString(strings.TrimRight(line, " ") + "\n")
 	}
 	return b.String()
+}
+
+// narrow reduces the columns' widths to a total of width. It omits extra columns, then the last ones if truncation cannot make
+// enough room, and then truncates the widest texts. The first column has the name, and may keep a third of the width.
+func narrow[T any](widths []int, columns []column[T], width int) {
+	for i := len(columns) - 1; i >= 0 && sum(widths) > width; i-- {
+		if columns[i].extra {
+			widths[i] = 0
+		}
+	}
+	least := slices.Clone(widths)
+	for i, c := range columns {
+		if !c.right {
+			least[i] = min(widths[i], 6)
+		}
+	}
+	least[0] = max(least[0], min(widths[0], width/3))
+	for i := len(columns) - 1; i > 0 && sum(least) > width; i-- {
+		widths[i], least[i] = 0, 0
+	}
+	for range sum(widths) - width {
+		longest := -1
+		for i := range widths {
+			if widths[i] > least[i] && (longest < 0 || widths[i] > widths[longest]) {
+				longest = i
+			}
+		}
+		if longest < 0 {
+			return
+		}
+		widths[longest]--
+	}
 }
 
 func widthsOf(rows [][]string) []int {
