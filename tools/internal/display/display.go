@@ -62,14 +62,6 @@ func Table(out io.Writer, rows string) error {
 	return err
 }
 
-// Count returns "1 message" or "2 messages".
-func Count(n uint64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
 // Name quotes a name that is empty or has characters that need escaping.
 func Name(name string) string {
 	quoted := strconv.Quote(name)

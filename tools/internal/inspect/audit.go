@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -175,9 +176,9 @@ func (l *auditLog) decision() auditEntry {
 	}
 	d := auditEntry{By: b.Operator, From: b.Peer, Operation: "transaction." + b.Kind.String(), Object: b.ID.Text()}
 	d.VHost, _ = l.VHostName(l.Record().VHost())
-	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, display.Count(b.Messages, "message"))
+	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, units.Count(b.Messages, "message"))
 	if b.Acks > 0 {
-		d.Detail += ", " + display.Count(b.Acks, "ack")
+		d.Detail += ", " + units.Count(b.Acks, "ack")
 	}
 	return d
 }
@@ -197,12 +198,12 @@ func entryOf(t amqp.Table) auditEntry {
 	switch d.Operation {
 	case schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		n, _ := amqp.Int(t["messages"])
-		d.Detail = display.Count(uint64(n), "message")
+		d.Detail = units.Count(n, "message")
 	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
-		d.Detail = text("cause") + ", " + display.Count(uint64(n), "message")
+		d.Detail = text("cause") + ", " + units.Count(n, "message")
 		if removed, ok := amqp.Int(t["messages_removed"]); ok {
-			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), display.Count(uint64(n), "message"), removed)
+			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), units.Count(n, "message"), removed)
 		}
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -177,7 +178,7 @@ func matchingBindings(t *history.Topology, host uint32, exchange, key string) (a
 // print prints the bindings for people.
 func (s *bindingsState) print(out io.Writer, found []bindingLine) error {
 	t := terminal.Of(out)
-	if err := display.Printf(out, "%s after record %d, %s\n", display.Count(uint64(s.Bindings), "binding"), s.LSN, s.Time.Format(render.TimeFormat)); err != nil {
+	if err := display.Printf(out, "%s after record %d, %s\n", units.Count(s.Bindings, "binding"), s.LSN, s.Time.Format(render.TimeFormat)); err != nil {
 		return err
 	}
 	if s.LaterSnapshot != 0 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -59,7 +60,7 @@ func (e *explanation) duplicateNotes() (notes []string) {
 	}
 	if found.later > 0 {
 		notes = append(notes, fmt.Sprintf("the broker dropped %s of it; the last is record %d, %s.",
-			display.Count(uint64(found.later), "duplicate"), found.last, display.Time(found.lastAt)))
+			units.Count(found.later, "duplicate"), found.last, display.Time(found.lastAt)))
 	}
 	return notes
 }

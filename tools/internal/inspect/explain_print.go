@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -191,7 +192,7 @@ func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal)
 		}
 		for i, m := range s.Matched {
 			if i == display.MaxQueues {
-				fmt.Fprintf(b, "    and %s more\n", display.Count(uint64(len(s.Matched)-i), "binding"))
+				fmt.Fprintf(b, "    and %s more\n", units.Count(len(s.Matched)-i, "binding"))
 				break
 			}
 			fmt.Fprintf(b, "    %-*s -> %s %s\n", widest, bindingText(s, m), m.DestinationKind, out.Paint(terminal.Cyan, display.Name(m.Destination)))
@@ -209,7 +210,7 @@ func (e *explanation) describeRouting(b *strings.Builder, out terminal.Terminal)
 		names[i] = out.Paint(terminal.Cyan, display.Name(names[i]))
 	}
 	if more > 0 {
-		names = append(names, display.Count(uint64(more), "queue")+" more")
+		names = append(names, units.Count(more, "queue")+" more")
 	}
 	if len(names) == 0 {
 		names = []string{"no queue"}
@@ -289,7 +290,7 @@ func (e *explanation) describeEvents(b *strings.Builder, out terminal.Terminal) 
 			fmt.Fprintf(b, "    %s\n", out.Paint(terminal.Yellow, fmt.Sprintf("still in the queue at the end of the log, record %d, %s", e.last, display.Time(e.end))))
 		}
 		if n := more[id]; n > 0 {
-			fmt.Fprintf(b, "  the same happened in %s\n", display.Count(uint64(n), "queue")+" more")
+			fmt.Fprintf(b, "  the same happened in %s\n", units.Count(n, "queue")+" more")
 		}
 	}
 }

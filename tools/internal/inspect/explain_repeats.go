@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -156,6 +157,6 @@ func (w *routeCounts) isNew(e *explanation) bool {
 // printOmitted prints how many messages were not shown.
 func (w *routeCounts) printOmitted(out io.Writer) {
 	if w.omitted > 0 {
-		_ = display.Printf(out, "\n%s more took the same routes; the last is message %d\n", display.Count(uint64(w.omitted), "message"), w.last)
+		_ = display.Printf(out, "\n%s more took the same routes; the last is message %d\n", units.Count(w.omitted, "message"), w.last)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -245,7 +246,7 @@ func (s *explainTransaction) text(out terminal.Terminal) string {
 	}
 	switch {
 	case s.kind == schema.BranchPrepared:
-		return "prepared, with " + display.Count(uint64(s.Acks), "ack")
+		return "prepared, with " + units.Count(s.Acks, "ack")
 	case s.kind == schema.BranchHeld && s.Successor != 0:
 		return fmt.Sprintf("prepared: message held, and published by the commit as message %d", s.Successor)
 	case s.kind == schema.BranchHeld:

@@ -181,13 +181,13 @@ func countFleeting(t *history.Topology, q *history.Queue, held *history.Held) (n
 func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue, fleeting int) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, display.Name(s.Name)), display.Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
-	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, display.Count(s.Messages, "message")))
+	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, units.Count(s.Messages, "message")))
 	if s.Messages > 0 {
 		fmt.Fprintf(&b, ", %d bytes in the log, oldest record %d, newest %d", s.Bytes, s.Oldest, s.Newest)
 		fmt.Fprintf(&b, "\n  %s", s.delivered())
 	}
 	if s.Published != nil {
-		fmt.Fprintf(&b, "\n  in the log: %s published%s", display.Count(*s.Published, "message"), s.left())
+		fmt.Fprintf(&b, "\n  in the log: %s published%s", units.Count(*s.Published, "message"), s.left())
 	}
 	b.WriteByte('\n')
 	if s.Complete > 1 {
@@ -245,7 +245,7 @@ func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Rendere
 		}
 	}
 	if left := held.Count() - uint64(n); left > 0 && reader.Interrupted() == nil && format == render.Human {
-		_ = display.Printf(out, "… %s more; --limit 0 shows all\n", display.Count(left, "message"))
+		_ = display.Printf(out, "… %s more; --limit 0 shows all\n", units.Count(left, "message"))
 	}
 	if gone > 0 {
 		display.Warn(c, "%s could not be shown: removed in the meantime, or damaged", units.Count(gone, "message"))

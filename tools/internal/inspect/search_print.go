@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -187,7 +188,7 @@ func (o *searchOutput) message(group int, m *searchLine) error {
 	if len(m.Queues) > 0 {
 		queues = display.Names(m.Queues)
 	}
-	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, display.Count(uint64(m.Size), "byte"))
+	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, units.Count(m.Size, "byte"))
 	if m.Retained {
 		b.WriteString(", retained")
 	}
@@ -218,7 +219,7 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	case o.flags.asJSON || len(searches) == 0:
 		return nil
 	case o.found == 0:
-		return display.Printf(o.command.OutOrStdout(), "No match in %s.\n", display.Count(searched, "message"))
+		return display.Printf(o.command.OutOrStdout(), "No match in %s.\n", units.Count(searched, "message"))
 	}
 	more, options := "", groupOption(o.command)
 	if o.logs.Labelled {
@@ -233,5 +234,5 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 		options += " --url " + o.logs.Broker.String()
 	}
 	return display.Printf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
-		display.Count(o.found, "message"), more, o.newest, options)
+		units.Count(o.found, "message"), more, o.newest, options)
 }

@@ -65,7 +65,7 @@ func (t *totals) print(c *cobra.Command, f statFlags) error {
 		b.WriteString("no records\n")
 	} else {
 		fmt.Fprintf(&b, "records %d to %d, %s to %s\n", t.first, t.last, display.Time(t.from), display.Time(t.to))
-		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", display.Count(t.records.Messages, "record"), t.records.Bytes, display.Count(t.all.Messages, "message"), t.all.Bytes)
+		fmt.Fprintf(&b, "%s, %d bytes; %s, %d bytes\n", units.Count(t.records.Messages, "record"), t.records.Bytes, units.Count(t.all.Messages, "message"), t.all.Bytes)
 	}
 	for _, by := range f.by {
 		if by == "time" {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -76,7 +77,7 @@ func (f *FormerHosts) Warn(c *cobra.Command) {
 	for _, host := range slices.Sorted(maps.Keys(f.found)) {
 		records := f.found[host]
 		display.Warn(c, "this includes %s of a deleted virtual host that was also named %s; use --from %d to exclude them",
-			display.Count(records.count, "record"), display.Name(host), records.last+1)
+			units.Count(records.count, "record"), display.Name(host), records.last+1)
 	}
 }
 
@@ -87,5 +88,5 @@ func (f *FormerHosts) Refuse(host string) error {
 		return nil
 	}
 	return fmt.Errorf("this includes %s of a deleted virtual host that was also named %s: use --from %d to exclude them, "+
-		"or end --to-url with /%s to send them to the new one", display.Count(records.count, "message"), display.Name(host), records.last+1, url.PathEscape(host))
+		"or end --to-url with /%s to send them to the new one", units.Count(records.count, "message"), display.Name(host), records.last+1, url.PathEscape(host))
 }

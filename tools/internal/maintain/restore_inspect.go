@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/restoring"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -144,6 +145,6 @@ func (o *restoreOptions) printFaults(faults []string) (err error) {
 
 func (o *restoreOptions) printVerdict(faults []string, bytes int64) error {
 	v := verification{command: o.command, asJSON: *o.asJSON}
-	summary := fmt.Sprintf("%d bytes checked, %s", bytes, display.Count(uint64(len(faults)), "fault"))
+	summary := fmt.Sprintf("%d bytes checked, %s", bytes, units.Count(len(faults), "fault"))
 	return cmp.Or(o.printFaults(faults), v.print(verifyLine{Kind: "summary", Bytes: bytes, Faults: new(len(faults))}, summary))
 }

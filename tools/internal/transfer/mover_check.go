@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -60,7 +61,7 @@ func (m *mover) findQueues() ([]*amqp.QueueDeclareOk, error) {
 		case temporary && missing:
 			vanished[queue] = true
 			display.Warn(m.command, "temporary queue %s is not moved: %s does not have it; %s left at the source",
-				queue, m.to, display.Count(uint64(ready[queue]), "message"))
+				queue, m.to, units.Count(ready[queue], "message"))
 		case err != nil:
 			return nil, err
 		}

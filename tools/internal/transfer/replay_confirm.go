@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -109,7 +110,7 @@ func (f *forecast) checkQueues(m *archive.Message, queues []string) {
 func (f *forecast) warnings(unchecked bool) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.duplicates)) {
 		lines = append(lines, fmt.Sprintf("queue %s may drop %s as already received; --to-queue bypasses deduplication",
-			display.Name(name), display.Count(f.duplicates[name], "message")))
+			display.Name(name), units.Count(f.duplicates[name], "message")))
 	}
 	if missing := slices.Sorted(maps.Keys(f.missing)); unchecked && len(missing) > 0 {
 		if len(missing) > display.MaxQueues {
@@ -171,7 +172,7 @@ func (f *forecast) confirm(c *cobra.Command) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Replay into virtual host %s of %s:\n", display.Name(f.delivery.config.Address.VHost), terminal.Safe(f.delivery.target()))
 	for _, receiver := range slices.Sorted(maps.Keys(f.messages)) {
-		fmt.Fprintf(&text, "  %s to %s\n", display.Count(uint64(f.messages[receiver]), "message"), receiver)
+		fmt.Fprintf(&text, "  %s to %s\n", units.Count(f.messages[receiver], "message"), receiver)
 	}
 	for _, warning := range f.warnings(false) {
 		fmt.Fprintf(&text, "Note: %s.\n", warning)

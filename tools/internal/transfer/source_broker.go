@@ -7,11 +7,11 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
-	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
@@ -42,7 +42,7 @@ func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	s.in = incoming{conn: s.conn}
 	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
 		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+
-			"use --force if the queue has no delivery limit, or its messages are well below it", s, display.Count(uint64(s.ready), "message"))
+			"use --force if the queue has no delivery limit, or its messages are well below it", s, units.Count(s.ready, "message"))
 	}
 	if err != nil {
 		s.conn.HangUp()
