@@ -38,7 +38,7 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 		for method := range methods {
 			method, path := strings.ToUpper(method), names.Replace(path)
 			leaderFirst := path == "/api/whoami" || path == "/api/version" || path == "/api/auth" || path == "/api/health/checks/alarms" || strings.HasSuffix(path, "connection-limit")
-			own := path == "/api/cluster" || path == "/api/backup" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
+			own := path == "/api/cluster" || path == "/api/amqp" || path == "/api/backup" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
 			if got := n.Answers(httptest.NewRequest(method, path, nil)); got != (own && !leaderFirst) {
 				t.Errorf("Answers(%s %s) is %t", method, path, got)
 			}
