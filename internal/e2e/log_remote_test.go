@@ -131,6 +131,9 @@ func TestRemoteOutputWithoutItsEndIsAFailure(t *testing.T) {
 	_, c, address := startWithPayroll(t)
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: address}) }}
 	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.StatusCode == http.StatusSwitchingProtocols {
+			return nil
+		}
 		defer r.Body.Close()
 		body, err := io.ReadAll(r.Body)
 		body, _, _ = bytes.Cut(body, []byte(`{"end"`))
