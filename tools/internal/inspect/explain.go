@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,12 +14,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // ExplainCommand is 'millrace log explain'.
@@ -33,7 +30,7 @@ happened to it in each queue: which consumer acked, rejected or requeued it, why
 was dropped or was dead-lettered. For a message of a prepared transaction, also show the prepare and the outcome. Notes
 say where the log is incomplete.
 
-Give the message's record number, which log search and log cat print, or its --message-id.`,
+Give the message's record number, which log search and log cat print, its --message-id, or a --selector.`,
 		Example: `
   millrace log explain 4711 --data /var/lib/millrace
   millrace log explain 4711 --data /var/lib/millrace --follow
@@ -44,20 +41,14 @@ Give the message's record number, which log search and log cat print, or its --m
 	}
 	data, asJSON := logscan.SourceFlags(c), logscan.JSONFlag(c)
 	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
+	selector := c.Flags().String("selector", "", "explain the ten newest messages for which this SQL `condition` is true, as in log search")
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var lsn segment.LSN
-		switch {
-		case len(args) == 1 && *id != "" || len(args) == 0 && *id == "":
-			return command.Usagef("give either a record number or --message-id")
-		case len(args) == 1:
-			n, err := strconv.ParseUint(args[0], 10, 64)
-			if err != nil || n == 0 {
-				return command.Usagef("%q is not a record number", args[0])
-			}
-			lsn = segment.LSN(n)
+		find, err := newFinder(args, *id, *selector)
+		if err != nil {
+			return err
 		}
-		return explain(c, *data, lsn, *id, *follow, *asJSON)
+		return explain(c, *data, find, *follow, *asJSON)
 	}
 	return c
 }
@@ -65,22 +56,20 @@ Give the message's record number, which log search and log cat print, or its --m
 // maxExplained bounds how many messages are explained: each is a pass over the log.
 const (
 	maxExplained = 100
-	maxPerID     = 10
+	maxFound     = 10
 	maxRereads   = 3
 )
 
 // explain explains messages one after the other.
-func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, asJSON bool) error {
+func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) error {
 	reader, err := logscan.Open(c, data)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	todo := []segment.LSN{lsn}
-	if id != "" {
-		if todo, err = findID(reader, id); err != nil {
-			return err
-		}
+	todo, err := find(reader)
+	if err != nil {
+		return err
 	}
 	for reader.Begin(reader.Log.Last()); reader.Next(); { // the newest topology has the last restore
 	}
@@ -130,43 +119,6 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained], sourceOptions(c))
 	}
 	return reader.End()
-}
-
-// findID finds the first messages that have an id.
-func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) {
-	first := reader.Log.First()
-	reader.Begin(first)
-	reader.ShowProgress("search", first)
-	held := make(map[segment.LSN]bool)
-	for len(found) < maxPerID && reader.Next() {
-		r := reader.Record()
-		if r.Kind() != segment.KindPublish || reader.Hidden() {
-			continue
-		}
-		publish, err := r.Publish()
-		if reader.IsBranchRecord(r, reader.Queues) {
-			b, _ := history.ReadBranchRecord(r) // a malformed one has no message
-			publish, _, _ = b.Message()
-		}
-		if err != nil || !bytes.Contains(publish.Header, []byte(id)) {
-			continue
-		}
-		header, err := amqp.ParseHeader(publish.Header)
-		if err == nil && string(header.Shortstr(amqp.PropertyMessageID)) == id {
-			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
-				found = slices.DeleteFunc(found, func(lsn segment.LSN) bool { return lsn == link.Original })
-			}
-			found, held[r.LSN()] = append(found, r.LSN()), reader.IsBranchRecord(r, reader.Queues)
-		}
-	}
-	reader.HideProgress()
-	if err := reader.Interrupted(); err != nil {
-		return nil, err
-	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage)
-	}
-	return found, nil
 }
 
 // explanation is the information that the log has about a message.

@@ -1,0 +1,91 @@
+package inspect
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/selection"
+)
+
+// finder returns the messages to explain.
+type finder func(*logscan.Reader) ([]segment.LSN, error)
+
+func newFinder(args []string, id, selector string) (finder, error) {
+	switch {
+	case len(args) == 0 && id != "" && selector == "":
+		return func(r *logscan.Reader) ([]segment.LSN, error) { return findID(r, id) }, nil
+	case len(args) == 0 && id == "" && selector != "":
+		return func(r *logscan.Reader) ([]segment.LSN, error) { return findSelected(r, selector) }, nil
+	case len(args) == 0 || id != "" || selector != "":
+		return nil, command.Usagef("give either a record number or --message-id or --selector")
+	}
+	n, err := strconv.ParseUint(args[0], 10, 64)
+	if err != nil || n == 0 {
+		return nil, command.Usagef("%q is not a record number", args[0])
+	}
+	return func(*logscan.Reader) ([]segment.LSN, error) { return []segment.LSN{segment.LSN(n)}, nil }, nil
+}
+
+// findSelected finds the newest messages that match a selector.
+func findSelected(reader *logscan.Reader, selector string) (found []segment.LSN, err error) {
+	s := &searcher{log: reader, limit: maxFound, term: new(search.Term), emit: func(e searchEvent) error {
+		if e.message != nil {
+			found = append(found, e.message.LSN)
+		}
+		return nil
+	}}
+	if s.filter, err = reader.Filter(&selection.Selection{Selector: selector}, time.Now()); err != nil {
+		return nil, err
+	}
+	if err = s.run(); err == nil && len(found) == 0 {
+		err = fmt.Errorf("a matching message was %w", remote.ErrNoSuchMessage)
+	}
+	return found, err
+}
+
+// findID finds the first messages that have an id.
+func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) {
+	first := reader.Log.First()
+	reader.Begin(first)
+	reader.ShowProgress("search", first)
+	held := make(map[segment.LSN]bool)
+	for len(found) < maxFound && reader.Next() {
+		r := reader.Record()
+		if r.Kind() != segment.KindPublish || reader.Hidden() {
+			continue
+		}
+		publish, err := r.Publish()
+		if reader.IsBranchRecord(r, reader.Queues) {
+			b, _ := history.ReadBranchRecord(r) // a malformed one has no message
+			publish, _, _ = b.Message()
+		}
+		if err != nil || !bytes.Contains(publish.Header, []byte(id)) {
+			continue
+		}
+		header, err := amqp.ParseHeader(publish.Header)
+		if err == nil && string(header.Shortstr(amqp.PropertyMessageID)) == id {
+			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
+				found = slices.DeleteFunc(found, func(lsn segment.LSN) bool { return lsn == link.Original })
+			}
+			found, held[r.LSN()] = append(found, r.LSN()), reader.IsBranchRecord(r, reader.Queues)
+		}
+	}
+	reader.HideProgress()
+	if err := reader.Interrupted(); err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage)
+	}
+	return found, nil
+}
