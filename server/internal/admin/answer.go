@@ -223,6 +223,8 @@ func (a *API) failureOf(r *request, err error) *failure {
 		return &failure{http.StatusServiceUnavailable, "leader_changed", "the cluster's leader is changing; the request may or may not have taken effect"}
 	case errors.Is(err, wal.ErrFull):
 		return &failure{http.StatusServiceUnavailable, "disk_full", "the disk is full; nothing was changed"}
+	case errors.Is(err, context.Canceled):
+		return &failure{http.StatusServiceUnavailable, "canceled", "the request was canceled; it may or may not have taken effect"}
 	}
 	a.Logger.Error("HTTP request failed", "method", r.Method, "path", r.path, "error", err)
 	if r.local { // the owner of the data folder can read the log anyway

@@ -201,7 +201,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 	if err != nil && ctx.Err() == nil {
 		return badRequest(err.Error())
 	}
-	return err
+	return ctx.Err()
 }
 
 // lineReader calls a function with each line that is written to it.
