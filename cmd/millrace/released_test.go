@@ -113,6 +113,7 @@ var releasedLines = []string{
 	"log queue unpurged --depth 1m --json --data DIR/full",
 	"audit --json --data DIR/full",
 	"serve --print-config --json",
+	"log cat --json --data LIVE",
 	"status --json --data LIVE",
 	"status --json --url API",
 	"status --data DIR/none",
@@ -217,6 +218,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0)}) // for head_message_timestamp
 	c.store("direct", "k", "routed")
 	c.store("direct", "no binding", "unroutable")
+	c.store("direct", "\xff", "\xff") // for the fields in base64
 	failOn(t, c.get("classic").Ack(false))
 	deliveries, err := c.Consume("quorum", "busy", false, false, false, false, amqp.Table{"x-priority": int32(1)})
 	failOn(t, err)

@@ -2,12 +2,13 @@ package inspect_test
 
 import (
 	"fmt"
+	"strings"
+	"testing"
+
 	"github.com/millrace-mq/millrace/internal/dev/logtest"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"strings"
-	"testing"
 )
 
 func TestBookkeepingIsNeitherAMessageNorADrop(t *testing.T) {
