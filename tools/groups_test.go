@@ -47,7 +47,7 @@ func TestLogCommandsChooseTheirGroups(t *testing.T) {
 		{"cat --vhost far", 1, "far is in group 2", "hay"},
 		{"cat --vhost / --vhost near", 2, "one group at a time", "hay"},
 		{"cat --from 3", 2, "each group has its own record numbers", "hay"},
-		{"search needle", 0, "'millrace log explain 3 --follow --group 1'", "hay"},
+		{"search needle", 0, "'millrace log explain 3 --follow --group 1 --data " + data + "'", "hay"},
 		{"search --selector TRUE", 0, "group 1, vhost", "== group"},
 		{"explain 3 --follow --group 1", 0, "second", "first"},
 	} {

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/contexts"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // targetFlags adds --data and --url to a command.
@@ -39,7 +40,7 @@ type client struct {
 	missing  atomic.Value // the groups of the last warning that some are missing
 }
 
-// connect selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
+// connect selects the broker by --url, MILLRACE_URL, an explicit --data, the current context or the default data folder, in that order.
 func connect(flags *pflag.FlagSet) (*client, error) {
 	address, data := flags.Lookup("url").Value.String(), flags.Lookup("data").Value.String()
 	if address != "" {
@@ -65,6 +66,14 @@ func connect(flags *pflag.FlagSet) (*client, error) {
 		return nil, err
 	}
 	return &client{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
+}
+
+// warnTo makes out the receiver of warnings. The first says if the environment has overridden the command line.
+func (a *client) warnTo(out io.Writer, flags *pflag.FlagSet) {
+	a.warnings = out
+	if a.user != nil && flags.Changed("data") && !flags.Changed("url") {
+		fmt.Fprintln(out, "warning: --data is ignored, because MILLRACE_URL selects", a.base)
+	}
 }
 
 // clientAt returns a client for a remote broker.
@@ -126,11 +135,8 @@ func (a *client) do(ctx context.Context, method, path string, in, out any) error
 		request.SetBasicAuth(a.user.Username(), password)
 	}
 	response, err := a.http.Do(request)
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return failed.Err // without the address, which may have a password
-	}
 	if err != nil {
-		return err
+		return remote.RequestFailed(err)
 	}
 	defer response.Body.Close()
 	for _, warning := range response.Header.Values(api.WarningHeader) {

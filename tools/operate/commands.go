@@ -63,7 +63,7 @@ func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *cli
 		if err != nil {
 			return err
 		}
-		a.warnings = c.ErrOrStderr()
+		a.warnTo(c.ErrOrStderr(), c.Flags())
 		return a.explain(c.Context(), do(c.Context(), c, a, args))
 	}
 	return c

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // refused is an error response of the API.
@@ -96,7 +98,7 @@ func (a *client) explain(ctx context.Context, err error) error {
 	}
 	reason := plainReason(e.reason, nouns[e.names[0]])
 	if e.status == http.StatusUnauthorized && a.user != nil {
-		reason = fmt.Sprintf("access refused for user %q: %s", a.user.Username(), reason)
+		reason = remote.AccessRefused(a.user.Username(), reason).Error()
 	}
 	return &refused{status: e.status, reason: reason, names: e.names}
 }

@@ -132,7 +132,7 @@ func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	for {
 		switch c.client, err = connect(f); {
 		case err == nil:
-			c.client.warnings = c.streams.Err
+			c.client.warnTo(c.streams.Err, f)
 			return nil
 		case name == "enable":
 			c.own, c.leader = singleNode, singleNode

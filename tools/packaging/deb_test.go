@@ -124,6 +124,7 @@ func TestTheDebianPackageKeepsMessages(t *testing.T) {
 	if queues := m.run("/usr/local/bin/rabbitmqctl", "list_queues"); !strings.Contains(queues, "kept") {
 		t.Errorf("a linked rabbitmqctl lists:\n%s", queues)
 	}
+	m.wantLogCommandsToFindTheService()
 	if mode := m.run("stat", "--format=%a %U:%G", "/etc/millrace/millrace.conf"); mode != "640 root:millrace" {
 		t.Errorf("the settings, in which passwords may stand, are %s", mode)
 	}
@@ -160,4 +161,22 @@ func TestTheDebianPackageKeepsMessages(t *testing.T) {
 	}
 	m.install(deb)
 	m.wantMessage("before")
+}
+
+func (m *machine) wantLogCommandsToFindTheService() {
+	m.t.Helper()
+	for line, want := range map[string]string{
+		"millrace log search before":                          "Found 1 message",
+		"millrace log stat":                                   "kept",
+		"millrace replay --dry-run":                           "kept",
+		"millrace backup - >/dev/null":                        "records 1 to",
+		"millrace log compact":                                "add --data /var/lib/millrace",
+		"millrace log verify --repair":                        "add --data /var/lib/millrace",
+		"runuser -u nobody millrace log ls":                   "use sudo",
+		"MILLRACE_URL=http://localhost:15672 millrace log ls": "cannot use MILLRACE_URL",
+	} {
+		if said, _ := m.try("sh", "-c", "exec 2>&1; cd /; "+line); !strings.Contains(said, want) {
+			m.t.Errorf("%s does not print %q:\n%s", line, want, said)
+		}
+	}
 }

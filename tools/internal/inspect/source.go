@@ -1,6 +1,9 @@
 package inspect
 
 import (
+	"strconv"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -22,6 +25,20 @@ func groupOption(c *cobra.Command) string {
 		return ""
 	}
 	return " --group " + c.Flag("group").Value.String()
+}
+
+// placeOption returns the --url or --data that a suggested command needs to find the same logs as c.
+func placeOption(c *cobra.Command, logs *logscan.Logs) string {
+	switch folder := logs.Folder(0); {
+	case logs.Broker != nil:
+		return " --url " + logs.Broker.String()
+	case !c.Flags().Changed("data"), remote.CallerOf(c) != nil:
+		return ""
+	case strings.ContainsAny(folder, ` '"\&;()`):
+		return " --data " + strconv.Quote(folder)
+	default:
+		return " --data " + folder
+	}
 }
 
 // sourceOptions is groupOption, followed by the --url of a remote caller.

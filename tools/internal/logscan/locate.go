@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/internal/contexts"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -42,11 +40,10 @@ func Broker(c *cobra.Command) (*remote.Broker, error) {
 		return nil, command.Usagef("use only one of --data and --url")
 	case given("url"):
 		return remote.At(c.Flag("url").Value.String())
-	case c.Flag("url") == nil, given("data"), os.Getenv("MILLRACE_DATA") != "", exists(command.DataFolder()):
+	case c.Flag("url") == nil, hasFolder(c):
 		return nil, nil
 	}
-	saved, _ := contexts.Read() // the command then reports its missing folder
-	if address := cmp.Or(os.Getenv("MILLRACE_URL"), saved.URLs[saved.Current]); address != "" {
+	if address := defaultURL(); address != "" {
 		return remote.At(address)
 	}
 	return nil, nil
@@ -63,8 +60,13 @@ type Logs struct {
 }
 
 // Locate finds the logs for a command, at the result of [Broker].
-func Locate(c *cobra.Command, broker *remote.Broker, args []string) (*Logs, error) {
-	l := &Logs{Broker: broker, Groups: []int{0}, command: c, data: c.Flag("data").Value.String()}
+func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, err error) {
+	l := &Logs{Broker: broker, Groups: []int{0}, command: c}
+	if broker == nil {
+		if l.data, err = FindFolder(c); err != nil {
+			return nil, err
+		}
+	}
 	if c.Flags().Changed("group") {
 		chosen, err := c.Flags().GetInt("group")
 		if l.Groups[0] = chosen; broker == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {

@@ -17,6 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -35,6 +37,9 @@ func (b *backup) connect(address string) (err error) {
 		}
 		b.remote.User = cmp.Or(b.remote.User, url.UserPassword("guest", "guest"))
 		return nil
+	}
+	if b.data, err = logscan.FindFolder(b.command); err != nil {
+		return err
 	}
 	if _, err := os.Stat(b.data); err != nil {
 		return err
@@ -61,7 +66,7 @@ func (b *backup) stream(ctx context.Context, take func(backupstream.File) error)
 		response, err = client.Do(request)
 	}
 	if err != nil {
-		return done, nil, fmt.Errorf("ask the broker for a backup: %w", cmp.Or(errors.Unwrap(err), err)) // without the URL and its password
+		return done, nil, fmt.Errorf("ask the broker for a backup: %w", remote.RequestFailed(err))
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
@@ -81,7 +86,7 @@ func refusalOf(response *http.Response, user string) error {
 	_ = json.NewDecoder(io.LimitReader(response.Body, 64<<10)).Decode(&answer) // a proxy's answer may not be JSON
 	switch response.StatusCode {
 	case http.StatusUnauthorized:
-		return fmt.Errorf("access refused for user %q: %s", user, answer.Reason)
+		return remote.AccessRefused(user, answer.Reason)
 	case http.StatusNotFound:
 		answer.Reason = "its version is too old, or the URL is not that of its management API"
 	}

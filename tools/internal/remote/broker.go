@@ -135,11 +135,9 @@ func (b *Broker) unreachable(ctx context.Context, err error) error {
 	if ctx.Err() == context.Canceled {
 		return ctx.Err()
 	}
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		err = failed.Err // without the long URL
-	}
+	err = RequestFailed(err)
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		return fmt.Errorf("%s: %w; set SSL_CERT_FILE to the file with the CA's certificate", b, err)
+		return fmt.Errorf("%s: %w", b, err)
 	}
 	return kindError{fmt.Sprintf("%s: %v", b, err), ErrUnavailable}
 }
@@ -151,7 +149,7 @@ func (b *Broker) refusal(response *http.Response) error {
 	_ = json.NewDecoder(response.Body).Decode(&answer) // a proxy's answer has only the status
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized:
-		return fmt.Errorf("access refused for user %q: %s", b.url.User.Username(), answer.Reason)
+		return AccessRefused(b.url.User.Username(), answer.Reason)
 	case status == http.StatusNotFound:
 		return fmt.Errorf("%s does not serve this command; check the URL and the broker's version", b)
 	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:

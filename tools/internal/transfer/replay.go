@@ -91,7 +91,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	r.selected = logscan.SelectionFlags(c)
 	heldFlags(c, &r.log)
 	r.log.command, r.archive.command, r.delivery.command = c, c, c
-	c.PreRun = func(*cobra.Command, []string) { r.folder = *data }
+	c.PreRun = func(*cobra.Command, []string) { r.folder, _ = logscan.FindFolder(c) } // Locate reports the error if a folder is needed
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		now := time.Now()
 		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
