@@ -54,13 +54,16 @@ type brokerTime struct {
 	warned time.Duration // the last logged difference from the time of day
 }
 
+// newBrokerTime reads its clocks so that a pause in between cannot put the broker ahead of the time of day. A restore to a time would
+// then miss the records of that moment.
 func newBrokerTime(c Clock) *brokerTime {
-	t := &brokerTime{clock: c.withDefaults(), started: time.Now()}
+	t := &brokerTime{clock: c.withDefaults()}
 	if c.Start.IsZero() {
 		c.Start = t.clock.Wall()
 	}
-	t.origin.Store(max(c.Start.UnixMilli(), 1)) // a deadline of 0 or less is none
-	t.slept = t.clock.Suspended()
+	t.started = time.Now()
+	t.origin.Store(max(c.Start.UnixMilli(), 1))             // a deadline of 0 or less is none
+	t.slept = max(t.clock.Suspended(), t.clock.Suspended()) // a pause makes one reading too small
 	return t
 }
 
