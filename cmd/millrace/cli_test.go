@@ -27,7 +27,7 @@ func TestUnclearCommandLinesAreRefused(t *testing.T) {
 		"stray argument":            {[]string{"serve", "extra"}, []string{`"extra"`}},
 		"unknown sync level":        {[]string{"serve", "--sync", "maybe"}, []string{"maybe", "disk", "os"}},
 		"unknown log level":         {[]string{"serve", "--log-level", "loud"}, []string{"loud", "debug"}},
-		"size that is none":         {[]string{"serve", "--segment-size", "64Mib"}, []string{"64Mib", "MiB"}},
+		"size that is none":         {[]string{"serve", "--segment-size", "64Mibs"}, []string{"64Mibs", "MiB"}},
 		"negative period":           {[]string{"serve", "--backup-keep", "-7d"}, []string{"-7d", "positive"}},
 		"negative size":             {[]string{"serve", "--retain-bytes", "-1MiB"}, []string{"-1MiB"}},
 		"segments too small":        {[]string{"serve", "--segment-size", "1KiB"}, []string{"segment size"}},

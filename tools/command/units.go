@@ -15,6 +15,9 @@ func UseUnits(flags *pflag.FlagSet) {
 		switch name, _ := pflag.UnquoteUsage(f); {
 		case f.Value.Type() == "duration":
 			f.Value, f.DefValue = durationValue{f.Value}, respell(f.DefValue)
+			if f.DefValue == "0s" {
+				f.DefValue = "0" // or pflag shows it as a default
+			}
 		case f.Value.Type() == "int" && name == "bytes":
 			f.Value = bytesValue{f.Value}
 		}
@@ -33,12 +36,10 @@ func (v durationValue) Set(text string) error {
 
 func (v durationValue) String() string { return respell(v.Value.String()) }
 
-// respell rewrites a duration that Go has written. Zero has no unit, so that pflag does not show it as a default.
+// respell rewrites a duration that Go has written.
 func respell(text string) string {
-	if d, _ := units.ParseDuration(text); d != 0 {
-		return units.Duration(d)
-	}
-	return "0"
+	d, _ := units.ParseDuration(text)
+	return units.Duration(d)
 }
 
 type bytesValue struct{ pflag.Value }
