@@ -49,7 +49,7 @@ export function QueueThen({ vhost, name, at, history }: Props) {
   const moment = timeOfMoment(at) ?? (state && Date.parse(state.time));
   const isDeleted = history.failure?.status === 404;
   const isCharted = !isDeleted && sampledDepth(history.body, moment) !== undefined;
-  const isTooOld = /no longer goes back/.test(fault);
+  const isTooOld = /no longer goes back|before the log's first record/.test(fault);
   const isPartial = !!state && state.lsn < (state.complete_from ?? 0);
   return (
     <>
@@ -111,7 +111,7 @@ const barOf = ({ time, messages }: Depth) => ({
 function BeyondLog({ moment, depth, partial }: { moment: number | undefined; depth: number | undefined; partial: boolean }) {
   return (
     <p class="warning" role="status">
-      <b>The log no longer goes back to {moment === undefined ? 'that record' : dateTime(moment)}.</b>{' '}
+      <b>The log does not go back to {moment === undefined ? 'that record' : dateTime(moment)}.</b>{' '}
       {depth !== undefined && `The queue held about ${counted(depth, 'message')} then. `}
       {partial ? 'Only messages that are still in the log are shown.' : 'Its messages cannot be shown.'} To keep more history,
       raise <span class="mono">--retain-time</span> or <span class="mono">--retain-bytes</span>.

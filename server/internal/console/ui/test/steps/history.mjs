@@ -111,7 +111,7 @@ export default async function ({
     await open('queues/%2F/growing?at=2020-01-01T00:00:00Z');
     await page.reload();
     await asked;
-    await seen('The log no longer goes back to');
+    await seen('The log does not go back to');
     assert.equal(await button('7d').getAttribute('aria-pressed'), 'true');
     await button('10m').click();
   });
