@@ -36,11 +36,15 @@ var profiles = []struct {
 	{smalldisk.Ext4, "--segment-size 1MiB --retain-bytes 1MiB --checkpoint-every 2s --disk-free-limit 0 --direct-writes never"},
 }
 
-var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|internal error`)
+var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|panic in a bridge|internal error`)
 
-// isCrash reports whether a log line shows a crash. A failed disk closes connections with an internal error; its exit is checked instead.
+// isCrash reports whether a log line shows a crash. A failed disk closes connections with an internal error; the node's exit is checked
+// instead. A bridge quotes such a refusal without its cause, so only the line of the node that refused is judged.
 func isCrash(line string) bool {
-	return crashLine.MatchString(line) && !strings.Contains(line, `error="`+wal.ErrStopped.Error())
+	if strings.Contains(line, `msg="closing connection after an internal error"`) {
+		return !strings.Contains(line, wal.ErrStopped.Error()) && !strings.Contains(line, syscall.EIO.Error())
+	}
+	return crashLine.MatchString(strings.ReplaceAll(line, "internal error; the broker's log has the details", ""))
 }
 
 // node is a member of the cluster, with its disk, clock and log. Its Wrapper enters its network namespace, if it has one.
