@@ -119,7 +119,7 @@ func TestContradictionsInTheStoreAreDamage(t *testing.T) {
 			harm(&v)
 			put := func(key, payload []byte) {
 				value := sealValue(key, append(beginValue(nil), payload...))
-				if err := s.db.Set(key, value, pebble.NoSync); err != nil {
+				if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -164,7 +164,7 @@ func TestKeysThatBelongToNothingAreReported(t *testing.T) {
 			t.Fatal(faults)
 		}
 		value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 1, entries: []entry{{0, 1}}})...))
-		if err := s.db.Set(key, value, pebble.NoSync); err != nil {
+		if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 		if len(s.Check()) == 0 {

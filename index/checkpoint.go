@@ -251,7 +251,7 @@ func (c *Checkpoint) recycle() {
 
 // write encodes the batch and commits it.
 func (c *Checkpoint) write(mark segment.LSN) error {
-	batch := c.store.db.NewBatch()
+	batch := pebbleOf(c.store).NewBatch()
 	defer batch.Close()
 	if err := c.encode(batch, mark); err != nil {
 		return err
@@ -265,7 +265,7 @@ func (c *Checkpoint) write(mark segment.LSN) error {
 	return batch.Commit(pebble.Sync)
 }
 
-func (c *Checkpoint) encode(batch *pebble.Batch, mark segment.LSN) error {
+func (c *Checkpoint) encode(batch batchWriter, mark segment.LSN) error {
 	var faults []error // Pebble's batch refuses nothing, but says that it might
 	put := func(key []byte) {
 		c.value = sealValue(key, c.value)

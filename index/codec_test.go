@@ -249,7 +249,7 @@ func FuzzStoredQueue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, meta, dir, entries, bits []byte) {
 		put := func(key, payload []byte) {
 			value := sealValue(key, append(beginValue(nil), payload...))
-			if err := s.db.Set(key, value, pebble.NoSync); err != nil {
+			if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -39,7 +39,7 @@ func TestFailedCompactionsPause(t *testing.T) {
 				fill(q, marks*chunkSlots+1, chunkSlots)
 				marks++
 				checkpoint(t, s, 1, q)
-				if err := s.db.Flush(); err != nil {
+				if err := pebbleOf(s).Flush(); err != nil {
 					t.Fatal(err)
 				}
 				synctest.Wait()
@@ -57,7 +57,7 @@ func TestFailedCompactionsPause(t *testing.T) {
 		}
 		f.set(nil, nil)
 		store(maxPause + 1)
-		if n := s.db.Metrics().Levels[0].TablesCount; n > maxPause {
+		if n := pebbleOf(s).Metrics().Levels[0].TablesCount; n > maxPause {
 			t.Errorf("%d tables were not compacted when the disk gave them", n)
 		}
 		if err := s.Close(); err != nil {
@@ -83,7 +83,7 @@ func TestViewThatIsDueForCompactionOpensOnAFullDisk(t *testing.T) {
 				if i == flushed {
 					break // stays in Pebble's log
 				}
-				if err := s.db.Flush(); err != nil {
+				if err := pebbleOf(s).Flush(); err != nil {
 					t.Fatal(err)
 				}
 			}

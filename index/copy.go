@@ -27,7 +27,7 @@ func (s *Store) CopyTo(dir string) (mark segment.LSN, err error) {
 	if s.cfg.ReadOnly {
 		return s.copyReadOnly(dir)
 	}
-	err = s.disk.guard("copy to "+dir, func() error { return s.db.Checkpoint(dir, pebble.WithFlushedWAL()) })
+	err = s.disk.guard("copy to "+dir, func() error { return pebbleOf(s).Checkpoint(dir, pebble.WithFlushedWAL()) })
 	if err == nil {
 		err = s.disk.failure()
 	}

@@ -112,7 +112,7 @@ func play(s *Store, flush func(*pebble.DB) error, commit func(*Checkpoint, segme
 			return err
 		}
 		if mark < 300 { // the last checkpoint stays in Pebble's log
-			if err := flush(s.db); err != nil {
+			if err := flush(pebbleOf(s)); err != nil {
 				_ = s.Close()
 				return err
 			}

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -39,7 +38,11 @@ type disk struct {
 	change sync.RWMutex
 	moved  string // new path of the folder; empty = not moved. Guarded by change
 
-	compactions *compactions // since Pebble was opened
+	// compactions is set when Pebble is opened. It is an interface for the reason given at pebbleOf.
+	compactions interface {
+		open()
+		checkpointed()
+	}
 
 	removals struct {
 		sync.Mutex
@@ -126,7 +129,7 @@ func (d *disk) halt(cause error) {
 }
 
 // close closes a database. If Pebble has failed for good, closing may block for ever, so it is given up then.
-func (d *disk) close(db *pebble.DB) error {
+func (d *disk) close(db io.Closer) error {
 	close(d.closing)
 	return d.guard("close", db.Close)
 }

@@ -46,7 +46,7 @@ func (b *busy) checkpoint() error {
 	if err := c.Commit(b.next); err != nil {
 		return err
 	}
-	return b.store.db.Flush()
+	return pebbleOf(b.store).Flush()
 }
 
 // readable checks that everything that was ever pushed and not settled is there.

@@ -86,9 +86,9 @@ func TestLevelThatIsEmptyIsLoaded(t *testing.T) {
 func TestDamagedLevelIsReported(t *testing.T) {
 	t.Parallel()
 	for name, harm := range map[string]func(s *Store) error{
-		"no meta": func(s *Store) error { return s.db.Delete(appendMetaKey(nil, levelID{1, 5}), pebble.NoSync) },
+		"no meta": func(s *Store) error { return pebbleOf(s).Delete(appendMetaKey(nil, levelID{1, 5}), pebble.NoSync) },
 		"strange key": func(s *Store) error {
-			return s.db.Set(append(appendLevelPrefix(nil, levelID{1, 6}), 'x'), nil, pebble.NoSync)
+			return pebbleOf(s).Set(append(appendLevelPrefix(nil, levelID{1, 6}), 'x'), nil, pebble.NoSync)
 		},
 	} {
 		s, err := Open(Config{Dir: t.TempDir()})

@@ -291,18 +291,18 @@ func TestUnreadableChunkStopsTheQueueWithItsError(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, s *Store, key []byte){
 		"missing": func(t *testing.T, s *Store, key []byte) {
-			if err := s.db.Delete(key, pebble.NoSync); err != nil {
+			if err := pebbleOf(s).Delete(key, pebble.NoSync); err != nil {
 				t.Fatal(err)
 			}
 		},
 		"of another chunk": func(t *testing.T, s *Store, key []byte) {
 			value := sealValue(key, append(beginValue(nil), appendEntries(nil, slots{base: 9, entries: []entry{{0, 1}}})...))
-			if err := s.db.Set(key, value, pebble.NoSync); err != nil {
+			if err := pebbleOf(s).Set(key, value, pebble.NoSync); err != nil {
 				t.Fatal(err)
 			}
 		},
 		"bad checksum": func(t *testing.T, s *Store, key []byte) {
-			if err := s.db.Set(key, []byte{1, 2, 3, 4, 5, 6, 7}, pebble.NoSync); err != nil {
+			if err := pebbleOf(s).Set(key, []byte{1, 2, 3, 4, 5, 6, 7}, pebble.NoSync); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -352,7 +352,7 @@ func TestPurgeLeavesWhatItCannotRead(t *testing.T) {
 	}
 	checkpoint(t, s, 1, q)
 	checkpoint(t, s, 1, q)
-	if err := s.db.Delete(appendChunkKey(nil, levelID{queue: 1}, kindEntries, 2), pebble.NoSync); err != nil {
+	if err := pebbleOf(s).Delete(appendChunkKey(nil, levelID{queue: 1}, kindEntries, 2), pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
 	var got []segment.Range

@@ -28,6 +28,17 @@ const (
 	pebbleFormatMarker = "marker.format-version."
 )
 
+// pebbleOf returns a store's database. No field or method of Store names Pebble's large types, because every package that can reach a
+// generic type through its imports compiles that type's methods again. For Pebble's, that takes seconds in each of 40 packages.
+func pebbleOf(s *Store) *pebble.DB { return s.db.(*pebble.DB) }
+
+// batchWriter is a *pebble.Batch. See pebbleOf.
+type batchWriter interface {
+	Set(key, value []byte, _ *pebble.WriteOptions) error
+	Delete(key []byte, _ *pebble.WriteOptions) error
+	DeleteRange(start, end []byte, _ *pebble.WriteOptions) error
+}
+
 // lockFolder makes the folder of a view and locks it against others.
 func lockFolder(cfg Config) (*pebble.Lock, error) {
 	if !cfg.ReadOnly {

@@ -86,7 +86,7 @@ func (s *Store) beginRebuildLocked(aside string) (next *Store, err error) {
 	// With a mark but no format, Open takes the folder for a damaged view, and not for a foreign database.
 	key := []byte{prefixMark}
 	value := sealValue(key, binary.AppendUvarint(beginValue(nil), s.mark.Load()))
-	if err := next.disk.guard("begin rebuild", func() error { return next.db.Set(key, value, pebble.Sync) }); err != nil {
+	if err := next.disk.guard("begin rebuild", func() error { return pebbleOf(next).Set(key, value, pebble.Sync) }); err != nil {
 		s.closeReplaced(next.db, next.disk)
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (r *Rebuild) Pending() int { return len(r.pending) }
 func (r *Rebuild) Copy() error {
 	const atOnce = 1 << 20 // bytes of a batch
 	for len(r.pending) > 0 {
-		batch := r.next.db.NewBatch()
+		batch := pebbleOf(r.next).NewBatch()
 		for len(r.pending) > 0 && batch.Len() < atOnce {
 			if err := r.copyChunk(batch, &r.pending[0]); err != nil {
 				return errors.Join(err, batch.Close())
@@ -158,7 +158,7 @@ func (r *Rebuild) Copy() error {
 	return nil
 }
 
-func (r *Rebuild) copyChunk(batch *pebble.Batch, c *storedChunk) error {
+func (r *Rebuild) copyChunk(batch batchWriter, c *storedChunk) error {
 	kinds := []keyKind{kindEntries, kindBitmaps}
 	if !c.bitmaps {
 		kinds = kinds[:1]
@@ -189,7 +189,7 @@ func (r *Rebuild) copyChunk(batch *pebble.Batch, c *storedChunk) error {
 func (s *Store) value(key []byte) (value []byte, err error) {
 	s.open.RLock()
 	defer s.open.RUnlock()
-	got, closer, err := s.db.Get(key)
+	got, closer, err := pebbleOf(s).Get(key)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (r *Rebuild) Commit() ([]LostEntries, error) {
 	defer s.commit.Unlock()
 	err := r.copySamples()
 	if err == nil {
-		err = r.next.disk.guard("rebuild", func() error { return r.next.db.LogData(nil, pebble.Sync) })
+		err = r.next.disk.guard("rebuild", func() error { return pebbleOf(r.next).LogData(nil, pebble.Sync) })
 	}
 	if err = errors.Join(err, r.next.disk.failure()); err != nil {
 		s.closeReplaced(r.next.db, r.next.disk)

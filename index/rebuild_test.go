@@ -78,7 +78,7 @@ func TestDamagedViewIsMadeAnewBesideItsQueue(t *testing.T) {
 	}
 	checkpoint(t, s, 1, q)
 	checkpoint(t, s, 1, q)
-	if err := s.db.Flush(); err != nil {
+	if err := pebbleOf(s).Flush(); err != nil {
 		t.Fatal(err)
 	}
 	harm(t, dir)

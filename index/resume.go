@@ -3,10 +3,9 @@ package index
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"strings"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // errReplaced detaches the disk of a database that was replaced.
@@ -88,7 +87,7 @@ func (s *Store) checkReplacement(next *Store, fresh bool) error {
 }
 
 // closeReplaced closes a database that was replaced, in a goroutine of its own.
-func (s *Store) closeReplaced(db *pebble.DB, d *disk) {
+func (s *Store) closeReplaced(db io.Closer, d *disk) {
 	d.detach(errReplaced)
 	s.closing.Go(func() {
 		if err := d.close(db); err != nil {

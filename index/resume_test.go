@@ -110,7 +110,7 @@ func TestFailedReadIsTriedAgain(t *testing.T) {
 			}
 			checkpoint(t, s, 1, q)
 			checkpoint(t, s, 1, q) // finds it clean and pages it out
-			if err := s.db.Flush(); err != nil {
+			if err := pebbleOf(s).Flush(); err != nil {
 				t.Fatal(err)
 			}
 			f.set(errno, reads)

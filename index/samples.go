@@ -39,7 +39,7 @@ func (r *Rebuild) copySamples() error {
 	var failed error
 	_ = r.store.scan([]byte{prefixSamples}, func(key, value []byte) error { // damage ends the scan
 		if _, err := openValue(key, value); err == nil {
-			failed = r.next.disk.guard("copy", func() error { return r.next.db.Set(key, value, pebble.NoSync) })
+			failed = r.next.disk.guard("copy", func() error { return pebbleOf(r.next).Set(key, value, pebble.NoSync) })
 		}
 		return failed
 	})

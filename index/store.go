@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -76,7 +77,7 @@ type Store struct {
 	rebuilds atomic.Uint64 // see MarkRebuilt
 
 	// Replaced by Resume with commit and open locked, so either is enough to use them.
-	db   *pebble.DB
+	db   io.Closer // see pebbleOf
 	disk *disk
 
 	mark      atomic.Uint64 // LSN
@@ -227,7 +228,7 @@ func (s *Store) writeHeader(dir string, fresh bool) error {
 		return corruptf("open %s: the format of the view is missing", dir)
 	}
 	key, value := format()
-	return s.disk.guard("write format", func() error { return s.db.Set(key, value, pebble.Sync) })
+	return s.disk.guard("write format", func() error { return pebbleOf(s).Set(key, value, pebble.Sync) })
 }
 
 // format is the key and the value that make a view one of ours.
@@ -255,7 +256,7 @@ func (s *Store) with(key []byte, fn func(payload []byte) error) error {
 	if s.open.closed {
 		return ErrClosed
 	}
-	value, closer, err := s.db.Get(key)
+	value, closer, err := pebbleOf(s).Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return pebble.ErrNotFound
 	}
@@ -283,7 +284,7 @@ func (s *Store) scanRange(from, to []byte, fn func(key, value []byte) error) (er
 	if s.open.closed {
 		return ErrClosed
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	it, err := pebbleOf(s).NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return readError(fmt.Sprintf("scan %x", from), err)
 	}

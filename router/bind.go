@@ -38,7 +38,7 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	destination.attach(made)
 	r.match(made)
 	x.live++
-	r.listed.bindings.ReplaceOrInsert(made, struct{}{})
+	r.listed.bindings.set(made, struct{}{})
 	x.reportChange(made, true)
 	r.changed()
 	return true, nil

@@ -29,7 +29,7 @@ const (
 // doubles; at its bound a new entry displaces one of the group. After a change of the router it gives no answers; the
 // next Route frees the old ones.
 type Cache[Q comparable] struct {
-	router     *Router[Q]
+	router     source[Q]
 	scratch    Scratch[Q]
 	seed       maphash.Seed
 	generation uint64 // of all answers in slots
@@ -41,6 +41,12 @@ type Cache[Q comparable] struct {
 	older      map[uint64]*Set[Q] // of the one before: a set outlives a change that it has nothing to do with
 	remembered int                // queues and holding exchanges in sets
 	buffer     []Q
+}
+
+// source is the Router of a Cache. It is an interface so that packages that can reach a Cache do not compile the whole Router again.
+type source[Q comparable] interface {
+	Generation() uint64
+	Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, error)
 }
 
 // Set is where some messages go. It never changes.

@@ -37,7 +37,7 @@ func (r *Router[Q]) SetDeduplication(name string, d Deduplication) error {
 	}
 	x.declared.Deduplication = d
 	x.filter = newFilter(&x.declared)
-	r.listed.exchanges.ReplaceOrInsert(name, x.declared)
+	r.listed.exchanges.set(name, x.declared)
 	r.changed()
 	return nil
 }

@@ -41,7 +41,7 @@ func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 		delete(x.bindings, b.identity()) // the caller may be ranging over the map
 	}
 	b.destination.detach(b)
-	r.listed.bindings.Delete(b)
+	r.listed.bindings.remove(b)
 	r.unmatch(b)
 	x.reportChange(b, false)
 	if b.destination.linked(now) {
@@ -60,7 +60,7 @@ func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 // map.
 func (r *Router[Q]) deleteExchange(x *exchange[Q], out *removal[Q]) {
 	delete(r.exchanges, x.declared.Name)
-	r.listed.exchanges.Delete(x.declared.Name)
+	r.listed.exchanges.remove(x.declared.Name)
 	r.footprint = r.footprint.Minus(x.declared.Footprint())
 	x.reportDeletion()
 	out.exchanges = append(out.exchanges, x.declared)

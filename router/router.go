@@ -64,7 +64,7 @@ func (r *Router[Q]) install(e Exchange, m matcher[Q]) {
 	x.resolveAlternate()
 	r.exchanges[e.Name] = x
 	r.footprint = r.footprint.Plus(e.Footprint())
-	r.listed.exchanges.ReplaceOrInsert(e.Name, e)
+	r.listed.exchanges.set(e.Name, e)
 }
 
 // Generation changes with every change of the router. A routing result is valid as long as the generation is the same.
@@ -116,7 +116,7 @@ func (r *Router[Q]) SetAlternate(name, alternate string) error {
 	}
 	x.declared.Alternate = alternate
 	x.resolveAlternate()
-	r.listed.exchanges.ReplaceOrInsert(name, x.declared)
+	r.listed.exchanges.set(name, x.declared)
 	r.changed()
 	return nil
 }
@@ -129,7 +129,7 @@ func (r *Router[Q]) SetDelays(name string, delays bool) error {
 		return err
 	}
 	x.declared.Delays = delays
-	r.listed.exchanges.ReplaceOrInsert(name, x.declared)
+	r.listed.exchanges.set(name, x.declared)
 	if x.declared.Type == DelayedMessage {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (r *Router[Q]) AddQueue(name string, q Q) error {
 		return QueueExists{Name: name}
 	}
 	r.queues[name] = &vertex[Q]{self: target[Q]{id: r.ids.take(), queue: q}}
-	r.listed.queues.ReplaceOrInsert(name, q)
+	r.listed.queues.set(name, q)
 	r.changed()
 	return nil
 }
@@ -198,7 +198,7 @@ func (r *Router[Q]) RemoveQueue(name string) Removed {
 	}
 	var out removal[Q]
 	delete(r.queues, name)
-	r.listed.queues.Delete(name)
+	r.listed.queues.remove(name)
 	r.clearIncoming(v, &out)
 	r.ids.give(v.self.id)
 	r.changed()

@@ -3,27 +3,22 @@ package router
 import (
 	"cmp"
 	"iter"
-
-	"github.com/RaduBerinde/btreemap"
 )
 
 // Snapshot is what a router had at one moment. It never changes, and is read without a lock while the router goes on.
 type Snapshot[Q comparable] struct {
-	exchanges *btreemap.BTreeMap[string, Exchange]
-	queues    *btreemap.BTreeMap[string, Q]
-	bindings  *btreemap.BTreeMap[*binding[Q], struct{}]
+	exchanges tree[string, Exchange]
+	queues    tree[string, Q]
+	bindings  tree[*binding[Q], struct{}]
 	// generation is that of the router. What was unlinked later is still in the snapshot.
 	generation uint64
 }
 
-// treeDegree makes nodes of some hundred bytes: a change after a snapshot copies one for each level of the tree.
-const treeDegree = 16
-
 func newSnapshot[Q comparable]() Snapshot[Q] {
 	return Snapshot[Q]{
-		exchanges:  btreemap.New[string, Exchange](treeDegree, cmp.Compare[string]),
-		queues:     btreemap.New[string, Q](treeDegree, cmp.Compare[string]),
-		bindings:   btreemap.New[*binding[Q], struct{}](treeDegree, (*binding[Q]).place),
+		exchanges:  newTree[string, Exchange](cmp.Compare[string]),
+		queues:     newTree[string, Q](cmp.Compare[string]),
+		bindings:   newTree[*binding[Q], struct{}]((*binding[Q]).place),
 		generation: now,
 	}
 }
@@ -31,16 +26,16 @@ func newSnapshot[Q comparable]() Snapshot[Q] {
 // Snapshot takes a snapshot in constant time: it shares the lists, and the router copies the parts that it changes later. Calls that read
 // the router may run meanwhile, but no other call of Snapshot and none that changes the router.
 func (r *Router[Q]) Snapshot() Snapshot[Q] {
-	return Snapshot[Q]{r.listed.exchanges.Clone(), r.listed.queues.Clone(), r.listed.bindings.Clone(), r.Generation()}
+	return Snapshot[Q]{r.listed.exchanges.clone(), r.listed.queues.clone(), r.listed.bindings.clone(), r.Generation()}
 }
 
 // Len is how many exchanges, queues and bindings there are.
-func (s *Snapshot[Q]) Len() int { return s.exchanges.Len() + s.queues.Len() + s.bindings.Len() }
+func (s *Snapshot[Q]) Len() int { return s.exchanges.len() + s.queues.len() + s.bindings.len() }
 
 // Exchanges lists all exchanges by name, the default one first.
 func (s *Snapshot[Q]) Exchanges() iter.Seq[Exchange] {
 	return func(yield func(Exchange) bool) {
-		for _, x := range s.exchanges.Ascend(btreemap.Min[string](), btreemap.Max[string]()) {
+		for _, x := range s.exchanges.all() {
 			if !yield(x) {
 				return
 			}
@@ -50,7 +45,7 @@ func (s *Snapshot[Q]) Exchanges() iter.Seq[Exchange] {
 
 // Queues lists the queues by name.
 func (s *Snapshot[Q]) Queues() iter.Seq2[string, Q] {
-	return s.queues.Ascend(btreemap.Min[string](), btreemap.Max[string]())
+	return s.queues.all()
 }
 
 // Bindings lists all bindings as [Router.Bindings] does. Of several bindings from an x-consistent-hash exchange to one
@@ -68,7 +63,7 @@ func (s *Snapshot[Q]) Bindings() iter.Seq[Binding] {
 			waiting = waiting[:0]
 			return true
 		}
-		for b := range s.bindings.Ascend(btreemap.Min[*binding[Q]](), btreemap.Max[*binding[Q]]()) {
+		for b := range s.bindings.all() {
 			if !b.linked(s.generation) {
 				continue
 			}

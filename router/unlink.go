@@ -10,7 +10,7 @@ func (r *Router[Q]) UnlinkQueue(name string, most int) {
 		return
 	}
 	delete(r.queues, name)
-	r.listed.queues.Delete(name)
+	r.listed.queues.remove(name)
 	r.unlink(v)
 	r.Sweep(most)
 }
@@ -28,7 +28,7 @@ func (r *Router[Q]) UnlinkExchange(name string, most int) error {
 
 func (r *Router[Q]) unlinkExchange(x *exchange[Q]) {
 	delete(r.exchanges, x.declared.Name)
-	r.listed.exchanges.Delete(x.declared.Name)
+	r.listed.exchanges.remove(x.declared.Name)
 	r.footprint = r.footprint.Minus(x.declared.Footprint())
 	x.reportDeletion()
 	r.unlink(&x.vertex)

@@ -81,7 +81,7 @@ func described(hosts []*state.Host) map[string]string {
 		for x := range h.Topology.Router.Exchanges() {
 			all[h.Name+" exchange "+x.Name] = fmt.Sprintf("%s %v %s %v", x.Type, x.Durable, x.Alternate, x.Delays)
 		}
-		for binding := range h.Topology.Router.Bindings() {
+		for binding := range state.RouterOf(h).Bindings() {
 			all[fmt.Sprintf("%s binding %s %s %s", h.Name, binding.Source, binding.Key, binding.Destination)] = "there"
 		}
 		h.LockQueues()

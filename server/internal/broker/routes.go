@@ -17,7 +17,7 @@ import (
 type routes struct {
 	vhost    *VHost
 	host     *state.Host
-	topology *router.Router[*queue.Queue]
+	topology state.Router
 
 	copies  [][]byte      // scratch
 	inquiry state.Inquiry // scratch
@@ -91,7 +91,7 @@ func (r *routes) park() {
 // unpark sets the cache, to a new one if the last one was collected.
 func (r *routes) unpark() {
 	if r.cache = r.parked.Value(); r.cache == nil {
-		r.cache = router.NewCache(r.topology)
+		r.cache = router.NewCache(state.RouterOf(r.host))
 		r.parked = weak.Make(r.cache)
 	}
 }

@@ -77,7 +77,7 @@ func TestEventsAreMadeOnlyWhileSomebodyIsBound(t *testing.T) {
 	if !p.Heard() || p.Changing(h, changes) == nil {
 		t.Error("nobody seems to be bound")
 	}
-	if _, err := h.Topology.Router.Unbind(heard); err != nil {
+	if _, err := state.RouterOf(h).Unbind(heard); err != nil {
 		t.Fatal(err)
 	}
 	h.Count()

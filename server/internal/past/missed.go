@@ -19,8 +19,8 @@ type Missed struct {
 	history History
 	cause   state.Cause
 	queue   *queue.Queue
-	source  string                       // of the binding
-	router  *router.Router[*queue.Queue] // with that binding, and those between exchanges that lead to it
+	source  string       // of the binding
+	router  state.Router // with that binding, and those between exchanges that lead to it
 	// pending are bindings between exchanges that the user could not have made. Each joins the router at the record that made it, so
 	// that it brings no older messages.
 	pending []pendingBinding
@@ -69,25 +69,26 @@ func (m *Missed) makeRouter(b router.Binding, now state.Inventory, delays map[st
 	if err != nil {
 		return err
 	}
-	m.router = router.New[*queue.Queue]()
+	r := router.New[*queue.Queue]()
+	m.router = r
 	for _, x := range exchanges {
 		x.Arguments, x.Alternate, x.Delays = maps.Clone(x.Arguments), "", delays[x.Name]
 		delete(x.Arguments, "alternate-exchange")
-		if _, err := m.router.Declare(x); err != nil {
+		if _, err := r.Declare(x); err != nil {
 			return err
 		}
 	}
 	for _, other := range bindings {
 		if !m.reader.mayBind(&other) {
 			m.pending = append(m.pending, pendingBinding{Binding: other})
-		} else if _, err := m.router.Bind(other); err != nil {
+		} else if _, err := r.Bind(other); err != nil {
 			return err
 		}
 	}
-	if err := m.router.AddQueue(m.queue.Name, m.queue); err != nil {
+	if err := r.AddQueue(m.queue.Name, m.queue); err != nil {
 		return err
 	}
-	_, err = m.router.Bind(b)
+	_, err = r.Bind(b)
 	return err
 }
 
@@ -233,7 +234,7 @@ func (w *way) question(p *published) *router.Message {
 }
 
 // route returns the queues that a message reaches, valid until the next call: none if its exchange is missing.
-func (w *way) route(m *router.Message, r *router.Router[*queue.Queue]) []*queue.Queue {
+func (w *way) route(m *router.Message, r state.Router) []*queue.Queue {
 	w.queues, _, _ = r.Route(w.queues[:0], m, &w.scratch)
 	return w.queues
 }

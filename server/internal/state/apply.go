@@ -14,7 +14,7 @@ import (
 
 // apply applies a change that the log holds. Its error matters only in a replay, because a leader checks changes before appending them.
 func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
-	r := h.Topology.Router
+	r := RouterOf(h)
 	defer h.chargeRouter(r.Footprint())
 	exchanges := r.CountExchanges()
 	switch c.Op {
@@ -90,7 +90,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 		q.Retime()
 	}
 	h.addQueueLocked(q)
-	return h.Topology.Router.AddQueue(d.Name, q)
+	return RouterOf(h).AddQueue(d.Name, q)
 }
 
 // addQueueLocked registers a new queue. The state lock is held.
@@ -117,7 +117,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	if !ok || q.ID != d.ID { // in a replay, the name may already belong to a newer queue
 		return
 	}
-	h.Topology.Router.UnlinkQueue(d.Name, h.unlinkLimit())
+	RouterOf(h).UnlinkQueue(d.Name, h.unlinkLimit())
 	h.declarers.remove(q.User)
 	h.releaseQueue(q)
 	delete(h.Topology.rebound, q)

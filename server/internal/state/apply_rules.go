@@ -53,9 +53,9 @@ func (h *Host) applyToExchanges(names []string) {
 	}
 	h.of.cfg.Pause(func(segment.LSN) {
 		for _, x := range changed {
-			_ = h.Topology.Router.SetAlternate(x.Name, x.Alternate) // the exchange exists
-			_ = h.Topology.Router.SetDelays(x.Name, x.Delays)
-			_ = h.Topology.Router.SetDeduplication(x.Name, x.Deduplication)
+			_ = RouterOf(h).SetAlternate(x.Name, x.Alternate) // the exchange exists
+			_ = RouterOf(h).SetDelays(x.Name, x.Delays)
+			_ = RouterOf(h).SetDeduplication(x.Name, x.Deduplication)
 		}
 	})
 	for i := range changed {

@@ -37,7 +37,7 @@ func (h *Host) charge(from, to router.Footprint) {
 }
 
 // chargeRouter records the changes of exchanges and bindings since the router had the given footprint.
-func (h *Host) chargeRouter(before router.Footprint) { h.charge(before, h.Topology.Router.Footprint()) }
+func (h *Host) chargeRouter(before router.Footprint) { h.charge(before, RouterOf(h).Footprint()) }
 
 // CheckGrowth refuses changes that need more memory than the virtual host has left. The caller holds the topology lock. Refusals are
 // *refusal.Error.
@@ -51,7 +51,7 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		case schema.DeclareQueue:
 			f = queueFootprint(&c.Queue)
 		case schema.Bind:
-			f = h.Topology.Router.BindFootprint(&c.Binding)
+			f = RouterOf(h).BindFootprint(&c.Binding)
 		case schema.PutPolicy:
 			if err := c.Policy.CheckPatternSize(); err != nil {
 				return err

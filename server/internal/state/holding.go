@@ -142,7 +142,7 @@ func eachEntry(holder *queue.Queue, visit func(segment.LSN) error) (err error) {
 // dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange, and is
 // given the number of exchanges before that operation.
 func (h *Host) dropHolding(exchanges int) {
-	if h.Topology.Router.CountExchanges() == exchanges {
+	if RouterOf(h).CountExchanges() == exchanges {
 		return
 	}
 	for key, q := range h.Topology.Holding {
@@ -188,7 +188,7 @@ func (c *Change) mayDeleteExchanges() bool {
 
 // exchangesDeletedBy includes auto-delete exchanges. It relies on no batch both adding and removing bindings.
 func (h *Host) exchangesDeletedBy(changes []*Change) []string {
-	preview := h.Topology.Router.Preview()
+	preview := RouterOf(h).Preview()
 	for _, c := range changes {
 		switch c.Op {
 		case schema.Unbind:

@@ -32,7 +32,7 @@ type Host struct {
 	// Written with this lock and the log's append lock held, read under either.
 	Topology struct {
 		sync.RWMutex
-		Router   *router.Router[*queue.Queue]
+		Router   Router
 		Holding  map[HoldingKey]*queue.Queue // holding queues, which the router does not know
 		Policies policy.Set
 		rebound  map[*queue.Queue]uint64 // the value of rebinds at each queue's last Rebind; guarded by this lock alone
@@ -141,8 +141,8 @@ func (h *Host) IgnoresTransactionID() bool { return h.ignoresTransactionID.Load(
 
 // Count updates the exchange and queue counts and the event host. The caller must be allowed to read the topology.
 func (h *Host) Count() {
-	h.ExchangeCount.Store(int64(h.Topology.Router.CountExchanges()))
-	h.QueueCount.Store(int64(h.Topology.Router.CountQueues()))
+	h.ExchangeCount.Store(int64(RouterOf(h).CountExchanges()))
+	h.QueueCount.Store(int64(RouterOf(h).CountQueues()))
 	if h.Name == router.EventVHost {
 		bound, _ := h.Topology.Router.InUse(router.EventExchange)
 		h.of.setEventHost(h, bound)

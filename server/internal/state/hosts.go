@@ -41,7 +41,7 @@ func (s *State) ApplyHost(c access.Change) {
 
 // Empty removes the contents of a deleted virtual host. Outside a replay the caller holds the topology lock.
 func (h *Host) Empty() {
-	r := h.Topology.Router
+	r := RouterOf(h)
 	var exchanges, queues []string
 	for x := range r.Exchanges() {
 		if !predeclared(x.Name) {

@@ -59,7 +59,7 @@ func (h *Host) BindingsBetween(source string, kind router.Kind, destinations ...
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
 	for _, name := range destinations {
-		all = slices.AppendSeq(all, h.Topology.Router.BindingsTo(kind, name))
+		all = slices.AppendSeq(all, RouterOf(h).BindingsTo(kind, name))
 	}
 	return slices.DeleteFunc(all, func(b router.Binding) bool { return b.Source != source })
 }
@@ -68,14 +68,14 @@ func (h *Host) BindingsBetween(source string, kind router.Kind, destinations ...
 func (h *Host) BindingsOf(kind router.Kind, name string) []router.Binding {
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
-	return h.Topology.Router.SomeBindings(kind, name, h.Topology.Router.Len())
+	return h.Topology.Router.SomeBindings(kind, name, RouterOf(h).Len())
 }
 
 // WatchBindings is [router.Router.Watch]. The watcher is called with the topology lock held.
 func (h *Host) WatchBindings(exchange string, w router.Watcher) (present []router.Binding, stop func(), err error) {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	present, unwatch, err := h.Topology.Router.Watch(exchange, w)
+	present, unwatch, err := RouterOf(h).Watch(exchange, w)
 	return present, func() {
 		h.Topology.Lock()
 		defer h.Topology.Unlock()
@@ -89,7 +89,7 @@ func (h *Host) TopologyGeneration() uint64 { return h.Topology.Router.Generation
 // Explain returns the route that the message of an inquiry would take.
 func (h *Host) Explain(i *Inquiry) (found router.Explanation[*queue.Queue], err error) {
 	err = i.Ask(h, func() (err error) {
-		found, err = h.Topology.Router.Explain(&i.Message)
+		found, err = RouterOf(h).Explain(&i.Message)
 		return err
 	})
 	return found, err

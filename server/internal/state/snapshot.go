@@ -100,7 +100,7 @@ func (s *State) SnapshotIsLong() bool {
 	}
 	n := 0
 	for _, h := range s.Hosts() {
-		n += h.Topology.Router.Len()
+		n += RouterOf(h).Len()
 	}
 	return n > longTopology
 }

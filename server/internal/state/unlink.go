@@ -23,10 +23,10 @@ func (h *Host) unlinkLimit() int {
 // Sweep removes one batch of leftover bindings and reports whether there are more. The caller holds the topology lock, and should release
 // it between calls.
 func (h *Host) Sweep() (more bool) {
-	if !h.Topology.Router.Unswept() {
+	if !RouterOf(h).Unswept() {
 		return false
 	}
-	defer h.chargeRouter(h.Topology.Router.Footprint())
-	h.of.cfg.Pause(func(segment.LSN) { more = h.Topology.Router.Sweep(unlinkBatch) })
+	defer h.chargeRouter(RouterOf(h).Footprint())
+	h.of.cfg.Pause(func(segment.LSN) { more = RouterOf(h).Sweep(unlinkBatch) })
 	return more
 }

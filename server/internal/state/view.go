@@ -49,7 +49,7 @@ func (s *State) viewLocked() View {
 func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
-		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: t.Router.Snapshot(),
+		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: RouterOf(h).Snapshot(),
 		staleRules: h.rulesApplied.Load() != h.policyChanges,
 	}
 }
@@ -83,7 +83,7 @@ type Inventory struct {
 // Inventory takes an inventory, which is cheap at any size.
 func (h *Host) Inventory() (i Inventory) {
 	h.of.cfg.Pause(func(segment.LSN) {
-		r := h.Topology.Router
+		r := RouterOf(h)
 		if h.Topology.Deleted { // Empty changes its router without the append lock
 			r = router.New[*queue.Queue]()
 		}
