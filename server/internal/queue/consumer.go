@@ -44,6 +44,7 @@ type Consumer struct {
 
 	name      string       // the queue's name; immutable after Consume
 	queue     *Queue       // nil once it is cancelled or its queue deleted
+	links     levelLinks   // owned by the queue's consumerSet
 	ref       *ConsumerRef // nil if the queue's consumers are not logged
 	unsettled int
 	late      int // number of unsettled deliveries that have timed out

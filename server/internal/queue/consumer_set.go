@@ -14,11 +14,31 @@ type consumerSet struct {
 	withdrawn *Consumer // a former active one, until its deliveries have returned
 }
 
-// consumerLevel has the consumers of one priority, which are served round-robin.
+// consumerLevel has the consumers of one priority, which are served round-robin. They form a linked list, oldest first, so that closing a
+// connection with many of them takes linear time.
 type consumerLevel struct {
-	priority  int
-	consumers []*Consumer
-	turn      int // index of the next consumer to ask
+	priority    int
+	count       int
+	first, last *Consumer
+	turn        *Consumer // the next one to ask; nil after the last
+}
+
+// levelLinks are a consumer's neighbours in its level.
+type levelLinks struct{ prev, next *Consumer }
+
+// nextWithRoom returns the first consumer from the turn on that can take any message, or nil.
+func (l *consumerLevel) nextWithRoom() *Consumer {
+	c := l.turn
+	for range l.count {
+		if c == nil {
+			c = l.first
+		}
+		if c.takesAny() {
+			return c
+		}
+		c = c.links.next
+	}
+	return nil
 }
 
 func (cs *consumerSet) len() int { return cs.count }
@@ -31,12 +51,12 @@ func (cs *consumerSet) await(withdrawn *Consumer) { cs.withdrawn = withdrawn }
 func (cs *consumerSet) awaited() *Consumer { return cs.withdrawn }
 
 // first returns the oldest consumer of the highest priority. The set must not be empty.
-func (cs *consumerSet) first() *Consumer { return cs.levels[0].consumers[0] }
+func (cs *consumerSet) first() *Consumer { return cs.levels[0].first }
 
 // each yields the consumers, highest priority first.
 func (cs *consumerSet) each(yield func(*Consumer) bool) {
 	for i := range cs.levels {
-		for _, c := range cs.levels[i].consumers {
+		for c := cs.levels[i].first; c != nil; c = c.links.next {
 			if !yield(c) {
 				return
 			}
@@ -44,26 +64,44 @@ func (cs *consumerSet) each(yield func(*Consumer) bool) {
 	}
 }
 
+// levelOf returns the index that a consumer's level has, or would have.
+func (cs *consumerSet) levelOf(c *Consumer) (i int, found bool) {
+	return slices.BinarySearchFunc(cs.levels, c.Priority, func(l consumerLevel, p int) int { return cmp.Compare(p, l.priority) })
+}
+
 func (cs *consumerSet) add(c *Consumer) {
-	i, found := slices.BinarySearchFunc(cs.levels, c.Priority, func(l consumerLevel, p int) int { return cmp.Compare(p, l.priority) })
+	i, found := cs.levelOf(c)
 	if !found {
 		cs.levels = slices.Insert(cs.levels, i, consumerLevel{priority: c.Priority})
 	}
-	cs.levels[i].consumers = append(cs.levels[i].consumers, c)
+	l := &cs.levels[i]
+	if c.links = (levelLinks{prev: l.last}); l.last != nil {
+		l.last.links.next = c
+	}
+	l.first, l.last, l.turn = cmp.Or(l.first, c), c, cmp.Or(l.turn, c)
+	l.count++
 	cs.count++
 	cs.active = cmp.Or(cs.active, c) // only activeNow lets a later consumer take over (SAC-02)
 }
 
 // remove takes a consumer out of its level.
 func (cs *consumerSet) remove(c *Consumer) {
-	i := slices.IndexFunc(cs.levels, func(l consumerLevel) bool { return l.priority == c.Priority })
-	l := &cs.levels[i]
-	at := slices.Index(l.consumers, c)
-	l.consumers = slices.Delete(l.consumers, at, at+1)
-	if l.turn > at {
-		l.turn--
+	i, _ := cs.levelOf(c)
+	l, prev, next := &cs.levels[i], c.links.prev, c.links.next
+	if c.links = (levelLinks{}); prev == nil {
+		l.first = next
+	} else {
+		prev.links.next = next
 	}
-	if len(l.consumers) == 0 {
+	if next == nil {
+		l.last = prev
+	} else {
+		next.links.prev = prev
+	}
+	if l.turn == c {
+		l.turn = next
+	}
+	if l.count--; l.count == 0 {
 		cs.levels = slices.Delete(cs.levels, i, i+1)
 	}
 	cs.count--
@@ -86,15 +124,12 @@ func (cs *consumerSet) pick(r *Rules) *Consumer {
 	}
 	for i := range cs.levels {
 		l := &cs.levels[i]
-		for range l.consumers {
-			if l.turn >= len(l.consumers) {
-				l.turn = 0
-			}
-			c := l.consumers[l.turn]
-			l.turn++
-			if c.takesAny() {
-				return c
-			}
+		if c := l.nextWithRoom(); c != nil {
+			l.turn = c.links.next
+			return c
+		}
+		if l.turn == l.first { // all were asked in order, so a newcomer is next
+			l.turn = nil
 		}
 	}
 	return nil
@@ -106,11 +141,8 @@ func (cs *consumerSet) anyCanTake(r *Rules) bool {
 		return cs.pickActive() != nil
 	}
 	for i := range cs.levels {
-		l := &cs.levels[i]
-		for n := range l.consumers {
-			if l.consumers[(l.turn+n)%len(l.consumers)].takesAny() {
-				return true
-			}
+		if cs.levels[i].nextWithRoom() != nil {
+			return true
 		}
 	}
 	return false
@@ -118,11 +150,8 @@ func (cs *consumerSet) anyCanTake(r *Rules) bool {
 
 // setTurn makes a consumer the next of its priority.
 func (cs *consumerSet) setTurn(c *Consumer) {
-	for i := range cs.levels {
-		if at := slices.Index(cs.levels[i].consumers, c); at >= 0 {
-			cs.levels[i].turn = at
-		}
-	}
+	i, _ := cs.levelOf(c)
+	cs.levels[i].turn = c
 }
 
 // pickActive returns the single active consumer if it can take the next message.

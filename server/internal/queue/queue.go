@@ -256,6 +256,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.agenda.setTimer(q) // removes the timer
 	consumers := slices.Collect(q.consumers.each)
 	for _, c := range consumers {
+		q.consumers.remove(c) // so that it keeps no neighbour alive
 		q.agenda.consumers[c.Session.Protocol]--
 	}
 	consumers = append(consumers, q.observers...)

@@ -347,7 +347,9 @@ func (s *Session) addUnacked(u unsettled) {
 // removeConsumer detaches an ended consumer from the session and from its queue.
 func (s *Session) removeConsumer(c *Consumer) {
 	c.queue = nil
-	if i := slices.Index(s.consumers, c); i >= 0 {
+	if i := slices.Index(s.consumers, c); i == 0 { // a close removes all from the front, which must not move the rest each time
+		s.consumers[0], s.consumers = nil, s.consumers[1:]
+	} else if i > 0 {
 		s.consumers = slices.Delete(s.consumers, i, i+1)
 	}
 }
