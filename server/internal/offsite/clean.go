@@ -70,7 +70,7 @@ func (g *Group) delete(ctx context.Context, folder string, numbers []segment.LSN
 const handoverSlack = time.Minute
 
 // CleanAncestors deletes the lines that a line's own broker ended before the cutoff, provided that all of its groups have a base.
-// It stops at a line that was written after its end: only a copy of the data folder has ended that one.
+// It stops at a line that was used after its end: only a copy of the data folder has ended that one.
 func (c *Catalog) CleanAncestors(ctx context.Context, line Line, groups int, cutoff time.Time) error {
 	if !line.EndsParent {
 		return nil
@@ -91,7 +91,7 @@ func (c *Catalog) cleanParent(ctx context.Context, child Line, cutoff time.Time)
 	} else if err != nil || !parent.Created.Before(child.Created) { // the order rules out a cycle
 		return err
 	}
-	if inUse, err := c.writtenAfter(ctx, child.Parent, child.Created.Add(handoverSlack)); inUse || err != nil {
+	if inUse, err := c.usedAfter(ctx, child.Parent, child.Created.Add(handoverSlack)); inUse || err != nil {
 		return err
 	}
 	if parent.EndsParent {
@@ -111,18 +111,11 @@ func (c *Catalog) cleanParent(ctx context.Context, child Line, cutoff time.Time)
 	return nil
 }
 
-// writtenAfter reports whether any group of a line has a record later than t.
-func (c *Catalog) writtenAfter(ctx context.Context, line string, t time.Time) (bool, error) {
+// usedAfter reports whether any group of a line has a record or a mark later than t.
+func (c *Catalog) usedAfter(ctx context.Context, line string, t time.Time) (bool, error) {
 	numbers, err := c.Groups(ctx, line)
 	for _, n := range numbers {
-		g := c.Group(line, n)
-		chunks, err := g.Chunks(ctx)
-		if err != nil {
-			return false, err
-		} else if len(chunks) == 0 {
-			continue
-		}
-		if last, err := g.Chunk(ctx, chunks[len(chunks)-1]); err != nil || last.LastTime.After(t) {
+		if used, err := c.Group(line, n).usedAfter(ctx, t); used || err != nil {
 			return true, err
 		}
 	}

@@ -36,6 +36,9 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 			select {
 			case <-w.moved:
 				continue
+			case <-w.aliveDue():
+				_ = w.retry(ctx, baseTask, func(ctx context.Context) error { return w.group.MarkAlive(ctx, time.Now()) }) // fails only at a stop
+				continue
 			case <-w.finishing:
 			case <-ctx.Done():
 			}
@@ -46,6 +49,15 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 		}
 		w.clean(ctx)
 	}
+}
+
+// aliveDue fires when an idle line needs a mark. Without one, a repaired clone of the data folder would take the line for its own former
+// one, and delete it after the retention period.
+func (w *lineWriter) aliveDue() <-chan time.Time {
+	if w.cfg.Group != 0 {
+		return nil
+	}
+	return time.After(max(w.target.keep/3, time.Minute))
 }
 
 func (w *lineWriter) clean(ctx context.Context) {

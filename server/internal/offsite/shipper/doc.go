@@ -9,5 +9,6 @@
 // Chunks have only records that are safe and synced, and are put strictly in order. So two writers always collide on a name, and the loser
 // finds out whether the other has the same history. A base is completed only after the chunks have reached its last record.
 //
-// One goroutine compresses chunks, up to two upload them, and two upload and watch a base. None has a timer while the log is idle.
+// One goroutine compresses chunks, up to two upload them, and two upload and watch a base. While the log is idle, the only timer is
+// that of group 0, which marks the line as alive three times in each retention period.
 package shipper

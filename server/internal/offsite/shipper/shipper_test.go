@@ -127,7 +127,14 @@ func TestOnlyLinesThatThisBrokerHasEndedExpire(t *testing.T) {
 			repair(n)
 		}, "[3 2]"},
 		"clone whose original goes on": {func(o, n *node) { repair(n); n.stop(); pass(time.Hour); o.start() }, "[2 2]"},
-		"clone that was noticed":       {func(o, n *node) { o.start(); n.start(); repair(n) }, "[2 2]"},
+		"clone whose original is idle": {func(o, n *node) {
+			o.start()
+			pass(time.Hour)
+			repair(n)
+			pass(37 * time.Hour)
+			n.start() // a start deletes expired lines
+		}, "[2 2]"},
+		"clone that was noticed": {func(o, n *node) { o.start(); n.start(); repair(n) }, "[2 2]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, original *node) {
