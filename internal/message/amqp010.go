@@ -2,7 +2,6 @@ package message
 
 import (
 	"github.com/millrace-mq/millrace/internal/amqp010"
-	"github.com/millrace-mq/millrace/internal/message/routingkey"
 	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -41,23 +40,4 @@ func (m *Message) adoptNative() {
 	if data, ok := hasNative010(&m.Header, segment.FlagNative); ok && rest.Decode(data) == nil {
 		m.Flags |= segment.FlagNative
 	}
-}
-
-// ForBroker is like [Visible], for a consumer that moves the message to another broker. It keeps what that broker needs to give clients of
-// AMQP 1.0 and 0-10 the message as it was published. An MQTT topic that the routing key cannot express goes into a header.
-func ForBroker(raw []byte, flags segment.Flags) []byte {
-	var topic string
-	if h, err := amqp.ParseHeader(raw); err == nil && xnative.FromMQTT(&h, flags) {
-		topic = routingkey.ExactTopic(&h)
-	} else if err == nil {
-		flags &^= segment.FlagNative
-	}
-	visible := Visible(raw, flags&^segment.FlagAMQP1)
-	if topic == "" {
-		return visible
-	}
-	if named, ok := amqp.AppendWithFields(nil, visible, amqp.AppendTextField(nil, routingkey.TopicHeader, topic), routingkey.TopicHeader); ok {
-		return named
-	}
-	return visible
 }

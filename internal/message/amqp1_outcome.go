@@ -17,7 +17,7 @@ func OutcomeAnnotations(added wire.Value) []byte {
 	_, validTime := added.Lookup(HeaderDeliveryTime).Int()
 	return withoutKeys(section, func(name []byte) bool {
 		switch string(name) {
-		case annotationCopies, annotationHeaders, headerDeaths, headerNative, HeaderDeliveryDelay, routingkey.TopicHeader:
+		case annotationCopies, annotationHeaders, headerDeaths, headerNative, headerOriginal, HeaderDeliveryDelay, routingkey.TopicHeader:
 			return true
 		case HeaderDeliveryTime:
 			return !validTime

@@ -3,6 +3,8 @@ package message
 import (
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/message/routingkey"
+	"github.com/millrace-mq/millrace/internal/message/xnative"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -56,6 +58,28 @@ func Visible(raw []byte, flags segment.Flags) []byte {
 		return header.AppendWithout(visible, amqp.PropertyHeaders)
 	}
 	return header.AppendWithHeaders(visible, rest)
+}
+
+// ForBroker is like [Visible], for a consumer that moves the message to another broker. It keeps what that broker needs to give clients of
+// MQTT, AMQP 1.0 and 0-10 the message as it was published.
+func ForBroker(raw []byte, flags segment.Flags) []byte {
+	var added amqp.RawTable
+	if h, err := amqp.ParseHeader(raw); err == nil && xnative.FromMQTT(&h, flags) {
+		if topic := routingkey.ExactTopic(&h); topic != "" {
+			added = amqp.AppendTextField(added, routingkey.TopicHeader, topic)
+		}
+		added = appendOriginal(added, &h)
+	} else if err == nil {
+		flags &^= segment.FlagNative
+	}
+	visible := Visible(raw, flags&^segment.FlagAMQP1)
+	if len(added) == 0 {
+		return visible
+	}
+	if extended, ok := amqp.AppendWithFields(nil, visible, added, carrierHeaders...); ok {
+		return extended
+	}
+	return visible
 }
 
 // RoutedCopies returns the keys of the CC and BCC headers by which a stored message is routed. A moved message has none, and in other protocols

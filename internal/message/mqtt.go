@@ -217,6 +217,7 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	if properties && header.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority) != 0 {
 		m.convert(&header, waited, value, response, isNative)
 	}
+	m.readOriginal(&header, properties)
 	return true
 }
 

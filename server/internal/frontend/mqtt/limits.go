@@ -3,6 +3,7 @@ package mqtt
 import (
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -26,7 +27,7 @@ const (
 	// maxShared limits the shared subscriptions of a session. Each change logs all of them.
 	maxShared = 1000
 	// maxUserProperties and maxPropertyBytes limit the properties of a message, which are copied for each subscriber.
-	maxUserProperties = 1000
+	maxUserProperties = message.MaxUserProperties
 	maxPropertyBytes  = 256 << 10
 )
 
