@@ -63,6 +63,7 @@ func routeRows() []row {
 		route("GET /api/log-commands/{command=cat}?vhost={vhost}&queue=orders", searchBodies, bodies),
 		route("GET /api/log-commands/{command=tail}?vhost={vhost}&queue=orders&kind=publish", searchBodies, bodies),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=orders&held=true", searchBodies, bodies),
+		route("GET /api/log-commands/{command=explain}?selector=TRUE", manage, answers),
 		route("GET /api/log-commands/{command=audit}", administer, answers),
 		route("GET /api/amqp", manage, answers),
 		route("POST /api/backup", administer, bodies),
