@@ -15,7 +15,7 @@ const (
 	timerSlack       = time.Millisecond
 )
 
-// relaxTimers gives all threads timerSlack, unless whoever started the process has chosen one.
+// relaxTimers sets the timer slack of all threads, unless the parent process has changed it from the default.
 func relaxTimers() {
 	if platform.TimerSlack() == kernelTimerSlack {
 		platform.SetTimerSlack(timerSlack)

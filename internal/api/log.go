@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"net"
 	"slices"
 )
 
@@ -71,4 +72,12 @@ const (
 // AMQPPorts are the addresses at which a node accepts AMQP without TLS.
 type AMQPPorts struct {
 	Addresses []string `json:"addresses"`
+}
+
+// LocalAddress returns the address at which a program on the same machine reaches a listener.
+func LocalAddress(listener string) string {
+	if host, port, _ := net.SplitHostPort(listener); net.ParseIP(host).IsUnspecified() {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return listener
 }

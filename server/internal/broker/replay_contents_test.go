@@ -333,7 +333,7 @@ func (m *foldModel) check(when string) {
 	m.Fatalf("%s, in %s: %s\n%s", when, filepath.Base(m.cfg.Data), why, strings.Join(m.history, " "))
 }
 
-// Who folds the log by the rules of docs/spec/format.md knows what is in the queues, whatever happened to them.
+// Applying the records by the rules of docs/spec/format.md gives the contents of the queues, after any sequence of operations.
 func TestLogAloneTellsWhatIsInTheQueues(t *testing.T) {
 	t.Parallel()
 	for seed := range testsize.Pick[uint64](1, 4, 20) {

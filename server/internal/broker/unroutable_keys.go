@@ -88,9 +88,9 @@ func (u *unroutables) subtract(counts map[string]uint64) {
 	}
 }
 
-// needsNoQueue reports whether a message is meant only for whoever listens at the moment, so that being unroutable is no loss. Such messages
-// are counted and logged like the others, but must not displace their keys. An exchange without bindings proves nothing: a forgotten binding
-// looks the same.
+// needsNoQueue reports whether it is normal for a message to be unroutable, as for an event that has no subscriber. Such messages are
+// counted and logged, but are left out of the sample of unroutable keys. An exchange without bindings does not qualify, because a binding
+// may have been forgotten.
 func needsNoQueue(p *message.Message) bool {
 	exchange, key := p.Keys.Split()
 	switch {

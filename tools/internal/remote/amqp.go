@@ -43,9 +43,7 @@ func (b *Broker) LocalPorts(ctx context.Context) ([]string, error) {
 	var ports api.AMQPPorts
 	err := b.decode(ctx, api.AMQPPath, &ports)
 	for i, address := range ports.Addresses {
-		if host, port, _ := net.SplitHostPort(address); net.ParseIP(host).IsUnspecified() {
-			ports.Addresses[i] = net.JoinHostPort("127.0.0.1", port)
-		}
+		ports.Addresses[i] = api.LocalAddress(address)
 	}
 	return ports.Addresses, err
 }
