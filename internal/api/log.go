@@ -2,7 +2,8 @@ package api
 
 import (
 	"encoding/json"
-	"net"
+	"fmt"
+	"net/netip"
 	"slices"
 )
 
@@ -76,8 +77,8 @@ type AMQPPorts struct {
 
 // LocalAddress returns the address at which a program on the same machine reaches a listener.
 func LocalAddress(listener string) string {
-	if host, port, _ := net.SplitHostPort(listener); net.ParseIP(host).IsUnspecified() {
-		return net.JoinHostPort("127.0.0.1", port)
+	if address, _ := netip.ParseAddrPort(listener); address.Addr().IsUnspecified() {
+		return fmt.Sprint("127.0.0.1:", address.Port())
 	}
 	return listener
 }
