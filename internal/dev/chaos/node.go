@@ -41,10 +41,8 @@ var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|panic in a
 // isCrash reports whether a log line shows a crash. A failed disk closes connections with an internal error; the node's exit is checked
 // instead. A bridge quotes such a refusal without its cause, so only the line of the node that refused is judged.
 func isCrash(line string) bool {
-	if strings.Contains(line, `msg="closing connection after an internal error"`) {
-		return !strings.Contains(line, wal.ErrStopped.Error()) && !strings.Contains(line, syscall.EIO.Error())
-	}
-	return crashLine.MatchString(strings.ReplaceAll(line, "internal error; the broker's log has the details", ""))
+	line = strings.ReplaceAll(line, "internal error; the broker's log has the details", "")
+	return crashLine.MatchString(line) && !strings.Contains(line, `error="`+wal.ErrStopped.Error())
 }
 
 // node is a member of the cluster, with its disk, clock and log. Its Wrapper enters its network namespace, if it has one.

@@ -12,7 +12,7 @@ func TestFailedDiskIsNotTakenForCrash(t *testing.T) {
 		`level=ERROR msg="replica stopped" error="internal error in replication: nil map"`:                              true,
 		closing + `error="nil map"`:                                                                                     true,
 		closing + `error="log stopped: sync: input/output error"`:                                                       false,
-		closing + `error="index: read: input/output error"`:                                                             false,
+		closing + `error="index: read: input/output error"`:                                                             true,
 		`level=WARN msg="bridge is down" cause="541 INTERNAL_ERROR - internal error; the broker's log has the details"`: false,
 	} {
 		if got := isCrash(line); got != want {
