@@ -96,11 +96,7 @@ func (b *releasedBroker) kill() {
 // run runs a command on the broker's data folder. The command must succeed.
 func (b *releasedBroker) run(line string) (stdout string) {
 	b.t.Helper()
-	out := brokertest.RunBinary(b.t, b.Cmd.Path, append(strings.Fields(line), "--data", b.Dir)...)
-	if out.Code != 0 {
-		b.t.Fatalf("millrace %s: exit code %d\n%s%s", line, out.Code, out.Stdout, out.Stderr)
-	}
-	return out.Stdout
+	return mustRun(b.t, b.Cmd.Path, append(strings.Fields(line), "--data", b.Dir)...)
 }
 
 // releasedAPI is an HTTP client that logs in as the administrator ann.

@@ -42,9 +42,9 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 const releasedGroups = 2
 
 // newReleasedCluster configures three nodes, with the folders in dir unless it is empty.
-func newReleasedCluster(t *testing.T, binary, dir string) *brokertest.Cluster {
-	c := brokertest.NewCluster(t, "--cluster-groups", fmt.Sprint(releasedGroups), "--segment-size", "256KiB", "--retain-time", century,
-		"--cluster-election-timeout", "3s") // an election would close the test's connections
+func newReleasedCluster(t *testing.T, binary, dir string, flags ...string) *brokertest.Cluster {
+	c := brokertest.NewCluster(t, append(flags, "--cluster-groups", fmt.Sprint(releasedGroups), "--segment-size", "256KiB", "--retain-time", century,
+		"--cluster-election-timeout", "3s")...) // an election would close the test's connections
 	for _, n := range c.Nodes {
 		n.Binary = binary
 		if dir != "" {
@@ -88,10 +88,8 @@ func describeHosts(hosts []*releasedBroker) string {
 	return text.String()
 }
 
-// writeReleasedCluster records a cluster that was killed some time after a checkpoint.
-func writeReleasedCluster(t *testing.T, dir, binary string) {
-	failOn(t, os.MkdirAll(dir, 0o755))
-	c := newReleasedCluster(t, binary, "")
+// createHosts starts a new cluster, and fills a virtual host in each group.
+func createHosts(t *testing.T, c *brokertest.Cluster) []*releasedBroker {
 	hosts := startHosts(t, c)
 	failOn(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
 	for group, b := range hosts {
@@ -100,13 +98,25 @@ func writeReleasedCluster(t *testing.T, dir, binary string) {
 			section.create(b)
 		}
 	}
-	c.Stop(t)
-	for _, b := range startHosts(t, c) {
+	return hosts
+}
+
+func changeHosts(hosts []*releasedBroker) {
+	for _, b := range hosts {
 		for _, section := range workSections {
 			section.change(b)
 		}
 		b.dialAdmin().store("", "checks", "last") // its confirm commits all earlier records
 	}
+}
+
+// writeReleasedCluster records a cluster that was killed some time after a checkpoint.
+func writeReleasedCluster(t *testing.T, dir, binary string) {
+	failOn(t, os.MkdirAll(dir, 0o755))
+	c := newReleasedCluster(t, binary, "")
+	createHosts(t, c)
+	c.Stop(t)
+	changeHosts(startHosts(t, c))
 	c.Kill()
 	for _, n := range c.Nodes {
 		failOn(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/diff"
 
@@ -65,6 +66,20 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 			t.Fatal("nothing was compacted")
 		}
 	},
+	// A backlog that the running broker has compressed. A disk that seems tight spares the hour that this would otherwise wait.
+	"compressed": func(t *testing.T, binary, dir string) {
+		b := createReleased(t, binary, dir)
+		changeReleased(b)
+		c := b.dialAdmin()
+		for i := range 100 {
+			c.store("", "work", fmt.Sprint(i, strings.Repeat(" filler", 2000)))
+		}
+		failOn(t, c.conn.Close())
+		b.stop()
+		b = startReleased(t, binary, dir, "--disk-free-limit", "1000TB")
+		brokertest.EventuallyWithin(t, 5*time.Minute, "compressed files", func() bool { return len(brokertest.OldFiles(t, dir)) >= 3 })
+		b.stop()
+	},
 }
 
 // createReleased starts a broker on a new folder and creates every kind of content.
@@ -101,9 +116,14 @@ func killWithUnacked(b *releasedBroker) {
 // sections for whose heading wanted returns false.
 func describeFolder(t *testing.T, binary, dir string, wanted func(heading string) bool) string {
 	t.Helper()
+	return describeBroker(startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os"), wanted)
+}
+
+// describeBroker is describeFolder for a running broker, which it then stops.
+func describeBroker(b *releasedBroker, wanted func(heading string) bool) string {
+	b.t.Helper()
 	var text strings.Builder
 	printf := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
-	b := startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os")
 	describeQueues(b, printf)
 	for _, section := range releasedSections {
 		if heading := "\n# " + section.name + "\n"; wanted(heading) {

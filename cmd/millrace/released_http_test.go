@@ -43,6 +43,7 @@ var releasedQueries = map[string][]string{
 	"/api/queues/quorum/{}/{}/status":           {"/api/queues/quorum/%2F/quorum/status"},
 	"/api/shovels/vhost/{}/{}":                  {"/api/shovels/vhost/%2F/mail"},
 	"/api/search":                               {"/api/search?text=poison"},
+	"/api/log-commands/{}":                      {"/api/log-commands/cat?json=true", "/api/log-commands/nothing"},
 	"/api/digest":                               {}, // its status depends on whether the log is at rest
 }
 
@@ -73,6 +74,8 @@ var releasedWrites = []string{
 	`POST /api/rescue/%2F {"dry_run":true}`,
 	`POST /api/queues/%2F/q/move {"to_queue":"work"}`,
 	`POST /api/replay/%2F {"select":{"queue":"priority"},"to_queue":"q"}`,
+	`POST /api/exchanges/%2F/x/republish {"record":41,"routing_key":"k"}`,
+	`POST /api/queue-matches/%2F {"match":"^q$","queues":["q"],"dry_run":true}`,
 	`DELETE /api/bindings/%2F/e/x/q/q/k`,
 	`DELETE /api/queues/%2F/q`,
 	`DELETE /api/exchanges/%2F/x`,
@@ -82,12 +85,15 @@ var releasedWrites = []string{
 	`POST /api/queues/%2F/prices/seek {"to":"2100-01-01T00:00:00Z"}`,
 	`POST /api/transactions/%2F/{record}/commit {}`,
 	`POST /api/transactions/%2F/{record}/rollback {}`,
+	`POST /api/transactions/%2F/unchecked/release {}`,
+	`POST /api/bridges/resume {}`,
 	`POST /api/bridges/%2F/shovel/mail/restart {}`,
 	`DELETE /api/shovels/vhost/%2F/mail/restart`,
 	`DELETE /api/shovels/vhost/%2F/mail`,
 	`DELETE /api/federation-links/vhost/%2F/unknown/{node}/restart`,
 	`DELETE /api/mqtt-sessions/%2F?client_id=legacy`,
 	`DELETE /api/mqtt-retained/%2F?filter=state/kept`,
+	`POST /api/backup {}`,
 	`POST /api/cluster/transfer {}`,
 	`DELETE /api/cluster/members/unknown`,
 	`DELETE /api/reset`,

@@ -72,7 +72,7 @@ func (p promises) codeInstead(line string) string {
 }
 
 // releasedLines are run in order. Their exit codes are promised, and so are the fields that they print with --json.
-// DIR holds the folders of releasedExamples. URL, API and LIVE are the AMQP URL, the API and the folder of a running broker.
+// DIR holds the folders of releasedExamples, and KEY is the key of its backup. URL, API and LIVE are the AMQP URL, the API and the folder of a running broker.
 var releasedLines = []string{
 	"", "version", "--version", "--help", "dance", "log", "log --help", "log dance", "serve --nope", "serve extra", "serve --sync maybe",
 	"serve --segment-size 1KiB", "bench --workload nope", "serve --data DIR/file",
@@ -183,6 +183,26 @@ var releasedLines = []string{
 	"log explain --message-id committed --json --data DIR/work",
 	"log queue reminders --json --data DIR/work",
 	"backup DIR/live-backup --json --data LIVE",
+	"backup DIR/live-backup --force --json --url API",
+	"backup - --data DIR/stopped",
+	"restore DIR/live-backup --list --json",
+	"restore DIR/live-backup --verify --json",
+	"restore DIR/live-backup --dry-run --json --data DIR/again",
+	"restore DIR/live-backup --until 1m --data DIR/again",
+	"restore DIR/continuous/backup --key-file KEY --list --json",
+	"restore DIR/continuous/backup --key-file KEY --verify --json",
+	"restore DIR/continuous/backup --key-file KEY --until now --dry-run --json --data DIR/again",
+	"restore DIR/continuous/backup --key-file KEY --until 2020-01-02 --data DIR/again",
+	"restore DIR/continuous/backup --data DIR/again",
+	"restore DIR/continuous/backup --key-file KEY --json --data DIR/again",
+	"bridge resume --data LIVE",
+	"health --data LIVE",
+	"log cat --json --url API",
+	"log search poison --json --url API",
+	"log explain --message-id poison --json --url API",
+	"log export --queue classic -o DIR/remote-archive --json --url API",
+	"replay --queue priority --to-queue replayed --flat-out --json --url API",
+	"audit --json --url API",
 }
 
 func TestReleasedCommandLineStays(t *testing.T) {
@@ -192,7 +212,8 @@ func TestReleasedCommandLineStays(t *testing.T) {
 	listCommands(main.RootCommand(), today.add)
 	b := startBusyBroker(t, binary)
 	where := strings.NewReplacer(
-		"DIR", releasedExamples(t), "URL", b.amqpURL("ann:secret", ""), "API", "http://ann:secret@"+b.httpAddr, "LIVE", b.Dir)
+		"DIR", releasedExamples(t), "URL", b.amqpURL("ann:secret", ""), "API", "http://ann:secret@"+b.httpAddr, "LIVE", b.Dir,
+		"KEY", writeKeyFile(t))
 	for _, line := range releasedLines {
 		out := brokertest.RunBinary(t, binary, strings.Fields(where.Replace(line))...)
 		today.add("exit %d: millrace %s", out.Code, line)
@@ -208,7 +229,7 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	t.Helper()
 	dir := t.TempDir()
 	failOn(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
-	b := startReleased(t, binary, dir, "--sync", "os")
+	b := startReleased(t, binary, dir, "--sync", "os", "--backup-to", t.TempDir())
 	for _, section := range workSections {
 		section.create(b)
 	}
@@ -224,6 +245,9 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	failOn(t, err)
 	<-deliveries
 	b.dialMQTT("sensor", mqtt.V5).BeginPublish(mqttMessage("plant/1/temperature", "busy", 1, 1))
+	brokertest.Eventually(t, "the first base backup", func() bool {
+		return strings.Contains(b.api().must("GET /metrics"), "millrace_backup_needs_base 0")
+	})
 	return b
 }
 
@@ -265,7 +289,7 @@ func releasedExamples(t *testing.T) string {
 	dir := t.TempDir()
 	for name, archive := range map[string]string{
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
-		"work": "894722e/stopped",
+		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous",
 	} {
 		failOn(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}

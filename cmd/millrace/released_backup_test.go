@@ -1,0 +1,176 @@
+package main_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+// releasedKey encrypts the released continuous backups. It protects nothing.
+const releasedKey = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff"
+
+// A release's directory backups has an archive for each source of a restore: that of a single node, and in cluster that of several
+// groups. Each archive unpacks to the folder or the file "backup". contents.txt describes what the release found after its own restore.
+var releasedBackups = []string{"folder", "stream", "continuous"}
+
+func writeKeyFile(t *testing.T) string {
+	file := filepath.Join(t.TempDir(), "key")
+	failOn(t, os.WriteFile(file, []byte(releasedKey+"\n"), 0o600))
+	return file
+}
+
+func mustRun(t *testing.T, binary string, args ...string) (stdout string) {
+	t.Helper()
+	out := brokertest.RunBinary(t, binary, args...)
+	if out.Code != 0 {
+		t.Fatalf("millrace %s: exit code %d\n%s%s", strings.Join(args, " "), out.Code, out.Stdout, out.Stderr)
+	}
+	return out.Stdout
+}
+
+// backupWriter collects the backups of one broker or cluster.
+type backupWriter struct {
+	t           *testing.T
+	binary, dir string
+	keyFile     string
+}
+
+func newBackupWriter(t *testing.T, binary string) backupWriter {
+	w := backupWriter{t, binary, t.TempDir(), writeKeyFile(t)}
+	for _, kind := range releasedBackups {
+		failOn(t, os.Mkdir(filepath.Join(w.dir, kind), 0o755))
+	}
+	return w
+}
+
+func (w backupWriter) path(kind string) string { return filepath.Join(w.dir, kind, "backup") }
+
+// flags turn the continuous backup on.
+func (w backupWriter) flags() []string {
+	return []string{"--backup-to", w.path("continuous"), "--backup-key-file", w.keyFile}
+}
+
+// awaitUploads waits until the continuous backup has a base and all records up to now. write must append a record to each group.
+func (w backupWriter) awaitUploads(write func()) {
+	now := time.Now().Format(time.RFC3339Nano)
+	brokertest.EventuallyWithin(w.t, brokertest.ClusterTimeout, "the uploads", func() bool {
+		write()
+		out := brokertest.RunBinary(w.t, w.binary,
+			"restore", w.path("continuous"), "--key-file", w.keyFile, "--until", now, "--dry-run", "--json", "--data", filepath.Join(w.dir, "none"))
+		return out.Code == 0 && !strings.Contains(out.Stdout, `"ends_early":true`)
+	})
+}
+
+// takeOneOff makes both kinds of one-off backup of a running broker.
+func (w backupWriter) takeOneOff(b *releasedBroker) {
+	mustRun(w.t, w.binary, "backup", w.path("folder"), "--data", b.Dir)
+	failOn(w.t, os.WriteFile(w.path("stream"), []byte(mustRun(w.t, w.binary, "backup", "-", "--url", "http://ann:secret@"+b.httpAddr)), 0o644))
+}
+
+// finish packs the backups, and describes a restore of the first.
+func (w backupWriter) finish(to string, describe func(t *testing.T, binary, archive string) string) {
+	failOn(w.t, os.MkdirAll(to, 0o755))
+	for _, kind := range releasedBackups {
+		failOn(w.t, pack(filepath.Join(w.dir, kind), filepath.Join(to, kind+".tar.gz")))
+	}
+	text := describe(w.t, w.binary, filepath.Join(to, releasedBackups[0]+".tar.gz"))
+	failOn(w.t, os.WriteFile(filepath.Join(to, "contents.txt"), []byte(text), 0o644))
+}
+
+// tick appends a record that changes no description.
+func (b *releasedBroker) tick() {
+	b.inHost(`PUT /api/queues/HOST/tick {"durable":true}`, `DELETE /api/queues/HOST/tick`)
+}
+
+func writeNodeBackups(t *testing.T, to, binary string) {
+	w := newBackupWriter(t, binary)
+	b := createReleased(t, binary, filepath.Join(t.TempDir(), "data"), w.flags()...)
+	w.awaitUploads(b.tick)
+	changeReleased(b)
+	w.takeOneOff(b)
+	w.awaitUploads(b.tick)
+	b.kill()
+	brokertest.LetRealTimePass(releasedDelay)
+	w.finish(to, describeNodeBackup)
+}
+
+func writeClusterBackups(t *testing.T, to, binary string) {
+	w := newBackupWriter(t, binary)
+	c := newReleasedCluster(t, binary, "", w.flags()...)
+	hosts := createHosts(t, c)
+	tick := func() {
+		for _, b := range hosts {
+			b.tick()
+		}
+	}
+	w.awaitUploads(tick)
+	changeHosts(hosts)
+	w.takeOneOff(hosts[0])
+	w.awaitUploads(tick)
+	c.Kill()
+	w.finish(to, describeClusterBackup)
+}
+
+// restoreReleased verifies the backup in an archive, and restores it into a data folder.
+func restoreReleased(t *testing.T, binary, archive, dir string) {
+	unpacked := t.TempDir()
+	failOn(t, unpack(archive, unpacked))
+	args := []string{"restore", filepath.Join(unpacked, "backup"), "--data", dir}
+	if filepath.Base(archive) == "continuous.tar.gz" {
+		args = append(args, "--key-file", writeKeyFile(t))
+	}
+	mustRun(t, binary, append(args, "--verify")...)
+	mustRun(t, binary, args...)
+}
+
+func describeNodeBackup(t *testing.T, binary, archive string) string {
+	dir := filepath.Join(t.TempDir(), "data")
+	restoreReleased(t, binary, archive, dir)
+	b := startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os")
+	b.run("bridge resume")
+	return describeBroker(b, func(string) bool { return true })
+}
+
+func describeClusterBackup(t *testing.T, binary, archive string) string {
+	c := newReleasedCluster(t, binary, "")
+	restoreReleased(t, binary, archive, c.Nodes[0].Dir)
+	hosts := startHosts(t, c)
+	hosts[0].run("bridge resume")
+	defer c.Kill()
+	return describeHosts(hosts)
+}
+
+// TestReleasedBackupsRestoreWhole checks that the current code restores all that a release put into its backups.
+func TestReleasedBackupsRestoreWhole(t *testing.T) {
+	binary := currentBinary(t)
+	if name, released, ok := strings.Cut(*writeReleased, "="); ok {
+		writeNodeBackups(t, filepath.Join(releasedFolders, name, "backups"), released)
+		writeClusterBackups(t, filepath.Join(releasedFolders, name, "backups", "cluster"), released)
+	}
+	t.Parallel()
+	for pattern, describe := range map[string]func(*testing.T, string, string) string{
+		"*/backups/*.tar.gz": describeNodeBackup, "*/backups/cluster/*.tar.gz": describeClusterBackup,
+	} {
+		archives, err := filepath.Glob(filepath.Join(releasedFolders, pattern))
+		if err != nil || len(archives) == 0 {
+			t.Fatalf("%d backups, %v", len(archives), err)
+		}
+		for _, archive := range archives {
+			t.Run(strings.TrimPrefix(archive, releasedFolders+"/"), func(t *testing.T) {
+				t.Parallel()
+				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
+				want, err := os.ReadFile(contents)
+				failOn(t, err)
+				if got := describe(t, binary, archive); got != string(want) {
+					t.Errorf("the contents differ:\n%s", diff.Diff(contents, want, "today", []byte(got)))
+				}
+			})
+		}
+	}
+}
