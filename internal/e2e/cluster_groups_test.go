@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -319,4 +320,26 @@ func TestRightsDefinitionsAndEventsCoverAllGroups(t *testing.T) {
 		}
 	}
 	brokertest.Eventually(t, "the end of the deleted user's connection", connected.conn.IsClosed)
+}
+
+func TestChangesOfUsersDoNotWaitForAFrozenNode(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartGroups(t, 3, 2)
+	groups := c.AwaitGroups(t, 2)
+	leader := c.Node(groups[0].Leader)
+	addGroupHosts(t, leader, 2)
+	frozen := c.Nodes[slices.IndexFunc(c.Nodes, func(n *brokertest.Node) bool { return n != leader && n.Name != groups[1].Leader })]
+	frozen.Signal(syscall.SIGSTOP)
+	defer frozen.Signal(syscall.SIGCONT)
+	for _, err := range []error{
+		leader.Request(http.MethodPut, "/api/users/ann", map[string]string{"password": "ann", "tags": ""}, nil),
+		leader.Request(http.MethodPut, "/api/permissions/"+hostOfGroup(1)+"/ann", fullAccess, nil),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := enterHost(t, leader, "ann", hostOfGroup(1)).store("in force"); err != nil {
+		t.Error(err)
+	}
 }

@@ -30,7 +30,7 @@ const (
 func (m *member) openDirectory(cfg *Settings, logins []access.Step) {
 	m.directory = directory.New(directory.Config{
 		Peers:   m.withoutSelf(m.roster.Names()),
-		Cluster: m.clusterID, Ask: m.askForDirectory, Logger: m.node.logger,
+		Cluster: m.clusterID, Ask: m.askForDirectory, Up: m.nodesUp, Logger: m.node.logger,
 		Access: access.Config{LoopbackUsers: cfg.Broker.LoopbackUsers, Steps: logins},
 	})
 	m.nodeRequests.HandleFunc("POST "+directoryPath, m.serveDirectory)

@@ -46,6 +46,17 @@ func (m *member) watchRoster() {
 	}
 }
 
+// nodesUp returns the nodes that the cluster's status shows as up. Code that must not wait for a failed node asks here, and keeps no
+// timeout of its own for that.
+func (m *member) nodesUp() (names []string) {
+	for _, node := range m.groups.Status().Members {
+		if node.Up {
+			names = append(names, node.Name)
+		}
+	}
+	return names
+}
+
 func (m *member) withoutSelf(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == m.cfg.Name })
 }

@@ -7,9 +7,9 @@
 //
 // # Withdrawing a right
 //
-// Group 0's leader answers a change after [View.Spread], which waits for every node that answers and every node that leads a group. A
-// node answers once its leaders have committed their copies. A new leader calls [View.Refresh] and [View.Follow] before it serves, and so
-// either hears of the change or is waited for.
+// Group 0's leader answers a change after [View.Spread], which waits for every node that is up and every node that leads a group. The
+// cluster decides which nodes are up, as for its status. A node answers once its leaders have committed their copies. A new leader calls
+// [View.Refresh] and [View.Follow] before it serves, and so either hears of the change or is waited for.
 //
 // A group that is cut off from all nodes that know of a change goes on serving with the old directory, until the partition ends. After a
 // restart of all nodes that holds until a group with the change has a leader, so the first leaders wait a few seconds for group 0.

@@ -29,13 +29,14 @@ type peer struct {
 	has, held   access.Revision
 	started     bool // Run has a goroutine for it
 	answered    bool // has is known
-	unreachable bool // the last exchange failed, and the node has not asked since
+	unreachable bool // an exchange has failed or the cluster has found the node down, and the node has neither asked nor answered since
 	// An exchange is due while done is less than wanted.
 	wanted, done int
 }
 
 const (
-	// askTimeout limits one exchange, and holdTimeout the part in which the other node waits for its groups.
+	// askTimeout limits one exchange, which may carry a large directory. No change waits for it: see [View.markDown]. holdTimeout limits
+	// the part in which the other node waits for its groups.
 	askTimeout  = 30 * time.Second
 	holdTimeout = time.Second
 )

@@ -23,6 +23,8 @@ type Config struct {
 	Cluster func() string
 	// Ask passes a message to another node's [View.Answer], and returns the result.
 	Ask func(ctx context.Context, node string, message []byte) ([]byte, error)
+	// Up returns the nodes that the cluster considers running. It is called without the view's lock.
+	Up func() []string
 	// Access configures the logins of [View.Control].
 	Access access.Config
 	Logger *slog.Logger
@@ -189,12 +191,15 @@ var (
 	ErrMissingGroup = errors.New("no leader answers")
 )
 
-// Spread offers a committed revision, and waits until it is held by all groups on this node, on the nodes that answer, and on the nodes
-// for which leads is true. leads is called with a lock held, and must not call the view.
+// upCheckEvery is how often a waiting Spread reads the cluster's view of its nodes.
+const upCheckEvery = 250 * time.Millisecond
+
+// Spread offers a committed revision, and waits until it is held by all groups on this node, on the nodes that are reachable, and on the
+// nodes for which leads is true. leads is called with a lock held, and must not call the view.
 func (v *View) Spread(ctx context.Context, s *access.State, leads func(node string) bool) error {
 	v.Offer(s)
 	var late []string
-	if v.await(ctx, func() bool {
+	held := func() bool {
 		late = late[:0]
 		for _, name := range slices.Sorted(maps.Keys(v.mu.peers)) {
 			if p := v.mu.peers[name]; !p.held.Covers(s.Revision()) && (!p.unreachable || leads(name)) {
@@ -205,8 +210,28 @@ func (v *View) Spread(ctx context.Context, s *access.State, leads func(node stri
 			late = append(late, "this node")
 		}
 		return len(late) == 0
-	}) {
-		return nil
 	}
-	return fmt.Errorf("%w: %s did not confirm it in time", ErrNotHeld, strings.Join(late, " and "))
+	for {
+		round, cancel := context.WithTimeout(ctx, upCheckEvery)
+		done := v.await(round, held)
+		if cancel(); done {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %s did not confirm it in time", ErrNotHeld, strings.Join(late, " and "))
+		}
+		v.markDown()
+	}
+}
+
+// markDown marks the nodes that the cluster considers down as unreachable. A request to a frozen node neither fails nor ends, so the
+// exchanges cannot tell. Spread calls it only after a wait: a node that has just asked may be about to lead, although the cluster has yet
+// to notice that it is back.
+func (v *View) markDown() {
+	up := v.cfg.Up()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for name, p := range v.mu.peers {
+		p.unreachable = p.unreachable || !slices.Contains(up, name)
+	}
 }

@@ -23,14 +23,17 @@ type network struct {
 	views map[string]*View
 	stop  map[string]func()
 	cut   map[[2]string]bool
-	asked int
-	bytes int
+	// frozen has the nodes that neither answer nor refuse, and when each froze.
+	frozen map[string]time.Time
+	asked  int
+	bytes  int
 }
 
 var names = []string{"a", "b", "c"}
 
 func newNetwork(t *testing.T) *network {
 	n := &network{t: t, views: make(map[string]*View), stop: make(map[string]func()), cut: make(map[[2]string]bool)}
+	n.frozen = make(map[string]time.Time)
 	for _, name := range names {
 		n.start(name)
 	}
@@ -44,8 +47,8 @@ func (n *network) start(name string) *View {
 	}
 	v := New(Config{
 		Peers: slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other == name }), Cluster: func() string { return "id" },
-		Ask:    func(ctx context.Context, to string, text []byte) ([]byte, error) { return n.ask(ctx, name, to, text) },
-		Logger: slog.New(slog.DiscardHandler),
+		Ask: func(ctx context.Context, to string, text []byte) ([]byte, error) { return n.ask(ctx, name, to, text) },
+		Up:  n.up, Logger: slog.New(slog.DiscardHandler),
 	})
 	n.mu.Lock()
 	n.views[name] = v
@@ -59,13 +62,37 @@ func (n *network) start(name string) *View {
 func (n *network) ask(ctx context.Context, from, to string, text []byte) ([]byte, error) {
 	n.mu.Lock()
 	v, cut := n.views[to], n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}]
+	_, frozen := n.frozen[to]
 	n.asked++
 	n.bytes += len(text)
 	n.mu.Unlock()
+	if frozen {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	if v == nil || cut {
 		return nil, errors.New("connection refused")
 	}
 	return v.Answer(ctx, from, text)
+}
+
+// downAfter is how long the cluster takes to find a frozen node down.
+const downAfter = 3 * time.Second
+
+func (n *network) up() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		since, frozen := n.frozen[name]
+		return frozen && time.Since(since) >= downAfter
+	})
+}
+
+func (n *network) freeze(name string) {
+	n.stop[name]()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.frozen[name] = time.Now()
 }
 
 func (n *network) setCut(cut bool, from string, to ...string) {
@@ -159,6 +186,36 @@ func TestSpreadWaitsForAnUnreachableNodeOnlyIfItLeads(t *testing.T) {
 		n.setCut(false, "c", "b")
 		settle()
 		wantRevision(t, n.views["c"], 2) // by way of b
+	})
+}
+
+func TestSpreadWaitsForAFrozenNodeOnlyUntilItIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t)
+		settle()
+		n.freeze("c")
+		for i, want := range []time.Duration{downAfter, 0} {
+			began := time.Now()
+			if err := n.spread(revision("id", i+1)); err != nil || time.Since(began) != want {
+				t.Errorf("change %d: error %v after %v, want none after %v", i+1, err, time.Since(began), want)
+			}
+		}
+	})
+}
+
+func TestSpreadWaitsForAFrozenLeaderUntilItIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const replacedAfter = 5 * time.Second
+		n := newNetwork(t)
+		settle()
+		n.freeze("c")
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		err := n.views["a"].Spread(ctx, revision("id", 1), func(node string) bool { return node == "c" && time.Since(began) < replacedAfter })
+		if err != nil || time.Since(began) != replacedAfter {
+			t.Errorf("error %v after %v, want none after %v", err, time.Since(began), replacedAfter)
+		}
 	})
 }
 
