@@ -13,11 +13,12 @@ type Position uint64
 
 // Item describes a message for Push.
 type Item struct {
-	LSN       segment.LSN
-	Deadline  int64        // milliseconds since 1970; 0 = none
-	Wait      segment.Wait // Push makes the entry wait as it says
-	Size      uint32
-	Transient bool // it vanishes at recovery
+	LSN         segment.LSN
+	Deadline    int64        // milliseconds since 1970; 0 = none
+	Wait        segment.Wait // Push makes the entry wait as it says
+	Size        uint32
+	Transient   bool // it vanishes at recovery
+	Redelivered bool
 }
 
 // Entry is what a queue knows of one message.
@@ -151,6 +152,9 @@ func (q *Queue) Push(it Item) Position {
 	if it.Transient {
 		setBit(&p.transient, p.live, slot)
 		c.transient++
+	}
+	if it.Redelivered {
+		setBit(&p.redelivered, p.live, slot)
 	}
 	if it.Deadline != 0 || p.optional != nil {
 		q.setDeadline(c, slot, it.Deadline)

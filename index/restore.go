@@ -78,7 +78,7 @@ func (q *Queue) rebuildChunk(c *chunk, items []Item) {
 		slots[slot] = slot
 		p.live[slot>>6] |= 1 << (slot & 63)
 		p.ready[slot>>6] |= 1 << (slot & 63)
-		if it.LSN <= q.horizon {
+		if it.Redelivered || it.LSN <= q.horizon {
 			setBit(&p.redelivered, p.live, slot)
 		}
 		if it.Transient {

@@ -26,9 +26,6 @@ const Afresh = "afresh"
 // The ids of older lines may follow.
 const BackupParent = "backup-parent"
 
-// PauseBridges names an empty file in a group's folder. A restore leaves it, so that a rehearsal takes no messages from other brokers.
-const PauseBridges = "pause-bridges"
-
 // Restoring names an entry of the data folder that exists while a restore exchanges its contents.
 const Restoring = "restoring"
 
@@ -91,10 +88,7 @@ func List(data string) ([]int, error) {
 }
 
 // IsMember reports whether a data folder belongs to a cluster. Such a folder must not be opened as a single node.
-func IsMember(data string) bool {
-	_, err := os.Lstat(filepath.Join(data, MemberFile))
-	return err == nil
-}
+func IsMember(data string) bool { return Has(data, MemberFile) }
 
 // Sync makes the entries of folders durable.
 func Sync(paths ...string) error {

@@ -63,7 +63,8 @@ const (
 	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
 	KeepTransient = "transient.keep" // see [Keeping]
 
-	// NoteUsed appears only in topology snapshots. It names the highest virtual host id ever used, and says whether there has been a user.
+	// NoteUsed names the highest virtual host id ever used, says whether there has been a user, and names the record to which the log last
+	// went back. Only such a rewind logs it outside topology snapshots.
 	NoteUsed = "broker.used"
 
 	// These appear in start and consumer records, not in topology records.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -290,7 +291,10 @@ func (b *Broker) withTermError(err error) error {
 
 func (b *Broker) runLetters(stop <-chan struct{}) {
 	defer close(b.handover.lettersDone)
-	b.letters.Run(stop)
+	// Until the next start has skipped the lost offsets, a dead letter would get one of them in a stream.
+	if !b.cfg.offline || !groupdir.IsRewound(b.cfg.Data) {
+		b.letters.Run(stop)
+	}
 }
 
 // DefaultQueueType returns the type of new queues in virtual hosts that have no default of their own.

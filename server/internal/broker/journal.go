@@ -294,8 +294,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		first = lsn
 		w.host.HoldSettled(&w.batch)
 		for _, r := range w.raises {
-			r.queue.Horizon().SetLogged(r.to)
-			w.broker.state.Snapshot.Horizon(w.host.ID, r.queue.ID, r.to)
+			w.host.horizonLogged(r.queue, r.to)
 		}
 		for _, p := range w.places {
 			w.host.ChangeStream(p.stream, p.change)
@@ -307,6 +306,12 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		err = w.broker.patient.AppendIf(&w.batch, nil, applied)
 	}
 	return first, err
+}
+
+// horizonLogged notes a queue's horizon record for the next topology snapshot. The append lock is held.
+func (vh *VHost) horizonLogged(q *queue.Queue, at segment.LSN) {
+	q.Horizon().SetLogged(at)
+	vh.broker.state.Snapshot.Horizon(vh.ID, q.ID, at)
 }
 
 // AwaitSettlements returns when all messages that have left their queues so far are logged as gone, and that is safe. If the disk has no

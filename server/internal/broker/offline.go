@@ -102,15 +102,16 @@ func RestateIndex(cfg Config) error {
 	return errors.Join(err, b.store.Close())
 }
 
-// AmendClientState lets amend read a data folder's state and call [VHost.StoreState], and syncs the records. It logs no start and no
-// settlement, so the next start finds the same messages and history. It uses only cfg.Data, cfg.SegmentSize, cfg.Repair and cfg.Logger.
-func AmendClientState(cfg Config, amend func(*Broker) error) (err error) {
+// Amend lets amend read a data folder's state, and call [VHost.StoreState] and the methods in rewind.go. It syncs their records. It logs no start
+// and no settlement, so the next start finds the same messages and history. It uses only cfg.Data, cfg.SegmentSize, cfg.Repair and cfg.Logger.
+func Amend(cfg Config, amend func(*Broker) error) (err error) {
 	b := newBroker(Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, Repair: cfg.Repair, Logger: cfg.Logger, offline: true, keepsFloor: true,
 	}.withDefaults())
 	if err := b.store.Open(); err != nil {
 		return err
 	}
+	b.recovery.Recovery = b.store.Recovery
 	defer func() {
 		b.Stop()
 		b.term.End()

@@ -216,7 +216,8 @@ func Recover(data string) error {
 		if err != nil && !errors.Is(err, ErrMemberFile) {
 			return err
 		}
-		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(groupdir.Outgoing)), os.Remove(f.join(memberName)), groupdir.Sync(data))
+		// The member file becomes the mark of the rewind. That is one step, and needs no disk space.
+		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(groupdir.Outgoing)), os.Rename(f.join(memberName), f.join(groupdir.Rewound)), groupdir.Sync(data))
 	})
 }
 

@@ -189,6 +189,8 @@ type Message struct {
 	LSN       segment.LSN
 	Size      uint32 // of the body, in bytes
 	Transient bool
+	// Redelivered is set if a consumer may have got the message before it enters the queue.
+	Redelivered bool
 	// Priority is the publisher's priority, if Prioritized is set.
 	Priority    uint8
 	Prioritized bool
@@ -209,7 +211,10 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 		return nil, 0
 	}
 	l := q.lane(m)
-	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: m.Transient && !q.keepsTransient(m.LSN), Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m)}
+	item := index.Item{
+		LSN: m.LSN, Size: m.Size, Deadline: q.deadline(m), Wait: q.waits.firstWait(l, m),
+		Transient: m.Transient && !q.keepsTransient(m.LSN), Redelivered: m.Redelivered,
+	}
 	p := l.Push(item)
 	q.stats.countPublished()
 	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {

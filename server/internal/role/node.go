@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
+	"github.com/millrace-mq/millrace/server/internal/rewind"
 )
 
 // Role is what differs between a [single] node and a [member] of a cluster. Only WhyNotStop may be called before [Node.Open] has succeeded.
@@ -87,7 +88,7 @@ func NewNode(cfg *Settings, definitions *DefinitionsFile, cluster *Cluster, back
 func (n *Node) Open(ports Ports) error {
 	n.ports = ports
 	cfg := n.settings.Load()
-	if err := pauseRestoredBridges(cfg.Broker); err != nil {
+	if err := rewind.CatchUp(cfg.Broker); err != nil {
 		return err
 	}
 	return n.open(cfg)

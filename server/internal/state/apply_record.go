@@ -154,6 +154,13 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 	}
 	m := QueueMessage(&stored, len(p.Body), record.Flags()&segment.FlagTransient != 0)
 	m.LSN = record.LSN()
+	if r.state.Used.rewound != 0 {
+		link, err := p.Link()
+		if err != nil {
+			return err
+		}
+		m.Redelivered = r.state.repeatsLost(link)
+	}
 	offsets := p.StreamOffsets()
 	for _, id := range queues {
 		if q := byID[id]; q != nil && q.Stream {

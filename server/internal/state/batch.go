@@ -62,6 +62,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	added := &b.publishes[len(b.publishes)-1]
 	added.queues = r.Queues
 	setQueueMessage(&added.message, p, size, transient)
+	added.message.Redelivered = h.of.repeatsLost(p.Link)
 	b.indexBytes += indexBytes(p, r)
 	if b.identified(p) {
 		b.stageClaims(p, r)

@@ -7,12 +7,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Used is what outlasts the deletion of virtual hosts and users. Snapshots and checkpoints hold it as an entry, because the
+// Used is what outlasts the deletion of virtual hosts and users, and the loss of records. Snapshots and checkpoints hold it as an entry, because the
 // records that it follows from may be gone.
 type Used struct {
 	LastHost uint32 // the highest virtual host id ever used
 	LastUser uint64 // the highest user id ever used
 	Users    bool   // there has been a user
+
+	rewound segment.LSN // the record to which a restore or recovery last took the log back, or 0; it does not change while clients are served
 }
 
 // note applies a logged change.
@@ -31,6 +33,9 @@ func (u Used) appendTo(dst []byte) []byte {
 	}
 	dst = amqp.AppendUint32Field(dst, "last_vhost", u.LastHost)
 	dst = amqp.AppendTextField(dst, "op", schema.NoteUsed)
+	if u.rewound != 0 {
+		dst = amqp.AppendInt64Field(dst, "rewound", int64(u.rewound))
+	}
 	return amqp.AppendFlagField(dst, "users", u.Users)
 }
 
@@ -41,8 +46,27 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	u.LastHost = max(u.LastHost, uint32(f.Int("last_vhost")))
 	u.LastUser = max(u.LastUser, uint64(schema.Optional[int64](&f, "last_user")))
 	u.Users = f.Flag("users") || u.Users
+	u.rewound = max(u.rewound, segment.LSN(f.OptionalInt("rewound")))
 	r.knowsUsed = true
 	return f.Err
+}
+
+// CommitRewind logs that a restore or recovery has taken the log back to a record.
+func (s *State) CommitRewind(log Log, to segment.LSN) error {
+	used := s.Used
+	used.rewound = to
+	batch := segment.Batch{Vital: true} // a start needs it
+	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), used.appendTo(nil))
+	return log.AppendIf(&batch, nil, func(segment.LSN) {
+		s.Used = used
+		s.Snapshot.entry(used.appendTo)
+	})
+}
+
+// repeatsLost reports whether a message is the copy of a record from before the rewind. The lost records may have had such a copy too,
+// which a consumer may have got.
+func (s *State) repeatsLost(link segment.Link) bool {
+	return link.Original != 0 && link.Original <= s.Used.rewound
 }
 
 // ReserveHostIDs prevents the reuse of virtual host ids if the loaded topology does not say which were used, as in folders of released

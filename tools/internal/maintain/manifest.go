@@ -22,7 +22,7 @@ import (
 )
 
 // manifestName is the file that makes a folder a finished backup: it is written last.
-const manifestName = "millrace-backup.json"
+const manifestName = groupdir.Manifest
 
 // manifestFormat is the newest version of the manifest. Only backups of several groups have it, so that older versions refuse those.
 const manifestFormat = 2

@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal"
@@ -60,9 +62,21 @@ func (v *verification) repair() error {
 			return err
 		}
 	}
+	// The index remembers what lost records up to its mark have said about deliveries and offsets. Nothing remembers the others.
+	mark := indexMark(v.data)
+	if mark > before.Last {
+		if err := groupdir.MarkRewound(v.data); err != nil {
+			return err
+		}
+	}
 	aside := filepath.Join(v.data, "quarantine-"+time.Now().UTC().Format("20060102T150405.000"))
 	// The faults have been printed, so the log's own warnings are discarded.
 	if err := wal.Repair(v.command.Context(), logscan.LogDir(v.data), aside, slog.New(slog.DiscardHandler), func(m wal.Repaired) error {
+		if m.Lost != 0 && m.To > mark {
+			if err := groupdir.MarkRewound(v.data); err != nil {
+				return err
+			}
+		}
 		return v.recordRepair(aside, describeRepair(m))
 	}); err != nil {
 		return err
@@ -84,6 +98,19 @@ func (v *verification) repair() error {
 		}
 	}
 	return v.run()
+}
+
+// indexMark returns the record up to which a data folder's index is complete, or 0 if it is missing or unusable.
+func indexMark(data string) segment.LSN {
+	if !groupdir.Has(data, "index") || groupdir.Has(data, index.RebuildMarker("index")) {
+		return 0
+	}
+	store, err := index.Open(index.Config{Dir: filepath.Join(data, "index"), ReadOnly: true})
+	if err != nil {
+		return 0
+	}
+	defer store.Close()
+	return store.Mark()
 }
 
 // rebuild rebuilds the index, and moves the old one to the quarantine folder.

@@ -150,7 +150,7 @@ func (u unpacker) checkLayout(m manifest) error {
 	return nil
 }
 
-// finish checks the layout, and adds the groups that the backup lacks.
+// finish checks the layout, adds the groups that the backup lacks, and tells the next start of the restore.
 func (u unpacker) finish(m manifest) error {
 	if err := u.checkLayout(m); err != nil {
 		return err
@@ -162,5 +162,5 @@ func (u unpacker) finish(m manifest) error {
 			return err
 		}
 	}
-	return nil
+	return groupdir.MarkRestored(u.to)
 }

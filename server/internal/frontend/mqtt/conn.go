@@ -32,6 +32,7 @@ type conn struct {
 	bridge         bool            // never gets its own messages back
 	wantsReasons   bool            // the client wants reason strings in replies
 	stored         bool            // CONNECT asked for a session that outlives the connection
+	rewound        bool            // a copy of the session's field, for the writer
 	inSysListeners bool            // registered for $SYS updates
 	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
 	keepAlive      time.Duration

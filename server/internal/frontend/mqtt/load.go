@@ -124,10 +124,7 @@ func (s *session) readRecord(kind schema.KeyPrefix, r segment.Record) error {
 func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
 	now := s.broker.Now()
 	for _, one := range sessions {
-		if w := one.will; w != nil && w.Retain && one.leftAt != 0 &&
-			vh.StateRecord(string(w.Topic)) > vh.StateRecord(schema.MQTTSession.Key(one.key.name)) {
-			w.Retain = false // an older version or another will has set the topic, and neither calls outdateWills
-		}
+		one.unretainReplacedWill()
 		s.trackWill(one)
 		one.noteLeft(true, false)
 		connected, holds := one.leftAt == 0, s.cfg.Clustered && one.will != nil
@@ -140,6 +137,15 @@ func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
 	}
 	if s.cfg.Clustered {
 		storeTogether(vh, sessions)
+	}
+}
+
+// unretainReplacedWill keeps the will of a session that was just read from replacing a newer retained message. An older version or another
+// will may have set the topic, and neither calls outdateWills.
+func (s *session) unretainReplacedWill() {
+	if w, vh := s.will, s.key.vhost; w != nil && w.Retain && s.leftAt != 0 &&
+		vh.StateRecord(string(w.Topic)) > vh.StateRecord(schema.MQTTSession.Key(s.key.name)) {
+		w.Retain = false
 	}
 }
 

@@ -250,6 +250,9 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
+	if c.rewound {
+		w.releaseFirst(m)
+	}
 	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(w.terms.Payload))
 	w.gather(w.terms.Payload, d)
 	return true
