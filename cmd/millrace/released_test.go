@@ -50,10 +50,13 @@ func (p promises) check(t *testing.T, list string) {
 		p[line] = true
 	}
 	if *recordReleased && !t.Failed() {
-		maps.DeleteFunc(p, func(_ string, recorded bool) bool { return !recorded })
+		maps.DeleteFunc(p, func(line string, recorded bool) bool { return !recorded || momentary.MatchString(line) })
 		failOn(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
 	}
 }
+
+// momentary matches the fields that a broker has only at times which no example can choose.
+var momentary = regexp.MustCompile(`^json .*\.oldest_unsent`)
 
 // fromProc matches the optional fields that need /proc.
 var fromProc = regexp.MustCompile(`^json millrace bench.*\[\]\.(broker|growth|machine)\b`)
