@@ -168,6 +168,13 @@ groups:
           summary: "The backup of {{ $labels.instance }} keeps failing"
           description: "'millrace attention' shows the cause."
 
+      - alert: MillraceBackupLostObjects
+        expr: min without (raft_group) (millrace_backup_loss_age_seconds{job="millrace"}) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup target of {{ $labels.instance }} was emptied, replaced or unmounted"
+          description: "The broker repairs the backup, but earlier times may be lost. Check the mount, and run 'millrace restore --verify'."
+
       - alert: MillraceBackupStopped
         expr: max without (raft_group) (millrace_backup_stopped{job="millrace"}) == 1
         for: 1m

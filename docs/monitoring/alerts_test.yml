@@ -219,6 +219,7 @@ tests:
       - {series: 'millrace_backup_failing{job="millrace",instance="a",raft_group="1"}', values: '1x40'}
       - {series: 'millrace_backup_failing{job="millrace",instance="c"}', values: '1x40'}
       - {series: 'millrace_backup_needs_base{job="millrace",instance="b"}', values: '1x40'}
+      - {series: 'millrace_backup_loss_age_seconds{job="millrace",instance="b"}', values: '_x10 0+60x30'}
       - {series: 'millrace_backup_stopped{job="millrace",instance="c"}', values: '0x20 1x19'}
       - {series: 'millrace_backup_stopped{job="millrace",instance="d",raft_group="2"}', values: '0x10 stale'}
     promql_expr_test:
@@ -230,6 +231,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceBackupBehind",instance="a"}', value: 1}
           - {labels: '{alertname="MillraceBackupFailing",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceBackupLostObjects",instance="b"}', value: 1}
           - {labels: '{alertname="MillraceBackupMissing"}', value: 1}
           - {labels: '{alertname="MillraceBackupNeedsBase",instance="b"}', value: 1}
           - {labels: '{alertname="MillraceBackupStopped",instance="c"}', value: 1}

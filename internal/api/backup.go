@@ -13,10 +13,18 @@ type BackupStatus struct {
 	NewestRecord time.Time `json:"newest_record,omitzero"` // when the newest backed-up record was logged
 	OldestUnsent time.Time `json:"oldest_unsent,omitzero"` // when the oldest record that the target lacks was logged
 	NewestBase   time.Time `json:"newest_base,omitzero"`   // nothing can be restored without a base
+	Checked      time.Time `json:"checked,omitzero"`       // when the target was last seen to have what it had accepted
+	Lost         time.Time `json:"lost,omitzero"`          // when it was last found to have lost objects
 
-	Gap     bool   `json:"gap"`              // records were compacted before they were sent, and no base has followed yet
-	Problem string `json:"problem,omitzero"` // why the latest attempt failed
-	Stopped bool   `json:"stopped"`          // Problem needs an operator, and there are no further attempts
+	Unverified bool   `json:"unverified,omitzero"` // a check of the target is overdue
+	Gap        bool   `json:"gap"`                 // the target lacks records that cannot be sent any more, and no base has followed yet
+	Problem    string `json:"problem,omitzero"`    // why the latest attempt failed
+	Stopped    bool   `json:"stopped"`             // Problem needs an operator, because retries do not help
+}
+
+// UpToDate reports whether a restore has every record.
+func (s *BackupStatus) UpToDate() bool {
+	return !s.NewestBase.IsZero() && s.OldestUnsent.IsZero() && !s.Unverified && !s.Gap && s.Problem == "" && !s.Stopped
 }
 
 // Add merges the status of another group, and keeps the worse of each fact. The newest record is that of the group that is furthest
@@ -32,10 +40,16 @@ func (s *BackupStatus) Add(other *BackupStatus) {
 	if other.NewestBase.Before(s.NewestBase) {
 		s.NewestBase = other.NewestBase
 	}
+	if other.Checked.Before(s.Checked) {
+		s.Checked = other.Checked
+	}
+	if other.Lost.After(s.Lost) {
+		s.Lost = other.Lost
+	}
 	if s.Problem == "" || other.Stopped && !s.Stopped {
 		s.Problem = other.Problem
 	}
-	s.Gap, s.Stopped = s.Gap || other.Gap, s.Stopped || other.Stopped
+	s.Unverified, s.Gap, s.Stopped = s.Unverified || other.Unverified, s.Gap || other.Gap, s.Stopped || other.Stopped
 }
 
 // BackupSummary is the field millrace_backup of GET /api/overview. It has ages too, because a client's clock may differ.
@@ -44,6 +58,8 @@ type BackupSummary struct {
 	NewestRecordAge *int64 `json:"newest_record_age_seconds,omitzero"`
 	OldestUnsentAge *int64 `json:"oldest_unsent_age_seconds,omitzero"`
 	NewestBaseAge   *int64 `json:"newest_base_age_seconds,omitzero"`
+	CheckedAge      *int64 `json:"checked_age_seconds,omitzero"`
+	LostAge         *int64 `json:"lost_age_seconds,omitzero"`
 }
 
 // At returns the status with its ages at a time.
@@ -54,5 +70,5 @@ func (s *BackupStatus) At(now time.Time) *BackupSummary {
 		}
 		return new(int64(max(0, now.Sub(t)/time.Second)))
 	}
-	return &BackupSummary{*s, age(s.NewestRecord), age(s.OldestUnsent), age(s.NewestBase)}
+	return &BackupSummary{*s, age(s.NewestRecord), age(s.OldestUnsent), age(s.NewestBase), age(s.Checked), age(s.Lost)}
 }

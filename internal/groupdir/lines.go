@@ -2,10 +2,12 @@ package groupdir
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // BackupLine names a file in a single node's data folder that holds the id of its line in a continuous backup. Backups leave it out.
@@ -57,6 +59,35 @@ func EndLine(data string, ofCluster ...string) error {
 		return err
 	}
 	return errors.Join(os.RemoveAll(filepath.Join(data, BackupLine)), Sync(data))
+}
+
+// originFile names a file in the data folder that holds its own inode number. A copy of the file has another.
+const originFile = "backup-origin"
+
+// MarkOriginal lets [IsCopy] recognize later copies of a data folder. It does nothing in a folder that is marked already, or is a copy.
+func MarkOriginal(data string) {
+	path := filepath.Join(data, originFile)
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err != nil {
+		return
+	}
+	_, err = file.WriteString(inodeOf(path))
+	if errors.Join(err, file.Close()) != nil {
+		os.Remove(path) // the next term tries again
+	}
+}
+
+// IsCopy reports whether a data folder was copied file by file after [MarkOriginal]. It cannot recognize a snapshot of a whole disk.
+func IsCopy(data string) bool {
+	path := filepath.Join(data, originFile)
+	text, _ := os.ReadFile(path) // an unmarked folder counts as the original
+	return len(text) > 0 && string(text) != inodeOf(path)
+}
+
+func inodeOf(path string) string {
+	var stat syscall.Stat_t
+	_ = syscall.Stat(path, &stat) // zero matches no file
+	return fmt.Sprintln(stat.Ino)
 }
 
 func readLines(data, name string) ([]string, error) {

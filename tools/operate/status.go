@@ -76,6 +76,10 @@ func backupText(s *api.BackupSummary) string {
 		state = "no base backup yet"
 	case s.OldestUnsentAge != nil:
 		state = duration(float64(*s.OldestUnsentAge)) + " behind"
+	case s.Problem != "":
+		state = "failing"
+	case s.Unverified:
+		state = "not verified, because the target is slow"
 	}
 	if s.NewestRecordAge != nil {
 		state += "; newest record " + duration(float64(*s.NewestRecordAge)) + " old"
@@ -125,7 +129,7 @@ func attentionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "attention", Short: "list current problems and how to fix them",
 		Long: "List current problems and how to fix them. The exit code is 1 if a problem is urgent: clients are blocked or soon will be,\n" +
-			"one more node failure would stop the cluster, or the continuous backup has stopped or is over an hour behind.",
+			"one more node failure would stop the cluster, or the continuous backup has stopped, is broken or is over an hour behind.",
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)

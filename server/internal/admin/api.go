@@ -61,8 +61,10 @@ type Config struct {
 	// LogTool reads the log; nil disables the routes that need it.
 	LogTool LogTool
 	Backup  Backup // nil disables its route
-	Version string
-	Logger  *slog.Logger
+	// CheckBackup briefly compares the continuous backup with its target. It is nil if there is none.
+	CheckBackup func(context.Context)
+	Version     string
+	Logger      *slog.Logger
 }
 
 // Listener is a port that is open.

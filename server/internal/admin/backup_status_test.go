@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -25,6 +26,11 @@ func TestBackupNeedsAttentionOnlyIfSomethingIsAtRisk(t *testing.T) {
 		{NewestBase: old, OldestUnsent: recent}:                        "backup-behind",
 		{OldestUnsent: old, Problem: "denied"}:                         "backup-no-base, urgent",
 		{NewestRecord: old}:                                            "backup-no-base",
+		{Problem: "denied"}:                                            "backup-no-base, urgent",
+		{NewestBase: old, Gap: true, Problem: "lost"}:                  "backup-gap, urgent",
+		{NewestBase: old, Checked: old, Problem: "denied"}:             "backup-fault, urgent",
+		{NewestBase: recent, Lost: recent}:                             "backup-repaired",
+		{NewestBase: old, Lost: old.AddDate(0, 0, -1)}:                 "",
 		{NewestBase: old, Gap: true}:                                   "backup-gap",
 		{NewestBase: old, Problem: "denied"}:                           "backup-fault",
 		{Problem: "denied", Stopped: true}:                             "backup-stopped, urgent",
@@ -64,6 +70,25 @@ func TestTheWorstGroupsBackupCounts(t *testing.T) {
 		if *s.NewestRecordAge/3600 != 3 || *s.OldestUnsentAge/3600 != 2 || s.NewestBaseAge != nil || s.Problem != "denied" || s.Stopped {
 			t.Errorf("got %+v", s)
 		}
+	}
+}
+
+func TestBackupIsNotUpToDateWhileAGroupIsMissing(t *testing.T) {
+	g, _ := newGroups(t)
+	var checks atomic.Int32
+	for _, f := range g.of {
+		f.setBackup(api.BackupStatus{NewestBase: time.Now()})
+		f.api.CheckBackup = func(context.Context) { checks.Add(1) }
+	}
+	upToDate := func() bool {
+		s := get[map[string]api.BackupSummary](g.of[0], "/api/overview?columns=millrace_backup")["millrace_backup"]
+		return s.UpToDate()
+	}
+	if !upToDate() || checks.Load() != 3 {
+		t.Errorf("not up to date, or %d groups have checked their backup", checks.Load())
+	}
+	if g.down[2].Store(true); upToDate() {
+		t.Error("up to date without group 2")
 	}
 }
 

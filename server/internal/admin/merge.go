@@ -72,6 +72,9 @@ func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 		}
 	}
 	if worst := worstBackup(all); worst != nil {
+		if len(r.missing) > 0 { // their last records may not be uploaded
+			worst.Problem = cmp.Or(worst.Problem, unavailable(r.missing))
+		}
 		base.body["millrace_backup"] = api.As[object](worst.At(time.UnixMilli(r.api.Broker.Now())))
 	}
 	return base.body, nil

@@ -96,6 +96,7 @@ func overview(r *request) (any, error) {
 		}
 	}
 	o["object_totals"] = objectOf(totals)
+	r.checkBackup()
 	if backup := r.api.Monitor.Backup(); backup != nil && r.user.MayMonitor() {
 		o["millrace_backup"] = api.As[object](backup)
 	}
@@ -110,6 +111,13 @@ func overview(r *request) (any, error) {
 		}
 	}
 	return o, nil
+}
+
+// checkBackup precedes an answer that could call the continuous backup up to date.
+func (r *request) checkBackup() {
+	if r.api.CheckBackup != nil && r.user.MayMonitor() {
+		r.api.CheckBackup(r.Context())
+	}
 }
 
 func (r *request) clusterSummary() api.ClusterSummary {
@@ -163,10 +171,14 @@ func (r *request) listeners() (listeners, contexts []object) {
 
 // attention lists the problems that an operator should look at. RabbitMQ has no such endpoint.
 func attention(r *request) (any, error) {
+	r.checkBackup()
 	found := r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates())
 	if r.check(bridging) == nil { // causes name other hosts
 		found = append(found, r.api.Monitor.PauseFindings(r.maySee)...)
 		found = append(found, monitor.BridgeFindings(r.api.Monitor.MeasuredBridges(r.Context(), r.maySee), time.Now())...)
+	}
+	if r.api.Cluster != nil && r.api.Group == 0 && r.user.MayMonitor() {
+		found = append(found, r.api.Monitor.MissingBackupFindings(r.cluster().Members)...)
 	}
 	if isPart(r.Request) && r.user.MayMonitor() {
 		found = monitor.GroupFindings(&r.cluster().ClusterStatus, r.api.Group, found)

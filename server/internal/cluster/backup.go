@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -31,6 +32,17 @@ func (n *Node) Backup(ctx context.Context, to string) (store.Backup, error) {
 		return store.Backup{}, errNotOpen
 	}
 	return o.backup(ctx, to)
+}
+
+// Confirmed returns a record after which the group has confirmed none. Only a leader with a lease knows one.
+func (n *Node) Confirmed() (last segment.LSN, known bool) {
+	r := n.replica()
+	if r == nil {
+		return 0, false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return segment.LSN(r.safe.Load()), r.leadsMajorityLocked()
 }
 
 func (o *opening) backup(ctx context.Context, to string) (store.Backup, error) {

@@ -23,6 +23,10 @@ var backupMetrics = []metric{
 		backupAge(func(b *api.BackupSummary) *int64 { return b.NewestBaseAge }),
 	},
 	{
+		heading{"", "millrace_backup_loss_age_seconds", "Time since this leader last found that the target had lost objects.", gauge},
+		backupAge(func(b *api.BackupSummary) *int64 { return b.LostAge }),
+	},
+	{
 		heading{"", "millrace_backup_needs_base", "1 while new records cannot be restored: before the first base backup, or after a gap.", gauge},
 		backupFlag(func(b *api.BackupSummary) bool { return b.NewestBaseAge == nil || b.Gap }),
 	},

@@ -48,11 +48,12 @@ const (
 	BridgeBehind  = "bridge-behind"
 	BridgePaused  = "bridge-paused"
 
-	BackupStopped = "backup-stopped"
-	BackupGap     = "backup-gap"
-	BackupNoBase  = "backup-no-base"
-	BackupBehind  = "backup-behind"
-	BackupFault   = "backup-fault"
+	BackupStopped  = "backup-stopped"
+	BackupGap      = "backup-gap"
+	BackupNoBase   = "backup-no-base"
+	BackupBehind   = "backup-behind"
+	BackupFault    = "backup-fault"
+	BackupRepaired = "backup-repaired"
 )
 
 const (

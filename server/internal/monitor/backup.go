@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -15,6 +16,9 @@ const (
 	urgentUnsentSeconds = 3600
 )
 
+// repairedSeconds is how long a loss is reported after its repair. The operator may not know that the target has changed.
+const repairedSeconds = 24 * 3600
+
 // WatchBackup sets the source of [Monitor.Backup], which must not wait for the target. Call it before the monitor is shared, and only
 // if there is a continuous backup.
 func (m *Monitor) WatchBackup(status func() api.BackupStatus) { m.backup = status }
@@ -26,6 +30,18 @@ func (m *Monitor) Backup() *api.BackupSummary {
 	}
 	s := m.backup()
 	return s.At(time.UnixMilli(m.broker.Now()))
+}
+
+// MissingBackupFindings reports a leader that has no continuous backup, although another member of its cluster is set up for one.
+func (m *Monitor) MissingBackupFindings(members []api.MemberStatus) []Finding {
+	i := slices.IndexFunc(members, func(other api.MemberStatus) bool { return slices.Contains(other.Differs, "backup-to") })
+	if m.backup != nil || i < 0 {
+		return nil
+	}
+	return []Finding{{
+		Kind: BackupStopped, Urgent: true, Text: "nothing is backed up: the leader runs without --backup-to, unlike node " + members[i].Name,
+		Advice: "give all nodes the same --backup-to",
+	}}
 }
 
 // backupFindings returns the worst problem of the continuous backup. An old newest record is not one: the broker may be idle.
@@ -49,10 +65,15 @@ func (m *Monitor) backupFindings() []Finding {
 		f.Kind, f.Text = BackupBehind, fmt.Sprintf("is %v behind", units.RoundDuration(time.Duration(*s.OldestUnsentAge)*time.Second))
 	case s.Problem != "":
 		f.Kind, f.Text = BackupFault, "is failing"
+	case s.LostAge != nil && *s.LostAge < repairedSeconds:
+		f.Kind, f.Text = BackupRepaired, fmt.Sprintf("was found incomplete at %s and repaired, so earlier times may be lost", s.Lost.Format(time.RFC3339))
+		f.Advice = "check that the right disk is mounted and that nothing else deletes there; 'millrace restore --verify' shows what can be restored"
 	default:
 		return nil
 	}
-	f.Urgent = s.Stopped || s.OldestUnsentAge != nil && *s.OldestUnsentAge > urgentUnsentSeconds
+	overdue := func(age *int64) bool { return age != nil && *age > urgentUnsentSeconds }
+	failing := s.Problem != ""
+	f.Urgent = s.Stopped || overdue(s.OldestUnsentAge) || failing && (s.Gap || s.NewestBaseAge == nil || overdue(s.CheckedAge))
 	f.Text = fmt.Sprintf("the backup to %s %s", s.Target, f.Text)
 	if s.NewestRecordAge != nil {
 		f.Text += fmt.Sprintf("; its newest record is %v old", units.RoundDuration(time.Duration(*s.NewestRecordAge)*time.Second))

@@ -24,9 +24,10 @@ type Base struct {
 
 // File is a file of a base.
 type File struct {
-	Path  string   `json:"path"` // in the data folder
-	Size  int64    `json:"size"`
-	Parts []string `json:"parts"` // names in the group's folder of parts
+	Path   string   `json:"path"` // in the data folder
+	Size   int64    `json:"size"`
+	Parts  []string `json:"parts"`            // names in the group's folder of parts
+	Stored []int64  `json:"stored,omitempty"` // the sizes of those objects; older versions did not record them
 }
 
 // Bytes returns the size of the base's files.

@@ -18,20 +18,21 @@ type Catalog struct {
 // New returns the catalog of a bucket. It does no I/O.
 func New(b bucket.Bucket, keys Keys) *Catalog { return &Catalog{b, keys} }
 
-// put uploads the encoder's content, followed by a last piece.
-func (c *Catalog) put(ctx context.Context, name string, e *encoder, last []byte) error {
-	err := c.bucket.Put(ctx, name, e.encode(c.keys.sealing(), name, last))
+// put uploads the encoder's content, followed by a last piece. It returns the object's size.
+func (c *Catalog) put(ctx context.Context, name string, e *encoder, last []byte) (int64, error) {
+	object := e.encode(c.keys.sealing(), name, last)
+	err := c.bucket.Put(ctx, name, object)
 	if err != nil || cap(e.buf) > 2*chunkStoredBytes { // after an error, an HTTP client may still be reading the buffer
 		e.buf = nil
 	}
-	return err
+	return int64(len(object)), err
 }
 
 // ensure is put for an object that another node, or a request whose reply was lost, may have written already.
 func (c *Catalog) ensure(ctx context.Context, name string, content []byte) error {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
-	if err := c.put(ctx, name, e, content); !errors.Is(err, bucket.ErrExists) {
+	if _, err := c.put(ctx, name, e, content); !errors.Is(err, bucket.ErrExists) {
 		return err
 	}
 	return nil

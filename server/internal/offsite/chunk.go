@@ -33,6 +33,7 @@ type extent struct {
 // ChunkBuilder compresses consecutive batches for [Group.PutChunk]. The zero value is empty.
 type ChunkBuilder struct {
 	extent
+	Stored  int64 // the object's size, once PutChunk has succeeded
 	encoder encoder
 	piece   []byte // the entries that the encoder lacks
 }

@@ -16,7 +16,7 @@
 //	LINE/GROUP/gaps/FIRST       empty: the records before FIRST may be missing
 //	LINE/GROUP/files/LAST-HASH  a part of a file, first uploaded for the base that ends with record LAST
 //	LINE/GROUP/bases/LAST       a [Base] as JSON, written after its parts
-//	LINE/0/alive/SECONDS        empty: an idle broker still used the line at this Unix time
+//	LINE/0/alive/SECONDS        a [Mark] as JSON, written at this Unix time; older versions left it empty
 //
 // HASH is the part's HMAC-SHA256 under a secret derived from the key. So names reveal no content, and a base needs only one key.
 //
@@ -32,6 +32,12 @@
 //	4 bytes   CRC-32C of the name and all the above, which tells damage from a wrong key
 //
 // A chunk's content is a sequence of entries. Each has 8 bytes with FileSize<<2 | Continues<<1 | Begins, and then the batch as in the log.
+//
+// # Checking
+//
+// A restore of the newest record needs the line's description, the newest base, and a [Chain] of chunks from there. Listings show whether
+// those still exist and have their sizes: see [Catalog.CheckLine], [Group.CheckBase] and [Group.CheckChain]. A new leader learns what to
+// expect from [Group.Survey] and [Group.Trace]. Only [Group.Verify] reads everything.
 //
 // # Cleaning
 //

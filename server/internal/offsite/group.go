@@ -17,7 +17,7 @@ const (
 	gapFolder   = "gaps/"
 	partFolder  = "files/"
 	baseFolder  = "bases/"
-	aliveFolder = "alive/"
+	markFolder  = "alive/"
 )
 
 // Group is the backup of one raft group in one line. A single node has group 0. It is safe for concurrent use.

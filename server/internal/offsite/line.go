@@ -36,6 +36,29 @@ func (c *Catalog) Line(ctx context.Context, id string) (Line, error) {
 	return Line{}, fault
 }
 
+// CheckLine returns an error that matches ErrLost unless the bucket still has this description of a line. A line that is created again,
+// or in another place, gets another time. So the time identifies the target.
+func (c *Catalog) CheckLine(ctx context.Context, line Line) error {
+	var stored Line
+	err := c.getJSON(ctx, c.lineName(line.ID), &stored) // saves the listing
+	if Unreadable(err) {
+		stored, err = c.Line(ctx, line.ID)
+	}
+	if Unreadable(err) || err == nil && !stored.Created.Equal(line.Created) {
+		return LostLine(line.ID)
+	}
+	return err
+}
+
+// LostLine returns the error for a bucket that no longer has a line as it was created.
+func LostLine(id string) error {
+	return fmt.Errorf("%w line %s: it was emptied, replaced, mounted or unmounted", ErrLost, id)
+}
+
+func (c *Catalog) lineName(id string) string {
+	return fmt.Sprintf("%s/line/%x", id, c.keys.sealing().id)
+}
+
 // Lines returns all lines, oldest first. It ignores other folders, and fails if the keys do not open one of the lines.
 func (c *Catalog) Lines(ctx context.Context) ([]Line, error) {
 	folders, err := c.bucket.Folders(ctx, "")
@@ -55,7 +78,7 @@ func (c *Catalog) Lines(ctx context.Context) ([]Line, error) {
 	return lines, nil
 }
 
-// EnsureLine creates a line, or checks that the keys open the existing one. Call it before each series of uploads: it also seals the
+// EnsureLine creates a line, or checks that the keys open the existing one. Call it before the first upload of a term: it also seals the
 // description with a new first key, so that the old key can be dropped later.
 func (c *Catalog) EnsureLine(ctx context.Context, line Line) error {
 	existing, err := c.Line(ctx, line.ID)
@@ -64,5 +87,5 @@ func (c *Catalog) EnsureLine(ctx context.Context, line Line) error {
 	} else if !errors.Is(err, bucket.ErrNotFound) {
 		return err
 	}
-	return c.ensureJSON(ctx, fmt.Sprintf("%s/line/%x", line.ID, c.keys.sealing().id), line)
+	return c.ensureJSON(ctx, c.lineName(line.ID), line)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -13,8 +14,14 @@ var ErrMissing = errors.New("missing from the backup")
 
 // PutChunk uploads a chunk that is not empty. The error matches bucket.ErrExists if another chunk begins with the same record.
 // Whatever the result, the builder needs a Reset before its next use.
-func (g *Group) PutChunk(ctx context.Context, c *ChunkBuilder) error {
-	return g.catalog.put(ctx, g.name(chunkFolder, c.First), &c.encoder, c.piece)
+func (g *Group) PutChunk(ctx context.Context, c *ChunkBuilder) (err error) {
+	c.Stored, err = g.catalog.put(ctx, g.name(chunkFolder, c.First), &c.encoder, c.piece)
+	return err
+}
+
+// DeleteChunk deletes the chunk that begins with record first.
+func (g *Group) DeleteChunk(ctx context.Context, first segment.LSN) error {
+	return g.delete(ctx, chunkFolder, []segment.LSN{first})
 }
 
 // MarkGap notes that the chunks skip to record next. Call it before uploading a chunk that does not follow the previous one. The mark lets
@@ -23,11 +30,20 @@ func (g *Group) MarkGap(ctx context.Context, next segment.LSN) error {
 	return g.catalog.ensure(ctx, g.name(gapFolder, next), nil)
 }
 
-// Gaps returns the records that were passed to MarkGap, in order.
-func (g *Group) Gaps(ctx context.Context) ([]segment.LSN, error) { return g.list(ctx, gapFolder) }
-
 // Chunks returns the first record of each chunk, in order.
 func (g *Group) Chunks(ctx context.Context) ([]segment.LSN, error) { return g.list(ctx, chunkFolder) }
+
+// Link returns the listing's entry for the chunk that begins with record first.
+func (g *Group) Link(ctx context.Context, first segment.LSN) (Link, error) {
+	chain, err := g.links(ctx, first)
+	if err == nil && (len(chain) == 0 || chain[0].First != first) {
+		err = fmt.Errorf("%s: %w", g.name(chunkFolder, first), bucket.ErrNotFound)
+	}
+	if err != nil {
+		return Link{}, err
+	}
+	return chain[0], nil
+}
 
 // Chunk downloads the chunk that begins with record first.
 func (g *Group) Chunk(ctx context.Context, first segment.LSN) (*Chunk, error) {
@@ -50,7 +66,7 @@ func (g *Group) missing(first, last segment.LSN) error {
 // listLog lists the chunks first, so that the result has the mark of every gap between them.
 func (g *Group) listLog(ctx context.Context) (chunks, gaps []segment.LSN, err error) {
 	if chunks, err = g.Chunks(ctx); err == nil {
-		gaps, err = g.Gaps(ctx)
+		gaps, err = g.list(ctx, gapFolder)
 	}
 	return chunks, gaps, err
 }

@@ -40,32 +40,40 @@ func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
 	return base, err
 }
 
-// PutBase completes a base by writing its list. The base's last record must be safe and synced. It does nothing if the bucket has a base
-// that is at least as new. If a part has been deleted since UploadFiles, the error matches bucket.ErrNotFound.
+// PutBase completes a base by writing its list. The base's last record must be safe and synced. It does nothing if the bucket has a newer
+// base, or a usable one that is as new. If a part has been deleted since UploadFiles, the error matches bucket.ErrNotFound.
 func (g *Group) PutBase(ctx context.Context, base Base) error {
-	incomplete := g.CheckParts(ctx, base)
-	bases, err := g.list(ctx, baseFolder)
-	if err != nil || len(bases) > 0 && bases[len(bases)-1] >= base.Last {
+	incomplete := g.measureParts(ctx, base)
+	found, err := g.Survey(ctx)
+	switch {
+	case err != nil || found.Newest > base.Last || found.Base.Last == base.Last:
 		return err
-	}
-	if incomplete != nil {
+	case incomplete != nil:
 		return incomplete
+	case found.Newest == base.Last: // an idle log offers no other name
+		if err := g.delete(ctx, baseFolder, []segment.LSN{base.Last}); err != nil {
+			return err
+		}
 	}
 	return g.catalog.ensureJSON(ctx, g.name(baseFolder, base.Last), base)
 }
 
-// CheckParts returns an error that matches bucket.ErrNotFound if a part of a base is missing. It reads none of them.
-func (g *Group) CheckParts(ctx context.Context, base Base) error {
-	stored, err := g.parts(ctx)
+// measureParts sets the field Stored of a base's files. The error matches bucket.ErrNotFound if a part is missing.
+func (g *Group) measureParts(ctx context.Context, base Base) error {
+	stored, err := g.listContents(ctx)
 	if err != nil {
 		return err
 	}
-	for _, f := range base.Files {
+	for i, f := range base.Files {
+		f.Stored = nil
 		for _, part := range f.Parts {
-			if _, ok := stored[part]; !ok {
+			size, exists := stored.sizes[g.partName(part)]
+			if !exists {
 				return fmt.Errorf("%s: %w", g.partName(part), bucket.ErrNotFound)
 			}
+			f.Stored = append(f.Stored, size)
 		}
+		base.Files[i] = f
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace-mq/millrace/internal/bucket"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -84,12 +83,8 @@ func (v *verifier) checkBase(ctx context.Context, base Base) error {
 
 // withRemedy adds advice to the error of a part. Later bases share a part without reading it, so damage does not pass with time.
 func withRemedy(err error) error {
-	const restart = "restart the broker (in a cluster, the group's leader)"
-	switch {
-	case errors.Is(err, ErrDamaged):
-		return fmt.Errorf("%w; to get a sound base backup, delete this object and %s", err, restart)
-	case errors.Is(err, bucket.ErrNotFound):
-		return fmt.Errorf("%w; if the newest times cannot be restored, %s to get a sound base backup", err, restart)
+	if errors.Is(err, ErrDamaged) {
+		return fmt.Errorf("%w; delete this object, and a running broker uploads a sound base backup", err)
 	}
 	return err
 }

@@ -25,7 +25,7 @@ func staysOnItsNode(r row) bool {
 // Nodes ask each other for their figures and for the users without a login. A follower must not pass a client's request off as its own.
 func TestClientsCannotMakeTheRequestsOfNodes(t *testing.T) {
 	b := startBrokerOn(t, oneGroup)
-	for _, path := range []string{"/cluster/process", "/cluster/directory", "/cluster/definitions", "/cluster/backup/0"} {
+	for _, path := range []string{"/cluster/process", "/cluster/directory", "/cluster/definitions", "/cluster/backup/0", "/cluster/backup-view", "/cluster/confirmed"} {
 		for _, prefix := range []string{"", "/api", "/api/.."} {
 			r := b.request(t, "http", "POST "+prefix+path, "")
 			r.SetBasicAuth(root, password)

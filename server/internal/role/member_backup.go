@@ -15,9 +15,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/role/backup"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -30,6 +33,10 @@ const (
 	backupHeader = "Millrace-Backup"
 	// backupStall is how long such a stream may make no progress.
 	backupStall = time.Minute
+	// confirmedPath is where a follower asks the leader of group 0 for [cluster.Node.Confirmed].
+	confirmedPath = "/cluster/confirmed"
+	// catchUpInterval is the time between two checks whether a replica has all confirmed records.
+	catchUpInterval = 20 * time.Millisecond
 )
 
 // memberOperator answers the control socket of a member, whether it leads or not. Its backups cover all groups.
@@ -48,15 +55,16 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 		return control.Backup{}, control.Refused(err)
 	}
 	if len(groups) == 1 {
+		asked, current := time.Now(), m.catchUp(ctx)
 		b, err := m.backupReplica(ctx, 0, to)
+		if current {
+			b.Stale, b.Time = false, asked
+		}
 		return backup.Result(b, m.node.version, err)
 	}
-	var leaderless []string
-	done, err := backup.Groups(ctx, data, to, m.node.version, groups, func(group int, to string) (store.Backup, error) {
-		return m.copyGroup(ctx, group, &leaderless, func(node string) (store.Backup, error) { return m.copyFrom(ctx, node, group, to) })
+	return backup.Groups(ctx, data, to, m.node.version, groups, func(group int, to string) (store.Backup, error) {
+		return m.copyGroup(ctx, group, func(node string) (store.Backup, error) { return m.copyFrom(ctx, node, group, to) })
 	})
-	done.Leaderless = strings.Join(leaderless, ", ")
-	return done, err
 }
 
 // groupsToCopy lists the groups that the node knows or has a folder of.
@@ -92,20 +100,71 @@ func (m *member) sendGroups(ctx context.Context, s *backup.Sender) (done backups
 		}
 	}
 	if len(groups) == 1 {
-		b, err := source(0)(m.cfg.Name)
+		var b store.Backup
+		if asked := time.Now(); m.catchUp(ctx) { // its own copy can be linked, and spares the leader
+			b, err = source(0)(m.cfg.Name)
+			b.Stale, b.Time = false, asked
+		} else {
+			b, err = m.copyGroup(ctx, 0, source(0))
+		}
 		done.Backup, err = backup.Result(b, m.node.version, err)
 		return done, err
 	}
-	var leaderless []string
-	var known uint64 // the directory's revision just before it is copied
 	done.Backup, err = backup.EachGroup(ctx, m.node.version, groups, func(group int) (store.Backup, error) {
+		var known uint64 // the directory's revision just before it is copied
 		if directory := m.directory.Control(); group == 0 && directory != nil {
 			known = directory.State().Revision().Record
 		}
-		return m.copyGroup(ctx, group, &leaderless, source(group))
+		b, err := m.copyGroup(ctx, group, source(group))
+		done.Outdated = b.Stale && known > uint64(b.Last) // group 0 comes last
+		return b, err
 	})
-	done.Leaderless, done.Outdated = strings.Join(leaderless, ", "), slices.Contains(leaderless, "0") && known > done.Last
 	return done, backup.MarkRefused(err)
+}
+
+// catchUp waits briefly until this node has all that group 0 had confirmed at the call, and reports whether it has.
+func (m *member) catchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestWait)
+	defer cancel()
+	node := m.groups.Node(0)
+	var confirmed uint64
+	own := func(*term) bool { return awaitLease(ctx, node) }
+	other := func(leader relay.Leader) bool {
+		answer, err := m.post(ctx, leader, confirmedPath, nil)
+		return err == nil && json.Unmarshal(answer, &confirmed) == nil
+	}
+	if !m.reachLeader(ctx, 0, own, other) {
+		return false
+	}
+	for node.Status().Committed < confirmed {
+		if !chans.Sleep(ctx, catchUpInterval) {
+			return false
+		}
+	}
+	return true
+}
+
+// serveConfirmed is the leader's side of catchUp.
+func (m *member) serveConfirmed(w http.ResponseWriter, _ *http.Request) {
+	if last, known := m.groups.Node(0).Confirmed(); known {
+		fmt.Fprint(w, uint64(last))
+	} else {
+		http.Error(w, errNoLeader.Error(), http.StatusServiceUnavailable)
+	}
+}
+
+// awaitLease reports whether a replica leads, and no other can. It waits briefly for a leader's next heartbeats.
+func awaitLease(ctx context.Context, node *cluster.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestWait)
+	defer cancel()
+	for {
+		if _, known := node.Confirmed(); known {
+			return true
+		}
+		if node.Status().Role != api.RoleLeader || !chans.Sleep(ctx, catchUpInterval) {
+			return false
+		}
+	}
 }
 
 // sendFrom streams one node's replica of a group. That of another node never touches this node's disk.
@@ -113,10 +172,10 @@ func (m *member) sendFrom(ctx context.Context, node string, group int, s *backup
 	if node != m.cfg.Name {
 		return m.fetchGroup(ctx, node, group, func(files io.Reader) error { return s.Forward(group, files) })
 	}
-	if replica := m.groups.Node(group); replica != nil {
-		return s.Local(group, replica.Backup)
+	if m.groups.Node(group) == nil {
+		return store.Backup{}, backup.ErrNoReplica
 	}
-	return store.Backup{}, backup.ErrNoReplica
+	return s.Local(group, func(ctx context.Context, to string) (store.Backup, error) { return m.backupReplica(ctx, group, to) })
 }
 
 // CopyIndex implements control.IndexCopier. A name below groups/N asks for the index of that group.
@@ -138,23 +197,29 @@ func (o memberOperator) CopyIndex(name string) error {
 	return backup.MarkRefused(err)
 }
 
+// backupReplica copies this node's replica of a group. The copy counts as stale unless the node leads with a lease.
 func (m *member) backupReplica(ctx context.Context, group int, to string) (store.Backup, error) {
-	if node := m.groups.Node(group); node != nil {
-		return node.Backup(ctx, to)
+	node := m.groups.Node(group)
+	if node == nil {
+		return store.Backup{}, backup.ErrNoReplica
 	}
-	return store.Backup{}, backup.ErrNoReplica
+	leads := awaitLease(ctx, node)
+	done, err := node.Backup(ctx, to)
+	if !leads {
+		done = done.AsStale()
+	}
+	return done, err
 }
 
 // copyFunc copies one node's replica of a group.
 type copyFunc func(node string) (store.Backup, error)
 
-// copyGroup copies a group from its leader. Failing that, it takes any replica and adds the group to leaderless.
-func (m *member) copyGroup(ctx context.Context, group int, leaderless *[]string, copyFrom copyFunc) (store.Backup, error) {
+// copyGroup copies a group from its leader. Failing that, it takes any replica, which counts as stale.
+func (m *member) copyGroup(ctx context.Context, group int, copyFrom copyFunc) (store.Backup, error) {
 	b, err := m.copyFromLeader(ctx, group, copyFrom)
 	if err != nil && ctx.Err() == nil {
-		if b, err = m.copyFromAny(copyFrom); err == nil {
-			*leaderless = append(*leaderless, strconv.Itoa(group))
-		}
+		b, err = m.copyFromAny(copyFrom)
+		b = b.AsStale() // an older version does not say so itself
 	}
 	return b, err
 }

@@ -117,6 +117,9 @@ func (t *term) openAPI(cfg *Settings) {
 		Version: n.version, Logger: n.logger, Admitted: n.ports.AdmitRequest, Definitions: t.configuredDefinitions,
 		PathPrefix: cfg.PathPrefix, RestartBridge: t.bridges.Restart, ResumeBridges: t.bridges.EndPause, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
+	if t.shipper != nil {
+		api.CheckBackup = t.shipper.Check
+	}
 	if t.cluster != nil {
 		t.cluster.extendAPI(t.group, &api, &pages)
 	} else {

@@ -22,6 +22,16 @@ type Backup struct {
 	First, Last segment.LSN // range of the log; Last is First-1 if it is empty
 	Mark        segment.LSN // the index's mark; 0 if the backup has no index, so that a start rebuilds it
 	Time        time.Time   // the backup holds everything confirmed before this time
+	Newest      time.Time   // when its last record was logged
+	Stale       bool        // it may lack records that the cluster has confirmed since
+}
+
+// AsStale describes a replica's copy for which no leader vouches. It is only as recent as its last record.
+func (b Backup) AsStale() Backup {
+	if b.Stale = true; !b.Newest.IsZero() {
+		b.Time = b.Newest
+	}
+	return b
 }
 
 // ClearOutgoing removes the backups that a crash has left in [groupdir.Outgoing], unless a process has the data folder open.
@@ -132,7 +142,8 @@ func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to 
 		return done, err
 	}
 	done.First, done.Last = copied.First, copied.Last
-	if err := restrictAccess(to); err != nil { // hard links have the mode of the original
+	done.Newest, _ = log.RecordTime(copied.Last) // zero for an empty log
+	if err := restrictAccess(to); err != nil {   // hard links have the mode of the original
 		return done, err
 	}
 	return done, syncFolders(to)

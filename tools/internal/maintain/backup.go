@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +28,7 @@ func BackupCommand(offline Offline) *cobra.Command {
 		Short: "back up a data folder; the broker can be running",
 		Long: `Copy the data folder to DEST, which must be new or empty. --force replaces an earlier backup. The backup contains
 every message that was confirmed before the command started. Use 'millrace restore' to restore it.
+A cluster node that is stopped or has no leader cannot promise that: the command warns, and --force keeps a newer backup.
 A restored single node drops transient messages, as at any restart.
 
 A running broker keeps serving clients while it sends the files, and this command writes them. If DEST is on the
@@ -45,7 +47,7 @@ The backup is complete when ` + manifestName + " exists.",
 	}
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	force := logscan.ForceFlag(c, "replace an earlier backup in DEST once the new one is finished")
-	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing")
+	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing, or are older than in the backup that --force replaces")
 	address := c.Flags().String("url", "",
 		"URL of a remote broker, as in http://user:password@host:15672; without a user, the login of MILLRACE_URL for the same address is used")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -118,9 +120,6 @@ func (b *backup) describe(done backupstream.Summary, files []backupFile) (m mani
 		return m, fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", display.Groups(m.Missing),
 			cmp.Or(done.Problems, "not in this folder; a running node fetches them from the others"))
 	}
-	if done.Leaderless != "" {
-		display.Warn(b.command, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", done.Leaderless)
-	}
 	return m, nil
 }
 
@@ -149,7 +148,15 @@ func (b *backup) outdated(newer string) error {
 	return nil
 }
 
+// warnMissing warns of what a backup lacks, or may lack.
 func (m *manifest) warnMissing(c *cobra.Command) {
+	switch {
+	case len(m.Stale) > 0 && len(m.Groups) == 0:
+		display.Warn(c, "the backup is from a cluster node that was stopped or had no leader, and may lack messages confirmed after %s", display.Time(m.Time.Time))
+	case len(m.Stale) > 0:
+		numbers := strings.ReplaceAll(strings.Trim(fmt.Sprint(m.Stale), "[]"), " ", ", ")
+		display.Warn(c, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", numbers)
+	}
 	if len(m.Missing) > 0 {
 		display.Warn(c, "the backup lacks %s; the virtual hosts of a missing group start empty", display.Groups(m.Missing))
 	}

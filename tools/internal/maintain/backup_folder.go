@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,13 +182,51 @@ func (b *backup) replace(ctx context.Context) (m manifest, err error) {
 	beside := fmt.Sprintf("%s.%08x.", to, rand.Uint32())
 	fresh := *b
 	fresh.to = beside + "new"
-	if m, err = fresh.writeFolder(ctx); err != nil {
+	if m, err = fresh.writeInPlaceOf(ctx, to); err != nil {
 		return m, err
 	}
 	if err := os.Rename(to, beside+"old"); err != nil {
 		return m, errors.Join(err, os.RemoveAll(fresh.to))
 	}
 	return m, errors.Join(os.Rename(fresh.to, to), os.RemoveAll(beside+"old"))
+}
+
+// writeInPlaceOf is writeFolder for a backup that is to replace another. It refuses a stale copy that lacks records of the other.
+func (b *backup) writeInPlaceOf(ctx context.Context, earlier string) (m manifest, err error) {
+	if m, err = b.writeFolder(ctx); err != nil || b.partial {
+		return m, err
+	}
+	for _, n := range m.Stale {
+		// This is raft's rule: the records that a deposed leader has added do not make up for those of its successor.
+		ours, theirs := lastBatch(groupdir.Path(b.to, n)), lastBatch(groupdir.Path(earlier, n))
+		if cmp.Or(cmp.Compare(ours.Term, theirs.Term), cmp.Compare(ours.Last, theirs.Last)) < 0 {
+			return m, errors.Join(fmt.Errorf("%s was kept, because it is newer than the copy of this node, which is stopped or has no leader; "+
+				"back up another node, or use --partial to replace it all the same", earlier), os.RemoveAll(b.to))
+		}
+	}
+	return m, nil
+}
+
+// lastBatch describes the last readable batch of a folder's log. It is zero if there is none.
+func lastBatch(data string) (last wal.Stored) {
+	log, err := wal.OpenReader(logscan.LogDir(data))
+	if err != nil {
+		return last
+	}
+	defer log.Close()
+	for _, file := range slices.Backward(log.Files()) {
+		for entries := log.Entries(file.Base); ; {
+			entry, err := entries.Next()
+			if err != nil {
+				break
+			}
+			last, _ = entry.Peek() // Next has checked it
+		}
+		if last.Last > 0 {
+			break
+		}
+	}
+	return last
 }
 
 // canRename reports whether a folder is no mount point and has a writable parent.
@@ -199,7 +238,7 @@ func canRename(dir string) bool {
 func (b *backup) replaceWithin(ctx context.Context, to string) (m manifest, err error) {
 	fresh := *b
 	fresh.to = filepath.Join(to, fmt.Sprintf("%08x.new", rand.Uint32()))
-	if m, err = fresh.writeFolder(ctx); err != nil {
+	if m, err = fresh.writeInPlaceOf(ctx, to); err != nil {
 		return m, err
 	}
 	if err := removeBackup(to, true); err != nil {

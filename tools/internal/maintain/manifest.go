@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -40,6 +41,7 @@ type manifest struct {
 	// With several groups, the records above are those of group 0.
 	Groups  []int        `json:"groups,omitempty"`
 	Missing []int        `json:"missing_groups,omitempty"`
+	Stale   []int        `json:"stale_groups,omitempty"` // not copied from a leader, so they may lack what was confirmed after Time
 	Files   []backupFile `json:"files"`
 }
 
@@ -51,10 +53,17 @@ type backupFile struct {
 }
 
 func manifestOf(b control.Backup, data string) manifest {
-	return manifest{
+	m := manifest{
 		Kind: "backup", Format: 1, Version: b.Version, Time: render.Time{Time: b.Time.UTC().Round(time.Millisecond)}, Data: data,
 		First: b.First, Last: b.Last, Mark: b.Mark,
 	}
+	for text := range strings.SplitSeq(b.Leaderless, ", ") {
+		if n, err := strconv.Atoi(text); err == nil {
+			m.Stale = append(m.Stale, n)
+		}
+	}
+	slices.Sort(m.Stale)
+	return m
 }
 
 // readManifest reads and validates a backup's manifest.

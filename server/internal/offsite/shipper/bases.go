@@ -28,16 +28,13 @@ var errNoRoom = errors.New("the upload was given up to free disk space")
 // sendBases uploads a base whenever one is due, and then cleans. It checks after each chunk, so an idle log gets none.
 // It also cleans at first, because objects may have expired since the last base, or that cleaning was interrupted.
 func (w *lineWriter) sendBases(ctx context.Context) {
-	if at := w.progress.get(); at.restorable() && time.Since(at.baseCreated) < baseInterval { // otherwise a base comes first
+	if at := w.progress.get(); at.restorable() && time.Since(at.base.Created) < baseInterval { // otherwise a base comes first
 		w.clean(ctx)
 	}
 	for {
-		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.baseLast || time.Since(at.baseCreated) < baseInterval) {
+		if at := w.progress.get(); at.restorable() && (at.uploaded <= at.base.Last || time.Since(at.base.Created) < baseInterval) {
 			select {
 			case <-w.moved:
-				continue
-			case <-w.aliveDue():
-				_ = w.retry(ctx, baseTask, func(ctx context.Context) error { return w.group.MarkAlive(ctx, time.Now()) }) // fails only at a stop
 				continue
 			case <-w.finishing:
 			case <-ctx.Done():
@@ -49,15 +46,6 @@ func (w *lineWriter) sendBases(ctx context.Context) {
 		}
 		w.clean(ctx)
 	}
-}
-
-// aliveDue fires when an idle line needs a mark. Without one, a repaired clone of the data folder would take the line for its own former
-// one, and delete it after the retention period.
-func (w *lineWriter) aliveDue() <-chan time.Time {
-	if w.cfg.Group != 0 {
-		return nil
-	}
-	return time.After(max(w.target.keep/3, time.Minute))
 }
 
 func (w *lineWriter) clean(ctx context.Context) {
@@ -72,8 +60,8 @@ func (w *lineWriter) clean(ctx context.Context) {
 }
 
 func (w *lineWriter) sendBase(ctx context.Context) error {
-	if err := w.target.catalog.EnsureLine(ctx, w.line); err != nil { // first, so that no copy is made while the bucket is down
-		return err
+	if err := w.target.catalog.CheckLine(ctx, w.line); err != nil { // first, so that no copy is made while the bucket is down
+		return w.reopenAfter(err)
 	}
 	base, err := w.uploadCopy(ctx)
 	if err != nil {
@@ -86,16 +74,33 @@ func (w *lineWriter) sendBase(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	if err := w.group.PutBase(ctx, base); err != nil {
+	if err := w.completeBase(ctx, base); err != nil {
 		return err
 	}
-	w.noteBase(base)
 	w.progress.logger.Info("base backup uploaded", "line", w.line.ID, "last", uint64(base.Last), "bytes", base.Bytes())
+	w.progress.noteRepair()
 	return nil
 }
 
-func (w *lineWriter) noteBase(base offsite.Base) {
-	w.progress.update(func(at *position) { at.baseLast, at.baseCreated = base.Last, base.Created })
+// completeBase writes a base's list, and notes the bucket's newest base. That may be a former leader's.
+func (w *lineWriter) completeBase(ctx context.Context, base offsite.Base) error {
+	if err := w.steady.acquire(ctx); err != nil {
+		return err
+	}
+	defer w.steady.release()
+	if err := w.group.PutBase(ctx, base); err != nil {
+		return err
+	}
+	found, err := w.group.Survey(ctx)
+	if err := cmp.Or(err, ctx.Err(), found.Loss); err != nil {
+		return err
+	}
+	if found.Newest < base.Last {
+		return fmt.Errorf("%w the base backup that it has just accepted", offsite.ErrLost)
+	}
+	w.progress.update(func(at *position) { at.base, at.chain = found.Base, at.chain.After(found.Base.Last) })
+	chans.Signal(w.markDue)
+	return nil
 }
 
 // uploadCopy copies the group's folder, mostly by hard links, and uploads the files.

@@ -82,9 +82,7 @@ func (w *lineWriter) catchUp(ctx context.Context) error {
 		err := w.sendChunks(ctx)
 		switch next := w.progress.get().uploaded + 1; {
 		case errors.Is(err, bucket.ErrExists): // from another leader, or a put whose reply was lost
-			if err = w.adopt(ctx, next); errors.Is(err, offsite.ErrDamaged) {
-				err = w.resume(ctx)
-			}
+			err = w.adoptNext(ctx, next)
 		case w.lost(err) && ctx.Err() == nil:
 			w.progress.noteGap(next)
 			err = w.resume(ctx)
@@ -147,19 +145,20 @@ func (w *lineWriter) startUpload(ctx context.Context, chunk *offsite.ChunkBuilde
 			return
 		}
 		if u.err = w.group.PutChunk(ctx, chunk); u.err == nil {
-			w.advance(chunk.Last, chunk.LastTime)
+			w.advance(append(w.progress.get().chain, offsite.Link{First: chunk.First, Size: chunk.Stored}), chunk.Last, chunk.LastTime)
 			w.progress.report(logTask, nil)
 		}
 	}()
 	return u
 }
 
-// advance notes that the bucket needs no more records up to last.
-func (w *lineWriter) advance(last segment.LSN, newest time.Time) {
-	w.progress.update(func(at *position) { at.uploaded, at.newest = last, newest })
+// advance notes that the bucket needs no more records up to last, with which the chain ends.
+func (w *lineWriter) advance(chain offsite.Chain, last segment.LSN, newest time.Time) {
+	w.progress.update(func(at *position) { at.chain, at.uploaded, at.newest = chain.After(at.base.Last), last, newest })
 	w.noteUnsent(last)
 	w.store.SetUploaded(last)
 	chans.Signal(w.moved)
+	chans.Signal(w.markDue)
 }
 
 func (w *lineWriter) noteUnsent(uploaded segment.LSN) {

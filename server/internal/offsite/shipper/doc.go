@@ -9,6 +9,10 @@
 // Chunks have only records that are safe and synced, and are put strictly in order. So two writers always collide on a name, and the loser
 // finds out whether the other has the same history. A base is completed only after the chunks have reached its last record.
 //
-// One goroutine compresses chunks, up to two upload them, and two upload and watch a base. While the log is idle, the only timer is
-// that of group 0, which marks the line as alive three times in each retention period.
+// A shipper does not trust the bucket to keep what it has accepted. It remembers the objects that a restore of the newest record needs,
+// and compares them with a listing every 10 s, and before an operator is told that the backup is up to date. After any difference it opens
+// the line again, as a new leader does, and so uploads what is missing or a new base.
+//
+// One goroutine compresses chunks, up to two upload them, two upload and watch a base, and one checks the bucket and writes marks. While
+// the log is idle, only the last has a timer.
 package shipper

@@ -39,7 +39,8 @@ var errDown = errors.New("the bucket is down")
 type faulty struct {
 	bucket.Bucket
 	down, losesReplies, stallsBases, stallsChunks atomic.Bool
-	puts, lists                                   atomic.Int64
+	readOnly, stallsLists                         atomic.Bool
+	puts, gets, lists                             atomic.Int64
 	chunkLatency                                  time.Duration
 }
 
@@ -53,7 +54,7 @@ func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
 		case <-time.After(time.Second):
 		}
 	}
-	if f.down.Load() {
+	if f.down.Load() || f.readOnly.Load() {
 		return errDown
 	}
 	if isChunk {
@@ -66,7 +67,17 @@ func (f *faulty) Put(ctx context.Context, name string, data []byte) error {
 	return err
 }
 
+func (f *faulty) Get(ctx context.Context, name string) ([]byte, error) {
+	if f.gets.Add(1); f.down.Load() {
+		return nil, errDown
+	}
+	return f.Bucket.Get(ctx, name)
+}
+
 func (f *faulty) List(ctx context.Context, prefix, after string) iter.Seq2[bucket.Object, error] {
+	for f.stallsLists.Load() && ctx.Err() == nil {
+		time.Sleep(time.Second) // pause: the time is fake
+	}
 	if f.lists.Add(1); f.down.Load() {
 		return func(yield func(bucket.Object, error) bool) { yield(bucket.Object{}, errDown) }
 	}
@@ -79,6 +90,7 @@ type node struct {
 	t      *testing.T
 	bucket *faulty
 	keys   offsite.Keys
+	keep   time.Duration
 	cfg    broker.Config
 	broker *broker.Broker
 	used   atomic.Uint64 // of a disk of diskBytes
@@ -97,7 +109,7 @@ func inFakeTime(t *testing.T, test func(*testing.T, *node)) {
 }
 
 func newNode(t *testing.T, b *faulty) *node {
-	n := &node{t: t, bucket: b, cfg: broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20}}
+	n := &node{t: t, bucket: b, keep: 36 * time.Hour, cfg: broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20}}
 	n.cfg.Alarms.Sources.Free = func(string) (uint64, error) { return diskBytes - n.used.Load(), nil }
 	t.Cleanup(n.stop)
 	return n
@@ -115,7 +127,7 @@ func (n *node) start() {
 	n.t.Helper()
 	n.stop()
 	pass(time.Second)
-	n.Shipper = shipper.NewTarget(n.bucket, n.keys, 36*time.Hour).NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
+	n.Shipper = shipper.NewTarget(n.bucket, n.keys, n.keep).NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
 	n.cfg.Uploader = n.Shipper
 	var err error
 	n.broker, err = broker.Open(n.cfg)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
 // task is a part of the work that fails and is retried on its own.
@@ -16,6 +17,7 @@ type task int
 const (
 	logTask task = iota
 	baseTask
+	checkTask
 	tasks
 )
 
@@ -29,23 +31,35 @@ type position struct {
 	line                 string
 	uploaded             segment.LSN // the next chunk begins after this record
 	newest, oldestUnsent time.Time
-	gapEnd               segment.LSN // the last record that the chunks skip; 0 if there is none
-	baseLast             segment.LSN // of the newest base; 0 if there is none
-	baseCreated          time.Time
-	problems             [tasks]string
-	stopped              bool
+	gapEnd               segment.LSN       // the last record that the chain does not cover; 0 if there is none
+	base                 offsite.Inventory // the newest
+	chain                offsite.Chain     // leads from the base, or from gapEnd, to uploaded; its elements never change
+
+	checked time.Time // when the bucket last matched the fields above; zero while the line is not open
+	slow    bool      // a caller of Check has given up waiting
+	lost    time.Time // when the bucket was last found to have lost objects
+	loss    string    // what it has lost, until that is repaired
+
+	problems [tasks]string
+	stopped  bool // for good
+	split    bool // the groups' leaders do not share one target
 }
 
 // restorable reports whether the chunks lead from a base to the last uploaded record.
-func (p position) restorable() bool { return p.baseLast >= max(p.gapEnd, 1) }
+func (p position) restorable() bool { return p.base.Last >= max(p.gapEnd, 1) }
 
 func (p position) problem() string { return cmp.Or(p.problems[:]...) }
 
 func (p position) status(target string) api.BackupStatus {
-	return api.BackupStatus{
-		Target: target, Line: p.line, NewestRecord: p.newest.UTC(), OldestUnsent: p.oldestUnsent.UTC(), NewestBase: p.baseCreated.UTC(),
-		Gap: p.gapEnd > p.baseLast, Problem: p.problem(), Stopped: p.stopped,
+	s := api.BackupStatus{
+		Target: target, Line: p.line, NewestRecord: p.newest.UTC(), OldestUnsent: p.oldestUnsent.UTC(), NewestBase: p.base.Created.UTC(),
+		Checked: p.checked.UTC(), Lost: p.lost.UTC(), Unverified: p.slow || p.checked.IsZero(),
+		Gap: p.base.Last > 0 && !p.restorable(), Problem: cmp.Or(p.problem(), p.loss), Stopped: p.stopped || p.split,
 	}
+	if p.split {
+		s.Problem = p.problems[checkTask]
+	}
+	return s
 }
 
 // progress shares a position between goroutines, and logs its problems.
@@ -72,7 +86,10 @@ func (p *progress) update(change func(*position)) (before, after position) {
 // reset forgets the position. Until the bucket answers, it lacks at least the record with which the term began.
 func (p *progress) reset(line string) {
 	p.update(func(at *position) {
-		*at = position{line: line, oldestUnsent: cmp.Or(at.oldestUnsent, time.Now()), problems: [tasks]string{logTask: at.problems[logTask]}}
+		*at = position{
+			line: line, oldestUnsent: cmp.Or(at.oldestUnsent, time.Now()), lost: at.lost, loss: at.loss,
+			problems: [tasks]string{logTask: at.problems[logTask]},
+		}
 	})
 }
 
@@ -97,6 +114,29 @@ func (p *progress) noteGap(last segment.LSN) {
 	before, after := p.update(func(at *position) { at.gapEnd = max(at.gapEnd, last) })
 	if before.restorable() && !after.restorable() {
 		p.logger.Warn("continuous backup has a gap; later times cannot be restored until a new base is uploaded")
+	}
+}
+
+// noteLoss notes that the bucket has lost objects, unless cause is nil. It logs the first loss since the last repair.
+func (p *progress) noteLoss(cause error) {
+	if cause == nil {
+		return
+	}
+	before, _ := p.update(func(at *position) { at.lost, at.loss = time.Now(), cmp.Or(at.loss, cause.Error()) })
+	if before.loss == "" {
+		p.logger.Error("continuous backup is incomplete, and will be repaired; earlier times may be lost. Check the target", "error", cause)
+	}
+}
+
+// noteRepair ends a loss if the newest records can be restored again.
+func (p *progress) noteRepair() {
+	before, after := p.update(func(at *position) {
+		if at.restorable() {
+			at.loss = ""
+		}
+	})
+	if before.loss != after.loss {
+		p.logger.Info("continuous backup is repaired")
 	}
 }
 

@@ -25,19 +25,38 @@ func (s *Shipper) stoppedPath() string {
 	return filepath.Join(groupdir.Path(s.cfg.Data, s.cfg.Group), stoppedFile)
 }
 
-func (s *Shipper) stoppedHeading(line string) string {
+func (s *Shipper) heading(line string) string {
 	return fmt.Sprintf("%s/%s: ", s.target.bucket, line)
 }
 
 func (s *Shipper) checkNotStopped(line string) error {
 	note, _ := os.ReadFile(s.stoppedPath()) // usually there is none
-	if how, found := strings.CutPrefix(string(note), s.stoppedHeading(line)); found {
+	if how, found := strings.CutPrefix(string(note), s.heading(line)); found {
 		return fmt.Errorf("%w: %s", errDiverged, how)
 	}
 	return nil
 }
 
-// open finds the line, and the position in it.
+// openedFile, in a group's folder, names the line that this node has last opened, and when that was created. It tells a target that was
+// emptied or unmounted between two terms from a new one.
+const openedFile = "backup-target"
+
+// noteLine reports a line that is not the one that this node has opened before, although it has the same location and id.
+func (w *lineWriter) noteLine() {
+	path, heading := filepath.Join(groupdir.Path(w.cfg.Data, w.cfg.Group), openedFile), w.heading(w.line.ID)
+	note := heading + w.line.Created.Format(time.RFC3339Nano)
+	before, _ := os.ReadFile(path) // a first term finds none
+	if string(before) == note {
+		return
+	}
+	// In a cluster, another leader has reported a line that was created again long ago.
+	if strings.HasPrefix(string(before), heading) && (w.cfg.Cluster == nil || time.Since(w.line.Created) < baseInterval) {
+		w.progress.noteLoss(offsite.LostLine(w.line.ID))
+	}
+	_ = os.WriteFile(path, []byte(note), 0o640) // a repair does not depend on it
+}
+
+// open finds the line, and the position in it. It assumes nothing about the bucket, so it also begins each repair.
 func (w *lineWriter) open(ctx context.Context) error {
 	id, err := w.lineID(ctx)
 	if err != nil {
@@ -51,58 +70,88 @@ func (w *lineWriter) open(ctx context.Context) error {
 	if w.line, err = w.target.openLine(ctx, line, w.ancestors); err != nil {
 		return err
 	}
+	w.noteLine()
 	w.group = w.target.catalog.Group(id, w.cfg.Group)
-	bases, err := w.group.Bases(ctx)
-	if err != nil && !offsite.Unreadable(err) { // a new base replaces unreadable ones
-		return err
+	found, err := w.group.Survey(ctx)
+	if err == nil {
+		err = w.checkNotAhead(found.Newest)
 	}
-	gaps, err := w.group.Gaps(ctx)
 	if err != nil {
 		return err
 	}
-	if len(gaps) > 0 {
-		w.progress.noteGap(gaps[len(gaps)-1] - 1)
+	w.progress.noteLoss(found.Loss)
+	w.progress.update(func(at *position) { at.base, at.gapEnd = found.Base, found.GapEnd })
+	if err := w.resume(ctx); err != nil {
+		return err
 	}
-	if len(bases) > 0 {
-		newest := bases[len(bases)-1]
-		if err := w.group.CheckParts(ctx, newest); offsite.Unreadable(err) {
-			newest.Created = time.Time{} // so that the next one is due
-		} else if err != nil {
-			return err
-		}
-		w.noteBase(newest)
-	}
-	return w.resume(ctx)
+	w.progress.noteRepair()
+	w.progress.update(func(at *position) { at.checked = time.Now() })
+	return nil
 }
 
 // resume continues after the bucket's last chunk if it can, and otherwise at the end of the log.
 func (w *lineWriter) resume(ctx context.Context) error {
-	chunks, err := w.group.Chunks(ctx)
+	chain, err := w.trace(ctx)
 	if err != nil {
 		return err
 	}
-	known := w.progress.get().baseLast
-	if len(chunks) > 0 {
-		known = max(known, chunks[len(chunks)-1])
-		if err = w.adopt(ctx, chunks[len(chunks)-1]); err == nil {
-			uploaded := w.progress.get().uploaded
-			if _, err = w.store.Log.Entries(uploaded + 1).Next(); !w.lost(err) {
-				return nil
+	known := w.progress.get().base.Last
+	if len(chain) == 0 {
+		return w.skipToEnd(ctx, known)
+	}
+	last := chain[len(chain)-1].First
+	switch err = w.adopt(ctx, chain); {
+	case err == nil:
+		uploaded := w.progress.get().uploaded
+		if _, err = w.store.Log.Entries(uploaded + 1).Next(); !w.lost(err) {
+			return nil
+		}
+		if stuck := w.leaveFile(uploaded + 1); stuck != nil {
+			return fmt.Errorf("%w; uploads continue with the next log file: %w", err, stuck)
+		}
+	case !errors.Is(err, offsite.ErrDamaged):
+		return err
+	default:
+		w.progress.noteLoss(fmt.Errorf("%w %w", offsite.ErrLost, err))
+		if newest, _ := w.batchOf(w.store.Log.Last()); newest == last { // an idle log has no later chunk, so a restore would stop at this one
+			if err := w.group.DeleteChunk(ctx, last); err != nil {
+				return err
 			}
-			if stuck := w.leaveFile(uploaded + 1); stuck != nil {
-				return fmt.Errorf("%w; uploads continue with the next log file: %w", err, stuck)
-			}
-		} else if !errors.Is(err, offsite.ErrDamaged) {
-			return err
+			last--
 		}
 	}
-	if err := w.skipToEnd(ctx, known); err != nil {
+	if err := w.skipToEnd(ctx, max(known, last)); err != nil {
 		return err
 	}
 	if errors.Is(err, segment.ErrCorrupt) {
 		w.progress.logger.Error("continuous backup has skipped a damaged record; run 'millrace log verify'", "error", err)
 	}
 	return nil
+}
+
+// trace returns the bucket's last chunks that have no hole, and notes a gap if they do not continue the base.
+func (w *lineWriter) trace(ctx context.Context) (offsite.Chain, error) {
+	if err := w.target.chunkSlots.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer w.target.chunkSlots.release()
+	var base segment.LSN
+	if at := w.progress.get(); at.restorable() {
+		base = at.base.Last
+	}
+	found, err := w.group.Trace(ctx, base)
+	if err != nil {
+		return nil, err
+	}
+	if w.progress.noteLoss(found.Loss); len(found.Chain) > 0 {
+		w.progress.noteGap(found.Chain[0].First - 1)
+	}
+	for _, next := range found.Holes {
+		if err := w.group.MarkGap(ctx, next); err != nil {
+			return nil, err
+		}
+	}
+	return found.Chain, nil
 }
 
 // leaveFile makes sure that the newest batch is in a later file than a lost record, because a restore cannot append to a damaged file.
@@ -128,29 +177,50 @@ func (w *lineWriter) skipToEnd(ctx context.Context, known segment.LSN) error {
 	if err := w.store.Term().AwaitSafeAndSynced(ctx, last); err != nil {
 		return context.Canceled // the term or the log has ended, which the broker reports
 	}
-	next := last + 1
-	err := w.store.Log.Walk(last, func(batch wal.Stored) bool {
-		if batch.First > known {
-			next = batch.First
+	next, err := w.batchOf(last)
+	if err != nil {
+		return err
+	}
+	if next <= known || next == 0 {
+		next = last + 1
+	}
+	if w.progress.noteGap(next - 1); known > 0 {
+		if err := w.group.MarkGap(ctx, next); err != nil {
+			return err
 		}
+	}
+	w.advance(nil, next-1, w.progress.get().newest)
+	return nil
+}
+
+// batchOf returns the first record of the batch that has a record.
+func (w *lineWriter) batchOf(lsn segment.LSN) (first segment.LSN, err error) {
+	err = w.store.Log.Walk(lsn, func(batch wal.Stored) bool {
+		first = batch.First
 		return false
 	})
-	if err == nil && known > 0 {
-		w.progress.noteGap(next - 1)
-		err = w.group.MarkGap(ctx, next)
-	}
+	return first, err
+}
+
+// adoptNext continues after a chunk that follows the chain, and that this shipper was about to upload.
+func (w *lineWriter) adoptNext(ctx context.Context, first segment.LSN) error {
+	link, err := w.group.Link(ctx, first)
 	if err == nil {
-		w.advance(next-1, w.progress.get().newest)
+		err = w.adopt(ctx, append(w.progress.get().chain, link))
+	}
+	if errors.Is(err, offsite.ErrDamaged) {
+		return w.resume(ctx)
 	}
 	return err
 }
 
-// adopt continues after a chunk of the bucket, once it has compared the batches that the log still has.
-func (w *lineWriter) adopt(ctx context.Context, first segment.LSN) error {
+// adopt continues after the last chunk of a chain, once it has compared the batches that the log still has.
+func (w *lineWriter) adopt(ctx context.Context, chain offsite.Chain) error {
 	if err := w.target.chunkSlots.acquire(ctx); err != nil {
 		return err
 	}
 	defer w.target.chunkSlots.release()
+	first := chain[len(chain)-1].First
 	chunk, err := w.group.Chunk(ctx, first)
 	if err == nil {
 		err = w.checkNotAhead(chunk.Last)
@@ -169,7 +239,7 @@ func (w *lineWriter) adopt(ctx context.Context, first segment.LSN) error {
 			return err
 		}
 	}
-	w.advance(chunk.Last, chunk.LastTime)
+	w.advance(chain, chunk.Last, chunk.LastTime)
 	return nil
 }
 
@@ -185,6 +255,6 @@ func (w *lineWriter) diverged(how string) error {
 	if w.cfg.Cluster != nil && !w.store.Term().Leased() {
 		return context.Canceled
 	}
-	_ = os.WriteFile(w.stoppedPath(), []byte(w.stoppedHeading(w.line.ID)+how), 0o640) // the floor keeps the evidence too, while there is room
+	_ = os.WriteFile(w.stoppedPath(), []byte(w.heading(w.line.ID)+how), 0o640) // the floor keeps the evidence too, while there is room
 	return fmt.Errorf("%w: %s", errDiverged, how)
 }

@@ -1,6 +1,7 @@
 package shipper
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -46,6 +47,8 @@ type Cluster interface {
 	Groups() int
 	// Stopping reports whether the node is shutting down, so that no other leader may follow.
 	Stopping() bool
+	// Views asks the other nodes that lead a group for their [Target.View] of a line. It omits those that do not answer.
+	Views(ctx context.Context, line string) map[string]View
 }
 
 // Shipper uploads one group's log during one term. It implements broker.Uploader.
@@ -61,19 +64,35 @@ type Shipper struct {
 	progress progress
 	wakeIf   atomic.Pointer[func() bool] // what the chunk goroutine waits for; nil while it is busy
 	wake     chan struct{}               // capacity 1
+	asks     chan chan struct{}          // requests for a check; the checking goroutine closes each when it has finished
 	copying  sync.Mutex                  // held during Store.Backup, which must not outlast Stop
 }
 
 // NewShipper returns a shipper that does nothing before Start.
 func (t *Target) NewShipper(cfg Config) *Shipper {
 	s := &Shipper{cfg: cfg, target: t, finishing: make(chan struct{}), done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	s.asks = make(chan chan struct{})
 	s.progress.logger = cfg.Logger.With("to", t.bucket.String())
 	s.progress.reset("")
 	return s
 }
 
-// Status does no I/O, and may be called at any time.
-func (s *Shipper) Status() api.BackupStatus { return s.progress.get().status(s.target.bucket.String()) }
+// Status does not wait for the target, and may be called at any time. See also [Shipper.Check].
+func (s *Shipper) Status() api.BackupStatus {
+	at := s.progress.get()
+	status := at.status(s.target.bucket.String())
+	if at.checked.IsZero() { // the shipper may not have started
+		return status
+	}
+	if status.OldestUnsent.IsZero() && s.store.Log.Last() > at.uploaded { // the chunk goroutine has yet to notice
+		oldest, _ := s.store.Log.RecordTime(at.uploaded + 1)
+		status.OldestUnsent = cmp.Or(oldest, time.Now()).UTC()
+	}
+	if !s.store.Term().Leased() {
+		status.Problem = cmp.Or(status.Problem, "this node has lost its majority, so another may have newer records")
+	}
+	return status
+}
 
 // Start implements broker.Uploader.
 func (s *Shipper) Start(st *store.Store) {
@@ -116,6 +135,7 @@ func (s *Shipper) awaitDone(timeout time.Duration) {
 
 func (s *Shipper) run(ctx context.Context) {
 	defer close(s.done)
+	groupdir.MarkOriginal(s.cfg.Data)
 	err := s.writeLine(ctx)
 	for err == nil && !chans.Closed(s.finishing) {
 		err = s.writeLine(ctx)
@@ -130,21 +150,26 @@ func (s *Shipper) run(ctx context.Context) {
 	s.progress.stop(fmt.Errorf("%w. A data folder was cloned or rolled back; to back this one up separately, %s", err, advice))
 }
 
-// writeLine uploads to the present line. It returns nil when the cluster has begun another, or the tail is uploaded.
+// writeLine uploads to the present line. It returns nil when the tail is uploaded, or to start again: the cluster has begun another line,
+// or the bucket is not as expected.
 func (s *Shipper) writeLine(ctx context.Context) error {
-	w := &lineWriter{Shipper: s, moved: make(chan struct{}, 1)}
+	w := &lineWriter{Shipper: s, moved: make(chan struct{}, 1), markDue: make(chan struct{}, 1), steady: make(semaphore, 1)}
 	if err := s.retry(ctx, logTask, w.open); err != nil {
 		return err
 	}
-	var bases sync.WaitGroup
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	bases.Go(func() { w.sendBases(ctx) })
+	var others sync.WaitGroup
+	ctx, w.cancel = context.WithCancelCause(ctx)
+	defer w.cancel(nil)
+	others.Go(func() { w.sendBases(ctx) })
+	others.Go(func() { newChecker(w).run(ctx) })
 	err := w.sendLog(ctx)
 	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
-		cancel()
+		w.cancel(nil)
 	}
-	bases.Wait()
+	others.Wait()
+	if errors.Is(context.Cause(ctx), errReopen) && !errors.Is(err, errDiverged) {
+		return nil
+	}
 	return err
 }
 
@@ -198,8 +223,9 @@ func (s *Shipper) ancestors(ctx context.Context) (ids []string, err error) {
 	} else {
 		ids, err = groupdir.Lines(s.cfg.Data)
 	}
+	isCopy := groupdir.IsCopy(s.cfg.Data) // then the original may still need its line, although it is stopped
 	for i := range ids {
-		if id := strings.TrimSuffix(ids[i], groupdir.EndedMark); s.checkNotStopped(id) != nil { // another broker has continued it
+		if id := strings.TrimSuffix(ids[i], groupdir.EndedMark); isCopy || s.checkNotStopped(id) != nil { // or another broker has continued it
 			ids[i] = id
 		}
 	}
@@ -215,11 +241,14 @@ func (s *Shipper) groups() int {
 
 // lineWriter is a shipper's work on one line.
 type lineWriter struct {
-	// Immutable once open has succeeded.
+	// Immutable once the goroutines have started.
 	*Shipper
-	line  offsite.Line
-	group *offsite.Group
-	moved chan struct{} // capacity 1; the bucket has another chunk
+	line    offsite.Line
+	group   *offsite.Group
+	moved   chan struct{} // capacity 1; the bucket has another chunk
+	markDue chan struct{} // capacity 1; the bucket has another chunk or base, which the mark may have to cover
+	steady  semaphore     // held during a check, and while the newest base changes
+	cancel  context.CancelCauseFunc
 
 	awaited atomic.Uint64 // the record for which a base waits, until the next attempt to upload it
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-func TestRecordsArriveWithinTenSecondsAndIdleBrokerSendsNothing(t *testing.T) {
+func TestRecordsArriveWithinTenSecondsAndIdleBrokerOnlyChecks(t *testing.T) {
 	for _, level := range []wal.Level{wal.SyncDisk, wal.SyncOS} {
 		t.Run(level.String(), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, n *node) {
@@ -28,9 +28,10 @@ func TestRecordsArriveWithinTenSecondsAndIdleBrokerSendsNothing(t *testing.T) {
 					if log := n.broker.Log(); log.Durable() < log.Last() {
 						t.Error("an unsynced record was uploaded")
 					}
-					before := n.bucket.puts.Load() + n.bucket.lists.Load()
-					if pass(time.Minute); n.bucket.puts.Load()+n.bucket.lists.Load() != before {
-						t.Error("an idle broker sends requests")
+					puts, reads := n.bucket.puts.Load(), n.bucket.lists.Load()+n.bucket.gets.Load()
+					pass(time.Minute)
+					if puts, reads = n.bucket.puts.Load()-puts, n.bucket.lists.Load()+n.bucket.gets.Load()-reads; puts > 0 || reads > 18 {
+						t.Errorf("an idle broker has sent %d puts and %d other requests in a minute", puts, reads)
 					}
 				}
 			})
@@ -116,25 +117,31 @@ func TestOnlyLinesThatThisBrokerHasEndedExpire(t *testing.T) {
 		must(n.t, groupdir.EndLine(n.cfg.Data))
 		n.start()
 	}
+	// The snapshot of a whole disk cannot be told from the original.
+	snapshot := func(n *node) { must(n.t, os.Remove(filepath.Join(n.cfg.Data, "backup-origin"))) }
 	for name, c := range map[string]struct {
 		begin func(original, next *node)
 		want  string // the number of lines after each day
 	}{
-		"repaired twice": {func(_, n *node) { repair(n); repair(n) }, "[3 1]"},
+		"repaired twice":                  {func(_, n *node) { snapshot(n); repair(n); repair(n) }, "[3 1]"},
+		"clone whose original is stopped": {func(_, n *node) { repair(n) }, "[2 2]"},
 		"restored and repaired": {func(_, n *node) {
+			snapshot(n)
 			must(n.t, os.Rename(filepath.Join(n.cfg.Data, groupdir.BackupLine), filepath.Join(n.cfg.Data, groupdir.BackupParent)))
 			n.start()
 			repair(n)
 		}, "[3 2]"},
-		"clone whose original goes on": {func(o, n *node) { repair(n); n.stop(); pass(time.Hour); o.start() }, "[2 2]"},
+		"clone whose original goes on": {func(o, n *node) { snapshot(n); repair(n); n.stop(); pass(time.Hour); o.start() }, "[2 2]"},
 		"clone whose original is idle": {func(o, n *node) {
+			snapshot(n)
+			o.keep, n.keep = 6*time.Minute, 6*time.Minute
 			o.start()
-			pass(time.Hour)
+			pass(time.Minute)
 			repair(n)
-			pass(37 * time.Hour)
+			pass(7 * time.Minute)
 			n.start() // a start deletes expired lines
 		}, "[2 2]"},
-		"clone that was noticed": {func(o, n *node) { o.start(); n.start(); repair(n) }, "[2 2]"},
+		"clone that was noticed": {func(o, n *node) { snapshot(n); o.start(); n.start(); repair(n) }, "[2 2]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, original *node) {
@@ -279,11 +286,11 @@ func TestAdviceMendsADamagedPart(t *testing.T) {
 		part := filepath.Join(n.bucket.String(), n.Status().Line, "0/files", sealed.Parts[0])
 		must(t, os.Truncate(part, 40))
 		report, err := n.group().Verify(t.Context(), nil)
-		if must(t, err); !strings.Contains(fmt.Sprint(report.Faults), "delete this object and restart") {
+		if must(t, err); !strings.Contains(fmt.Sprint(report.Faults), "delete this object") {
 			t.Errorf("no advice in %v", report.Faults)
 		}
 		must(t, os.Remove(part))
-		n.start()
+		pass(15 * time.Second)
 		n.wantComplete(1)
 	})
 }

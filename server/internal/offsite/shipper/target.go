@@ -39,6 +39,24 @@ func NewTarget(b bucket.Bucket, keys offsite.Keys, keep time.Duration) *Target {
 	}
 }
 
+// View is what one node finds at the backup's location. The nodes of a cluster compare theirs.
+type View struct {
+	Configured bool      `json:"configured"`       // the node has a continuous backup
+	Created    time.Time `json:"created,omitzero"` // of the line there; zero if it is missing
+}
+
+// View looks up a line. The target is nil on a node without a continuous backup.
+func (t *Target) View(ctx context.Context, id string) (View, error) {
+	if t == nil {
+		return View{}, nil
+	}
+	line, err := t.catalog.Line(ctx, id)
+	if errors.Is(err, bucket.ErrNotFound) {
+		err = nil
+	}
+	return View{true, line.Created}, err
+}
+
 // openLine finds or creates a line. It writes nothing if the keys do not fit, or if the location is another broker's.
 func (t *Target) openLine(ctx context.Context, line offsite.Line, ancestors func(context.Context) ([]string, error)) (offsite.Line, error) {
 	existing, err := t.catalog.Line(ctx, line.ID)
@@ -61,7 +79,10 @@ func (t *Target) openLine(ctx context.Context, line offsite.Line, ancestors func
 		return line, err
 	}
 	t.checked.Store(true)
-	return line, t.catalog.EnsureLine(ctx, line)
+	if err := t.catalog.EnsureLine(ctx, line); err != nil {
+		return line, err
+	}
+	return t.catalog.Line(ctx, line.ID) // another group may have created it first
 }
 
 // findParent returns the first ancestor that the bucket has, or "" if it has no other lines.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,14 +24,19 @@ var ErrNoReplica = errors.New("the node has no replica of the group")
 
 // Folder backs up a data folder that no broker has open.
 func Folder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
+	copyGroup := func(group int, to string) (store.Backup, error) {
+		done, err := store.BackupFolder(ctx, groupdir.Path(data, group), to, logger)
+		if groupdir.IsMember(data) { // the other nodes may have gone on
+			done = done.AsStale()
+		}
+		return done, err
+	}
 	if groups, err := groupdir.List(data); err != nil {
 		return control.Backup{}, control.Refused(err)
 	} else if len(groups) > 1 {
-		return Groups(ctx, data, to, version, groups, func(group int, to string) (store.Backup, error) {
-			return store.BackupFolder(ctx, groupdir.Path(data, group), to, logger)
-		})
+		return Groups(ctx, data, to, version, groups, copyGroup)
 	}
-	done, err := store.BackupFolder(ctx, data, to, logger)
+	done, err := copyGroup(0, to)
 	return Result(done, version, err)
 }
 
@@ -39,7 +45,11 @@ func Result(b store.Backup, version string, err error) (control.Backup, error) {
 	if err != nil {
 		return control.Backup{}, MarkRefused(err)
 	}
-	return control.Backup{Version: version, First: uint64(b.First), Last: uint64(b.Last), Mark: uint64(b.Mark), Time: b.Time}, nil
+	done := control.Backup{Version: version, First: uint64(b.First), Last: uint64(b.Last), Mark: uint64(b.Mark), Time: b.Time}
+	if b.Stale {
+		done.Leaderless = "0"
+	}
+	return done, nil
 }
 
 // MarkRefused makes the error of a copy that did not start match control.ErrRefused.
@@ -53,22 +63,27 @@ func MarkRefused(err error) error {
 // EachGroup copies several groups, and leaves out those above 0 for which copyGroup fails. Group 0 comes last: a restored
 // group deletes the virtual hosts that the directory lacks, so the directory must not be the older copy.
 func EachGroup(ctx context.Context, version string, groups []int, copyGroup func(group int) (store.Backup, error)) (done control.Backup, err error) {
-	start := time.Now()
-	var problems []string
-	for _, group := range groups[1:] {
-		if _, err := copyGroup(group); err != nil {
+	oldest := time.Now()
+	var problems, stale []string
+	var b store.Backup
+	for _, group := range append(slices.Clone(groups[1:]), 0) {
+		b, err = copyGroup(group)
+		switch {
+		case err != nil && group == 0:
+			return done, fmt.Errorf("group 0: %w", err)
+		case ctx.Err() != nil:
+			return done, ctx.Err()
+		case err != nil:
 			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
+		case b.Stale:
+			if stale = append(stale, strconv.Itoa(group)); b.Time.Before(oldest) {
+				oldest = b.Time
+			}
 		}
-		if err := ctx.Err(); err != nil {
-			return done, err
-		}
-	}
-	b, err := copyGroup(0)
-	if err != nil {
-		return done, fmt.Errorf("group 0: %w", err)
 	}
 	done, err = Result(b, version, nil)
-	done.Time, done.Groups, done.Problems = start, slices.Max(groups)+1, strings.Join(problems, "; ")
+	done.Time, done.Groups = oldest, slices.Max(groups)+1
+	done.Problems, done.Leaderless = strings.Join(problems, "; "), strings.Join(stale, ", ")
 	return done, err
 }
 

@@ -41,6 +41,7 @@ export interface Backup {
   oldest_unsent_age_seconds?: number;
   newest_base_age_seconds?: number;
   problem?: string;
+  unverified?: boolean;
   gap: boolean;
   stopped: boolean;
 }

@@ -110,7 +110,9 @@ function backupState(backup: Backup): string {
   if (backup.gap) return 'has a gap';
   if (backup.newest_base_age_seconds === undefined) return backup.problem ? 'failing' : 'no base backup yet';
   const unsent = backup.oldest_unsent_age_seconds;
-  return unsent === undefined ? 'up to date' : `${duration(unsent)} behind`;
+  if (unsent !== undefined) return `${duration(unsent)} behind`;
+  if (backup.problem) return 'failing';
+  return backup.unverified ? 'not verified' : 'up to date';
 }
 
 function BackupTile({ of }: { of: Backup }) {

@@ -1,0 +1,231 @@
+package shipper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/offsite"
+)
+
+const (
+	// checkInterval is the time between two checks. One takes three requests.
+	checkInterval = 10 * time.Second
+	// pageObjects is the size of one reply to a listing. A backup of n pages is listed whole only in every nth interval; the checks in
+	// between cover the line and the newest chunks. So the requests do not grow with the backup.
+	pageObjects = 1000
+	// checkTimeout is how long a check may take before the backup counts as failing.
+	checkTimeout = time.Minute
+	// askTimeout is how long Check waits, and askPause the least time between two checks.
+	askTimeout = 2 * time.Second
+	askPause   = 100 * time.Millisecond
+
+	// markChunks is the number of chunks after which the mark is replaced. The next leader reads those that the mark lacks.
+	markChunks = 16
+	// groupMarkInterval is the time between two marks of an idle group that has siblings. By them, a restore tells it from a lagging one.
+	groupMarkInterval = 30 * time.Second
+)
+
+var (
+	errReopen   = errors.New("the line must be opened again")
+	errSplit    = errors.New("all nodes need the same --backup-to, and a folder must be mounted on each")
+	errNoAnswer = fmt.Errorf("the target has not answered for %v", checkTimeout)
+)
+
+// Check compares the backup with the target if the status would say that it is up to date. If the target is slow, Check returns after
+// 2 s, and the status says that the backup is unverified.
+func (s *Shipper) Check(ctx context.Context) {
+	status := s.Status()
+	if !status.UpToDate() {
+		return
+	}
+	done, timeout := make(chan struct{}), time.After(askTimeout)
+	for asks := s.asks; ; {
+		select {
+		case asks <- done:
+			asks = nil
+			continue
+		case <-timeout:
+			s.progress.update(func(at *position) { at.slow = true })
+		case <-done:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+// reopenAfter starts over if a check has found the bucket changed. It returns err.
+func (w *lineWriter) reopenAfter(err error) error {
+	if !errors.Is(err, offsite.ErrLost) && !errors.Is(err, offsite.ErrChanged) {
+		return err
+	}
+	if !w.store.Term().Leased() { // a later leader may have made the change, and the repair is its job
+		return context.Canceled
+	}
+	if errors.Is(err, offsite.ErrLost) {
+		w.progress.noteLoss(err)
+	}
+	w.cancel(errReopen)
+	w.progress.update(func(at *position) { at.base, at.checked = offsite.Inventory{}, time.Time{} }) // at once, because an upload may hang
+	return err
+}
+
+// checker watches the bucket while a line is open, and writes its marks. One goroutine owns it.
+type checker struct {
+	*lineWriter
+	listed time.Time   // when all objects were last listed
+	seen   segment.LSN // the last record of the chunks that were listed since
+
+	marker                 *offsite.Marker
+	marked                 time.Time   // when the last mark was written
+	markedBase, markedLast segment.LSN // the newest base and the last uploaded record at that time
+}
+
+func newChecker(w *lineWriter) *checker { return &checker{lineWriter: w, marker: w.group.NewMarker()} }
+
+func (c *checker) run(ctx context.Context) {
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	for {
+		var asked []chan struct{}
+		select {
+		case <-tick.C:
+		case done := <-c.asks:
+			asked = append(asked, done)
+		case <-c.markDue:
+			if at := c.progress.get(); at.problems[checkTask] == "" || at.split { // otherwise the outage seems to be over
+				_ = c.renewMark(ctx) // the next check tries again, and reports a failure
+				continue
+			}
+		case <-c.finishing:
+			return
+		case <-ctx.Done():
+			return
+		}
+		for waiting := true; waiting; {
+			select {
+			case done := <-c.asks:
+				asked = append(asked, done)
+			default:
+				waiting = false
+			}
+		}
+		c.checkAndReport(ctx)
+		for _, done := range asked {
+			close(done)
+		}
+		chans.Sleep(ctx, askPause)
+	}
+}
+
+func (c *checker) checkAndReport(ctx context.Context) {
+	began := time.Now()
+	// The check is not cancelled: a large listing may take longer, and a call to a hung file system cannot be interrupted.
+	hung := time.AfterFunc(checkTimeout, func() { c.progress.report(checkTask, errNoAnswer) })
+	err := c.check(ctx)
+	if err == nil {
+		err = c.checkViews(ctx)
+	}
+	if err == nil {
+		err = c.renewMark(ctx)
+	}
+	if hung.Stop(); ctx.Err() != nil {
+		return
+	}
+	if errors.Is(err, context.Canceled) { // the term is about to end
+		c.progress.update(func(at *position) { at.slow = true })
+		return
+	}
+	c.progress.report(checkTask, err)
+	c.progress.update(func(at *position) {
+		if at.slow, at.split = false, errors.Is(err, errSplit); err == nil {
+			at.checked = began
+		}
+	})
+}
+
+// check compares the position with the bucket.
+func (c *checker) check(ctx context.Context) error {
+	if err := c.steady.acquire(ctx); err != nil {
+		return err
+	}
+	defer c.steady.release()
+	at := c.progress.get()
+	pages := (at.base.Objects() + len(at.chain)) / pageObjects
+	whole := pages == 0 || time.Since(c.listed) >= time.Duration(pages+1)*checkInterval
+	chain := at.chain
+	if !whole {
+		chain = chain.After(max(c.seen, 1) - 1)
+	}
+	if err := c.target.catalog.CheckLine(ctx, c.line); err != nil {
+		return c.reopenAfter(err)
+	}
+	newest, err := c.group.CheckChain(ctx, chain, at.uploaded)
+	if err == nil && newest > c.store.Log.Last() {
+		err = fmt.Errorf("%w: record %d", offsite.ErrChanged, newest)
+	}
+	if err == nil && whole && at.restorable() {
+		// A gap that this shipper has marked during the listing is no change.
+		if err = c.group.CheckBase(ctx, at.base); !c.progress.get().restorable() && errors.Is(err, offsite.ErrChanged) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return c.reopenAfter(err)
+	}
+	if c.seen = at.uploaded; whole {
+		c.listed = time.Now()
+	}
+	return nil
+}
+
+// checkViews checks on behalf of all groups that their leaders share one target. Otherwise each group's backup is complete, but in a
+// place that lacks the others.
+func (c *checker) checkViews(ctx context.Context) error {
+	if c.cfg.Group != 0 || c.groups() == 1 {
+		return nil
+	}
+	views := c.cfg.Cluster.Views(ctx, c.line.ID)
+	for _, node := range slices.Sorted(maps.Keys(views)) {
+		switch view := views[node]; {
+		case !view.Configured:
+			return fmt.Errorf("node %s leads a group, and runs without a backup: %w", node, errSplit)
+		case !view.Created.Equal(c.line.Created):
+			changed := c.reopenAfter(c.target.catalog.CheckLine(ctx, c.line)) // it may have happened to all nodes just now
+			return cmp.Or(changed, fmt.Errorf("node %s leads a group, and finds another backup at this location: %w", node, errSplit))
+		}
+	}
+	return nil
+}
+
+// renewMark replaces the mark if it is outdated. Without a recent mark, a repaired clone of the data folder would take an idle broker's
+// line for its own former one, and delete it after the retention period.
+func (c *checker) renewMark(ctx context.Context) error {
+	now, at := time.Now(), c.progress.get()
+	if !at.restorable() || c.superseded() || !c.store.Term().Leased() {
+		return nil
+	}
+	interval := max(c.target.keep/3, time.Minute)
+	if c.groups() > 1 {
+		interval = groupMarkInterval
+	}
+	sameBase := c.markedBase == at.base.Last
+	if sameBase && now.Sub(c.marked) < interval && len(at.chain.Between(c.markedLast+1, at.uploaded)) < markChunks {
+		return nil
+	}
+	mark := at.chain.Mark(at.uploaded)
+	if c.store.Term().Safe() <= at.uploaded {
+		mark.Complete = now.UTC()
+	}
+	written, err := c.marker.Put(ctx, now, mark)
+	if written {
+		c.marked, c.markedBase, c.markedLast = now, at.base.Last, at.uploaded
+	}
+	return err
+}

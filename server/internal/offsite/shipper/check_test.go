@@ -1,0 +1,244 @@
+package shipper_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+)
+
+// objects returns the paths of the files that match a pattern below the line's folder.
+func (n *node) objects(pattern string) []string {
+	n.t.Helper()
+	paths, _ := filepath.Glob(filepath.Join(n.bucket.String(), "*", pattern))
+	if len(paths) == 0 {
+		n.t.Fatalf("no object matches %s", pattern)
+	}
+	return paths
+}
+
+// writeChunks logs records, and waits until each is a chunk of its own.
+func (n *node) writeChunks(count int) {
+	n.t.Helper()
+	for range count {
+		must(n.t, n.write(1))
+		pass(6 * time.Second)
+	}
+}
+
+// snapshot copies the target, and returns a function that puts the copy in its place.
+func (n *node) snapshot() (revert func()) {
+	root, saved := n.bucket.String(), n.t.TempDir()
+	must(n.t, os.CopyFS(saved, os.DirFS(root)))
+	return func() {
+		must(n.t, os.RemoveAll(root))
+		must(n.t, os.Rename(saved, root))
+	}
+}
+
+// upToDate asks as an operator does.
+func (n *node) upToDate() bool {
+	n.Check(n.t.Context())
+	status := n.Status()
+	return status.UpToDate()
+}
+
+func (n *node) wantRepaired() {
+	n.t.Helper()
+	if s := n.Status(); !s.UpToDate() || s.Lost.IsZero() {
+		n.t.Fatalf("the status is %+v, want a repaired loss", s)
+	}
+	n.wantRestorable()
+}
+
+// A mishap prepares a change of the target, and returns the function that makes it. Four chunks are written in between.
+type mishap func(*node) (strike func())
+
+// ofObject returns a mishap of the nth object that matches a pattern, counted from the end.
+func ofObject(pattern string, nth int, harm func(path string) error) mishap {
+	return func(n *node) func() {
+		return func() {
+			paths := n.objects(pattern)
+			must(n.t, harm(paths[len(paths)-nth]))
+		}
+	}
+}
+
+func truncate(path string) error { return os.Truncate(path, 30) }
+
+var mishaps = map[string]mishap{
+	"emptied":               ofObject("", 1, os.RemoveAll),
+	"rolled back":           (*node).snapshot,
+	"no description":        ofObject("line", 1, os.RemoveAll),
+	"no chunks":             ofObject("0/log", 1, os.RemoveAll),
+	"last chunk deleted":    ofObject("0/log/*", 1, os.Remove),
+	"last chunk truncated":  ofObject("0/log/*", 1, truncate),
+	"inner chunk deleted":   ofObject("0/log/*", 3, os.Remove),
+	"inner chunk truncated": ofObject("0/log/*", 3, truncate),
+	"base deleted":          ofObject("0/bases/*", 1, os.Remove),
+	"base truncated":        ofObject("0/bases/*", 1, truncate),
+	"part deleted":          ofObject("0/files/*", 1, os.Remove),
+	"part truncated":        ofObject("0/files/*", 1, truncate),
+}
+
+func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
+	for name, prepare := range mishaps {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, n *node) {
+				n.start()
+				strike := prepare(n)
+				n.writeChunks(4)
+				strike()
+				pass(15 * time.Second) // the log is idle, and nobody asks
+				if n.wantRepaired(); n.errors.Load() != 1 {
+					t.Errorf("%d errors were logged, want 1", n.errors.Load())
+				}
+
+				t.Log("the same while records are logged")
+				strike = prepare(n)
+				n.writeChunks(4)
+				strike()
+				n.writeChunks(3)
+				n.wantRepaired()
+
+				t.Log("the same between two terms")
+				strike = prepare(n)
+				n.writeChunks(4)
+				n.stop()
+				strike()
+				if n.start(); !n.upToDate() {
+					t.Fatalf("the status is %+v", n.Status())
+				}
+				n.wantRestorable()
+			})
+		})
+	}
+}
+
+func TestStatusIsNeverUpToDateAfterALoss(t *testing.T) {
+	for name, prepare := range mishaps {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T, n *node) {
+				n.start()
+				strike := prepare(n)
+				n.writeChunks(4)
+				n.bucket.readOnly.Store(true)
+				if strike(); n.upToDate() {
+					t.Fatal("the first answer after the loss is up to date")
+				}
+				if pass(time.Minute); n.upToDate() || n.Status().Problem == "" {
+					t.Fatalf("without a repair, the status is %+v", n.Status())
+				}
+				n.bucket.readOnly.Store(false)
+				pass(time.Minute)
+				n.wantRepaired()
+			})
+		})
+	}
+}
+
+func TestIdleLogGetsANewBaseUnderTheSameName(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		for _, part := range n.objects("0/files/*") {
+			must(t, os.Remove(part))
+		}
+		pass(15 * time.Second)
+		n.wantRepaired()
+		n.wantComplete(1)
+	})
+}
+
+func TestDiskThatIsMountedLateGetsWhatItLacks(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.writeChunks(2)
+		n.stop()
+		mount := n.snapshot()
+		must(t, os.RemoveAll(n.bucket.String()))
+		n.start()
+		n.wantRepaired()
+		n.writeChunks(2)
+		mount()
+		n.writeChunks(3)
+		n.wantRepaired()
+		if report, err := n.group().Verify(t.Context(), nil); err != nil || len(report.Faults) > 0 {
+			t.Errorf("got %+v, %v", report, err)
+		}
+	})
+}
+
+func TestMarkSparesTheNextTermFromReadingChunks(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.writeChunks(70)
+		n.stop()
+		before := n.bucket.gets.Load()
+		if n.start(); len(n.bases()) != 1 || n.bucket.gets.Load()-before > 25 || len(n.objects("0/alive/*")) != 1 {
+			t.Errorf("%d bases, %d downloads and the marks %q", len(n.bases()), n.bucket.gets.Load()-before, n.objects("0/alive/*"))
+		}
+		n.stop()
+		must(t, os.Remove(n.objects("0/log/*")[5]))
+		n.start()
+		n.wantRepaired()
+	})
+}
+
+func TestSwapForAnotherBrokersTargetRaisesAnAlarm(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, other *node) {
+		other.start()
+		other.stop()
+		swap := other.snapshot()
+		must(t, os.RemoveAll(other.bucket.String()))
+		n := newNode(t, other.bucket)
+		n.start()
+		swap()
+		pass(15 * time.Second)
+		if n.wantProblem("another broker"); !n.Status().NewestBase.IsZero() {
+			t.Errorf("the status is %+v", n.Status())
+		}
+	})
+}
+
+func TestIdleBrokerNoticesThatItsCloneWritesToTheLine(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		clone := newNode(t, n.bucket)
+		for _, name := range []string{"log", "index"} {
+			must(t, os.CopyFS(filepath.Join(clone.cfg.Data, name), os.DirFS(filepath.Join(n.cfg.Data, name))))
+		}
+		_, err := groupdir.OwnLine(clone.cfg.Data, n.Status().Line)
+		must(t, err)
+		clone.start()
+		if pass(15 * time.Second); !n.Status().Stopped {
+			t.Errorf("the status is %+v", n.Status())
+		}
+	})
+}
+
+func TestUnreachableTargetIsNotUpToDate(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.start()
+		n.bucket.stallsLists.Store(true)
+		if began := time.Now(); n.upToDate() || time.Since(began) > 2*time.Second {
+			t.Errorf("after %v, the status is %+v", time.Since(began), n.Status())
+		}
+		if pass(2 * time.Minute); n.Status().Problem == "" {
+			t.Errorf("a hanging target has the status %+v", n.Status())
+		}
+		n.bucket.stallsLists.Store(false)
+		n.bucket.down.Store(true)
+		if pass(15 * time.Second); n.Status().Problem != errDown.Error() {
+			t.Errorf("a failing target has the status %+v", n.Status())
+		}
+		n.bucket.down.Store(false)
+		if pass(15 * time.Second); !n.upToDate() || !n.Status().Lost.IsZero() || len(n.bases()) != 1 {
+			t.Errorf("after the outage, the status is %+v", n.Status())
+		}
+		if must(t, n.write(1)); n.upToDate() {
+			t.Error("a record that was just logged counts as uploaded")
+		}
+	})
+}
