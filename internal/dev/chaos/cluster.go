@@ -37,6 +37,9 @@ type cluster struct {
 	nameServer    *nameServer    // nil without the feature names
 	ports         proc.Ports     // only on loopback
 	store         *seaweed.Store // nil without -backup
+	disks         backupDisks    // only with -backup-folder
+	backupTo      string         // the location of the continuous backup, or ""
+	backupEnv     []string       // the variables that lead there
 	has           feature
 }
 
@@ -51,8 +54,10 @@ const (
 	names   // the nodes find each other through DNS
 	tracing // strace can attach to a node
 	severalGroups
-	spareNodes // more nodes than a group has voters
-	backups    // the nodes send a continuous backup
+	spareNodes   // more nodes than a group has voters
+	mounts       // no other process sees our mounts
+	backups      // the nodes send a continuous backup to a store
+	backupFolder // or to a folder
 )
 
 // setUp prepares the nodes, and starts none. isolated says that the process has new namespaces. The caller calls close, also after an error.
@@ -108,6 +113,7 @@ func (c *cluster) setUpNamespaces() (err error) {
 	// Our mounts must not appear elsewhere: a copy in another namespace would keep a disk from being mounted afresh, and the machine must
 	// keep its resolv.conf.
 	if err = syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_SLAVE, ""); err == nil {
+		c.has |= mounts
 		c.nameServer, err = c.network.newNameServer(c.work)
 	} else if !errors.Is(err, syscall.EINVAL) {
 		return fmt.Errorf("separate the mounts: %w", err)
@@ -177,7 +183,7 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 }
 
 func (c *cluster) close() error {
-	err := c.halt(syscall.SIGKILL)
+	err := errors.Join(c.halt(syscall.SIGKILL), c.disks.unmount())
 	c.ports.Release()
 	if c.store != nil {
 		c.store.Close()

@@ -36,8 +36,12 @@
 //   - At the end: package conservation accounts for every message. Leaders are spread evenly, no node keeps the log of a replica that has
 //     moved away, and `millrace log verify` passes on every replica.
 //
-// `make backups` adds -backup: the nodes send a continuous backup to a store of package seaweed, whose outages join the faults. At the end
-// all data folders are deleted. The backup must then pass `millrace restore --verify`, and restore each group with the digest that it had.
+// `make backups` runs it with a continuous backup. With -backup that goes to a store of package seaweed, whose outages join the faults.
+// With -backup-folder it goes to a folder, which is emptied, swapped and unmounted. After each round the publishers pause until
+// `millrace status` says "up to date", and a restore must then have every record. At the end all data folders are deleted, and the backup
+// must restore each group with the digest that it had. That in the store must also pass `millrace restore --verify`.
+//
+//	make chaos CHAOS=2m ARGS="-backup-folder -fault target"
 //
 // `make chaos-control` tests the checks. It builds a broker that confirms after the leader's own sync, and succeeds only if that broker is
 // caught. This change and the shifted clock are a build overlay, in build.go; the ordinary binary has neither.

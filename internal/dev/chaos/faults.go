@@ -227,6 +227,14 @@ var faults = []fault{
 		r.outlast()
 	}},
 
+	{name: "target emptied", needs: backupFolder, inject: func(r *run, n roles) {
+		r.changeTarget(n, "empty the target", r.disks.empty)
+	}},
+	{name: "target swapped", needs: backupFolder | mounts, inject: func(r *run, n roles) {
+		r.changeTarget(n, "swap the target for a new disk", r.disks.insert)
+	}},
+	{name: "target unmounted, mounted late", needs: backupFolder | mounts, inject: unmountTarget},
+
 	// A removed node stays away for one fault of another kind, so that most faults meet all nodes.
 	{name: "removal of a live node", needs: severalGroups | spareNodes, inject: func(r *run, n roles) {
 		r.keepSpareNode()

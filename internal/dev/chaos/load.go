@@ -37,6 +37,7 @@ type load struct {
 	flows   []*flow
 	backlog *flow
 	drain   atomic.Bool // the backlog's consumer is to run
+	paused  atomic.Bool // the publishers are to send nothing
 	deleted atomic.Bool // the host's deletion has begun, so its queues and sessions may be gone
 	clients sync.WaitGroup
 }
@@ -135,7 +136,12 @@ func (l *load) reconnect(ctx context.Context, name string, address func(*node) s
 }
 
 // burst returns how many messages a publisher sends in this tick.
-func (l *load) burst() int { return int(l.perTick + rand.Float64()) }
+func (l *load) burst() int {
+	if l.paused.Load() {
+		return 0
+	}
+	return int(l.perTick + rand.Float64())
+}
 
 // check ends the run if err is a violation.
 func (l *load) check(err error) {

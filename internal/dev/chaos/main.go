@@ -24,12 +24,12 @@ const workVariable = "CHAOS_WORK"
 
 // options are the flags.
 type options struct {
-	duration, timeout   time.Duration
-	seed                uint64
-	rate, nodes, groups int
-	binary, keep, fault string
-	loopback, control   bool
-	backup              bool
+	duration, timeout    time.Duration
+	seed                 uint64
+	rate, nodes, groups  int
+	binary, keep, fault  string
+	loopback, control    bool
+	backup, backupFolder bool
 }
 
 // shapes returns the options of each cluster that the command runs.
@@ -69,7 +69,9 @@ func main() {
 	flag.BoolVar(&o.loopback, "loopback", false, "use no namespaces and no disks, like a user who is not root")
 	flag.BoolVar(&o.control, "control", false, "build a broker that confirms before a majority has synced, and succeed only if it is caught")
 	flag.BoolVar(&o.backup, "backup", false, "back up to SeaweedFS, which fails at times; at the end, restore and compare digests")
+	flag.BoolVar(&o.backupFolder, "backup-folder", false, "like -backup, but to a folder, which is emptied, swapped and unmounted")
 	flag.Parse()
+	o.backup = o.backup || o.backupFolder
 	if flag.NArg() > 0 || o.rate < 1 || o.duration <= 0 || o.timeout <= 0 || o.control && o.binary != "" {
 		fmt.Fprintln(os.Stderr, "chaos: rate and times are above 0, -control builds its own binary, and there are no arguments")
 		os.Exit(2)

@@ -58,7 +58,7 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 	}
 
 	if o.backup {
-		if err := r.setUpBackup(r.ctx); err != nil {
+		if err := r.setUpBackup(r.ctx, o.backupFolder); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,9 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 // repeat returns the flags that repeat a run's faults.
 func (o options) repeat() string {
 	flags := fmt.Sprintf("-nodes %d -groups %d -seed %d", o.nodes, o.groups, o.seed)
-	if o.backup {
+	if o.backupFolder {
+		flags += " -backup-folder"
+	} else if o.backup {
 		flags += " -backup"
 	}
 	return flags
@@ -101,12 +103,14 @@ func chooseFaults(o options, has feature) (chosen []fault, skipped []string, err
 	if o.nodes > voters {
 		shape |= spareNodes
 	}
-	if o.backup {
+	if o.backupFolder {
+		shape |= backupFolder
+	} else if o.backup {
 		shape |= backups
 	}
 	for _, f := range faults {
 		switch {
-		case f.needs&(severalGroups|spareNodes|backups)&^shape != 0:
+		case f.needs&(severalGroups|spareNodes|backups|backupFolder)&^shape != 0:
 		case !pattern.MatchString(f.name) || o.control && o.fault == "" && !f.control:
 		case f.needs&^(has|shape) != 0:
 			skipped = append(skipped, f.name)
@@ -132,7 +136,7 @@ func (r *run) play(chosen []fault) {
 			deck = slices.Clone(chosen)
 			order.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 			if r.rounds == 0 { // even a short run must see nodes leave and join, and the bucket fail
-				const first = severalGroups | backups
+				const first = severalGroups | backups | backupFolder
 				slices.SortStableFunc(deck, func(a, b fault) int { return cmp.Compare(b.needs&first, a.needs&first) })
 			}
 		}
@@ -192,6 +196,9 @@ func (r *run) round(f fault) {
 	}
 	r.awaitHealthy()
 	r.checkFlows(r.rand.IntN(10) == 0)
+	if r.backup && f.needs&backupFolder == 0 { // those faults have just checked it
+		r.checkBackup()
+	}
 	r.awaitHealthy()
 	r.do(func() error { return r.compareLogs(false) })
 	for _, n := range r.members {

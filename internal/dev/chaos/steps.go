@@ -243,9 +243,7 @@ func (r *run) heal() {
 	if r.firewall != nil {
 		r.do(r.firewall.heal)
 	}
-	if r.store != nil {
-		r.store.SetOutage(seaweed.None)
-	}
+	r.setOutage(seaweed.None)
 	if r.nameServer != nil {
 		r.nameServer.mode.Store(dnsWorks)
 	}
