@@ -167,7 +167,6 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	q.agenda.schedule(q)
 	q.wake()
-	q.horizon.openIfEmpty()
 	return nil
 }
 

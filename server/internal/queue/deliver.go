@@ -46,6 +46,7 @@ func (q *Queue) deliver(now int64) {
 	if q.finishDrains(waits); q.demand != nil {
 		q.demand.setServed(!waits)
 	}
+	q.horizon.watch(now)
 	q.agenda.setTimer(q)
 }
 
@@ -69,6 +70,9 @@ func (q *Queue) handOut(now int64) (waits bool) {
 		} else if q.unsynced {
 			reserved = q.agenda.syncing.synced + 1
 		}
+	}
+	if waits && q.horizon.holdsBack() {
+		reserved = 0
 	}
 	if q.measuring {
 		reserved = min(reserved, q.oldestUnmeasured())
@@ -107,7 +111,9 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 				q.stalled = true
 				return false
 			}
-			l, e, err = q.next(l, expiry)
+			if l, e, err = q.next(l, expiry); err == ErrBehindHorizon {
+				q.consumers.setTurn(c)
+			}
 		}
 		if l == nil {
 			return err == ErrBusy || q.waitsForLog(err)
@@ -150,6 +156,10 @@ func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 			return nil, e, l.Err()
 		}
 		if e.Returns == 0 && e.Deadline == 0 || !q.diesAtItsTurn(l, &e, now) {
+			if !q.horizon.covers(l, e.LSN) {
+				q.makeReady(l.entry(&e), false)
+				return nil, index.Entry{}, ErrBehindHorizon
+			}
 			return l, e, nil
 		}
 		if !q.spendBudget() {
@@ -178,7 +188,7 @@ func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
 	return true
 }
 
-// front returns the lane of the next message, or nil if no message may be delivered now.
+// front returns the lane of the next message, or nil if there is none or it waits for its sync. The horizon may not cover it yet.
 func (q *Queue) front() (*lane, error) {
 	if q.waits.inUse() {
 		q.waits.admitDue()
@@ -186,14 +196,10 @@ func (q *Queue) front() (*lane, error) {
 	if q.rules.AfterSync {
 		return q.frontSynced()
 	}
-	l := q.lanes.first()
-	if l != nil && !q.horizon.coversNext(l) {
-		return nil, ErrBehindHorizon
-	}
-	return l, nil
+	return q.lanes.first(), nil
 }
 
-// mayHandOut makes the checks of front for a message that need not be the first of its lane.
+// mayHandOut checks the sync and the horizon for a message that need not be the first of its lane.
 func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 	if q.rules.AfterSync && lsn > q.agenda.syncing.synced {
 		q.awaitSync(lsn)
@@ -225,6 +231,7 @@ func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, no
 	} else {
 		l.reached = max(l.reached, e.LSN)
 	}
+	q.horizon.count(c)
 	d := Delivery{
 		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotated.get(e.LSN),
 		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
@@ -240,10 +247,11 @@ func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, no
 	return d
 }
 
-// peekInTurn returns the next message of the lane that front has returned, for a consumer without a selector.
+// peekInTurn returns the next message of the lane that front has returned, for a consumer without a selector. The caller checks the
+// horizon.
 func (q *Queue) peekInTurn(l *lane) (index.Entry, bool) {
 	if l.due != nil {
-		if e, state := l.firstInTurn(false); state == index.StateReady && q.mayHandOut(l, e.LSN) == nil {
+		if e, state := l.firstInTurn(false); state == index.StateReady && q.mayHandOut(l, e.LSN) != ErrNotSynced {
 			return e, true
 		}
 	}

@@ -37,7 +37,7 @@
 //	grace.go          expiry and limits while a consumer waits for the broker
 //	retime.go         deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet
-//	horizon.go        the redelivered flag after a crash: Queue.Horizon
+//	horizon*.go       the redelivered flag after a crash: Queue.Horizon
 //	restores.go       undo and backfill: Queue.Restores
 //	stats*.go         counters and samples: Queue.Stats
 //

@@ -28,6 +28,7 @@ type fixture struct {
 	settled map[segment.QueueID][]segment.Range
 	told    map[segment.QueueID][]string // returns too, with who had the entries
 	started []string
+	open    map[*queue.Queue]bool // see durable
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -44,6 +45,7 @@ func newFixture(t testing.TB) *fixture {
 	return &fixture{
 		TB: t, store: store, agenda: &queue.Agenda{}, now: 1_000_000,
 		journal: map[segment.QueueID][]string{}, settled: map[segment.QueueID][]segment.Range{}, told: map[segment.QueueID][]string{},
+		open: map[*queue.Queue]bool{},
 	}
 }
 
@@ -63,10 +65,11 @@ func (f *fixture) queue(d queue.Declaration) *queue.Queue {
 	return q
 }
 
-// durable makes a durable queue whose horizon is open, as that of one that has been consumed from.
+// durable makes a durable queue whose horizon stays open, so that no delivery waits for the journal.
 func (f *fixture) durable() *queue.Queue {
 	q := f.queue(queue.Declaration{Durable: true})
 	q.Horizon().Raise(openHorizon)
+	f.open[q] = true
 	return q
 }
 
@@ -133,7 +136,9 @@ func (f *fixture) write() {
 				f.settled[q.ID] = append(f.settled[q.ID], r)
 			}
 		})
-		if to, ok := q.Horizon().Next(); ok {
+		if to, ok := q.Horizon().Next(); ok && f.open[q] {
+			raises = append(raises, raise{q, openHorizon})
+		} else if ok {
 			word := fmt.Sprintf("horizon %d", to)
 			if to == openHorizon {
 				word = "horizon open"

@@ -8,8 +8,8 @@ import (
 
 // Horizon is the part of a queue that keeps the redelivered flag correct across a crash (ACK-07). Logging each delivery would cost a record
 // per message. Instead the log has one LSN for each durable queue, and recovery marks all entries up to it as redelivered. No entry is
-// delivered before a logged horizon covers it. Near the tail the horizon is open, and in a backlog it runs horizonLead ahead. When the last
-// consumer leaves, it falls back to the last delivered message.
+// delivered before a logged horizon covers it. The horizon is open while consumers keep up. In a backlog it runs only as far ahead as they
+// are about to get, and falls back to the last delivered message when they pause or leave: see horizon_lead.go.
 //
 // Only the broker's journal writer logs horizons, so the log has them in the order of these decisions. A fall takes effect before it is
 // logged, and a rise only afterwards. The index learns of both at once, because recovery may start from a checkpoint that was taken between
@@ -24,15 +24,14 @@ type Horizon struct {
 
 	at        segment.LSN // in effect: logged, or lowered and about to be logged
 	stored    segment.LSN // in the index: at, or the target of a pending rise
-	needed    segment.LSN // the highest message that has waited for a rise
-	wantsRise bool        // deliveries wait for a rise
-	wantsFall bool        // the last consumer has left
+	needed    segment.LSN // the highest message that waits for a rise, or 0
+	reviewAt  int64       // the end of the current interval, in ms; 0 if none runs
+	sent      uint32      // deliveries in that interval: see count
+	pace      uint32      // deliveries in the interval before
+	requested bool        // the journal writer should see whether the horizon must move
+	mayFall   bool        // an interval has ended, or the last consumer has left
 	stopped   bool        // the remaining consumers get no more deliveries
 }
-
-// horizonLead is how many records the horizon runs ahead in a backlog. It bounds the false redelivered flags after a crash, and costs one
-// record each time it is used up.
-const horizonLead = 1 << 20
 
 // openHorizon covers all future messages.
 const openHorizon = ^segment.LSN(0)
@@ -101,69 +100,68 @@ func (h *Horizon) store(at segment.LSN) {
 	}
 }
 
-// openIfEmpty opens the horizon when a consumer joins an empty queue. The first message then need not wait, which its TTL may forbid
-// (TTL-04).
+// openIfEmpty opens the horizon when a consumer waits at an empty queue, so that the first message need not wait for a sync.
 func (h *Horizon) openIfEmpty() {
-	if h.q.Durable && h.at != openHorizon && h.q.lanes.first() == nil {
-		h.wantsRise, h.q.agenda.urgent = true, true
-		h.q.agenda.scheduleJournal(h.q)
+	if h.at != openHorizon && h.awaitsFirst() {
+		h.q.agenda.urgent = true
+		h.request()
 	}
 }
 
-// coversNext calls covers for the next entry of a lane, if there is one.
-func (h *Horizon) coversNext(l *lane) bool {
-	if l.horizon >= l.Last() {
-		return true
-	}
-	e, ok := l.Peek()
-	return !ok || h.covers(l, e.LSN)
+// awaitsFirst reports whether the next message to arrive is likely to be delivered at once.
+func (h *Horizon) awaitsFirst() bool {
+	q := h.q
+	return q.lanes.first() == nil && q.consumers.len() > 0 && !q.stalled && !q.paused.Load() && !h.stopped && q.stream == nil
 }
 
-// covers reports whether an entry may be delivered. If not, it requests a rise, after which the queue is dispatched again.
+// covers reports whether an entry may be delivered. If not, it requests a rise, after which the queue is dispatched again. So the caller
+// must have a consumer with room for the entry.
 func (h *Horizon) covers(l *lane, lsn segment.LSN) bool {
 	if lsn <= l.horizon {
 		return true
 	}
-	h.needed = max(h.needed, lsn)
-	h.wantsRise, h.q.agenda.urgent = true, true
-	h.q.agenda.scheduleJournal(h.q)
+	h.needed, h.q.agenda.urgent = max(h.needed, lsn), true
+	h.request()
 	return false
+}
+
+// holdsBack reports whether a delivery waits for a rise.
+func (h *Horizon) holdsBack() bool { return h.needed != 0 }
+
+func (h *Horizon) request() {
+	h.requested = true
+	h.q.agenda.scheduleJournal(h.q)
 }
 
 // Next returns the horizon to log now, if there is one. The caller must call Raise once the record is in the log.
 func (h *Horizon) Next() (segment.LSN, bool) {
-	switch {
-	case h.q.deleted || !h.q.Durable:
+	if !take(&h.requested) || h.q.deleted || !h.q.Durable {
 		return 0, false
-	case h.wantsRise:
-		h.wantsRise, h.wantsFall = false, false
-		to := h.rise()
-		h.needed = 0
-		h.store(to)
-		return to, true
-	case h.wantsFall && (h.q.consumers.len() == 0 || h.stopped):
-		h.wantsFall = false
-		h.at = h.q.lanes.reached()
-		h.stored = h.at
-		for l := range h.q.lanes.each {
-			l.horizon = l.reached
-			l.SetHorizon(l.horizon)
-		}
-		return h.at, true
 	}
-	return 0, false
+	// The horizon stays while it is between half and twice the lead ahead, so steady consumers cause few records.
+	switch lead, mayFall := h.lead(), take(&h.mayFall); {
+	case h.needed != 0: // stay above the logged horizon, because other lanes may have been served up to it
+		h.store(max(h.ahead(max(lead, h.room(), 1)), h.at+1))
+	case h.at < h.ahead((lead+1)/2):
+		h.store(h.ahead(lead))
+	case mayFall && h.at > h.ahead(2*lead):
+		h.fall(h.ahead(lead), lead == 0)
+	default:
+		return 0, false
+	}
+	h.needed = 0
+	return h.stored, true
 }
 
-// rise returns the horizon that the next delivery needs.
-func (h *Horizon) rise() segment.LSN {
-	if l := h.q.lanes.first(); l != nil {
-		// Stay above the logged horizon, because other lanes may have been served up to it.
-		e, ok := l.Peek()
-		if next := max(e.LSN, h.needed); ok && h.q.lanes.lastPushed()-next >= horizonLead {
-			return max(next+horizonLead, h.at+1)
+// fall lowers the horizon. With exactly, each lane's goes to its own last delivery.
+func (h *Horizon) fall(to segment.LSN, exactly bool) {
+	h.at, h.stored = to, to
+	for l := range h.q.lanes.each {
+		if l.horizon = min(l.horizon, to); exactly {
+			l.horizon = l.reached
 		}
+		l.SetHorizon(l.horizon)
 	}
-	return openHorizon
 }
 
 // SetLogged notes that a horizon record was appended. The caller holds the append lock.
@@ -196,21 +194,25 @@ func (h *Horizon) Raise(to segment.LSN) {
 	if h.q.deleted || to <= h.at { // it was a fall, which has taken effect
 		return
 	}
-	h.at = to
+	if h.at = to; h.needed <= to {
+		h.needed = 0
+	}
 	for l := range h.q.lanes.each {
 		l.horizon = to
 	}
 	h.store(to)
 	h.q.wake()
+	h.q.agenda.schedule(h.q) // without consumers too: the dispatch begins an interval
 }
 
 // requestFall asks the journal writer to lower the horizon to the last delivered message.
 func (h *Horizon) requestFall() {
+	h.sent, h.pace = 0, 0
 	if h.q.Durable && h.at > h.q.lanes.reached() {
-		h.wantsFall = true
-		h.q.agenda.scheduleJournal(h.q)
+		h.mayFall = true
+		h.request()
 	}
 }
 
 // stop notes that deliveries have ended for good, so the horizon may fall although consumers remain.
-func (h *Horizon) stop() { h.wantsRise, h.stopped = false, true }
+func (h *Horizon) stop() { h.needed, h.stopped = 0, true }

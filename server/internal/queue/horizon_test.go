@@ -2,7 +2,6 @@ package queue_test
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -74,22 +73,23 @@ func TestHorizonFallsWhenTheLastConsumerLeaves(t *testing.T) { // ACK-07
 	f := newFixture(t)
 	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()
 	s := queue.NewSession(1, out)
-	f.push(q, 3)
 	a := f.consume(q, queue.Consumer{Tag: "a", Session: s, Limit: 1})
 	b := f.consume(q, queue.Consumer{Tag: "b", Session: s, Limit: 1})
 	want(t, "journal", f.takeWritten(q), "horizon open")
+	f.push(q, 3)
 	a.Cancel()
 	want(t, "one of two leaves", f.takeWritten(q), "")
 	b.Cancel()
 	want(t, "the last leaves", f.takeWritten(q), "horizon 2")
 	f.push(q, 1)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
-	want(t, "the next comes", f.takeWritten(q), "horizon open")
+	want(t, "the next comes", f.takeWritten(q), "horizon 3")
 }
 
 func TestHorizonStaysWhenAConsumerComesBeforeTheFallIsWritten(t *testing.T) {
 	f := newFixture(t)
-	q, out := f.durable(), newOutlet()
+	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()
+	q.Horizon().Raise(openHorizon)
 	s := queue.NewSession(1, out)
 	a := f.consume(q, queue.Consumer{Tag: "a", Session: s})
 	a.Cancel()
@@ -103,7 +103,8 @@ func TestHorizonStaysWhenAConsumerComesBeforeTheFallIsWritten(t *testing.T) {
 
 func TestConsumerThatComesBetweenFallAndItsWritingWaits(t *testing.T) {
 	f := newFixture(t)
-	q, out := f.durable(), newOutlet()
+	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()
+	q.Horizon().Raise(openHorizon)
 	s := queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "a", Session: s}).Cancel()
 	f.push(q, 2)
@@ -124,25 +125,106 @@ func TestConsumerThatComesBetweenFallAndItsWritingWaits(t *testing.T) {
 	want(t, "after the rise is written", out.words(), "b:1 b:2")
 }
 
-func TestHorizonRunsAheadInABacklog(t *testing.T) {
+// endIntervals lets intervals of the horizon end, and writes the journal after each.
+func (f *fixture) endIntervals(intervals int) {
+	for range intervals {
+		f.now += 250
+		f.agenda.Tick(f.now)
+		f.settleDown()
+	}
+}
+
+func TestHorizonOfIdleConsumersIsExact(t *testing.T) { // ACK-07
+	for name, consume := range map[string]func(*fixture, *queue.Queue, *queue.Session){
+		"gets": func(f *fixture, q *queue.Queue, s *queue.Session) {
+			f.push(q, 300)
+			for s.Last() < 5 {
+				_, _ = f.get(q, s, false)
+				f.settleDown()
+			}
+		},
+		"a worker in a backlog": func(f *fixture, q *queue.Queue, s *queue.Session) {
+			f.push(q, 300)
+			f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 2})
+			for tag := range queue.Tag(3) {
+				f.settleDown()
+				f.settle(s, tag+1, false, queue.Acked)
+			}
+		},
+		"a worker that a burst overtakes": func(f *fixture, q *queue.Queue, s *queue.Session) {
+			f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 5})
+			f.settleDown()
+			f.push(q, 300)
+		},
+		"a paused queue": func(f *fixture, q *queue.Queue, s *queue.Session) {
+			f.consume(q, queue.Consumer{Tag: "c", Session: s})
+			f.settleDown()
+			f.push(q, 5)
+			q.Pause(true)
+			f.push(q, 295)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			q, s := f.queue(queue.Declaration{Durable: true}), queue.NewSession(1, newOutlet())
+			consume(f, q, s)
+			f.settleDown()
+			f.endIntervals(2)
+			f.push(q, 1)
+			f.endIntervals(1)
+			want(t, "deliveries", s.Last(), 5)
+			want(t, "horizon", q.Horizon().At(), 5)
+			if at, set := f.agenda.NextTime(); set {
+				t.Errorf("an idle queue has a timer at %d", at)
+			}
+		})
+	}
+}
+
+func TestHorizonNeverCoversMoreThanTheFirstPrefetch(t *testing.T) {
+	f := newFixture(t)
+	q := f.queue(queue.Declaration{Durable: true})
+	f.push(q, 300)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet()), Limit: 10})
+	f.settleDown()
+	f.endIntervals(3)
+	want(t, "journal", f.takeWritten(q), "horizon 10")
+}
+
+func TestSteadyConsumerDoesNotWaitForTheHorizon(t *testing.T) {
+	for _, perInterval := range []int{2, 50, 2000} {
+		f := newFixture(t)
+		q, s := f.queue(queue.Declaration{Durable: true}), queue.NewSession(1, newOutlet())
+		f.push(q, 30*perInterval)
+		f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
+		f.settleDown()
+		for interval := range 10 {
+			for range perInterval {
+				last := s.Last()
+				if f.settle(s, last, false, queue.Acked); s.Last() == last && interval > 0 {
+					t.Fatalf("at %d messages per interval, delivery %d waits for a sync", perInterval, last+1)
+				} else if s.Last() == last {
+					f.settleDown()
+				}
+			}
+			f.endIntervals(1)
+			if ahead := q.Horizon().At() - segment.LSN(s.Last()); perInterval < 100 && ahead > segment.LSN(8*perInterval) {
+				t.Fatalf("at %d messages per interval, the horizon is %d ahead", perInterval, ahead)
+			}
+		}
+	}
+}
+
+func TestMessageDoesNotExpireWhileItWaitsForTheHorizon(t *testing.T) { // TTL-04
 	f := newFixture(t)
 	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()
-	// Three messages, far apart in the log: much else was written between them.
-	const apart = 3 << 19
-	for range 3 {
-		f.last += apart
-		f.add(q, f.last, 1, false)
-	}
 	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)})
+	q.Push(queue.Message{LSN: 1, Time: f.now, Expiration: 0})
 	f.dispatch()
-	var wants []string
-	for rounds := 0; f.agenda.HasJournal() && rounds < 5; rounds++ {
-		f.write()
-		f.dispatch()
-		wants = append(wants, out.words())
-	}
-	want(t, "deliveries, from write to write", strings.Join(wants, " | "), "c:1572864 | c:3145728 | c:4718592")
-	want(t, "journal", f.takeWritten(q), "horizon 2621440, horizon 4194304, horizon open")
+	f.now += 20
+	f.agenda.Tick(f.now)
+	f.settleDown()
+	want(t, "deliveries", out.words(), "c:1")
 }
 
 func TestRecoveryMarksPossibleDeliveries(t *testing.T) { // ACK-07, DUR-01

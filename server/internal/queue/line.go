@@ -144,7 +144,7 @@ func (n *line) nextFor(c *Consumer) (*lane, index.Entry) {
 			return nil, index.Entry{}
 		}
 		e, ok := n.q.peekInTurn(l)
-		if !ok {
+		if !ok || !n.q.horizon.covers(l, e.LSN) {
 			return nil, e
 		}
 		if !n.q.declines.excludes(c, e.LSN) && !n.q.declines.mayBounce(c, e.LSN) {

@@ -52,10 +52,10 @@ func TestAcquireWaitsForTheHorizon(t *testing.T) {
 	if tags, err := q.Acquire(nil, b, []segment.LSN{2}, false, f.now); len(tags) > 0 || !errors.Is(err, queue.ErrBehindHorizon) {
 		t.Fatalf("got %v, %v", tags, err)
 	}
-	want(t, "the log", f.takeWritten(q), "horizon open")
+	want(t, "the log", f.takeWritten(q), "horizon 2")
 	want(t, "tags", f.acquire(b, 2), []queue.Tag{1})
 	q.Rest()
-	want(t, "the log at rest", f.takeWritten(q), "horizon 2")
+	want(t, "the log at rest", f.takeWritten(q), "")
 }
 
 func TestAcquireFollowsTheRulesOfTheQueue(t *testing.T) {

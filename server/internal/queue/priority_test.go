@@ -171,7 +171,7 @@ func TestEachPriorityWaitsForTheHorizon(t *testing.T) { // ACK-07
 		push(0)
 	}
 	want(t, "get", get(), wait)
-	want(t, "journal", f.takeWritten(q), "horizon 2621440")
+	want(t, "journal", f.takeWritten(q), "horizon 1572864")
 	want(t, "the first", get(), "get:1572864")
 	push(5)
 	want(t, "a higher one beyond the horizon", get(), wait)
@@ -181,7 +181,7 @@ func TestEachPriorityWaitsForTheHorizon(t *testing.T) { // ACK-07
 	q.Rest()
 	want(t, "journal", f.takeWritten(q), "horizon 6291456")
 	want(t, "the second, which nobody has seen", get(), wait)
-	want(t, "journal, which never falls below what was handed out", f.takeWritten(q), "horizon 6291457")
+	want(t, "journal, which never falls below what was handed out", f.takeWritten(q), "horizon open")
 	want(t, "the second", get(), "get:3145728")
 }
 

@@ -335,6 +335,7 @@ func (q *Queue) wake() {
 		}
 		q.agenda.schedule(q)
 	}
+	q.horizon.openIfEmpty()
 }
 
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.

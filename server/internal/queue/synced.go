@@ -48,9 +48,6 @@ func (q *Queue) frontSynced() (*lane, error) {
 		}
 		e, ok := l.Peek()
 		if !ok || e.LSN <= q.agenda.syncing.synced {
-			if !q.horizon.coversNext(l) {
-				return nil, ErrBehindHorizon
-			}
 			return l, nil
 		}
 		q.awaitSync(e.LSN)

@@ -80,6 +80,7 @@ func (a *Agenda) Tick(now int64) {
 			a.setTimer(q)
 			continue
 		}
+		q.horizon.review(now)
 		q.postponed.endDue(q, now)
 		if q.waits.inUse() {
 			q.waits.endDue(now)
@@ -122,7 +123,7 @@ func (q *Queue) nextTime() int64 {
 	if q.mayExpire() {
 		at = earlier(at, q.lastUsed+q.rules.Expires)
 	}
-	return at
+	return earlier(at, q.horizon.reviewAt)
 }
 
 // earlier returns the earlier of two times, of which 0 is never.
