@@ -12,5 +12,5 @@
 //
 // The [Supervisor] has one goroutine, which sleeps until parameters change, or the topology of a virtual host that federates. It then asks
 // its planners which links should run. Each link has a goroutine that makes one [Attempt] after the other. A supervisor belongs to a term,
-// so in a cluster only the leader has one. After a restore from a continuous backup it waits for an operator: see pause.go.
+// so in a cluster only the leader has one. After a restore it waits for an operator: see pause.go.
 package bridge

@@ -134,7 +134,9 @@ func TestRecoverFoundsANewCluster(t *testing.T) {
 				m.empty()
 			}
 		}
-		s.must(cluster.Recover(survivor.data))
+		if s.must(cluster.Recover(survivor.data)); !groupdir.IsRewound(survivor.data) {
+			t.Error("the next start will not know that records may be lost")
+		}
 		s.startAll()
 		s.leader().send("n")
 		s.awaitEqual()

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"math"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -28,7 +30,14 @@ func (ws *Waits) inUse() bool { return ws.used }
 
 // recovered resumes a lane's waits after a replay.
 func (ws *Waits) recovered(l *lane) {
-	ws.used = ws.q.allowsScheduling() && l.HoldWaiting(ws.q.agenda.now()) || ws.used
+	// A message that is scheduled for later has not been delivered, unless an operator has released it in records that were lost.
+	undeliveredFrom := ws.q.agenda.now()
+	if rewound := ws.q.agenda.Rewound; rewound != 0 {
+		if old, _ := l.Count(1, rewound); old > 0 {
+			undeliveredFrom = math.MaxInt64
+		}
+	}
+	ws.used = ws.q.allowsScheduling() && l.HoldWaiting(undeliveredFrom) || ws.used
 }
 
 // schedule returns the wait of an arriving message until its due time, or 0 if it is not scheduled.

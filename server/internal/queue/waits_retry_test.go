@@ -11,7 +11,6 @@ func TestUnreadableMessageStaysInItsQueue(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
 	q := f.durable()
 	q.Horizon().Raise(openHorizon)
-	f.open[q] = true
 	s := queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
 	f.push(q, 2)

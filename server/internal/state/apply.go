@@ -89,6 +89,9 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	if c.untimed {
 		q.Retime()
 	}
+	if d.Stream && c.Queue.ID == 0 { // a snapshot has the stream's state
+		h.skipLostOffsets(q, lsn, at)
+	}
 	h.addQueueLocked(q)
 	return RouterOf(h).AddQueue(d.Name, q)
 }

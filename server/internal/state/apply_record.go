@@ -159,7 +159,9 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 		if err != nil {
 			return err
 		}
-		m.Redelivered = r.state.repeatsLost(link)
+		if m.Redelivered = r.state.repeatsLost(link); m.Redelivered {
+			r.state.repeats.add(m.LSN)
+		}
 	}
 	offsets := p.StreamOffsets()
 	for _, id := range queues {

@@ -219,7 +219,9 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	c.First, c.Last = b.first, b.first+segment.LSN(b.Count()-1)
 	for i := range b.publishes {
 		p := &b.publishes[i]
-		p.message.LSN = b.first + segment.LSN(i)
+		if p.message.LSN = b.first + segment.LSN(i); p.message.Redelivered {
+			h.of.repeats.add(p.message.LSN)
+		}
 		for _, q := range p.queues {
 			if header := q.KeyHeader(); header == "" {
 				q.Push(p.message)

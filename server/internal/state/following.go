@@ -127,6 +127,7 @@ func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 // The follower only drops what its index should not have, which is there if the folder began as a leader's backup.
 func (s *State) Recovered() error {
 	for _, h := range s.Hosts() {
+		h.Queues.Agenda.Rewound = s.Used.rewound
 		for _, q := range h.Queues.ByID {
 			var err error
 			if s.cfg.Follows {

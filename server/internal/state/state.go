@@ -26,6 +26,7 @@ type State struct {
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control *access.Control
 	Used    Used // written under the same locks as Control
+	repeats repeats
 	// all is copy-on-write, under the same locks as Control.
 	all atomic.Pointer[[]*Host]
 

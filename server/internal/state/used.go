@@ -51,24 +51,6 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	return f.Err
 }
 
-// CommitRewind logs that a restore or recovery has taken the log back to a record.
-func (s *State) CommitRewind(log Log, to segment.LSN) error {
-	used := s.Used
-	used.rewound = to
-	batch := segment.Batch{Vital: true} // a start needs it
-	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), used.appendTo(nil))
-	return log.AppendIf(&batch, nil, func(segment.LSN) {
-		s.Used = used
-		s.Snapshot.entry(used.appendTo)
-	})
-}
-
-// repeatsLost reports whether a message is the copy of a record from before the rewind. The lost records may have had such a copy too,
-// which a consumer may have got.
-func (s *State) repeatsLost(link segment.Link) bool {
-	return link.Original != 0 && link.Original <= s.Used.rewound
-}
-
 // ReserveHostIDs prevents the reuse of virtual host ids if the loaded topology does not say which were used, as in folders of released
 // versions. Each id took a record, so none is higher than last, the number of the log's last record.
 func (r *Replayer) ReserveHostIDs(last segment.LSN) {

@@ -1,0 +1,59 @@
+package state
+
+import (
+	"sync"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// A restore or a recovery rewinds the log: see package rewind. The state keeps the record to which it went back, because the lost records
+// may have had the same consequences as later ones will.
+
+// CommitRewind logs that the log has gone back to a record.
+func (s *State) CommitRewind(log Log, to segment.LSN) error {
+	used := s.Used
+	used.rewound = to
+	batch := segment.Batch{Vital: true} // a start needs it
+	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), used.appendTo(nil))
+	return log.AppendIf(&batch, nil, func(segment.LSN) {
+		s.Used = used
+		s.Snapshot.entry(used.appendTo)
+	})
+}
+
+// repeats are the copies for which repeatsLost was true, so that a message keeps its flag through a chain of queues. A start knows only those
+// that it replays.
+type repeats struct {
+	mu      sync.Mutex // a leaf lock
+	records roaring64.Bitmap
+}
+
+func (r *repeats) add(lsn segment.LSN) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.records.Add(uint64(lsn))
+}
+
+func (r *repeats) has(lsn segment.LSN) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.records.Contains(uint64(lsn))
+}
+
+// repeatsLost reports whether a message is the copy of one from before the rewind. The lost records may have had such a copy too, which a
+// consumer may have got.
+func (s *State) repeatsLost(link segment.Link) bool {
+	return link.Original != 0 && s.Used.rewound != 0 && (link.Original <= s.Used.rewound || s.repeats.has(link.Original))
+}
+
+// skipLostOffsets lets a stream that record lsn declares after a rewind begin at a high offset. The lost records may have declared it too,
+// and its consumers then resume after the offsets that they know. The state lock is held.
+func (h *Host) skipLostOffsets(q *queue.Queue, lsn segment.LSN, at int64) {
+	if rewound := h.of.Used.rewound; rewound != 0 && lsn > rewound {
+		q.AsStream().Apply(q.AsStream().SkipAhead(lsn, at))
+		h.of.Snapshot.stream(h.ID, q)
+	}
+}
