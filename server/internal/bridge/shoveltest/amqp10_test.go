@@ -1,4 +1,4 @@
-package amqp10_test
+package shoveltest_test
 
 import (
 	"bytes"
@@ -19,23 +19,21 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/servertest"
 )
 
-type object = map[string]any
-
-// site is a broker with a client.
-type site struct {
+// amqp10Site is a broker with an AMQP 1.0 client.
+type amqp10Site struct {
 	*servertest.Server
 	client  *amqp1test.Conn
 	session *amqp1test.Session
 }
 
-func startSite(t *testing.T, cfg server.Config) site {
-	s := site{Server: servertest.Start(t, cfg)}
+func startAMQP10Site(t *testing.T, cfg server.Config) amqp10Site {
+	s := amqp10Site{Server: servertest.Start(t, cfg)}
 	s.client = s.Connect(t, amqp1test.Options{})
 	s.session = s.client.Begin()
 	return s
 }
 
-func (s site) uri() string { return "amqp://guest:guest@" + s.AMQP }
+func (s amqp10Site) uri() string { return "amqp://guest:guest@" + s.AMQP }
 
 // end returns the keys of a shovel for one of its ends, which is a queue.
 func end(side, protocol, uri, queue string) object {
@@ -46,7 +44,7 @@ func end(side, protocol, uri, queue string) object {
 }
 
 // addShovel adds a shovel with the keys of all parts, and returns a function that deletes it.
-func (s site) addShovel(t *testing.T, name string, parts ...object) (remove func()) {
+func (s amqp10Site) addShovel(t *testing.T, name string, parts ...object) (remove func()) {
 	t.Helper()
 	value := object{"reconnect-delay": 1}
 	for _, part := range parts {
@@ -77,9 +75,9 @@ var samples = [][]byte{
 
 func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 	t.Parallel()
-	here, there := startSite(t, server.Config{}), startSite(t, server.Config{})
+	here, there := startAMQP10Site(t, server.Config{}), startAMQP10Site(t, server.Config{})
 	type place struct {
-		site
+		amqp10Site
 		name, uri string
 	}
 	local, remote := place{here, "local", "amqp://"}, place{there, "remote", there.uri()}
@@ -118,7 +116,7 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 
 func TestTheURISetsTheFrameSize(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, server.Config{})
+	s := startAMQP10Site(t, server.Config{})
 	for protocol, size := range map[string]string{"amqp091": "8200", "amqp10": "8300"} {
 		uri := s.uri() + "?frame_max=" + size
 		s.session.Sender(s.client.DeclareQueue(protocol, nil)).Publish(samples[1])
@@ -133,7 +131,7 @@ func TestTheURISetsTheFrameSize(t *testing.T) {
 
 func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, server.Config{})
+	s := startAMQP10Site(t, server.Config{})
 	var messages [][]byte
 	for i := range 1500 {
 		messages = append(messages, amqp1test.Data(strconv.Itoa(i)))
@@ -155,7 +153,7 @@ func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 
 func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, server.Config{})
+	s := startAMQP10Site(t, server.Config{})
 	source := s.client.DeclareQueue("in", amqp1test.Strings("x-queue-type", "quorum", "x-delivery-limit", int64(0)))
 	s.session.Sender(source).Publish(amqp1test.Data("a"), amqp1test.Data("b"))
 	add := func() func() {
@@ -182,7 +180,7 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 
 func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, server.Config{})
+	s := startAMQP10Site(t, server.Config{})
 	s.API(t, http.MethodPut, "vhosts/shop", nil, nil)
 	s.API(t, http.MethodPut, "permissions/shop/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
 	shop := s.Connect(t, amqp1test.Options{VHost: "shop"})
@@ -209,7 +207,7 @@ func TestShovelLogsInWithItsCertificate(t *testing.T) {
 	authority := brokertest.NewAuthority(t)
 	files := server.TLSConfig{AuthorityFile: authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw), Verify: server.VerifyPeer}
 	files.CertificateFile, files.KeyFile = authority.ServerFiles(t)
-	s := startSite(t, server.Config{TLSListen: "127.0.0.1:0", TLS: files, CertificateName: "common_name"})
+	s := startAMQP10Site(t, server.Config{TLSListen: "127.0.0.1:0", TLS: files, CertificateName: "common_name"})
 	own := authority.ClientConfig(t, &pkix.Name{CommonName: "guest"}).Certificates[0]
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
 	if err != nil {
@@ -228,7 +226,7 @@ func TestShovelLogsInWithItsCertificate(t *testing.T) {
 
 func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, server.Config{})
+	s := startAMQP10Site(t, server.Config{})
 	s.client.DeclareQueue("q", nil)
 	for _, c := range []struct{ uri, queue, cause string }{
 		{"amqp://ann:hunter2@" + s.AMQP, "q2", "the login of user ann was refused"},

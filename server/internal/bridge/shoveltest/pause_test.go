@@ -1,4 +1,4 @@
-package bridge_test
+package shoveltest_test
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package node_test
+package amqp1_test
 
 import (
 	"reflect"
@@ -29,7 +29,7 @@ func subscriber(name, topic string, durable uint32, capabilities ...wire.Symbol)
 	return a
 }
 
-func filtered(a wire.Attach, descriptor wire.Symbol, value any) wire.Attach {
+func withFilter(a wire.Attach, descriptor wire.Symbol, value any) wire.Attach {
 	a.Source.Filter = amqp1test.Symbols("filter", wire.Described{Descriptor: descriptor, Value: value})
 	return a
 }
@@ -171,8 +171,8 @@ func TestDirectRepliesHaveAnAddressWhileTheirLinkLasts(t *testing.T) { // A1-DYN
 
 func TestSubscriptionsSelectWhenMessagesAreRouted(t *testing.T) { // A1-SUB-08, A1-SUB-09
 	srv := serve(t)
-	red := filtered(subscriber("red", "t", 2), "apache.org:selector-filter:string", "color = 'red'")
-	foreign := filtered(subscriber("foreign", "t", 2), "apache.org:no-local-filter:list", "NoLocalFilter{}")
+	red := withFilter(subscriber("red", "t", 2), "apache.org:selector-filter:string", "color = 'red'")
+	foreign := withFilter(subscriber("foreign", "t", 2), "apache.org:no-local-filter:list", "NoLocalFilter{}")
 	c := srv.Connect(t, container("app"))
 	s := c.Begin()
 	s.Attach(red)

@@ -1,4 +1,4 @@
-package frontend_test
+package clienttest_test
 
 import (
 	"bytes"
