@@ -6,7 +6,14 @@ SHELL := /bin/bash -euo pipefail
 
 # Only the race detector needs cgo. Without it, tests use the same allocator and zstd as a release, and link in half the time.
 export CGO_ENABLED = 0
-race race-core e2e e2e-core bench-once compat: CGO_ENABLED = 1
+race-core race-rest e2e-race bench-once compat: CGO_ENABLED = 1
+
+# All targets compile with the same flags, so they share Go's build cache. Neither traces nor profiles need a debugger's tables, 'make lint'
+# runs vet, and the compiler needs a fifth less time if it collects garbage later. GOGC in the environment would reach the tests too.
+ifeq ($(findstring -dwarf=false,$(GOFLAGS)),)
+override GOFLAGS := $(shell go env GOFLAGS) -trimpath -vet=off -ldflags=-w -gcflags=all=-dwarf=false '-toolexec=env GOGC=400 GOMEMLIMIT=1GiB'
+endif
+export GOFLAGS
 
 TESTFLAGS = -race -timeout 20m
 FUZZTIME  = 2000x
@@ -20,17 +27,18 @@ ARCHS     = amd64 arm64
 PART      =
 ARGS      =
 
-# Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
-BLACK_BOX  = ./cmd/millrace ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
+# These rigs have targets of their own.
+RIGS       = ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
-SLOWEST    = $(addprefix ./server/internal/,broker frontend/... queue) ./wal
-IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
+SLOWEST    = ./cmd/millrace $(addprefix ./server/internal/,broker cluster frontend/... queue) ./server ./wal
+PACKAGES   = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(RIGS)))
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
 OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
-# 'make lint' runs vet. Test binaries link much faster without a debugger's tables.
-quick test models portable-core: OVERLAP += -vet=off -ldflags=-w
+
+# Tests that start the broker use this binary instead of linking their own. Go's test cache then notices when it changes.
+PREBUILT = MILLRACE_TEST_BINARY="$(CURDIR)/bin/millrace"
 
 ### Every day
 
@@ -38,44 +46,41 @@ quick test models portable-core: OVERLAP += -vet=off -ldflags=-w
 help: ## list the targets
 	@awk -F ':.*## ' 'sub(/^### /, "") {print gap $$0; gap = "\n"} /^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-# The first build takes a quarter less time without a debugger's tables, which profiles and the traces of panics do not need, and with
-# a compiler that collects its garbage later.
 .PHONY: build
-build: ## build ./bin/millrace
-	GOGC=300 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags=-w -o bin/millrace ./cmd/millrace
+build: ## build ./bin/millrace as a release is built, with profile-guided optimisation
+	go build -pgo cmd/millrace/broker.pgo -o bin/millrace ./cmd/millrace
+
+# A profile changes how every package is compiled, so a build with one shares nothing with the tests.
+.PHONY: plain-build
+plain-build: ## build ./bin/millrace from the packages that the tests use
+	go build -o bin/millrace ./cmd/millrace
 
 .PHONY: run
-run: build ## build and start the broker on ./millrace-data; ARGS are more flags of millrace serve
+run: plain-build ## build and start the broker on ./millrace-data; ARGS are more flags of millrace serve
 	@exec ./bin/millrace serve --data ./millrace-data $(ARGS)
 
 .PHONY: cluster
-cluster: build ## build and start three nodes on this machine, with data in ./millrace-cluster; ARGS are more flags of millrace serve
+cluster: plain-build ## build and start three nodes on this machine, with data in ./millrace-cluster; ARGS are more flags of millrace serve
 	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
 
 .PHONY: quick
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
-	RAPID_CHECKS=50 go test $(OVERLAP) -short $$(echo "$(IN_PROCESS)" | grep -v /benchmarks) ./cmd/millrace
+	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
-# The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test
-test: ## the tests of every package except those of 'make models', and one end-to-end path for each protocol; needs only Go
-	go build ./...
-	{ \
-		go test $(OVERLAP) -count=1 ./cmd/millrace; \
-		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e; \
-	} & \
-	status=0; \
-	go test $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /permtest) || status=$$?; \
-	wait $$!; \
-	exit $$status
+test: export MILLRACE_QUICK = 1
+test: export RAPID_CHECKS = 20
+test: plain-build ## the tests of every package at their smallest sizes, and one end-to-end path for each protocol; needs only Go
+	$(PREBUILT) go test $(OVERLAP) $$(echo "$(PACKAGES)" | grep -v /permtest)
+	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
-lint: ## the part of the gate that runs no broker
+lint: ## formatting, vet, staticcheck, and the rules for imports, docs and released Go names
 	@unformatted=$$(go tool gofumpt -l .); \
 	if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
 	go tool staticcheck ./...
-	go test -short ./internal/dev/checks
+	go test ./internal/dev/checks
 
 .PHONY: fmt
 fmt: ## format the code
@@ -84,29 +89,35 @@ fmt: ## format the code
 ### More tests
 
 .PHONY: check
-check: lint test models lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+check: ## what CI runs for each submission: .ci/run
+	.ci/run
+
+.PHONY: unit
+unit: plain-build ## the packages of 'make test' at their normal sizes, except the rules of 'make lint'; needs only Go
+	$(PREBUILT) go test $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)
 
 .PHONY: models
-models: ## the model test, the conservation check and the permission matrix; needs only Go
-	go test $(OVERLAP) -count=1 ./server/internal/modeltest ./server/internal/permtest
+models: plain-build ## the model test, the conservation check and the permission matrix; needs only Go
+	$(PREBUILT) go test $(OVERLAP) -count=1 ./server/internal/modeltest ./server/internal/permtest
 
 # Package checks only reads source files, so the race detector has nothing to find in it.
-# It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
-race race-core: export MILLRACE_QUICK = 1
-race race-core: export RAPID_CHECKS = 20
-.PHONY: race
-race: ## the tests of every package with the race detector, except internal/e2e, the model test and tools/packaging
-	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -v /dev/checks)
-	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
+# It slows models down tenfold, so they run at their smallest sizes here; 'make unit' runs their normal sizes.
+race-core race-rest: export MILLRACE_QUICK = 1
+race-core race-rest: export RAPID_CHECKS = 20
 
-# The packages whose goroutines share state. The tests of the server and the cluster start nodes, which -short would skip.
-CORE  = ./wal ./internal/forward $(addprefix ./server/internal/,broker store frontend/... bridge/...)
-NODES = ./server $(addprefix ./server/internal/,cluster/... group role/...)
+# The packages whose goroutines share most state.
+CORE = ./wal ./internal/forward ./server $(addprefix ./server/internal/,broker store frontend/... bridge/... cluster/... group role/...)
 
 .PHONY: race-core
-race-core: ## the part of 'make race' that CI has time for: the log, the broker, front ends, bridges, the server and the cluster
-	go test $(TESTFLAGS) $(OVERLAP) -short $(CORE)
-	go test $(TESTFLAGS) $(OVERLAP) $(NODES)
+race-core: ## the race detector on the log, the broker, front ends, bridges, the server and the cluster
+	go test $(TESTFLAGS) $(OVERLAP) $(CORE)
+
+.PHONY: race-rest
+race-rest: ## the race detector on all other packages, except internal/e2e, the model test and tools/packaging
+	go test $(TESTFLAGS) $(OVERLAP) -count=1 $$(echo "$(PACKAGES)" | grep -v /dev/checks | grep -vxF "$$(go list $(CORE))")
+
+.PHONY: race
+race: race-core race-rest ## both
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
@@ -116,18 +127,18 @@ lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and 
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e
-e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
-	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
+e2e: plain-build ## all black-box tests; ARGS are more flags of go test
+	$(PREBUILT) go test -timeout 25m -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
-.PHONY: e2e-core
-e2e-core: ## all black-box tests without the race detector, then those of smoke, torture and fail-over with it
-	CGO_ENABLED=0 go test -timeout 20m -count=1 -parallel 4 ./internal/e2e
-	MILLRACE_QUICK=1 go test $(TESTFLAGS) -count=1 -parallel 4 -run 'Smoke|Torture|OfLeader|^TestCluster.*MQTT' ./internal/e2e
+.PHONY: e2e-race
+e2e-race: ## the same with the race detector
+	go test -race -timeout 28m -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
-# Nobody runs these binaries, and they compile faster without optimisation.
+# These binaries are never run, and they compile faster without optimisation.
 .PHONY: darwin
-darwin: ## compile and link the program for macOS on ARCHS
+darwin: ## compile and link the program for macOS on ARCHS, and vet all code for it
 	for arch in $(ARCHS); do GOOS=darwin GOARCH=$$arch go build -gcflags=all='-N -l -dwarf=false' -o /dev/null ./cmd/millrace; done
+	GOOS=darwin GOARCH=arm64 go vet ./...
 
 # Through GOFLAGS, the tag also reaches the binaries that tests build.
 PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
@@ -135,14 +146,6 @@ PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
 .PHONY: portable
 portable: ## 'make test' with the fallbacks for macOS
 	$(PORTABLE) $(MAKE) test
-
-FALLBACKS = ./wal ./segment ./internal/platform ./internal/bucket ./cmd/millrace/output ./tools/wholefile ./server/control \
-	$(addprefix ./server/internal/,frontend frontend/mqtt bridge transport cluster/peer alarm dedup)
-
-.PHONY: portable-core
-portable-core: ## the part of 'make portable' that CI has time for: the main users of fallbacks, full disks, and each protocol end to end
-	$(PORTABLE) MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(OVERLAP) $(FALLBACKS)
-	$(PORTABLE) go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
 
 .PHONY: matrix-cluster
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
@@ -190,7 +193,7 @@ backups: ## continuous backup to a real SeaweedFS: chaos with bucket outages for
 	go test -count=1 -run SeaweedFS ./internal/bucket -seaweedfs
 	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
 
-RELEASE     = 894722e
+RELEASE     = c7c9e271
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
 FROM        = $(RELEASE_DIR)/millrace
 
@@ -198,8 +201,7 @@ FROM        = $(RELEASE_DIR)/millrace
 upgrade: $(FROM) ## upgrade a running cluster of commit RELEASE node by node under load; FROM=path uses that binary instead of building one
 	go test -count=1 -timeout 10m -run '^TestClusterIsUpgraded' ./internal/e2e $(ARGS) -args -upgrade.from $(abspath $(FROM))
 
-# Go's build cache needs the same folder each time. Dependencies are compiled as for the tests, so they are in that cache already.
-# The release's own packages compile faster without optimisation.
+# The release is compiled as the tests are, so the packages that have not changed since are in Go's build cache already.
 $(RELEASE_DIR)/millrace:
 	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || { \
 		echo "this clone lacks commit $(RELEASE): run 'git fetch --unshallow', or name its binary with 'make upgrade FROM=path'" >&2; \
@@ -208,15 +210,15 @@ $(RELEASE_DIR)/millrace:
 	mkdir -p $(@D)/source; \
 	trap 'rm -r $(@D)/source' EXIT; \
 	git archive $(RELEASE) | tar -x -C $(@D)/source; \
-	go build -C $(@D)/source -pgo=off -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -ldflags=-w -o $@ ./cmd/millrace
+	go build -C $(@D)/source -pgo=off -buildvcs=false -o $@ ./cmd/millrace
 
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
-	MILLRACE_SOAK=1 go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
+	MILLRACE_SOAK=1 go test -count=1 -timeout 4h $(PACKAGES) ./server/internal/modeltest
 	MILLRACE_SOAK=1 go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: console-test
-console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes
+console-test: plain-build ## use the console in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes
 	server/internal/console/ui/verify
 	node server/internal/console/ui/test/browser.mjs bin/millrace
 	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
@@ -224,8 +226,8 @@ console-test: build ## check the console's sources and files, and use it in Chro
 ### Other clients and brokers
 
 .PHONY: clients
-clients: ## stock clients of other languages against a broker
-	internal/dev/clients/run
+clients: ## stock clients of other languages against a broker; ARGS=--install installs those that are missing
+	internal/dev/clients/run $(ARGS)
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
@@ -354,9 +356,9 @@ release: ## build Debian packages and tarballs for Linux and macOS, for amd64 an
 
 .PHONY: packaging
 packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test
-	go test -count=1 -timeout 20m ./tools/packaging $(ARGS)
+	go test -count=1 -timeout 28m ./tools/packaging $(ARGS)
 
-# 'make test' runs these tests, too; alone they take a minute less than all.
+# 'make lint unit' runs these tests too.
 .PHONY: released
-released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders
+released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders, backups
 	go test ./internal/dev/checks ./cmd/millrace -run '^TestReleased'

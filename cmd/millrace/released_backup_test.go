@@ -10,6 +10,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // releasedKey encrypts the released continuous backups. It protects nothing.
@@ -161,7 +162,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 		if err != nil || len(archives) == 0 {
 			t.Fatalf("%d backups, %v", len(archives), err)
 		}
-		for _, archive := range archives {
+		for _, archive := range testsize.Pick(archives[:1], archives, archives) {
 			t.Run(strings.TrimPrefix(archive, releasedFolders+"/"), func(t *testing.T) {
 				t.Parallel()
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")

@@ -11,6 +11,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // A released folder founds a cluster. Another node's copy must then have all that the release found in the folder.
@@ -137,7 +138,7 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 	if err != nil || len(dirs) == 0 {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
-	for _, dir := range dirs {
+	for _, dir := range testsize.Pick(dirs[len(dirs)-1:], dirs, dirs) {
 		c := newReleasedCluster(t, binary, dir)
 		indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
 		for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {

@@ -17,6 +17,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // releasedFolders has a directory for each release. In it, NAME.tar.gz is a data folder that the release wrote, and
@@ -143,7 +144,7 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 		writeReleasedFolders(t, filepath.Join(releasedFolders, name), released)
 	}
 	t.Parallel()
-	archives, err := filepath.Glob(filepath.Join(releasedFolders, "*", "*.tar.gz"))
+	archives, err := filepath.Glob(filepath.Join(releasedFolders, "*", testsize.Pick("killed", "*", "*")+".tar.gz"))
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("%d folders, %v", len(archives), err)
 	}

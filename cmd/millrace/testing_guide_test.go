@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // testingExample returns the first block in a language from the guide to testing.
@@ -22,14 +23,16 @@ func testingExample(t *testing.T, language string) string {
 }
 
 func TestTestingGuideInAnotherGoModule(t *testing.T) {
-	brokertest.SkipIfShort(t)
+	testsize.NeedsCompiler(t)
 	t.Parallel()
 	checkout, err := filepath.Abs(repositoryRoot)
 	check(t, err)
 	// 'go mod tidy' would download what the tests of dependencies need. With our go.mod and go.sum, -mod=mod needs no network.
 	steps := strings.NewReplacer("../millrace", `"$0"`, "go mod tidy", "", "go test", "go test -mod=mod").Replace(testingExample(t, "sh"))
 	cmd := exec.Command("sh", "-ec", `cp "$0"/go.mod "$0"/go.sum .; go mod edit -module shop; `+steps, checkout)
-	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "GOPROXY=off")
+	// With -trimpath, Go's build cache does not serve our packages to another module. They compile faster without optimisation.
+	flags := os.Getenv("GOFLAGS") + " '-gcflags=github.com/millrace-mq/millrace/...=-N -l -dwarf=false'"
+	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "GOPROXY=off", "GOFLAGS="+flags)
 	check(t, os.WriteFile(filepath.Join(cmd.Dir, "shop_test.go"), []byte(testingExample(t, "go")), 0o600))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)

@@ -51,7 +51,8 @@ func SkipIfShort(t testing.TB) {
 	}
 }
 
-// Binary returns the path of the millrace binary. The first call builds it. With -short it skips the test.
+// Binary returns the path of the millrace binary. The first call builds it, unless MILLRACE_TEST_BINARY names one.
+// With -short it skips the test.
 func Binary(t testing.TB) string {
 	t.Helper()
 	SkipIfShort(t)
@@ -61,6 +62,10 @@ func Binary(t testing.TB) string {
 }
 
 var buildOnce = sync.OnceValues(func() (string, error) {
+	if path := os.Getenv("MILLRACE_TEST_BINARY"); path != "" && !RaceEnabled && !ReleaseBuild {
+		_, err := os.Stat(path) // Go's test cache notes the files that a test looks at
+		return path, err
+	}
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("go env: %w", err)

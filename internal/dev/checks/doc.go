@@ -8,6 +8,6 @@
 //	clauses_test.go   each clause of a protocol that code cites is explained and tested
 //	sleep_test.go     tests do not sleep
 //	words_test.go     users read plain English
-//	generics_test.go  large generic types are not compiled again in each importer; skipped with -short
-//	released_test.go  released Go names still compile; skipped with -short
+//	generics_test.go  large generic types are not compiled again in each importer; skipped in quick runs
+//	released_test.go  released Go names still compile; skipped in quick runs
 package checks

@@ -5,14 +5,14 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // Go compiles the methods of a generic type again in every package that can reach it through fields and method signatures. Some 40
 // packages and their tests can reach the broker's types, so one field of a large generic type can double the time of a build.
 func TestImportersOfBrokerDoNotCompileLargeGenericTypes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles the broker")
-	}
+	testsize.NeedsCompiler(t)
 	const importer = "../../../server/internal/frontend/amqpmux"
 	path, err := exec.Command("go", "list", "-export", "-f", "{{.Export}}", importer).Output()
 	if err != nil {

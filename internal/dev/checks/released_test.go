@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
 
 // releasedAPIs matches one file for each release, in which apidiff has recorded the exported names. No old commit is needed.
@@ -21,9 +23,7 @@ var recordAPI = flag.String("released.api", "", "record the current exported nam
 // TestReleasedGoNamesStay checks that programs which import a released package still compile. Packages below internal/
 // promise nothing.
 func TestReleasedGoNamesStay(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs apidiff")
-	}
+	testsize.NeedsCompiler(t)
 	t.Parallel()
 	today := filepath.Join(t.TempDir(), "api")
 	apidiff(t, "-m", "-w", today, module)

@@ -16,7 +16,7 @@ import (
 func main() {
 	rounds := flag.Int("rounds", 200, "how much: rounds of kills and flips, a tenth of the cut points")
 	only := flag.String("part", "", "run only the parts whose names contain this")
-	special := flag.Bool("special", false, "leave out the parts that only repeat tests of make test and make race")
+	special := flag.Bool("special", false, "leave out the parts that only repeat tests of make unit and make race")
 	flag.Parse()
 	if *rounds < 1 || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "crash: rounds are at least 1, and there are no arguments")

@@ -6,7 +6,8 @@
 //	default  go test ./...
 //	soak     MILLRACE_SOAK=1 go test ./...
 //
-// MILLRACE_QUICK=1 chooses the quick sizes too, but unlike -short it skips no test. The race targets set it.
+// MILLRACE_QUICK=1 chooses the quick sizes too, but unlike -short it also runs the tests that start processes. `make test` and the
+// race targets set it.
 // `make soak` runs the largest sizes, which CI does not.
 //
 // A test makes the same assertions at every size. Only tests import this package, and it starts no goroutines.

@@ -16,3 +16,11 @@ func Pick[T any](quick, normal, soak T) T {
 	}
 	return normal
 }
+
+// NeedsCompiler skips a test in quick runs because it compiles or links much of the program again. CI runs it at the default size.
+func NeedsCompiler(t testing.TB) {
+	t.Helper()
+	if Pick(true, false, false) {
+		t.Skip("compiles the program again; skipped in quick runs")
+	}
+}

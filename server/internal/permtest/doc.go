@@ -18,7 +18,7 @@
 //	method("queue.purge", read, changes, &amqp.QueuePurge{Queue: "orders"}),
 //
 // Run with -matrix.relay if you change the relay, and with -matrix.groups if you change how requests find their group or how answers are
-// merged. Only `.ci/run full` does, because a change of leader on a busy machine would fail a cell. Quick runs play six of the columns.
+// merged. Only `.ci/run cluster` does, because a change of leader on a busy machine would fail a cell. Quick runs play six of the columns.
 //
 // Each column has its own server and goroutine, and plays its rows in order. Rows that wait for real time run last, at the same time.
 package permtest
