@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// logTool runs 'millrace log' on a data folder for the broker's web console. It is a process of its own, with a low priority: a search
-// through a large log takes neither memory nor time from the broker, whatever the user looks for, and ends at once when the page goes.
+// logTool runs the API's queries (api.LogQuery) on a data folder. Each is a separate process with a low priority, so a search through a
+// large log takes neither memory nor CPU time from the broker, and stops as soon as its caller leaves.
 func logTool(data string) func(ctx context.Context, out io.Writer, args ...string) error {
 	return func(ctx context.Context, out io.Writer, args ...string) error {
 		program, err := os.Executable()
@@ -27,7 +27,7 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		if err := c.Start(); err != nil {
 			return err
 		}
-		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // it only takes longer without
+		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // best effort: the command also works at normal priority
 		err = c.Wait()
 		if _, exited := errors.AsType[*exec.ExitError](err); exited && told.Len() > 0 {
 			lines := strings.Split(strings.TrimSpace(told.String()), "\n")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -18,30 +19,18 @@ import (
 // LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
 type LogTool func(ctx context.Context, out io.Writer, args ...string) error
 
-// logCommands are the commands that the API runs, with their allowed flags and positional argument. All are read-only and end by
-// themselves. They show the messages of all virtual hosts, so they need the administrator tag.
-var logCommands = map[string]struct {
-	flags    []string
-	argument string
-}{
-	"cat":      {flags: append([]string{"limit"}, api.LogFilters...)},
-	"tail":     {flags: append([]string{"lines"}, api.LogFilters...)},
-	"stat":     {flags: append([]string{"by", "bucket", "words"}, api.LogFilters...)},
-	"explain":  {flags: []string{"message-id", "follow"}, argument: "record"},
-	"queue":    {flags: []string{"vhost", "at", "limit", "counts", "depth"}, argument: "name"},
-	"ls":       {flags: []string{"quick"}},
-	"bindings": {flags: []string{"vhost", "exchange", "queue", "key", "at", "limit"}},
-}
+// wholeLog is the scope of a query whose route has checked the user's rights itself.
+var wholeLog = api.LogScope{All: true}
 
 // mostLogTools is how many commands may run at a time; others wait. Each reads the log as fast as the disk allows.
 const mostLogTools = 2
 
 // toolOutput is a response that streams a command's output.
-type toolOutput struct{ args []string }
+type toolOutput struct{ query api.LogQuery }
 
 func readLog(r *request) (any, error) {
 	name := r.names["command"]
-	c, known := logCommands[name]
+	c, known := api.LogViews[name]
 	if !known || r.api.LogTool == nil {
 		return nil, notFound
 	}
@@ -49,38 +38,36 @@ func readLog(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := []string{name}
-	var argument []string
+	q := api.LogQuery{Command: name, Flags: url.Values{}, Scope: wholeLog}
 	for flag, values := range query {
 		switch {
-		case flag == c.argument && flag != "" && len(values) == 1:
-			argument = []string{"--", values[0]}
-		case slices.Contains(c.flags, flag):
-			for _, value := range values {
-				args = append(args, "--"+flag+"="+value)
-			}
+		case flag == c.Argument && flag != "" && len(values) == 1:
+			q.Args = values
+		case slices.Contains(c.Flags, flag):
+			q.Flags[flag] = values
 		case flag == "vhost" && r.api.hasGroups(): // it has selected the group
 		default:
 			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
 		}
 	}
-	return toolOutput{append(args, argument...)}, nil
+	return toolOutput{q}, nil
 }
 
 // runLogTool runs a command as soon as fewer than mostLogTools are running.
-func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) error {
+func (a *API) runLogTool(ctx context.Context, out io.Writer, q api.LogQuery) error {
 	select {
 	case a.logTools <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	defer func() { <-a.logTools }()
-	return a.runLogToolNow(ctx, out, args...)
+	return a.runLogToolNow(ctx, out, q)
 }
 
-func (a *API) runLogToolNow(ctx context.Context, out io.Writer, args ...string) error {
+func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) error {
+	args := q.Argv()
 	if a.hasGroups() {
-		args = slices.Insert(slices.Clone(args), 1, "--group="+strconv.Itoa(a.Group))
+		args = slices.Insert(args, 1, "--group="+strconv.Itoa(a.Group))
 	}
 	return a.LogTool(ctx, out, args...)
 }
@@ -89,7 +76,7 @@ func (a *API) runLogToolNow(ctx context.Context, out io.Writer, args ...string) 
 func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	err := r.api.runLogTool(ctx, out, o.args...)
+	err := r.api.runLogTool(ctx, out, o.query)
 	if err == nil || ctx.Err() != nil {
 		out.begin()
 		return nil

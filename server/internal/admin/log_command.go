@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -54,10 +55,9 @@ func showAMQPPorts(r *request) (any, error) {
 
 // logCommand is a response that runs a command for 'millrace log … --url'.
 type logCommand struct {
-	args      []string // the command's name and flags
-	arguments []string
-	caller    api.LogCaller
-	follows   bool
+	query   api.LogQuery
+	caller  api.LogCaller
+	follows bool
 }
 
 func callLogCommand(r *request) (any, error) {
@@ -73,7 +73,7 @@ func callLogCommand(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &logCommand{args: []string{name, "--json=false"}, arguments: query["argument"]}
+	c := &logCommand{query: api.LogQuery{Command: name, Flags: url.Values{"json": {"false"}}, Args: query["argument"]}}
 	for flag, values := range query {
 		switch {
 		case hasNUL(values):
@@ -88,11 +88,9 @@ func callLogCommand(r *request) (any, error) {
 		case !admin && (flag == "where" || flag == "body-regexp"): // their cost has no bound
 			return nil, badRequest(fmt.Sprintf("--%s needs the administrator tag; use --selector", flag))
 		default:
-			for _, value := range values {
-				c.args = append(c.args, "--"+flag+"="+value)
-				if name == "tail" && flag == "follow" {
-					c.follows, _ = strconv.ParseBool(value) // the command refuses other values
-				}
+			c.query.Flags[flag] = values
+			if name == "tail" && flag == "follow" {
+				c.follows, _ = strconv.ParseBool(values[len(values)-1]) // the command refuses other values
 			}
 		}
 	}
@@ -110,12 +108,14 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 	}
 	defer release()
 	var readable readableQueues
-	if !r.user.MayAdminister() {
+	if r.user.MayAdminister() {
+		c.query.Scope = wholeLog
+	} else {
 		c.caller.Listed = uint64(r.api.Broker.Log().Last())
 		if err := readable.find(ctx, r, r.URL.Query()["vhost"], nil); err != nil {
 			return err
 		}
-		c.args = append(c.args, readable.flags()...)
+		c.query.Scope = readable.scope()
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -137,7 +137,8 @@ func (c *logCommand) write(w http.ResponseWriter, r *request) error {
 		run = r.api.runLogToolNow
 	}
 	caller, _ := json.Marshal(c.caller) // strings and numbers always encode
-	err = run(ctx, frames, slices.Concat(c.args, []string{"--caller=" + string(caller), "--"}, c.arguments)...)
+	c.query.Flags.Set("caller", string(caller))
+	err = run(ctx, frames, c.query)
 	switch cause := context.Cause(ctx); {
 	case cause == errRevoked:
 		if checked, ok := w.(*response); ok { // it may refuse all writes now, and the caller would take that for a change of leader

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // maxSearchLine bounds a line of a group's search. Results have only the start of a body.
@@ -38,11 +40,10 @@ type searchLine struct {
 	part   *part
 	fields map[string]json.RawMessage
 	size   int
+	time   time.Time // known.Time, or zero
 	known  struct {
-		Kind                         string
-		Reason                       any
-		LSN, Percent, Next, Searched int64
-		Time                         time.Time
+		api.LogLine
+		Reason any // of the API's own errors
 	}
 }
 
@@ -94,6 +95,7 @@ func (s *mergedSearch) start(ctx context.Context, r *request) <-chan searchLine 
 				line := searchLine{part: p}
 				if more = in.Scan() && json.Unmarshal(in.Bytes(), &line.known) == nil; more {
 					more, line.size = json.Unmarshal(in.Bytes(), &line.fields) == nil, len(in.Bytes())
+					line.time, _ = time.Parse(time.RFC3339, line.known.Time) // not every line has one
 				}
 				select {
 				case lines <- line:
@@ -142,7 +144,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 			s.waiting[group] = append(s.waiting[group], line)
 		case known.Kind == "progress":
 			s.percent[group], s.searched[group] = known.Percent, known.Searched
-			if s.reached[group] = cmp.Or(known.Time, s.reached[group]); len(s.waiting[group]) == 0 {
+			if s.reached[group] = cmp.Or(line.time, s.reached[group]); len(s.waiting[group]) == 0 {
 				s.continueAt(group, known.Next)
 			}
 			if time.Since(progressed) > searchProgressEvery {
@@ -153,7 +155,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 			if err := r.memory.reserve(int64(line.size)); err != nil {
 				return err
 			}
-			s.waiting[group], s.reached[group] = append(s.waiting[group], line), known.Time
+			s.waiting[group], s.reached[group] = append(s.waiting[group], line), line.time
 		}
 		s.sendResults(out)
 	}
@@ -176,7 +178,7 @@ func (s *mergedSearch) sendResults(out *lines) {
 		line := s.waiting[group][0]
 		s.waiting[group] = s.waiting[group][1:]
 		s.found++
-		if s.continueAt(group, line.known.LSN-1); line.known.LSN <= 1 {
+		if s.continueAt(group, int64(line.known.LSN)-1); line.known.LSN <= 1 {
 			delete(s.next, group)
 		}
 		line.fields["group"], _ = json.Marshal(group) // a number
@@ -192,13 +194,13 @@ func (s *mergedSearch) newest() (group int, ok bool) {
 		if len(waiting) == 0 {
 			continue
 		}
-		if first := &waiting[0].known; first.Kind == "end" {
+		if first := &waiting[0]; first.known.Kind == "end" {
 			delete(s.waiting, g)
-			if s.continueAt(g, first.Next); first.Next == 0 {
+			if s.continueAt(g, first.known.Next); first.known.Next == 0 {
 				delete(s.next, g)
 			}
-		} else if !ok || first.Time.After(when) || first.Time.Equal(when) && g < group {
-			group, when, ok = g, first.Time, true
+		} else if !ok || first.time.After(when) || first.time.Equal(when) && g < group {
+			group, when, ok = g, first.time, true
 		}
 	}
 	for g, reached := range s.reached {

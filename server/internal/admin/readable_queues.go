@@ -2,18 +2,13 @@ package admin
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
-
-// idsPerFlag keeps a --queue-ids flag well below the kernel's limit for one argument.
-const idsPerFlag = 4096
 
 // readableQueues are the queues to which a log command is restricted, for a user who is not an administrator.
 type readableQueues struct {
@@ -59,17 +54,12 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 	return nil
 }
 
-// flags encodes the queues for --queue-ids, each as the difference to the previous id.
-func (s *readableQueues) flags() []string {
-	flags := []string{"--queue-ids=0"} // no queue has this id; without the flag, the command would read everything
-	for ids := range slices.Chunk(slices.Sorted(maps.Keys(s.queues)), idsPerFlag) {
-		steps, previous := make([]string, len(ids)), segment.QueueID(0)
-		for i, id := range ids {
-			steps[i], previous = strconv.FormatUint(uint64(id-previous), 10), id
-		}
-		flags = append(flags, "--queue-ids="+strings.Join(steps, ","))
+// scope limits a command to the queues.
+func (s *readableQueues) scope() (scope api.LogScope) {
+	for id := range s.queues {
+		scope.Queues = append(scope.Queues, uint64(id))
 	}
-	return flags
+	return scope
 }
 
 // recheck returns errRevoked unless the user may still read all the queues.

@@ -6,7 +6,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -24,9 +26,9 @@ import (
 // replay publishes messages again in log order: those that match a filter, or those that a queue held at some time. It runs as long as
 // its request, and reports its progress.
 type replay struct {
-	find    []string // the 'millrace log' command that lists the messages
-	without []string // the command that lists the messages to skip; nil skips none
-	queue   string   // whose messages are replayed; empty for a search
+	find    api.LogQuery  // lists the messages
+	without *api.LogQuery // lists the messages to skip; nil skips none
+	queue   string        // whose messages are replayed; empty for a search
 	to      destination
 	rate    int64 // messages per second; 0 is unlimited
 	dryRun  bool
@@ -63,15 +65,16 @@ func replayMessages(r *request) (any, error) {
 	if p.to, err = r.destination(b); err != nil {
 		return nil, err
 	}
-	host := "--vhost=" + r.names["vhost"]
+	host := r.names["vhost"]
 	if b.has("queue") {
 		p.queue = b.text("queue")
-		p.find = []string{"queue", host, "--limit=0", "--at=" + b.text("at"), "--", p.queue}
+		p.find = queryQueue(host, p.queue)
+		p.find.Flags.Set("at", b.text("at"))
 	} else {
-		p.find = append([]string{"cat", host, "--kind=publish"}, b.selection("select")...)
+		p.find = queryPublishes(host, b.selection("select"))
 	}
 	if b.flag("missing", false) {
-		p.without = []string{"queue", host, "--limit=0", "--", p.to.Queue}
+		p.without = new(queryQueue(host, p.to.Queue))
 	}
 	switch {
 	case b.fault != nil:
@@ -86,6 +89,18 @@ func replayMessages(r *request) (any, error) {
 	return p, p.mayRead(r.permits(h.Name))
 }
 
+// queryQueue lists all messages in a queue.
+func queryQueue(vhost, name string) api.LogQuery {
+	return api.LogQuery{Command: "queue", Flags: url.Values{"vhost": {vhost}, "limit": {"0"}}, Args: []string{name}, Scope: wholeLog}
+}
+
+// queryPublishes lists the messages of a virtual host that match filters.
+func queryPublishes(vhost string, filters url.Values) api.LogQuery {
+	q := api.LogQuery{Command: "cat", Flags: url.Values{"vhost": {vhost}, "kind": {"publish"}}, Scope: wholeLog}
+	maps.Copy(q.Flags, filters)
+	return q
+}
+
 // mayRead refuses to replay a queue that the user may not read. A search needs only the tag, like the log views.
 func (p *replay) mayRead(permits *access.Cache) error {
 	if p.queue == "" {
@@ -95,7 +110,7 @@ func (p *replay) mayRead(permits *access.Cache) error {
 }
 
 // selection converts an object of filters to command-line flags.
-func (b *body) selection(name string) (args []string) {
+func (b *body) selection(name string) url.Values {
 	if !b.has(name) {
 		return nil
 	}
@@ -103,17 +118,17 @@ func (b *body) selection(name string) (args []string) {
 	if !ok {
 		b.wrong(name, "an object")
 	}
-	of := &body{fields: fields}
+	of, flags := &body{fields: fields}, url.Values{}
 	for flag := range fields {
 		if flag == "vhost" || flag == "kind" || !slices.Contains(api.LogFilters, flag) {
 			of.fault = badRequest(fmt.Sprintf("%s has no field %.100q", name, flag))
 		}
 		if value := of.text(flag); value != "" {
-			args = append(args, "--"+flag+"="+value)
+			flags.Set(flag, value)
 		}
 	}
 	b.fail(of.fault)
-	return args
+	return flags
 }
 
 // write implements list. A dry run sends the first messages and a line with the totals. A real run sends the totals, and then a
@@ -123,7 +138,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	defer end()
 	var without foundMessages
 	if p.without != nil {
-		if err := r.api.findMessages(ctx, &without, nil, p.without); err != nil {
+		if err := r.api.findMessages(ctx, &without, nil, *p.without); err != nil {
 			return err
 		}
 	}
@@ -169,20 +184,14 @@ func (f *foundMessages) totals() object {
 }
 
 // findMessages runs a command that prints one line per message, and collects those that are not in without.
-func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, args []string) error {
+func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, q api.LogQuery) error {
 	out := lineReader{each: func(line []byte) error {
-		var record struct {
-			Kind string
-			LSN  uint64
-			ID   segment.QueueID
-			Size int64
-			Time string
-		}
+		var record api.LogLine
 		if err := json.Unmarshal(line, &record); err != nil {
 			return err
 		}
 		if record.Kind == "queue" {
-			found.time, found.schedule = record.Time, replaySchedule{queue: record.ID, asOf: segment.LSN(record.LSN)}
+			found.time, found.schedule = record.Time, replaySchedule{queue: segment.QueueID(record.ID), asOf: segment.LSN(record.LSN)}
 		}
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
 			return nil
@@ -194,7 +203,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 		}
 		return nil
 	}}
-	err := a.runLogTool(ctx, &out, args...)
+	err := a.runLogTool(ctx, &out, q)
 	if out.fault != nil {
 		return out.fault
 	}

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -106,14 +108,15 @@ func (r *request) queuesOfMessage(lsn segment.LSN) ([]string, error) {
 	if found.from, err = (past.History{Log: r.api.Broker.Log(), Host: h, Stop: r.Context().Done()}).Created(); err != nil {
 		return nil, err
 	}
-	find := []string{"cat", "--vhost=" + h.Name, "--kind=publish", fmt.Sprintf("--from=%d", lsn), fmt.Sprintf("--to=%d", lsn)}
+	record := []string{fmt.Sprintf("%d", lsn)}
+	find := queryPublishes(h.Name, url.Values{"from": record, "to": record})
 	if err := r.api.findMessages(r.Context(), &found, nil, find); err != nil {
 		return nil, err
 	}
 	if len(found.first) == 0 {
 		return nil, noMessage(lsn)
 	}
-	var line struct{ Queues []string }
+	var line api.LogLine
 	err = json.Unmarshal(found.first[0], &line)
 	return line.Queues, err
 }

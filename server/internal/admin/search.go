@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,16 +44,14 @@ func searchMessages(r *request) (any, error) {
 	if err != nil || limit < 1 || limit > maxSearchLimit {
 		return nil, badRequest(fmt.Sprintf("limit must be a number from 1 to %d", maxSearchLimit))
 	}
-	args := []string{"search", "--progress", "--limit=" + strconv.Itoa(limit)}
+	q := api.LogQuery{Command: "search", Flags: url.Values{"progress": {"true"}, "limit": {strconv.Itoa(limit)}}, Args: []string{text}}
 	for name, values := range query {
 		switch {
 		case hasNUL(values):
 			return nil, errNUL(name)
 		case name == "text", name == "limit", !admin && (name == "vhost" || name == "queue"):
 		case slices.Contains(searchFlags, name), admin && slices.Contains(api.LogFilters, name):
-			for _, value := range values {
-				args = append(args, "--"+name+"="+value)
-			}
+			q.Flags[name] = values
 		case slices.Contains(api.LogFilters, name):
 			return nil, badRequest(fmt.Sprintf("the parameter %q needs the administrator tag", name))
 		default:
@@ -60,9 +59,10 @@ func searchMessages(r *request) (any, error) {
 		}
 	}
 	if admin {
-		return toolOutput{append(args, "--", text)}, nil
+		q.Scope = wholeLog
+		return toolOutput{q}, nil
 	}
-	return &restrictedSearch{args: args, text: text, vhosts: query["vhost"], names: query["queue"]}, nil
+	return &restrictedSearch{query: q, vhosts: query["vhost"], names: query["queue"]}, nil
 }
 
 // hasNUL reports whether a parameter cannot be passed on a command line.
@@ -78,8 +78,7 @@ func errNUL(parameter string) error {
 // x-replay-from: those that were routed to an existing queue that the user may read. Its answer has no other queue's name, and no
 // count or time that comes from other messages.
 type restrictedSearch struct {
-	args          []string
-	text          string
+	query         api.LogQuery
 	vhosts, names []string // the filters; empty is all
 
 	readable readableQueues
@@ -100,7 +99,8 @@ func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
 	if err := s.readable.find(ctx, r, s.vhosts, s.names); err != nil {
 		return err
 	}
-	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.readable.flags(), []string{"--", s.text})...)
+	s.query.Scope = s.readable.scope()
+	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, s.query)
 	switch {
 	case err != nil && context.Cause(ctx) == errSearchTurnOver:
 		s.out.tell(object{"kind": "error", "reason": errSearchTurnOver.Error()})
@@ -152,11 +152,7 @@ func (a *API) takeSearchTurn(ctx context.Context) (_ context.Context, release fu
 
 // forward sends the part of a line of the command that the user may see.
 func (s *restrictedSearch) forward(text []byte) error {
-	var line struct {
-		Kind          string
-		Percent, Next int64
-		QueueIDs      []segment.QueueID `json:"queue_ids"`
-	}
+	var line api.LogLine
 	if err := json.Unmarshal(text, &line); err != nil {
 		return err
 	}
@@ -173,7 +169,7 @@ func (s *restrictedSearch) forward(text []byte) error {
 	var vhost string
 	var names []string
 	for _, id := range line.QueueIDs { // a permission may have been withdrawn since the search began
-		if q, ok := s.readable.queues[id]; ok && q.stillReadable() {
+		if q, ok := s.readable.queues[segment.QueueID(id)]; ok && q.stillReadable() {
 			vhost, names = q.vhost, append(names, q.name)
 		}
 	}

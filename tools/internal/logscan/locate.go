@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -26,8 +27,8 @@ func GroupFlag(c *cobra.Command) {
 func SourceFlags(c *cobra.Command) *string {
 	data := DataFlag(c)
 	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
-	c.Flags().StringArray(queueIDsFlag, nil, "read only the records of these queues")
-	c.Flag(queueIDsFlag).Hidden = true
+	c.Flags().StringArray(api.LogScopeFlag, nil, "read only the records of these queues")
+	c.Flag(api.LogScopeFlag).Hidden = true
 	return data
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
@@ -60,7 +59,7 @@ const maxFaults = 100
 
 // Open opens a data folder's log for a command. Call Begin, then Next.
 func Open(c *cobra.Command, data string) (*Reader, error) {
-	queues, err := parseQueueIDs(remote.FlagValues(c, queueIDsFlag))
+	only, err := restrictionOf(c)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +67,7 @@ func Open(c *cobra.Command, data string) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: restriction{queues: queues}}, nil
+	return &Reader{Log: reader, Topology: history.NewTopology(), command: c, data: data, progress: new(terminal.Progress), only: only}, nil
 }
 
 // Close releases the log and erases the progress bar.

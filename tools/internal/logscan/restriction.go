@@ -3,17 +3,16 @@ package logscan
 import (
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
-
-// queueIDsFlag restricts a reader. With it, the broker passes the queues that a user who is not an administrator may read.
-const queueIDsFlag = "queue-ids"
 
 // restriction limits a reader to the records of some queues. Next still stops at all records, because they change the topology and the
 // contents of queues, but filters match none of the hidden ones.
@@ -98,23 +97,15 @@ func (r *Reader) checkReadableNames(s *selection.Selection) error {
 	return nil
 }
 
-// parseQueueIDs reads lists of ids such as "5,2,1", which means 5, 7 and 8: each number is the difference to the previous id, so that
-// 100,000 ids fit on a command line. It returns nil if there is no list.
-func parseQueueIDs(lists []string) (map[segment.QueueID]bool, error) {
-	if len(lists) == 0 {
-		return nil, nil
+// restrictionOf returns the restriction that the broker has passed to a command.
+func restrictionOf(c *cobra.Command) (restriction, error) {
+	scope, err := api.ParseLogScope(remote.FlagValues(c, api.LogScopeFlag))
+	if err != nil || scope.All {
+		return restriction{}, command.Usage(err)
 	}
-	ids := make(map[segment.QueueID]bool)
-	for _, list := range lists {
-		var id segment.QueueID
-		for field := range strings.SplitSeq(list, ",") {
-			step, err := strconv.ParseUint(field, 10, 64)
-			if err != nil {
-				return nil, command.Usage(fmt.Errorf("--queue-ids: %w", err))
-			}
-			id += segment.QueueID(step)
-			ids[id] = true
-		}
+	queues := make(map[segment.QueueID]bool)
+	for _, id := range scope.Queues {
+		queues[segment.QueueID(id)] = true
 	}
-	return ids, nil
+	return restriction{queues: queues}, nil
 }

@@ -1,0 +1,122 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// LogQuery is a 'millrace log' command that the broker runs in a child process, which keeps an expensive scan away from its clients.
+// Together with [LogLine] and [LogFrame], it is all that the two processes know of each other.
+type LogQuery struct {
+	Command string
+	Flags   url.Values // by name, without dashes
+	Args    []string
+	Scope   LogScope
+}
+
+// Argv returns the arguments that follow 'millrace log'. No value can be mistaken for a flag.
+func (q LogQuery) Argv() []string {
+	argv := []string{q.Command}
+	for _, name := range slices.Sorted(maps.Keys(q.Flags)) {
+		for _, value := range q.Flags[name] {
+			argv = append(argv, "--"+name+"="+value)
+		}
+	}
+	for _, list := range q.Scope.lists() {
+		argv = append(argv, "--"+LogScopeFlag+"="+list)
+	}
+	if len(q.Args) == 0 {
+		return argv
+	}
+	return slices.Concat(argv, []string{"--"}, q.Args)
+}
+
+// LogScope says whose records a command may read. The zero value reads none, so a query that omits it reveals nothing. A command that
+// cannot be limited to some queues fails unless All is set.
+type LogScope struct {
+	All    bool
+	Queues []uint64 // ids, in any order
+}
+
+// LogScopeFlag passes a [LogScope] to a command. A command without this flag reads all queues.
+const LogScopeFlag = "queue-ids"
+
+// idsPerFlag keeps a flag well below the kernel's limit for one argument.
+const idsPerFlag = 4096
+
+// lists returns the values of LogScopeFlag. "5,2,1" means 5, 7 and 8: each number is the difference to the previous id, so that 100,000
+// ids fit on a command line.
+func (s LogScope) lists() []string {
+	if s.All {
+		return nil
+	}
+	lists := []string{"0"} // no queue has this id, and an empty scope needs the flag too
+	for ids := range slices.Chunk(slices.Sorted(slices.Values(s.Queues)), idsPerFlag) {
+		steps, previous := make([]string, len(ids)), uint64(0)
+		for i, id := range ids {
+			steps[i], previous = strconv.FormatUint(id-previous, 10), id
+		}
+		lists = append(lists, strings.Join(steps, ","))
+	}
+	return lists
+}
+
+// ParseLogScope reads the values of [LogScopeFlag].
+func ParseLogScope(lists []string) (LogScope, error) {
+	s := LogScope{All: len(lists) == 0}
+	for _, list := range lists {
+		var id uint64
+		for field := range strings.SplitSeq(list, ",") {
+			step, err := strconv.ParseUint(field, 10, 64)
+			if err != nil {
+				return LogScope{}, fmt.Errorf("--%s: %w", LogScopeFlag, err)
+			}
+			if id += step; id != 0 {
+				s.Queues = append(s.Queues, id)
+			}
+		}
+	}
+	return s, nil
+}
+
+// LogLine has the fields that the broker reads from the JSON lines of search, cat and queue.
+type LogLine struct {
+	Kind string `json:"kind"` // publish, queue, progress, end, or another kind of record
+	LSN  uint64 `json:"lsn"`  // for kind queue, the last record applied
+	Time string `json:"time"` // for kind progress, how far back the search is complete
+
+	// Kind publish:
+	Size     int64    `json:"size"` // of the body, in bytes
+	Queues   []string `json:"queues"`
+	QueueIDs []uint64 `json:"queue_ids"` // only from search
+
+	// Kind queue:
+	ID uint64 `json:"id"`
+
+	// Kinds progress and end:
+	Percent  int64 `json:"percent"`
+	Searched int64 `json:"searched"` // messages
+	Next     int64 `json:"next"`     // the record at which the search would continue; 0 if it is complete
+}
+
+// LogView is a command whose JSON lines the API passes on unchanged.
+type LogView struct {
+	Flags    []string // that the caller may set as parameters
+	Argument string   // the parameter for the positional argument, if the command has one
+}
+
+// LogViews are the commands below /api/log. All are read-only and end by themselves. They show the messages of all virtual hosts, so they
+// need the administrator tag.
+var LogViews = map[string]LogView{
+	"cat":      {Flags: append([]string{"limit"}, LogFilters...)},
+	"tail":     {Flags: append([]string{"lines"}, LogFilters...)},
+	"stat":     {Flags: append([]string{"by", "bucket", "words"}, LogFilters...)},
+	"explain":  {Flags: []string{"message-id", "follow"}, Argument: "record"},
+	"queue":    {Flags: []string{"vhost", "at", "limit", "counts", "depth"}, Argument: "name"},
+	"ls":       {Flags: []string{"quick"}},
+	"bindings": {Flags: []string{"vhost", "exchange", "queue", "key", "at", "limit"}},
+}
