@@ -271,7 +271,7 @@ func startTrace(t testing.TB, b *brokertest.Broker) {
 		}
 	}
 	turn := func(word, want string) {
-		out, err := exec.Command(command[0], append(command[1:], word)...).CombinedOutput()
+		out, err := exec.Command(command[0], append(command[1:], word)...).Output()
 		if err != nil || strings.TrimSpace(string(out)) != want {
 			t.Errorf("%s: %v, printed\n%s", word, err, out)
 		}

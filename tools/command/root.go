@@ -96,7 +96,7 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 		return e.command, e.err
 	case <-ctx.Done():
 	}
-	if found != nil && found.Annotations[readOnly] != "" {
+	if found != nil && IsReadOnly(found) {
 		left = time.After(grace)
 	}
 	select {
@@ -112,6 +112,9 @@ const readOnly = "read-only"
 
 // OnlyLooks marks a command as read-only, so that an interrupt may end it at any time.
 func OnlyLooks(c *cobra.Command) { c.Annotations = map[string]string{readOnly: "yes"} }
+
+// IsReadOnly reports whether [OnlyLooks] has marked a command.
+func IsReadOnly(c *cobra.Command) bool { return c.Annotations[readOnly] != "" }
 
 // applyDefaults adds --help and argument checks to a command and its subcommands.
 func applyDefaults(c *cobra.Command) {

@@ -5,88 +5,58 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/internal/contexts"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // targetFlags adds --data and --url to a command.
 func targetFlags(c *cobra.Command) {
 	command.DataFlag(c, "data `folder` of a local broker")
-	c.Flags().String("url", os.Getenv("MILLRACE_URL"),
+	c.Flags().String("url", "",
 		"URL of a remote broker, as in http://user:password@host:15672; set MILLRACE_URL instead to keep the password out of process lists")
-	c.Flags().Lookup("url").DefValue = ""
 }
 
-// client calls the management API.
+// client sends the requests of one command, and notes whether they have changed the broker.
 type client struct {
-	base     string
-	user     *url.Userinfo
-	http     http.Client
-	warnings io.Writer    // receives the broker's warnings; nil discards them
-	missing  atomic.Value // the groups of the last warning that some are missing
+	broker  *remote.Broker
+	chosen  choice.Choice
+	changed atomic.Bool
 }
 
-// connect selects the broker by --url, MILLRACE_URL, an explicit --data, the current context or the default data folder, in that order.
-func connect(flags *pflag.FlagSet) (*client, error) {
-	address, data := flags.Lookup("url").Value.String(), flags.Lookup("data").Value.String()
-	if address != "" {
-		return clientAt(address)
+// connect returns a client for the broker that the user has selected. Warnings go to stderr.
+func connect(flags *pflag.FlagSet, readOnly bool, stderr io.Writer) (*client, error) {
+	choose := choice.ToChange
+	if readOnly {
+		choose = choice.ToQuery
 	}
-	if !flags.Changed("data") {
-		all, err := contexts.Read()
-		if err != nil {
-			return nil, err
-		}
-		if saved := all.URLs[all.Current]; saved != "" {
-			return clientAt(saved)
-		}
-		data = command.RunningDataFolder()
-	}
-	c, err := control.Dial(data)
-	switch {
-	case errors.Is(err, os.ErrPermission):
-		return nil, fmt.Errorf("permission denied for the broker in %s; use sudo, or connect with --url", data)
-	case errors.Is(err, control.ErrNoBroker):
-		return nil, fmt.Errorf("no broker is running in %s; specify its data folder with --data, or its address with --url", data)
-	case err != nil:
+	chosen, err := choose(flags)
+	if err != nil {
 		return nil, err
 	}
-	return &client{base: "http://millrace", http: http.Client{Transport: c.Transport()}}, nil
+	broker, err := chosen.Connect()
+	if err != nil {
+		return nil, err
+	}
+	chosen.Warn(stderr)
+	broker.Warnings = stderr
+	return &client{broker: broker, chosen: chosen}, nil
 }
 
-// warnTo makes out the receiver of warnings. The first says if the environment has overridden the command line.
-func (a *client) warnTo(out io.Writer, flags *pflag.FlagSet) {
-	a.warnings = out
-	if a.user != nil && flags.Changed("data") && !flags.Changed("url") {
-		fmt.Fprintln(out, "warning: --data is ignored, because MILLRACE_URL selects", a.base)
+// sayIfChanged names the broker if a request has changed it.
+func (a *client) sayIfChanged(stderr io.Writer) {
+	if a.changed.Load() {
+		a.chosen.SayChanged(stderr)
 	}
-}
-
-// clientAt returns a client for a remote broker.
-func clientAt(address string) (*client, error) {
-	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, command.Usagef("invalid broker URL; expected http://user:password@host:port, or https:// for TLS")
-	}
-	a := &client{user: u.User, base: u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/")}
-	if a.user == nil {
-		a.user = url.UserPassword("guest", "guest")
-	}
-	return a, nil
 }
 
 // path escapes names and joins them to an API path.
@@ -110,56 +80,21 @@ func pathIn(kind, vhost string) string {
 	return path(kind, vhost)
 }
 
-// do sends a request. in and out are encoded as JSON, except that a []byte and a *[]byte are passed unchanged.
+// do is [remote.Broker.Do]. Any method but GET counts as a change.
 func (a *client) do(ctx context.Context, method, path string, in, out any) error {
-	var body io.Reader
-	switch in := in.(type) {
-	case nil:
-	case []byte:
-		body = bytes.NewReader(in)
-	default:
-		text, err := json.Marshal(in)
-		if err != nil {
-			return err
-		}
-		body = bytes.NewReader(text)
+	return a.send(ctx, method != http.MethodGet, method, path, in, out)
+}
+
+// send is do for a request that may be a dry run, or a query with a body.
+func (a *client) send(ctx context.Context, changes bool, method, path string, in, out any) error {
+	err := a.broker.Do(ctx, method, path, in, out)
+	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
+		return refusalOf(refusal, path)
 	}
-	request, err := http.NewRequestWithContext(ctx, method, a.base+path, body)
-	if err != nil {
-		return err
+	if err == nil && changes {
+		a.changed.Store(true)
 	}
-	request.Header.Set("Content-Type", "application/json")
-	request.Header.Set("X-Requested-With", "millrace") // routing keys may be MQTT topics
-	if a.user != nil {
-		password, _ := a.user.Password()
-		request.SetBasicAuth(a.user.Username(), password)
-	}
-	response, err := a.http.Do(request)
-	if err != nil {
-		return remote.RequestFailed(err)
-	}
-	defer response.Body.Close()
-	for _, warning := range response.Header.Values(api.WarningHeader) {
-		if a.warnings != nil {
-			fmt.Fprintln(a.warnings, "warning:", safeLines(warning))
-		}
-	}
-	a.warnOfMissingGroups(response)
-	answer, err := io.ReadAll(response.Body)
-	if err != nil {
-		return err
-	}
-	if response.StatusCode >= 300 {
-		return refusalOf(response, path, answer)
-	}
-	switch out := out.(type) {
-	case nil:
-		return nil
-	case *[]byte:
-		*out = answer
-		return nil
-	}
-	return json.Unmarshal(answer, out)
+	return err
 }
 
 // node describes the broker's process. In a cluster that is the leader's.

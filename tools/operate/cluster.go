@@ -13,15 +13,29 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // ClusterCommand is 'millrace cluster', with the subcommands that ask a running node. The caller adds those that work on files.
 func ClusterCommand(offline ...*cobra.Command) *cobra.Command {
+	for _, c := range offline {
+		if c.Flag("data") != nil {
+			changingFolder(c)
+		}
+	}
 	c := noun("cluster", "manage the nodes of a cluster",
 		append([]*cobra.Command{clusterStatusCommand(), transferCommand(), removeNodeCommand()}, offline...)...)
 	c.GroupID = command.GroupOperate
 	return c
+}
+
+// changingFolder makes a command name the data folder that it changes.
+func changingFolder(c *cobra.Command) {
+	c.PreRun = func(c *cobra.Command, _ []string) { choice.Folder(c.Flags()).Warn(c.ErrOrStderr()) }
+	c.PostRun = func(c *cobra.Command, _ []string) {
+		choice.SayChangedFolder(c.ErrOrStderr(), c.Flag("data").Value.String())
+	}
 }
 
 func clusterStatusCommand() *cobra.Command {

@@ -59,11 +59,11 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *client, args []string) error) *cobra.Command {
 	targetFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		a, err := connect(c.Flags())
+		a, err := connect(c.Flags(), command.IsReadOnly(c), c.ErrOrStderr())
 		if err != nil {
 			return err
 		}
-		a.warnTo(c.ErrOrStderr(), c.Flags())
+		defer a.sayIfChanged(c.ErrOrStderr())
 		return a.explain(c.Context(), do(c.Context(), c, a, args))
 	}
 	return c

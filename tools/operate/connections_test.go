@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 func TestFirstConnectionListHasRates(t *testing.T) {
@@ -15,8 +17,12 @@ func TestFirstConnectionListHasRates(t *testing.T) {
 		fmt.Fprintf(w, `[{"name": "c", "recv_oct_details": {"rate": %d}}]`, min(requests.Add(1)-1, 1)*700)
 	}))
 	defer broker.Close()
+	api, err := remote.At(broker.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, wantRequests := range []int32{2, 3} { // once there are rates, one request is enough
-		all, err := listConnections(t.Context(), &client{base: broker.URL}, list{})
+		all, err := listConnections(t.Context(), &client{broker: api}, list{})
 		if err != nil || len(all) != 1 || all[0].rate("recv_oct") != "700" || requests.Load() != wantRequests {
 			t.Errorf("got %v, %v after %d requests, want a rate of 700 after %d", all, err, requests.Load(), wantRequests)
 		}

@@ -9,7 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/contexts"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 func contextCommands() []*cobra.Command {
@@ -23,26 +25,26 @@ func contextCommands() []*cobra.Command {
 		}}
 	}
 	add := local("add NAME URL", "save a broker's URL and switch to it", []string{"NAME", "URL"}, func(c *cobra.Command, all *contexts.Saved, args []string) error {
-		if _, err := clientAt(args[1]); err != nil {
+		if _, err := remote.ParseURL(args[1]); err != nil {
 			return err
 		}
 		if previous, ok := all.URLs[args[0]]; ok && previous != args[1] {
 			note(c, "Replaced the URL of context %q.", args[0])
 		}
 		all.URLs[args[0]], all.Current = args[1], args[0]
-		return all.Write()
+		return switchTo(c, all)
 	})
 	add.Example = "\n  millrace context add production http://ann:secret@10.0.0.1:15672"
 	return []*cobra.Command{
 		add,
-		local("use [NAME]", "switch to a saved broker, or without NAME to the local one", []string{"[NAME]"}, func(_ *cobra.Command, all *contexts.Saved, args []string) error {
+		local("use [NAME]", "switch to a saved broker, or without NAME to the local one", []string{"[NAME]"}, func(c *cobra.Command, all *contexts.Saved, args []string) error {
 			if all.Current = ""; len(args) == 1 {
 				if _, ok := all.URLs[args[0]]; !ok {
 					return fmt.Errorf("context %q not found", args[0])
 				}
 				all.Current = args[0]
 			}
-			return all.Write()
+			return switchTo(c, all)
 		}),
 		local("ls", "list saved brokers, with passwords hidden", nil, func(c *cobra.Command, all *contexts.Saved, _ []string) error {
 			var shown []object
@@ -63,4 +65,13 @@ func contextCommands() []*cobra.Command {
 			return all.Write()
 		}),
 	}
+}
+
+// switchTo saves a new current context, and warns if the environment overrides it.
+func switchTo(c *cobra.Command, all *contexts.Saved) error {
+	err := all.Write()
+	if err == nil && all.Current != "" {
+		choice.WarnIfContextOverridden(c.ErrOrStderr())
+	}
+	return err
 }

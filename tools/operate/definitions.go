@@ -24,6 +24,7 @@ func definitionsCommands() []*cobra.Command {
 	}
 	vhost := export.Flags().StringP("vhost", "p", "", "export only this virtual `host`")
 	force := export.Flags().BoolP("force", "f", false, "overwrite an existing file")
+	command.OnlyLooks(export)
 	run(export, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var data []byte
 		if err := a.do(ctx, http.MethodGet, pathIn("definitions", *vhost), nil, &data); err != nil {

@@ -2,7 +2,7 @@
 // 'millrace queue ls'; [RabbitMQ] accepts the syntax of RabbitMQ's own tools.
 //
 // The commands use only the management API: locally through the socket in the data folder, without a password, or
-// remotely with --url. They escape names and texts from the broker before printing them to a terminal.
+// remotely at a URL. Package choice decides which. They escape names and texts from the broker before printing them to a terminal.
 // They read Millrace's own answers through the types of package api, and RabbitMQ's objects by field name.
 //
 //	root := command.Root(version, operate.Commands()...)

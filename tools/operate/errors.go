@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -16,6 +15,7 @@ import (
 
 // refused is an error response of the API.
 type refused struct {
+	answer  *remote.Refusal
 	status  int
 	reason  string
 	names   []string // the segments of the request's path after /api
@@ -29,15 +29,11 @@ func isMissing(err error) bool {
 	return ok && answer.status == http.StatusNotFound
 }
 
-func refusalOf(response *http.Response, path string, body []byte) error {
+func refusalOf(answer *remote.Refusal, path string) error {
 	path, _, _ = strings.Cut(path, "?")
-	e := &refused{status: response.StatusCode, reason: response.Status, names: strings.Split(strings.TrimPrefix(path, "/api/"), "/")}
+	e := &refused{answer: answer, status: answer.Status, reason: answer.Reason, names: strings.Split(strings.TrimPrefix(path, "/api/"), "/")}
 	for i, name := range e.names {
 		e.names[i], _ = url.PathUnescape(name) // path has escaped it
-	}
-	var answer struct{ Reason any }
-	if json.Unmarshal(body, &answer) == nil && answer.Reason != nil {
-		e.reason = strings.TrimSpace(fmt.Sprint(answer.Reason))
 	}
 	if e.status == http.StatusNotFound && e.reason == "Not Found" || e.reason == "vhost_or_user_not_found" {
 		e.reason, e.unnamed = notFound(e.names), true
@@ -97,10 +93,10 @@ func (a *client) explain(ctx context.Context, err error) error {
 		}
 	}
 	reason := plainReason(e.reason, nouns[e.names[0]])
-	if e.status == http.StatusUnauthorized && a.user != nil {
-		reason = remote.AccessRefused(a.user.Username(), reason).Error()
+	if e.status == http.StatusUnauthorized {
+		reason = e.answer.Error()
 	}
-	return &refused{status: e.status, reason: reason, names: e.names}
+	return &refused{answer: e.answer, status: e.status, reason: reason, names: e.names}
 }
 
 var (

@@ -3,27 +3,11 @@ package operate
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
-
-// warnOfMissingGroups says that an answer lacks some raft groups, unless the previous warning has said the same.
-func (a *client) warnOfMissingGroups(response *http.Response) {
-	missing := response.Header.Get(api.MissingHeader)
-	if missing == "" || a.warnings == nil || response.StatusCode == http.StatusServiceUnavailable { // that error names them
-		return
-	}
-	if previous := a.missing.Swap(missing); previous != missing {
-		noun := "group"
-		if strings.Contains(missing, ",") {
-			noun = "groups"
-		}
-		fmt.Fprintf(a.warnings, "warning: the result is incomplete: %s %s did not answer; see 'millrace cluster status'\n", noun, terminal.Safe(missing))
-	}
-}
 
 // shownHosts is how many of a group's virtual hosts the placement names.
 const shownHosts = 3

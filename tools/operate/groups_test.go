@@ -2,7 +2,6 @@ package operate
 
 import (
 	"encoding/json"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -25,16 +24,5 @@ func TestClusterStatusShowsThePlacement(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, &out)
 		}
-	}
-}
-
-func TestMissingGroupsAreReportedOnce(t *testing.T) {
-	var out strings.Builder
-	a := &client{warnings: &out}
-	for range 2 {
-		a.warnOfMissingGroups(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"X-Millrace-Missing-Groups": {"1, 3"}}})
-	}
-	if strings.Count(out.String(), "groups 1, 3 did not answer") != 1 {
-		t.Errorf("warnings: %q", &out)
 	}
 }

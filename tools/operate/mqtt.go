@@ -173,7 +173,7 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 			return command.Usagef("specify exactly one of a %s, --prefix or --all", name)
 		}
 		var answer object
-		if err := a.do(ctx, http.MethodDelete, path(list, *vhost)+"?"+query.Encode(), nil, &answer); err != nil {
+		if err := a.send(ctx, !*dryRun, http.MethodDelete, path(list, *vhost)+"?"+query.Encode(), nil, &answer); err != nil {
 			return err
 		}
 		if *asJSON {

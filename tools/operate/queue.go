@@ -167,6 +167,7 @@ func queueBrowse() *cobra.Command {
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 10, "maximum number of messages")
+	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		return printMessages(ctx, c, a, path("queues", *vhost, args[0], "get"), "browse", *limit, *asJSON)
 	})
@@ -175,7 +176,7 @@ func queueBrowse() *cobra.Command {
 // printMessages fetches messages from a path and prints them.
 func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode string, limit int, asJSON bool) error {
 	var all []object
-	if err := a.do(ctx, http.MethodPost, at, object{"count": limit, "ackmode": ackMode, "encoding": "auto"}, &all); err != nil {
+	if err := a.send(ctx, ackMode != "browse", http.MethodPost, at, object{"count": limit, "ackmode": ackMode, "encoding": "auto"}, &all); err != nil {
 		return err
 	}
 	if asJSON {

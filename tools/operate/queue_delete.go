@@ -86,7 +86,7 @@ func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *c
 		names = append(names, q.text("name"))
 	}
 	var answer api.QueueMatches
-	err = a.do(ctx, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
+	err = a.send(ctx, false, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
 	if r, ok := errors.AsType[*refused](err); ok {
 		switch r.status {
 		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusUnauthorized: // an older broker, or a user who may only list

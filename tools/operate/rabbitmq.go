@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,8 +79,8 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	c := &ctl{Context: ctx, streams: streams}
 	f := pflag.NewFlagSet(program, pflag.ContinueOnError)
 	f.SetOutput(io.Discard)
-	f.String("data", command.DataFolder(), "")
-	f.String("url", os.Getenv("MILLRACE_URL"), "")
+	f.String("data", "", "")
+	f.String("url", "", "")
 	help := f.BoolP("help", "h", false, "")
 	if filepath.Base(program) == adminProgram {
 		c.declareAdminFlags(f)
@@ -123,16 +122,23 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if c.flags.dryRun {
 		return 0
 	}
-	return c.exit(o.do(c))
+	err = o.do(c)
+	if c.client != nil && !c.flags.quiet && !c.flags.silent {
+		c.sayIfChanged(streams.Err)
+	}
+	return c.exit(err)
 }
+
+// changingVerbs are the first words of the emulated commands that change a broker.
+var changingVerbs = strings.Fields("add change clear close declare delete enable forget import purge restart set shutdown stop trace")
 
 // connectFor finds the broker for a command. Start scripts enable plugins before they start the broker, and then wait for it.
 func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	timeout, _ := c.timeout(startTimeout)
+	verb, _, _ := strings.Cut(name, "_")
 	for {
-		switch c.client, err = connect(f); {
+		switch c.client, err = connect(f, !slices.Contains(changingVerbs, verb), c.streams.Err); {
 		case err == nil:
-			c.client.warnTo(c.streams.Err, f)
 			return nil
 		case name == "enable":
 			c.own, c.leader = singleNode, singleNode

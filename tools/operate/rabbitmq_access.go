@@ -85,7 +85,7 @@ func authenticate(c *ctl) error {
 	if err != nil {
 		return err
 	}
-	err = c.ask(http.MethodPost, path("auth", "check"), object{"name": c.args[0], "password": password}, nil)
+	err = c.send(c, false, http.MethodPost, path("auth", "check"), object{"name": c.args[0], "password": password}, nil)
 	if _, ok := errors.AsType[*refused](err); ok {
 		return failed(codeData, "Error: failed to authenticate user %q\nuser '%s' - invalid credentials", c.args[0], c.args[0])
 	}

@@ -93,7 +93,7 @@ func status(c *ctl) error {
 
 // stop shuts a local broker down gracefully.
 func stop(c *ctl) error {
-	if c.user != nil {
+	if c.chosen.Remote {
 		return failed(codeUnavailable, "cannot stop a remote broker; use its service manager, or send it SIGTERM")
 	}
 	v, err := c.cluster()
@@ -104,7 +104,7 @@ func stop(c *ctl) error {
 		if v.PID <= 0 {
 			return failed(codeUnavailable, "the node does not report its process id")
 		}
-		return syscall.Kill(v.PID, syscall.SIGTERM)
+		return c.terminate(v.PID)
 	}
 	node, err := c.node(c)
 	if err != nil {
@@ -114,7 +114,13 @@ func stop(c *ctl) error {
 	if err != nil {
 		return err
 	}
-	return syscall.Kill(pid, syscall.SIGTERM)
+	return c.terminate(pid)
+}
+
+func (c *ctl) terminate(pid int) error {
+	err := syscall.Kill(pid, syscall.SIGTERM)
+	c.changed.Store(err == nil)
+	return err
 }
 
 // trace makes a command that turns tracing on or off for a virtual host.

@@ -174,7 +174,7 @@ func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []stri
 		}
 		ask["dry_run"], ask["force"] = !*yes, *force
 		var answer object
-		if err := a.do(ctx, http.MethodPost, path(endpoint, *vhost), ask, &answer); err != nil {
+		if err := a.send(ctx, *yes, http.MethodPost, path(endpoint, *vhost), ask, &answer); err != nil {
 			return err
 		}
 		return printEffects(c, answer, describe, *asJSON, *yes)
@@ -224,7 +224,7 @@ func queueSeek() *cobra.Command {
 		}
 		ask := object{"to": at.UnixMilli(), "to_text": *to, "dry_run": !*yes}
 		var answer object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "seek"), ask, &answer); err != nil {
+		if err := a.send(ctx, *yes, http.MethodPost, path("queues", *vhost, args[0], "seek"), ask, &answer); err != nil {
 			return err
 		}
 		return printEffects(c, answer, describeSeek, *asJSON, *yes)

@@ -157,6 +157,7 @@ func healthCommand() *cobra.Command {
 		Long: "Check that the broker is serving clients and has no alarms. The exit code is 0 if it is healthy, and 1 otherwise.\n" +
 			"In a cluster, this checks only the node that you connect to, whether or not it is the leader.",
 	}
+	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		for _, check := range []string{"is-in-service", "local-alarms"} {
 			if err := a.do(ctx, http.MethodGet, path("health", "checks", check), nil, nil); err != nil {

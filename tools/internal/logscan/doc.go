@@ -2,7 +2,7 @@
 //
 // A [Reader] works beside a running broker, with or without an index, and changes neither. For the current contents of queues in a
 // long log it tries the index first: it locks a stopped broker's folder meanwhile, and asks a running broker for a copy. Damage does
-// not stop a read; End reports it. The flags that choose the folder or broker, the groups and the records are here too.
+// not stop a read; End reports it. The flags that name the folder or broker, the groups and the records are here too.
 // A reader that the broker runs for a user who is not an administrator hides the records of other queues: see restriction.go.
 //
 //	reader, err := logscan.Open(c, data)

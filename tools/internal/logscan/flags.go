@@ -50,10 +50,11 @@ func ReportFilter(c *cobra.Command, filter *selection.Filter) error {
 
 // lastTopologies returns the current topology of each group in --data. It skips logs that cannot be read.
 func lastTopologies(c *cobra.Command) (all []*history.Topology) {
-	data, err := FindFolder(c)
+	chosen, err := FindFolder(c)
 	if err != nil {
 		return nil
 	}
+	data := chosen.Address
 	groups, _ := groupdir.List(data) // completion reports no errors
 	for _, n := range groups {
 		if t := LastTopology(c, groupdir.Path(data, n)); t != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -32,20 +33,13 @@ func SourceFlags(c *cobra.Command) *string {
 	return data
 }
 
-// Broker returns the remote broker whose log a command reads, or nil for a data folder. The environment and the current context count
-// only if there is no folder, so that they cannot redirect a script that reads one.
+// Broker returns the remote broker whose log a command reads, or nil for a data folder.
 func Broker(c *cobra.Command) (*remote.Broker, error) {
-	given := c.Flags().Changed
-	switch {
-	case given("url") && given("data"):
+	if c.Flags().Changed("url") && c.Flags().Changed("data") {
 		return nil, command.Usagef("use only one of --data and --url")
-	case given("url"):
-		return remote.At(c.Flag("url").Value.String())
-	case c.Flag("url") == nil, hasFolder(c):
-		return nil, nil
 	}
-	if address := defaultURL(); address != "" {
-		return remote.At(address)
+	if chosen := choice.ToReadFiles(c.Flags()); chosen.Remote && c.Flag("url") != nil {
+		return chosen.Connect()
 	}
 	return nil, nil
 }
@@ -64,9 +58,12 @@ type Logs struct {
 func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, err error) {
 	l := &Logs{Broker: broker, Groups: []int{0}, command: c}
 	if broker == nil {
-		if l.data, err = FindFolder(c); err != nil {
+		folder, err := FindFolder(c)
+		if err != nil {
 			return nil, err
 		}
+		folder.Warn(c.ErrOrStderr())
+		l.data = folder.Address
 	}
 	if c.Flags().Changed("group") {
 		chosen, err := c.Flags().GetInt("group")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -48,8 +48,7 @@ The backup is complete when ` + manifestName + " exists.",
 	data, asJSON := logscan.DataFlag(c), logscan.JSONFlag(c)
 	force := logscan.ForceFlag(c, "replace an earlier backup in DEST once the new one is finished")
 	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing, or are older than in the backup that --force replaces")
-	address := c.Flags().String("url", "",
-		"URL of a remote broker, as in http://user:password@host:15672; without a user, the login of MILLRACE_URL for the same address is used")
+	c.Flags().String("url", "", "URL of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		b := backup{data: *data, to: args[0], partial: *partial, offline: offline, command: c}
 		run, out, name := b.writeFolder, c.OutOrStdout(), b.to
@@ -61,7 +60,7 @@ The backup is complete when ` + manifestName + " exists.",
 		case *force:
 			run = b.replace
 		}
-		if err := b.connect(*address); err != nil {
+		if err := b.connect(); err != nil {
 			return err
 		}
 		m, err := run(c.Context())
@@ -85,9 +84,8 @@ type backup struct {
 	offline  Offline
 	command  *cobra.Command
 
-	// Both are nil if the broker is stopped.
-	remote *url.URL
-	socket *control.Client
+	source *remote.Broker  // nil if the broker is stopped
+	socket *control.Client // nil unless the source is local
 }
 
 // describe returns the manifest of a backup. Without --partial, it fails if groups are missing.
@@ -95,7 +93,7 @@ func (b *backup) describe(done backupstream.Summary, files []backupFile) (m mani
 	m = manifestOf(done.Backup, done.Data)
 	m.Files = files
 	var source logscan.Groups
-	if b.remote == nil {
+	if !b.isRemote() {
 		source, err = logscan.ReadGroups(b.command, b.data)
 	}
 	if err != nil || done.Groups == 0 && !source.Several() {

@@ -70,7 +70,7 @@ func (b *backup) checkFolder() (to string, existed bool, err error) {
 			return "", false, fmt.Errorf("%s is not empty: it contains %s%s", b.to, entry.Name(), b.hint(to))
 		}
 	}
-	if b.remote == nil && groupdir.Contains(b.data, to) {
+	if !b.isRemote() && groupdir.Contains(b.data, to) {
 		return "", false, fmt.Errorf("%s is inside the data folder %s", to, b.data)
 	}
 	return to, existed, nil
@@ -82,7 +82,7 @@ func (b *backup) fill(ctx context.Context, to string, existed bool) (done backup
 	var failure error
 	if b.running() {
 		done, files, failure = b.receive(ctx, to, existed)
-		if b.remote != nil && errors.Is(failure, backupstream.ErrBroken) && removeBackup(to, existed) == nil {
+		if b.isRemote() && errors.Is(failure, backupstream.ErrBroken) && removeBackup(to, existed) == nil {
 			display.Warn(b.command, "trying once more: %v", failure) // if a peer was lost, the broker now asks another
 			return b.receive(ctx, to, existed)
 		}

@@ -3,12 +3,9 @@ package maintain
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,7 +13,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/backupstream"
 	"github.com/millrace-mq/millrace/server/control"
-	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -25,72 +22,57 @@ import (
 // errNoStream matches the error of a source that has sent nothing. A local one may still be able to copy its folder.
 var errNoStream = errors.New("the broker cannot send a backup")
 
-// connect finds the broker. Neither MILLRACE_URL nor a saved context selects one: without --url, a backup is always of the data folder.
-func (b *backup) connect(address string) (err error) {
-	if b.command.Flags().Changed("url") {
-		b.remote, err = url.Parse(address)
-		if err != nil || b.remote.Host == "" || b.remote.Scheme != "http" && b.remote.Scheme != "https" {
-			return command.Usagef("invalid broker URL; expected http://user:password@host:port, or https:// for TLS")
-		}
-		if env, err := url.Parse(os.Getenv("MILLRACE_URL")); err == nil && env.Scheme == b.remote.Scheme && env.Host == b.remote.Host {
-			b.remote.User = cmp.Or(b.remote.User, env.User)
-		}
-		b.remote.User = cmp.Or(b.remote.User, url.UserPassword("guest", "guest"))
-		return nil
-	}
-	if b.data, err = logscan.FindFolder(b.command); err != nil {
+// connect finds the broker, or the folder of a stopped one.
+func (b *backup) connect() (err error) {
+	c := b.command
+	chosen := choice.ToReadFiles(c.Flags())
+	if chosen.Warn(c.ErrOrStderr()); chosen.Remote {
+		b.source, err = chosen.Connect()
 		return err
 	}
+	if chosen, err = logscan.FindFolder(c); err != nil {
+		return err
+	}
+	b.data = chosen.Address
 	if _, err := os.Stat(b.data); err != nil {
 		return err
 	}
-	if b.socket, err = control.Dial(b.data); errors.Is(err, control.ErrNoBroker) {
+	if b.socket, err = control.Dial(b.data); err == nil {
+		b.source = remote.AtSocket(b.data, b.socket)
+	} else if errors.Is(err, control.ErrNoBroker) {
 		return nil
 	}
 	return err
 }
 
 // running reports whether the source is a running broker.
-func (b *backup) running() bool { return b.remote != nil || b.socket != nil }
+func (b *backup) running() bool { return b.source != nil }
+
+// isRemote reports whether the source is reached by its URL.
+func (b *backup) isRemote() bool { return b.running() && b.socket == nil }
 
 // stream passes the files of a running broker to take.
 func (b *backup) stream(ctx context.Context, take func(backupstream.File) error) (done backupstream.Summary, files []backupFile, err error) {
-	var client http.Client
-	base := b.remote
-	if base == nil {
-		base, client.Transport = &url.URL{Scheme: "http", Host: "millrace"}, b.socket.Transport()
+	body, err := b.source.Stream(ctx, http.MethodPost, backupstream.Path, nil)
+	switch refusal, refused := errors.AsType[*remote.Refusal](err); {
+	case err == nil:
+	case !refused:
+		return done, nil, fmt.Errorf("ask the broker for a backup: %w", err)
+	case refusal.Status == http.StatusUnauthorized:
+		return done, nil, err
+	case refusal.Status == http.StatusNotFound:
+		return done, nil, fmt.Errorf("%w: its version is too old, or the URL is not that of its management API", errNoStream)
+	default:
+		return done, nil, fmt.Errorf("%w: %w", errNoStream, err)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, base.JoinPath(backupstream.Path).String(), nil)
-	var response *http.Response
-	if err == nil {
-		response, err = client.Do(request)
-	}
-	if err != nil {
-		return done, nil, fmt.Errorf("ask the broker for a backup: %w", remote.RequestFailed(err))
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return done, nil, refusalOf(response, base.User.Username())
-	}
+	defer body.Close()
 	progress := terminal.NewProgress(b.command.ErrOrStderr(), "backup", -1, terminal.Bytes)
 	defer progress.Close()
-	done, err = backupstream.Read(response.Body, listing(ctx, &files, progress, take))
+	done, err = backupstream.Read(body, listing(ctx, &files, progress, take))
 	if errors.Is(err, backupstream.ErrBroken) {
 		err = cmp.Or(ctx.Err(), fmt.Errorf("%w; see the broker's log", err))
 	}
 	return done, files, err
-}
-
-func refusalOf(response *http.Response, user string) error {
-	answer := struct{ Reason string }{response.Status}
-	_ = json.NewDecoder(io.LimitReader(response.Body, 64<<10)).Decode(&answer) // a proxy's answer may not be JSON
-	switch response.StatusCode {
-	case http.StatusUnauthorized:
-		return remote.AccessRefused(user, answer.Reason)
-	case http.StatusNotFound:
-		answer.Reason = "its version is too old, or the URL is not that of its management API"
-	}
-	return fmt.Errorf("%w: %s", errNoStream, answer.Reason)
 }
 
 // copy has the local broker write the backup itself, or copies the data folder if there is none.

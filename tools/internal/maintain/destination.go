@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 )
 
@@ -51,9 +52,15 @@ func (d destination) check() error {
 
 // fill has write fill an empty folder like a data folder, and then syncs and installs its entries. If it fails, the old contents stay.
 func (d destination) fill(write func(staging string) error) (err error) {
+	choice.Folder(d.command.Flags()).Warn(d.command.ErrOrStderr())
 	if err := d.check(); err != nil {
 		return err
 	}
+	defer func() {
+		if err == nil {
+			choice.SayChangedFolder(d.command.ErrOrStderr(), d.data)
+		}
+	}()
 	_, missing := os.Lstat(d.data)
 	if missing != nil {
 		// The broker's user must be able to pass through new parents.

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
@@ -73,6 +74,7 @@ Like a restart, it deletes queues that do not survive one. It is safe to stop wi
 		if err != nil {
 			return err
 		}
+		choice.SayChangedFolder(c.ErrOrStderr(), *data)
 		out := c.OutOrStdout()
 		if *asJSON {
 			return display.JSON(out, map[string]any{
@@ -109,6 +111,7 @@ a restart, this deletes queues that do not survive one.`,
 		if err != nil {
 			return err
 		}
+		choice.SayChangedFolder(c.ErrOrStderr(), *data)
 		out := c.OutOrStdout()
 		if *asJSON {
 			return display.JSON(out, map[string]any{

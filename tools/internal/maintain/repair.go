@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/owner"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/wal"
@@ -96,6 +97,9 @@ func (v *verification) repair() error {
 		if err := v.rebuild(aside, checked); err != nil {
 			return err
 		}
+	}
+	if len(before.Faults)+len(checked.Faults) > 0 {
+		choice.SayChangedFolder(v.command.ErrOrStderr(), v.data)
 	}
 	return v.run()
 }

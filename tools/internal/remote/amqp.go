@@ -35,7 +35,7 @@ func (b *Broker) Connect(ctx context.Context, _ client.Address) (net.Conn, error
 	case response.StatusCode == http.StatusOK:
 		return nil, errors.New("a proxy does not pass on WebSocket requests; send the messages to an amqp:// URL instead")
 	}
-	return nil, b.refusal(response)
+	return nil, b.unserved(b.refusal(response))
 }
 
 // LocalPorts returns the addresses at which a program on the node's machine can connect with AMQP, without TLS.

@@ -2,8 +2,6 @@ package remote
 
 import (
 	"context"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/control"
@@ -32,10 +31,15 @@ type kindError struct {
 func (e kindError) Error() string { return e.text }
 func (e kindError) Unwrap() error { return e.kind }
 
-// Broker is a broker's management API, with a login.
+// Broker is a broker's management API, with a login. It is safe for concurrent requests.
 type Broker struct {
-	url  *url.URL
-	http http.Client
+	// Warnings receives the broker's warnings; nil discards them. Set it before the first request.
+	Warnings io.Writer
+
+	url     *url.URL
+	folder  string // if the requests go to the socket in a data folder
+	http    http.Client
+	missing atomic.Value // the groups of the last warning that some are missing
 }
 
 // IsURL reports whether an address is meant as that of a management API.
@@ -43,13 +47,22 @@ func IsURL(address string) bool {
 	return strings.HasPrefix(address, "http://") || strings.HasPrefix(address, "https://")
 }
 
-// At returns the broker at a URL, without connecting.
-func At(address string) (*Broker, error) {
+// ParseURL reads the URL of a management API.
+func ParseURL(address string) (*url.URL, error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || !IsURL(address) {
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, command.Usagef("invalid broker URL; expected that of the management API: http://user:password@host:15672, or https:// for TLS")
 	}
 	u.RawQuery, u.Fragment = "", ""
+	return u, nil
+}
+
+// At returns the broker at a URL, without connecting.
+func At(address string) (*Broker, error) {
+	u, err := ParseURL(address)
+	if err != nil {
+		return nil, err
+	}
 	if _, complete := u.User.Password(); !complete {
 		u.User, err = savedLogin(u)
 	}
@@ -81,11 +94,19 @@ func InFolder(data string) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Broker{url: &url.URL{Scheme: "http", Host: "millrace"}, http: http.Client{Transport: socket.Transport()}}, nil
+	return AtSocket(data, socket), nil
 }
 
-// String returns the URL without the password.
+// AtSocket is [InFolder] for a caller that also uses the socket's own requests.
+func AtSocket(data string, socket *control.Client) *Broker {
+	return &Broker{url: &url.URL{Scheme: "http", Host: "millrace"}, folder: data, http: http.Client{Transport: socket.Transport()}}
+}
+
+// String returns the URL without the password, or names the data folder.
 func (b *Broker) String() string {
+	if b.folder != "" {
+		return "the broker in " + b.folder
+	}
 	u := *b.url
 	u.User = url.User(u.User.Username())
 	return u.String()
@@ -102,58 +123,5 @@ func (b *Broker) Groups(ctx context.Context) (groups api.LogGroups, err error) {
 func (b *Broker) decode(ctx context.Context, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, maxSilence)
 	defer cancel()
-	body, err := b.get(ctx, path, nil)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	if err := json.NewDecoder(body).Decode(into); err != nil {
-		return fmt.Errorf("the answer of %s: %w", b, err)
-	}
-	return nil
-}
-
-func (b *Broker) get(ctx context.Context, path string, query url.Values) (io.ReadCloser, error) {
-	u := b.url.JoinPath(path)
-	u.RawQuery = query.Encode()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := b.http.Do(request)
-	if err != nil {
-		return nil, b.unreachable(ctx, err)
-	}
-	if response.StatusCode != http.StatusOK {
-		return nil, b.refusal(response)
-	}
-	return response.Body, nil
-}
-
-// unreachable describes a request that got no answer.
-func (b *Broker) unreachable(ctx context.Context, err error) error {
-	if ctx.Err() == context.Canceled {
-		return ctx.Err()
-	}
-	err = RequestFailed(err)
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		return fmt.Errorf("%s: %w", b, err)
-	}
-	return kindError{fmt.Sprintf("%s: %v", b, err), ErrUnavailable}
-}
-
-// refusal reads and closes an error response.
-func (b *Broker) refusal(response *http.Response) error {
-	defer response.Body.Close()
-	answer := struct{ Reason string }{response.Status}
-	_ = json.NewDecoder(response.Body).Decode(&answer) // a proxy's answer has only the status
-	switch status := response.StatusCode; {
-	case status == http.StatusUnauthorized:
-		return AccessRefused(b.url.User.Username(), answer.Reason)
-	case status == http.StatusNotFound:
-		return fmt.Errorf("%s does not serve this command; check the URL and the broker's version", b)
-	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
-		return kindError{answer.Reason, ErrUnavailable}
-	}
-	return errors.New(answer.Reason)
+	return b.unserved(b.Do(ctx, http.MethodGet, path, nil, into))
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,10 +58,10 @@ func (b *Broker) open(ctx context.Context, c *cobra.Command, group int, call Cal
 		return nil, err
 	}
 	request, hangUp := context.WithCancel(ctx)
-	body, err := b.get(request, api.LogCommandsPath+"/"+call.Command, query)
+	body, err := b.Stream(request, http.MethodGet, api.LogCommandsPath+"/"+call.Command+"?"+query.Encode(), nil)
 	if err != nil {
 		hangUp()
-		return nil, err
+		return nil, b.unserved(err)
 	}
 	return &Stream{ctx: ctx, hangUp: hangUp, body: body, frames: json.NewDecoder(body), warnings: c.ErrOrStderr()}, nil
 }

@@ -20,21 +20,16 @@ import (
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// localBroker is where messages go unless another broker is named.
-const localBroker = "amqp://guest:guest@127.0.0.1:5672/"
-
 // delivery sends messages to a broker, as the flags of a command say.
 type delivery struct {
-	command   *cobra.Command
-	source    source
-	archive   *archiveSource // the source, if it is an archive
-	url       string
-	via       *remote.Broker // the management API that carries the connections, if any
+	command *cobra.Command
+	source  source
+	archive *archiveSource // the source, if it is an archive
+	destination
 	trust     client.TLS
 	exchange  string
 	key       string
@@ -52,7 +47,7 @@ type delivery struct {
 func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	d := &delivery{command: c}
 	f := c.Flags()
-	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, amqps:// for TLS, or Millrace's management URL; without a vhost, messages stay in their own")
+	d.declare(c, broker, "; without a vhost, messages stay in their own")
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
 	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
@@ -75,8 +70,8 @@ func tlsFlags(c *cobra.Command, trust *client.TLS) {
 	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps://")
 }
 
-// check validates the flags and completes the configuration.
-func (d *delivery) check() error {
+// check validates the flags and completes the configuration. find sets the destination.
+func (d *delivery) check(find func(*cobra.Command, client.TLS) error) error {
 	flags := d.command.Flags()
 	r := &d.config.Route
 	switch {
@@ -96,23 +91,9 @@ func (d *delivery) check() error {
 		r.Key = &d.key
 	}
 	d.config.Product, d.config.Blocked = product, d.warnBlocked
-	return d.parseURL()
-}
-
-// parseURL sets the destination's address.
-func (d *delivery) parseURL() (err error) {
-	if remote.IsURL(d.url) {
-		if d.via, err = remote.At(d.url); err != nil {
-			return err
-		}
-	}
-	if d.via == nil {
-		d.config.Address, err = client.ParseURL(d.url, d.trust)
-	} else {
-		d.config.Connect = d.via.Connect
-		d.config.Address, err = d.via.AMQP(d.trust)
-	}
-	return command.Usage(err)
+	err := find(d.command, d.trust)
+	d.config.Address, d.config.Connect = d.address, d.connect
+	return err
 }
 
 func (d *delivery) warnBlocked(reason string) {
@@ -137,10 +118,7 @@ func (d *delivery) target() string {
 	if r.Key != nil {
 		where += ", with key " + strconv.Quote(*r.Key)
 	}
-	if d.via != nil {
-		return d.via.String() + where
-	}
-	return d.config.Address.String() + where
+	return d.describe(d.config.Address) + where
 }
 
 // run sends all messages of the source and prints the result.
@@ -152,7 +130,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	var unbound []republish.Unbound // of queues that exist before the first message is sent
 	sender, err := republish.Open(ctx, d.config)
 	if err != nil {
-		return err
+		return d.explain(err)
 	}
 	compared := false
 	err = d.each(ctx, func(m *archive.Message) error {
@@ -177,6 +155,9 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		if r := &d.config.Route; r.Queues || r.Queue == b.Queue {
 			result.Unbound = append(result.Unbound, b)
 		}
+	}
+	if result.Publishes > 0 || d.config.Declare && err == nil {
+		defer d.chosen.SayChanged(d.command.ErrOrStderr())
 	}
 	faults := d.source.finish()
 	if err == nil || result.Publishes > 0 {

@@ -80,7 +80,7 @@ func (r *rehearsal) add(ctx context.Context, m *archive.Message) (err error) {
 		config := r.config
 		config.Known = r.source.declaration
 		if r.sender, err = republish.Open(ctx, config); err != nil {
-			return err
+			return r.explain(err)
 		}
 	}
 	r.sender.ToQueues(r.config.Route.Queues)
@@ -101,6 +101,9 @@ func (r *rehearsal) finish(ctx context.Context, err error) error {
 // rehearse reads all messages and checks them against the destination, so that a refusal comes before the first is sent. It passes each
 // to seen.
 func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) error {
+	if d.absent != nil {
+		return d.absent
+	}
 	r := rehearsal{delivery: d}
 	err := d.each(ctx, func(m *archive.Message) error {
 		if err := r.add(ctx, m); err != nil {

@@ -18,7 +18,8 @@ func ImportCommand() *cobra.Command {
 		Long: `Publish the messages of an archive from 'millrace log export' to Millrace or RabbitMQ, at full speed and with
 confirms. They are sent unchanged and in order to their own virtual host, unless --url names another. Their TTL starts
 again. FILE can be - for standard input, or several archives joined with cat. All of it is checked before the first
-message is sent.
+message is sent. Without --url or --data, the broker is that of MILLRACE_URL, MILLRACE_DATA, the current context, or
+this machine.
 
 An archive made with --held goes directly to the queues of the same names. Any other archive is published to the
 original exchanges with the original routing keys. The --to flags choose another target.
@@ -35,12 +36,13 @@ The exit code is 1 if any message was unroutable.`,
 	}
 	s := &archiveSource{command: c}
 	d := deliveryFlags(c, "url")
+	command.DataFlag(c, "send messages to the broker that runs in this data `folder`")
 	selected := selection.Flags(c.Flags())
 	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		s.path, s.selected, s.now = args[0], *selected, time.Now()
 		s.filtered = selectionText(c.Flags()) != ""
-		if err := d.check(); err != nil {
+		if err := d.check(d.find); err != nil {
 			return err
 		}
 		if err := d.fromArchive(s); err != nil {

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -27,7 +29,7 @@ import (
 type move struct {
 	command       *cobra.Command
 	fromURL       string
-	toURL         string
+	to            destination
 	definitions   string
 	trust         client.TLS
 	follow        bool
@@ -54,7 +56,8 @@ messages at its delivery limit. So the command takes nothing from them unless th
 or you use --force.
 
 Name the queues, or pass the source's definitions file with --definitions to move all its queues. A virtual host in
---from-url limits the move to that host.
+--from-url limits the move to that host. Without --to-url or --data, the target is the broker of MILLRACE_URL,
+MILLRACE_DATA, the current context, or this machine.
 
 The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
 
@@ -67,7 +70,8 @@ property, log in to the target as a user with the impersonator tag.`,
 	m.command, c.Args = c, cobra.ArbitraryArgs
 	f := c.Flags()
 	f.StringVar(&m.fromURL, "from-url", "", "move messages from this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS")
-	f.StringVar(&m.toURL, "to-url", localBroker, "send messages to this broker")
+	m.to.declare(c, "to-url", "")
+	command.DataFlag(c, "send messages to the broker that runs in this data `folder`")
 	f.StringVar(&m.definitions, "definitions", "", "move all queues in this definitions `file`, as written by 'rabbitmqctl export_definitions'")
 	f.BoolVar(&m.follow, "follow", false, "keep moving new messages until interrupted")
 	f.BoolVar(&m.declare, "declare", false, "create missing queues, durable and without arguments")
@@ -117,10 +121,10 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 	if err != nil {
 		return nil, command.Usage(err)
 	}
-	to, err := client.ParseURL(m.toURL, m.trust)
-	if err != nil {
-		return nil, command.Usage(err)
+	if err := m.to.find(m.command, m.trust); err != nil || m.to.absent != nil {
+		return nil, cmp.Or(err, m.to.absent)
 	}
+	to := m.to.address
 	if len(queues) > 0 {
 		return []vhostMove{{from, to, slices.Compact(slices.Sorted(slices.Values(queues))), nil}}, nil
 	}
@@ -135,12 +139,12 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 			continue
 		}
 		b.from.VHost = vhost
-		if !namesHost(m.toURL) {
+		if !namesHost(m.to.url) {
 			b.to.VHost = vhost
 		}
 		all = append(all, b)
 	}
-	if len(all) > 1 && namesHost(m.toURL) {
+	if len(all) > 1 && namesHost(m.to.url) {
 		return nil, command.Usagef("--to-url names a virtual host, but %s has queues in %d; name one in --from-url too", m.definitions, len(all))
 	}
 	return all, nil
@@ -198,7 +202,7 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	var movers []*mover
 	for _, b := range all {
 		for _, part := range b.parts() {
-			movers = append(movers, &mover{vhostMove: part, command: m.command, follow: m.follow, force: m.force})
+			movers = append(movers, &mover{vhostMove: part, command: m.command, destination: &m.to, follow: m.follow, force: m.force})
 		}
 	}
 	errs := make([]error, len(movers))
@@ -232,9 +236,13 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	for _, mover := range movers {
 		moved[mover.from.VHost] += mover.moved
 	}
+	if slices.ContainsFunc(movers, func(part *mover) bool { return part.moved > 0 || m.declare && ctx.Err() == nil }) {
+		defer m.to.chosen.SayChanged(m.command.ErrOrStderr())
+		defer choice.Choice{Remote: true, Address: m.fromURL}.SayChanged(m.command.ErrOrStderr())
+	}
 	for _, b := range all {
 		if err := display.Printf(m.command.OutOrStdout(), "%s: moved %s from %s to %s\n",
-			terminal.Safe(b.from.String()), units.Count(moved[b.from.VHost], "message"), units.Count(len(b.queues), "queue"), terminal.Safe(b.to.String())); err != nil {
+			terminal.Safe(b.from.String()), units.Count(moved[b.from.VHost], "message"), units.Count(len(b.queues), "queue"), terminal.Safe(m.to.describe(b.to))); err != nil {
 			return err
 		}
 	}
@@ -246,7 +254,7 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 
 func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.Config {
 	return republish.Config{
-		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
+		Address: b.to, Connect: m.to.connect, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
 		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
 			if reason != "" {
 				display.Warn(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)

@@ -22,9 +22,10 @@ import (
 // nothing from it that is not likely to move: see check.
 type mover struct {
 	vhostMove
-	command *cobra.Command // takes warnings
-	follow  bool           // goes on when all queues are empty
-	force   bool           // does not check the destination
+	command     *cobra.Command // takes warnings
+	destination *destination
+	follow      bool // goes on when all queues are empty
+	force       bool // does not check the destination
 
 	sender  *republish.Sender
 	conn    *client.Conn // receives the messages
@@ -39,7 +40,7 @@ const batchSize = 500
 // open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
 func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
 	if m.sender, err = republish.Open(ctx, to); err != nil {
-		return err
+		return m.destination.explain(err)
 	}
 	config := client.Config{Product: product, Name: product + " move"}
 	if m.queries, err = client.Dial(ctx, m.from, config); err != nil {

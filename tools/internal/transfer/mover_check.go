@@ -90,7 +90,7 @@ func (m *mover) sameVHost(ctx context.Context, config client.Config) (bool, erro
 	if m.from.VHost != m.to.VHost || m.from.Host == m.to.Host {
 		return m.from.VHost == m.to.VHost, nil
 	}
-	to, err := client.Dial(ctx, m.to, config)
+	to, err := client.DialWith(ctx, m.to, config, m.destination.connect)
 	if err != nil {
 		return false, err
 	}

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +14,9 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/choice"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
-	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
@@ -28,7 +29,7 @@ type replay struct {
 	broker    brokerSource
 	remote    *remoteSource // nil unless it is the source
 	selected  *selection.Selection
-	folder    string // the node's data folder; that of log may be a group's
+	chosen    choice.Choice // has the log; the folder in log may be that of a group
 	fromURL   string
 	speed     string
 	rate      float64
@@ -46,8 +47,9 @@ func ReplayCommand() *cobra.Command {
 		GroupID: command.GroupHistory,
 		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
 can be running), the log of a remote broker (--url), an archive (--archive), or a queue on a running broker (--from-url
-and --from-queue). Without --to-url, messages go to the broker of --url or of the folder: to their original exchanges,
-to another exchange (--to-exchange), or directly to a queue (--to-queue).
+and --from-queue). Messages go to their original exchanges, to another exchange (--to-exchange), or directly to a queue
+(--to-queue). Without --to-url, those of a log go back to its broker. Others go to the broker of --url, --data,
+MILLRACE_URL, MILLRACE_DATA, the current context, or this machine.
 
 Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
 sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
@@ -91,7 +93,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	r.selected = logscan.SelectionFlags(c)
 	heldFlags(c, &r.log)
 	r.log.command, r.archive.command, r.delivery.command = c, c, c
-	c.PreRun = func(*cobra.Command, []string) { r.folder, _ = logscan.FindFolder(c) } // Locate reports the error if a folder is needed
+	c.PreRun = func(*cobra.Command, []string) { r.chosen = choice.ToReadFiles(f) } // before --data is set to a group's folder
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		now := time.Now()
 		r.log.data, r.log.selected, r.log.now = *data, *r.selected, now
@@ -107,14 +109,10 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 // check validates the flags and chooses the source.
 func (r *replay) check(c *cobra.Command) error {
 	flags := c.Flags()
-	if countGiven(flags, "data", "archive", "from-url") > 1 {
-		return command.Usagef("use only one of --data, --archive and --from-url")
+	if countGiven(flags, "archive", "from-url") > 1 {
+		return command.Usagef("use only one of --archive and --from-url")
 	}
-	broker, err := r.remoteBroker(c)
-	if err != nil {
-		return err
-	}
-	if err := r.delivery.check(); err != nil {
+	if err := r.delivery.check(r.findDestination); err != nil {
 		return err
 	}
 	if err := r.pace(flags.Changed("rate")); err != nil {
@@ -127,31 +125,26 @@ func (r *replay) check(c *cobra.Command) error {
 	case flags.Changed("from-url") || flags.Changed("from-queue"):
 		return r.fromBroker(c)
 	}
-	return r.fromLog(c, broker)
+	return r.fromLog(c)
 }
 
-// remoteBroker returns the broker of --url, or nil. It is the destination unless --to-url names another.
-func (r *replay) remoteBroker(c *cobra.Command) (*remote.Broker, error) {
-	flags := c.Flags()
+// findDestination sends the messages of a log back to its broker, unless --to-url names another. With any other source, --url and --data
+// name the destination.
+func (r *replay) findDestination(c *cobra.Command, trust client.TLS) error {
+	flags, d := c.Flags(), r.delivery
 	switch fromLog := countGiven(flags, "archive", "from-url", "from-queue") == 0; {
-	case !fromLog && !flags.Changed("url"):
-		return nil, nil
-	case !fromLog && flags.Changed("to-url"):
-		return nil, command.Usagef("use only one of --url and --to-url with this source")
+	case !fromLog && countGiven(flags, "data", "url", "to-url") > 1:
+		return command.Usagef("use only one of --data, --url and --to-url with this source")
+	case flags.Changed("to-url"):
+		return d.atFlag(trust)
+	case fromLog, flags.Changed("url"):
+		return d.at(c.Context(), r.chosen, trust)
 	}
-	broker, err := logscan.Broker(c)
-	if err != nil || broker == nil {
-		return nil, err
-	}
-	if !flags.Changed("to-url") {
-		r.delivery.via = broker
-	}
-	_, err = broker.AMQP(r.delivery.trust) // --tls-ca applies to the source too
-	return broker, command.Usage(err)
+	return d.find(c, trust)
 }
 
-// fromLog makes a log the source: that of broker, or of the data folder if broker is nil.
-func (r *replay) fromLog(c *cobra.Command, broker *remote.Broker) (err error) {
+// fromLog makes a log the source: that of a remote broker, or of a data folder.
+func (r *replay) fromLog(c *cobra.Command) error {
 	d := r.delivery
 	if err := r.log.check(); err != nil {
 		return err
@@ -159,32 +152,16 @@ func (r *replay) fromLog(c *cobra.Command, broker *remote.Broker) (err error) {
 	if r.log.held {
 		d.setDefaultRoute(&archive.Head{Content: archive.Held})
 	}
-	if broker != nil {
-		r.remote, err = newRemoteSource(&r.log, broker)
-		d.source = r.remote
+	broker, err := logscan.Broker(c)
+	if d.source = &r.log; err != nil || broker == nil {
 		return err
 	}
-	if d.source = &r.log; c.Flags().Changed("to-url") {
-		return nil
+	if _, err := broker.AMQP(d.trust); err != nil { // --tls-ca applies to the source too
+		return command.Usage(err)
 	}
-	return r.toFolderBroker(c)
-}
-
-// toFolderBroker makes the broker that runs on the data folder the destination. The default stays if none answers.
-func (r *replay) toFolderBroker(c *cobra.Command) error {
-	var ports []string
-	running, err := remote.InFolder(r.folder)
-	if err == nil {
-		ports, err = running.LocalPorts(c.Context())
-	}
-	switch {
-	case err != nil:
-	case len(ports) > 0:
-		r.delivery.config.Address.Host = ports[0]
-	case !r.dryRun:
-		return fmt.Errorf("the broker in %s has no AMQP port without TLS; use --url or --to-url", r.folder)
-	}
-	return nil
+	r.remote, err = newRemoteSource(&r.log, broker)
+	d.source = r.remote
+	return err
 }
 
 func (r *replay) fromBroker(c *cobra.Command) (err error) {
@@ -299,7 +276,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 	if refusal = checks.finish(ctx, refusal); refusal == nil {
 		refusal = r.checkFormerHost(c)
 	}
-	if refusal != nil {
+	if refusal = cmp.Or(refusal, d.absent); refusal != nil {
 		display.Warn(c, "this replay would be refused: %v", refusal)
 	}
 	return errors.Join(err, d.source.finish())

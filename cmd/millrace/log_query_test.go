@@ -1,0 +1,145 @@
+package main_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/millracetest"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate"
+)
+
+// runInProcess runs millrace, or one of RabbitMQ's tools, without starting a process. Its standard input is a password.
+func runInProcess(ctx context.Context, args ...string) brokertest.Result {
+	return runBelow(ctx, main.RootCommand, args)
+}
+
+// runBelow is runInProcess with a tree of commands from root.
+func runBelow(ctx context.Context, root func() *cobra.Command, args []string) brokertest.Result {
+	var out, told strings.Builder
+	streams := command.Streams{In: strings.NewReader("password\n"), Out: &out, Err: &told}
+	var code int
+	if operate.IsRabbitMQ(args[0]) {
+		code = operate.RabbitMQ(ctx, args[0], streams, args[1:])
+	} else {
+		code = command.Run(ctx, root(), streams, args)
+	}
+	return brokertest.Result{Code: code, Stdout: out.String(), Stderr: told.String()}
+}
+
+// startWithLogTool starts a broker whose log commands run in this process. seen gets the arguments and the output of each.
+func startWithLogTool(t *testing.T, seen func(args []string, output string)) *millracetest.Broker {
+	return millracetest.Start(t, func(cfg *server.Config) {
+		cfg.LogTool = func(ctx context.Context, out io.Writer, args ...string) error {
+			got := runInProcess(ctx, slices.Concat([]string{"log", args[0], "--data=" + cfg.Data, "--json"}, args[1:])...)
+			seen(args, got.Stdout)
+			if _, err := io.WriteString(out, got.Stdout); err != nil || got.Code == 0 {
+				return err
+			}
+			return errors.New(got.Stderr)
+		}
+	})
+}
+
+// runAll runs command lines that must succeed.
+func runAll(t *testing.T, lines ...string) {
+	t.Helper()
+	for _, line := range lines {
+		if got := runInProcess(t.Context(), strings.Fields(line)...); got.Code != 0 {
+			t.Fatalf("%s: %+v", line, got)
+		}
+	}
+}
+
+func TestLogCommandsHaveTheFlagsThatTheAPIPassesOn(t *testing.T) {
+	t.Parallel()
+	want := func(name string, flags ...string) {
+		c, _, err := main.RootCommand().Find([]string{"log", name})
+		check(t, err)
+		for _, flag := range append(flags, "data", "json", "group") {
+			if c.Flag(flag) == nil {
+				t.Errorf("log %s has no --%s", name, flag)
+			}
+		}
+	}
+	for name, flags := range api.LogCommands {
+		want(name, slices.Concat(flags, []string{"caller", api.LogScopeFlag})...)
+	}
+	for name, view := range api.LogViews {
+		want(name, slices.Clone(view.Flags)...)
+	}
+}
+
+func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	var lines []api.LogLine
+	printed := map[string]any{} // the fields of all lines
+	b := startWithLogTool(t, func(args []string, output string) {
+		mu.Lock()
+		defer mu.Unlock()
+		for text := range strings.Lines(output) {
+			var line api.LogLine
+			if err := errors.Join(json.Unmarshal([]byte(text), &line), json.Unmarshal([]byte(text), &printed)); err != nil {
+				t.Errorf("%q printed %s: %v", args, text, err)
+			}
+			lines = append(lines, line)
+		}
+	})
+	at := " --data " + b.Data
+	runAll(t, "queue declare orders"+at, "queue declare secret"+at, "queue publish orders order-1"+at, "queue publish orders order-2"+at,
+		"queue publish secret order-3"+at, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at)
+	ask := func(user, path, body, want string) {
+		t.Helper()
+		method := http.MethodGet
+		if body != "" {
+			method = http.MethodPost
+		}
+		request, err := http.NewRequestWithContext(t.Context(), method, strings.TrimSuffix(b.HTTPURL, "/")+path, strings.NewReader(body))
+		check(t, err)
+		if user != "guest" {
+			request.SetBasicAuth(user, "password")
+		}
+		response, err := http.DefaultClient.Do(request)
+		check(t, err)
+		defer response.Body.Close()
+		answer, err := io.ReadAll(response.Body)
+		if check(t, err); response.StatusCode != http.StatusOK || !bytes.Contains(answer, []byte(want)) {
+			t.Errorf("%s %s: %s, %s; want %s", path, body, response.Status, answer, want)
+		}
+	}
+	ask("guest", "/api/search?text=order-&limit=1", "", `"order-3"`)
+	newest := lines[slices.IndexFunc(lines, func(l api.LogLine) bool { return l.Kind == "publish" })].LSN
+	ask("ann", "/api/search?text=order-", "", `"found":2`)
+	ask("guest", "/api/log/queue?name=orders", "", `"messages":2`)
+	ask("guest", "/api/replay/%2F", `{"queue":"orders","to_queue":"secret","missing":true,"dry_run":true}`, `"messages":2`)
+	ask("guest", "/api/replay/%2F", `{"select":{"queue":"secret"},"to_queue":"orders","dry_run":true}`, `"bytes":7`)
+	ask("guest", "/api/exchanges/%2F/amq.default/republish", fmt.Sprintf(`{"record":%d}`, newest), `"routed":true`)
+
+	for field := range reflect.TypeFor[api.LogLine]().Fields() {
+		if _, ok := printed[field.Tag.Get("json")]; !ok {
+			t.Errorf("no command has filled LogLine.%s", field.Name)
+		}
+	}
+
+	forgetful := api.LogQuery{Command: "cat", Flags: map[string][]string{"data": {b.Data}, "kind": {"publish"}}}
+	if got := runInProcess(t.Context(), append([]string{"log"}, forgetful.Argv()...)...); got.Code != 0 || got.Stdout != "" {
+		t.Errorf("a query without a scope has read %+v", got)
+	}
+}

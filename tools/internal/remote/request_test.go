@@ -1,0 +1,29 @@
+package remote
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
+)
+
+func TestMissingGroupsAreReportedOnce(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(api.MissingHeader, "1, 3") }))
+	defer server.Close()
+	b, err := At(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	b.Warnings = &out
+	for range 2 {
+		if err := b.Do(t.Context(), http.MethodGet, "/api/queues", nil, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if strings.Count(out.String(), "groups 1, 3 did not answer") != 1 {
+		t.Errorf("warnings: %q", &out)
+	}
+}
