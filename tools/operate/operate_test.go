@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -93,7 +94,7 @@ func TestRabbitMQsCommandsTellWhatFailed(t *testing.T) {
 	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		at := r.Method + " " + r.URL.EscapedPath()
 		asked[at] = true
-		status, body, _ := strings.Cut(answers[at], " ")
+		status, body, _ := strings.Cut(cmp.Or(answers[at], "404 "), " ")
 		w.WriteHeader(map[string]int{"200": 200, "204": 204, "400": 400, "401": 401, "404": 404, "500": 500}[status])
 		_, _ = io.WriteString(w, body)
 	}))
@@ -106,11 +107,11 @@ func TestRabbitMQsCommandsTellWhatFailed(t *testing.T) {
 		"list_user_permissions eve":  `{:no_such_user, "eve"}`,
 		"list_queues":                `evil\x1b[2J`,
 		"memory_breakdown":           "the broker reports no running node",
-		"close_all_connections":      "",
+		"close_all_connections":      "Changed the broker at " + broker.URL + ".",
 	} {
 		var out, told strings.Builder
 		code := RabbitMQ(t.Context(), "rabbitmqctl", command.Streams{Out: &out, Err: &told}, append(strings.Fields(args), "--url", broker.URL))
-		if got := strings.TrimSpace(strings.TrimPrefix(told.String(), "Error:\n")); got != want || (code == 0) != (want == "") {
+		if got := strings.TrimSpace(strings.TrimPrefix(told.String(), "Error:\n")); got != want || (code == 0) != strings.HasPrefix(want, "Changed") {
 			t.Errorf("%s: exit code %d, %q, want %q", args, code, got, want)
 		}
 	}

@@ -137,9 +137,9 @@ func (c Choice) Connect() (*remote.Broker, error) {
 	broker, err := remote.InFolder(c.Address)
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return nil, &Absent{"permission denied for the broker in " + c.Address, "use sudo, or connect with --url", true}
+		return nil, &Absent{Problem: "permission denied for " + c.String(), Advice: "use sudo, or connect with --url", Denied: true}
 	case errors.Is(err, control.ErrNoBroker):
-		return nil, &Absent{"no broker is running in " + c.Address, "specify its data folder with --data, or its address with --url", false}
+		return nil, &Absent{Problem: "no broker is running in " + c.Address + c.origin(), Advice: "specify its data folder with --data, or its address with --url"}
 	}
 	return broker, err
 }

@@ -236,8 +236,11 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	for _, mover := range movers {
 		moved[mover.from.VHost] += mover.moved
 	}
-	if slices.ContainsFunc(movers, func(part *mover) bool { return part.moved > 0 || m.declare && ctx.Err() == nil }) {
+	anyMoved := slices.ContainsFunc(movers, func(part *mover) bool { return part.moved > 0 })
+	if anyMoved || m.declare && ctx.Err() == nil {
 		defer m.to.chosen.SayChanged(m.command.ErrOrStderr())
+	}
+	if anyMoved {
 		defer choice.Choice{Remote: true, Address: m.fromURL}.SayChanged(m.command.ErrOrStderr())
 	}
 	for _, b := range all {
