@@ -89,11 +89,26 @@ func (m *Message) Annotate(annotations []byte, failures int64) (err error) {
 	if m.Flags&segment.FlagAMQP1 == 0 || len(annotations) == 0 && failures == 0 {
 		return nil
 	}
+	return m.editStored(func(s *sections.Stored) {
+		if s.Failures += uint32(failures); len(annotations) > 0 {
+			s.Annotations = AddAnnotations(s.Annotations, annotations)
+		}
+	})
+}
+
+// ForgetFailures takes back the failed deliveries that [Message.Annotate] has stored, so that the delivery count starts again.
+func (m *Message) ForgetFailures() error {
+	if table, _ := m.Header.Headers(); m.Flags&segment.FlagAMQP1 == 0 || sections.In(table).Failures == 0 {
+		return nil
+	}
+	return m.editStored(func(s *sections.Stored) { s.Failures = 0 })
+}
+
+// editStored changes the headers in which a message from AMQP 1.0 keeps its sections.
+func (m *Message) editStored(edit func(*sections.Stored)) error {
 	table, _ := m.Header.Headers()
 	s := sections.In(table)
-	if s.Failures += uint32(failures); len(annotations) > 0 {
-		s.Annotations = AddAnnotations(s.Annotations, annotations)
-	}
+	edit(&s)
 	fields, err := table.AppendWithout(nil, storedHeaders...)
 	if err == nil {
 		m.Header, err = amqp.ParseHeader(m.Header.AppendWithHeaders(nil, s.AppendTo(fields)))

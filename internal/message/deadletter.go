@@ -56,7 +56,7 @@ func (l *DeadLetter) Set(dead *Message, name, cause string, to Destination, now 
 		copies   amqp.Value
 		hasFirst [len(firstDeath)]bool
 	)
-	if dead.Flags&segment.FlagDeadLettered != 0 { // ignore an x-death header from a publisher (DLX-09)
+	if dead.continuesDeaths() {
 		earlier, _, _ = table.Lookup(headerDeaths)
 	}
 	s := table.Scan()
@@ -112,6 +112,12 @@ func (l *DeadLetter) Set(dead *Message, name, cause string, to Destination, now 
 		Time: now.UnixMilli(), Expiration: -1, Flags: segment.FlagDeadLettered | dead.Flags&hidden,
 	}
 	return nil
+}
+
+// continuesDeaths reports whether the message's x-death header counts. One from a publisher does not (DLX-09). Nor does that of a dead
+// letter that an operator has moved or replayed: like a shovel, that is a fresh start.
+func (m *Message) continuesDeaths() bool {
+	return m.Flags&(segment.FlagDeadLettered|segment.FlagMoved) == segment.FlagDeadLettered
 }
 
 // withDeath returns the earlier deaths with one more, in dst. Each queue and cause has one entry, and the latest comes first (DLX-05).
@@ -177,7 +183,7 @@ func (l *DeadLetter) InCircle(queue string) bool { return circle(l.deaths, queue
 
 // InCircle is [DeadLetter.InCircle] for a message as it is stored. It is false for all but dead letters.
 func (m *Message) InCircle(queue string) bool {
-	if m.Flags&segment.FlagDeadLettered == 0 {
+	if !m.continuesDeaths() {
 		return false
 	}
 	table, _ := m.Header.Headers()
@@ -199,6 +205,20 @@ func circle(header amqp.Value, queue string) bool {
 
 // DeathReason returns the latest reason in the x-death header, or "".
 func DeathReason(h *amqp.Header) string { return string(LastDeath(h, "reason").Data) }
+
+// DeathIn returns the reason of a message's latest death in a queue. That is not the first entry of x-death if a full queue has
+// dead-lettered the letter again.
+func DeathIn(h *amqp.Header, queue string) (reason string, found bool) {
+	headers, _ := h.Headers()
+	value, _, _ := headers.Lookup(headerDeaths)
+	for deaths, _ := value.Array(); deaths.Next(); {
+		if death, _ := deaths.Value().Table(); hasText(death, "queue", queue) {
+			value, _, _ := death.Lookup("reason")
+			return string(value.Data), true
+		}
+	}
+	return "", false
+}
 
 // LastDeath returns a field of the latest entry in the x-death header, or the zero Value.
 func LastDeath(h *amqp.Header, field string) amqp.Value {

@@ -21,6 +21,11 @@ func KeyValue(scratch []byte, record segment.Record, name string) (value []byte,
 	if err != nil {
 		return nil, false
 	}
+	return KeyValueIn(scratch, &header, name)
+}
+
+// KeyValueIn is KeyValue for a parsed header.
+func KeyValueIn(scratch []byte, header *amqp.Header, name string) (value []byte, ok bool) {
 	table, _ := header.Headers()
 	found, _, _ := table.Lookup(name)
 	if n, isInteger := found.Int(); isInteger {

@@ -42,6 +42,8 @@ type Message struct {
 	// Transactional says that the headers have a transaction's id: see [Message.Transaction].
 	Transactional bool
 
+	// Mandatory says that the sender gets the message back if it reaches no queue.
+	Mandatory bool
 	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
 	// MQTT topic would reach, not only those of MQTT subscribers.
 	KeyMayBeTopic bool

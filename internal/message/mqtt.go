@@ -29,7 +29,7 @@ type MQTT struct {
 	Topic  []byte
 	// Exact is set if the topic cannot be derived from the routing key.
 	Exact bool
-	// Verbatim is the routing key of a message from AMQP, if that has dots and slashes. Subscribers whose filter matches it get it as the
+	// Verbatim is the routing key, if that has dots and slashes. Subscribers whose filter matches it get it as the
 	// topic, and others get Topic.
 	Verbatim []byte
 	// Origin identifies the publisher for subscriptions with No Local. It is 0 if there is none.
@@ -193,18 +193,24 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	}
 	waited := max(0, now-r.Time())
 	native, isNative := NativeOf(&header, r.Flags())
-	if isNative && !xnative.IsAMQP010(native.Data) {
-		m.readTopic(p)
-		return m.readNative(native.Data, &header, waited, properties)
-	}
-	if !m.readTopic(p) || !ValidTopic(m.Topic) {
+	_, key, err := p.Names()
+	if err != nil {
 		return false
 	}
-	key := amqp.Keys(p.Keys).RoutingKey()
+	if isNative && !xnative.IsAMQP010(native.Data) {
+		if !m.readNative(native.Data, &header, waited, properties) {
+			return false
+		}
+		if r.Flags()&(segment.FlagDeadLettered|segment.FlagMoved) != 0 { // the client has not published this copy
+			m.Origin = 0
+		}
+		return m.Exact && routingkey.Spells(key, m.Topic) || m.readTopic(key)
+	}
+	if !m.readTopic(key) {
+		return false
+	}
 	if topic := routingkey.HeaderTopic(&header, key); topic != nil {
 		m.Topic, m.Exact = topic, true
-	} else if bytes.IndexByte(key, '/') >= 0 && bytes.IndexByte(key, '.') >= 0 {
-		m.Verbatim = key
 	}
 	var value wire.Kind
 	var response []byte
@@ -221,17 +227,18 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	return true
 }
 
-// readTopic derives the topic from the routing key.
-func (m *MQTT) readTopic(p *segment.Publish) bool {
-	_, key, err := p.Names()
+// readTopic derives the topic from the routing key, and reports whether it is valid.
+func (m *MQTT) readTopic(key []byte) bool {
 	m.topic = append(m.topic[:0], key...)
 	for i, c := range m.topic {
 		if c == '.' {
 			m.topic[i] = '/'
 		}
 	}
-	m.Topic = m.topic
-	return err == nil
+	if m.Topic, m.Exact = m.topic, false; bytes.IndexByte(key, '/') >= 0 && bytes.IndexByte(key, '.') >= 0 {
+		m.Verbatim = key
+	}
+	return ValidTopic(m.Topic)
 }
 
 // readNative decodes the native part of a message from MQTT.

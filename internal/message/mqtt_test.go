@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -117,6 +118,25 @@ func TestFiltersFindTopicsWithDotsAndAsterisks(t *testing.T) {
 	for filter, want := range map[string]string{"a/+/#": "a.*.#", "t/a.b": "t.a\x1fb", "a/*": "a.\x1e", "/": ".", "+": "*"} {
 		if got := BindingKey(filter); got != want {
 			t.Errorf("%s is bound by %q, want %q", filter, got, want)
+		}
+	}
+}
+
+func TestNewRoutingKeyIsANewTopic(t *testing.T) {
+	for key, topic := range map[string]string{
+		"cmd.10.0.0.7": "cmd/10.0.0.7", "alerts.expired": "alerts/expired", "alerts/pump7": "alerts/pump7", "": "", "alerts.#": "",
+	} {
+		var p Message
+		in := MQTT{QoS: 2, Topic: []byte("cmd/10.0.0.7"), Origin: 7}
+		if err := in.Message(&p, "amq.topic", nil, 1000, ""); err != nil {
+			t.Fatal(err)
+		}
+		l, err := NewDeadLetter(&p, "q", "expired", Destination{Exchange: "amq.topic", Key: key, KeySet: true}, time.UnixMilli(2000))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if out, ok := stored(t, &l.Message, 0, true); ok != (topic != "") || ok && (string(out.Topic) != topic || out.QoS != 2 || out.Origin != 0) {
+			t.Errorf("key %q: deliverable %v, topic %q, QoS %d, origin %d; want topic %q", key, ok, out.Topic, out.QoS, out.Origin, topic)
 		}
 	}
 }

@@ -36,6 +36,12 @@ func (m *Message) Content() selector.Message {
 	return content{m}
 }
 
+// Matches reports whether a selector wants a message that has not been delivered yet.
+func (m *Message) Matches(s *selector.Selector) bool {
+	e := selector.Evaluator[selector.Message]{Message: m.Content()}
+	return e.Matches(s)
+}
+
 // content is a message whose body is in at most one piece.
 type content struct{ m *Message }
 

@@ -285,7 +285,7 @@ func queueMove() *cobra.Command {
 		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
 		for _, name := range done.Overflowed {
 			note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
-				"To restore those messages, make room and run 'millrace undo --kind drop' for that queue.", name)
+				"To restore dropped messages, make room and run 'millrace undo --kind drop' for that queue.", name)
 		}
 		if done.Left > 0 {
 			if refused := done.Left - done.HeldBack; refused > 0 {

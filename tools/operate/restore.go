@@ -22,9 +22,10 @@ import (
 var lossTitles = map[string]string{
 	"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of", "cancel": "Cancellation in",
 	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in", "move": "Move from",
+	"dead-letter": "Dropped dead letters of",
 }
 
-const lossKinds = "purge, delete, reject, seek, cancel, move, expire, drop or replace"
+const lossKinds = "purge, delete, reject, seek, cancel, move, expire, drop, replace or dead-letter"
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -78,7 +79,7 @@ func describeUndo(u api.Undo) []string {
 	}
 	copies := "dead letters"
 	switch u.Kind {
-	case "expire":
+	case "expire", "dead-letter":
 		lines = append(lines, "  their TTL starts again")
 	case "move":
 		copies = "moved copies"

@@ -17,8 +17,7 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 		return nil
 	}
 	if xnative.FromMQTT(h, flags) {
-		// A dead letter or a moved message may have been given another key. Its topic does not route it then.
-		if topic := ExactTopic(h); topic != "" && strings.ReplaceAll(topic, "/", ".") == string(key) {
+		if topic := ExactTopic(h); topic != "" && Spells(key, []byte(topic)) {
 			return [][]byte{[]byte(OfFilter(topic))}
 		}
 		return nil

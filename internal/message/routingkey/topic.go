@@ -2,6 +2,7 @@ package routingkey
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -19,18 +20,16 @@ func HeaderTopic(h *amqp.Header, key []byte) []byte {
 	}
 	value, _, _ := table.Lookup(TopicHeader)
 	topic, _ := value.Longstr()
-	if len(topic) == 0 || len(topic) != len(key) || bytes.ContainsAny(topic, "+#"+levelDot+levelStar) {
+	if len(topic) == 0 || !Spells(key, topic) || bytes.ContainsAny(topic, "+#"+levelDot+levelStar) {
 		return nil
 	}
-	for i, c := range topic {
-		if c == '/' {
-			c = '.'
-		}
-		if c != key[i] {
-			return nil
-		}
-	}
 	return topic
+}
+
+// Spells reports whether a routing key is a topic with dots for slashes. A message keeps its exact topic only while that holds: a new
+// routing key is a new topic.
+func Spells(key, topic []byte) bool {
+	return slices.EqualFunc(key, topic, func(k, t byte) bool { return k == t && t != '/' || k == '.' && t == '/' })
 }
 
 // IsFilter reports whether a binding key or a search pattern is an MQTT topic filter written with slashes.

@@ -120,13 +120,14 @@ type addresser struct {
 	client  *connection
 	heirs   *topology.Heirs
 	reserve func(bytes int) error
+	typed   bool  // a person has typed the routing key
 	largest int   // the size of the largest message so far
 	err     error // why a message got no address; the operation must end
 }
 
 // addresser returns an addresser, which the caller must close. The connection gives its memory back.
 func (r *request) addresser(c *connection, to *destination) (*addresser, error) {
-	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Memory.Reserve}
+	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Memory.Reserve, typed: r.typesTopics()}
 	if r.local { // the operator must be able to move messages when clients have used up the memory
 		a.reserve = func(int) error { return nil }
 	}
@@ -156,6 +157,7 @@ func (a *addresser) find(m *message.Message) (to broker.Address, ok bool, err er
 		if to = a.to.Address; a.to.keepKey {
 			to.Key = string(m.Keys.RoutingKey())
 		}
+		m.KeyMayBeTopic = a.typed && !a.to.keepKey
 		return to, true, nil
 	}
 	to, ok = origin(m)

@@ -30,7 +30,7 @@ func undo(r *request) (any, error) {
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
 	case query.Kind != "" && !query.Kind.Valid():
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, move, expire, drop or replace, not %.100q", query.Kind))
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, move, expire, drop, replace or dead-letter, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {

@@ -94,7 +94,7 @@ func (vh *VHost) readHidden(recoverers ...recoverer) error {
 // does not count as disuse (TTL-06). The replay has already given each queue its current rules.
 func (vh *VHost) restartTimers(now int64) {
 	vh.LockQueues()
-	defer vh.unlockAndDispatchAt(now)
+	defer vh.UnlockAndDispatchAt(now)
 	vh.Queues.Agenda.NoteStart()
 	for _, q := range vh.Queues.ByID {
 		q.ResumeDeaths()

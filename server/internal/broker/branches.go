@@ -76,7 +76,7 @@ func (vh *VHost) newHeldStore() *heldStore { return &heldStore{vh.broker.NewView
 
 // KeepsUnroutable implements [state.Store].
 func (s *heldStore) KeepsUnroutable(p *message.Message) bool {
-	return s.vhost.broker.keepsDue(s.vhost.Host.Host, p)
+	return keepsUnroutable(s.vhost.Host.Host, p)
 }
 
 // stage adds a decision to a batch. A held message that cannot be read leaves its branch open.
@@ -190,7 +190,7 @@ func (vh *VHost) commitDecisions(batch *state.Batch) (state.Committed, error) {
 
 // finishBatch releases the state lock after a batch that ends with record last, and waits until the batch is safe.
 func (vh *VHost) finishBatch(last segment.LSN, now int64) error {
-	vh.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
+	vh.UnlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	vh.CheckIndex()
 	// The caller's answer is a promise. It relies on the sync of the batch.
 	return vh.broker.term.AwaitSafe(last)

@@ -323,7 +323,8 @@ func newBroker(cfg Config) *Broker {
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
 	b.letters = deadletter.New(deadletter.Config{
-		State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue, AwaitsRepair: b.AwaitsRepair,
+		State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, AwaitsRepair: b.AwaitsRepair,
+		KeepsUnroutable: keepsUnroutable, NoteUnroutable: noteUnroutable,
 	})
 	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Export: cfg.ExportEvents, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{

@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -80,7 +80,7 @@ func (vh *VHost) checkBack() {
 type checkRound struct {
 	vhost     *VHost
 	batch     state.Batch
-	routes    deadletter.Forwarder
+	routes    intake.Intake
 	permitted map[checkTarget]bool
 
 	missed  int        // check-backs that reached no queue
@@ -150,7 +150,7 @@ func (r *checkRound) stage(info *BranchInfo) {
 		r.miss(info, err.Error())
 	} else if len(route.Queues) == 0 {
 		r.miss(info, "the queue does not exist")
-	} else if _, admitted := r.batch.Admitted(h, route, &m); !admitted {
+	} else if r.routes.Admit(&r.batch, h, &m, route, intake.Returned).Refused {
 		r.miss(info, "the queue is full")
 	} else {
 		r.batch.Publish(h, &m, route)
@@ -189,7 +189,7 @@ func (r *checkRound) flush() error {
 	r.batch.Durable = true // some queues deliver only what is safe
 	stored, err := r.batch.Commit(vh.broker.term, vh.Host.Host)
 	if err == nil {
-		vh.unlockAndDispatchAt(stored.Time)
+		vh.UnlockAndDispatchAt(stored.Time)
 		vh.CheckIndex()
 	}
 	return err

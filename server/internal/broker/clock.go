@@ -89,7 +89,7 @@ func (c *clock) tick(now int64) {
 		expired, check := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
 		sweep := vh.SweepWindows(now)
 		forget := vh.SweepBranches(now)
-		vh.unlockAndDispatchAt(now) // also schedules the queues' next timer
+		vh.UnlockAndDispatchAt(now) // also schedules the queues' next timer
 		if sweep != 0 {
 			c.wakeAt(sweep)
 		}

@@ -95,6 +95,12 @@ func (sc *SessionConfirms) decline(full string) {
 	sc.refuse(full)
 }
 
+// declineAt is decline for a message whose dead letters are staged already, behind the given number of messages.
+func (sc *SessionConfirms) declineAt(full string, staged int) {
+	sc.decline(full)
+	sc.singles[len(sc.singles)-1].staged = staged
+}
+
 // refuseLate nacks a staged publish that failed during the flush. The nack waits for the session's other publishes.
 func (sc *SessionConfirms) refuseLate(seq uint64) {
 	i, found := slices.BinarySearchFunc(sc.singles, seq, func(one singleConfirm, seq uint64) int { return cmp.Compare(one.seq, seq) })

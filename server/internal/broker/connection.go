@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -105,7 +104,6 @@ type reader struct {
 	stride      stride
 
 	// Created on first use.
-	forward       *deadletter.Forwarder // for dead letters that were never in a queue
 	transactional *transactional
 	borrowed      *borrowed
 }

@@ -36,6 +36,8 @@
 //  3. admit: which of these queues take the message?
 //  4. stage: add its record to the batch.
 //
+// Package intake does the routing and the admission, for moves, bridges and dead letters too.
+//
 // A plain message with the last one's keys skips most of the first two. Keep the work for rare features off that path; BenchmarkPublish
 // measures it. [Connection.Flush] (flush.go) then appends the batch, applies the settlements and registers the confirms. The queues
 // dispatch to each consumer's [Outlet] before the state lock is released (vhost.go).

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -52,9 +53,9 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	}
 	if c.routes.mayNameTopic(p) {
 		useTopicHeader(p)
-		if route, err = c.routes.addTopicRoute(p, route, c.Permits); err != nil {
-			return nil, err
-		}
+	}
+	if route, err = c.routes.addTopicRoute(p, route, c.Permits); err != nil {
+		return nil, err
 	}
 	if to.Queue != "" && route.Reached() {
 		p.Keys = amqp.MakeKeys("", to.Key)
@@ -70,7 +71,13 @@ type MoveResult struct {
 	HeldBack   int      // follow a message of their group that stays
 	Gone       int      // had left their queue, or the log
 	Full       []string // queues that refused a message
-	Overflowed []string // queues that took more than their length limits, and drop the excess
+	Overflowed []string // queues that got more than their length limits, and drop or dead-letter the excess
+}
+
+func (r *MoveResult) noteOverflow(q *queue.Queue) {
+	if !slices.Contains(r.Overflowed, q.Name) {
+		r.Overflowed = append(r.Overflowed, q.Name)
+	}
 }
 
 // mover copies messages of the log to other queues, and removes them from their source in the same batch. The connection's reader
@@ -175,7 +182,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	defer view.Release()
 	m.batch.Begin(c.host)
 	staged := m.result
-	for ; done < min(len(lsns), movedAtOnce) && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
+	for ; done < min(len(lsns), movedAtOnce) && m.batch.Messages() < movedAtOnce && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
 		if err := m.stage(view, lsns[done], &staged); err != nil {
 			return 0, err
 		}
@@ -218,22 +225,33 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 		return nil
 	}
 	p.Time = c.vhost.broker.Now()
+	if err := p.ForgetFailures(); err != nil {
+		return fmt.Errorf("record %d: %w", lsn, err)
+	}
 	route, err := c.routeMoved(&p, to)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !route.Without(c.host, func(q *queue.Queue) bool { return q == m.source }).Reached():
+	}
+	if !route.Without(c.host, func(q *queue.Queue) bool { return q == m.source }).Reached() {
 		r.Unrouted++
 		m.staying.add(m.record)
-	case !m.admits(&p, route, r):
+		return nil
+	}
+	switch a := m.admit(&p, route, r); {
+	case a.Refused:
 		r.Refused++
 		m.staying.add(m.record)
 	case !m.claim(lsn, p.Time):
 		r.Gone++
 		return m.passOver(view, lsn)
 	default:
-		m.session.countPublish(&p, route)
-		m.batch.Publish(c.host, &p, route)
+		if m.session.countPublish(&p, route); len(a.Open.Queues) > 0 {
+			m.batch.Publish(c.host, &p, a.Open)
+		}
+		a.StageLetters(&m.batch, c.host)
+		for _, q := range a.Full {
+			r.noteOverflow(q)
+		}
 		r.Moved++
 	}
 	return nil
@@ -272,21 +290,19 @@ func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found 
 	return p, true, nil
 }
 
-// admits reports whether all queues on a route take a message, and notes those that are full.
-func (m *mover) admits(p *message.Message, route *state.Route, r *MoveResult) bool {
+// admit asks the queues on a route for room, and notes those that refuse the message. A dead letter that would return to the source is no
+// move.
+func (m *mover) admit(p *message.Message, route *state.Route, r *MoveResult) intake.Admission {
 	if slices.ContainsFunc(m.full, route.Holds) {
-		return false
+		return intake.Admission{Refused: true}
 	}
-	open, complete := m.batch.Admitted(m.session.connection.host, route, p)
-	if complete {
-		return true
-	}
-	for _, q := range route.Clients() {
-		if !open.Holds(q) {
+	a := m.session.connection.routes.admit(&m.batch, p, route, intake.Moved)
+	if a.Refused = a.Refused || a.LetterReaches(m.source); a.Refused {
+		for _, q := range a.Full {
 			m.full, r.Full = append(m.full, q), append(r.Full, q.Name)
 		}
 	}
-	return false
+	return a
 }
 
 // claim takes a message from the source, unless a consumer was faster.
@@ -322,11 +338,11 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	}
 	m.claims = m.claims[:0]
 	for q := range m.batch.Queues {
-		if q.Overflows() && !slices.Contains(r.Overflowed, q.Name) {
-			r.Overflowed = append(r.Overflowed, q.Name)
+		if q.Overflows() {
+			r.noteOverflow(q)
 		}
 	}
-	c.vhost.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
+	c.vhost.UnlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	c.Throttle.countBatch(m.batch.Len(), true, now)
 	return stored.Last, nil
 }

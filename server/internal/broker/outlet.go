@@ -16,6 +16,14 @@ const (
 	maxOutletMessages = 8192
 )
 
+// A connection keeps up for this long after it has reached those limits, and while its unsent deliveries stay below a size. A delivery
+// counts with its body and an overhead, which bounds their number.
+const (
+	keepUpTime     = 5000 // ms
+	keepUpBytes    = 64 << 20
+	keepUpOverhead = 256
+)
+
 // Outlet passes the deliveries of a connection from the queues to its sink, and tracks them until they are sent. It implements [queue.Outlet].
 type Outlet struct {
 	conn     *Connection
@@ -25,6 +33,7 @@ type Outlet struct {
 	pending      []queue.Delivery // not passed to the sink yet
 	pendingBytes int64            // total body size of pending
 	pause        memoryPause
+	filledAt     int64 // when the unsent deliveries last reached their limits, in ms
 
 	// Unsent deliveries. The counts grow under the state lock, and the connection's writer reduces them.
 	bytes, messages atomic.Int64
@@ -49,6 +58,16 @@ func (o *Outlet) init(c *Connection) {
 // Room implements [queue.Outlet].
 func (o *Outlet) Room() bool { return !o.conn.draining() && o.takesMore() }
 
+// KeepsUp implements [queue.Outlet]. It ignores the deliveries of the current dispatch, so a batch of any size is taken whole.
+func (o *Outlet) KeepsUp() bool {
+	if o.conn.draining() || o.pausedForMemory() {
+		return false
+	}
+	messages, bytes := o.messages.Load(), o.bytes.Load()
+	return o.within(messages, bytes) ||
+		o.pause.spare && bytes+messages*keepUpOverhead < keepUpBytes && o.conn.vhost.broker.Now()-o.filledAt < keepUpTime
+}
+
 // takesMore is Room for a direct reply, which a running job may need while its relay drains.
 func (o *Outlet) takesMore() bool {
 	if o.pausedForMemory() {
@@ -64,8 +83,11 @@ func (o *Outlet) takesMore() bool {
 }
 
 func (o *Outlet) hasRoom() bool {
-	return o.bytes.Load()+o.pendingBytes < maxOutletBytes &&
-		o.messages.Load()+int64(len(o.pending)) < o.pause.outletMessages()
+	return o.within(o.messages.Load()+int64(len(o.pending)), o.bytes.Load()+o.pendingBytes)
+}
+
+func (o *Outlet) within(messages, bytes int64) bool {
+	return bytes < maxOutletBytes && messages < o.pause.outletMessages()
 }
 
 // Deliver implements [queue.Outlet].
@@ -91,11 +113,16 @@ func (o *Outlet) passOn() {
 	o.mu.Lock()
 	o.unsent = append(o.unsent, unsentBatch{len(o.pending), floor, ceiling})
 	o.mu.Unlock()
-	o.bytes.Add(o.pendingBytes) // before the sink can report them as sent
-	o.messages.Add(int64(len(o.pending)))
+	added := int64(len(o.pending))
+	messages, bytes := o.messages.Add(added), o.bytes.Add(o.pendingBytes) // before the sink can report them as sent
+	if !o.within(messages, bytes) && o.within(messages-added, bytes-o.pendingBytes) {
+		o.filledAt = o.conn.vhost.broker.Now()
+	}
 	o.conn.sink.Deliver(o.pending)
 	clear(o.pending)
-	o.pending, o.pendingBytes = o.pending[:0], 0
+	if o.pending, o.pendingBytes = o.pending[:0], 0; added > maxOutletMessages {
+		o.pending = nil
+	}
 }
 
 // Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped

@@ -81,7 +81,7 @@ func (o *Outlet) pausedForMemory() bool {
 
 // countUnackedLocked returns the number of unacked deliveries, and updates the count of their memory.
 func (o *Outlet) countUnackedLocked() (unacked int) {
-	bytes := cap(o.pending) * int(unsafe.Sizeof(queue.Delivery{}))
+	bytes := (cap(o.pending) + max(o.countUnsent()-maxOutletMessages, 0)) * int(unsafe.Sizeof(queue.Delivery{}))
 	for _, s := range o.conn.sessions {
 		unacked += s.Unsettled()
 		bytes += s.UnsettledBytes()

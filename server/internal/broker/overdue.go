@@ -9,7 +9,7 @@ import (
 func (vh *VHost) checkTimeouts(now int64) int64 {
 	clients := vh.openConnections() // newer connections have no overdue deliveries
 	vh.LockQueues()
-	defer vh.unlockAndDispatchAt(now)
+	defer vh.UnlockAndDispatchAt(now)
 	vh.Queues.Agenda.CheckTimeouts(now, func(yield func(*queue.Session) bool) {
 		for _, c := range clients {
 			for _, s := range c.sessions {

@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"slices"
-
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -64,7 +61,7 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if f.reply {
 		return s.publishReply(p), nil
 	}
-	if route, routed = s.admit(p, route); route != nil {
+	if route, routed = s.admit(p, route, intake.Sent); route != nil {
 		c.routeCounts.countSource(c.routes.lastExchange(), route)
 		s.stage(p, route)
 	}
@@ -154,7 +151,7 @@ func (s *Session) findRoute(p *message.Message, f *findings) (*state.Route, erro
 
 // admit returns the part of a route that takes the message, or nil if the log does not need the message. routed reports whether a binding
 // matched, even if no queue takes the message.
-func (s *Session) admit(p *message.Message, route *state.Route) (_ *state.Route, routed bool) {
+func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate) (_ *state.Route, routed bool) {
 	c := s.connection
 	if routed = route.Reached(); !routed {
 		c.countUnroutable(p)
@@ -165,7 +162,9 @@ func (s *Session) admit(p *message.Message, route *state.Route) (_ *state.Route,
 	if c.settlements.hasStaged() && s.tx == nil {
 		c.settlements.freeKeys()
 	}
-	route = s.withoutFull(p, route)
+	if s.tx == nil { // a transaction is checked at its commit
+		route = s.withoutFull(p, route, fate)
+	}
 	if p.StateKey != "" {
 		if route = route.WithState(c.host); !routed {
 			c.vhost.broker.markUnroutable(p)
@@ -178,35 +177,32 @@ func (s *Session) admit(p *message.Message, route *state.Route) (_ *state.Route,
 }
 
 // withoutFull removes the queues that are full and reject publishes from a route (LEN-03), and nacks the message (CONF-05). The other
-// queues still get it, and a full queue may dead-letter it (LEN-04). A transaction is checked at its commit instead.
-func (s *Session) withoutFull(p *message.Message, r *state.Route) *state.Route {
+// queues still get it, and a full queue may dead-letter it (LEN-04).
+func (s *Session) withoutFull(p *message.Message, r *state.Route, fate intake.Fate) *state.Route {
 	c := s.connection
-	if s.tx != nil {
+	a := c.routes.admit(&c.batch, p, r, fate)
+	if a.Full == nil {
 		return r
 	}
-	open, complete := c.batch.Admitted(c.host, r, p)
-	if complete {
-		return r
+	if !a.Refused {
+		s.stageLetters(&a)
+		return a.Open
+	}
+	before := c.batch.Messages()
+	if a.StageLetters(&c.batch, c.host) == 0 { // a letter that only waits for a rescue does not count as stored
+		before = c.batch.Messages()
 	}
 	if s.Confirms.isEnabled() {
-		full := ""
-		if i := slices.IndexFunc(r.Queues, func(q *queue.Queue) bool { return !open.Holds(q) }); i >= 0 {
-			full = r.Queues[i].Name
-		}
-		s.Confirms.decline(full)
+		s.Confirms.declineAt(a.Full[0].Name, before)
 	}
-	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
-		return open
+	return a.Open
+}
+
+// stageLetters stages dead letters that stand in for a moved message, so its confirm waits for their sync.
+func (s *Session) stageLetters(a *intake.Admission) {
+	if c := s.connection; a.StageLetters(&c.batch, c.host) != 0 {
+		s.Confirms.awaitSync(c.batch.Messages())
 	}
-	for _, q := range r.Queues {
-		if q.Rejects() && !open.Holds(q) {
-			if c.forward == nil {
-				c.forward = &deadletter.Forwarder{}
-			}
-			c.forward.Rejected(&c.batch, c.host, p, q)
-		}
-	}
-	return open
 }
 
 // SkipLocal keeps the connection's publishes out of the queues for which noLocal is true, as long as the connection has such a queue to

@@ -217,9 +217,7 @@ func (vh *VHost) Published() (all Published) {
 // countUnroutable notes a message that reaches no queue.
 func (c *Connection) countUnroutable(p *message.Message) {
 	c.publishing.Load().dropped++
-	if !needsNoQueue(p) {
-		c.vhost.unroutables.note(p.Keys, p.Time)
-	}
+	noteUnroutable(c.host, p)
 	c.vhost.broker.state.NoteActivity()
 }
 

@@ -2,13 +2,12 @@ package broker
 
 import (
 	"errors"
-	"weak"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -19,19 +18,13 @@ type routes struct {
 	host     *state.Host
 	topology state.Router
 
-	copies  [][]byte      // scratch
-	inquiry state.Inquiry // scratch
-	// The cache can take megabytes and keep deleted queues alive, so only parked refers to it between batches. An idle connection
-	// loses it to the garbage collector.
-	cache  *router.Cache[*queue.Queue]
-	parked weak.Pointer[router.Cache[*queue.Queue]]
+	copies [][]byte // scratch
+	intake intake.Intake
 
 	// The last route: most publishers use one key.
 	generation uint64
 	lastKeys   []byte
 	last       *state.Route
-
-	extended map[routeAndSet]*state.Route // nil between batches: see withSubscribers
 
 	exchange   *exchangeCounts // of the last message's exchange
 	exchangeAt uint64          // the topology's generation when it was looked up
@@ -73,8 +66,7 @@ func (r *routes) lastExchange() *exchangeCounts { return r.exchange }
 
 func (r *routes) init(vh *VHost) {
 	r.vhost, r.host, r.topology = vh, vh.Host.Host, vh.Topology.Router
-	r.inquiry.Init()
-	r.inquiry.Message.Delayed = r.inquiry.Delayed
+	r.intake.Keeps = keepsUnroutable
 }
 
 // maxKeptRoute is the number of queues above which the last route is not kept between batches.
@@ -82,17 +74,9 @@ const maxKeptRoute = 64
 
 // park lets the garbage collector take the cache, at the end of a batch.
 func (r *routes) park() {
-	r.cache, r.extended = nil, nil
+	r.intake.Park()
 	if r.last != nil && len(r.last.Queues) > maxKeptRoute {
 		r.last, r.permitted = nil, 0
-	}
-}
-
-// unpark sets the cache, to a new one if the last one was collected.
-func (r *routes) unpark() {
-	if r.cache = r.parked.Value(); r.cache == nil {
-		r.cache = router.NewCache(state.RouterOf(r.host))
-		r.parked = weak.Make(r.cache)
 	}
 }
 
@@ -102,51 +86,27 @@ func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error)
 	if len(copies) == 0 && r.last != nil && generation == r.generation && string(r.lastKeys) == string(p.Keys) {
 		return r.last, nil
 	}
-	decision, cached, err := r.decide(p, p.Keys.RoutingKey(), copies)
+	m, err := r.intake.Match(r.host, p, copies)
 	if err != nil {
-		return nil, err
+		return nil, r.refusalFor(err)
 	}
-	i := &r.inquiry
-	if decision.Internal {
-		return nil, r.vhost.InternalExchange(string(i.Message.Exchange))
+	exchange := p.Keys.Exchange()
+	if m.Internal {
+		return nil, r.vhost.InternalExchange(string(exchange))
 	}
-	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(i.Message.Exchange) {
-		r.exchange, r.exchangeAt = r.vhost.countsOf(string(i.Message.Exchange)), generation
+	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(exchange) {
+		r.exchange, r.exchangeAt = r.vhost.countsOf(string(exchange)), generation
 	}
-	found, ok := decision.Set.Memo.(*state.Route)
-	if !ok {
-		r.host.Topology.RLock()
-		found = r.vhost.RouteLocked(decision.Set.Queues(), decision.Set.Kept())
-		r.host.Topology.RUnlock()
-		decision.Set.Memo = found
-	}
-	p.Delay = i.Delay
-	// A route that the cache did not keep may be valid for this message only.
-	if r.last = nil; cached && len(copies) == 0 && found.IsForAll() {
-		r.generation, r.last, r.permitted = generation, found, 0
+	if r.last = nil; m.ByKeys {
+		r.generation, r.last, r.permitted = generation, m.Route, 0
 		r.lastKeys = append(r.lastKeys[:0], p.Keys...)
 	}
-	return found.ForMessage(r.host, &p.Header), nil
+	return m.Route, nil
 }
 
-// decide asks the route cache, and the router if necessary, where a message goes with the given keys. Errors are *refusal.Error.
-func (r *routes) decide(p *message.Message, key []byte, copies [][]byte) (decision router.Decision[*queue.Queue], cached bool, err error) {
-	i := &r.inquiry
-	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.Keys.Exchange(), key, copies
-	i.Subject, i.Delay = p, 0
-	if r.cache == nil {
-		r.unpark()
-	}
-	if decision, cached = r.cache.Lookup(&i.Message); cached {
-		return decision, true, nil
-	}
-	if err := i.Ask(r.host, func() (err error) {
-		decision, err = r.cache.Route(&i.Message)
-		return err
-	}); err != nil {
-		return decision, false, r.refusalFor(err)
-	}
-	return decision, false, nil
+// admit asks the queues on a route for room, behind the messages of a batch.
+func (r *routes) admit(b *state.Batch, p *message.Message, route *state.Route, fate intake.Fate) intake.Admission {
+	return r.intake.Admit(b, r.host, p, route, fate)
 }
 
 func (r *routes) refusalFor(err error) error {

@@ -129,7 +129,7 @@ func (s *Session) settleLocked(staged *stagedSettle, now int64) error {
 	upTo, err := s.Session.UpTo(staged.tag)
 	for err == nil && s.Session.SettleUpTo(upTo, staged.outcome, settlesAtOnce) {
 		vh := s.connection.vhost
-		vh.unlockAndDispatchAt(cmp.Or(now, vh.broker.Now()))
+		vh.UnlockAndDispatchAt(cmp.Or(now, vh.broker.Now()))
 		vh.LockQueues()
 	}
 	return err

@@ -7,13 +7,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// PublishStamped is [Session.PublishMoved] for a message with an [amqp.Stamp]. mandatory says that the publisher will send the message
-// again if it reaches no queue.
-func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
+// PublishStamped is [Session.PublishMoved] for a message with an [amqp.Stamp]. The publisher will send a mandatory message again if it
+// reaches no queue.
+func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp) (routed bool, err error) {
 	c := s.connection
 	if !s.Confirms.isEnabled() || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
 		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
@@ -36,14 +37,14 @@ func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.St
 	if err != nil {
 		return false, err
 	}
-	if routed = s.countTransferred(p, route); !routed {
-		if mandatory {
-			s.Confirms.expectResend()
-		}
-	} else if stamp.Kind == amqp.StampSettles {
+	if stamp.Kind == amqp.StampSettles && route.Reached() {
+		s.Confirms.number()
+		s.countPublish(p, route)
 		s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
-	} else if route = s.withoutFull(p, route); len(route.Queues) > 0 {
-		s.stage(p, route)
+		return true, nil
+	}
+	if routed = s.stageTransferred(p, route); !routed && p.Mandatory {
+		s.Confirms.expectResend()
 	}
 	return routed, nil
 }
@@ -82,7 +83,8 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 		c.borrowed = &borrowed{to: c}
 	}
 	b, source := c.borrowed, from.session.connection.vhost
-	if _, complete := c.batch.Admitted(c.host, route, p); !complete || b.from != nil && b.from != from {
+	a := c.routes.admit(&c.batch, p, route, intake.Moved)
+	if a.Refused || b.from != nil && b.from != from {
 		s.Confirms.decline("")
 		return
 	}
@@ -106,7 +108,9 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 		p.Link.Original = entry.LSN()
 	}
 	b.from, b.entries, b.tags = from, append(b.entries, entry), append(b.tags, tag)
-	s.stage(p, route)
+	if s.stageLetters(&a); len(a.Open.Queues) > 0 {
+		s.stage(p, a.Open)
+	}
 }
 
 func (b *borrowed) pending() bool { return b != nil && b.from != nil }

@@ -41,7 +41,9 @@ func (c *client) holdAll(name string, n int) (all []held) {
 func (c *client) stageStamped(to broker.Address, properties amqp.Properties, body string, stamp amqp.Stamp) (routed bool) {
 	c.f.Helper()
 	selectConfirms(c.f, c.ch)
-	routed, err := c.ch.PublishStamped(publication("", "", properties, body), broker.Transfer{Address: to}, &stamp, true)
+	p := publication("", "", properties, body)
+	p.Mandatory = true
+	routed, err := c.ch.PublishStamped(p, broker.Transfer{Address: to}, &stamp)
 	if err != nil {
 		c.f.Fatal(err)
 	}
@@ -159,7 +161,7 @@ func TestBadStampsAreRefused(t *testing.T) {
 	c := f.client()
 	c.durable("out")
 	publish := func(stamp amqp.Stamp) error {
-		_, err := c.ch.PublishStamped(publication("", "", persistent, "m"), broker.Transfer{Address: toOut}, &stamp, false)
+		_, err := c.ch.PublishStamped(publication("", "", persistent, "m"), broker.Transfer{Address: toOut}, &stamp)
 		return err
 	}
 	const needs = "a stamp needs publisher confirms, a known kind and a number below 2^63"

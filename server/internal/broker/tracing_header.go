@@ -101,7 +101,7 @@ func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
 		if _, err := vh.commitDecisions(&batch); err != nil {
 			return messages, err
 		}
-		vh.unlockAndDispatchAt(d.Now)
+		vh.UnlockAndDispatchAt(d.Now)
 		if vh.CheckIndex(); !batch.Lost(0) {
 			messages += info.Messages
 		}

@@ -17,6 +17,8 @@ type transaction struct {
 	batch      state.Batch
 	replies    []*message.Message // direct replies, which are never stored (REPLY-03)
 	replyBytes int
+	mandatory  []int              // the places in the batch of the mandatory messages that have queues
+	stranded   []*message.Message // those of the last commit whose queues had all been deleted
 	written    written
 	checksRoom bool // each publish gets an answer, so a full queue can refuse it before the commit
 	logged     bool // the batch has the reserved settlements: a commit has been refused by a full disk
@@ -25,7 +27,26 @@ type transaction struct {
 // stage keeps a message until the commit.
 func (tx *transaction) stage(h *state.Host, p *message.Message, r *state.Route) {
 	tx.batch.HeldSince(p, p.Time)
-	tx.batch.Publish(h, p, r)
+	if tx.batch.Publish(h, p, r); p.Mandatory && r.Reached() {
+		tx.mandatory = append(tx.mandatory, tx.batch.Messages()-1)
+	}
+}
+
+// noteStrandedLocked finds the mandatory messages that the commit has brought to no queue. The state lock has been held since the append.
+func (tx *transaction) noteStrandedLocked() {
+	for _, place := range tx.mandatory {
+		if tx.batch.StrandedLocked(place) {
+			m, _ := message.Stored(tx.batch.Record(place)) // this batch has built the record
+			tx.stranded = append(tx.stranded, m.Clone())
+		}
+	}
+}
+
+// TakeStranded returns the mandatory messages of the last commit whose queues had all been deleted. The caller returns them to the
+// publisher (PUB-04).
+func (s *Session) TakeStranded() (stranded []*message.Message) {
+	stranded, s.tx.stranded = s.tx.stranded, nil
+	return stranded
 }
 
 // reply keeps a direct reply until the commit.
@@ -39,7 +60,7 @@ func (tx *transaction) reset() {
 	if tx.batch.Reset(); tx.batch.Memory() > keepBytes {
 		tx.batch = state.Batch{}
 	}
-	tx.replies, tx.replyBytes, tx.logged = nil, 0, false
+	tx.replies, tx.replyBytes, tx.mandatory, tx.logged = nil, 0, nil, false
 	tx.written.reset()
 }
 
@@ -132,9 +153,10 @@ func (s *Session) commit() error {
 	if err != nil {
 		return err
 	}
+	tx.noteStrandedLocked()
 	c.endRationsLocked() // as Flush does
 	s.Session.Commit()
-	c.vhost.unlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
+	c.vhost.UnlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
 	if tx.batch.Messages() > 0 {
 		c.Throttle.countBatch(tx.batch.Len(), true, c.vhost.broker.Now())
 	}

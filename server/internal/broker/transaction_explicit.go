@@ -41,12 +41,9 @@ func (tx *transaction) checkRoom(vh *VHost, p *message.Message, r *state.Route) 
 	if !tx.checksRoom || !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
 		return nil
 	}
-	vh.LockQueues()
-	defer vh.UnlockQuiet()
-	for _, q := range r.Queues {
-		if !q.Admits(1, int64(p.Size())) {
-			return QueueFull(q.Name)
-		}
+	var alone state.Batch // the queues may have room for the earlier messages by the time of the commit
+	if full := alone.Full(vh.Host.Host, r, p); full != nil {
+		return QueueFull(full[0].Name)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -21,6 +22,7 @@ type Transfer struct {
 // PublishBridged is [Session.PublishConfirmed] for a message of a shovel that speaks AMQP 1.0.
 func (s *Session) PublishBridged(p *message.Message, flags amqp.Ticket, scope amqp.Token, confirmed bool) (routed bool, err error) {
 	s.Confirms.setEnabled(confirmed)
+	p.Mandatory = confirmed // the outcome "released" returns it
 	exchange, key := p.Keys.Split()
 	return s.PublishMoved(p, Transfer{Address{Exchange: string(exchange), Key: string(key), Bridged: true, FollowsCopies: true}, flags, scope})
 }
@@ -28,13 +30,10 @@ func (s *Session) PublishBridged(p *message.Message, flags amqp.Ticket, scope am
 // PublishMoved is [Session.Publish] for a message that a client brings from another broker or from an archive.
 func (s *Session) PublishMoved(p *message.Message, to Transfer) (routed bool, err error) {
 	route, err := s.routeTransferred(p, to)
-	if err != nil || !s.countTransferred(p, route) {
+	if err != nil {
 		return false, err
 	}
-	if route = s.withoutFull(p, route); len(route.Queues) > 0 {
-		s.stage(p, route)
-	}
-	return true, nil
+	return s.stageTransferred(p, route), nil
 }
 
 // routeTransferred checks such a message, and finds its queues. Errors are *refusal.Error.
@@ -62,12 +61,23 @@ func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Rout
 	return route, nil
 }
 
-// countTransferred numbers and counts a message that has passed all checks, and reports whether it reaches a queue.
-func (s *Session) countTransferred(p *message.Message, route *state.Route) (routed bool) {
+// stageTransferred admits and stages a message that has passed all checks, and reports whether it reaches a queue. A sender that is told of
+// a refusal or a return still has the message at its source.
+func (s *Session) stageTransferred(p *message.Message, route *state.Route) (routed bool) {
 	s.Confirms.number()
 	s.countPublish(p, route)
-	if routed = route.Reached(); !routed {
+	if p.Mandatory && !route.Reached() {
 		s.connection.countUnroutable(p)
+		return false
+	}
+	fate := intake.Sent
+	if p.Numbered { // only a queue that takes the message remembers its number, so a dead letter could be repeated
+		fate = intake.Returned
+	} else if s.Confirms.isEnabled() {
+		fate = intake.Moved
+	}
+	if route, routed = s.admit(p, route, fate); route != nil {
+		s.stage(p, route)
 	}
 	return routed
 }

@@ -40,10 +40,10 @@ func (b *Broker) markUnroutable(p *message.Message) {
 	b.unroutable.kept++
 }
 
-// keepsDue is keepsUnroutable for a message whose delay has ended.
-func (b *Broker) keepsDue(h *state.Host, p *message.Message) bool {
+// keepsUnroutable is [Connection.keepsUnroutable] for a message that the broker publishes: a dead letter, a due message or a commit's.
+func keepsUnroutable(h *state.Host, p *message.Message) bool {
 	vh, ok := h.Leader().(*VHost)
-	return ok && b.cfg.KeepUnroutable && b.earnUnroutable(vh.countsOf(string(p.Keys.Exchange())), p)
+	return ok && vh.broker.cfg.KeepUnroutable && vh.broker.earnUnroutable(vh.countsOf(string(p.Keys.Exchange())), p)
 }
 
 // earnUnroutable charges a message to the share, and reports whether it fits.

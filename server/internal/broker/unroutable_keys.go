@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Unroutable counts the unroutable messages that had the same exchange and routing key.
@@ -51,6 +52,13 @@ func (u *unroutables) note(keys amqp.Keys, now int64) {
 	u.byKeys[string(keys)] = &Unroutable{string(exchange), string(key), 1, now}
 }
 
+// noteUnroutable adds a message to [VHost.Unroutable], unless it needs no queue.
+func noteUnroutable(h *state.Host, p *message.Message) {
+	if vh, ok := h.Leader().(*VHost); ok && !needsNoQueue(p) {
+		vh.unroutables.note(p.Keys, p.Time)
+	}
+}
+
 // Unroutable returns the keys of recent unroutable messages, newest first.
 func (vh *VHost) Unroutable() []Unroutable {
 	vh.unroutables.Lock()
@@ -64,18 +72,30 @@ func (vh *VHost) Unroutable() []Unroutable {
 }
 
 // CountRescue returns a function to call with each message that a rescue finds a queue for, and one to call if the rescue succeeds. The second
-// subtracts those messages from [VHost.Unroutable]. A key stays while it has messages that the log did not keep.
+// subtracts those messages from [VHost.Unroutable] and from the dropped dead letters. A key stays while it has messages that the log did not keep.
 func (vh *VHost) CountRescue() (found func(amqp.Keys), done func()) {
 	counts := make(map[string]uint64)
 	for _, u := range vh.Unroutable() {
 		counts[string(amqp.MakeKeys(u.Exchange, u.Key))] = 0
 	}
+	letters := make(map[string]int)
+	for _, d := range vh.Dropped.Recent(vh.broker.Now()) {
+		letters[d.Exchange] = 0
+	}
 	found = func(keys amqp.Keys) {
+		if _, listed := letters[string(keys.Exchange())]; listed {
+			letters[string(keys.Exchange())]++
+		}
 		if _, listed := counts[string(keys)]; listed {
 			counts[string(keys)]++
 		}
 	}
-	return found, func() { vh.unroutables.subtract(counts) }
+	return found, func() {
+		vh.unroutables.subtract(counts)
+		for exchange, messages := range letters {
+			vh.Dropped.Rescued(exchange, messages)
+		}
+	}
 }
 
 func (u *unroutables) subtract(counts map[string]uint64) {

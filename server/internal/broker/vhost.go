@@ -90,12 +90,12 @@ func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 }
 
 // UnlockAndDispatch makes any deliveries that have become possible, passes them to their connections, and releases the state lock.
-func (vh *VHost) UnlockAndDispatch() { vh.unlockAndDispatchAt(vh.broker.Now()) }
+func (vh *VHost) UnlockAndDispatch() { vh.UnlockAndDispatchAt(vh.broker.Now()) }
 
-// unlockAndDispatchAt is UnlockAndDispatch at a given time in ms. Messages that have expired by then are not delivered.
-func (vh *VHost) unlockAndDispatchAt(now int64) { vh.unlockAndSend(now, false) }
+// UnlockAndDispatchAt is UnlockAndDispatch at a given time in ms. Messages that have expired by then are not delivered.
+func (vh *VHost) UnlockAndDispatchAt(now int64) { vh.unlockAndSend(now, false) }
 
-// unlockAndSend is unlockAndDispatchAt. If free is true, the caller holds no other lock, and sends the first connections' deliveries itself: see
+// unlockAndSend is UnlockAndDispatchAt. If free is true, the caller holds no other lock, and sends the first connections' deliveries itself: see
 // [Sender].
 func (vh *VHost) unlockAndSend(now int64, free bool) {
 	var sending [2]*Connection

@@ -145,7 +145,7 @@ func (w *Work) Commit() error {
 	h := w.vhost.Host.Host
 	return w.store(func(batch *state.Batch, now int64) error {
 		for _, m := range w.messages {
-			if len(m.route.Queues) > 0 || w.vhost.broker.keepsDue(h, m.Message) {
+			if len(m.route.Queues) > 0 || keepsUnroutable(h, m.Message) {
 				batch.PublishCommitted(h, m.Message, m.route, now)
 			}
 		}

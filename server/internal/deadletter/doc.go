@@ -1,6 +1,6 @@
 // Package deadletter republishes dead and delayed messages. A message is dead when it expires, is rejected or exceeds a
 // queue's limit. A delayed message is republished when the exchange that holds it releases it. Both get a new record and
-// are routed again. The package also replays an exchange's recent history to new bindings.
+// pass package intake, like a publish. The package also replays an exchange's recent history to new bindings.
 //
 //	w := deadletter.New(deadletter.Config{State: s, …})
 //	go w.Run(stop) // republishes pending messages after each call to Wake

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -26,7 +27,7 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	view := w.cfg.NewView()
 	defer view.Release()
 	var batch state.Batch
-	var f Forwarder
+	in := intake.Intake{Keeps: w.cfg.KeepsUnroutable}
 	var memory []byte
 	for _, lsn := range remembered {
 		p, err := storedMessage(view, lsn, &memory)
@@ -45,13 +46,13 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 			r = h.RouteTo(destination)
 		} else {
 			p.Forward(b.Destination)
-			if r, err = f.route(h, &p, false); err != nil {
-				continue // the exchange has just been deleted
-			}
+			r, _ = in.Route(h, &p) // a message whose headers the exchange cannot decode reaches no queue
 		}
-		if r, _ = batch.Admitted(h, r, &p); len(r.Queues) > 0 {
-			batch.Publish(h, &p, r)
+		a := in.Admit(&batch, h, &p, r, intake.Sent)
+		if len(a.Open.Queues) > 0 {
+			batch.Publish(h, &p, a.Open)
 		}
+		a.StageLetters(&batch, h)
 		if batch.Len() >= batchBytes || batch.Wide() {
 			if err := w.publish(&batch, h); err != nil {
 				return err
@@ -70,10 +71,11 @@ func (w *Worker) publish(batch *state.Batch, h *state.Host) error {
 	if err := h.AwaitIndex(); err != nil {
 		return err
 	}
-	if _, err := batch.Commit(w.cfg.Log, h); err != nil {
+	stored, err := batch.Commit(w.cfg.Log, h)
+	if err != nil {
 		return err
 	}
-	h.UnlockAndDispatch()
+	h.UnlockAfter(stored)
 	batch.Reset()
 	return nil
 }

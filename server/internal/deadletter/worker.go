@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -26,8 +28,10 @@ type Config struct {
 	// Now is the broker's time, in ms.
 	Now    func() int64
 	Logger *slog.Logger
-	// KeepsUnroutable reports whether a due message that no binding matches is written to the log, from where it can be rescued.
+	// KeepsUnroutable reports whether a message that no queue takes is written to the log, from where it can be rescued.
 	KeepsUnroutable func(*state.Host, *message.Message) bool
+	// NoteUnroutable tells operators of a due message that no binding matches.
+	NoteUnroutable func(*state.Host, *message.Message)
 	// AwaitsRepair reports whether a message that could not be read must stay, because other nodes have sound copies.
 	AwaitsRepair func(segment.LSN) bool
 }
@@ -48,14 +52,14 @@ type Worker struct {
 	deaths      []queue.Death                 // being carried
 	held        map[*state.Host][]queue.Death // taken from their queues, and waiting for room in the host's index
 	batch       state.Batch
-	carried     []queue.Death // of the batch, as the messages that it begins with
+	carried     []queue.Death // of the batch
+	successors  []int         // the place in the batch that each of carried has become, counted from 1
 	view        *wal.View
 	memory      []byte          // of the message being carried
 	dead        message.Message // the message being carried
 	next        message.DeadLetter
-	last        lastRoute
-	forward     Forwarder
-	unread      int // so many could not be read from the disk this time
+	intake      intake.Intake
+	unread      int // messages that could not be read from the disk in this round
 }
 
 const (
@@ -69,7 +73,9 @@ const (
 
 // New makes a worker that does nothing until Run is called.
 func New(cfg Config) *Worker {
-	return &Worker{cfg: cfg, kick: make(chan struct{}, 1), held: make(map[*state.Host][]queue.Death)}
+	w := &Worker{cfg: cfg, kick: make(chan struct{}, 1), held: make(map[*state.Host][]queue.Death)}
+	w.intake.Keeps = cfg.KeepsUnroutable
+	return w
 }
 
 // Wake says that a queue has dead messages. It does not wait.
@@ -208,11 +214,10 @@ func (w *Worker) prefetch(deaths []queue.Death) {
 	})
 }
 
-// stage prepares one message for its new queues. An unroutable one is dropped, unless its queue
-// insists.
+// stage adds what becomes of one message to the batch.
 func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	h.LockQueues()
-	gone, rules := d.Queue.Deleted(), d.Queue.Rules()
+	gone, rules, undoable := d.Queue.Deleted(), d.Queue.Rules(), d.Queue.LogsLosses()
 	h.UnlockQuiet()
 	if gone {
 		return
@@ -221,13 +226,12 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 		drop(h, d)
 		return
 	}
-	var to *state.Route
 	var err error
 	if w.dead, err = storedMessage(w.view, d.LSN, &w.memory); err == nil {
 		if d.Cause == queue.CauseDue {
-			to, err = w.release(h, d, &w.dead, now)
+			err = w.release(d, now)
 		} else {
-			to, err = w.letter(h, d, &w.dead, &rules, now)
+			err = w.makeLetter(d, &rules, now)
 		}
 	}
 	if err != nil && w.cfg.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable) { // it may be readable later
@@ -243,59 +247,93 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 		dropFor(h, d, segment.RemovedDamaged)
 		return
 	}
-	open, complete := to, true
 	if d.Cause == queue.CauseDue {
-		// It reaches its queues for the first time. A full queue takes it too, because it is too late for a nack (CONF-09).
-		w.batch.IdentifyDue(h, &w.dead, to)
+		w.stageDue(h, d)
 	} else {
-		open, complete = w.batch.Admitted(h, to, &w.dead)
-	}
-	switch insists := rules.LettersAtLeastOnce && d.Cause != queue.CauseDue; {
-	case insists && (!complete || !open.Reached()):
-		refuse(h, d)
-	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && w.cfg.KeepsUnroutable(h, &w.dead):
-		w.batch.Publish(h, &w.dead, open)
-		w.carried = append(w.carried, *d)
-	case !complete:
-		dropFor(h, d, segment.RemovedTargetFull)
-	case w.forward.cycle: // DLX-08
-		dropFor(h, d, segment.RemovedCycle)
-	default: // DLX-02
-		dropFor(h, d, segment.RemovedUnroutable)
+		w.stageLetter(h, d, rules.LettersAtLeastOnce, undoable)
 	}
 }
 
-// letter turns a dead message into its dead letter, and finds the letter's way.
-func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, rules *queue.Rules, now time.Time) (*state.Route, error) {
+// makeLetter sets next to the dead letter of the message being carried.
+func (w *Worker) makeLetter(d *queue.Death, rules *queue.Rules, now time.Time) error {
 	failures := d.Failures
 	if d.Cause == queue.CauseRejected { // A1-OUT-11
 		failures++
 	}
-	if err := dead.Annotate(d.Annotations.Bytes(), failures); err != nil {
-		return nil, err
+	if err := w.dead.Annotate(d.Annotations.Bytes(), failures); err != nil {
+		return err
 	}
-	if err := w.next.Set(dead, d.Queue.Name, d.Cause.String(), destination(rules), now); err != nil {
-		return nil, err
-	}
-	*dead = w.next.Message
-	return w.forward.letter(h, &w.next, &w.last), nil
+	return w.next.Set(&w.dead, d.Queue.Name, d.Cause.String(), intake.Destination(rules), now)
 }
 
-// release turns a message that an exchange held into one that goes on from there, and finds its way.
-func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, now time.Time) (*state.Route, error) {
+// stageLetter passes a dead letter on. If no queue takes it, its message is dropped, unless its queue keeps it. undoable says that an undo
+// can bring the message back.
+func (w *Worker) stageLetter(h *state.Host, d *queue.Death, atLeastOnce, undoable bool) {
+	a := w.intake.AdmitLetter(&w.batch, h, &w.next, d.Queue, atLeastOnce)
+	if atLeastOnce && !a.Complete() {
+		refuse(h, d)
+		return
+	}
+	if a.StoresLetter() {
+		w.carryTo(d, a.StageLetters(&w.batch, h))
+		return
+	}
+	switch dropped := a.Dropped(); {
+	case !dropFor(h, d, dropped.Cause):
+	case undoable && (d.Cause != queue.CauseMaxLength || !a.Keep(h)): // a queue that overflows has no room for an undo
+		if dropped.Queue, dropped.Remedy = d.Queue.Name, state.UndoLetters; d.Cause == queue.CauseDeleted {
+			dropped.Remedy = state.UndoDeletion
+		}
+		h.Dropped.Add(dropped)
+	default:
+		a.StageLetters(&w.batch, h) // for a rescue
+	}
+}
+
+// release turns the message being carried, which an exchange has held, into one that goes on from there. Its negative delay keeps it from
+// being held again.
+func (w *Worker) release(d *queue.Death, now time.Time) error {
+	held := &w.dead
 	if err := message.NegateDelay(&held.Header); err != nil {
-		return nil, err
+		return err
 	}
 	held.Time = now.UnixMilli() // its time to live begins now
 	held.Forward(d.Queue.Name)
 	if record, err := segment.Record(w.memory).Publish(); err == nil && record.Due() > held.Time { // it was scheduled for later still
 		held.Due = record.Due()
 	}
-	to, err := w.forward.route(h, held, true)
-	if err != nil {
-		return &state.Route{}, nil // unroutable, like a dead letter
+	return nil
+}
+
+// stageDue passes a released message on. It reaches its queues for the first time, but it is too late for a nack (CONF-09). So full queues
+// take it, unless their dead letters lose nothing.
+func (w *Worker) stageDue(h *state.Host, d *queue.Death) {
+	m := &w.dead
+	to, _ := w.intake.Route(h, m) // a message whose headers the exchange cannot decode is unroutable
+	if !to.Reached() {
+		w.cfg.NoteUnroutable(h, m)
 	}
-	return to, nil
+	if len(to.Queues) == 0 && !w.cfg.KeepsUnroutable(h, m) {
+		dropFor(h, d, segment.RemovedUnroutable)
+		return
+	}
+	w.batch.IdentifyDue(h, m, to)
+	a := w.intake.Admit(&w.batch, h, m, to, intake.Moved)
+	if a.Refused {
+		a = intake.Admission{Open: to}
+	}
+	place := 0
+	if len(a.Open.Queues) > 0 || a.Full == nil {
+		w.batch.Publish(h, m, a.Open)
+		place = w.batch.Messages()
+	}
+	w.batch.Unidentify() // the next message is in the same memory
+	w.carryTo(d, cmp.Or(place, a.StageLetters(&w.batch, h)))
+}
+
+// carryTo notes that a message leaves its queue with the batch, as the record at a place.
+func (w *Worker) carryTo(d *queue.Death, place int) {
+	w.carried, w.successors = append(w.carried, *d), append(w.successors, place)
 }
 
 // refuse leaves a dead message in its queue until it is tried again.
@@ -311,10 +349,10 @@ func drop(h *state.Host, d *queue.Death) {
 	h.UnlockAndDispatch()
 }
 
-func dropFor(h *state.Host, d *queue.Death, cause segment.RemovalCause) {
+func dropFor(h *state.Host, d *queue.Death, cause segment.RemovalCause) (dropped bool) {
 	h.LockQueues()
-	d.DropFor(cause)
-	h.UnlockAndDispatch()
+	defer h.UnlockAndDispatch()
+	return d.DropFor(cause)
 }
 
 // storedMessage reads a message back from the log. It borrows from memory, which it makes large enough: what happens to a
@@ -334,23 +372,24 @@ func (w *Worker) flush(h *state.Host, now time.Time) error {
 	defer w.view.Release()
 	defer func() {
 		w.batch.Reset()
-		if w.last.route = nil; cap(w.memory) > batchBytes {
+		if w.intake.Park(); cap(w.memory) > batchBytes {
 			w.memory, w.dead, w.next = nil, message.Message{}, message.DeadLetter{}
 		}
 		clear(w.carried)
-		w.carried = w.carried[:0]
+		w.carried, w.successors = w.carried[:0], w.successors[:0]
 	}()
-	if len(w.carried) == 0 {
+	if w.batch.Messages() == 0 {
 		return nil
 	}
 	w.logTransfers(h, now.UnixMilli())
-	if _, err := w.batch.Commit(w.cfg.Log, h); err != nil {
+	stored, err := w.batch.Commit(w.cfg.Log, h)
+	if err != nil {
 		return err
 	}
 	for i := range w.carried {
 		w.carried[i].Finish()
 	}
-	h.UnlockAndDispatch()
+	h.UnlockAfter(stored)
 	return nil
 }
 
@@ -364,7 +403,7 @@ func (w *Worker) logTransfers(h *state.Host, now int64) {
 			continue
 		}
 		w.batch.Settled(h, segment.SettleHead{
-			Time: now, Queue: d.Queue.ID, Reason: segment.SettleTransfer, Successor: segment.Reference{Place: i + 1},
+			Time: now, Queue: d.Queue.ID, Reason: segment.SettleTransfer, Successor: segment.Reference{Place: w.successors[i]},
 		}, d.By, []segment.Range{{From: d.LSN, To: d.LSN}})
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/chans"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -60,7 +60,7 @@ type Publisher struct {
 
 	// Owned by Run, and then by the caller of Publish.
 	batch    state.Batch
-	routes   deadletter.Forwarder
+	routes   intake.Intake
 	reported uint64    // dropped ones that have been reported
 	last     time.Time // when it did
 }
@@ -196,7 +196,8 @@ func (p *Publisher) flush(h *state.Host) {
 	if p.batch.Messages() == 0 {
 		return
 	}
-	if _, err := p.batch.Commit(p.cfg.Log, h); err != nil {
+	stored, err := p.batch.Commit(p.cfg.Log, h)
+	if err != nil {
 		if errors.Is(err, group.ErrNotLeader) { // waiting events end with the term
 			return
 		}
@@ -206,7 +207,7 @@ func (p *Publisher) flush(h *state.Host) {
 		}
 		return
 	}
-	h.UnlockAndDispatch()
+	h.UnlockAfter(stored)
 }
 
 func (p *Publisher) drop(n int) {

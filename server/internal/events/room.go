@@ -2,7 +2,7 @@ package events
 
 import (
 	"github.com/millrace-mq/millrace/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -15,12 +15,13 @@ const (
 )
 
 // publish adds a message of the broker's own to a batch, for the queues that want it and have room. missed says that one has none.
-func publish(batch *state.Batch, h *state.Host, routes *deadletter.Forwarder, m *message.Message) (missed bool, err error) {
+func publish(batch *state.Batch, h *state.Host, routes *intake.Intake, m *message.Message) (missed bool, err error) {
+	defer routes.Park()
 	wanted, err := routes.Route(h, m)
 	if err != nil || len(wanted.Queues) == 0 {
 		return false, err
 	}
-	open, _ := batch.Admitted(h, wanted, m)
+	open := routes.Admit(batch, h, m, wanted, intake.Returned).Open // dead letters would escape the bounds above
 	h.LockQueues()
 	open = open.Without(h, isFull)
 	h.UnlockQuiet()

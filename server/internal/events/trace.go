@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/intake"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -19,7 +19,7 @@ type Tracer struct {
 
 	connection, user string
 
-	routes deadletter.Forwarder
+	routes intake.Intake
 	batch  state.Batch // of deliveries
 	memory []byte      // of the one being traced
 }
@@ -59,10 +59,10 @@ func (t *Tracer) Flush() {
 	if t.batch.Messages() == 0 {
 		return
 	}
-	if _, err := t.batch.Commit(t.of.cfg.Log, t.host); err != nil {
+	if stored, err := t.batch.Commit(t.of.cfg.Log, t.host); err != nil {
 		t.of.drop(t.batch.Messages())
 	} else {
-		t.host.UnlockAndDispatch()
+		t.host.UnlockAfter(stored)
 	}
 	t.batch.Reset()
 	if cap(t.memory) > batchBytes {

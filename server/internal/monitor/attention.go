@@ -26,6 +26,7 @@ const (
 	PoisonMessage    = "poison-message"
 	ParkedMessages   = "parked-messages"
 	UnroutableKeys   = "unroutable"
+	DroppedLetters   = "dropped-dead-letters"
 	ConsumerTimeout  = "consumer-timeout"
 	BlockedPublisher = "blocked-publishers"
 	RateLimited      = "rate-limited"
@@ -96,6 +97,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, m.overdueTransactions(pass)...)
 	all = append(all, m.missedQueues(pass)...)
 	all = append(all, m.unroutable(pass)...)
+	all = append(all, m.droppedLetters(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)
 	if machine {

@@ -36,7 +36,8 @@ type seriesKey struct {
 	kind  Kind
 }
 
-func (h History) chronicle(name string, from segment.LSN) (*chronicle, error) {
+func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
+	name := query.Queue
 	c := &chronicle{queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{}}
 	c.series, c.deletions = make(map[seriesKey]*Loss), make(map[segment.QueueID]*Loss)
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
@@ -51,7 +52,7 @@ func (h History) chronicle(name string, from segment.LSN) (*chronicle, error) {
 		}
 		if r.Kind() == segment.KindSettle && r.LSN() >= complete {
 			if s, err := r.Settle(); err == nil && c.hasSeries(s.Queue) {
-				c.extend(seriesKey{s.Queue, seriesKind(view, &s)}, r)
+				c.extend(seriesKey{s.Queue, seriesKind(view, &s, query)}, r)
 			}
 		}
 		return h.changes(r, func(change *state.Change) { c.apply(change, r) }, name, "exchange.", "stream.")
@@ -78,7 +79,7 @@ func (c *chronicle) extend(key seriesKey, r segment.Record) {
 		return
 	}
 	l := c.series[key]
-	if l == nil || r.Time()-l.until > seriesPause {
+	if l == nil || r.Time()-l.until > seriesPause && key.kind != DroppedLetters {
 		l = c.add(key.kind, r)
 		c.series[key], l.series = l, roaring64.New()
 	}

@@ -28,11 +28,14 @@ const (
 	Overflow     Kind = "drop"
 	Replacement  Kind = "replace"
 	Move         Kind = "move"
+	// DroppedLetters are those of the rejections, expiries and drops whose dead letter no queue took. Only a query for this kind finds them
+	// as a loss of their own.
+	DroppedLetters Kind = "dead-letter"
 )
 
 var nouns = map[Kind]string{
 	Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", Cancellation: "cancellation", Expiry: "TTL expiry",
-	Overflow: "length-limit drop", Replacement: "replacement", Move: "move",
+	Overflow: "length-limit drop", Replacement: "replacement", Move: "move", DroppedLetters: "dead-letter drop",
 }
 
 // Valid reports whether k is one of the kinds.
@@ -88,7 +91,7 @@ func (h History) Loss(q Query) (*Loss, error) {
 		if q.Record != 0 && starts[start] > q.Record && start > 0 {
 			continue
 		}
-		c, err := h.chronicle(q.Queue, starts[start])
+		c, err := h.chronicle(q, starts[start])
 		if err != nil {
 			return nil, err
 		}
@@ -108,6 +111,9 @@ func (h History) Loss(q Query) (*Loss, error) {
 
 // hasWhole reports whether a loss was found, and reading further back would not add to it.
 func (c *chronicle) hasWhole(q Query, l *Loss) bool {
+	if l != nil && l.Kind == DroppedLetters && q.Record == 0 { // no pause ends it
+		return false
+	}
 	return l != nil && (l.series == nil || q.Record != 0 && l.Kind != Cancellation || l.Time-c.since > seriesPause)
 }
 
@@ -144,12 +150,12 @@ func (h History) identify(q *Query) error {
 			return nil // it is of another kind
 		}
 		partOfSeek = s.Reason == segment.SettleSeek
-		if told.Kind = seriesKind(view, &s); s.Reason == segment.SettlePurge {
-			told.Kind = Purge
-		}
 		told.Queue = q.Queue
 		if live := h.Host.QueueWithID(s.Queue); live != nil {
 			told.Queue = live.Name
+		}
+		if told.Kind = seriesKind(view, &s, Query{Queue: told.Queue, Kind: q.Kind}); s.Reason == segment.SettlePurge {
+			told.Kind = Purge
 		}
 		return nil
 	})

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -19,8 +20,12 @@ import (
 const seriesPause = 60_000
 
 // seriesKind returns the kind of series that a settle belongs to, or the empty kind. A dead letter counts by the reason of its death,
-// whether or not it reached a queue.
-func seriesKind(view *wal.View, s *segment.Settle) (kind Kind) {
+// whether or not it reached a queue, unless the query asks for those that did not.
+func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
+	dropped := s.Reason.Removes() && slices.Contains(droppedCauses, s.Cause())
+	if dropped && q.Kind == DroppedLetters {
+		return DroppedLetters
+	}
 	switch s.Reason {
 	case segment.SettleReject:
 		return Rejection
@@ -35,19 +40,21 @@ func seriesKind(view *wal.View, s *segment.Settle) (kind Kind) {
 			return Move
 		}
 	case segment.SettleDrop:
-		switch s.Cause() {
-		case segment.RemovedMaxLength, segment.RemovedUnroutable, segment.RemovedCycle, segment.RemovedTargetFull:
+		if dropped || s.Cause() == segment.RemovedMaxLength {
 			return Overflow
 		}
 	case segment.SettleTransfer:
 		_ = view.Read(s.Successor, func(letter segment.Record) error { // it stands just before, so the walk reports its damage
 			m, err := message.Stored(letter)
-			kind = deathKinds[message.DeathReason(&m.Header)]
+			reason, _ := message.DeathIn(&m.Header, q.Queue)
+			kind = deathKinds[cmp.Or(reason, message.DeathReason(&m.Header))]
 			return err
 		})
 	}
 	return kind
 }
+
+var droppedCauses = []segment.RemovalCause{segment.RemovedUnroutable, segment.RemovedCycle, segment.RemovedTargetFull}
 
 var deathKinds = map[string]Kind{
 	queue.CauseRejected.String(): Rejection, queue.CauseDeliveryLimit.String(): Rejection,
@@ -81,6 +88,8 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	var spanned, ends roaring64.Bitmap
 	found, kept, covered := &Lost{}, h.Host.History(), true
 	letters := &found.letters
+	view := h.Log.NewView()
+	defer view.Release()
 	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
 		if !l.series.Contains(uint64(r.LSN())) {
 			return nil
@@ -90,8 +99,10 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 			spanned.AddRange(uint64(at.From), uint64(at.To)+1)
 			ends.AddMany([]uint64{uint64(at.From), uint64(at.To)})
 			covered = covered && kept.CoversAll(at)
-			if s.Successor != 0 && letters.records.CheckedAdd(uint64(s.Successor)) {
-				letters.originals = append(letters.originals, at.From)
+			for lsn := s.Successor; lsn != 0 && (lsn == s.Successor || isFurtherLetter(view, lsn, at.From, l.Queue.Name)); lsn++ {
+				if letters.records.CheckedAdd(uint64(lsn)) {
+					letters.originals = append(letters.originals, at.From)
+				}
 			}
 		}
 		return err
@@ -132,6 +143,20 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	return found, err
 }
 
+// isFurtherLetter reports whether a record is a dead letter that a full queue has made of the dead letter of a message. Such letters follow
+// the successor that the settle names.
+func isFurtherLetter(view *wal.View, lsn, original segment.LSN, source string) (is bool) {
+	_ = view.Read(lsn, func(r segment.Record) error { // the walk reports damage
+		if r.Kind() == segment.KindPublish && r.Flags()&segment.FlagDeadLettered != 0 {
+			m, err := message.AsRouted(r)
+			_, diedThere := message.DeathIn(&m.Header, source)
+			is = err == nil && m.Link.Original == original && diedThere && message.DeathReason(&m.Header) == queue.CauseMaxLength.String()
+		}
+		return nil
+	})
+	return is
+}
+
 // findMoved finds the copies of moved messages.
 func (h History) findMoved(l *Loss, letters *deadLetters) error {
 	return h.transfers(l.Records.From, l.Records.To, func(t transfer) {
@@ -147,7 +172,7 @@ func (found *Lost) HasLetters() bool { return !found.letters.records.IsEmpty() }
 
 // delivered returns a record after which no message of a series has been delivered. q may be nil.
 func (h History) delivered(l *Loss, q *queue.Queue) segment.LSN {
-	if l.Kind == Rejection || q == nil || q.ID != l.Queue.ID {
+	if l.Kind == Rejection || l.Kind == DroppedLetters || q == nil || q.ID != l.Queue.ID {
 		return l.Records.To
 	}
 	h.Host.LockQueues()

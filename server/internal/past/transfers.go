@@ -18,12 +18,12 @@ type transfer struct {
 
 // transfers visits the transfers whose settle records are in a range, in the order of their copies.
 func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
-	const batch = 1024 // records; more than a move writes at once
-	var copies []link  // each batch of a move has its copies first, and then one settle
+	const batch = 1024    // records; more than a move writes at once
+	var copies []moveCopy // each batch of a move has its copies first, and then one settle
 	return h.walk(max(from, batch+1)-batch, to, func(r segment.Record, _ []segment.QueueID) error {
-		if r.Kind() == segment.KindPublish && r.Flags()&segment.FlagMoved != 0 {
+		if r.Kind() == segment.KindPublish && r.Flags()&(segment.FlagMoved|segment.FlagDeadLettered) != 0 {
 			m, err := message.AsRouted(r)
-			copies = append(copies[max(len(copies)-batch, 0):], link{r.LSN(), m.Link.Original})
+			copies = append(copies[max(len(copies)-batch, 0):], moveCopy{link{r.LSN(), m.Link.Original}, r.Flags()&segment.FlagMoved == 0})
 			return err
 		}
 		if r.Kind() != segment.KindSettle || r.LSN() < from {
@@ -40,13 +40,30 @@ func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
 			for span := range s.Ranges() {
 				moved += int(span.To-span.From) + 1
 			}
-			for _, c := range copies[max(len(copies)-moved, 0):] {
-				visit(transfer{c, s.Queue, r.LSN()})
+			for _, c := range lastCopies(copies, moved) {
+				visit(transfer{c.link, s.Queue, r.LSN()})
 			}
 			copies = copies[:0]
 		}
 		return err
 	})
+}
+
+// moveCopy is what a move may have made of a message: its copy, or a dead letter for a queue that had no room. The letters follow the copy.
+type moveCopy struct {
+	link
+	letter bool
+}
+
+// lastCopies returns the copies of the last n messages.
+func lastCopies(copies []moveCopy, n int) []moveCopy {
+	i := len(copies)
+	for ; i > 0 && n > 0; n-- {
+		for i--; i > 0 && copies[i].letter && copies[i-1].original == copies[i].original && copies[i-1].copy+1 == copies[i].copy; {
+			i--
+		}
+	}
+	return copies[i:]
 }
 
 // loggedUndo is an undo that the ledger has read.

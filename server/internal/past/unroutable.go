@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -35,6 +37,8 @@ type Unroutable struct {
 	Forecasts map[*queue.Queue]*Forecast
 	// NoDryRun is for the caller to set if it rescues the messages without a dry run to keep to.
 	NoDryRun bool
+
+	letters roaring64.Bitmap // the dropped dead letters among the messages
 }
 
 // Unroutable finds the messages of a rescue.
@@ -63,11 +67,15 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		if r.Found != nil && p.unroutable {
 			r.Found(p.message.Keys)
 		}
+		letter := p.isDroppedLetter()
+		if letter {
+			found.letters.Add(uint64(p.LSN))
+		}
 		for _, q := range reached {
 			if had[q] == nil {
 				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors())), new(state.Messages)
 			}
-			if !had[q].hasMessage(p) {
+			if letter || !had[q].hasMessage(p) {
 				had[q].add(p.LSN)
 				found.ByQueue[q].Add(p.Restored)
 				total++
@@ -75,7 +83,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		}
 		return nil
 	})
-	if err == nil && len(ledger.links) > 0 {
+	if err == nil && (len(ledger.links) > 0 || !found.letters.IsEmpty()) {
 		err = found.dropRouted(ledger, from, last)
 	}
 	maps.DeleteFunc(found.ByQueue, func(_ *queue.Queue, m *state.Messages) bool { return m.Count == 0 })
@@ -114,10 +122,15 @@ func (s *rescuer) queuesFor(p *published, l *ledger) (reached []*queue.Queue, ne
 	return reached, len(reached) > 0 || len(missed) == len(p.queues), err // otherwise other queues have it
 }
 
+// isDroppedLetter reports whether a message is a dead letter that one of its queues had no room for, or that had none.
+func (p *published) isDroppedLetter() bool {
+	return p.unroutable && p.message.Flags&segment.FlagDeadLettered != 0
+}
+
 // rescuableInto reports whether a rescue may give a message to a queue. A stream's offsets must not change. An MQTT session got the
 // retained messages when it subscribed, so a rescued one would be a repeat, or would overwrite a newer value.
 func (p *published) rescuableInto(q *queue.Queue) bool {
-	retained := p.unroutable && len(p.queues) > 0 // it is in the hidden queue for client state
+	retained := p.unroutable && len(p.queues) > 0 && !p.isDroppedLetter() // it is in the hidden queue for client state
 	return !q.Stream && !(retained && strings.HasPrefix(q.Name, schema.MQTTQueuePrefix))
 }
 
@@ -158,7 +171,12 @@ func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
 	}
 	err := ledger.addRouted(from, to, slices.Collect(maps.Values(had))...)
 	for q, all := range u.ByQueue {
-		all.Edit(func(m *segment.Restored) bool { return !had[q].has(m.LSN) })
+		all.Edit(func(m *segment.Restored) bool {
+			if u.letters.Contains(uint64(m.LSN)) { // a retry returns to a queue that has had its original
+				return !had[q].records.Contains(uint64(m.LSN))
+			}
+			return !had[q].has(m.LSN)
+		})
 	}
 	return err
 }

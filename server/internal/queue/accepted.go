@@ -89,29 +89,23 @@ func (a *Accepted) Return(o Outcome) {
 	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, o, a.By, &unlogged)
 }
 
-// promise counts the messages that prepared branches will add to a queue.
-type promise struct {
-	messages int
-	bytes    int64
-}
-
 // Promise keeps room for messages of prepared branches, because their commit cannot be refused: see [Queue.Admits]. Negative numbers give
 // the room back.
 func (q *Queue) Promise(messages int, bytes int64) {
 	a := q.agenda
-	p := a.promised[q]
-	if p.messages, p.bytes = p.messages+messages, p.bytes+bytes; p.messages == 0 {
+	p := a.promised[q].Plus(Load{messages, bytes})
+	if p.Messages == 0 {
 		delete(a.promised, q)
 		return
 	}
 	if a.promised == nil {
-		a.promised = make(map[*Queue]promise)
+		a.promised = make(map[*Queue]Load)
 	}
 	a.promised[q] = p
 }
 
 // Promised returns how many messages prepared branches hold for the queue.
-func (q *Queue) Promised() int { return q.agenda.promised[q].messages }
+func (q *Queue) Promised() int { return q.agenda.promised[q].Messages }
 
 // A client can move a message within the broker by publishing it and naming its delivery. The publish then borrows the entry from the
 // session that holds it, which may belong to another connection. The delivery stays there and keeps its credit, but settling it has no

@@ -58,7 +58,7 @@ type Agenda struct {
 	measuring []*Consumer // see sent_size.go
 	shedding  []*Queue    // streams: see stream_retention.go
 
-	promised map[*Queue]promise // see Queue.Promise
+	promised map[*Queue]Load // see Queue.Promise
 
 	draining map[*Queue][]*Consumer // see credit.go
 	reports  []CreditReport

@@ -10,6 +10,7 @@ import (
 // sink is an outlet that keeps the last delivery only.
 type sink struct{ last queue.Delivery }
 
+func (s *sink) KeepsUp() bool            { return true }
 func (s *sink) Room() bool               { return true }
 func (s *sink) Deliver(d queue.Delivery) { s.last = d }
 

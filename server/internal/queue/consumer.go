@@ -221,6 +221,15 @@ func (c *Consumer) Cancel() {
 func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
+	if !c.hasCredit() {
+		return false
+	}
+	outlet := c.Session.outlet
+	return !c.quota.usedUp() && outlet.Room() || c.queue != nil && c.Reading == nil && c.queue.pressed() && (outlet.Room() || outlet.KeepsUp())
+}
+
+// hasCredit reports whether the limits that the client has set allow a delivery.
+func (c *Consumer) hasCredit() bool {
 	s := c.Session
 	if c.late > 0 || c.Limit > 0 && c.unsettled >= c.Limit { // a no-ack consumer has no unsettled deliveries
 		return false
@@ -232,7 +241,7 @@ func (c *Consumer) canTake() bool {
 	if c.credit != nil && (c.credit.usedUp() || s.stalled.Load() || c.NoAck && c.Reading == nil && !s.Window.hasRoom()) {
 		return false
 	}
-	return !c.quota.usedUp() && !s.recovering && s.outlet.Room()
+	return !s.recovering
 }
 
 // shares reports whether the channel's shared prefetch limit applies. It does not for quorum queues and streams (QOS-03).

@@ -36,16 +36,18 @@ func (d *Death) Finish() {
 // Drop removes the dead message because its queue no longer has a dead-letter exchange.
 func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
 
-// DropFor removes a dead message that cannot go on, unless its queue keeps failed messages. A message of an evacuation leaves with its
-// queue instead, so that an undo of the deletion finds it.
-func (d *Death) DropFor(cause segment.RemovalCause) {
+// DropFor removes a dead message that cannot go on. It reports false if its queue parks the message instead. A message of an evacuation
+// leaves later, with its queue, so that an undo of the deletion finds it.
+func (d *Death) DropFor(cause segment.RemovalCause) (dropped bool) {
 	q := d.Queue
-	if d.keepEvacuated() || cause != segment.RemovedDamaged && q.waits.park(d.entry, d.Cause, d.By) {
-		return
+	if d.keepEvacuated() {
+		return true
 	}
-	if q.removeLogged(d.entry, cause) {
-		q.log(d.entry, Settlement{Reason: d.Cause.removal().Reason(), Mark: cause.Mark()}, d.By)
+	if cause != segment.RemovedDamaged && q.waits.park(d.entry, d.Cause, d.By) || !q.removeLogged(d.entry, cause) {
+		return false
 	}
+	q.log(d.entry, Settlement{Reason: d.Cause.removal().Reason(), Mark: cause.Mark()}, d.By)
+	return true
 }
 
 // Refused reports whether Refuse was called.

@@ -31,6 +31,9 @@ func (q *Queue) deliver(now int64) {
 	if !q.overLimit {
 		waits = q.handOut(now)
 		q.syncing = q.syncing && waits
+		if q.arrived != 0 && !waits && q.grace == nil {
+			q.arrived = 0
+		}
 		if !waits || !q.scheduled { // otherwise the hand-out goes on in this dispatch
 			q.expire(now)
 		}
@@ -61,8 +64,12 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	case q.paused.Load() || q.seeking != NotSeeking:
 	case q.line != nil && !q.rules.Groups:
 		reserved, waits = q.line.handOut(now, expiry)
+	case !q.rules.Groups:
+		if waits = q.handOutAny(now, expiry); waits && q.unsynced && !q.scheduled && !q.syncing {
+			reserved = q.firstAwaitingSync()
+		}
 	default:
-		if waits = q.handOutAny(now, expiry); !q.rules.Groups || q.stalled || q.consumers.len() == 0 {
+		if waits = q.handOutAny(now, expiry); q.stalled || q.consumers.len() == 0 {
 			break
 		}
 		if waits {
@@ -87,6 +94,17 @@ func (q *Queue) handOut(now int64) (waits bool) {
 		q.grace.backdate(now)
 	}
 	return waits
+}
+
+// firstAwaitingSync returns the message for whose sync a consumer waits, or lastLSN if no deadline makes that wait matter.
+func (q *Queue) firstAwaitingSync() segment.LSN {
+	if _, expires := q.lanes.nextDeadline(); expires && q.consumers.anyCanTake(q.rules) {
+		if l := q.lanes.first(); l != nil {
+			e, _ := l.Peek()
+			return e.LSN
+		}
+	}
+	return lastLSN
 }
 
 // handOutAny is handOut for consumers without selectors.
@@ -219,6 +237,9 @@ func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
 	}
 	c.Session.outlet.Deliver(d)
 	c.spend(e.LSN, e.Size)
+	if q.arrived != 0 {
+		q.arrived, q.stalled = q.arrived-1, false // a pressed queue finds consumers without being woken
+	}
 	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
 		q.keys.grouped().keep(c, l.entry(e))
 	}

@@ -34,6 +34,7 @@
 //	auto_ack.go       auto-acks that wait until their messages are read
 //	annotations.go    annotations of returned messages
 //	demand.go         idle consumers, for federation
+//	room.go           what consumers take before a limit or a deadline applies
 //	grace.go          expiry and limits while a consumer waits for the broker
 //	retime.go         deadlines after a change of TTL
 //	journal.go        settlements that are not logged yet

@@ -205,6 +205,8 @@ type outlet struct {
 
 func newOutlet() *outlet { return &outlet{room: 1 << 30} }
 
+func (o *outlet) KeepsUp() bool { return false }
+
 func (o *outlet) Room() bool { return o.room > 0 }
 
 func (o *outlet) Deliver(d queue.Delivery) {

@@ -6,7 +6,7 @@ import (
 )
 
 // A message that a consumer takes at once neither expires nor counts towards a length limit (TTL-04, LEN-05). That must also hold while the
-// consumer waits for the broker: for its selector, a message's size, the horizon, or the sync of a group's head. In a busy queue some message
+// consumer waits for the broker: for its selector, a message's size, the horizon, or a sync. In a busy queue some message
 // always waits like that, so the rules are not suspended. Instead expiry runs late by the length of the wait, and the limits leave out those messages.
 
 // grace is the state of a queue in which a consumer with room waits for the broker.

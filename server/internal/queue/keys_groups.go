@@ -104,6 +104,16 @@ func (ls *lanes) blocksGroup(lsn segment.LSN) bool {
 	return state&blockingStates != 0
 }
 
+// GroupIsFree reports whether a new message with a key would be the head of its group.
+func (q *Queue) GroupIsFree(key Key) bool {
+	gs := q.keys.grouped()
+	if gs == nil {
+		return true
+	}
+	_, known := gs.byKey[key]
+	return !known && gs.mayScan()
+}
+
 // ready is called for a message that has become ready.
 func (gs *groups) ready(e entry) {
 	key := gs.keys.of(e)

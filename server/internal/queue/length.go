@@ -26,9 +26,13 @@ func (q *Queue) Length() (messages int, bytes int64) {
 	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
 }
 
-// Overflows reports whether a client's queue is over its length limits, so that it drops messages unless consumers take them at once.
+// Overflows reports whether a client's queue is about to drop messages, because its consumers cannot take all that exceed its length limits.
 func (q *Queue) Overflows() bool {
-	return !q.deleted && q.allowsScheduling() && !q.rules.Rejects && !q.rules.Allows(q.Length())
+	if q.deleted || !q.allowsScheduling() || q.rules.Rejects || !q.beyondLimits() {
+		return false
+	}
+	staying := q.Room().staying
+	return !q.rules.Allows(staying.Messages, staying.Bytes)
 }
 
 // countsForLength reports whether Length includes a message.
@@ -75,15 +79,16 @@ func (q *Queue) enforceLimits() bool {
 
 func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
 
-// Admits reports whether further messages fit a queue that rejects publishes when it is full (LEN-03). Promised messages count too.
-func (q *Queue) Admits(messages int, bytes int64) bool {
+// Admits reports whether further messages fit a queue that rejects publishes when it is full (LEN-03), even if no consumer takes any: see
+// [Queue.Room]. Promised messages count too.
+func (q *Queue) Admits(more Load) bool {
 	r := q.rules
 	if !r.Rejects {
 		return true
 	}
 	has, hasBytes := q.Length()
-	promised := q.agenda.promised[q]
-	return r.Allows(has+promised.messages+messages, hasBytes+promised.bytes+bytes)
+	more = more.Plus(q.agenda.promised[q])
+	return r.Allows(has+more.Messages, hasBytes+more.Bytes)
 }
 
 // excess returns by how much the queue exceeds its length limits.

@@ -41,6 +41,8 @@ type countingOutlet struct {
 	asked int
 }
 
+func (o *countingOutlet) KeepsUp() bool { return false }
+
 func (o *countingOutlet) Room() bool { o.asked++; return true }
 
 func TestMessageCostsLinearTimeInTheNumberOfSelectors(t *testing.T) {

@@ -247,6 +247,8 @@ type sharedOutlet struct {
 	used int // of the room, by deliveries that are not judged yet
 }
 
+func (o *sharedOutlet) KeepsUp() bool { return false }
+
 func (o *sharedOutlet) Room() bool { return *o.room-o.used > 0 }
 
 func (o *sharedOutlet) Deliver(d queue.Delivery) {

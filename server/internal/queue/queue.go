@@ -109,6 +109,7 @@ type Queue struct {
 	untimed       atomic.Bool                   // retiming is not nil
 	paused        atomic.Bool
 
+	arrived    uint32 // new messages with a deadline or under a limit that no hand-out has dealt with: see pressed
 	seeking    SeekPhase
 	replicated bool // a quorum queue or stream: it keeps transient messages, and its consumers share no limit; immutable
 	hasRules   bool // SetRules was called
@@ -217,7 +218,10 @@ func (q *Queue) push(m *Message) (*lane, index.Position) {
 	}
 	p := l.Push(item)
 	q.stats.countPublished()
-	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {
+	if item.Deadline != 0 || q.rules.bounded() {
+		q.arrived++
+		q.agenda.schedule(q)
+	} else if m.Due != 0 || q.consumers.len() > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
 	return l, p

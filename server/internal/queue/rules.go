@@ -87,7 +87,9 @@ func (a *Agenda) shareRules(r Rules) *Rules {
 	return a.rules
 }
 
-func (r *Rules) limited() bool { return !r.Rejects && (r.MaxLength >= 0 || r.MaxBytes >= 0) }
+// bounded reports whether the queue has a length limit, and limited whether it drops messages for it.
+func (r *Rules) bounded() bool { return r.MaxLength >= 0 || r.MaxBytes >= 0 }
+func (r *Rules) limited() bool { return !r.Rejects && r.bounded() }
 
 var purposeNames = [...]string{"consumers", "delayed", "history", "client-state", "deduplication", "prepared transactions"}
 

@@ -55,6 +55,7 @@ type ruledModel struct {
 	consumers []*ruledConsumer // in the order in which they came
 	active    *ruledConsumer
 	synced    segment.LSN // the log, as far as the queue knows
+	expiring  bool        // messages may have a TTL
 }
 
 // next is the message that is to be delivered next, of those that may be.
@@ -248,8 +249,7 @@ func (m *ruledModel) crash(t *rapid.T) {
 	}
 }
 
-// newRuledModel draws the rules. Messages of a durable queue do not expire: which do while it waits for its
-// horizon is another matter.
+// newRuledModel draws the rules. Messages do not expire in a queue that may wait for its horizon or a sync, because the model has no grace.
 func newRuledModel(t *rapid.T, f *fixture) *ruledModel {
 	f.ids++
 	m := &ruledModel{out: newOutlet(), rules: queue.NoRules, fixture: &fixture{
@@ -270,7 +270,8 @@ func newRuledModel(t *rapid.T, f *fixture) *ruledModel {
 		r.DropsLowest = rapid.Bool().Draw(t, "drops lowest")
 	}
 	// Whether a message that is not synced yet counts against a limit depends on who could take it: no limit then.
-	r.AfterSync = r.MaxLength < 0 && rapid.Bool().Draw(t, "after the sync")
+	m.expiring = !m.declared.Durable && rapid.Bool().Draw(t, "expiring")
+	r.AfterSync = r.MaxLength < 0 && !m.expiring && rapid.Bool().Draw(t, "after the sync")
 	m.q = queue.New(m.declared, f.store.NewQueue(f.ids), m.agenda)
 	m.q.SetRules(m.rules, m.now)
 	for number := range 3 {
@@ -286,7 +287,7 @@ func (m *ruledModel) publish(t *rapid.T) {
 	if message.Prioritized = rapid.Bool().Draw(t, "with priority"); message.Prioritized {
 		message.Priority = rapid.SampledFrom([]uint8{0, 1, 4, 5, 9, 200}).Draw(t, "priority")
 	}
-	if !m.declared.Durable {
+	if m.expiring {
 		message.Expiration = int64(rapid.SampledFrom([]int{-1, -1, 0, 3, 20}).Draw(t, "expiration"))
 	}
 	m.last += segment.LSN(rapid.IntRange(1, 2).Draw(t, "gap"))
@@ -433,7 +434,7 @@ func TestRulesAgainstAModel(t *testing.T) {
 				m.catchUp(t)
 			},
 			"switch": func(t *rapid.T) {
-				if m.rules.MaxLength >= 0 {
+				if m.rules.MaxLength >= 0 || m.expiring {
 					return
 				}
 				m.rules.AfterSync = !m.rules.AfterSync

@@ -34,6 +34,8 @@ type Delivery struct {
 type Outlet interface {
 	// Room reports whether the connection can take another delivery. When it can again, it calls [Session.Resume] on its channels.
 	Room() bool
+	// KeepsUp reports whether a connection without room has been full for so short a time that it may take a message that would be lost.
+	KeepsUp() bool
 	// Deliver records a delivery. Deliveries must be sent in this order.
 	Deliver(Delivery)
 }

@@ -1,77 +1,181 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Admitted is the route of a message without the queues that have no room for it and refuse it (LEN-03), what is in the
-// batch counting; complete says that there are none.
-func (b *Batch) Admitted(h *Host, r *Route, p *message.Message) (open *Route, complete bool) {
-	mayReject := false
-	for _, q := range r.Queues {
-		mayReject = mayReject || q.Rejects()
+// A queue that rejects publishes treats a batch like its messages one by one: each goes to a consumer that can take it, or else must fit the
+// limits (LEN-03, LEN-05). Most batches fit even if no consumer takes anything, so the consumers are asked only when one does not.
+
+// Full returns the queues on a route that refuse a message, behind those that the batch has for them. It returns nil if there are none.
+func (b *Batch) Full(h *Host, r *Route, p *message.Message) (full []*queue.Queue) {
+	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
+		return nil
 	}
-	if !mayReject {
-		return r, true
-	}
-	size := p.Size()
 	h.LockQueues()
 	duplicate := b.spareDuplicatesLocked(h, p)
-	open = r.Without(h, func(q *queue.Queue) bool {
-		waiting := b.waiting(q)
-		return !duplicate[q] && !q.Admits(waiting.messages+1, waiting.bytes+int64(size))
-	})
-	h.UnlockQuiet()
-	b.refused = b.refused || open != r
-	return open, open == r
-}
-
-// load is messages on their way to a queue.
-type load struct {
-	messages int
-	bytes    int64
-}
-
-type loads map[*queue.Queue]load
-
-func (l loads) add(q *queue.Queue, size uint32) {
-	have := l[q]
-	l[q] = load{have.messages + 1, have.bytes + int64(size)}
-}
-
-// waiting counts what the batch has for a queue. Each message is counted once, on demand: few batches have
-// a queue that refuses.
-func (b *Batch) waiting(q *queue.Queue) load {
-	if b.loads == nil {
-		b.loads = make(loads)
+	for _, q := range r.Clients() {
+		if !q.Rejects() || duplicate[q] {
+			continue
+		}
+		if l := b.loadOf(q); !q.Admits(l.total().Plus(queue.One(p.Size()))) {
+			if full = append(full, q); l.room == nil {
+				l.room = newRoom(q)
+			}
+		}
 	}
+	h.UnlockQuiet()
+	full = slices.DeleteFunc(full, func(q *queue.Queue) bool {
+		l := b.loads.of(q)
+		l.room.catchUp(h, b)
+		return l.room.Fits(l.room.arrival(h, p), l.expected)
+	})
+	if len(full) == 0 {
+		return nil
+	}
+	b.refused = true
+	return full
+}
+
+// Refused reports whether a queue would refuse one of the batch's messages now.
+func (b *Batch) Refused(h *Host) bool {
+	var rooms []*room
+	h.LockQueues()
+	b.spareDuplicatesLocked(h, nil)
+	for q := range b.Queues {
+		if q.Rejects() && !q.Admits(b.loadOf(q).staged) && !slices.ContainsFunc(rooms, func(r *room) bool { return r.queue == q }) {
+			rooms = append(rooms, newRoom(q))
+		}
+	}
+	h.UnlockQuiet()
+	return slices.ContainsFunc(rooms, func(r *room) bool { return !r.catchUp(h, b) })
+}
+
+// Expect counts a message as on its way to a route's queues, although the batch does not have it for them. With -1 it takes that back.
+func (b *Batch) Expect(r *Route, size, messages int) {
+	for _, q := range r.Clients() {
+		if q.Rejects() {
+			l := b.loadOf(q)
+			l.expected = l.expected.Plus(queue.Load{Messages: messages, Bytes: int64(messages) * int64(size)})
+		}
+	}
+}
+
+// load is what a batch brings to one queue.
+type load struct {
+	staged, expected queue.Load
+	room             *room // nil while everything fits the limits
+}
+
+func (l *load) total() queue.Load { return l.staged.Plus(l.expected) }
+
+// loadOf returns the batch's load for a queue. Each message is counted once, on demand, because few batches have a queue that refuses.
+func (b *Batch) loadOf(q *queue.Queue) *load {
 	for ; b.counted < len(b.publishes); b.counted++ {
 		p := &b.publishes[b.counted]
 		for _, to := range p.queues {
-			b.loads.add(to, p.message.Size)
+			l := b.loads.of(to)
+			l.staged = l.staged.Plus(queue.One(int(p.message.Size)))
 		}
 	}
-	return b.loads[q]
+	return b.loads.of(q)
 }
 
-// Refused reports whether a queue has no room for one of the messages and refuses it.
-func (b *Batch) Refused(h *Host) bool {
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	b.spareDuplicatesLocked(h, nil)
-	before := make(loads)
-	for i := range b.publishes {
-		p := &b.publishes[i]
-		for _, q := range p.queues {
-			if !q.Rejects() {
-				continue
-			}
-			before.add(q, p.message.Size)
-			if come := before[q]; !q.Admits(come.messages, come.bytes) {
-				return true
-			}
+// loads keeps its entries for the next batch, so that publishing to a bounded queue does not allocate.
+type loads struct {
+	byQueue map[*queue.Queue]*load
+	spare   []*load
+}
+
+func (ls *loads) of(q *queue.Queue) *load {
+	l := ls.byQueue[q]
+	if l != nil {
+		return l
+	}
+	if ls.byQueue == nil {
+		ls.byQueue = make(map[*queue.Queue]*load)
+	}
+	if last := len(ls.spare) - 1; last >= 0 {
+		l, ls.spare = ls.spare[last], ls.spare[:last]
+	} else {
+		l = new(load)
+	}
+	ls.byQueue[q] = l
+	return l
+}
+
+func (ls *loads) reset() {
+	const keep = 64
+	if len(ls.byQueue) == 0 {
+		return
+	}
+	for _, l := range ls.byQueue {
+		if *l = (load{}); len(ls.spare) < keep {
+			ls.spare = append(ls.spare, l)
 		}
 	}
-	return false
+	clear(ls.byQueue)
+}
+
+// room fills a [queue.Room] with the messages of a batch. It needs no lock, so selectors are tested without one.
+type room struct {
+	queue.Room
+	queue  *queue.Queue
+	added  int                // the batch's messages that it has seen
+	groups map[queue.Key]bool // whether each group is held
+}
+
+// newRoom needs the state lock.
+func newRoom(q *queue.Queue) *room { return &room{Room: q.Room(), queue: q} }
+
+// catchUp adds the batch's further messages for the queue, and reports whether they all fit.
+func (r *room) catchUp(h *Host, b *Batch) (fit bool) {
+	for fit = true; r.added < len(b.publishes); r.added++ {
+		p := &b.publishes[r.added]
+		if !slices.Contains(p.queues, r.queue) {
+			continue
+		}
+		a := queue.Arrival{Size: int(p.message.Size), Waits: p.message.Due != 0}
+		if r.Chooses() {
+			m, _ := message.AsRouted(b.Record(r.added)) // this batch has built the record
+			if a = r.arrival(h, &m); r.GroupHeader() != "" && !r.TakesWholeGroups() {
+				key := keyIn(&m.Header, r.GroupHeader())
+				r.groups[key] = key != queue.NoKey
+			}
+		}
+		fit = r.Add(a) && fit
+	}
+	return fit
+}
+
+// arrival describes a message for the queue.
+func (r *room) arrival(h *Host, p *message.Message) queue.Arrival {
+	a := queue.Arrival{Size: p.Size(), Waits: p.Due != 0}
+	if !r.Chooses() {
+		return a
+	}
+	m := *p // so that the caller's message does not escape
+	a.Matches = func(s any) bool { return m.Matches(s.(*selector.Selector)) }
+	if header := r.GroupHeader(); header != "" {
+		a.Waits = r.holdsGroup(h, keyIn(&m.Header, header)) || a.Waits
+	}
+	return a
+}
+
+// holdsGroup reports whether the next message of a group must wait for an earlier one.
+func (r *room) holdsGroup(h *Host, key queue.Key) bool {
+	held, known := r.groups[key]
+	if !known {
+		h.LockQueues()
+		held = !r.queue.GroupIsFree(key)
+		if h.UnlockQuiet(); r.groups == nil {
+			r.groups = make(map[queue.Key]bool)
+		}
+		r.groups[key] = held
+	}
+	return held
 }

@@ -28,7 +28,7 @@ type Batch struct {
 
 	indexBytes int64 // estimated for the messages
 
-	loads   loads // queue loads from the first publishes, computed on demand: see waiting
+	loads   loads // queue loads from the first publishes, computed on demand: see loadOf
 	counted int   // publishes already included in loads
 
 	// Rerouted is set if Commit found more queues for some messages, which may then no longer be transient: see reroute.go.
@@ -273,7 +273,7 @@ func (b *Batch) Reset() {
 	b.states = b.states[:0]
 	clear(b.streamed)
 	b.streamed = b.streamed[:0]
-	clear(b.loads)
+	b.loads.reset()
 	b.counted, b.indexBytes, b.Rerouted, b.refused, b.keepable = 0, 0, false, false, false
 	if b.claims != nil {
 		if b.claims.reset(); cap(b.claims.staged) > keepPublishes {

@@ -116,7 +116,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 		s.claimed = s.claimed || b.stagedClaims() > claims
 	}
 	for i := range s.messages {
-		b.expect(&s.messages[i].heldMessage, -1)
+		b.Expect(s.messages[i].route, int(s.messages[i].size), -1)
 	}
 	s.exact = s.exact || d.Exact
 	b.describeOutcome(&c, &v, d.By.Peer)

@@ -81,13 +81,13 @@ func (b *Batch) Hold(h *Host, id BranchID, checkQueue string, p *message.Message
 	}
 	h.LockQueues()
 	v := b.viewLocked(h, id)
-	err := b.mayHoldLocked(h, &c, &v)
+	err := b.mayHoldLocked(h, &c, &v, p.Due != 0)
 	before, _ := v.size()
 	h.UnlockQuiet()
 	if err != nil {
 		return err
 	}
-	b.expect(&c.held, 1)
+	b.Expect(r, p.Size(), 1)
 	b.branches.record.Messages = uint64(max(before+1, b.branches.promised))
 	m := &b.branches.record.HeldMessage
 	*m = schema.HeldMessage{
@@ -111,7 +111,7 @@ func appendIDs(dst []uint64, queues []*queue.Queue) []uint64 {
 	return dst
 }
 
-func (b *Batch) mayHoldLocked(h *Host, c *branchChange, v *branchView) error {
+func (b *Batch) mayHoldLocked(h *Host, c *branchChange, v *branchView, scheduled bool) error {
 	if outcome := v.ended(); outcome != Undecided {
 		return refusal.Errorf(refusal.Precondition, "transaction %s has already been %s; use a new id", c.id, outcome)
 	}
@@ -126,21 +126,13 @@ func (b *Batch) mayHoldLocked(h *Host, c *branchChange, v *branchView) error {
 		if !q.Rejects() {
 			continue
 		}
-		if waiting := b.waiting(q); !q.Admits(waiting.messages+1, waiting.bytes+int64(c.held.size)) {
-			return QueueFull(q.Name)
+		if more := b.loadOf(q).total().Plus(queue.One(int(c.held.size))); !q.Admits(more) {
+			if room := q.Room(); scheduled || !room.FitsLater(more) {
+				return QueueFull(q.Name)
+			}
 		}
 	}
 	return nil
-}
-
-// expect counts a held message as on its way to the queues that may refuse messages. With -1 it takes that back.
-func (b *Batch) expect(m *heldMessage, messages int) {
-	for _, q := range m.route.Clients() {
-		if q.Rejects() {
-			have := b.waiting(q)
-			b.loads[q] = load{have.messages + messages, have.bytes + int64(messages)*int64(m.size)}
-		}
-	}
 }
 
 // Checked counts a check-back of a branch, and reports whether the branch is open. If it is not, Checked adds nothing.

@@ -417,7 +417,8 @@ func (b *Batch) drop(place int32, gone *verdict) {
 			continue
 		}
 		if d.queues = append(d.queues, q); int(place) < b.counted {
-			b.loads[q] = load{b.loads[q].messages - 1, b.loads[q].bytes - int64(p.message.Size)}
+			l := b.loads.of(q)
+			l.staged = l.staged.Plus(queue.Load{Messages: -1, Bytes: -int64(p.message.Size)})
 		}
 	}
 	p.queues, cs.stale = left, true

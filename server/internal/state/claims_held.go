@@ -32,7 +32,7 @@ func (b *Batch) HeldSince(p *message.Message, since int64) {
 func (b *Batch) WantsFreedKeys() bool { return b.claims != nil && b.claims.whileQueued }
 
 // FreeKey notes that a message leaves its queue with this batch, so that a message of the batch may take its key. Call it after that
-// message is identified, and before Refused, Admitted or Commit decides it.
+// message is identified, and before Refused, Full or Commit decides it.
 func (b *Batch) FreeKey(q *queue.Queue, lsn segment.LSN) {
 	if !b.WantsFreedKeys() || !q.Deduplication().WhileQueued() {
 		return

@@ -23,11 +23,7 @@ const restartShownFor = 60 * 60 * 1000
 
 // IgnoreCommand returns the command that makes a header an ordinary one in this host.
 func (h *Host) IgnoreCommand(header string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
-	name, flags := h.Name, ""
-	if strings.Trim(name, plain) != "" {
-		name = `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`").Replace(name) + `"`
-	}
+	name, flags := shellWord(h.Name), ""
 	if header == message.HeaderTransactionID {
 		flags = " --release"
 	}
@@ -35,6 +31,15 @@ func (h *Host) IgnoreCommand(header string) string {
 		flags += " --"
 	}
 	return fmt.Sprintf("millrace vhost ignore-header%s %s %s", flags, name, header)
+}
+
+// shellWord quotes a name for a shell, if necessary.
+func shellWord(name string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
+	if strings.Trim(name, plain) == "" {
+		return name
+	}
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`").Replace(name) + `"`
 }
 
 // SuspectsTracing reports whether no client seems to decide transactional messages that have no check queue.

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -20,8 +21,10 @@ type Host struct {
 	ID     uint32
 	Name   string
 	Memory Memory
-	of     *State
-	leader Leader
+	// Dropped has the dead letters that no queue took.
+	Dropped DropNotices
+	of      *State
+	leader  Leader
 
 	traced, ignoresTransactionID, ignoresSequence atomic.Bool // written under the same locks as State.Control
 
@@ -75,6 +78,8 @@ type Host struct {
 type Leader interface {
 	// UnlockAndDispatch makes any deliveries that have become possible, and releases the state lock.
 	UnlockAndDispatch()
+	// UnlockAndDispatchAt does the same as of a time in ms, which decides what has expired.
+	UnlockAndDispatchAt(ms int64)
 	// Cancelled receives the consumers that a queue has ended, by its deletion or by new rules. The state lock is held.
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
@@ -89,6 +94,9 @@ type Leader interface {
 // Leader returns the host's leader. It is never nil: a host without clients has one that does nothing.
 func (h *Host) Leader() Leader { return h.leader }
 
+// Control returns the broker's access control.
+func (h *Host) Control() *access.Control { return h.of.Control }
+
 // noLeader is the Leader of a host that serves no clients.
 type noLeader struct{ host *Host }
 
@@ -96,6 +104,8 @@ func (n noLeader) UnlockAndDispatch() {
 	n.host.Queues.Agenda.Dismiss()
 	n.host.UnlockUnchecked() // this is the dispatch
 }
+
+func (n noLeader) UnlockAndDispatchAt(int64) { n.UnlockAndDispatch() }
 
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
 func (noLeader) ClientState(string, segment.LSN)           {}
@@ -106,7 +116,7 @@ func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.R
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
-	h.leader, h.stateLock.Account = noLeader{h}, &of.Locks
+	h.leader, h.stateLock.Account, h.Dropped.host = noLeader{h}, &of.Locks, h
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()

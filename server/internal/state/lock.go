@@ -23,6 +23,13 @@ func (h *Host) LockQueues() {
 // UnlockAndDispatch makes any deliveries that have become possible, wakes the workers that have work, and releases the state lock.
 func (h *Host) UnlockAndDispatch() { h.leader.UnlockAndDispatch() }
 
+// UnlockAfter is UnlockAndDispatch after [Batch.Commit]. It dispatches as of the batch's time, so that a consumer with room gets a message
+// whose TTL is shorter than the append (TTL-04). A batch that has waited for a full disk is not backdated all the way.
+func (h *Host) UnlockAfter(c Committed) {
+	const longestAppend = 5000 // ms
+	h.leader.UnlockAndDispatchAt(max(c.Time, h.of.cfg.Now()-longestAppend))
+}
+
 // UnlockQuiet releases the state lock. The caller must have scheduled no work, because a consumer could wait for it forever. Builds with the
 // race detector check that.
 func (h *Host) UnlockQuiet() {

@@ -7,9 +7,10 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
+// Bounds of a host's notices for operators.
 const (
-	missedShownFor  = 24 * 60 * 60 * 1000 // ms
-	maxMissedQueues = 100
+	noticeShownFor = 24 * 60 * 60 * 1000 // ms
+	maxNotices     = 100
 )
 
 // MissedQueue is a deleted queue for which a transaction has committed messages.
@@ -30,14 +31,14 @@ func (h *Host) MissedQueues(now int64) []MissedQueue {
 	m := &h.successors.missed
 	m.Lock()
 	defer m.Unlock()
-	return slices.DeleteFunc(slices.Clone(m.list), func(q MissedQueue) bool { return now-q.at > missedShownFor })
+	return slices.DeleteFunc(slices.Clone(m.list), func(q MissedQueue) bool { return now-q.at > noticeShownFor })
 }
 
 func (m *missedQueues) add(q MissedQueue) {
 	m.Lock()
 	defer m.Unlock()
 	m.list = slices.DeleteFunc(m.list, func(other MissedQueue) bool { return other.ID == q.ID })
-	m.list = append(m.list[max(len(m.list)+1-maxMissedQueues, 0):], q)
+	m.list = append(m.list[max(len(m.list)+1-maxNotices, 0):], q)
 }
 
 // addReplayed adds a missing queue that a record names, if the record commits a held message.

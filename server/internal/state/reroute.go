@@ -92,7 +92,7 @@ func (b *Batch) rewrite(h *Host, n int) {
 			route = h.RouteTo(p.queues...)
 		}
 		_, retained := slices.BinarySearchFunc(b.states, i, func(c stateChange, place int) int { return c.place - place })
-		if retained && len(p.queues) == 1 { // still only that of the client state
+		if retained && len(p.queues) == 1 || m.Flags&segment.FlagDeadLettered != 0 { // a rescue may still have a queue for it
 			m.Flags |= r.Flags() & segment.FlagUnroutable
 		}
 		transient := r.Flags()&(segment.FlagTransient|segment.FlagUnroutable) != 0 && !retained && route.loses(&m)

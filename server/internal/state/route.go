@@ -42,6 +42,9 @@ func (r *Route) Clients() []*queue.Queue {
 	return r.Queues[:len(r.Queues)-r.delaying-r.remembering-r.keeping]
 }
 
+// Delayed reports whether an exchange holds the message, and routes it on when it is due.
+func (r *Route) Delayed() bool { return r.delaying > 0 }
+
 // IsForAll reports whether the route is that of each message with the same keys: no exchange remembers some of them.
 func (r *Route) IsForAll() bool { return r.remembering == 0 }
 

@@ -83,6 +83,16 @@ func (b *Batch) Redirect(h *Host) {
 	}
 }
 
+// StrandedLocked reports whether every queue of the batch's message at a place has been deleted. The state lock is held.
+func (b *Batch) StrandedLocked(place int) bool {
+	if b.HasDuplicates() && b.claims.dropped[int32(place)] != nil { // a queue has its original
+		return false
+	}
+	return !slices.ContainsFunc(b.publishes[place].queues, func(q *queue.Queue) bool {
+		return !q.Deleted() && q.Rules().Holds != queue.ForHistory
+	})
+}
+
 // warnOfDeletedLocked tells the operator if a committed message misses a durable queue. The state lock is held.
 func (h *Host) warnOfDeletedLocked(queues []*queue.Queue) {
 	i := slices.IndexFunc(queues, func(q *queue.Queue) bool { return q.Deleted() && q.Durable })

@@ -247,10 +247,20 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{
 		Cause: state.Undo, Undoes: u.Records, Predecessors: u.Predecessors, Messages: &u.Messages, Leaving: u.Letters,
-		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom+u.Forecast.Stale > 0, Renewal: u.renewal,
+		// Dropped dead letters are only a part of the series that their records belong to.
+		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom+u.Forecast.Stale > 0 || u.Kind == past.DroppedLetters, Renewal: u.renewal,
 	})
 	if err == nil {
 		_, err = h.commit(append(changes, restore)...)
 	}
+	if remedy, ok := remedies[u.Kind]; ok && err == nil {
+		h.Dropped.Undone(q.Name, remedy, u.Count)
+	}
 	return err
+}
+
+// remedies has the kinds of losses whose undo may bring dropped dead letters back.
+var remedies = map[past.Kind]state.Remedy{
+	past.DroppedLetters: state.UndoLetters, past.Rejection: state.UndoLetters, past.Expiry: state.UndoLetters, past.Overflow: state.UndoLetters,
+	past.Deletion: state.UndoDeletion,
 }

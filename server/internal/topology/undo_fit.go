@@ -21,7 +21,7 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	switch u.Kind {
 	case past.Seek: // all must fit, in place of those that leave: see checkRoom
 		t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1
-	case past.Expiry:
+	case past.Expiry, past.DroppedLetters:
 		if !h.of.HasLevel(group.LevelConservation) {
 			return refusal.Errorf(refusal.Precondition, "undoing an expiry needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
 		}
@@ -35,7 +35,7 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	}
 	u.Forecast.LeaveOut(&u.Messages)
 	switch f := u.Forecast; {
-	case u.Count > 0 && u.Kind == past.Expiry:
+	case u.Count > 0 && (u.Kind == past.Expiry || u.Kind == past.DroppedLetters):
 		u.renewal = queue.Renewal{Range: u.Span(), Time: t.Now}
 	case u.Count > 0 || u.Kind == past.Deletion: // which also restores the queue and its bindings
 	case f.NoRoom > 0:

@@ -263,7 +263,8 @@ func (e *explanation) findDeathReasons(reader *logscan.Reader) {
 		cursor := reader.Log.Cursor(event.Successor)
 		if cursor.Next() && cursor.LSN() == event.Successor {
 			letter, _ := message.Stored(cursor.Record()) // a malformed one has no headers
-			e.deaths[event.Successor] = message.DeathReason(&letter.Header)
+			reason, _ := message.DeathIn(&letter.Header, e.queueName(event.Queue))
+			e.deaths[event.Successor] = cmp.Or(reason, message.DeathReason(&letter.Header))
 		}
 		cursor.Close()
 	}

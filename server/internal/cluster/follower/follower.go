@@ -275,6 +275,8 @@ type passive struct {
 	updater *store.TTLUpdater
 }
 
+func (p passive) UnlockAndDispatchAt(int64) { p.UnlockAndDispatch() }
+
 func (p passive) UnlockAndDispatch() {
 	untimed := p.host.Queues.Agenda.HasUntimed()
 	p.Leader.UnlockAndDispatch()

@@ -263,7 +263,7 @@ func (ch *channel) publishContent() (err error) {
 	} else {
 		routed, err = ch.Publish(p)
 	}
-	if err == nil && !routed && ch.content.method.Mandatory {
+	if err == nil && !routed && p.Mandatory {
 		ch.returnUnroutable(p)
 	}
 	return err
@@ -282,7 +282,7 @@ func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed 
 		return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 	}
 	if m := &ch.content.method; m.Stamp.Present() {
-		return ch.PublishStamped(p, to, &m.Stamp, m.Mandatory)
+		return ch.PublishStamped(p, to, &m.Stamp)
 	}
 	return ch.PublishMoved(p, to)
 }

@@ -143,7 +143,7 @@ func (c *content) memory() int {
 func (c *content) publication(p *message.Message, now int64) {
 	*p = message.Message{} // a literal with fields would be built on the stack and copied
 	p.Header = c.header
-	p.Keys, p.Body, p.Time = c.method.Keys, c.pieces, now
+	p.Keys, p.Body, p.Time, p.Mandatory = c.method.Keys, c.pieces, now, c.method.Mandatory
 	if c.kept != nil && len(c.kept.B) > 0 {
 		c.pieces = append(c.pieces[:0], c.kept.B)
 		p.Body = c.pieces

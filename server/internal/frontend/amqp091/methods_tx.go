@@ -41,6 +41,9 @@ func (ch *channel) txCommit(m *amqp.TxCommit) error {
 	if err != nil {
 		return err
 	}
+	for _, p := range ch.TakeStranded() {
+		ch.returnUnroutable(p)
+	}
 	if len(ch.returns) > 0 {
 		ch.conn.Out.AddEncoded(ch.returns)
 	}

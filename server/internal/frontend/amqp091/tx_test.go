@@ -128,6 +128,23 @@ func TestQueueDeletedBeforeTheCommit(t *testing.T) { // TX-05
 	p.expectReady(1, "q", 1, 0)
 }
 
+func TestMandatoryMessageIsReturnedIfItsQueuesAreDeletedBeforeTheCommit(t *testing.T) { // TX-05, PUB-04
+	p := transactional(t, "q")
+	p.call(1, &amqp.QueueDeclare{Queue: "gone"}, &amqp.QueueDeclareOk{Queue: "gone"})
+	p.publish(1, "", "gone", "not mandatory")
+	for _, name := range []string{"q", "gone"} {
+		p.publishAs(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", name), Mandatory: true}, amqp.Properties{}, "for "+name)
+	}
+	p.call(1, &amqp.QueueDelete{Queue: "gone"}, &amqp.QueueDeleteOk{})
+	p.send(1, &amqp.TxCommit{})
+	if _, body := p.content(1, p.method("basic.return", 1)); body != "for gone" {
+		t.Errorf("returned %q", body)
+	}
+	p.expect(1, &amqp.TxCommitOk{})
+	commit(p)
+	p.expectReady(1, "q", 1, 0)
+}
+
 func TestTransactionRoutesWhenItPublishes(t *testing.T) { // TX-06
 	p := transactional(t, "q")
 	p.publish(1, "", "late", "to nobody")
