@@ -155,7 +155,7 @@ func syncDir(path string) error {
 		return err
 	}
 	defer dir.Close()
-	if err := dir.Sync(); err != nil {
+	if err := dir.Sync(); err != nil && !isAny(err, unix.EINVAL, errors.ErrUnsupported) { // SMB has no sync for folders
 		return fmt.Errorf("sync %s: %w", path, err)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -127,7 +128,7 @@ func (l *Log) setAside() error {
 		case c.blank():
 			err = os.Remove(c.path)
 		case c.base == next:
-			err = os.Link(c.path, aside)
+			_, err = part{path: c.path, size: c.size}.copyTo(context.Background(), aside) // a link, if the file system has them
 			if errors.Is(err, fs.ErrExist) {
 				err = nil // an earlier start crashed before it had a new segment
 			}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 )
 
 // Max is the largest number of groups in a cluster.
@@ -49,8 +51,14 @@ func OutgoingPath(folder string) (string, error) {
 	return filepath.Abs(filepath.Join(folder, Outgoing, rand.Text()))
 }
 
-// LostAndFound names the folder that an otherwise empty mount point may have.
-const LostAndFound = "lost+found"
+// systemEntries are created by file systems, file servers and desktops, as are many hidden names.
+var systemEntries = []string{"lost+found", "@eaDir", "#recycle", "#snapshot", "$RECYCLE.BIN", "System Volume Information", "desktop.ini", "Thumbs.db"}
+
+// IsSystemEntry reports whether a folder counts as empty despite an entry of this name, such as .snapshot or .DS_Store. Some of these
+// entries cannot be read, moved or deleted.
+func IsSystemEntry(name string) bool {
+	return strings.HasPrefix(name, ".") || slices.Contains(systemEntries, name)
+}
 
 // Contains reports whether a path is a folder or lies below it. The path must be absolute and free of symbolic links, and need not exist.
 func Contains(folder, path string) bool {
@@ -90,14 +98,17 @@ func List(data string) ([]int, error) {
 // IsMember reports whether a data folder belongs to a cluster. Such a folder must not be opened as a single node.
 func IsMember(data string) bool { return Has(data, MemberFile) }
 
-// Sync makes the entries of folders durable.
+// Sync makes the entries of folders durable. It accepts a file system that has no sync for folders, such as SMB.
 func Sync(paths ...string) error {
 	for _, path := range paths {
 		dir, err := os.Open(path)
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
+		if err = dir.Sync(); errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+			err = nil
+		}
+		if err := errors.Join(err, dir.Close()); err != nil {
 			return fmt.Errorf("sync %s: %w", path, err)
 		}
 	}

@@ -3,8 +3,12 @@ package restoring
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 )
+
+// ErrNoBackup matches the error for a location that could be read, and has no trace of a continuous backup.
+var ErrNoBackup = errors.New("no continuous backup")
 
 // Config says where a continuous backup is, and how to reach the user.
 type Config struct {

@@ -175,7 +175,7 @@ func MakeTarget(data, to string) (remove func() error, err error) {
 		return nil, err
 	}
 	for _, entry := range entries {
-		if entry.Name() != groupdir.LostAndFound {
+		if !groupdir.IsSystemEntry(entry.Name()) {
 			return nil, fmt.Errorf("%s is not empty: it contains %s", to, entry.Name())
 		}
 	}

@@ -66,7 +66,7 @@ func (b *backup) checkFolder() (to string, existed bool, err error) {
 		return "", false, err
 	}
 	for _, entry := range entries {
-		if entry.Name() != groupdir.LostAndFound {
+		if !groupdir.IsSystemEntry(entry.Name()) {
 			return "", false, fmt.Errorf("%s is not empty: it contains %s%s", b.to, entry.Name(), b.hint(to))
 		}
 	}

@@ -31,7 +31,8 @@ const (
 // destination is the data folder that a restore fills. It may be a mount point, so only its entries are ever renamed.
 type destination struct {
 	data    string
-	force   bool // set old contents aside
+	force   bool     // set old contents aside
+	mounts  []string // the entries that are mount points themselves
 	command *cobra.Command
 }
 
@@ -83,8 +84,8 @@ func (d destination) fill(write func(staging string) error) (err error) {
 		return err
 	}
 	defer root.Close()
-	removeLeftovers(root)
-	defer removeLeftovers(root)
+	d.removeLeftovers(root)
+	defer d.removeLeftovers(root)
 	user := owner.OfNew(d.data)
 	if missing != nil { // at once, in case the restore is killed
 		giveFolder(root, ".", user)
@@ -101,40 +102,71 @@ func (d destination) fill(write func(staging string) error) (err error) {
 
 // lock locks an entry of the folder, if it exists. A single node holds LOCK; a cluster node and a restore hold the folder itself.
 func (d destination) lock(name string) (release func(), err error) {
-	f, err := os.OpenFile(filepath.Join(d.data, name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	f, take, err := d.openLock(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return func() {}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	lock, err := filelock.Exclusive(f)
+	lock, err := take(f)
 	if errors.Is(err, filelock.ErrHeld) {
 		err = fmt.Errorf("data folder %s is in use by another millrace (it holds %s); stop the broker before restoring", d.data, f.Name())
+	} else if err != nil {
+		err = fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
 	return func() { lock.Close() }, err
 }
 
+// openLock opens an entry, and says how to lock it. NFS locks a file exclusively only if it is open for writing. If writing is
+// forbidden, a shared lock keeps brokers away too.
+func (d destination) openLock(name string) (f *os.File, take func(*os.File) (*filelock.Lock, error), err error) {
+	path := filepath.Join(d.data, name)
+	if f, err = os.OpenFile(path, os.O_RDWR|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0); err == nil {
+		return f, filelock.Exclusive, nil
+	}
+	if f, err = os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0); name == "." {
+		return f, filelock.Exclusive, err
+	}
+	return f, filelock.Shared, err
+}
+
+// folders returns the folders whose entries a restore exchanges.
+func (d destination) folders() []string { return append([]string{"."}, d.mounts...) }
+
 // contents lists the entries that must make way. They need --force, unless a killed restore has left them unusable.
 func (d destination) contents() (names []string, err error) {
-	entries, err := os.ReadDir(d.data)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	for _, entry := range entries {
-		name := entry.Name()
-		_, notAside := time.Parse(asidePrefix+asideTime, name)
-		if name != groupdir.LostAndFound && name != groupdir.Restoring && !isLeftover(name) && notAside != nil {
-			names = append(names, name)
+	empty := true
+	for _, folder := range d.folders() {
+		entries, err := os.ReadDir(filepath.Join(d.data, folder))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		for _, entry := range entries {
+			name, path := entry.Name(), filepath.Join(folder, entry.Name())
+			_, notAside := time.Parse(asidePrefix+asideTime, name)
+			if !groupdir.IsSystemEntry(name) && name != groupdir.Restoring && !isLeftover(name) && notAside != nil && !slices.Contains(d.mounts, path) {
+				names, empty = append(names, path), empty && d.isBlank(path)
+			}
 		}
 	}
 	switch {
-	case len(names) == 0 || slices.Equal(names, []string{"LOCK"}):
-		return nil, nil
+	case empty:
+		return slices.DeleteFunc(names, func(name string) bool { return name == "LOCK" }), nil
 	case d.force || groupdir.CheckRestored(d.data) != nil:
 		return names, nil
 	}
 	return nil, fmt.Errorf("%s is not empty: it contains %s; choose another --data, or use --force to rename the folder", d.data, names[0])
+}
+
+// isBlank reports whether an entry is the lock, or an empty folder that a deployment or a failed start has created for the broker.
+func (d destination) isBlank(name string) bool {
+	path := filepath.Join(d.data, name)
+	if info, err := os.Lstat(path); err != nil || !info.IsDir() || !isDataEntry(name) {
+		return name == "LOCK"
+	}
+	entries, err := os.ReadDir(path)
+	return err == nil && len(entries) == 0
 }
 
 // isLeftover reports whether an entry is a staging folder of this version or an earlier one.
@@ -143,11 +175,13 @@ func isLeftover(name string) bool {
 }
 
 // removeLeftovers deletes staging folders. It ignores errors, because a leftover does not block a restore or a start.
-func removeLeftovers(root *os.Root) {
-	entries, _ := fs.ReadDir(root.FS(), ".")
-	for _, entry := range entries {
-		if isLeftover(entry.Name()) {
-			_ = root.RemoveAll(entry.Name())
+func (d destination) removeLeftovers(root *os.Root) {
+	for _, folder := range d.folders() {
+		entries, _ := fs.ReadDir(root.FS(), folder)
+		for _, entry := range entries {
+			if isLeftover(entry.Name()) {
+				_ = root.RemoveAll(filepath.Join(folder, entry.Name()))
+			}
 		}
 	}
 }
@@ -182,13 +216,16 @@ func stage(root *os.Root, user owner.User, write func(staging string) error) (st
 	if err := write(path); err != nil {
 		return "", err
 	}
-	return filepath.Join(name, "data"), filepath.WalkDir(path, func(path string, _ fs.DirEntry, err error) error {
+	return filepath.Join(name, "data"), filepath.WalkDir(path, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		f, err := os.Open(path)
 		if err != nil {
 			return err
+		}
+		if entry.IsDir() {
+			return errors.Join(user.Give(f), f.Close(), groupdir.Sync(path))
 		}
 		return errors.Join(user.Give(f), f.Sync(), f.Close())
 	})
@@ -205,32 +242,66 @@ func (d destination) install(root *os.Root, user owner.User, staging string) err
 	if err != nil {
 		return err
 	}
-	fresh, err := fs.ReadDir(root.FS(), staging)
+	fresh, err := d.arrivals(root, user, staging)
 	if err != nil {
 		return err
 	}
 	aside := asidePrefix + time.Now().UTC().Format(asideTime)
-	if err := root.Mkdir(aside, 0o750); err != nil {
-		return err
+	var changed []string
+	for _, folder := range d.folders() {
+		if err := root.Mkdir(filepath.Join(folder, aside), 0o750); err != nil {
+			return err
+		}
+		defer func() { _ = root.Remove(filepath.Join(folder, aside)) }() // if it is empty
+		giveFolder(root, folder, user)
+		giveFolder(root, filepath.Join(folder, aside), user)
+		changed = append(changed, filepath.Join(d.data, folder, aside), filepath.Join(d.data, folder))
 	}
-	defer func() { _ = root.Remove(aside) }() // if it is empty
-	giveFolder(root, ".", user)
-	giveFolder(root, aside, user)
 	var moves []move
 	for _, name := range old {
-		moves = append(moves, move{name, filepath.Join(aside, name)})
+		moves = append(moves, move{name, filepath.Join(filepath.Dir(name), aside, filepath.Base(name))})
 	}
-	for _, entry := range fresh {
-		moves = append(moves, move{filepath.Join(staging, entry.Name()), entry.Name()})
-	}
-	if err := moveAll(root, moves, aside); err != nil {
+	if err := moveAll(root, append(moves, fresh...), changed); err != nil {
 		return err
 	}
-	if len(old) > 0 {
-		display.Warn(d.command, "moved the old contents of %s to %s", d.data, d.moveOut(aside))
+	for _, folder := range d.folders() {
+		if !slices.ContainsFunc(old, func(name string) bool { return filepath.Dir(name) == folder }) {
+			continue
+		}
+		from, to := filepath.Join(d.data, folder), filepath.Join(d.data, folder, aside)
+		if folder == "." {
+			from, to = d.data, d.moveOut(aside)
+		}
+		display.Warn(d.command, "moved the old contents of %s to %s", from, to)
 	}
 	_ = groupdir.Sync(d.data + "/..") // a parent that cannot be synced has not been written to
 	return nil
+}
+
+// arrivals returns the moves that install the entries of staging. Those for a mount point are first copied to its disk.
+func (d destination) arrivals(root *os.Root, user owner.User, staging string) (moves []move, err error) {
+	for _, folder := range d.folders() {
+		from := staging
+		if folder != "." {
+			if _, err := root.Stat(filepath.Join(staging, folder)); errors.Is(err, fs.ErrNotExist) {
+				continue
+			}
+			from = filepath.Join(folder, filepath.Dir(staging))
+			if err := copyFolder(root, filepath.Join(staging, folder), from, user); err != nil {
+				return nil, err
+			}
+		}
+		entries, err := fs.ReadDir(root.FS(), from)
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range entries {
+			if to := filepath.Join(folder, entry.Name()); !slices.Contains(d.mounts, to) {
+				moves = append(moves, move{filepath.Join(from, entry.Name()), to})
+			}
+		}
+	}
+	return moves, nil
 }
 
 // giveFolder hands a folder of root's to user, unless the file system forbids that, as NFS may.
@@ -248,8 +319,8 @@ func giveFolder(root *os.Root, name string, user owner.User) {
 // move is a rename within the data folder.
 type move struct{ from, to string }
 
-// moveAll makes all moves or none. If the process dies in between, a marker keeps brokers off the folder.
-func moveAll(root *os.Root, moves []move, aside string) error {
+// moveAll makes all moves or none, and syncs the changed folders. If the process dies in between, a marker keeps brokers off the folder.
+func moveAll(root *os.Root, moves []move, changed []string) error {
 	data := root.Name()
 	err := root.Mkdir(groupdir.Restoring, 0o750)
 	usable := err == nil
@@ -270,7 +341,7 @@ func moveAll(root *os.Root, moves []move, aside string) error {
 			return err
 		}
 	}
-	if failed := groupdir.Sync(filepath.Join(data, aside), data); failed != nil {
+	if failed := groupdir.Sync(changed...); failed != nil {
 		return errors.Join(err, failed)
 	}
 	return errors.Join(err, root.Remove(groupdir.Restoring), groupdir.Sync(data))

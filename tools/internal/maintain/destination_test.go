@@ -38,17 +38,22 @@ func filesBelow(dir string) string {
 func TestARestoreInstallsEverythingOrNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		data, before, also string
+		mounts             []string
 		force              bool
 		failure            error
 		after              string // empty if the restore must fail and change nothing
 	}{
-		"new volume":           {before: "d/lost+found/x", after: "d/log/new d/lost+found/x"},
-		"used":                 {before: "d/log/old"},
-		"forced":               {before: "d/log/old d/member", force: true, after: "d/log/new d.before-T/log/old d.before-T/member"},
-		"through a link":       {data: "link", before: "d/log/old", force: true, after: "d/before-T/log/old d/log/new"},
-		"damaged backup":       {before: "d/log/old", force: true, failure: io.ErrUnexpectedEOF},
-		"failed rename":        {before: "d/log/old d/lost+found/x", force: true, also: "lost+found/y"},
-		"killed while copying": {before: "d/log.unfinished/x d/restore.unfinished-1/x", after: "d/log/new"},
+		"new volume":              {before: "d/lost+found/x", after: "d/log/new d/lost+found/x"},
+		"a file server's volume":  {before: "d/.DS_Store d/.snapshot/x", force: true, after: "d/.DS_Store d/.snapshot/x d/log/new"},
+		"a new disk for the log":  {before: "d/log/lost+found/x", mounts: []string{"log"}, also: "index/i", after: "d/index/i d/log/lost+found/x d/log/new"},
+		"a used disk for the log": {before: "d/log/old", mounts: []string{"log"}},
+		"forced on two disks":     {before: "d/log/old d/member", mounts: []string{"log"}, force: true, after: "d/log/before-T/old d/log/new d.before-T/member"},
+		"used":                    {before: "d/log/old"},
+		"forced":                  {before: "d/log/old d/member", force: true, after: "d/log/new d.before-T/log/old d.before-T/member"},
+		"through a link":          {data: "link", before: "d/log/old", force: true, after: "d/before-T/log/old d/log/new"},
+		"damaged backup":          {before: "d/log/old", force: true, failure: io.ErrUnexpectedEOF},
+		"failed rename":           {before: "d/log/old d/lost+found/x", force: true, also: "lost+found/y"},
+		"killed while copying":    {before: "d/log.unfinished/x d/restore.unfinished-1/x", after: "d/log/new"},
 		"killed while renaming": {
 			before: "d/before-20260101T000000.000/log/old d/index/half d/restoring",
 			after:  "d/before-T/log/old d/log/new d.before-T/index/half",
@@ -59,7 +64,7 @@ func TestARestoreInstallsEverythingOrNothing(t *testing.T) {
 			if err := errors.Join(createFiles(dir, c.before), os.Symlink("d", filepath.Join(dir, "link"))); err != nil {
 				t.Fatal(err)
 			}
-			d := destination{data: filepath.Join(dir, cmp.Or(c.data, "d")), force: c.force, command: &cobra.Command{}}
+			d := destination{data: filepath.Join(dir, cmp.Or(c.data, "d")), force: c.force, mounts: c.mounts, command: &cobra.Command{}}
 			d.command.SetContext(t.Context())
 			d.command.SetErr(io.Discard)
 			err := d.fill(func(staging string) error {
@@ -75,5 +80,21 @@ func TestARestoreInstallsEverythingOrNothing(t *testing.T) {
 				t.Error("no broker can start on the folder")
 			}
 		})
+	}
+}
+
+// NFS refuses an exclusive lock on a file that is open only for reading.
+func TestTheLockIsOpenedForWriting(t *testing.T) {
+	d := destination{data: t.TempDir()}
+	if err := createFiles(d.data, "LOCK"); err != nil {
+		t.Fatal(err)
+	}
+	file, _, err := d.openLock("LOCK")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if _, err := file.WriteString("x"); err != nil {
+		t.Error(err)
 	}
 }

@@ -137,8 +137,11 @@ func (m *manifest) hasFolder(name string) bool {
 // listFiles lists the files of a backup's folder, without their checksums.
 func listFiles(dir string) (files []backupFile, err error) {
 	err = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if name == groupdir.LostAndFound {
-			return fs.SkipDir
+		if name != "." && groupdir.IsSystemEntry(entry.Name()) {
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
 		}
 		if err != nil || entry.IsDir() {
 			return err

@@ -25,16 +25,21 @@ func RestoreCommand(offline Offline) *cobra.Command {
 checksum, and the log is verified as by 'millrace log verify'. The backup is not changed. Afterwards, start a broker
 on the data folder.
 
-SRC is a folder, a tar archive from 'millrace backup -', or - to read that archive from standard input.
+SRC is a folder, an archive, or - to read an archive from standard input. An archive is the tar from 'millrace backup -',
+or a tar or zip of a backup's folder. A tar may be compressed with gzip, zstd, bzip2 or xz.
 
 SRC may also be the s3://BUCKET/PREFIX or folder of 'millrace serve --backup-to'. Such a continuous backup is restored
 to its newest record, or to the time in --until. The endpoint and keys of S3 come from the AWS_* variables. A line is
-one unbroken history; a restored broker begins a new one.`,
+one unbroken history; a restored broker begins a new one.
+
+With --if-needed, the command can run before every start of a container. It succeeds and does nothing if the data
+folder has data, or if there is no backup in SRC yet. It fails if the backup is unreachable or damaged.`,
 		Example: `
   millrace restore /srv/backup/monday --data /var/lib/millrace
   millrace restore - --data /var/lib/millrace --force <monday.tar
   millrace restore s3://backups/prod --list
   millrace restore s3://backups/prod --until '2026-01-02 15:04:05' --data /var/lib/millrace
+  millrace restore s3://backups/prod --if-needed --data /var/lib/millrace
   millrace serve --data /var/lib/millrace`,
 		GroupID: command.GroupHistory,
 		Args:    command.Args("SRC"),
@@ -46,11 +51,11 @@ one unbroken history; a restored broker begins a new one.`,
 		if in, ok := c.InOrStdin().(*os.File); ok && args[0] == "-" && terminal.Of(in).IsTerminal() {
 			return command.Usagef("standard input is a terminal; redirect it from a backup")
 		}
-		to := destination{data: *data, force: *force, command: c}
+		to := destination{data: *data, force: *force, mounts: mountPoints(*data), command: c}
 		if handled, err := options.run(args[0], to); handled {
 			return err
 		}
-		m, err := restoreOneOff(c, args[0], to)
+		m, err := options.oneOff(args[0], to)
 		if err != nil {
 			return err
 		}
@@ -63,7 +68,7 @@ one unbroken history; a restored broker begins a new one.`,
 				m.Time.Format(render.TimeFormat), m.bytes())
 			err = errors.Join(err, m.showGroups(out))
 		}
-		if err != nil {
+		if err != nil || options.ifNeeded { // then the log was verified before it was installed
 			return err
 		}
 		faults, err := verifyLogs(c, *data, m.Groups) // the log had these at the time of the backup
@@ -76,25 +81,30 @@ one unbroken history; a restored broker begins a new one.`,
 	return c
 }
 
-func restoreOneOff(c *cobra.Command, from string, to destination) (m manifest, err error) {
-	if isArchive(from) {
-		err = to.fill(func(staging string) (err error) {
+func (o *restoreOptions) oneOff(from string, to destination) (m manifest, err error) {
+	c, archive := o.command, isArchive(from)
+	if !archive {
+		if m, err = readManifest(from); err != nil {
+			return m, err
+		}
+	}
+	err = to.fill(func(staging string) (err error) {
+		if archive {
 			m, err = readArchive(c, from, staging)
+		} else {
+			progress := terminal.NewProgress(c.ErrOrStderr(), "restore", m.bytes(), terminal.Bytes)
+			err = unpacker{from, staging, progress}.folder(c.Context(), m)
+			progress.Close()
+		}
+		if err != nil {
 			return err
-		})
-		return m, err
-	}
-	if m, err = readManifest(from); err != nil {
-		return m, err
-	}
-	return m, to.fill(func(staging string) error {
-		progress := terminal.NewProgress(c.ErrOrStderr(), "restore", m.bytes(), terminal.Bytes)
-		defer progress.Close()
-		return unpacker{from, staging, progress}.folder(c.Context(), m)
+		}
+		return o.verifyStaged(staging, m.Groups)
 	})
+	return m, err
 }
 
-// readArchive checks a tar archive, and extracts it unless to is "".
+// readArchive checks an archive, and extracts it unless to is "".
 func readArchive(c *cobra.Command, from, to string) (manifest, error) {
 	ctx, name, in := c.Context(), "standard input", c.InOrStdin()
 	if from != "-" {
@@ -105,6 +115,16 @@ func readArchive(c *cobra.Command, from, to string) (manifest, error) {
 		defer file.Close()
 		name, in = from, file
 	}
+	progress := terminal.NewProgress(c.ErrOrStderr(), "archive", -1, terminal.Bytes)
+	defer progress.Close()
+	u := unpacker{name, to, progress}
+	if file, ok := in.(*os.File); ok && isZip(file) {
+		info, err := file.Stat()
+		if err != nil {
+			return manifest{}, err
+		}
+		return u.archive(ctx, zipFiles(file, info.Size()))
+	}
 	// Ctrl-C can end a read of this pipe, but not one of standard input.
 	archive, feed := io.Pipe()
 	defer archive.Close()
@@ -113,7 +133,5 @@ func readArchive(c *cobra.Command, from, to string) (manifest, error) {
 		_, err := io.Copy(feed, in)
 		feed.CloseWithError(err)
 	}()
-	progress := terminal.NewProgress(c.ErrOrStderr(), "archive", -1, terminal.Bytes)
-	defer progress.Close()
-	return unpacker{name, to, progress}.archive(ctx, archive)
+	return u.archive(ctx, tarFiles(archive))
 }

@@ -22,11 +22,11 @@ import (
 
 // restoreOptions are the flags of 'millrace restore' that choose from a continuous backup, or only look at a backup.
 type restoreOptions struct {
-	command                     *cobra.Command
-	offline                     Offline
-	asJSON                      *bool
-	until, since, line, keyFile string
-	dryRun, list, verify        bool
+	command                        *cobra.Command
+	offline                        Offline
+	asJSON                         *bool
+	until, since, line, keyFile    string
+	dryRun, list, verify, ifNeeded bool
 }
 
 func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptions {
@@ -38,6 +38,7 @@ func restoreFlags(c *cobra.Command, offline Offline, asJSON *bool) *restoreOptio
 	flags.BoolVar(&o.dryRun, "dry-run", false, "show what would be restored, and write nothing")
 	flags.BoolVar(&o.list, "list", false, "only show which times can be restored")
 	flags.BoolVar(&o.verify, "verify", false, "only check the whole backup for damage; the exit code is 1 if there is a fault")
+	flags.BoolVar(&o.ifNeeded, "if-needed", false, "succeed and do nothing if the data folder has data or no backup exists")
 	return o
 }
 
@@ -56,14 +57,20 @@ func (o *restoreOptions) run(from string, to destination) (handled bool, err err
 	if o.list && o.verify {
 		return true, command.Usagef("--list cannot be combined with --verify")
 	}
-	if other := o.given("until", "since", "dry-run"); other != "" && (o.list || o.verify) {
+	if other := o.given("until", "since", "dry-run", "if-needed"); other != "" && (o.list || o.verify) {
 		return true, command.Usagef("--%s cannot be combined with --%s", o.given("list", "verify"), other)
 	}
+	if o.ifNeeded {
+		if to.force {
+			return true, command.Usagef("--if-needed cannot be combined with --force")
+		}
+		if skip, err := o.skipUnlessNeeded(from, to); skip || err != nil {
+			return true, err
+		}
+	}
 	flag := o.given("until", "since", "line", "key-file")
-	lines, _ := fs.Glob(os.DirFS(from), "*/line/*") // the pattern is valid
-	_, noManifest := os.Stat(filepath.Join(from, manifestName))
 	switch {
-	case noManifest != nil && !isArchive(from) && (flag != "" || len(lines) > 0 || strings.Contains(from, ":/")):
+	case !isOneOff(from) && (flag != "" || hasLines(from) || strings.Contains(from, ":/")):
 		return true, o.continuous(from, to)
 	case flag != "":
 		return true, command.Usagef("--%s needs a continuous backup (see 'millrace serve --backup-to'); %s is a backup of one moment", flag, from)
@@ -79,18 +86,39 @@ func isArchive(from string) bool {
 	return from == "-" || err == nil && !info.IsDir()
 }
 
-func (o *restoreOptions) continuous(from string, to destination) error {
+// isOneOff reports whether a source is an archive, or the folder of a one-off backup, which may be incomplete.
+func isOneOff(from string) bool {
+	has := func(name string) bool {
+		_, err := os.Stat(filepath.Join(from, name))
+		return err == nil
+	}
+	return isArchive(from) || has(manifestName) || slices.ContainsFunc(backupEntries, has) && !hasLines(from)
+}
+
+// hasLines reports whether a folder has objects of a continuous backup.
+func hasLines(from string) bool {
+	return slices.ContainsFunc([]string{"*/line/*", "*/children/*", "*/0/*/0*"}, func(pattern string) bool {
+		found, _ := fs.Glob(os.DirFS(from), pattern) // the patterns are valid
+		return len(found) > 0
+	})
+}
+
+func (o *restoreOptions) openContinuous(from string) (restoring.Source, error) {
 	c := o.command
 	if o.offline.OpenContinuous == nil {
-		return errors.New("this program cannot read continuous backups")
+		return nil, errors.New("this program cannot read continuous backups")
 	}
-	source, err := o.offline.OpenContinuous(restoring.Config{
+	return o.offline.OpenContinuous(restoring.Config{
 		Location: from, KeyFile: o.keyFile, Line: o.line,
 		Warn: func(format string, args ...any) { display.Warn(c, format, args...) },
 		Progress: func(step string, total int64, unit string) restoring.Progress {
 			return terminal.NewProgress(c.ErrOrStderr(), step, total, terminal.Unit(unit))
 		},
 	})
+}
+
+func (o *restoreOptions) continuous(from string, to destination) error {
+	source, err := o.openContinuous(from)
 	if err != nil {
 		return err
 	}
@@ -103,8 +131,10 @@ func (o *restoreOptions) continuous(from string, to destination) error {
 	}
 	var result restoring.Result
 	write := func(dir string) (err error) {
-		result, err = source.Restore(c.Context(), dir, since, until)
-		return err
+		if result, err = source.Restore(o.command.Context(), dir, since, until); err != nil || o.dryRun {
+			return err
+		}
+		return o.verifyStaged(dir, groupNumbers(result))
 	}
 	if !o.dryRun {
 		err = to.fill(write)
@@ -187,10 +217,16 @@ func (o *restoreOptions) afterRestore(data string, result restoring.Result) erro
 	if o.since != "" {
 		display.Warn(o.command, "use the log tools before you start a broker on %s: it gives up the older history", data)
 	}
-	var groups []int
-	for _, g := range result.Groups {
-		groups = append(groups, g.Group)
+	if o.ifNeeded { // the log was verified before it was installed
+		return nil
 	}
-	faults, err := verifyLogs(o.command, data, groups)
+	faults, err := verifyLogs(o.command, data, groupNumbers(result))
 	return cmp.Or(err, o.printFaults(faults))
+}
+
+func groupNumbers(result restoring.Result) (numbers []int) {
+	for _, g := range result.Groups {
+		numbers = append(numbers, g.Group)
+	}
+	return numbers
 }

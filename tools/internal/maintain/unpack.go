@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"archive/tar"
 	"cmp"
 	"context"
 	"errors"
@@ -11,14 +10,17 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// largestManifest has room for half a million files.
-const largestManifest = 64 << 20
+// dataEntries are the entries of a data folder that a backup has.
+var dataEntries = []string{"log", "index", "groups"}
+
+func isDataEntry(name string) bool { return slices.Contains(dataEntries, name) }
 
 // unpacker lays a backup out as a data folder, and checks it against its manifest. If to is "", it only checks.
 type unpacker struct {
@@ -38,7 +40,22 @@ func (u unpacker) folder(ctx context.Context, m manifest) error {
 
 // file copies one file of a backup's folder.
 func (u unpacker) file(ctx context.Context, want backupFile) error {
-	file, err := os.Open(filepath.Join(u.from, want.Name))
+	if err := u.checkName(want.Name); err != nil {
+		return err
+	}
+	return u.copy(ctx, filepath.Join(u.from, want.Name), want)
+}
+
+// checkName checks the name of a file in the manifest.
+func (u unpacker) checkName(name string) error {
+	if top, _, ok := strings.Cut(name, "/"); !ok || !fs.ValidPath(name) || !isDataEntry(top) {
+		return fmt.Errorf("%s: %q does not belong in a data folder", u.from, name)
+	}
+	return nil
+}
+
+func (u unpacker) copy(ctx context.Context, from string, want backupFile) error {
+	file, err := os.Open(from)
 	if err != nil {
 		return err
 	}
@@ -47,74 +64,8 @@ func (u unpacker) file(ctx context.Context, want backupFile) error {
 	return cmp.Or(err, u.compare(got, want))
 }
 
-// archive extracts a tar of a backup's folder. The manifest usually comes last, so the files are checked at the end.
-func (u unpacker) archive(ctx context.Context, in io.Reader) (m manifest, err error) {
-	files, text, err := u.extract(ctx, tar.NewReader(in))
-	switch {
-	case len(files) == 0 && (errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF)):
-		return m, fmt.Errorf("%s is not a backup: expected a folder or an uncompressed tar archive", u.from)
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return m, fmt.Errorf("%s is not a finished backup: it is cut short", u.from)
-	case errors.Is(err, tar.ErrHeader):
-		return m, fmt.Errorf("%s is damaged: %w", u.from, err)
-	case err != nil:
-		return m, err
-	case text == nil:
-		return m, fmt.Errorf("%s is not a finished backup: it has no %s", u.from, manifestName)
-	}
-	if m, err = parseManifest(filepath.Join(u.from, manifestName), text); err != nil {
-		return m, err
-	}
-	for _, want := range m.Files {
-		got, ok := files[want.Name]
-		if !ok {
-			return m, fmt.Errorf("%s is damaged: it lacks %q", u.from, want.Name)
-		}
-		if err := u.compare(got, want); err != nil {
-			return m, err
-		}
-		delete(files, want.Name)
-	}
-	if u.to == "" {
-		return m, u.checkLayout(m)
-	}
-	for name := range files { // as in a folder, only listed files count
-		if err := os.Remove(filepath.Join(u.to, name)); err != nil {
-			return m, err
-		}
-	}
-	return m, u.finish(m)
-}
-
-// extract writes the files of an archive, and returns them and the text of the manifest.
-func (u unpacker) extract(ctx context.Context, archive *tar.Reader) (files map[string]backupFile, text []byte, err error) {
-	files = map[string]backupFile{}
-	for err == nil {
-		var header *tar.Header
-		if header, err = archive.Next(); err != nil {
-			break
-		}
-		switch name := path.Clean(header.Name); {
-		case header.Typeflag == tar.TypeDir:
-		case header.Typeflag != tar.TypeReg:
-			err = fmt.Errorf("%s: %q is not a regular file", u.from, name)
-		case name == manifestName:
-			text, err = io.ReadAll(io.LimitReader(archive, largestManifest))
-		default:
-			files[name], err = u.write(ctx, name, archive)
-		}
-	}
-	if err == io.EOF {
-		err = nil
-	}
-	return files, text, err
-}
-
 // write creates one file, and returns its length and checksum.
 func (u unpacker) write(ctx context.Context, name string, from io.Reader) (got backupFile, err error) {
-	if top, _, ok := strings.Cut(name, "/"); !ok || !fs.ValidPath(name) || top != "log" && top != "index" && top != "groups" {
-		return got, fmt.Errorf("%s: %q does not belong in a data folder", u.from, name)
-	}
 	if u.to == "" {
 		return checksum(ctx, name, from, u.progress)
 	}
