@@ -20,12 +20,22 @@ type BackupConfig struct {
 	Keep time.Duration
 	// KeyFile names the file with the keys that encrypt the backup; empty means no encryption.
 	KeyFile string
+	// Unconditional accepts a store without conditional puts, on which two writers can overwrite each other's objects unnoticed.
+	Unconditional bool
+	// SSE is the server-side encryption that each upload asks for: AES256, aws:kms or aws:kms:dsse. Empty means the bucket's default.
+	SSE string
+	// SSEKMSKey names the KMS key for SSE. Without SSE, it implies aws:kms.
+	SSEKMSKey string
 }
 
 // DefaultBackupKeep is the default of [BackupConfig.Keep].
 const DefaultBackupKeep = 7 * 24 * time.Hour
 
 func (c BackupConfig) keep() time.Duration { return cmp.Or(c.Keep, DefaultBackupKeep) }
+
+func (c BackupConfig) bucket() (bucket.Bucket, error) {
+	return bucket.Open(c.To, bucket.Config{Unconditional: c.Unconditional, Encryption: c.SSE, KMSKey: c.SSEKMSKey})
+}
 
 // validate checks what needs no network.
 func (c BackupConfig) validate(data string) error {
@@ -37,7 +47,7 @@ func (c BackupConfig) validate(data string) error {
 	case c.To == "":
 		return nil
 	}
-	b, err := bucket.Open(c.To, bucket.Config{})
+	b, err := c.bucket()
 	if err != nil {
 		return fmt.Errorf("--backup-to: %w", err)
 	}
@@ -68,7 +78,7 @@ func (c BackupConfig) open() (*shipper.Target, error) {
 	if c.To == "" {
 		return nil, nil
 	}
-	b, err := bucket.Open(c.To, bucket.Config{})
+	b, err := c.bucket()
 	keys, keysErr := offsite.ReadKeys(c.KeyFile)
 	if err := errors.Join(err, keysErr); err != nil {
 		return nil, fmt.Errorf("continuous backup: %w", err)

@@ -16,6 +16,10 @@ func (f *serveFlags) backup(flags *pflag.FlagSet) {
 	flags.StringVar(&b.To, "backup-to", "", "back up continuously to this `target`: s3://BUCKET/PREFIX or a folder")
 	flags.Var((*period)(&b.Keep), "backup-keep", "how far back the continuous backup can be restored, such as 36h or 30d")
 	flags.StringVar(&b.KeyFile, "backup-key-file", "", "`file` with the keys that encrypt the continuous backup; a restore needs it too")
+	flags.BoolVar(&b.Unconditional, "backup-unconditional", false,
+		"accept a store without conditional puts, such as Backblaze B2 or Garage; two writers can then overwrite each other unnoticed")
+	flags.StringVar(&b.SSE, "backup-sse", "", "ask the store for this server-side `encryption`, as a bucket policy may demand: AES256, aws:kms or aws:kms:dsse")
+	flags.StringVar(&b.SSEKMSKey, "backup-sse-kms-key", "", "`id` or ARN of the KMS key for --backup-sse")
 }
 
 // period is a flag's positive duration.

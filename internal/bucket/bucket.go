@@ -17,9 +17,10 @@ var (
 	// ErrNotFound means that no object has this name. A missing S3 bucket is a different error.
 	ErrNotFound = errors.New("the object does not exist")
 
-	errUnconditional = errors.New("the store does not support conditional puts (If-None-Match), which keep a backup from being overwritten")
-	errTooLarge      = errors.New("the object is larger than 2 GiB")
-	errBadName       = errors.New("not a valid object name")
+	errUnconditional = errors.New("the store does not support conditional puts, so two brokers could overwrite each other's backup unnoticed; " +
+		"--backup-unconditional accepts that risk")
+	errTooLarge = errors.New("the object is larger than 2 GiB")
+	errBadName  = errors.New("not a valid object name")
 )
 
 const (
@@ -65,6 +66,9 @@ func Open(location string, config Config) (Bucket, error) {
 	case isURL || location == "" || strings.HasPrefix(strings.ToLower(location), "s3:"):
 		return nil, errors.New("the location must be s3://BUCKET/PREFIX or a folder; for a store other than Amazon S3, also set AWS_ENDPOINT_URL")
 	}
+	if config.Encryption != "" || config.KMSKey != "" {
+		return nil, errors.New("server-side encryption needs an s3:// location, not a folder")
+	}
 	root, err := filepath.Abs(location)
 	if err != nil {
 		return nil, fmt.Errorf("find the folder: %w", err)
@@ -72,7 +76,8 @@ func Open(location string, config Config) (Bucket, error) {
 	return folder{root}, nil
 }
 
-// Check proves that b lists and accepts objects, and refuses to overwrite them. Some stores silently ignore the condition of a put.
+// Check proves that b lists and accepts objects, and refuses to overwrite them. Call it before the first Put: stores differ in the
+// headers that they need for that, and some silently ignore the others.
 func Check(ctx context.Context, b Bucket) error {
 	// The listing comes first, because some stores answer a put by creating the missing bucket.
 	for _, err := range b.List(ctx, scratchPrefix, "") {
@@ -80,14 +85,22 @@ func Check(ctx context.Context, b Bucket) error {
 			return err
 		}
 	}
+	if s, ok := b.(*s3); ok {
+		return failure(s, "write", "", s.findDialect(ctx))
+	}
+	return putTwice(ctx, b, b.Put)
+}
+
+// putTwice returns errUnconditional if put overwrites an object of b.
+func putTwice(ctx context.Context, b Bucket, put func(ctx context.Context, name string, data []byte) error) error {
 	name := scratchPrefix + rand.Text()
-	if err := b.Put(ctx, name, []byte("first")); err != nil && !errors.Is(err, ErrExists) {
+	if err := put(ctx, name, []byte("first")); err != nil && !errors.Is(err, ErrExists) {
 		return err
 	}
 	defer b.Delete(ctx, name) // keys that may not delete can still make backups
-	switch err := b.Put(ctx, name, []byte("second")); {
+	switch err := put(ctx, name, []byte("second")); {
 	case err == nil:
-		return fmt.Errorf("%s: %w", b, errUnconditional)
+		return errUnconditional
 	case !errors.Is(err, ErrExists):
 		return err
 	}

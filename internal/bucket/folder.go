@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
 )
 
 // abandonedAfter is the age at which a scratch file counts as left by a crash. A younger one may belong to another node.
@@ -58,7 +60,7 @@ func withoutPath(err error) error { return cmp.Or(errors.Unwrap(err), err) }
 func (f folder) publish(scratch, name string) (err error) {
 	for range 10 { // Delete removes a folder that it finds empty
 		if err = os.MkdirAll(f.path(path.Dir(name)), 0o700); err == nil {
-			if err = renameExclusive(scratch, f.path(name)); errors.Is(err, fs.ErrExist) {
+			if err = f.renameExclusive(scratch, name); errors.Is(err, fs.ErrExist) {
 				err = ErrExists
 			}
 		}
@@ -72,7 +74,7 @@ func (f folder) publish(scratch, name string) (err error) {
 	// Whatever existed already may come from a writer that has not synced it.
 	for name != "." {
 		name = path.Dir(name)
-		if err := syncFolder(f.path(name)); err != nil {
+		if err := groupdir.Sync(f.path(name)); err != nil {
 			return err
 		}
 	}
@@ -157,13 +159,21 @@ func (f folder) children(ctx context.Context, dir string) ([]string, error) {
 	}
 	var names []string
 	for _, entry := range entries {
-		switch name := entry.Name(); {
-		case strings.HasPrefix(name, scratchPrefix), dir+name == "lost+found": // the root may be a mount point
-		case entry.IsDir():
-			names = append(names, name+"/")
-		default:
-			names = append(names, name)
+		name, isDir := entry.Name(), entry.IsDir()
+		if strings.HasPrefix(name, scratchPrefix) || groupdir.IsSystemEntry(name) {
+			continue
 		}
+		if entry.Type() == fs.ModeSymlink {
+			target, err := os.Stat(f.path(dir + name))
+			if err != nil { // such as a disk that is not mounted
+				return nil, failure(f, "list", dir+name, withoutPath(err))
+			}
+			isDir = target.IsDir()
+		}
+		if isDir {
+			name += "/"
+		}
+		names = append(names, name)
 	}
 	slices.Sort(names)
 	return names, nil
@@ -187,7 +197,7 @@ func (f folder) Delete(ctx context.Context, name string) (err error) {
 		return err
 	}
 	// Without the sync, a power cut could bring this object back, but not those that it refers to.
-	if err := cmp.Or(os.Remove(f.path(name)), syncFolder(f.path(path.Dir(name)))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := cmp.Or(os.Remove(f.path(name)), groupdir.Sync(f.path(path.Dir(name)))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return withoutPath(err)
 	}
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
@@ -206,17 +216,5 @@ func createFolder(dir string) error {
 	if err := createFolder(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	return cmp.Or(os.MkdirAll(dir, 0o700), syncFolder(filepath.Dir(dir)))
-}
-
-func syncFolder(dir string) error {
-	file, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	if err := file.Sync(); !errors.Is(err, syscall.EINVAL) { // some network file systems have no sync for folders
-		return err
-	}
-	return nil
+	return cmp.Or(os.MkdirAll(dir, 0o700), groupdir.Sync(filepath.Dir(dir)))
 }

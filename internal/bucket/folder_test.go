@@ -1,9 +1,15 @@
 package bucket
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -33,4 +39,38 @@ func TestAFileIsNotAnEmptyFolder(t *testing.T) {
 	wantError(t, Check(t.Context(), b), "not a directory")
 	_, err := names(t.Context(), b, "", "")
 	wantError(t, err, "not a directory")
+}
+
+func TestOneWriterWinsWithoutLinksOrAnExclusiveRename(t *testing.T) {
+	f := folder{t.TempDir()}
+	claim, old := f.claim("object"), time.Now().Add(-2*claimTimeout)
+	var writers sync.WaitGroup
+	var winners atomic.Uint32
+	write := func(i int) {
+		scratch := f.path(fmt.Sprint(scratchPrefix, i))
+		if err := cmp.Or(os.WriteFile(scratch, []byte{1 << i}, 0o600), f.renameClaimed(scratch, "object")); err == nil {
+			winners.Or(1 << i)
+		} else if !errors.Is(err, fs.ErrExist) {
+			t.Error(err)
+		}
+	}
+	for i := range 7 {
+		writers.Go(func() { write(i) })
+	}
+	writers.Wait()
+	must(t, cmp.Or(os.WriteFile(claim, nil, 0o600), os.Chtimes(claim, old, old))) // as left by a crash
+	write(7)
+	if got, err := f.Get(t.Context(), "object"); !slices.Equal(got, []byte{byte(winners.Load())}) {
+		t.Errorf("got %08b and error %v, but the winners are %08b", got, err, winners.Load())
+	}
+}
+
+func TestAListingFollowsLinksAndSkipsTheSystemsFiles(t *testing.T) {
+	t.Chdir(t.TempDir())
+	b, elsewhere := open(t, ".", Config{}), t.TempDir()
+	must(t, cmp.Or(os.Symlink(elsewhere, "moved"), b.Put(t.Context(), "moved/a", nil), os.WriteFile("moved/._a", nil, 0o600)))
+	wantNames(t, b, "", "", "moved/a")
+	must(t, os.RemoveAll(elsewhere))
+	_, err := b.Folders(t.Context(), "")
+	wantError(t, err, "moved: no such file")
 }

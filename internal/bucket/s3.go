@@ -2,16 +2,16 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"iter"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -29,6 +29,10 @@ type s3 struct {
 	client *minio.Core
 	bucket string
 	prefix string // empty, or ends in a slash
+	config Config
+	keys   keySource
+
+	dialect atomic.Int32 // as found by Check
 }
 
 // openS3 takes the part of a location that follows s3://.
@@ -54,65 +58,64 @@ func openS3(location string, config Config) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := config.checkEncryption(); err != nil {
+		return nil, err
+	}
+	authorities, err := readAuthorities()
+	if err != nil {
+		return nil, err
+	}
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: keys, Secure: endpoint.Scheme == "https", Region: config.region(), Transport: newTransport(stallTimeout), MaxRetries: attempts,
+		Creds: keys.Credentials, Secure: endpoint.Scheme == "https", Region: config.region(), MaxRetries: attempts,
+		Transport: transport{newConnections(stallTimeout, authorities), keys},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("AWS_ENDPOINT_URL: %w", err)
 	}
 	client.SetS3EnableDualstack(false) // as in Amazon's own tools; private networks often reach only the plain endpoints
-	return &s3{client, name, asFolder(prefix)}, nil
+	return &s3{client: client, bucket: name, prefix: asFolder(prefix), config: config, keys: keys}, nil
 }
 
 func (s *s3) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-func (s *s3) Put(ctx context.Context, name string, data []byte) (err error) {
-	defer func() { err = failure(s, "write", name, s.explain(err)) }()
-	if err := checkCall(ctx, name); err != nil {
-		return err
-	}
+func (s *s3) Put(ctx context.Context, name string, data []byte) error {
+	err := checkCall(ctx, name)
 	if len(data) > maxObjectBytes {
-		return errTooLarge
+		err = errTooLarge
 	}
-	// The store refuses an upload that arrives damaged. MD5 or SHA-256 would take much more CPU time for that.
-	const sum = minio.ChecksumCRC32C
-	options := minio.PutObjectOptions{DisableContentSha256: true, UserMetadata: map[string]string{sum.Key(): sum.ChecksumBytes(data).Encoded()}}
-	options.SetMatchETagExcept("*")
-	for attempt := 1; ; attempt++ {
-		_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)), "", "", options)
-		switch status := minio.ToErrorResponse(err).StatusCode; {
-		case status == http.StatusPreconditionFailed, status == http.StatusNotModified:
-			return ErrExists
-		case status == http.StatusNotImplemented:
-			return errUnconditional
-		case status != http.StatusConflict || attempt == attempts:
-			return err
-		}
-		// A conflict means that another request for this name was under way. That one may have failed, so the name may still be free.
-		select {
-		case <-time.After(time.Duration(attempt) * 100 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if err == nil {
+		err = s.put(ctx, dialect(s.dialect.Load()), name, data)
 	}
+	return failure(s, "write", name, err)
 }
 
 func (s *s3) Get(ctx context.Context, name string) (data []byte, err error) {
-	defer func() { err = failure(s, "read", name, s.explain(err)) }()
+	defer func() { err = failure(s, "read", name, err) }()
 	if err := checkCall(ctx, name); err != nil {
 		return nil, err
 	}
-	for attempt := 1; ; attempt++ { // the library does not repeat a download that breaks off
+	for attempt := 1; ; attempt++ { // the library repeats neither a download that breaks off nor a 404
 		body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
-		if err != nil {
+		if err = s.explain(err); err == nil {
+			data, err = readBody(body, info.Size)
+			body.Close()
+		} else if !errors.Is(err, ErrNotFound) {
 			return nil, err
+		} else if listed, err := s.lists(ctx, name); !listed { // a proxy that has lost its route answers 404 too
+			return nil, cmp.Or(err, ErrNotFound)
 		}
-		data, err := readBody(body, info.Size)
-		body.Close()
 		if err == nil || errors.Is(err, errTooLarge) || attempt == attempts {
 			return data, err
 		}
 	}
+}
+
+// lists reports whether the store's listing has an object.
+func (s *s3) lists(ctx context.Context, name string) (bool, error) {
+	for info := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + name, Recursive: true, MaxKeys: 1}) {
+		return info.Key == s.prefix+name, s.explain(info.Err) // no longer name sorts before this one
+	}
+	return false, ctx.Err()
 }
 
 // readBody takes a negative size if the reply does not state one.
@@ -122,7 +125,7 @@ func readBody(body io.Reader, size int64) ([]byte, error) {
 	}
 	data := bytes.NewBuffer(make([]byte, 0, max(size, 0)+bytes.MinRead))
 	if n, err := data.ReadFrom(io.LimitReader(body, maxObjectBytes+1)); err != nil {
-		return nil, fmt.Errorf("the download broke off: %w", err)
+		return nil, outage{fmt.Errorf("the download broke off: %w", err)}
 	} else if n > maxObjectBytes {
 		return nil, errTooLarge
 	}

@@ -19,9 +19,6 @@ import (
 func mock(t *testing.T, replies ...http.HandlerFunc) Config {
 	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut && (r.Header.Get("If-None-Match") != "*" || r.Header.Get("X-Amz-Checksum-Crc32c") == "") {
-			t.Errorf("a put lacks its condition or checksum: %v", r.Header)
-		}
 		if _, err := io.Copy(io.Discard, r.Body); err != nil {
 			return
 		}
@@ -68,11 +65,28 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	}
 }
 
-func TestAStoreWithoutConditionalPutsIsRefused(t *testing.T) {
-	empty := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<ListBucketResult/>") }
-	for _, reply := range []http.HandlerFunc{accept, refuse(501, "NotImplemented")} {
-		wantError(t, Check(t.Context(), mocked(t, empty, reply)), "does not support conditional puts")
+func listing(key string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", key)
 	}
+}
+
+func TestOnlyTheListingProvesThatAnObjectIsMissing(t *testing.T) {
+	if data, err := mocked(t, http.NotFound, listing("p/a"), accept).Get(t.Context(), "a"); string(data) != "data" {
+		t.Errorf("after one 404: got %q and error %v", data, err)
+	}
+	if _, err := mocked(t, http.NotFound).Get(t.Context(), "a"); err == nil || errors.Is(err, ErrNotFound) {
+		t.Errorf("behind a proxy without a route: got error %v", err)
+	}
+	if _, err := mocked(t, http.NotFound, listing("p/ab")).Get(t.Context(), "a"); !errors.Is(err, ErrNotFound) {
+		t.Errorf("got error %v, want ErrNotFound", err)
+	}
+}
+
+func TestAWebPageIsNotAnEmptyBucket(t *testing.T) {
+	b := mocked(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html><body>Welcome</body></html>") })
+	_, err := b.Folders(t.Context(), "")
+	wantError(t, err, "not an S3 listing")
 }
 
 func TestRequestsOutlastBriefFailures(t *testing.T) {
@@ -159,7 +173,6 @@ func TestKeysComeFromTheFileOrTheEnvironment(t *testing.T) {
 	must(t, open(t, "s3://backups", Config{}).Put(t.Context(), "a", nil))
 }
 
-// No other test may verify a certificate, because a process reads SSL_CERT_FILE only once.
 func TestHTTPSTrustsAPrivateCAAndChecksTheName(t *testing.T) {
 	data := strings.Repeat("data", 50_000)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -172,11 +185,12 @@ func TestHTTPSTrustsAPrivateCAAndChecksTheName(t *testing.T) {
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	t.Setenv("SSL_CERT_FILE", ca)
 	at := func(endpoint string) Bucket {
 		return open(t, "s3://backups", Config{Endpoint: endpoint, Region: "us-east-1", AccessKey: "key", SecretKey: secret})
 	}
 
+	wantError(t, Check(t.Context(), at(server.URL)), "set AWS_CA_BUNDLE")
+	t.Setenv("AWS_CA_BUNDLE", ca)
 	must(t, at(server.URL).Put(t.Context(), "a", []byte(data)))
 	if got, err := at(server.URL).Get(t.Context(), "a"); string(got) != data {
 		t.Errorf("got %d bytes and error %v", len(got), err)

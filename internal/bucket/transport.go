@@ -1,9 +1,15 @@
 package bucket
 
 import (
+	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"time"
 )
 
@@ -11,10 +17,50 @@ import (
 // Only tests change it.
 var stallTimeout = 20 * time.Second
 
-func newTransport(timeout time.Duration) *http.Transport {
+// A transport adds to the library's requests what the library cannot do.
+type transport struct {
+	connections http.RoundTripper
+	keys        keySource
+}
+
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodPut && r.Context().Value(forGoogle{}) != nil {
+		keys, err := t.keys.GetWithContext(nil)
+		if err != nil {
+			return nil, err
+		}
+		r = googlePut(r, keys, time.Now())
+	}
+	reply, err := t.connections.RoundTrip(r)
+	if err == nil && reply.StatusCode == http.StatusOK && r.URL.Query().Has("list-type") {
+		return checkListing(reply)
+	}
+	return reply, err
+}
+
+// listingRoot matches the root element of a listing, whose full name differs between stores.
+var listingRoot = regexp.MustCompile(`<(\w+:)?List`)
+
+// checkListing refuses a reply that is not a listing. The library would take a proxy's web page for that of an empty bucket.
+func checkListing(reply *http.Response) (*http.Response, error) {
+	body := bufio.NewReader(reply.Body)
+	if start, _ := body.Peek(512); !listingRoot.Match(start) {
+		reply.Body.Close()
+		return nil, errors.New("the reply is not an S3 listing")
+	}
+	reply.Body = struct {
+		io.Reader
+		io.Closer
+	}{body, reply.Body}
+	return reply, nil
+}
+
+// newConnections trusts the system's CAs if authorities is nil.
+func newConnections(timeout time.Duration, authorities *x509.CertPool) *http.Transport {
 	dialer := net.Dialer{Timeout: timeout / 2}
 	return &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
+		TLSClientConfig:     &tls.Config{RootCAs: authorities},
 		DisableCompression:  true,
 		MaxIdleConnsPerHost: 16,
 		IdleConnTimeout:     timeout * 3 / 4,
