@@ -86,6 +86,8 @@ func (c *Catalog) EnsureLine(ctx context.Context, line Line) error {
 		line = existing
 	} else if !errors.Is(err, bucket.ErrNotFound) {
 		return err
+	} else if err := c.noteChild(ctx, line); err != nil {
+		return err
 	}
 	return c.ensureJSON(ctx, c.lineName(line.ID), line)
 }

@@ -11,6 +11,12 @@
 // Groups are restored one at a time, which bounds memory. Group 0, the directory, comes last. Clocks differ between nodes, so it goes
 // past the time if another group has already copied a later revision.
 //
+// # Losses
+//
+// A restore returns older data than the bucket once had only if the user asks for that with --until or --line. So every object must be
+// missed if it is absent: a part by its base, a chunk by the next chunk or base, a group by the other groups' bases and by the
+// directory, a description by the line's other objects, and a whole line by the note in its parent.
+//
 // # Goroutines
 //
 // A few downloads run ahead of the follower. They and the follower's goroutines end before Restore returns.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
@@ -19,7 +18,9 @@ var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 // line is what the bucket has of one history.
 type line struct {
 	offsite.Line
-	groups []*group // by number, including those that the bucket lacks
+	groups      []*group // by number, including those that the bucket lacks
+	undescribed bool     // the line's description is lost
+	vanished    bool     // so is its data; only the parent's note is left
 }
 
 // group is what the bucket has of one raft group.
@@ -29,27 +30,62 @@ type group struct {
 	bases  []offsite.Base
 	spans  []offsite.Span
 	fault  error // why no base is readable
+	end    offsite.End
 }
 
-func (l *line) readGroups(ctx context.Context, catalog *offsite.Catalog) error {
-	present, err := catalog.Groups(ctx, l.ID)
-	if err != nil {
+// readEnd finds the end of the chunks, and closes the last span if later ones are lost or unlisted. hasty is the same group.
+func (g *group) readEnd(ctx context.Context, hasty *offsite.Group) (err error) {
+	if g.end, err = g.End(ctx); err != nil {
 		return err
 	}
-	for n, count := 0, slices.Max(append(present, 0))+1; n < min(count, groupdir.Max); n++ {
-		g := &group{Group: catalog.Group(l.ID, n), number: n}
-		if g.bases, g.fault = g.Bases(ctx); g.fault == nil {
-			g.spans, g.fault = g.Spans(ctx, g.bases)
+	// The next chunk's name is known, so an outdated listing can be found out. Some stores answer a missing name with a failure.
+	next := g.end.Last + 1
+	if _, err := hasty.Chunk(ctx, next); err == nil {
+		chunks, err := g.Chunks(ctx) // it may just have been uploaded
+		if err != nil {
+			return err
 		}
-		if g.fault != nil && !offsite.Unreadable(g.fault) {
-			return g.fault
+		if !slices.Contains(chunks, next) {
+			g.end.Loss = fmt.Errorf("group %d: the chunk with record %d exists, but the store's listing lacks it", g.number, next)
 		}
-		for _, base := range g.bases {
-			count = max(count, base.Groups)
-		}
-		l.groups = append(l.groups, g)
+	}
+	if g.end.Loss != nil && len(g.spans) > 0 {
+		g.spans[len(g.spans)-1].Open = false
 	}
 	return nil
+}
+
+// fault returns what is wrong with the line as a whole, or nil.
+func (l *line) fault() error {
+	switch {
+	case l.vanished:
+		return fmt.Errorf("line %s, which began at %s, is missing; if it was deleted on purpose, also delete its note in %s/children",
+			l.ID, format(l.Created), l.Parent)
+	case l.undescribed:
+		return fmt.Errorf("%s/line: the line's description is missing or damaged, so its newest records may be missing too", l.ID)
+	}
+	return nil
+}
+
+// use returns the first and last time at which the line is known to have been written. Those need not be times that it can restore.
+// If nothing is known, it may have been written at any time.
+func (l *line) use() (first, last time.Time) {
+	first, last = l.extent()
+	times := []time.Time{last, l.Created}
+	for _, g := range l.groups {
+		times = append(times, g.end.Time)
+	}
+	return cmp.Or(l.Created, first), cmp.Or(slices.MaxFunc(times, time.Time.Compare), endOfTime)
+}
+
+// current leaves out the vanished lines that another has outlived. Users may delete old lines.
+func current(lines []*line) []*line {
+	return slices.DeleteFunc(slices.Clone(lines), func(l *line) bool {
+		return l.vanished && slices.ContainsFunc(lines, func(other *line) bool {
+			_, last := other.use()
+			return last.After(l.Created)
+		})
+	})
 }
 
 // neededFrom returns the first time at which a group is known to exist. A restore to an earlier time does without it.
@@ -125,6 +161,9 @@ func (l *line) check(ctx context.Context, g *group, from, until time.Time) error
 	} else if until.Equal(endOfTime) {
 		when = "at its end, so choose a time with --until"
 	}
+	if n := len(g.spans); g.end.Loss != nil && n > 0 && until.After(g.spans[n-1].To) {
+		return fmt.Errorf("%w; the last time that can be reached is --until %s", g.end.Loss, format(g.spans[n-1].To))
+	}
 	if err := g.readLastChunk(ctx, until); err != nil {
 		return fmt.Errorf("%w; %s", err, l)
 	}
@@ -152,8 +191,18 @@ func (l *line) errNoBase(g *group) error {
 	return cmp.Or(g.fault, fmt.Errorf("group %d is missing from line %s: it has no complete base backup", g.number, l.ID))
 }
 
+// describe includes the faults that verifying each group's objects does not find.
 func (l *line) describe() restoring.Line {
-	return restoring.Line{Kind: "line", ID: l.ID, Parent: l.Parent, Groups: len(l.groups), Spans: l.spans()}
+	described := restoring.Line{Kind: "line", ID: l.ID, Parent: l.Parent, Groups: len(l.groups), Spans: l.spans()}
+	if err := l.fault(); err != nil {
+		described.Faults = append(described.Faults, err.Error())
+	}
+	for _, g := range l.groups {
+		if g.end.Loss != nil {
+			described.Faults = append(described.Faults, g.end.Loss.Error())
+		}
+	}
+	return described
 }
 
 // String says which times the line covers.

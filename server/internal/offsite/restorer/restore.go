@@ -24,7 +24,7 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 	}
 	for _, t := range []time.Time{until, since} {
 		if t.After(time.Now()) {
-			return restoring.Result{}, fmt.Errorf("%s is in the future; %s", format(t), join(lines))
+			return restoring.Result{}, fmt.Errorf("%s is in the future; %s", format(t), join(current(lines)))
 		}
 	}
 	since, until = since.Truncate(time.Millisecond), cmp.Or(until, endOfTime).Truncate(time.Millisecond) // as in the log
@@ -64,9 +64,34 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 	return result, finish(dir, result, directory.access)
 }
 
-// choose returns the line that was live at a time: of those that had begun, the one that ends last. It refuses if another was written
-// beside it, because either may be a test restore. A gap does not end a line.
+// choose returns the line to restore to a time. It never settles for an older line because a later one is damaged: that takes --line.
 func (s *source) choose(lines []*line, at time.Time) (*line, error) {
+	shown := current(lines)
+	l, err := liveAt(shown, at)
+	if err != nil {
+		return nil, err
+	}
+	_, end := l.use()
+	for _, other := range lines {
+		if first, last := other.use(); end.Before(at) && !first.After(at) && last.After(end) {
+			why := cmp.Or(other.fault(), fmt.Errorf("line %s was written later, but has no usable base backup for that time", other.ID))
+			return nil, fmt.Errorf("%w; --line %s restores the older data: %s", why, l.ID, join(shown))
+		}
+	}
+	if err := l.fault(); err != nil && s.Line == "" {
+		return nil, fmt.Errorf("%w; --line %s restores what is left: %s", err, l.ID, join(shown))
+	} else if err != nil {
+		s.Warn("%v", err)
+	}
+	if len(shown) > 1 { // an idle broker's line looks like one that has ended
+		s.Warn("using line %s; --line chooses another: %s", l.ID, join(shown))
+	}
+	return l, nil
+}
+
+// liveAt returns the line that was live at a time: of those that had begun, the one that ends last. It refuses if another was written
+// beside it, because either may be a test restore. A gap does not end a line.
+func liveAt(lines []*line, at time.Time) (*line, error) {
 	if len(lines) == 1 {
 		return lines[0], nil
 	}
@@ -92,7 +117,6 @@ func (s *source) choose(lines []*line, at time.Time) (*line, error) {
 	case len(live) > 1:
 		return nil, fmt.Errorf("several lines were written at the same time, so choose one with --line: %s", join(live))
 	}
-	s.Warn("using line %s; --line chooses another: %s", live[0].ID, join(lines)) // an idle broker's line looks like one that has ended
 	return live[0], nil
 }
 

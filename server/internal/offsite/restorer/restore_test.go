@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,7 +37,7 @@ func at(second int) time.Time {
 
 // history is a group's log. Record 1 creates a virtual host, record 2 a queue, and the others are messages.
 type history struct {
-	line          string
+	line, parent  string
 	group, groups int
 	start         int // record n is written at second start+n
 	records       int // an even number; each chunk has two
@@ -59,6 +61,11 @@ func (unwatched) Close()    {}
 
 func backUp(t *testing.T, histories ...history) *fixture {
 	t.Parallel()
+	return backUpAlone(t, histories...)
+}
+
+// backUpAlone is for tests that set variables.
+func backUpAlone(t *testing.T, histories ...history) *fixture {
 	f := &fixture{T: t}
 	f.cfg = restoring.Config{
 		Location: t.TempDir(),
@@ -102,7 +109,7 @@ func (h history) write(t *testing.T) (data string) {
 func (f *fixture) upload(h history) {
 	ctx, group := f.Context(), f.catalog.Group(h.line, h.group)
 	log, err := wal.OpenReader(filepath.Join(h.write(f.T), "log"))
-	f.must(err, f.catalog.EnsureLine(ctx, offsite.Line{ID: h.line}))
+	f.must(err, f.catalog.EnsureLine(ctx, offsite.Line{ID: h.line, Parent: h.parent, Created: at(h.start)}))
 	defer log.Close()
 	replica, err := follower.Open(follower.Config{Data: f.TempDir(), SegmentSize: 64 << 10})
 	f.must(err)
@@ -230,7 +237,8 @@ func TestAnOlderBaseReplacesADamagedOne(t *testing.T) {
 	f.restores(0, 8)
 	f.says(f.warnings, "an older one")
 	f.must(os.Remove(f.object("log", 7)))
-	f.refuses(0, 0, "missing", "00:06.000Z")
+	f.refuses(0, 0, "missing")
+	f.refuses(0, 7, "missing", "00:06.000Z")
 }
 
 func TestSinceMayPrecedeBasesThatHaveEveryRecord(t *testing.T) {
@@ -303,4 +311,109 @@ func TestRestoreLeavesNoPreallocatedFiles(t *testing.T) {
 	if spares, _ := filepath.Glob(filepath.Join(dir, "log", "spare-*")); len(spares) > 0 {
 		t.Errorf("the restored log has %v", spares)
 	}
+}
+
+func TestALossNeverLeadsToOlderDataUnasked(t *testing.T) {
+	for lost, cause := range map[string]string{
+		"b":                             "line b, which began at 2020-01-01T00:00:10.000Z, is missing",
+		"b/line":                        "description is missing",
+		"b/line a/children":             "description is missing",
+		"b/0":                           "line b was written later",
+		"b/0/bases":                     "line b was written later",
+		"b/0/bases b/line a/children":   "description is missing",
+		"b/0/files":                     "does not exist",
+		"b/0/log":                       "records 1 to 4 are missing",
+		"b/0/log/*3 b/0/log/*5":         "records 3 to 4 are missing",
+		"b/0/log/*3 b/0/log/*5 b/0/f*s": "records 3 to 4 are missing",
+	} {
+		t.Run(lost, func(t *testing.T) {
+			f := backUp(t, history{line: "a", records: 8, bases: []int{2}}, history{line: "b", parent: "a", start: 10, records: 6, bases: []int{4}})
+			for pattern := range strings.FieldsSeq(lost) {
+				paths, err := filepath.Glob(filepath.Join(f.cfg.Location, pattern))
+				f.must(err, os.RemoveAll(paths[0]))
+			}
+			f.refuses(0, 0, cause)
+			if lines, err := f.source().Verify(t.Context()); err != nil || !slices.ContainsFunc(lines, func(l restoring.Line) bool { return l.Faults != nil }) {
+				t.Errorf("verify: %+v, %v", lines, err)
+			}
+			f.restores(7, 7)
+			f.cfg.Line = "a"
+			f.restores(0, 8)
+		})
+	}
+}
+
+func TestALineWithoutItsDescriptionIsRestoredOnRequest(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 6, bases: []int{2}})
+	f.must(os.RemoveAll(f.cfg.Location + "/a/line"))
+	f.refuses(0, 0, "--line a restores what is left")
+	f.cfg.Line = "a"
+	f.restores(0, 6)
+	f.says(f.warnings, "may be missing")
+}
+
+func TestAnOutlivedLineMayBeDeleted(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 12, bases: []int{2}}, history{line: "test", parent: "a", start: 4, records: 2, bases: []int{2}})
+	f.must(os.RemoveAll(f.cfg.Location+"/test"), os.MkdirAll(f.cfg.Location+"/photos/2020/log/summer", 0o750))
+	f.restores(0, 12)
+	if lines, err := f.source().Verify(t.Context()); err != nil || len(lines) != 1 || lines[0].Faults != nil || f.warnings != "" {
+		t.Errorf("verify: %+v, %v; warnings: %s", lines, err, f.warnings)
+	}
+}
+
+// serve makes the fixture read its folder through S3. interfere may answer a request itself; hidden objects are left out of listings.
+func (f *fixture) serve(interfere func(w http.ResponseWriter, key string) bool, hidden string) {
+	files, err := bucket.Open(f.cfg.Location, bucket.Config{})
+	f.must(err)
+	root := f.cfg.Location
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		key, prefix := strings.TrimPrefix(r.URL.Path, "/backups/"), r.FormValue("prefix")
+		switch {
+		case interfere(w, key):
+		case key != "":
+			http.ServeFile(w, r, filepath.Join(root, key))
+		default:
+			fmt.Fprint(w, "<ListBucketResult>")
+			for object := range files.List(r.Context(), prefix, "") {
+				if folder, _, deep := strings.Cut(object.Name[len(prefix):], "/"); deep && r.FormValue("delimiter") != "" {
+					fmt.Fprintf(w, "<CommonPrefixes><Prefix>%s%s/</Prefix></CommonPrefixes>", prefix, folder)
+				} else if object.Name != hidden {
+					fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", object.Name)
+				}
+			}
+			fmt.Fprint(w, "</ListBucketResult>")
+		}
+	}))
+	f.Cleanup(server.Close)
+	f.cfg.Location = "s3://backups"
+	for name, value := range map[string]string{"ENDPOINT_URL_S3": server.URL, "REGION": "auto", "ACCESS_KEY_ID": "key", "SECRET_ACCESS_KEY": "secret"} {
+		f.Setenv("AWS_"+name, value)
+	}
+}
+
+func TestARestoreWaitsForABusyStoreAndKeepsWhatItHas(t *testing.T) {
+	f := backUpAlone(t, history{line: "a", records: 8, bases: []int{2}})
+	var refusals, parts atomic.Int32
+	f.serve(func(w http.ResponseWriter, key string) bool {
+		if strings.Contains(key, "/files/") {
+			parts.Add(1)
+		}
+		busy := strings.HasSuffix(key, "/log/00000000000000000005") && refusals.Add(1) <= 4 // all of the S3 library's own attempts
+		if busy {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		return busy
+	}, "")
+	f.restores(0, 8)
+	f.says(f.warnings, "503 Service Unavailable", "retrying")
+	withOutage := parts.Swap(0)
+	if f.restores(0, 8); parts.Load() != withOutage {
+		t.Errorf("%d parts were read instead of %d", withOutage, parts.Load())
+	}
+}
+
+func TestAnUnlistedLastChunkIsNoticed(t *testing.T) {
+	f := backUpAlone(t, history{line: "a", records: 8, bases: []int{2}})
+	f.serve(func(http.ResponseWriter, string) bool { return false }, "a/0/log/00000000000000000007")
+	f.refuses(0, 0, "listing lacks it", "--until 2020-01-01T00:00:06.000Z")
 }

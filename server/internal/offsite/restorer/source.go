@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/restoring"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
 type source struct {
 	restoring.Config
-	catalog *offsite.Catalog
+	catalog *offsite.Catalog // waits while the store is busy
+	hasty   *offsite.Catalog // does not wait
 }
 
 // Open reads the key file. It does not contact the bucket yet.
@@ -25,16 +28,16 @@ func Open(cfg restoring.Config) (restoring.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &source{cfg, offsite.New(b, keys)}, nil
+	return &source{cfg, offsite.New(bucket.Patient(b, cfg.Warn), keys), offsite.New(b, keys)}, nil
 }
 
 // List implements restoring.Source.
 func (s *source) List(ctx context.Context) (list []restoring.Line, err error) {
 	lines, err := s.readLines(ctx)
-	for _, l := range lines {
+	for _, l := range current(lines) {
 		described := l.describe()
 		for _, g := range l.groups {
-			if len(g.bases) == 0 {
+			if len(g.bases) == 0 && !l.vanished {
 				described.Faults = append(described.Faults, l.errNoBase(g).Error())
 			}
 		}
@@ -48,9 +51,12 @@ func (s *source) Verify(ctx context.Context) (list []restoring.Line, err error) 
 	lines, err := s.readLines(ctx)
 	progress := s.Progress("verify", -1, "bytes")
 	defer progress.Close()
-	for _, l := range lines {
+	for _, l := range current(lines) {
 		described := l.describe()
 		for _, g := range l.groups {
+			if l.vanished {
+				break
+			}
 			report, err := g.Verify(ctx, progress.Add)
 			if err != nil {
 				return nil, err
@@ -69,24 +75,69 @@ func (s *source) Verify(ctx context.Context) (list []restoring.Line, err error) 
 
 // readLines returns at least one line, or an error.
 func (s *source) readLines(ctx context.Context) (lines []*line, err error) {
-	found := make([]offsite.Line, 1)
-	if s.Line == "" {
-		found, err = s.catalog.Lines(ctx)
-	} else if found[0], err = s.catalog.Line(ctx, s.Line); errors.Is(err, bucket.ErrNotFound) {
-		err = fmt.Errorf("%s has no line %q; --list shows the lines", s.Location, s.Line)
-	}
+	described, lost, err := s.findLines(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("%s has no continuous backup; give the location as it was given to --backup-to", s.Location)
-	}
-	for _, description := range found {
-		l := &line{Line: description}
-		if err := l.readGroups(ctx, s.catalog); err != nil {
+	for i, description := range slices.Concat(described, lost) {
+		l := &line{Line: description, undescribed: i >= len(described)}
+		if l.undescribed {
+			hasData, err := s.catalog.HasData(ctx, l.ID)
+			if err != nil {
+				return nil, err
+			}
+			l.vanished = !hasData
+		}
+		if err := s.readGroups(ctx, l); err != nil {
 			return nil, err
 		}
 		lines = append(lines, l)
 	}
+	if len(lines) == 0 {
+		return nil, fmt.Errorf("%s has %w; give the location as it was given to --backup-to", s.Location, restoring.ErrNoBackup)
+	}
 	return lines, nil
+}
+
+// findLines returns the lines that have a description, and those that have lost it.
+func (s *source) findLines(ctx context.Context) (described, lost []offsite.Line, err error) {
+	if s.Line == "" {
+		if described, err = s.catalog.Lines(ctx); err == nil {
+			lost, err = s.catalog.LostLines(ctx, described)
+		}
+		return described, lost, err
+	}
+	description, err := s.catalog.Line(ctx, s.Line)
+	if !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, offsite.ErrDamaged) {
+		return []offsite.Line{description}, nil, err
+	}
+	hasData, err := s.catalog.HasData(ctx, s.Line)
+	if err == nil && !hasData {
+		err = fmt.Errorf("%s has no line %q; --list shows the lines", s.Location, s.Line)
+	}
+	return nil, []offsite.Line{{ID: s.Line}}, err
+}
+
+func (s *source) readGroups(ctx context.Context, l *line) error {
+	present, err := s.catalog.Groups(ctx, l.ID)
+	if err != nil {
+		return err
+	}
+	for n, count := 0, slices.Max(append(present, 0))+1; n < min(count, groupdir.Max); n++ {
+		g := &group{Group: s.catalog.Group(l.ID, n), number: n}
+		if g.bases, g.fault = g.Bases(ctx); g.fault == nil {
+			g.spans, g.fault = g.Spans(ctx, g.bases)
+		}
+		if g.fault != nil && !offsite.Unreadable(g.fault) {
+			return g.fault
+		}
+		if err := g.readEnd(ctx, s.hasty.Group(l.ID, n)); err != nil {
+			return err
+		}
+		for _, base := range g.bases {
+			count = max(count, base.Groups)
+		}
+		l.groups = append(l.groups, g)
+	}
+	return nil
 }
