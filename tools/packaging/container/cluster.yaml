@@ -22,6 +22,9 @@ x-node: &node
     # Passed on if set. Back up to s3://bucket/prefix or to /var/lib/millrace-backup.
     MILLRACE_BACKUP_TO:
     MILLRACE_BACKUP_KEEP:
+    MILLRACE_BACKUP_UNCONDITIONAL:
+    MILLRACE_BACKUP_SSE:
+    MILLRACE_BACKUP_SSE_KMS_KEY:
     AWS_ENDPOINT_URL:
     AWS_REGION:
     AWS_ACCESS_KEY_ID:
@@ -39,6 +42,8 @@ services:
   mq-1:
     <<: *node
     hostname: mq-1
+    # If all volumes are empty, this node restores the backup, and the others copy from it.
+    command: [sh, -c, restore-if-needed.sh mq-2 mq-3 && exec millrace serve]
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
     volumes: ["mq-1:/var/lib/millrace", "backup:/var/lib/millrace-backup"]
   mq-2:

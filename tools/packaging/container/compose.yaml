@@ -11,12 +11,17 @@ services:
       context: ../../..
       dockerfile: tools/packaging/container/Dockerfile
     image: millrace
+    # With MILLRACE_BACKUP_TO, an empty volume is first filled from the backup.
+    command: [sh, -c, restore-if-needed.sh && exec millrace serve]
     environment:
       MILLRACE_DEFAULT_USER: ${MILLRACE_DEFAULT_USER:-admin}
       MILLRACE_DEFAULT_PASS: ${MILLRACE_DEFAULT_PASS:?the password of the first user}
       # Passed on if set. Back up to s3://bucket/prefix or to /var/lib/millrace-backup.
       MILLRACE_BACKUP_TO:
       MILLRACE_BACKUP_KEEP:
+      MILLRACE_BACKUP_UNCONDITIONAL:
+      MILLRACE_BACKUP_SSE:
+      MILLRACE_BACKUP_SSE_KMS_KEY:
       AWS_ENDPOINT_URL:
       AWS_REGION:
       AWS_ACCESS_KEY_ID:

@@ -1,4 +1,4 @@
-# A cluster of three nodes. Build the image from ../container/Dockerfile, push it to your registry, and put its name below. Then:
+# A cluster of three nodes. Build the image from ../container/Dockerfile, push it to your registry, and put its name below, twice. Then:
 #
 #   millrace cluster secret cluster.secret
 #   kubectl create secret generic millrace --from-file=cluster-secret=cluster.secret --from-literal=admin-password=…
@@ -81,6 +81,32 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        # If all volumes are empty, the first pod restores the continuous backup, and the others copy from it.
+        - name: restore
+          image: millrace:latest
+          imagePullPolicy: IfNotPresent
+          args:
+            - sh
+            - -c
+            - test "$POD_NAME" != millrace-0 || exec restore-if-needed.sh millrace-1.millrace-peers millrace-2.millrace-peers
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          envFrom:
+            - secretRef: {name: millrace-backup, optional: true}
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # Also mount the backup's key and CA here, if it has any.
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/millrace}
+            # - {name: backup, mountPath: /var/lib/millrace-backup}
       containers:
         - name: millrace
           image: millrace:latest
@@ -137,7 +163,7 @@ spec:
             secretName: millrace
             defaultMode: 0440
             items: [{key: cluster-secret, path: cluster-secret}]
-        # To back up to a folder, enable this volume and its mount. All nodes write to it, so the claim must be ReadWriteMany.
+        # To back up to a folder, enable this volume and both of its mounts. All nodes write to it, so the claim must be ReadWriteMany.
         # - {name: backup, persistentVolumeClaim: {claimName: millrace-backup}}
   volumeClaimTemplates:
     - metadata:

@@ -1,0 +1,62 @@
+//go:build linux
+
+package packaging_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// callsOf runs a container's command, and returns how it has called millrace. In wget's place, the peers that are ready answer.
+func callsOf(t *testing.T, command manifest, ready string, env ...string) string {
+	t.Helper()
+	stubs := t.TempDir()
+	for name, script := range map[string]string{
+		"millrace": `echo "$*" >>"$0.calls"; [ "$1" != "$FAILS" ]`,
+		"wget":     `for url; do :; done; [ "$url" = "http://` + ready + `:15692/health/ready" ]`,
+	} {
+		if err := os.WriteFile(filepath.Join(stubs, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	scripts, _ := filepath.Abs("container/scripts")
+	cmd := exec.Command("sh", filepath.Join(scripts, "docker-entrypoint.sh"))
+	for _, arg := range command.items() {
+		cmd.Args = append(cmd.Args, arg.value.(string))
+	}
+	cmd.Env = append(env, "PATH="+stubs+":"+scripts+":/usr/bin:/bin")
+	out, err := cmd.CombinedOutput()
+	if failing := strings.Contains(strings.Join(env, " "), "FAILS="); (err != nil) != failing {
+		t.Errorf("%v: %v\n%s", cmd, err, out)
+	}
+	calls, _ := os.ReadFile(filepath.Join(stubs, "millrace.calls")) // there may be none
+	return string(calls)
+}
+
+func TestContainersRestoreBeforeTheyStart(t *testing.T) {
+	const to, restore = "MILLRACE_BACKUP_TO=s3://b/p", "restore --if-needed -- s3://b/p\n"
+	single := readManifests(t, "container/compose.yaml")["<nil>/<nil>"].at("services.millrace.command")
+	first := readManifests(t, "container/cluster.yaml")["<nil>/<nil>"].at("services.mq-1.command")
+	pod := readManifests(t, "kubernetes/millrace.yaml")["StatefulSet/millrace"].at("spec.template.spec")
+	before := pod.at("initContainers.0.args")
+	for name, c := range map[string]struct{ got, want string }{
+		"no backup is set":      {callsOf(t, single, ""), "serve\n"},
+		"a backup is set":       {callsOf(t, single, "", to), restore + "serve\n"},
+		"with a key":            {callsOf(t, single, "", to, "MILLRACE_BACKUP_KEY_FILE=/k"), "restore --if-needed --key-file /k -- s3://b/p\nserve\n"},
+		"the restore fails":     {callsOf(t, single, "", to, "FAILS=restore"), restore},
+		"the cluster is gone":   {callsOf(t, first, "", to), restore + "serve\n"},
+		"the cluster runs":      {callsOf(t, first, "mq-3", to), "serve\n"},
+		"the first pod":         {callsOf(t, before, "", to, "POD_NAME=millrace-0"), restore},
+		"another pod":           {callsOf(t, before, "", to, "POD_NAME=millrace-1"), ""},
+		"the other pods run":    {callsOf(t, before, "millrace-1.millrace-peers", to, "POD_NAME=millrace-0"), ""},
+		"the restore's volume":  {pod.text("initContainers.0.volumeMounts.0"), pod.text("containers.0.volumeMounts.0")},
+		"the restore's secrets": {pod.text("initContainers.0.envFrom"), pod.text("containers.0.envFrom")},
+	} {
+		if c.got != c.want {
+			t.Errorf("%s: got %q, want %q", name, c.got, c.want)
+		}
+	}
+}
