@@ -75,17 +75,21 @@ func (c *Catalog) HasData(ctx context.Context, line string) (bool, error) {
 type End struct {
 	Last segment.LSN // the last record that is in a readable chunk or before a marked gap
 	Time time.Time   // of the last record in a readable chunk; zero if there is none
+	Mark Mark        // the newest one; it may be zero
 	Loss error       // matches ErrMissing if other objects prove that later chunks existed
 }
 
-// End finds the end of the chunks. Their names alone do not show that the last ones are lost. But a base is written only after the chunk
-// with its last record, so its name may prove it.
+// End finds the end of the chunks. Their names alone do not show that the last ones are lost. But a base or a mark is written only after
+// the chunk with its last record, and so may prove it.
 func (g *Group) End(ctx context.Context) (end End, err error) {
 	bases, err := g.list(ctx, baseFolder) // before the chunks, because uploads may be going on
+	if err == nil {
+		end.Mark, err = g.NewestMark(ctx)
+	}
 	if err != nil {
 		return end, err
 	}
-	proven := slices.Max(append(bases, 0))
+	proven := slices.Max(append(bases, end.Mark.Last))
 	chunks, gaps, err := g.listLog(ctx)
 	if err != nil {
 		return end, err

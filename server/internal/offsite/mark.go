@@ -16,6 +16,7 @@ type Mark struct {
 	Sum  uint64      `json:"sum"`  // of their names and sizes
 	// Complete is a time at which the log had no record after Last. It is zero if uploads were behind.
 	Complete time.Time `json:"complete,omitzero"`
+	Groups   int       `json:"groups,omitempty"` // in the cluster; a base may be a day older than a new group
 }
 
 // Marker replaces a group's mark. It is not safe for concurrent use.

@@ -14,8 +14,8 @@
 // # Losses
 //
 // A restore returns older data than the bucket once had only if the user asks for that with --until or --line. So every object must be
-// missed if it is absent: a part by its base, a chunk by the next chunk or base, a group by the other groups' bases and by the
-// directory, a description by the line's other objects, and a whole line by the note in its parent.
+// missed if it is absent: a part by its base, a chunk by the next chunk, base or mark, a group by the others' bases and marks and by
+// the directory, a description by the line's other objects, and a whole line by the note in its parent.
 //
 // # Goroutines
 //

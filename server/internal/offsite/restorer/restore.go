@@ -55,6 +55,7 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 			result.Groups[i].EndsEarly = g.Time.Before(newest.Time)
 		}
 	}
+	s.warnOfLag(jobs, until)
 	if directory.last() < directory.atLeast { // cutting the other groups back would lose messages too: see access.State.LostIn
 		s.Warn("changes to users, permissions and virtual hosts after %s may be missing; check them after the start", format(directory.done.Time))
 	}
@@ -62,6 +63,23 @@ func (s *source) Restore(ctx context.Context, dir string, since, until time.Time
 		return result, nil
 	}
 	return result, finish(dir, result, directory.access)
+}
+
+// maxLag allows for the time between two marks of an idle group, and for clock skew.
+const maxLag = 2 * time.Minute
+
+// warnOfLag names the groups whose uploads stopped while others went on. An idle group would have kept writing marks.
+func (s *source) warnOfLag(jobs []*job, until time.Time) {
+	var complete []time.Time // for each group, the last time up to which it is known to lack nothing
+	for _, j := range jobs {
+		complete = append(complete, slices.MaxFunc([]time.Time{j.done.Time, j.group.end.Time, j.group.end.Mark.Complete}, time.Time.Compare))
+	}
+	newest := slices.MaxFunc(complete, time.Time.Compare)
+	for i, j := range jobs {
+		if hasMarks := j.group.end.Mark.Last > 0; hasMarks && min(newest.Sub(complete[i]), until.Sub(complete[i])) > maxLag {
+			s.Warn("%sits uploads stopped at %s while other groups went on, so its later records are missing", j.label, format(complete[i]))
+		}
+	}
 }
 
 // choose returns the line to restore to a time. It never settles for an older line because a later one is damaged: that takes --line.

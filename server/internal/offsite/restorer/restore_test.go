@@ -417,3 +417,31 @@ func TestAnUnlistedLastChunkIsNoticed(t *testing.T) {
 	f.serve(func(http.ResponseWriter, string) bool { return false }, "a/0/log/00000000000000000007")
 	f.refuses(0, 0, "listing lacks it", "--until 2020-01-01T00:00:06.000Z")
 }
+
+func (f *fixture) mark(group, second int, mark offsite.Mark) {
+	_, err := f.catalog.Group("a", group).NewMarker().Put(f.Context(), at(second), mark)
+	f.must(err)
+}
+
+func TestMarksProveThatLastChunksAndNewGroupsAreLost(t *testing.T) {
+	f := backUp(t, history{line: "a", records: 8, bases: []int{2}})
+	f.mark(0, 9, offsite.Mark{Last: 8, Groups: 2})
+	f.must(os.Remove(f.object("log", 7)))
+	f.refuses(0, 0, "records 7 to 8 are missing", "--until 2020-01-01T00:00:06.000Z")
+	f.restores(6, 6)
+	lines, err := f.source().Verify(t.Context())
+	f.must(err)
+	f.says(fmt.Sprint(lines[0].Faults), "records 7 to 8 are missing", "a/1/bases/: there is no complete base")
+}
+
+func TestAGroupThatLaggedIsNotTakenForAnIdleOne(t *testing.T) {
+	f := backUp(t, history{line: "a", groups: 2, records: 4, bases: []int{2}}, history{line: "a", group: 1, groups: 2, records: 4, bases: []int{2}})
+	f.mark(0, 600, offsite.Mark{Last: 4, Complete: at(600)})
+	f.mark(1, 30, offsite.Mark{Last: 4, Complete: at(30)})
+	f.restores(0, 4, 4)
+	f.says(f.warnings, "group 1: its uploads stopped at 2020-01-01T00:00:30.000Z")
+	f.mark(1, 580, offsite.Mark{Last: 4, Complete: at(580)})
+	if f.restores(0, 4, 4); f.warnings != "" {
+		t.Errorf("an idle group drew the warning %q", f.warnings)
+	}
+}

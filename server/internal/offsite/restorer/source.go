@@ -134,6 +134,7 @@ func (s *source) readGroups(ctx context.Context, l *line) error {
 		if err := g.readEnd(ctx, s.hasty.Group(l.ID, n)); err != nil {
 			return err
 		}
+		count = max(count, g.end.Mark.Groups)
 		for _, base := range g.bases {
 			count = max(count, base.Groups)
 		}

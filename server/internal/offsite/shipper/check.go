@@ -219,7 +219,19 @@ func (c *checker) renewMark(ctx context.Context) error {
 	if sameBase && now.Sub(c.marked) < interval && len(at.chain.Between(c.markedLast+1, at.uploaded)) < markChunks {
 		return nil
 	}
+	return c.putMark(ctx, now, at)
+}
+
+// markEnd covers the chunks since the last mark when the broker stops, so that a restore notices if the very last ones are lost.
+func (c *checker) markEnd(ctx context.Context) {
+	if at := c.progress.get(); at.restorable() && at.uploaded > c.markedLast && !c.superseded() {
+		_ = c.putMark(ctx, slices.MaxFunc([]time.Time{time.Now(), c.marked.Add(time.Second)}, time.Time.Compare), at) // the backup is whole without it
+	}
+}
+
+func (c *checker) putMark(ctx context.Context, now time.Time, at position) error {
 	mark := at.chain.Mark(at.uploaded)
+	mark.Groups = c.groups()
 	if c.store.Term().Safe() <= at.uploaded {
 		mark.Complete = now.UTC()
 	}

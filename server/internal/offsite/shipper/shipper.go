@@ -158,10 +158,11 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 		return err
 	}
 	var others sync.WaitGroup
+	untilStop, checker := ctx, newChecker(w)
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	defer w.cancel(nil)
 	others.Go(func() { w.sendBases(ctx) })
-	others.Go(func() { newChecker(w).run(ctx) })
+	others.Go(func() { checker.run(ctx) })
 	err := w.sendLog(ctx)
 	if err != nil || !chans.Closed(s.finishing) || s.progress.get().restorable() { // otherwise the tail is useless without the pending base
 		w.cancel(nil)
@@ -169,6 +170,9 @@ func (s *Shipper) writeLine(ctx context.Context) error {
 	others.Wait()
 	if errors.Is(context.Cause(ctx), errReopen) && !errors.Is(err, errDiverged) {
 		return nil
+	}
+	if err == nil && chans.Closed(s.finishing) && s.cfg.Cluster == nil { // in a cluster, the next leader writes the marks
+		checker.markEnd(untilStop)
 	}
 	return err
 }
