@@ -50,7 +50,7 @@ func (d *backupDisks) unmount() error {
 func (d *backupDisks) empty() error {
 	entries, err := os.ReadDir(d.point)
 	for _, entry := range entries {
-		if entry.Name() == groupdir.LostAndFound {
+		if groupdir.IsSystemEntry(entry.Name()) {
 			continue
 		}
 		if failed := os.RemoveAll(filepath.Join(d.point, entry.Name())); !errors.Is(failed, syscall.ENOTEMPTY) {
