@@ -80,6 +80,7 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 	}
 	r := report{out: out, json: o.output.json}
 	var faults []error
+	measured := false
 	for _, w := range o.workloads {
 		live := newLive(errOut, w.Name)
 		var ticks func(load.Tick)
@@ -91,6 +92,7 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 		}
 		results, err := measureOne(ctx, &o, w, ticks)
 		live.clear()
+		measured = measured || len(results) > 0
 		for _, result := range results {
 			r.add(result)
 			files.result(result)
@@ -107,6 +109,9 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 		}
 	}
 	faults = append(faults, files.close(), r.finish())
+	if measured && !o.broker.Started() {
+		fmt.Fprintf(errOut, "Changed the broker at %s.\n", o.broker.Name)
+	}
 	if err := errors.Join(faults...); err != nil {
 		return err
 	}

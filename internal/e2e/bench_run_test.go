@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,7 +28,8 @@ type benchRun struct {
 func benchJSON(t *testing.T, args ...string) benchRun {
 	t.Helper()
 	got := brokertest.Run(t, append([]string{"bench", "--json"}, args...)...)
-	if got.Code != 0 || got.Stderr != "" {
+	named := strings.HasPrefix(got.Stderr, "Changed the broker at ") && strings.Count(got.Stderr, "\n") == 1
+	if got.Code != 0 || named != slices.Contains(args, "--url") || !named && got.Stderr != "" {
 		t.Fatalf("millrace bench %s: code %d: %s", strings.Join(args, " "), got.Code, got.Stderr)
 	}
 	var run benchRun

@@ -52,13 +52,17 @@ func RunBinary(t *testing.T, path string, args ...string) Result {
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// WantRefusal checks that the command failed with the given exit code and printed the reason as one line on stderr.
+// WantRefusal checks that the command failed with the given exit code and printed the reason as one line on stderr. A command that
+// has failed midway may first name the brokers that it has changed.
 func (o Result) WantRefusal(t *testing.T, code int, words ...string) {
 	t.Helper()
 	if o.Code != code {
 		t.Errorf("exit code %d, want %d", o.Code, code)
 	}
 	line, rest, _ := strings.Cut(o.Stderr, "\n")
+	for strings.HasPrefix(line, "Changed the broker ") {
+		line, rest, _ = strings.Cut(rest, "\n")
+	}
 	if rest != "" || !strings.HasPrefix(line, "millrace") {
 		t.Errorf("stderr is not one line of millrace's:\n%s", o.Stderr)
 	}

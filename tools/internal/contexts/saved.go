@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
@@ -32,7 +33,7 @@ func Read() (c Saved, err error) {
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		return c, fmt.Errorf("contexts: %s: %w", file, err)
 	}
 	if c.URLs == nil {
