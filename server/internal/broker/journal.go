@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -213,6 +214,7 @@ func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
 	vh.LockQueues()
+	vh.Queues.Agenda.DiskIsLow = w.broker.alarms.Active()&alarm.Disk != 0
 	w.starts = vh.Queues.Agenda.TakeStarts(w.starts[:0], state.StartsAtOnce)
 	for _, t := range w.starts {
 		w.names.Name(&w.batch, vh.ID, t, now)

@@ -154,9 +154,11 @@ func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 		t.Errorf("flush: %v", err)
 	}
 	want(t, "confirmed", c.sink.confirmed(1), 3)
-	consumer.ch.Settle(0, 1, false, queue.Acked)
+	consumer.ch.Settle(0, 1, false, queue.Returned) // the horizon can no longer rise, and may not cover the others
 	_ = consumer.Flush()
-	want(t, "delivery", consumer.received(1), "b")
+	want(t, "delivery", consumer.received(1), "a+")
+	consumer.ch.Settle(0, 2, false, queue.Acked)
+	_ = consumer.Flush()
 	for _, open := range slices.Clone(f.clients) {
 		open.close()
 	}
@@ -167,7 +169,7 @@ func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 	broken.Store(false)
 	f.start()
 	// What was acknowledged comes back, for the log does not know it.
-	if left := f.client().drain(q); left != "a+ b+ c" && left != "a+ b+ c+" {
+	if left := f.client().drain(q); left != "a+ b c" && left != "a+ b+ c" && left != "a+ b+ c+" {
 		t.Errorf("after the restart: %s", left)
 	}
 }

@@ -144,13 +144,23 @@ func (h *Horizon) Next() (segment.LSN, bool) {
 		h.store(max(h.ahead(max(lead, h.room(), 1)), h.at+1))
 	case h.at < h.ahead((lead+1)/2):
 		h.store(h.ahead(lead))
-	case mayFall && h.at > h.ahead(2*lead):
+	case mayFall && (h.at > h.ahead(2*lead) || lead == 0 && h.at != openHorizon && h.isLoose()):
 		h.fall(h.ahead(lead), lead == 0)
 	default:
 		return 0, false
 	}
 	h.needed = 0
 	return h.stored, true
+}
+
+// isLoose reports whether the horizon is beyond the last delivery of the queue, or covers an undelivered message of a lower priority.
+func (h *Horizon) isLoose() bool {
+	for l := range h.q.lanes.each {
+		if min(l.horizon, l.Last()) > l.reached {
+			return true
+		}
+	}
+	return h.at > h.q.lanes.reached()
 }
 
 // fall lowers the horizon. With exactly, each lane's goes to its own last delivery.
@@ -208,7 +218,7 @@ func (h *Horizon) Raise(to segment.LSN) {
 // requestFall asks the journal writer to lower the horizon to the last delivered message.
 func (h *Horizon) requestFall() {
 	h.sent, h.pace = 0, 0
-	if h.q.Durable && h.at > h.q.lanes.reached() {
+	if h.q.Durable && h.isLoose() {
 		h.mayFall = true
 		h.request()
 	}

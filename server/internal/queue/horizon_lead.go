@@ -27,7 +27,7 @@ func (h *Horizon) watch(now int64) {
 	case h.reviewAt != 0 || !q.Durable:
 		return
 	case h.at != openHorizon:
-		if h.sent == 0 && h.at <= q.lanes.reached() {
+		if h.sent == 0 && !h.isLoose() {
 			return
 		}
 	case h.awaitsFirst():
@@ -63,25 +63,18 @@ func (h *Horizon) lead() int {
 // room returns how many messages the consumers could be sent now.
 func (h *Horizon) room() (room int) {
 	for c := range h.q.consumers.each {
-		room += c.room()
+		n := c.places()
+		if s := c.Session; s.limit > 0 && c.shares() {
+			n = min(n, max(s.limit-s.sharedUnacked, 0))
+		}
+		if n == manyPlaces {
+			n = unlimitedRoom
+		}
+		if c.Active() {
+			room += n
+		}
 	}
 	return min(room, maxLead)
-}
-
-func (c *Consumer) room() int {
-	if !c.Active() || !c.canTake() {
-		return 0
-	}
-	room := unlimitedRoom
-	if s := c.Session; c.Limit > 0 {
-		room = c.Limit - c.unsettled
-	} else if s.limit > 0 && c.shares() {
-		room = s.limit - s.sharedUnacked
-	}
-	if c.credit != nil {
-		room = int(min(int64(room), c.credit.Messages))
-	}
-	return room
 }
 
 // ahead returns the horizon that covers the deliveries so far, the message that waits, and up to lead messages in all. It is open if the
@@ -91,6 +84,8 @@ func (h *Horizon) ahead(lead int) segment.LSN {
 	to := max(lanes.reached(), h.needed)
 	switch {
 	case h.awaitsFirst():
+		return openHorizon
+	case h.q.agenda.DiskIsLow && !h.stopped && (lead > 0 || h.q.consumers.len() > 0): // freeing space must not depend on further records
 		return openHorizon
 	case lead == 0:
 		return to

@@ -215,6 +215,17 @@ func TestSteadyConsumerDoesNotWaitForTheHorizon(t *testing.T) {
 	}
 }
 
+func TestHorizonStaysOpenWhileTheDiskIsLow(t *testing.T) {
+	f := newFixture(t)
+	q := f.queue(queue.Declaration{Durable: true})
+	f.agenda.DiskIsLow = true
+	f.push(q, 300)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet()), Limit: 1})
+	f.settleDown()
+	f.endIntervals(3)
+	want(t, "journal", f.takeWritten(q), "horizon open")
+}
+
 func TestMessageDoesNotExpireWhileItWaitsForTheHorizon(t *testing.T) { // TTL-04
 	f := newFixture(t)
 	q, out := f.queue(queue.Declaration{Durable: true}), newOutlet()

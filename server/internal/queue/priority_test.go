@@ -188,6 +188,7 @@ func TestEachPriorityWaitsForTheHorizon(t *testing.T) { // ACK-07
 func TestPrioritiesReturnFromTheIndex(t *testing.T) { // DUR-01, ACK-07
 	f, out := newFixture(t), newOutlet()
 	q := f.prioritized(nil)
+	delete(f.open, q)
 	f.pushPriorities(q, 0, 3, 0, 9)
 	s := queue.NewSession(1, out)
 	f.get(q, s, false) // 4

@@ -16,6 +16,9 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
+// nextStartNote follows every restore.
+const nextStartNote = "TTLs have run on, so overdue messages expire at the start; bridges stay paused until you resume them"
+
 // RestoreCommand is 'millrace restore'.
 func RestoreCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
@@ -68,7 +71,7 @@ folder has data, or if there is no backup in SRC yet. It fails if the backup is 
 				m.Time.Format(render.TimeFormat), m.bytes())
 			err = errors.Join(err, m.showGroups(out))
 		}
-		if err != nil || options.ifNeeded { // then the log was verified before it was installed
+		if display.Warn(c, nextStartNote); err != nil || options.ifNeeded { // then the log was verified before it was installed
 			return err
 		}
 		faults, err := verifyLogs(c, *data, m.Groups) // the log had these at the time of the backup

@@ -213,7 +213,7 @@ func earlyEnds(groups []restoring.Group) string {
 
 // afterRestore says what a start will do, and reports the faults that the log already had when its base backup was made.
 func (o *restoreOptions) afterRestore(data string, result restoring.Result) error {
-	display.Warn(o.command, "TTLs have run on, so overdue messages expire at the start; bridges stay paused until you resume them")
+	display.Warn(o.command, nextStartNote)
 	if o.since != "" {
 		display.Warn(o.command, "use the log tools before you start a broker on %s: it gives up the older history", data)
 	}
