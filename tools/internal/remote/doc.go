@@ -2,6 +2,7 @@
 // decides which broker that is.
 //
 // [Broker.Do] and [Broker.Stream] send any request. The package also has both ends of a log command that runs at a broker.
+//
 // The leader of a raft group runs the same command on its own folder, in a child process that [Answer] has prepared. So filters run
 // beside the data, and one implementation prints local and remote results. The output travels as frames (package api), and is complete
 // only if the last frame says so. The broker decides which flags a caller may set, and which queues the command may read.

@@ -50,7 +50,6 @@ func (d *destination) find(c *cobra.Command, trust client.TLS) error {
 	if err != nil {
 		return err
 	}
-	chosen.Warn(c.ErrOrStderr())
 	err = d.at(c.Context(), chosen, trust)
 	if absent, ok := errors.AsType[*choice.Absent](d.absent); ok && chosen.Origin == "" {
 		if _, missing := os.Lstat(chosen.Address); missing != nil || absent.Denied {
