@@ -11,7 +11,7 @@ import (
 
 func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartCluster(t)
+	cluster := brokertest.StartCluster(t, "--backup-to", t.TempDir())
 	leader := cluster.Leader(t)
 	others := cluster.Others(leader)
 	stale, follower := others[0], others[1]
@@ -40,10 +40,14 @@ func TestStaleNodeMakesNoBackupThatLooksCurrent(t *testing.T) {
 	brokertest.Run(t, "backup", good, "--force", "--data", stale.Dir).WantRefusal(t, 1, "was kept")
 
 	t.Log("a leader without a majority")
+	untilPrinted(t, leader, "status", 0, "up to date")
 	follower.Kill()
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the lease to end", func() bool {
 		return strings.Contains(brokertest.Run(t, "backup", "-", "--url", leader.API).Stderr, warning)
 	})
+	if got := brokertest.Run(t, "status", "--url", leader.API); strings.Contains(got.Stdout, "up to date") {
+		t.Errorf("status: %+v", got)
+	}
 
 	t.Log("a running node without a leader")
 	leader.Kill()

@@ -92,6 +92,17 @@ func TestBackupIsNotUpToDateWhileAGroupIsMissing(t *testing.T) {
 	}
 }
 
+func TestLeaderWithoutTheBackupOfItsFollowersIsUrgent(t *testing.T) {
+	f := newFixture(t)
+	members := []api.MemberStatus{{Name: "a"}, {Name: "b", Differs: []string{"backup-to"}}}
+	if found := f.api.Monitor.MissingBackupFindings(members); len(found) != 1 || !found[0].Urgent {
+		t.Errorf("got %+v", found)
+	}
+	if f.setBackup(api.BackupStatus{}); len(f.api.Monitor.MissingBackupFindings(members)) > 0 {
+		t.Error("a leader with a backup is reported")
+	}
+}
+
 func TestBridgesAreResumedInEveryGroup(t *testing.T) {
 	g, _ := newGroups(t)
 	var calls atomic.Int32

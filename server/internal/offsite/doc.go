@@ -17,7 +17,7 @@
 //	LINE/GROUP/gaps/FIRST       empty: the records before FIRST may be missing
 //	LINE/GROUP/files/LAST-HASH  a part of a file, first uploaded for the base that ends with record LAST
 //	LINE/GROUP/bases/LAST       a [Base] as JSON, written after its parts
-//	LINE/0/alive/SECONDS        a [Mark] as JSON, written at this Unix time; older versions left it empty
+//	LINE/GROUP/alive/SECONDS    a [Mark] as JSON, written at this Unix time; older versions left it empty
 //
 // HASH is the part's HMAC-SHA256 under a secret derived from the key. So names reveal no content, and a base needs only one key.
 //

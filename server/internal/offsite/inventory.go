@@ -28,16 +28,16 @@ type Inventory struct {
 // Objects returns the number of objects.
 func (v Inventory) Objects() int { return len(v.sizes) }
 
-// contents is a listing of a group without its chunks.
+// contents is a listing of a group without its marks and chunks.
 type contents struct {
 	sizes     map[string]int64
 	base, gap segment.LSN // the newest of each
 }
 
-// listContents takes one request for 1,000 objects, because the folder of chunks sorts last.
+// listContents takes one request for 1,000 objects, because the marks sort first and the chunks last.
 func (g *Group) listContents(ctx context.Context) (contents, error) {
 	c := contents{sizes: map[string]int64{}}
-	for object, err := range g.catalog.bucket.List(ctx, g.prefix, "") {
+	for object, err := range g.catalog.bucket.List(ctx, g.prefix, g.prefix+baseFolder) {
 		if err != nil {
 			return c, err
 		}

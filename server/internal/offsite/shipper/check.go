@@ -17,9 +17,6 @@ import (
 const (
 	// checkInterval is the time between two checks. One takes three requests.
 	checkInterval = 10 * time.Second
-	// pageObjects is the size of one reply to a listing. A backup of n pages is listed whole only in every nth interval; the checks in
-	// between cover the line and the newest chunks. So the requests do not grow with the backup.
-	pageObjects = 1000
 	// checkTimeout is how long a check may take before the backup counts as failing.
 	checkTimeout = time.Minute
 	// askTimeout is how long Check waits, and askPause the least time between two checks.
@@ -157,7 +154,8 @@ func (c *checker) check(ctx context.Context) error {
 	}
 	defer c.steady.release()
 	at := c.progress.get()
-	pages := (at.base.Objects() + len(at.chain)) / pageObjects
+	pages := (at.base.Objects() + len(at.chain)) / c.target.pageObjects
+	// A backup of n pages is listed whole only in every nth interval, so the requests do not grow with it.
 	whole := pages == 0 || time.Since(c.listed) >= time.Duration(pages+1)*checkInterval
 	chain := at.chain
 	if !whole {

@@ -186,6 +186,33 @@ func TestMarkSparesTheNextTermFromReadingChunks(t *testing.T) {
 	})
 }
 
+func TestLargeBackupIsListedWholeLessOften(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, n *node) {
+		n.page = 2
+		n.start()
+		n.writeChunks(10)
+		before := n.bucket.lists.Load()
+		if pass(time.Minute); n.bucket.lists.Load()-before > 7 {
+			t.Errorf("%d listings in a minute", n.bucket.lists.Load()-before)
+		}
+		must(t, os.Remove(n.objects("0/log/*")[3]))
+		pass(3 * time.Minute)
+		n.wantRepaired()
+
+		t.Log("each check finds a rollback, even after a later chunk")
+		revert := n.snapshot()
+		n.writeChunks(1)
+		n.bucket.stallsBases.Store(true)
+		revert()
+		if n.writeChunks(1); n.upToDate() && n.Status().Lost.Before(time.Now().Add(-10*time.Second)) {
+			t.Errorf("the status is %+v", n.Status())
+		}
+		n.bucket.stallsBases.Store(false)
+		pass(time.Minute)
+		n.wantRepaired()
+	})
+}
+
 func TestSwapForAnotherBrokersTargetRaisesAnAlarm(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, other *node) {
 		other.start()

@@ -91,6 +91,7 @@ type node struct {
 	bucket *faulty
 	keys   offsite.Keys
 	keep   time.Duration
+	page   int // objects; 0 is the default
 	cfg    broker.Config
 	broker *broker.Broker
 	used   atomic.Uint64 // of a disk of diskBytes
@@ -127,7 +128,7 @@ func (n *node) start() {
 	n.t.Helper()
 	n.stop()
 	pass(time.Second)
-	n.Shipper = shipper.NewTarget(n.bucket, n.keys, n.keep).NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
+	n.Shipper = shipper.NewTarget(n.bucket, n.keys, n.keep).WithPages(n.page).NewShipper(shipper.Config{Data: n.cfg.Data, Logger: slog.New(slog.NewTextHandler(n, nil))})
 	n.cfg.Uploader = n.Shipper
 	var err error
 	n.broker, err = broker.Open(n.cfg)

@@ -22,9 +22,10 @@ const chunksAtOnce = 2
 
 // Target is a node's backup location. The node's shippers share it, so their memory does not grow with the number of groups.
 type Target struct {
-	bucket  bucket.Bucket
-	catalog *offsite.Catalog
-	keep    time.Duration
+	bucket      bucket.Bucket
+	catalog     *offsite.Catalog
+	keep        time.Duration
+	pageObjects int // in one reply to a listing
 
 	checked               atomic.Bool // the bucket has passed bucket.Check
 	chunkSlots, baseSlots semaphore   // while in use, a chunk takes up to 14 MiB and a base 8 MiB
@@ -34,7 +35,8 @@ type Target struct {
 // NewTarget returns a target that keeps what a restore to any time within keep needs. It does no I/O.
 func NewTarget(b bucket.Bucket, keys offsite.Keys, keep time.Duration) *Target {
 	return &Target{
-		bucket: b, catalog: offsite.New(b, keys), keep: keep, chunkSlots: make(semaphore, chunksAtOnce), baseSlots: make(semaphore, 1),
+		bucket: b, catalog: offsite.New(b, keys), keep: keep, pageObjects: 1000,
+		chunkSlots: make(semaphore, chunksAtOnce), baseSlots: make(semaphore, 1),
 		chunks: builders{free: make(chan weak.Pointer[offsite.ChunkBuilder], chunksAtOnce)},
 	}
 }
