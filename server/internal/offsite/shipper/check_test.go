@@ -1,11 +1,14 @@
 package shipper_test
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 )
 
@@ -83,8 +86,14 @@ var mishaps = map[string]mishap{
 	"part truncated":        ofObject("0/files/*", 1, truncate),
 }
 
+func mishapNames() []string {
+	all := slices.Sorted(maps.Keys(mishaps))
+	return testsize.Pick([]string{"emptied", "rolled back", "inner chunk deleted", "part truncated"}, all, all)
+}
+
 func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
-	for name, prepare := range mishaps {
+	for _, name := range mishapNames() {
+		prepare := mishaps[name]
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, n *node) {
 				n.start()
@@ -118,7 +127,8 @@ func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
 }
 
 func TestStatusIsNeverUpToDateAfterALoss(t *testing.T) {
-	for name, prepare := range mishaps {
+	for _, name := range mishapNames() {
+		prepare := mishaps[name]
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, n *node) {
 				n.start()
