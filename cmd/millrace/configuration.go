@@ -42,7 +42,7 @@ type configuration struct {
 	serveFlags *serveFlags
 	flags      *pflag.FlagSet            // with the effective values
 	places     map[string]settings.Place // where each was given
-	notes      []string                  // warnings about ignored settings
+	notes      []string                  // warnings about settings that are ignored, or surely not meant
 }
 
 // configure reads the files, the environment and the command line; each overrides the ones before it. All errors are reported together.
@@ -71,7 +71,7 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
 	c.MQTT.Optional = c.MQTT.Optional || c.places["mqtt"] == image.Default
-	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ))
+	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ), c.doubts())
 	return c, errors.Join(fileErr, secretErr, temporaryErr, wrong, blame(given, faults))
 }
 

@@ -48,3 +48,9 @@ func SegmentSizeFor(args ...string) (int64, error) {
 	cfg, _ := f.config() // a cluster's other flags are missing
 	return cfg.SegmentSize, nil
 }
+
+// HasPlausibleValues reports whether a setting has a row in the table of plausible values.
+func HasPlausibleValues(setting string) bool {
+	_, ok := plausibleValues[setting]
+	return ok
+}

@@ -121,7 +121,7 @@ func (r *reloader) adoptPeers(s *server.Server, list string) bool {
 	return err == nil
 }
 
-// logNotes logs the ignored parts of the configuration file.
+// logNotes logs the warnings about the configuration.
 func (c configuration) logNotes(logger *slog.Logger) {
 	for _, note := range c.notes {
 		logger.Warn("configuration: " + note)

@@ -46,6 +46,7 @@ func serveCommand() *cobra.Command {
   millrace serve --config /etc/rabbitmq/rabbitmq.conf --print-config`,
 		GroupID: command.GroupBroker,
 	}
+	command.ChecksItsFlags(c)
 	from.declare(c)
 	given.declare(c.Flags())
 	given.complete(c)

@@ -70,6 +70,16 @@ func Duration(d time.Duration) string {
 	return text + d.String()
 }
 
+// Words writes a duration with its unit spelled out, if it is a whole number of one: 3 minutes, 90 seconds.
+func Words(d time.Duration) string {
+	for _, name := range [...]string{"day", "hour", "minute", "second"} {
+		if unit := durationUnits[name]; d != 0 && d%unit == 0 {
+			return Count(int64(d/unit), name)
+		}
+	}
+	return Duration(d)
+}
+
 // RoundDuration writes a measured duration in at most two units.
 func RoundDuration(d time.Duration) string {
 	step := time.Hour
@@ -85,3 +95,10 @@ func RoundDuration(d time.Duration) string {
 	}
 	return Duration(d.Round(step))
 }
+
+// capitalM matches a number with the unit M, unless hours precede it or seconds follow it, as in 1H30M and 1M30S.
+var capitalM = regexp.MustCompile(`^[^Hh]*\d *M *(?i:[\d.]+ *[dw][a-z]*)? *(?i:ago)? *$`)
+
+// MayMeanMonths reports whether a duration is written with the unit M. That means minutes here, but months in systemd, in ISO 8601 and in
+// the arguments of streams.
+func MayMeanMonths(text string) bool { return capitalM.MatchString(text) }

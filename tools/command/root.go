@@ -125,6 +125,7 @@ func applyDefaults(c *cobra.Command) {
 	if c.Flags().Lookup("help") == nil {
 		c.Flags().BoolP("help", "h", false, "show this help")
 	}
+	warnOfMisreadings(c)
 	if !c.Runnable() && c.HasSubCommands() {
 		c.Args, c.RunE = cobra.ArbitraryArgs, needsChild
 		c.Annotations = map[string]string{isGroup: "yes"}

@@ -2,10 +2,14 @@ package operate
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
@@ -52,7 +56,7 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: about, Args: command.Args(names...), ValidArgsFunction: completeLimit}
 	vhost := c.Flags().StringP("vhost", "p", "", "the virtual `host` that the limit applies to")
 	user := c.Flags().String("user", "", "the `user` that the limit applies to")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (*vhost == "") == (*user == "") {
 			return command.Usagef("specify either --vhost or --user")
 		}
@@ -63,8 +67,17 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 		if len(args) == 1 {
 			return a.do(ctx, http.MethodDelete, at, nil, nil)
 		}
+		warnOfMissingUnit(c, args[0], args[1])
 		return a.do(ctx, http.MethodPut, at, object{"value": parseValue(args[1])}, nil)
 	})
+}
+
+// warnOfMissingUnit says how a limit on bytes is read if it has no unit, and leaves room for hardly anything.
+func warnOfMissingUnit(c *cobra.Command, limit, value string) {
+	const fewBytes = 1024
+	if n, _ := strconv.Atoi(value); n > 0 && n <= fewBytes && (strings.HasSuffix(limit, "-bytes") || strings.HasSuffix(limit, "-memory")) {
+		fmt.Fprintf(c.ErrOrStderr(), "%s: %s is read as %s, which is unusually little; add a unit such as MB\n", c.CommandPath(), limit, units.Count(n, "byte"))
+	}
 }
 
 func completeLimit(_ *cobra.Command, args []string, _ string) (all []string, _ cobra.ShellCompDirective) {

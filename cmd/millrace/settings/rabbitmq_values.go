@@ -3,6 +3,7 @@ package settings
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"regexp"
@@ -187,11 +188,17 @@ func memoryLimit(_ line, f file) (string, error) {
 	if err != nil || !(share > 0) {
 		return "", errNotAllowed(relative, "a fraction such as 0.6")
 	}
-	if total, overridden := f.totalMemory(); overridden {
-		return inBytes(int64(min(share, 1) * float64(total))), nil
+	if share > 1 {
+		share, err = 1, warning(fmt.Sprintf("sets the limit to all memory, because %s is read as a fraction; write 0.6 for 60%%", relative))
 	}
-	return strconv.FormatFloat(min(share, 1), 'f', -1, 64), nil
+	if total, overridden := f.totalMemory(); overridden {
+		return inBytes(int64(share * float64(total))), err
+	}
+	return strconv.FormatFloat(share, 'f', -1, 64), err
 }
+
+// manyMemories is the multiple of the memory from which on a disk limit was more likely meant as a percentage.
+const manyMemories = 10
 
 // diskLimit prefers the absolute limit to the multiple of the memory, as RabbitMQ 4.2 does.
 func diskLimit(l line, f file) (string, error) {
@@ -202,6 +209,9 @@ func diskLimit(l line, f file) (string, error) {
 	if err != nil || !(times >= 0) {
 		return "", errNotAllowed(l.value, "a multiple of the memory, such as 1.5")
 	}
+	if times >= manyMemories {
+		err = warning(fmt.Sprintf("is read as %s times the memory, not as a share of the disk; publishers are blocked unless that much is free", l.value))
+	}
 	total, _ := f.totalMemory()
-	return inBytes(int64(min(times*float64(total>>20), largestSize>>20)) << 20), nil
+	return inBytes(int64(min(times*float64(total>>20), largestSize>>20)) << 20), err
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/millrace-mq/millrace/tools/command"
 )
 
 // Setting is a value for a flag, and where it was given.
@@ -45,7 +47,11 @@ func (p Place) String() string {
 // FromCommandLine returns the flags that were set on the command line.
 func FromCommandLine(parsed *pflag.FlagSet) (given []Setting) {
 	parsed.Visit(func(f *pflag.Flag) {
-		given = append(given, Setting{f.Name, text(f), Place{Flag: f.Name}})
+		value := command.Typed(f)
+		if _, isList := f.Value.(pflag.SliceValue); isList {
+			value = text(f)
+		}
+		given = append(given, Setting{f.Name, value, Place{Flag: f.Name}})
 	})
 	return given
 }

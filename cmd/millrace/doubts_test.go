@@ -1,0 +1,80 @@
+package main_test
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/tools/command"
+)
+
+func TestSettingThatIsSurelyNotMeantDrawsAWarning(t *testing.T) {
+	for line, want := range map[string]string{
+		"backup-keep = 3M":                       ":1: backup-keep 3M is read as 3 minutes",
+		"backup-keep = 6m":                       "backup-keep is read as 6 minutes",
+		"retain-time = 1M":                       "retain-time 1M is read as 1 minute",
+		"retain-time = 1M15d":                    "is read as 21601 minutes",
+		"retain-bytes = 100":                     "retain-bytes is read as 100 bytes",
+		"memory-limit = 60":                      "memory-limit is read as 60 bytes",
+		"memory-limit = 0.006":                   "is read as 0.6% of the memory",
+		"max-queues = 0100":                      "max-queues 0100 is read as 64",
+		"max-exchanges = 5":                      "max-exchanges is read as 5",
+		"max-message-size = 0":                   "is read as the default, 16MiB",
+		"mqtt-session-expiry = 0":                "is read as the default, 1d",
+		"sync-gather = 5m":                       "sync-gather is read as 5 minutes",
+		"consumer_timeout = 1800":                "consumer_timeout is read as 1.8s",
+		"heartbeat = 60000":                      "heartbeat is read as 1000 minutes",
+		"disk_free_limit.absolute = 2":           "disk_free_limit.absolute is read as 2 bytes",
+		"disk_free_limit.relative = 20":          "is read as 20 times the memory",
+		"vm_memory_high_watermark.relative = 60": "60 is read as a fraction",
+
+		"backup-keep = 90d": "", "retain-time = 10m": "", "retain-time = 1H30M": "", "retain-time = 5MIN": "", "retain-bytes = 0": "",
+		"memory-limit = 512M": "", "memory-limit = 0": "", "memory-limit = 0.4": "", "max-queues = 0": "", "max-queues = 07": "",
+		"mqtt-session-expiry = -1s": "", "consumer_timeout = 1800000": "", "disk_free_limit.relative = 1.5": "",
+		"memory-limit = 60\nvm_memory_high_watermark.absolute = 1GB": "replaces line 1",
+	} {
+		_, notes, err := main.Configure(writeConfig(t, line+"\n"))
+		if err != nil || want == "" && len(notes) > 0 || want != "" && (len(notes) != 1 || !strings.Contains(notes[0], want)) {
+			t.Errorf("%s: got %q and %v, want %q", line, notes, err, want)
+		}
+	}
+}
+
+func TestMisreadValueIsReportedOnceWhereverItIsGiven(t *testing.T) {
+	t.Setenv("MILLRACE_BACKUP_KEEP", "3M")
+	missing := t.TempDir() + "/missing"
+	for line, want := range map[string]string{
+		"serve --print-config":                         "MILLRACE_BACKUP_KEEP: backup-keep 3M is read as 3 minutes",
+		"serve --print-config --backup-keep 2M":        "--backup-keep 2M is read as 2 minutes",
+		"serve --print-config --retain-time 1M":        "--retain-time 1M is read as 1 minute",
+		"queue seek q --to 1M --data " + missing:       "--to 1M is read as 1 minute",
+		"log export -o - --since 6M --data " + missing: "--since 6M is read as 6 minutes",
+		"log cat --limit 010 --data " + missing:        "--limit 010 is read as 8",
+	} {
+		var out, errors bytes.Buffer
+		command.Run(t.Context(), main.RootCommand(), command.Streams{Out: &out, Err: &errors}, strings.Fields(line))
+		if strings.Count(errors.String(), want) != 1 {
+			t.Errorf("%s: got %q, want %q once", line, &errors, want)
+		}
+	}
+}
+
+func TestEveryNumericSettingHasPlausibleValuesThatIncludeItsDefault(t *testing.T) {
+	main.NewSettings().VisitAll(func(f *pflag.Flag) {
+		if slices.Contains([]string{"bool", "string", "stringSlice", "stringArray"}, f.Value.Type()) {
+			return
+		}
+		if !main.HasPlausibleValues(f.Name) {
+			t.Errorf("--%s (%s) has no row in doubts.go", f.Name, f.Value.Type())
+		}
+		t.Setenv("MILLRACE_"+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")), f.DefValue)
+	})
+	if _, notes, err := main.Configure(os.DevNull); len(notes) > 0 || err != nil {
+		t.Errorf("the defaults draw %q and %v", notes, err)
+	}
+}
