@@ -71,4 +71,6 @@ type Rescue struct {
 	Left      int            `json:"left"` // still unroutable
 	Forbidden int            `json:"forbidden"`
 	Withheld  int            `json:"withheld"` // another user has redeclared their queue or exchange
+	// BeforeSubscription counts the messages that MQTT clients do not get, because they subscribed later.
+	BeforeSubscription int `json:"before_subscription"`
 }

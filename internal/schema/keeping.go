@@ -1,9 +1,6 @@
 package schema
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Keeping says in which parts of a log durable classic queues keep transient messages. A cluster begins such a part, and a single node that
 // takes the folder over ends it. Transient messages outside these parts have no logged acks, so they must never outlast a start.
@@ -49,6 +46,4 @@ func (k Keeping) countBefore(record uint64) int {
 
 // MayKeepTransient reports whether [Keeping] applies to the durable classic queue with this name. An MQTT subscriber gets a transient
 // message with QoS 0, which a failover must not repeat.
-func MayKeepTransient(queue string) bool {
-	return !strings.HasPrefix(queue, MQTTQueuePrefix) && !strings.HasPrefix(queue, MQTTSharedPrefix)
-}
+func MayKeepTransient(queue string) bool { return !IsMQTTQueue(queue) }

@@ -1,5 +1,7 @@
 package schema
 
+import "strings"
+
 // KeyPrefix is a class of client state keys. A key is byte 0, the prefix and a name that its owner chooses. The exception is the key
 // of a retained message, which is its bare topic; a topic cannot contain byte 0.
 type KeyPrefix byte
@@ -50,3 +52,8 @@ const MQTTQueuePrefix = "mqtt-subscription-"
 
 // MQTTSharedPrefix begins the name of the queue of a shared MQTT subscription.
 const MQTTSharedPrefix = "mqtt-shared-"
+
+// IsMQTTQueue reports whether a name is that of the queue of an MQTT session or of a shared subscription.
+func IsMQTTQueue(name string) bool {
+	return strings.HasPrefix(name, MQTTQueuePrefix) || strings.HasPrefix(name, MQTTSharedPrefix)
+}

@@ -132,7 +132,8 @@ func rescueCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "rescue", Short: "route unroutable messages again after you have added a binding",
 		Long: "Route unroutable messages again with the current bindings. Each message is routed once, in publishing order.\n" +
-			"'millrace log cat --unroutable' lists them. Without --yes, this is a dry run.",
+			"MQTT clients get messages from before their subscriptions only with --exchange or --key.\n" +
+			"'millrace log cat --unroutable' lists the messages. Without --yes, this is a dry run.",
 		Example: "\n  millrace rescue\n  millrace rescue --exchange shop --key order.created --yes",
 	}
 	c.Flags().String("exchange", "", "only messages published to the exchange with this `name`")
@@ -161,6 +162,7 @@ func describeRescue(r api.Rescue) (lines []string) {
 	return appendCounts(lines, []tally{
 		{r.Forbidden, "skipped because you have no read permission for their exchange or topic"},
 		{r.Withheld, "skipped because another user has redeclared their deleted queue or exchange (--force delivers them)"},
+		{r.BeforeSubscription, "not for MQTT clients that subscribed later (--exchange or --key includes those)"},
 	})
 }
 

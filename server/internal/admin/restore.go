@@ -66,6 +66,7 @@ func rescue(r *request) (any, error) {
 	var asked topology.RescueRequest
 	matcher := func(field string) func([]byte, bool) bool {
 		given, wanted := b.has(field), b.text(field)
+		asked.Named = asked.Named || given
 		asked.Filters += fmt.Sprintf("%t %.256q ", given, wanted)
 		asTopic := strings.ReplaceAll(wanted, "/", ".")
 		return func(name []byte, mayBeTopic bool) bool {
@@ -90,7 +91,7 @@ func rescue(r *request) (any, error) {
 	}
 	rescued()
 	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
-	answer.DryRun, answer.NoDryRun = asked.DryRun, found.NoDryRun
+	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = asked.DryRun, found.NoDryRun, found.BeforeSubscription
 	for q, f := range found.Forecasts {
 		answer.Queues[q.Name] = f.Staying
 		answer.Expired += f.Expired

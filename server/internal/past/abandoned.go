@@ -82,7 +82,7 @@ func (s *rescuer) resume(p *published, delays []*deletedDelay, l *ledger) (found
 			withheld = true
 			continue
 		}
-		reached, err := s.receivers(p, d.exchange)
+		reached, err := s.receivers(p, d.exchange, l)
 		if err != nil {
 			return nil, err
 		}

@@ -30,6 +30,7 @@ type ledger struct {
 	continues    map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
 	ackedLate    map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
 	delays       map[segment.QueueID]*deletedDelay     // nil except in a rescue
+	subscribed   *subscriptions                        // nil except in a rescue that names neither exchange nor key
 	forwarded    map[string]*roaring64.Bitmap          // by exchange; empty except in a rescue
 	undos        []*loggedUndo                         // nil unless restoresAfter is set
 	dues         restoredDues                          // nil except in an undo or a seek
@@ -54,6 +55,10 @@ func (h History) newLedger() *ledger {
 // read adds a range of records, which follows those read before.
 func (l *ledger) read(from, to segment.LSN) error {
 	l.from = cmp.Or(l.from, from)
+	texts := []string{schema.RestoreQueue, schema.DeleteQueue, schema.PurgeQueue, schema.DeclareExchange, router.ToExchange.String()}
+	if l.subscribed != nil {
+		texts = append(texts, schema.MQTTQueuePrefix, schema.MQTTSharedPrefix)
+	}
 	var batch state.Restore // the last one, with its record in At
 	return l.history.walk(from, to, func(r segment.Record, _ []segment.QueueID) error {
 		switch r.Kind() {
@@ -86,7 +91,7 @@ func (l *ledger) read(from, to segment.LSN) error {
 					batch = *c.Restore
 					batch.At = r.LSN()
 				}
-			}, schema.RestoreQueue, schema.DeleteQueue, schema.PurgeQueue, schema.DeclareExchange, router.ToExchange.String())
+			}, texts...)
 			return cmp.Or(err, l.history.Meter.add(size))
 		case segment.KindRestore:
 			return l.restore(r, &batch)
@@ -119,6 +124,7 @@ func (l *ledger) link(copied, original segment.LSN) error {
 
 // note records a change, and returns about how many bytes that took.
 func (l *ledger) note(c *state.Change, at segment.LSN) (bytes int) {
+	l.subscribed.note(c, at)
 	switch c.Op {
 	case schema.DeclareExchange:
 		name := c.Exchange.Name

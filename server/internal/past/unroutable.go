@@ -18,6 +18,7 @@ import (
 // Rescue says which unroutable messages to find.
 type Rescue struct {
 	Wanted  func(exchange, key []byte) bool
+	Named   bool          // the user has named an exchange or a key, so MQTT clients get messages from before their subscriptions too
 	Permits *access.Cache // of the user, who must be allowed to read the messages
 	// Inherits reports whether a queue may have a message that was sent to its name before it was declared.
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
@@ -33,6 +34,8 @@ type Unroutable struct {
 	Left    int                              // still reach no queue
 	// Of those left, the user may not read Forbidden, and Withheld were meant for a deleted queue or exchange whose name another user has taken.
 	Forbidden, Withheld int
+	// BeforeSubscription counts the messages that MQTT clients do not get, because they subscribed later. Other queues may get them.
+	BeforeSubscription int
 	// Forecasts is for the caller to fill in, for each queue of ByQueue.
 	Forecasts map[*queue.Queue]*Forecast
 	// NoDryRun is for the caller to set if it rescues the messages without a dry run to keep to.
@@ -46,6 +49,9 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	from := h.complete()
 	ledger, last := h.newLedger(), h.Log.Barrier()
 	ledger.delays = make(map[segment.QueueID]*deletedDelay)
+	if !r.Named {
+		ledger.subscribed = newSubscriptions(h.Host)
+	}
 	if err := ledger.read(from, last); err != nil {
 		return nil, err
 	}
@@ -113,7 +119,7 @@ func (s *rescuer) queuesFor(p *published, l *ledger) (reached []*queue.Queue, ne
 		return nil, false, nil
 	}
 	if !l.orphaned(p) {
-		reached, err = s.receivers(p, string(p.message.RoutedFrom()))
+		reached, err = s.receivers(p, string(p.message.RoutedFrom()), l)
 	}
 	if missed == nil || err != nil {
 		return reached, true, err
@@ -135,7 +141,7 @@ func (p *published) rescuableInto(q *queue.Queue) bool {
 }
 
 // receivers returns the queues that get a message from an exchange, valid until the next call. It counts the messages that it holds back.
-func (s *rescuer) receivers(p *published, exchange string) ([]*queue.Queue, error) {
+func (s *rescuer) receivers(p *published, exchange string, l *ledger) ([]*queue.Queue, error) {
 	m := s.way.question(p)
 	m.Exchange = []byte(exchange)
 	// The default exchange cannot be bound, so it has no read permission.
@@ -145,6 +151,14 @@ func (s *rescuer) receivers(p *published, exchange string) ([]*queue.Queue, erro
 	}
 	s.host.Topology.RLock()
 	reached := slices.DeleteFunc(s.way.route(m, s.host.Topology.Router), func(q *queue.Queue) bool { return !p.rescuableInto(q) })
+	if all := len(reached); l.subscribed != nil {
+		reached = slices.DeleteFunc(reached, func(q *queue.Queue) bool {
+			return schema.IsMQTTQueue(q.Name) && (p.LSN < l.from || !l.subscribed.precede(q, m, p.LSN))
+		})
+		if len(reached) < all {
+			s.found.BeforeSubscription++
+		}
+	}
 	s.host.Topology.RUnlock()
 	if exchange != "" || len(reached) == 0 {
 		return reached, nil
