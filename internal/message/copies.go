@@ -82,6 +82,21 @@ func ForBroker(raw []byte, flags segment.Flags) []byte {
 	return visible
 }
 
+// ForReader returns a content header as a user may read it in the log who may consume the message. It lacks BCC, and what identifies an
+// MQTT publisher. The rest of the stored form stays, so that a replay or an import of it gives the same message.
+func ForReader(raw []byte, flags segment.Flags) []byte {
+	raw = Visible(raw, flags&segment.FlagBlindCopies)
+	h, err := amqp.ParseHeader(raw)
+	if err != nil || !xnative.FromMQTT(&h, flags) {
+		return raw
+	}
+	native, _ := NativeOf(&h, flags)
+	if shown, ok := amqp.AppendWithFields(nil, raw, Native{Data: withoutOrigin(native.Data)}.AppendTo(nil), headerNative); ok {
+		return shown
+	}
+	return Visible(raw, segment.FlagNative)
+}
+
 // RoutedCopies returns the keys of the CC and BCC headers by which a stored message is routed. A moved message has none, and in other protocols
 // headers of these names mean nothing.
 func (m *Message) RoutedCopies() ([][]byte, error) {

@@ -52,6 +52,15 @@ const (
 	// 64 is xnative.AMQP010.
 )
 
+// withoutOrigin returns the native part of a message from MQTT without its origin.
+func withoutOrigin(data []byte) []byte {
+	const end = 1 + 8
+	if len(data) < end || data[0]&nativeOrigin == 0 {
+		return data
+	}
+	return append([]byte{data[0] &^ nativeOrigin}, data[end:]...)
+}
+
 // RoutingKey appends the AMQP routing key of a topic.
 func RoutingKey(dst []byte, topic []byte) []byte {
 	start := len(dst)

@@ -16,13 +16,15 @@ type Message struct {
 	VHost    string        // virtual host's name
 	Exchange string        // that it was published to; empty is the default exchange
 	Key      string        // routing key
-	Queues   []string      // that it went to, by name
+	Queues   []string      // that it was routed or restored to, by name
 	Header   []byte        // payload of the content header's frame, as it was on the wire
 	Body     []byte
 	// Released names those of Queues in which the message does not wait, whatever its headers say.
 	Released []string
 	// Original is the record of which a moved or forwarded message is a copy; 0 if there is none in its log.
 	Original segment.LSN
+	// Due is when the message is due, if its headers do not say: it was rescued from a deleted delayed exchange. Otherwise it is zero.
+	Due time.Time
 }
 
 // The fields of a message, in the order in which they are written; docs/spec/archive.md.
@@ -38,6 +40,7 @@ const (
 	messageBody     protowire.Number = 9
 	messageReleased protowire.Number = 10
 	messageOriginal protowire.Number = 11
+	messageDue      protowire.Number = 12
 )
 
 // append appends the message's fields. What is zero or empty is left out.
@@ -57,12 +60,13 @@ func (m *Message) append(dst []byte) []byte {
 	for _, name := range m.Released {
 		dst = protowire.AppendString(protowire.AppendTag(dst, messageReleased, protowire.BytesType), name)
 	}
-	return appendNumber(dst, messageOriginal, uint64(m.Original))
+	dst = appendNumber(dst, messageOriginal, uint64(m.Original))
+	return appendTime(dst, messageDue, m.Due)
 }
 
 // size is about how many octets append appends, and no fewer.
 func (m *Message) size() int {
-	const fields = 64 // tags, lengths and numbers
+	const fields = 96 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
 		n += len(name) + 8
@@ -97,6 +101,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Released = append(m.Released, known.of(f.bytes()))
 		case messageOriginal:
 			m.Original = segment.LSN(f.uint())
+		case messageDue:
+			m.Due = f.time()
 		case messageHeader:
 			m.Header = f.bytes()
 		case messageBody:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -33,11 +34,12 @@ type Held struct {
 	// Horizon is the highest LSN that may have been delivered.
 	Horizon segment.LSN
 
-	left     [segment.SettleSeek + 1]uint64
-	lsns     roaring64.Bitmap
-	sizes    *sizes
-	restored segment.LSN // the newest message that was restored
-	until    segment.LSN // Hold supplies the messages up to here, so Apply does not add them: see Restore
+	left       [segment.SettleSeek + 1]uint64
+	lsns       roaring64.Bitmap
+	sizes      *sizes
+	restored   segment.LSN // the newest message that was restored
+	restoredAt segment.LSN // the record of the last restore
+	until      segment.LSN // Hold supplies the messages up to here, so Apply does not add them: see Restore
 }
 
 // NewContents returns empty contents.
@@ -124,7 +126,7 @@ func (c *Contents) applyRestore(r segment.Record) error {
 			size, _ := c.sizes.of(m.LSN)
 			c.Hold(restore.Queue, m.LSN, int(max(size, m.Size)), m.Transient)
 			h := c.held(restore.Queue)
-			h.Published, h.restored = h.Published+1, max(h.restored, m.LSN)
+			h.Published, h.restored, h.restoredAt = h.Published+1, max(h.restored, m.LSN), r.LSN()
 		}
 	}
 	return err
@@ -145,6 +147,16 @@ func (c *Contents) Restore(id segment.QueueID, until, horizon segment.LSN) {
 func (c *Contents) Hold(id segment.QueueID, lsn segment.LSN, size int, isTransient bool) {
 	c.sizes.put(lsn, uint32(size), isTransient)
 	c.held(id).lsns.Add(uint64(lsn))
+}
+
+// KeepIndexed removes the messages that an index lacks, although they had entered the queue by its mark.
+func (h *Held) KeepIndexed(indexed *Held, mark segment.LSN) {
+	gone := roaring64.AndNot(&h.lsns, &indexed.lsns)
+	gone.RemoveRange(uint64(mark)+1, math.MaxUint64)
+	if h.restoredAt > mark {
+		gone.RemoveRange(0, uint64(h.restored)+1)
+	}
+	h.lsns.AndNot(gone)
 }
 
 func (h *Held) settle(s *segment.Settle) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
@@ -23,7 +24,20 @@ type Progress struct {
 	Updated   time.Time   `json:"updated"`
 	// Begun is when the first run began. Ages and times of today in the selection count from then in all runs.
 	Begun time.Time `json:"begun,omitzero"`
+	// The first run fixes what all runs select from a log: the messages of VHost up to the record End, and with --held those that the
+	// queues held at the record HeldAt. End is 0 until a run has selected something.
+	VHost  string      `json:"vhost,omitempty"`
+	End    segment.LSN `json:"end,omitempty"`
+	HeldAt segment.LSN `json:"held_at,omitempty"`
 }
+
+// Excludes reports whether a message is outside the selection of the first run.
+func (p *Progress) Excludes(m *archive.Message) bool {
+	return p.End != 0 && (m.LSN > p.End || m.VHost != p.VHost)
+}
+
+// Covers reports whether an earlier run has dealt with a message.
+func (p *Progress) Covers(m *archive.Message) bool { return m.LSN != 0 && m.LSN <= p.LSN }
 
 // LoadProgress reads a progress file; one that is not there says that nothing has been done. It must be of the same
 // replay: what the others say besides the number must be equal.

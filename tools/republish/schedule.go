@@ -10,20 +10,22 @@ import (
 	"github.com/millrace-mq/millrace/tools/archive"
 )
 
-// keepDueTime adds a delivery time to a message that has only a delivery delay, which would otherwise start again. It appends the new
-// content header to dst and parses it into header. Other messages leave both unchanged.
+// keepDueTime adds a delivery time to a message that has only a delivery delay, which would otherwise start again, or a due time that no
+// header has. It appends the new content header to dst and parses it into header. Other messages leave both unchanged.
 func keepDueTime(dst []byte, m *archive.Message, header *amqp.Header) ([]byte, error) {
 	table, _ := header.Headers()
 	value, _, _ := table.Lookup(message.HeaderDeliveryDelay)
 	delay, _ := value.Int()
-	if delay <= 0 {
+	if delay <= 0 && m.Due.IsZero() {
 		return dst, nil
 	}
 	if _, hasTime, _ := table.Lookup(message.HeaderDeliveryTime); hasTime {
 		return dst, nil
 	}
 	var due int64 // a message that has been delivered, moved or dead-lettered has had its delay
-	if !m.Time.IsZero() && m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0 {
+	if !m.Due.IsZero() {
+		due = m.Due.UnixMilli()
+	} else if !m.Time.IsZero() && m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0 {
 		due = m.Time.UnixMilli() + min(delay, segment.MaxWaitTime)
 	}
 	dst = header.AppendWithHeaders(dst, amqp.AppendField(table[:len(table):len(table)], message.HeaderDeliveryTime, due))

@@ -26,6 +26,7 @@ type Filter struct {
 	branches    branchNames      // nil if names cannot tell
 	bookkeeping bookkeepingNames // likewise
 	restricted  restrictedNames  // likewise
+	restored    restoredNames    // likewise
 
 	kinds      []history.Kind // none is all
 	vhosts     []string
@@ -56,6 +57,7 @@ func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f.branches, _ = names.(branchNames)
 	f.bookkeeping, _ = names.(bookkeepingNames)
 	f.restricted, _ = names.(restrictedNames)
+	f.restored, _ = names.(restoredNames)
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -205,7 +207,7 @@ func (f *Filter) ofVHost(r segment.Record) bool {
 func (f *Filter) ofQueue(r segment.Record, queues []segment.QueueID) bool {
 	switch r.Kind() {
 	case segment.KindPublish:
-		return slices.ContainsFunc(queues, f.isQueue)
+		return slices.ContainsFunc(queues, f.isQueue) || f.restored != nil && f.restored.RestoredTo(f.queues)
 	case segment.KindSettle:
 		s, err := r.Settle()
 		return err == nil && f.isQueue(s.Queue)
@@ -230,6 +232,11 @@ func (f *Filter) isQueue(id segment.QueueID) bool {
 
 // restrictedNames is implemented by [Names] that know whether the user may see the record that is being matched.
 type restrictedNames interface{ Hidden() bool }
+
+// restoredNames is implemented by [Names] that know to which queues the message that is being matched was restored.
+type restoredNames interface {
+	RestoredTo(queues map[string]bool) bool
+}
 
 // branchNames is implemented by [Names] that come from a log. Archives and brokers have only messages.
 type branchNames interface {

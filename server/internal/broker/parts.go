@@ -86,8 +86,13 @@ func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
 	return b.store.Backup(ctx, to)
 }
 
-// CopyIndex calls [store.Store.CopyIndex].
-func (b *Broker) CopyIndex(name string) error { return b.store.CopyIndex(name) }
+// CopyIndex calls [store.Store.CopyIndex] after a checkpoint, so that the copy has what the queues hold now.
+func (b *Broker) CopyIndex(name string) error {
+	if err := b.store.Checkpoints.WriteNow(); err != nil {
+		return err
+	}
+	return b.store.CopyIndex(name)
+}
 
 // SerialTimes holds the time spent in the broker's serial sections. The times of the append lock are in [wal.Stats].
 type SerialTimes struct{ StateHeld, StateWaited, Confirming time.Duration }

@@ -23,8 +23,9 @@ import (
 type Checkpointer struct {
 	store *Store
 
-	asleep atomic.Bool   // set while there is nothing to store
-	kick   chan struct{} // capacity 1; ends the sleep
+	asleep atomic.Bool    // set while there is nothing to store
+	kick   chan struct{}  // capacity 1; ends the sleep
+	asked  chan chan bool // requests of WriteNow, each with room for the outcome
 
 	// Owned by Run, and by the caller of WriteLast after Run has returned.
 	topology storedTopology
@@ -46,7 +47,7 @@ const (
 const journalTimeout = time.Second
 
 func newCheckpointer(s *Store) *Checkpointer {
-	return &Checkpointer{store: s, kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
+	return &Checkpointer{store: s, kick: make(chan struct{}, 1), asked: make(chan chan bool), streams: make(map[segment.QueueID]*queue.StreamState)}
 }
 
 func (c *Checkpointer) Run(stop <-chan struct{}) {
@@ -60,6 +61,10 @@ func (c *Checkpointer) Run(stop <-chan struct{}) {
 			return
 		case <-c.kick:
 			timer.Reset(interval)
+			continue
+		case outcome := <-c.asked:
+			outcome <- c.store.cfg.Failed() == nil && c.try()
+			c.store.Compactor.wake()
 			continue
 		case <-timer.C:
 		}
@@ -76,6 +81,30 @@ func (c *Checkpointer) Run(stop <-chan struct{}) {
 			timer.Reset(interval)
 		}
 	}
+}
+
+// writeNowTimeout bounds the wait for a checkpoint that a restore or a full disk holds up.
+const writeNowTimeout = 30 * time.Second
+
+// WriteNow has Run write a checkpoint, even if the log has not grown: transient messages leave their queues without a record.
+func (c *Checkpointer) WriteNow() error {
+	ctx, cancel := contextUntil(context.Background(), c.store.cfg.Stop)
+	defer cancel()
+	timeout := time.AfterFunc(writeNowTimeout, cancel)
+	defer timeout.Stop()
+	outcome := make(chan bool, 1)
+	select {
+	case c.asked <- outcome:
+	case <-ctx.Done():
+	}
+	select {
+	case written := <-outcome:
+		if written {
+			return nil
+		}
+	case <-ctx.Done():
+	}
+	return notStarted{errors.New("no checkpoint can be written now")}
 }
 
 // Notice wakes an idle checkpointer, which has no timer, if there is work again. Call it after each sync and each check for alarms.

@@ -51,6 +51,7 @@ func cat(c *cobra.Command, data string, selected *selection.Selection, o *output
 		return err
 	}
 	from := s.filter.Start(reader.Log.Find)
+	reader.IncludeRestored(from, selected.Queues)
 	reader.Begin(from)
 	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
 		reader.ShowProgress("read", from)

@@ -134,7 +134,7 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		err = display.JSON(out, state)
 	case render.Raw:
 	default:
-		err = state.print(out, terminal.Of(c.OutOrStdout()), q, countFleeting(reader.Topology, q, held))
+		err = state.print(out, terminal.Of(c.OutOrStdout()), q, reader.Unsure(q, held))
 	}
 	if chart != nil && err == nil {
 		chart.sample(chart.end.Add(1), 0, contents, reader.Topology)
@@ -167,18 +167,8 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 	return s
 }
 
-// countFleeting counts the transient messages that the queue does not keep over a restart. Their acks are not logged.
-func countFleeting(t *history.Topology, q *history.Queue, held *history.Held) (n int) {
-	for lsn := range held.LSNs() {
-		if held.IsTransient(lsn) && !t.KeepsTransient(q.ID, lsn) {
-			n++
-		}
-	}
-	return n
-}
-
-// print prints the state for people.
-func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue, fleeting int) error {
+// print prints the state for people. unsure counts the messages that may have left without a record.
+func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue, unsure int) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Queue %s in vhost %s, after record %d, %s\n", t.Paint(terminal.Cyan, display.Name(s.Name)), display.Name(s.VHost), s.LSN, s.Time.Format(render.TimeFormat))
 	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, units.Count(s.Messages, "message")))
@@ -193,10 +183,10 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue,
 	if s.Complete > 1 {
 		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue\n", t.Paint(terminal.Yellow, "Note:"), s.Complete)
 	}
-	if !q.Durable {
+	if unsure > 0 && !q.Durable {
 		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))
-	} else if fleeting > 0 {
-		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), fleeting)
+	} else if unsure > 0 {
+		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), unsure)
 	}
 	b.WriteByte('\n')
 	_, err := io.WriteString(out, t.Fold(b.String()))

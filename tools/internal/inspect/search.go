@@ -96,6 +96,7 @@ func searchFolder(c *cobra.Command, data, text string, selected selection.Select
 	if err := s.log.CheckNames(&selected); err != nil {
 		return err
 	}
+	s.log.IncludeRestored(s.filter.Start(s.log.Log.Find), selected.Queues)
 	if err := s.run(); err != nil {
 		return err
 	}

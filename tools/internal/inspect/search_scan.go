@@ -106,7 +106,7 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 		}
 		if s.log.Restricted() { // before the term, so that the duration of a search reveals nothing about other messages' content
 			var err error
-			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.log.MayRead) {
+			if queues, err = cursor.Queues(queues[:0]); err != nil || !slices.ContainsFunc(queues, s.log.MayRead) && !s.log.WasRestored(r.LSN()) {
 				continue
 			}
 		}

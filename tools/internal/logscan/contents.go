@@ -33,7 +33,41 @@ func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.C
 		}
 	}
 	contents, last, err = r.Replay(at, nil) // it also reports any fault
+	if err == nil && at == (Position{}) {
+		r.dropUnlogged(contents, last, chosen)
+	}
 	return contents, last, true, err
+}
+
+// dropUnlogged removes the messages that have left the chosen queues without a record, if the index can tell.
+func (r *Reader) dropUnlogged(contents *history.Contents, last history.Moment, chosen QueueChooser) {
+	queues, err := chosen(r.Topology, last)
+	if err != nil {
+		return // the caller asks again, and reports it
+	}
+	queues = slices.DeleteFunc(queues, func(q *history.Queue) bool { return r.Unsure(q, contents.Queue(q.ID)) == 0 })
+	if len(queues) == 0 {
+		return
+	}
+	indexed := r.NewContents()
+	if mark, err := r.loadIndex(queues, indexed); err == nil {
+		for _, q := range queues {
+			contents.Queue(q.ID).KeepIndexed(indexed.Queue(q.ID), mark)
+		}
+	}
+}
+
+// Unsure counts the messages of a queue, as [Reader.Contents] has returned them, that may have left it without a record.
+func (r *Reader) Unsure(q *history.Queue, held *history.Held) (n int) {
+	if r.indexCurrent {
+		return 0
+	}
+	for lsn := range held.LSNs() {
+		if !q.Durable || held.IsTransient(lsn) && !r.Topology.KeepsTransient(q.ID, lsn) {
+			n++
+		}
+	}
+	return n
 }
 
 // Replay applies the log from its start up to a position, and returns the queues' messages and the last record. Unless before is nil, it is

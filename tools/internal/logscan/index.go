@@ -57,6 +57,7 @@ func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, hist
 
 // loadIndex adds the queues' indexed messages to contents, and returns the last record that the index covers.
 func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) (mark segment.LSN, err error) {
+	last := r.Log.Last()
 	store, release, err := openIndex(r.command, r.data)
 	if err != nil {
 		return 0, err
@@ -67,6 +68,7 @@ func (r *Reader) loadIndex(queues []*history.Queue, contents *history.Contents) 
 			return 0, err
 		}
 	}
+	r.indexCurrent = store.Mark() >= last
 	return store.Mark(), r.Interrupted()
 }
 

@@ -25,11 +25,13 @@ type Reader struct {
 	Log      *wal.Reader
 	Former   FormerHosts // counts records for the warning of [Reader.Finish]
 	OnlyHeld bool        // the caller looks only at messages that known queues hold
+	Restores *Restores   // nil unless the caller wants them: see [Reader.IncludeRestored]
 
 	// Next sets these for the current record.
 	Topology      *history.Topology
 	Time          time.Time         // when it was written
-	Queues        []segment.QueueID // of a publish
+	Queues        []segment.QueueID // to which a publish was routed
+	Restored      []*Restored       // the queues that received it later, according to Restores
 	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
 
 	command  *cobra.Command // supplies the context, and takes progress and warnings
@@ -45,6 +47,7 @@ type Reader struct {
 	lost             uint64      // records that the cursor has skipped
 	messageOnlyFiles int         // files without topology records that the cursor has entered
 	reusedIDs        bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
+	indexCurrent     bool        // the contents of queues come from an index that lacks no removal
 	faults           []string    // found in records
 }
 
@@ -145,8 +148,9 @@ func (r *Reader) Next() bool {
 	if err := r.Topology.Apply(record, r.Time); err != nil {
 		r.Fault(err)
 	}
-	r.Queues = r.Queues[:0]
+	r.Queues, r.Restored = r.Queues[:0], r.Restored[:0]
 	if record.Kind() == segment.KindPublish {
+		r.Restored = r.Restores.appendQueues(r.Restored, record.LSN())
 		queues, err := r.cursor.Queues(r.Queues)
 		if r.Queues = queues; err != nil {
 			r.Fault(err)

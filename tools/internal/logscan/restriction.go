@@ -48,7 +48,7 @@ func (r *Reader) restrict(record segment.Record) {
 			only.newest = slices.Max(r.Queues)
 		}
 		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) })
-		only.hidden = len(r.Queues) == 0 || only.clean(record, r.Queues) != nil
+		only.hidden = len(r.Queues)+len(r.Restored) == 0 || only.clean(record, r.Queues) != nil
 	case segment.KindSettle:
 		s, err := record.Settle()
 		only.hidden = err != nil || !r.MayRead(s.Queue)
@@ -61,7 +61,7 @@ func (r *Reader) restrict(record segment.Record) {
 	}
 }
 
-// clean removes BCC and the broker's own header from a message, so that neither the output nor a filter reveals them.
+// clean removes the parts of a message that no consumer can get, so that neither the output nor a filter reveals them.
 func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
 	private := r.Flags() & (segment.FlagBlindCopies | segment.FlagNative)
 	p, err := r.Publish()
@@ -72,7 +72,7 @@ func (x *restriction) clean(r segment.Record, queues []segment.QueueID) error {
 	x.batch.Reset()
 	x.batch.BeginPublish(segment.PublishHead{
 		Time: r.Time(), Flags: r.Flags() &^ segment.FlagBlindCopies, VHost: r.VHost(), Queues: queues, Keys: p.Keys,
-		Header: message.Visible(p.Header, private), BodySize: len(p.Body), Link: link, Due: p.Due(),
+		Header: message.ForReader(p.Header, private), BodySize: len(p.Body), Link: link, Due: p.Due(),
 	})
 	x.batch.AppendBody(p.Body)
 	if x.batch.EndPublish(); x.batch.Err() != nil {

@@ -49,9 +49,9 @@ func (s *logSource) declaration(queue string) (archive.Declaration, bool) {
 	if s.held || s.reader == nil {
 		return findDeclaration(s.declared, queue)
 	}
-	for _, host := range s.reader.Topology.VHosts() {
-		if queues := s.reader.Topology.Find(host, queue); host == s.host && len(queues) > 0 {
-			return declarationOf(s.reader.Topology, queues[len(queues)-1]), true
+	for _, t := range []*history.Topology{s.reader.Topology, s.current} { // a message may be older than a queue that it was restored to
+		if queues := t.Find(s.host, queue); len(queues) > 0 {
+			return declarationOf(t, queues[len(queues)-1]), true
 		}
 	}
 	return archive.Declaration{}, false

@@ -39,7 +39,8 @@ type delivery struct {
 	total     int64 // messages that will be sent; 0: not known
 
 	host        *string     // the virtual host of the messages, once one has been read
-	checkedUpTo segment.LSN // the last record of the rehearsal; the log may have grown since
+	checkedFrom segment.LSN // the first record of the rehearsal
+	checkedUpTo segment.LSN // its last; the log may have grown since
 	movedCopies uint64      // that the last call of each has skipped
 }
 
@@ -50,7 +51,7 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	d.declare(c, broker, "; without a vhost, messages stay in their own")
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
-	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
+	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that received it")
 	f.StringVar(&d.config.Route.Queue, "to-queue", "", "send all messages directly to the queue with this `name`")
 	f.StringVar(&d.exchange, "to-exchange", "", "send all messages to the exchange with this `name`, with their routing keys; '' is the default exchange")
 	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")

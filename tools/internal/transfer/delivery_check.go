@@ -9,6 +9,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
@@ -38,10 +39,11 @@ func (d *delivery) takeHost(name string) error {
 }
 
 // each is source.each, with the route set for the archive that a message comes from: each of several joined archives goes where it would
-// go alone. It skips a moved copy whose original is sent, if the route skips copies.
+// go alone. It skips a copy that would repeat an original that is sent, and what an earlier run has sent. That part is read all the
+// same, because it has the originals of later copies.
 func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
 	var covered roaring64.Bitmap // the records that are sent, and their copies
-	part := 0
+	part, earlier := 0, &d.config.Begin
 	d.movedCopies = 0
 	return d.source.each(ctx, func(m *archive.Message) error {
 		if d.archive != nil {
@@ -51,19 +53,28 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 				covered.Clear()
 			}
 		}
-		if !d.config.SkipsCopies() {
-			return fn(m)
+		if earlier.Excludes(m) {
+			return nil
 		}
 		repeats, leftOut := m.Original != 0 && covered.Contains(uint64(m.Original)), d.config.LeavesOut(m)
 		if repeats || !leftOut {
 			covered.Add(uint64(m.LSN))
 		}
-		if repeats && !leftOut {
+		switch {
+		case earlier.Covers(m):
+		case repeats && !leftOut && d.skipsRepeat(m):
 			d.movedCopies++
-			return nil
+		default:
+			return fn(m)
 		}
-		return fn(m)
+		return nil
 	})
+}
+
+// skipsRepeat reports whether a copy is left out if its original is sent. An exchange's copy has the keys of its original, so a selection
+// has both; only their own queues tell them apart.
+func (d *delivery) skipsRepeat(m *archive.Message) bool {
+	return d.config.SkipsCopies() || m.Flags&segment.FlagForwarded != 0 && !d.config.Route.Queues && !d.config.DeadLetters
 }
 
 // rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.
@@ -113,7 +124,7 @@ func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) er
 			d.total++
 		}
 		seen(m)
-		d.checkedUpTo = max(d.checkedUpTo, m.LSN)
+		d.checkedFrom, d.checkedUpTo = cmp.Or(d.checkedFrom, m.LSN), max(d.checkedUpTo, m.LSN)
 		return nil
 	})
 	if err = r.finish(ctx, err); err != nil {

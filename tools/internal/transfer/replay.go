@@ -63,8 +63,9 @@ Everything else is unchanged, including the routing key. A replay to the origina
 headers; it skips dead letters and the copies made by delayed and recent-history exchanges, because the broker
 creates those again. It also skips moved copies of the messages that it sends.
 
---progress-file records which messages are confirmed, so that the same command can resume. It may send some messages
-twice, but skips none. Ctrl-C waits for outstanding confirms, saves the file and exits with code 130.
+--progress-file records which messages are selected and confirmed, so that the same command can resume. After a crash
+it may send the last second again, but it skips none. Ctrl-C waits for outstanding confirms, saves the file and
+exits with code 130.
 
 Copying a Millrace queue does not change it. Other brokers must deliver and requeue the messages, which counts
 towards a quorum queue's delivery limit. That needs --force, even with --dry-run.`,
@@ -210,17 +211,8 @@ func (r *replay) pace(rated bool) error {
 
 func (r *replay) run(c *cobra.Command) error {
 	d, ctx := r.delivery, c.Context()
-	if d.config.Progress != "" {
-		begin := republish.Progress{Source: d.source.String(), Selection: selectionText(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
-		var err error
-		if d.config.Begin, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
-			return err
-		}
-		if err := r.log.asOf(d.config.Begin.Begun); err != nil {
-			return err
-		}
-		r.archive.now, r.archive.ordered = r.log.now, true
-		d.source.skip(d.config.Begin.LSN, d.config.Begin.Messages)
+	if err := r.loadProgress(c); err != nil {
+		return err
 	}
 	if d.source == source(&r.broker) {
 		if err := r.broker.open(ctx, d.config.Force); err != nil {
@@ -243,8 +235,43 @@ func (r *replay) run(c *cobra.Command) error {
 	if err := r.prepare(c); err != nil {
 		return err
 	}
+	if err := r.saveSelection(); err != nil {
+		return errors.Join(err, d.source.finish())
+	}
 	r.log.progressLabel = ""
 	return d.run(ctx, "replay")
+}
+
+// loadProgress reads the progress file, if there is one, and makes the source select what the first run did.
+func (r *replay) loadProgress(c *cobra.Command) (err error) {
+	d, p := r.delivery, &r.delivery.config.Begin
+	if d.config.Progress == "" {
+		return nil
+	}
+	begin := republish.Progress{Source: d.source.String(), Selection: selectionText(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
+	if *p, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
+		return err
+	}
+	if p.End != 0 && p.LSN >= p.End {
+		display.Warn(c, "%s says that this replay is complete; remove the file to start another", d.config.Progress)
+	}
+	r.archive.now, r.archive.ordered = p.Begun, true
+	return r.log.resume(p)
+}
+
+// saveSelection writes what the first run has selected from a log to the progress file. That must precede the first publish: after a
+// kill, the log may have copies that no file knows of.
+func (r *replay) saveSelection() error {
+	d, p := r.delivery, &r.delivery.config.Begin
+	if d.config.Progress == "" || p.End != 0 || d.archive != nil || d.checkedUpTo == 0 {
+		return nil
+	}
+	p.VHost, p.LSN, p.End, p.HeldAt = *d.host, d.checkedFrom-1, d.checkedUpTo, r.log.heldAt()
+	if r.remote != nil {
+		p.HeldAt = r.remote.facts.HeldAt
+	}
+	p.Updated = time.Now().UTC().Truncate(time.Second)
+	return p.Save(d.config.Progress)
 }
 
 // showPlan is the dry run. It checks the destination only if the user has named one, and a refusal is only a warning.

@@ -3,12 +3,10 @@ package transfer
 import (
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -19,8 +17,6 @@ type source interface {
 	// each calls fn for each selected message, in order, until fn fails. The message is valid only
 	// during the call. Every call of each starts from the beginning.
 	each(ctx context.Context, fn func(*archive.Message) error) error
-	// skip resumes after a record. messages is the number of selected messages up to it.
-	skip(to segment.LSN, messages uint64)
 	// String says where messages come from.
 	String() string
 	// declaration returns the arguments and bindings of a source queue, if they are known yet.
@@ -63,23 +59,4 @@ func shellQuote(word string) string {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
-// remaining narrows a selection to the records after to. messages is the number already handled, which counts towards the limit.
-func remaining(s selection.Selection, to segment.LSN, messages uint64) (rest selection.Selection, exhausted bool) {
-	if to == 0 {
-		return s, false
-	}
-	if last, err := strconv.ParseUint(s.To, 10, 64); err == nil && last <= uint64(to) {
-		return s, true
-	}
-	// The start of --since moves with time, so the record number replaces it.
-	s.Since, s.From = "", strconv.FormatUint(uint64(to)+1, 10)
-	if s.Limit > 0 {
-		if messages >= s.Limit {
-			return s, true
-		}
-		s.Limit -= messages
-	}
-	return s, false
 }

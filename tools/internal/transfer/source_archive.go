@@ -27,8 +27,6 @@ type archiveSource struct {
 	path        string // "-" is standard input
 	selected    selection.Selection
 	filtered    bool // a selection flag was given
-	after       segment.LSN
-	exhausted   bool
 	skipDamaged bool // --skip-damaged
 	ordered     bool // record numbers must ascend, because a resume relies on them
 	now         time.Time
@@ -71,15 +69,7 @@ func (s *archiveSource) String() string {
 	return s.path
 }
 
-func (s *archiveSource) skip(to segment.LSN, messages uint64) {
-	s.selected, s.exhausted = remaining(s.selected, to, messages)
-	s.after = to
-}
-
 func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) error) error {
-	if s.exhausted {
-		return nil
-	}
 	if !s.atStart {
 		if err := s.open(); err != nil {
 			return err
@@ -128,9 +118,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 			return fmt.Errorf("%s: record %d follows record %d: archives that were joined out of order, or come from different logs, "+
 				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last)
 		}
-		if last = m.LSN; m.LSN <= s.after && m.LSN != 0 {
-			continue
-		}
+		last = m.LSN
 		if s.filtered && !s.match(m) {
 			if err := cmp.Or(s.filter.Err(), ctx.Err()); err != nil {
 				return err

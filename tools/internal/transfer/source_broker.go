@@ -31,8 +31,6 @@ const fetchBatch = 64
 // String names the broker and the queue.
 func (s *brokerSource) String() string { return s.address.String() + ", queue " + s.queue }
 
-func (s *brokerSource) skip(segment.LSN, uint64) {}
-
 // open connects. Unless forced, it refuses a queue that the copy may harm. AMQP does not tell whether a queue has a delivery limit.
 func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	if s.conn, err = client.Dial(ctx, s.address, client.Config{Product: product, Name: product}); err != nil {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -18,30 +20,33 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
 // logSource reads messages from a data folder's log: all that were published, or the contents of queues.
 type logSource struct {
-	command   *cobra.Command
-	data      string
-	selected  selection.Selection
-	held      bool             // select the contents of queues
-	at        string           // --at; empty for now
-	position  logscan.Position // at, parsed
-	now       time.Time
-	exhausted bool // an earlier run has sent all messages
-	checked   bool // the selected names exist
+	command  *cobra.Command
+	data     string
+	selected selection.Selection
+	held     bool             // select the contents of queues
+	at       string           // --at; empty for now
+	position logscan.Position // at, parsed
+	now      time.Time
 
-	found    *heldMessages         // for the next call of each; nil if that must open the log
+	// The first call of open sets these three, so that each yields the same messages every time.
+	restores *logscan.Restores
+	found    *heldMessages         // nil without --held
 	declared []archive.Declaration // the queues that held them
-	host     string                // of the last message
-	queues   map[string]bool       // collects the queues of the messages, unless it is nil
+
+	host   string          // of the last message
+	queues map[string]bool // collects the queues of the messages, unless it is nil
 
 	current *history.Topology // at the end of the log, once it has been opened
 	former  logscan.FormerHosts
 
 	reader        *logscan.Reader
+	unread        bool // the reader was opened for the next call of each
 	filter        *selection.Filter
 	progressLabel string // empty for no progress bar
 }
@@ -80,11 +85,28 @@ func (s *logSource) String() string {
 	return path
 }
 
-func (s *logSource) skip(to segment.LSN, messages uint64) {
-	s.selected, s.exhausted = remaining(s.selected, to, messages)
+func (s *logSource) heldAt() segment.LSN {
+	if s.found == nil {
+		return 0
+	}
+	return s.found.last
 }
 
-// open opens the log and checks the selected names. With --held, it also finds the queues' contents.
+// resume limits the selection to that of a replay's first run, whose copies must not be selected too.
+func (s *logSource) resume(p *republish.Progress) error {
+	switch {
+	case p.End != 0:
+		s.selected.To, s.selected.Limit = fmt.Sprint(p.End), 0
+	case p.LSN != 0 && s.selected.To == "": // an older version has written the file
+		s.selected.To = p.Begun.Format(time.RFC3339Nano)
+	}
+	if p.HeldAt != 0 {
+		s.at = fmt.Sprint(p.HeldAt)
+	}
+	return s.asOf(p.Begun)
+}
+
+// open opens the log for one pass.
 func (s *logSource) open() (err error) {
 	if s.reader != nil {
 		s.reader.Close()
@@ -95,54 +117,70 @@ func (s *logSource) open() (err error) {
 	if s.filter, err = s.reader.Filter(&s.selected, s.now); err != nil {
 		return err
 	}
-	names := s.selected
+	if s.restores == nil {
+		if err := s.survey(); err != nil {
+			return err
+		}
+	}
+	s.reader.Restores, s.reader.Former = s.restores, s.former.WithoutCounts()
+	return nil
+}
+
+// survey checks the selected names, and finds out what the records of messages do not say: which were restored to queues, and which are held.
+func (s *logSource) survey() (err error) {
+	r, names := s.reader, s.selected
 	if s.held { // contents checks them as of the position
 		names.Queues = nil
 	}
-	if !s.checked {
-		s.reader.GoToEnd()
-		s.current, s.former = s.reader.Topology, logscan.AllFormerHosts(s.reader.Topology, s.reader.LastRead())
-		if err := s.reader.CheckNamesFromEnd(&names); err != nil {
-			return err
-		}
-		s.checked = true
+	r.GoToEnd()
+	s.current, s.former = r.Topology, logscan.AllFormerHosts(r.Topology, r.LastRead())
+	if !s.held {
+		r.FindRestores(s.filter.Start(r.Log.Find), r.LastRestore(names.Queues))
 	}
-	s.reader.Former = s.former.WithoutCounts()
+	if err := r.CheckNamesFromEnd(&names); err != nil {
+		return err
+	}
 	if s.held {
 		s.found, err = s.contents()
 	}
-	return err
+	s.restores = r.Restores
+	return cmp.Or(err, r.Interrupted())
 }
 
 func (s *logSource) heldQueues() ([]archive.Declaration, error) {
 	err := s.open()
+	s.unread = err == nil
 	return s.declared, err
 }
 
 func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) error {
-	if s.exhausted {
-		return nil
-	}
-	if s.found == nil {
+	if !s.unread {
 		if err := s.open(); err != nil {
 			return err
 		}
 	}
-	if s.held {
-		found := s.found
-		s.found = nil
-		return s.eachHeld(ctx, found, fn)
+	if s.unread = false; s.held {
+		return s.eachHeld(ctx, s.found, fn)
 	}
 	from := s.filter.Start(s.reader.Log.Find)
 	if s.progressLabel != "" {
 		s.reader.ShowProgress(s.progressLabel, from)
 	}
 	s.reader.Begin(from)
+	var copies ancestry
 	for !s.filter.Done() && s.reader.Next() && !s.filter.Past(s.reader.LSN(), s.reader.Time) {
-		if s.reader.Record().Kind() != segment.KindPublish || s.reader.IsInternal() || !s.filter.Match(s.reader.Record(), s.reader.Time, s.reader.Queues) {
+		r := s.reader.Record()
+		if r.Kind() != segment.KindPublish {
 			continue
 		}
-		if err := s.emit(fn, nil); err != nil {
+		original := copies.follow(r)
+		if s.reader.IsInternal() || !s.filter.Match(r, s.reader.Time, s.reader.Queues) {
+			continue
+		}
+		if r.Flags()&(segment.FlagDeadLettered|segment.FlagForwarded) == 0 { // a replay may leave these out
+			copies.selected.Add(uint64(r.LSN()))
+		}
+		if err := s.emit(fn, original, nil); err != nil {
 			return err
 		}
 	}
@@ -166,7 +204,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 		if !all.Contains(uint64(lsn)) || !s.filter.Match(s.reader.Record(), s.reader.Time, s.reader.Queues) {
 			continue
 		}
-		if err := s.emit(fn, found); err != nil {
+		if err := s.emit(fn, 0, found); err != nil { // in a queue's contents, each copy counts
 			return err
 		}
 	}
@@ -192,13 +230,25 @@ func (s *logSource) contents() (*heldMessages, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.declared = nil
 	found := &heldMessages{queues: map[segment.QueueID]*history.Held{}, all: roaring64.New(), last: last.LSN}
+	oldest := last.LSN
 	for _, q := range queues {
-		s.declared = append(s.declared, declarationOf(s.reader.Topology, q))
-		found.queues[q.ID] = contents.Queue(q.ID)
+		held := contents.Queue(q.ID)
+		s.declared, found.queues[q.ID] = append(s.declared, declarationOf(s.reader.Topology, q)), held
+		if first, _ := held.Ends(); first != 0 {
+			oldest = min(oldest, first)
+		}
+		if n := s.reader.Unsure(q, held); n > 0 {
+			s.reader.HideProgress()
+			display.Warn(s.command, "queue %s: %s may have been consumed already; the log does not record that for transient messages and queues",
+				display.Name(q.Name), units.Count(n, "message"))
+		}
+	}
+	s.reader.FindRestores(oldest, min(s.reader.Topology.Restored(), last.LSN)) // for their due times
+	for _, q := range queues {
 		for lsn := range found.queues[q.ID].LSNs() {
 			found.all.Add(uint64(lsn))
+			s.reader.Restores.Add(q.ID, q.Name, segment.Restored{LSN: lsn}) // however it came there
 		}
 	}
 	return found, nil
@@ -222,8 +272,8 @@ func (s *logSource) selectedQueues(t *history.Topology, last history.Moment) (qu
 	return queues, nil
 }
 
-// emit passes the current record to fn as a message. It names the queues that held it, or all its queues if held is nil.
-func (s *logSource) emit(fn func(*archive.Message) error, held *heldMessages) error {
+// emit passes the current record to fn as a message. It names the queues that held it, or all that have received it if held is nil.
+func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, held *heldMessages) error {
 	r := history.MaskBody(s.reader.Record())
 	publish, err := r.Publish()
 	if err != nil {
@@ -239,27 +289,41 @@ func (s *logSource) emit(fn func(*archive.Message) error, held *heldMessages) er
 		LSN: r.LSN(), Time: s.reader.Time, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
 		Header: publish.Header, Body: publish.Body,
 	}
-	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 && held == nil { // in a queue's contents, each copy counts
-		link, _ := publish.Link()
-		m.Original = link.Original
+	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 {
+		m.Original = original
 	}
 	m.VHost, _ = s.reader.VHostName(r.VHost())
 	s.host = m.VHost
 	s.reader.Former.Count(r, m.VHost)
-	for _, id := range s.reader.Queues {
-		if held != nil && (held.queues[id] == nil || !held.queues[id].Contains(m.LSN)) {
-			continue
+	for _, q := range s.reader.Restored {
+		if due := q.Due[m.LSN]; due > publish.Due() {
+			m.Due = time.UnixMilli(due)
 		}
+	}
+	for _, id := range s.reader.Queues {
 		if q := s.reader.Topology.Queue(id); q != nil && q.Keeps == "" { // an exchange's own queue has no name
-			if m.Queues = append(m.Queues, q.Name); s.queues != nil {
-				s.queues[q.Name] = true
-			}
-			if s.isReleased(&m, publish.Due(), id, held) {
-				m.Released = append(m.Released, q.Name)
-			}
+			s.addQueue(&m, id, q.Name, publish.Due(), held)
+		}
+	}
+	for _, q := range s.reader.Restored {
+		if !slices.Contains(m.Queues, q.Name) { // an undone deletion gives the name to a new queue
+			s.addQueue(&m, q.ID, q.Name, max(publish.Due(), q.Due[m.LSN]), held)
 		}
 	}
 	return fn(&m)
+}
+
+// addQueue adds a queue that has received a message, unless it is not among those that hold it. due is the message's due time there.
+func (s *logSource) addQueue(m *archive.Message, id segment.QueueID, name string, due int64, held *heldMessages) {
+	if held != nil && (held.queues[id] == nil || !held.queues[id].Contains(m.LSN)) {
+		return
+	}
+	if m.Queues = append(m.Queues, name); s.queues != nil {
+		s.queues[name] = true
+	}
+	if due == 0 && !m.Due.IsZero() || s.isReleased(m, due, id, held) {
+		m.Released = append(m.Released, name)
+	}
 }
 
 // finish reports the log's faults and closes it.
@@ -278,7 +342,7 @@ func (s *logSource) finish() error {
 	return s.reader.Finish()
 }
 
-// isReleased reports whether a message does not wait in a queue, although its headers may say so. due is that of its record. held is nil
+// isReleased reports whether a message does not wait in a queue, although its headers may say so. due is its due time there. held is nil
 // if messages are wanted as they were published.
 func (s *logSource) isReleased(m *archive.Message, due int64, queue segment.QueueID, held *heldMessages) bool {
 	if due == 0 {

@@ -21,7 +21,8 @@ import (
 type exportFacts struct {
 	Declared   []archive.Declaration // the queues of the messages
 	Unbound    []republish.Unbound
-	FormerHost string // why the messages must not go to the virtual host that now has their host's name
+	HeldAt     segment.LSN // the record as of which the queues held the messages; 0 without --held
+	FormerHost string      // why the messages must not go to the virtual host that now has their host's name
 }
 
 // answerExport is the export that a broker runs for a remote caller.
@@ -31,7 +32,7 @@ func answerExport(c *cobra.Command, caller *remote.Caller, s *logSource) error {
 		_ = s.finish() // err says more
 		return err
 	}
-	facts := exportFacts{Declared: s.declared, Unbound: s.unbound()}
+	facts := exportFacts{Declared: s.declared, Unbound: s.unbound(), HeldAt: s.heldAt()}
 	for name := range s.queues {
 		if d, ok := s.declaration(name); ok && !s.held {
 			facts.Declared = append(facts.Declared, d)
@@ -62,8 +63,6 @@ func newRemoteSource(flags *logSource, broker *remote.Broker) (*remoteSource, er
 // String returns the broker's URL.
 func (s *remoteSource) String() string { return s.logs.Broker.String() }
 
-func (s *remoteSource) skip(to segment.LSN, messages uint64) { s.flags.skip(to, messages) }
-
 // open starts a group's export, unless heldQueues has done so. A limit of 0 is none.
 func (s *remoteSource) open(group int, limit uint64) (err error) {
 	if s.stream != nil {
@@ -71,8 +70,11 @@ func (s *remoteSource) open(group int, limit uint64) (err error) {
 	}
 	call := remote.NewCall(s.flags.command, "export", nil)
 	call.Now = s.flags.now
-	call.Flags.Set("since", s.flags.selected.Since) // skip may have changed these
-	call.Flags.Set("from", s.flags.selected.From)
+	for flag, value := range map[string]string{"to": s.flags.selected.To, "at": s.flags.at} { // resume may have set these
+		if value != "" {
+			call.Flags.Set(flag, value)
+		}
+	}
 	call.Flags.Set("limit", strconv.FormatUint(limit, 10))
 	if s.stream, err = s.logs.Broker.Open(s.flags.command, group, call); err != nil {
 		return err
@@ -93,7 +95,7 @@ func (s *remoteSource) heldQueues() ([]archive.Declaration, error) {
 func (s *remoteSource) each(_ context.Context, fn func(*archive.Message) error) error {
 	left := s.flags.selected.Limit
 	for _, group := range s.logs.Groups {
-		if s.flags.exhausted || left == 0 && s.flags.selected.Limit > 0 {
+		if left == 0 && s.flags.selected.Limit > 0 {
 			break
 		}
 		if err := s.open(group, left); err != nil {
