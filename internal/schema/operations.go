@@ -51,6 +51,7 @@ const (
 	PurgeQueue      = "queue.purge"     // history only: the messages leave through settle records
 	ReleaseWaiting  = "waiting.release" // history only, like the next one
 	CancelWaiting   = "waiting.cancel"
+	NoteRemoval     = "removal.note" // history only: who took messages in one of the ways of [Removal]
 	RestoreQueue    = "queue.restore"
 	Bind            = "bind"
 	Unbind          = "unbind"
@@ -70,6 +71,20 @@ const (
 	// These appear in start and consumer records, not in topology records.
 	StartBroker   = "broker.start"
 	StartConsumer = "consumer.start"
+)
+
+// Removal is a way in which an operator removes messages, and which has no operation of its own. It is the field "how" of [NoteRemoval].
+// Readers must accept other values.
+type Removal string
+
+// The ways to remove messages.
+const (
+	Moved           Removal = "queue.move"
+	MovedAway       Removal = "queue.move-away" // to another broker or virtual host; it is noted when it begins, without a count
+	Taken           Removal = "queue.get"
+	Rejected        Removal = "queue.reject"
+	DeletedSessions Removal = "mqtt.delete-session" // it counts sessions, not their messages
+	DeletedRetained Removal = "mqtt.delete-retained"
 )
 
 // SecretValue is the field of [SetVHostParameter] that holds the value, with its passwords. Tools must not show it.
@@ -103,6 +118,7 @@ var Operations = map[string]Operation{
 	PurgeQueue:      {VHost, false},
 	ReleaseWaiting:  {VHost, false},
 	CancelWaiting:   {VHost, false},
+	NoteRemoval:     {VHost, false},
 	RestoreQueue:    {VHost, true},
 	Bind:            {VHost, true},
 	Unbind:          {VHost, true},

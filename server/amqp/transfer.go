@@ -7,6 +7,8 @@ const (
 	TransferProperty = "millrace_transfer"
 	// TransferArgument is an argument of basic.consume, and of a passive queue.declare.
 	TransferArgument = "x-transfer"
+	// TransferToArgument is an argument of basic.consume. It names the destination of an operator's move, for the audit trail.
+	TransferToArgument = "x-transfer-to"
 	// TransferSourceArgument is an argument of a passive queue.declare.
 	TransferSourceArgument = "x-transfer-source"
 	// TransferEndArgument is an argument of a passive queue.declare.

@@ -12,12 +12,15 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/message/sections"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -54,6 +57,7 @@ type fetch struct {
 
 	r       *request
 	out     *bufio.Writer
+	taken   int   // messages, even if they could not be written
 	written int   // messages
 	bytes   int64 // of their payloads, before truncation
 	held    int   // the size of the largest encoded properties so far
@@ -101,9 +105,21 @@ func (f *fetch) write(w http.ResponseWriter, _ *request) error {
 		if err != nil { // the client gets no valid answer, so the end of the session must not count a failed delivery
 			outcome = queue.Shown
 		}
+		f.noteRemoval(c, outcome)
 		c.session.Settle(0, 0, true, outcome)
 		return cmp.Or(err, c.Flush())
 	})
+}
+
+// noteRemoval tells the audit trail of the messages that the request has taken for good, or rejects.
+func (f *fetch) noteRemoval(c *connection, outcome queue.Outcome) {
+	note := state.RemovalNote{How: schema.Taken, Name: router.CleanName(f.r.names["queue"]), Count: f.taken}
+	if !f.noAck {
+		note.How = schema.Rejected
+	}
+	if f.taken > 0 && (f.noAck || outcome == queue.Rejected) {
+		c.LogRemoval(note)
+	}
 }
 
 // writeArray writes a JSON array of the messages that fill writes.
@@ -155,6 +171,9 @@ func (f *fetch) take(c *connection) error {
 			err = f.readError(d.LSN, err)
 		}
 		stays := d.StillQueued && errors.Is(err, broker.ErrNotLeader) && c.Unreadable(&d, false)
+		if !stays {
+			f.taken++
+		}
 		if out.Finish(); stays && f.written > 0 {
 			return nil // as above
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -44,16 +45,18 @@ func listMQTTSubscriptions(r *request) (any, error) {
 }
 
 func deleteMQTTSessions(r *request) (any, error) {
-	return deleteFromMQTT(r, "client_id", "sessions", (*mqtt.Server).DeleteSessions)
+	return deleteFromMQTT(r, "client_id", "sessions", schema.DeletedSessions, (*mqtt.Server).DeleteSessions)
 }
 
 func deleteMQTTRetained(r *request) (any, error) {
 	r.user.ClientID = access.NoClientID
-	return deleteFromMQTT(r, "filter", "retained messages", (*mqtt.Server).DeleteRetained)
+	return deleteFromMQTT(r, "filter", "retained messages", schema.DeletedRetained, (*mqtt.Server).DeleteRetained)
 }
 
+type mqttRemover func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)
+
 // deleteFromMQTT deletes what the query selects, by the given parameter or by prefix. It fails if the user may delete none of that.
-func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)) (any, error) {
+func deleteFromMQTT(r *request, parameter, what string, how schema.Removal, remove mqttRemover) (any, error) {
 	c, err := r.caller()
 	if err != nil || r.api.MQTT == nil {
 		return nil, notFound
@@ -75,6 +78,11 @@ func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server
 	case result.Count == 0 && result.Refused > 0 && err == nil:
 		err = result.Refusal
 	case result.Count > 0 && !d.DryRun:
+		note := state.RemovalNote{How: how, Name: fmt.Sprintf("%.255s", d.Name), Count: result.Count}
+		if d.Prefix {
+			note.Name += "*"
+		}
+		c.LogRemoval(note)
 		r.api.Logger.Info("MQTT "+what+" deleted", "count", result.Count, "vhost", h.Name, "user", r.user.Name, "selected by", r.URL.RawQuery)
 	}
 	return api.MQTTDeletion{Deleted: result.Count, Refused: result.Refused, Skipped: bulk.Skipped}, err

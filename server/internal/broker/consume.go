@@ -21,6 +21,7 @@ import (
 func (c *Connection) Consume(name string, consumer *queue.Consumer, started func()) error {
 	vh := c.vhost
 	name = router.CleanName(name)
+	c.noteMoveAway(name, consumer)
 	var enrolled *queue.Queue // the stream whose log has the consumer's place
 	consumer.Gate = c.Rights.gate()
 	for {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -86,6 +87,7 @@ type mover struct {
 	session *Session
 	source  *queue.Queue // nil in a replay
 	address Addresser
+	audit   *state.Change // nil in a replay, and while the cluster cannot log it
 	result  MoveResult
 	// full are the queues that have refused a message. They get no later ones, which would overtake it.
 	full    []*queue.Queue
@@ -116,6 +118,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		return MoveResult{}, err
 	}
 	m := mover{session: s, source: source, address: to}
+	m.audit = s.connection.RemovalChange(state.RemovalNote{How: schema.Moved, Name: source.Name})
 	if err := m.findHeldGroups(); err != nil {
 		return m.result, err
 	}
@@ -329,6 +332,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	now := c.vhost.broker.Now()
 	m.batch.Stamp(now)
 	m.logClaims(now)
+	m.noteMove(now)
 	stored, err := m.batch.Commit(m, c.host)
 	if err != nil {
 		return 0, err

@@ -20,6 +20,9 @@ const LevelConservation = 5
 // LevelUpkeep is the feature level from which on a change of leader keeps transient messages and exchanges.
 const LevelUpkeep = 6
 
+// LevelAudit is the feature level from which on the log notes who has moved or fetched messages, or deleted MQTT state.
+const LevelAudit = 7
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

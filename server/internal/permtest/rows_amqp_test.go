@@ -78,6 +78,7 @@ func amqpRows() []row {
 		consume("basic.consume: replay", "orders", amqp.Table{"x-replay-from": "1h"}),
 		consume("basic.consume: browse", "orders", amqp.Table{"x-browse": true}),
 		consume("basic.consume: transfer", "orders", amqp.Table{amqp.TransferArgument: true}),
+		consume("basic.consume: move", "orders", amqp.Table{amqp.TransferArgument: true, amqp.TransferToArgument: "amqp://elsewhere"}),
 		consume("basic.consume: bridge", "orders",
 			amqp.Table{amqp.TransferArgument: true, amqp.OriginArgument: true, amqp.MovedArgument: true, amqp.DemandArgument: []any{amqp.Table{}}}),
 		openConsumer("basic.consume: open consumer", amqp.BasicConsume{Queue: "empty"}),
@@ -96,6 +97,8 @@ func amqpRows() []row {
 		publish("basic.publish: CC", write|topics, 0, "events", "harmless", &amqp.Properties{Headers: amqp.Table{"CC": []any{"plant.orders"}}}),
 		publish("basic.publish: BCC", write|topics, 0, "events", "harmless", &amqp.Properties{Headers: amqp.Table{"BCC": []any{"plant.orders"}}}),
 		publish("basic.publish: to an MQTT session", write|topics, 0, "amq.topic", "plant."+secretName, nil),
+		publish("basic.publish: x-mqtt-topic", write|topics, 0, "amq.topic", "plant."+secretName, &amqp.Properties{Headers: amqp.Table{"x-mqtt-topic": deviceTopic}}),
+		{name: "basic.publish: x-millrace-mqtt", needs: write | topics, effect: changes, play: publishAsRetained},
 		publish("basic.publish: as another user", own|impersonate, 0, "mine", "", &amqp.Properties{UserID: root}),
 		publish("basic.publish: transfer to a queue", write, amqp.TicketToQueue, "orders", "any.key", nil),
 		publish("basic.publish: transfer to an exchange", write|topics, amqp.TicketToExchange, "events", "plant.orders", nil),
@@ -127,6 +130,19 @@ func (r row) after(prepare func(*tenant)) row {
 func (r row) in(vhost string) row {
 	r.vhost = vhost
 	return r
+}
+
+// publishAsRetained sends the header that carries an MQTT message through AMQP, with QoS 2 and the retain flag. That needs the rights of any
+// publish, and even with them it must not replace the retained message.
+func publishAsRetained(c *cell) {
+	const qos2, retain = 2, 4
+	conn := c.amqp()
+	conn.call(&amqp.ConfirmSelect{})
+	c.begin()
+	conn.publish("amq.topic", "plant."+secretName, "forged", &amqp.Properties{Headers: amqp.Table{"x-millrace-mqtt": []byte{qos2 | retain}}})
+	if retained := c.admin("GET /api/mqtt-retained/{vhost}", nil); !bytes.Contains(retained, []byte(secretBody)) {
+		c.t.Errorf("the retained messages are now %s", retained)
+	}
 }
 
 func sendUnroutable(v *tenant) { v.send("events", "plant.lost", secretBody) }

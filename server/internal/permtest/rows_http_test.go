@@ -63,6 +63,8 @@ func routeRows() []row {
 		route("GET /api/log-commands/{command=cat}?vhost={vhost}&queue=orders", searchBodies, bodies),
 		route("GET /api/log-commands/{command=tail}?vhost={vhost}&queue=orders&kind=publish", searchBodies, bodies),
 		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=orders&held=true", searchBodies, bodies),
+		route("GET /api/log-commands/{command=export}?vhost={vhost}&queue=empty", searchBodies, bodies).
+			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost", "arguments": {"x-rescue": true}}`)).after(sendUnroutable),
 		route("GET /api/log-commands/{command=explain}?selector=TRUE", manage, answers),
 		route("GET /api/log-commands/{command=audit}", administer, answers),
 		route("GET /api/amqp", manage, answers),

@@ -40,7 +40,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 	case schema.PurgeQueue:
 		h.holdRemoval(c, lsn)
-	case schema.ReleaseWaiting, schema.CancelWaiting: // their settle records have the effect
+	case schema.ReleaseWaiting, schema.CancelWaiting, schema.NoteRemoval: // their settle records have the effect
 	case schema.RestoreQueue:
 		h.applyRestoreQueue(c, lsn)
 	case schema.NoteStream:

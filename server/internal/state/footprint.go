@@ -63,7 +63,7 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		case schema.DeclareHolding:
 			holding += cost(holdingFootprint(HoldingKey{c.Queue.Name, c.holds}))
 		case schema.DeleteExchange, schema.DeleteQueue, schema.Unbind, schema.DeletePolicy,
-			schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.RestoreQueue, schema.ReleaseWaiting, schema.CancelWaiting:
+			schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.RestoreQueue, schema.ReleaseWaiting, schema.CancelWaiting, schema.NoteRemoval:
 		default:
 			return fmt.Errorf("operation %q has no estimate of its memory", c.Op)
 		}

@@ -173,7 +173,7 @@ func (h *Host) delayPurges(changes []*Change) (purges []*Change) {
 		if q := h.Topology.Holding[HoldingKey{name, queue.ForLater}]; q != nil {
 			applied := h.of.Applied()
 			h.LockQueues()
-			purge := &Change{Op: schema.PurgeQueue, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, applied)}
+			purge := &Change{Op: schema.PurgeQueue, By: changes[0].By, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, applied)}
 			h.UnlockQuiet()
 			purge.Queue.ID, purge.Exchange.Name = q.ID, name
 			purges = append(purges, purge)

@@ -33,7 +33,7 @@ type Change struct {
 	paused bool
 	// Stream is the changed part of a stream's state, or all of it in a snapshot.
 	Stream *queue.StreamState
-	// By is the author. The log records it for deletions, purges, releases, cancellations and policies; events report it for all changes.
+	// By is the author. The log records it for all that removes or releases messages, and for policies; events report it for all changes.
 	By access.Author
 	// Messages is the number of messages that were purged, released or cancelled.
 	Messages int
@@ -41,6 +41,8 @@ type Change struct {
 	Removal []byte
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
+	// Note is set for [schema.NoteRemoval], but not decoded.
+	Note *RemovalNote
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
 	// Declarer is the user who declares an exchange, unless that is an administrator. Only the original record has it.
@@ -75,6 +77,8 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendStream(dst)
 	case schema.RestoreQueue:
 		dst = c.appendRestore(dst)
+	case schema.NoteRemoval:
+		dst = c.appendRemovalNote(dst)
 	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		dst = c.By.AppendTo(dst)
 		if c.Op == schema.PurgeQueue && c.Exchange.Name != "" {
@@ -190,6 +194,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		}
 	case schema.RestoreQueue:
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
+	case schema.NoteRemoval:
 	case schema.NoteStream:
 		c.Queue.ID, c.Stream = segment.QueueID(f.Int("id")), readStream(f)
 	case schema.DeclareHolding:

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -252,7 +251,7 @@ func (c *Caller) Purge(name string) (int, error) {
 	h.UnlockUnchecked() // the dispatch comes below, so that in a quiet broker the purge's record precedes its settle records
 	h.Topology.RUnlock()
 	if n > 0 {
-		c.audit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Messages: n, Removal: removal}, "purge not recorded; it cannot be undone")
+		c.audit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Messages: n, Removal: removal}, name, "purge not recorded; it cannot be undone")
 	}
 	h.LockQueues()
 	h.UnlockAndDispatch()
@@ -265,23 +264,6 @@ func (c *Caller) Purge(name string) (int, error) {
 		return 0, err
 	}
 	return n, h.of.settle(true, h.of.cfg.Log().Last())
-}
-
-// audit logs who has done something to a queue. Only the audit trail and undo need that record, so a failure is only a warning.
-func (c *Caller) audit(change *state.Change, warning string) {
-	h := c.Host
-	h.Topology.Lock()
-	defer h.Topology.Unlock()
-	change.By = c.author()
-	if _, err := h.commit(change); err != nil && !errors.Is(err, group.ErrNotLeader) {
-		h.of.cfg.Logger.Warn(warning, "queue", change.Queue.Name, "vhost", h.Name, "user", c.author().User, "error", err)
-	}
-}
-
-// LogWaiting records who released or cancelled n waiting messages; op says which. Only the audit trail needs that, so an error is only
-// logged.
-func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
-	c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, op+" not recorded in the audit trail")
 }
 
 // PauseQueue stops or resumes the deliveries to a queue's consumers. A pause survives a restart.

@@ -31,9 +31,10 @@ func AuditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "list purges, deletions and changes to users, permissions and policies",
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
-that made each one. Waiting messages that were released or cancelled are listed too, and transactions that were decided by
-hand. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age. The broker
-can be running. With --url, the user needs the administrator tag.`,
+that made each one. The list has every other way in which an operator removes or releases messages: moves, gets, seeks,
+cancellations, deleted MQTT state and transactions that were decided by hand. It comes from the log, so
+--retain-bytes and --retain-time of millrace serve limit its age. The broker can be running. With --url, the user
+needs the administrator tag.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
@@ -57,6 +58,8 @@ type auditEntry struct {
 	Object    string      `json:"what"`
 	VHost     string      `json:"vhost,omitempty"`
 	Detail    string      `json:"detail,omitempty"`
+
+	removal removalNote // of a [schema.NoteRemoval]
 }
 
 // audit prints the entries of all groups by time, including those that a group has listed before a failure.
@@ -114,17 +117,27 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 		return err
 	}
 	defer l.Close()
-	filter, err := l.Filter(&selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now())
+	filter, err := l.Filter(&selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), "drop", history.TransactionKind}}, time.Now())
 	if err != nil {
 		return err
 	}
+	var pending auditEntry // the next record may add to it
 	for l.Begin(filter.Start(l.Log.Find)); l.Next(); {
-		if filter.Match(l.Record(), l.Time, l.Queues) {
-			e := l.entry()
-			if e.LSN, e.Time.Time = uint64(l.LSN()), l.Time; e.By != "" && !yield(e) {
-				return nil
-			}
+		if !filter.Match(l.Record(), l.Time, l.Queues) {
+			continue
 		}
+		e := l.entry()
+		if e.By == "" || pending.absorb(&e) {
+			continue
+		}
+		if pending.By != "" && !yield(pending) {
+			return nil
+		}
+		pending = e
+		pending.LSN, pending.Time.Time = uint64(l.LSN()), l.Time
+	}
+	if pending.By != "" && !yield(pending) {
+		return nil
 	}
 	return l.End()
 }
@@ -147,11 +160,17 @@ func auditAtBroker(c *cobra.Command, broker *remote.Broker, group int, yield fun
 }
 
 // auditLog is the log of one group.
-type auditLog struct{ *logscan.Reader }
+type auditLog struct {
+	*logscan.Reader
+	undo auditEntry // the last restore
+}
 
-// entry describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
+// entry describes the current record, a change of the topology, a drop or a step of a transaction. By is empty unless it belongs in the list.
 func (l *auditLog) entry() auditEntry {
 	r := l.Record()
+	if settled, err := r.Settle(); err == nil && settled.Cause() == segment.RemovedUndo {
+		return l.removedCopies(&settled)
+	}
 	if r.Kind() != segment.KindTopology {
 		return l.decision()
 	}
@@ -161,10 +180,24 @@ func (l *auditLog) entry() auditEntry {
 	}
 	host, _ := amqp.Int(table["vhost"])
 	d := entryOf(table)
-	d.By, _ = table["by"].(string)
 	if name, ok := l.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Operation, "vhost.") {
 		d.VHost = name
 	}
+	if d.Operation == schema.RestoreQueue {
+		l.undo = d
+	}
+	return d
+}
+
+// removedCopies describes the dead letters or moved copies that an undo has taken from another queue. They follow it in its batch.
+func (l *auditLog) removedCopies(s *segment.Settle) auditEntry {
+	n := uint64(0)
+	for at := range s.Ranges() {
+		n += uint64(at.To-at.From) + 1
+	}
+	d := l.undo
+	d.Operation, d.Detail = "queue.remove-copies", fmt.Sprintf("%s, by the undo in queue %s", units.Count(n, "message"), d.Object)
+	d.Object, _ = l.QueueName(s.Queue)
 	return d
 }
 
@@ -186,7 +219,7 @@ func (l *auditLog) decision() auditEntry {
 // entryOf describes a change of the topology.
 func entryOf(t amqp.Table) auditEntry {
 	text := func(name string) string { s, _ := t[name].(string); return s }
-	d := auditEntry{Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}
+	d := auditEntry{By: text("by"), Operation: text("op"), Object: text("name"), From: text("from"), VHost: text("vhost_name")}
 	if user := text("user"); user != "" {
 		d.Object = user
 	}
@@ -199,6 +232,14 @@ func entryOf(t amqp.Table) auditEntry {
 	case schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = units.Count(n, "message")
+		if exchange := text("exchange"); exchange != "" && n == 0 { // the deletion of every delayed exchange has this record
+			return auditEntry{}
+		} else if exchange != "" {
+			d.Object, d.Detail = exchange, d.Detail+" delayed by this exchange"
+		}
+	case schema.NoteRemoval:
+		d.removal = readRemovalNote(t)
+		d.Operation, d.Detail = string(d.removal.how), d.removal.String()
 	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = text("cause") + ", " + units.Count(n, "message")

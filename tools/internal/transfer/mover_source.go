@@ -105,7 +105,7 @@ func (s *moveSource) consume(queues []*amqp.QueueDeclareOk) error {
 	})
 	var arguments amqp.Table
 	if s.conn.Transfers() {
-		arguments = amqp.Table{amqp.TransferArgument: true}
+		arguments = amqp.Table{amqp.TransferArgument: true, amqp.TransferToArgument: s.to.String()}
 	}
 	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * batchSize})
 	for _, q := range queues {

@@ -1,0 +1,40 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// maxNotedQueues limits the destinations that the note of a move names.
+const maxNotedQueues = 8
+
+// noteMove adds the audit trail's record to a batch of a move.
+func (m *mover) noteMove(now int64) {
+	if m.audit == nil {
+		return
+	}
+	note := m.audit.Note
+	note.Count, note.Resumes, note.To = len(m.claims), m.result.Moved > 0, note.To[:0]
+	for q := range m.batch.Queues {
+		if len(note.To) < maxNotedQueues && !slices.Contains(note.To, q.Name) {
+			note.To = append(note.To, q.Name)
+		}
+	}
+	m.batch.Note(m.session.connection.host, m.audit, now)
+}
+
+// noteMoveAway records the start of 'millrace move', whose acks look like those of any consumer. It precedes the first delivery.
+func (c *Connection) noteMoveAway(name string, consumer *queue.Consumer) {
+	to, moves := consumer.Arguments[amqp.TransferToArgument].(string)
+	if !moves {
+		return
+	}
+	if _, err := c.findReadable(name); err == nil { // otherwise the subscription fails
+		c.LogRemoval(state.RemovalNote{How: schema.MovedAway, Name: name, To: []string{fmt.Sprintf("%.255s", to)}})
+	}
+}

@@ -1,0 +1,44 @@
+package state
+
+import (
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// RemovalNote tells the audit trail how an operator has removed messages. Only the log tools read it.
+type RemovalNote struct {
+	How   schema.Removal
+	Name  string   // of the queue, or of what was selected
+	Count int      // of what was removed
+	To    []string // where the messages went
+	// Resumes says that the note adds to the previous one of its operation, which takes several batches.
+	Resumes bool
+}
+
+func (c *Change) appendRemovalNote(dst []byte) []byte {
+	n := c.Note
+	dst = c.By.AppendTo(dst)
+	dst = amqp.AppendTextField(dst, "how", string(n.How))
+	dst = amqp.AppendInt64Field(dst, "messages", int64(n.Count))
+	dst = amqp.AppendTextField(dst, "name", n.Name)
+	dst = c.appendOperation(dst)
+	if n.Resumes {
+		dst = amqp.AppendFlagField(dst, "resumes", true)
+	}
+	if len(n.To) == 0 {
+		return dst
+	}
+	to := make([]any, len(n.To))
+	for i, name := range n.To {
+		to[i] = name
+	}
+	return amqp.AppendField(dst, "to", to)
+}
+
+// Note adds a change with a [RemovalNote], so that no crash separates it from the removal. Call it after the last Publish. The change has no
+// effect, so it is not applied.
+func (b *Batch) Note(h *Host, c *Change, now int64) {
+	c.VHost = h.ID
+	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
+}

@@ -1,0 +1,46 @@
+package topology
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// audit logs who has done something, and returns the record, or 0. Only the audit trail and undo need it, so a failure is only a warning.
+func (c *Caller) audit(change *state.Change, name, warning string) segment.LSN {
+	h := c.Host
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	change.By = c.author()
+	lsn, err := h.commit(change)
+	if err != nil && !errors.Is(err, group.ErrNotLeader) {
+		h.of.cfg.Logger.Warn(warning, "queue", name, "vhost", h.Name, "user", c.author().User, "error", err)
+	}
+	return lsn
+}
+
+// LogWaiting records who released or cancelled n waiting messages; op says which.
+func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
+	c.audit(&state.Change{Op: op, Queue: q.Declaration, Messages: n}, q.Name, op+" not recorded in the audit trail")
+}
+
+// RemovalChange returns the change that records a removal by the caller. It is nil while a node of the cluster could not read it. No lock
+// may be held.
+func (c *Caller) RemovalChange(note state.RemovalNote) *state.Change {
+	if !c.Host.of.HasLevel(group.LevelAudit) {
+		return nil
+	}
+	return &state.Change{Op: schema.NoteRemoval, Note: &note, By: c.author()}
+}
+
+// LogRemoval records a removal by the caller, and waits until the record is safe. No lock may be held.
+func (c *Caller) LogRemoval(note state.RemovalNote) {
+	if change := c.RemovalChange(note); change != nil {
+		lsn := c.audit(change, note.Name, string(note.How)+" not recorded in the audit trail")
+		_ = c.Host.of.settle(lsn != 0, lsn) // the removal has happened, so its answer must go out whatever becomes of the record
+	}
+}

@@ -1,0 +1,59 @@
+package inspect
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+)
+
+// removalNote is what a [schema.NoteRemoval] says about the removed messages.
+type removalNote struct {
+	how     schema.Removal
+	count   int64
+	to      []string
+	resumes bool // it is a later batch of a move
+}
+
+func readRemovalNote(t amqp.Table) removalNote {
+	f := &schema.Fields{Table: t}
+	n := removalNote{how: schema.Removal(f.Text("how")), count: f.Int("messages"), resumes: schema.Optional[bool](f, "resumes")}
+	for _, place := range schema.Optional[[]any](f, "to") {
+		if name, ok := place.(string); ok {
+			n.to = append(n.to, name)
+		}
+	}
+	return n
+}
+
+// String returns the detail of the note's entry.
+func (n *removalNote) String() string {
+	switch n.how {
+	case schema.MovedAway:
+		return "to " + strings.Join(n.to, ", ")
+	case schema.DeletedSessions:
+		return units.Count(n.count, "session")
+	}
+	if len(n.to) == 0 {
+		return units.Count(n.count, "message")
+	}
+	return units.Count(n.count, "message") + " to " + display.Names(n.to)
+}
+
+// absorb adds the next entry to d, and reports true, if that is a later batch of the same move.
+func (d *auditEntry) absorb(next *auditEntry) bool {
+	if !next.removal.resumes || next.Operation != d.Operation || next.By != d.By || next.From != d.From || next.Object != d.Object || next.VHost != d.VHost {
+		return false
+	}
+	d.removal.count += next.removal.count
+	for _, name := range next.removal.to {
+		if !slices.Contains(d.removal.to, name) {
+			d.removal.to = append(d.removal.to, name)
+		}
+	}
+	d.Detail = d.removal.String()
+	return true
+}
