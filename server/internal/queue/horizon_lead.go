@@ -52,11 +52,11 @@ func (h *Horizon) review(now int64) {
 
 // lead returns how many further messages the consumers' pace calls for.
 func (h *Horizon) lead() int {
-	if h.stopped {
+	pace := int(min(max(h.pace, h.sent), maxLead))
+	if h.stopped || pace < 2 { // a sync for each delivery costs a slow worker little, and keeps the horizon exact
 		return 0
 	}
 	// The square spares fast consumers most syncs. Each would also write back all that publishers have appended without confirms.
-	pace := int(min(max(h.pace, h.sent), maxLead))
 	return min(3*pace+pace*pace/256, maxLead)
 }
 
