@@ -1,9 +1,13 @@
 package index_test
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
@@ -86,5 +90,38 @@ func TestReadingAViewThatIsNotThereMakesNone(t *testing.T) {
 	if store, err := index.Open(index.Config{Dir: dir, ReadOnly: true}); err == nil {
 		store.Close()
 		t.Error("opened")
+	}
+}
+
+// plainFS has no hard links and no sync for folders.
+type plainFS struct{ vfs.FS }
+
+func (plainFS) Link(string, string) error { return syscall.EPERM }
+
+func (f plainFS) OpenDir(name string) (vfs.File, error) {
+	dir, err := f.FS.OpenDir(name)
+	return unsyncable{dir}, err
+}
+
+type unsyncable struct{ vfs.File }
+
+func (unsyncable) Sync() error { return syscall.EINVAL }
+
+func TestACopyNeedsNoLinksAndNoSyncForFolders(t *testing.T) {
+	t.Parallel()
+	cfg := index.Config{Dir: t.TempDir()}
+	for range 3 { // the second copy has tables, which Pebble would link
+		store, err := index.Open(cfg)
+		if err == nil && !cfg.ReadOnly {
+			err = store.Checkpoint().Commit(14)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg = index.Config{Dir: filepath.Join(t.TempDir(), "copy"), FS: plainFS{vfs.Default}, ReadOnly: true}
+		mark, err := store.CopyTo(cfg.Dir)
+		if err := errors.Join(err, store.Close()); err != nil || mark != 14 {
+			t.Fatalf("mark %d: %v", mark, err)
+		}
 	}
 }

@@ -58,6 +58,7 @@ func (c Config) withDefaults() Config {
 			c.FS = readerFS{c.FS}
 		}
 	}
+	c.FS = tolerantFS{c.FS}
 	return c
 }
 

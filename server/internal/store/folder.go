@@ -69,23 +69,14 @@ func takeLock(dir string, flags int, take func(*os.File) (*filelock.Lock, error)
 
 // syncFolders syncs the data folder and its parent. Otherwise a power cut could lose the log and index folders, with their synced files.
 func syncFolders(data string) error {
-	dir, err := os.Open(data)
-	if err != nil {
+	if err := groupdir.Sync(data); err != nil {
 		return err
 	}
-	defer dir.Close()
-	if err := dir.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", data, err)
-	}
-	parent, err := os.Open(filepath.Join(data, ".."))
-	if err != nil {
+	err := groupdir.Sync(filepath.Join(data, ".."))
+	if failed, ok := errors.AsType[*fs.PathError](err); ok && failed.Op == "open" {
 		return nil // if we cannot read the parent, we did not create the data folder in it
 	}
-	defer parent.Close()
-	if err := parent.Sync(); err != nil {
-		return fmt.Errorf("sync the folder of %s: %w", data, err)
-	}
-	return nil
+	return err
 }
 
 // restrictAccess limits Millrace's files to their owner and group, since they hold messages and password hashes. New files already have
