@@ -63,6 +63,9 @@ func TestStopUploadsTheTailButDoesNotWaitLong(t *testing.T) {
 		if n.stop(); n.lastUploaded() < last {
 			t.Error("the backup lacks the tail")
 		}
+		if mark, err := n.group().NewestMark(t.Context()); mark.Last != n.lastUploaded() {
+			t.Errorf("the mark %+v would not reveal the loss of the tail: %v", mark, err)
+		}
 		n.bucket.stallsChunks.Store(true)
 		n.start()
 		must(t, n.write(1))
