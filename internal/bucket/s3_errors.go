@@ -73,7 +73,7 @@ func networkCause(request *url.Error) error {
 	if strings.HasPrefix(request.Err.Error(), "Connection closed") { // the library has no value for this error
 		return errors.New("the connection was closed without a reply")
 	}
-	if errors.As(request, new(*tls.CertificateVerificationError)) && !errors.As(request, new(x509.HostnameError)) { // macOS has no type for an unknown CA
+	if errors.As(request, new(*tls.CertificateVerificationError)) && !errors.As(request, new(x509.HostnameError)) { // macOS's errors may have no type
 		return fmt.Errorf("%w; for a private CA, set AWS_CA_BUNDLE to the file with its certificate", request.Err)
 	}
 	return request.Err

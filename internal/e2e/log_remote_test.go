@@ -163,9 +163,9 @@ func TestReplayNeedsOnlyAMappedHTTPSPort(t *testing.T) {
 	c.SendConfirmed("", c.Declare("q", brokertest.QueueSpec{Durable: true}), brokertest.Persistent(body))
 	ca := authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw)
 	mapped := "https://" + brokertest.StartProxy(t, address).Address
-	brokertest.Run(t, "log", "tail", "--url", mapped).WantRefusal(t, 1, "SSL_CERT_FILE")
+	brokertest.Run(t, "log", "tail", "--url", mapped).WantRefusal(t, 1, "MILLRACE_CA_FILE")
 	search := exec.Command(brokertest.Binary(t), "log", "search", "large", "--url", mapped)
-	search.Env = append(os.Environ(), "SSL_CERT_FILE="+ca)
+	search.Env = append(os.Environ(), "MILLRACE_CA_FILE="+ca)
 	if out, err := search.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("Found 1 message")) {
 		t.Errorf("search: %v\n%s", err, out)
 	}

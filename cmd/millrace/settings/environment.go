@@ -89,7 +89,7 @@ func FromSecretFiles(on Machine) (given []Setting, err error) {
 }
 
 // otherVariables are the prefixes of MILLRACE_ variables that are not settings. Kubernetes sets some for a service called millrace.
-var otherVariables = []string{"CONFIG", "IMAGE", "URL", "TEST_", "SERVICE_", "PORT", "DEFAULT_USER_FILE", "DEFAULT_PASS_FILE", "DEFAULT_VHOST_FILE"}
+var otherVariables = []string{"CA_FILE", "CONFIG", "IMAGE", "URL", "TEST_", "SERVICE_", "PORT", "DEFAULT_USER_FILE", "DEFAULT_PASS_FILE", "DEFAULT_VHOST_FILE"}
 
 // imageVariables match the variables from which the scripts of RabbitMQ's images write settings.
 var imageVariables = []string{

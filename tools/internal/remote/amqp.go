@@ -1,11 +1,13 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 
 	"github.com/coder/websocket"
@@ -17,6 +19,7 @@ import (
 // AMQP returns the login for connections that [Broker.Connect] opens. From then on, the broker's certificate is checked as trust says.
 func (b *Broker) AMQP(trust client.TLS) (client.Address, error) {
 	u := url.URL{Scheme: strings.Replace(b.url.Scheme, "http", "amqp", 1), User: b.url.User, Host: b.url.Host}
+	trust.CA = cmp.Or(trust.CA, os.Getenv(CAVariable))
 	address, err := client.ParseURL(u.String(), trust)
 	b.http.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: address.TLS}
 	address.Host = b.url.Host

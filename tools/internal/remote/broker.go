@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/contexts"
@@ -57,6 +58,10 @@ func ParseURL(address string) (*url.URL, error) {
 	return u, nil
 }
 
+// CAVariable names the variable with a file of CAs that commands trust in place of the system's. Go's own variable for that has no effect
+// on macOS.
+const CAVariable = "MILLRACE_CA_FILE"
+
 // At returns the broker at a URL, without connecting.
 func At(address string) (*Broker, error) {
 	u, err := ParseURL(address)
@@ -66,7 +71,11 @@ func At(address string) (*Broker, error) {
 	if _, complete := u.User.Password(); !complete {
 		u.User, err = savedLogin(u)
 	}
-	return &Broker{url: u}, err
+	b := &Broker{url: u}
+	if err == nil && os.Getenv(CAVariable) != "" {
+		_, err = b.AMQP(client.TLS{}) // it sets the CA for all requests
+	}
+	return b, err
 }
 
 // savedLogin finds the password for a URL that has none, as in suggested commands.

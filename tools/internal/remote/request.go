@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -97,8 +98,8 @@ func (b *Broker) unreachable(ctx context.Context, err error) error {
 		err = failed.Err
 	}
 	switch {
-	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%s: %w; set SSL_CERT_FILE to the file with the CA's certificate", b, err)
+	case errors.As(err, new(*tls.CertificateVerificationError)) && !errors.As(err, new(x509.HostnameError)): // macOS's errors may have no type
+		return fmt.Errorf("%s: %w; for a private CA, set %s to the file with its certificate", b, err, CAVariable)
 	case strings.Contains(err.Error(), `malformed HTTP response "AMQP`): // net/http has no type for it
 		return fmt.Errorf("%s: the URL has the broker's AMQP port; use its management port, 15672 by default", b)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -67,7 +69,8 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 
 // tlsFlags gives a command the flags for verifying certificates.
 func tlsFlags(c *cobra.Command, trust *client.TLS) {
-	c.Flags().StringVar(&trust.CA, "tls-ca", "", "trust the certificates in this `file` for amqps://")
+	c.Flags().StringVar(&trust.CA, "tls-ca", os.Getenv(remote.CAVariable), "trust the certificates in this `file` for amqps://; can also be set with "+remote.CAVariable)
+	c.Flags().Lookup("tls-ca").DefValue = ""
 	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps://")
 }
 
