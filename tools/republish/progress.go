@@ -29,6 +29,18 @@ type Progress struct {
 	VHost  string      `json:"vhost,omitempty"`
 	End    segment.LSN `json:"end,omitempty"`
 	HeldAt segment.LSN `json:"held_at,omitempty"`
+	// Newest is the latest time of a message up to End.
+	Newest time.Time `json:"newest,omitzero"`
+}
+
+// CheckHistory fails for a message that has got its record number after the first run, as happens after a restore or a recovery. The
+// numbers in the file then mean other messages.
+func (p *Progress) CheckHistory(m *archive.Message) error {
+	if p.Newest.IsZero() || m.LSN > p.End || !m.Time.After(p.Newest) {
+		return nil
+	}
+	return fmt.Errorf("record %d is newer than the replay in the progress file, so the log has been restored or replaced since; "+
+		"remove the file, and select the remaining messages by time", m.LSN)
 }
 
 // Excludes reports whether a message is outside the selection of the first run.

@@ -21,8 +21,8 @@
 //	MQTT identifiers of the broker       released before they are used, because the client may still hold any: mqtt.Rewind
 //	MQTT session expiry, will delay      count from the start, because the client may have returned: mqtt.Rewind
 //	bridges and their cleanups           paused after a restore, because the original may still run: bridge.Pause
-//	record numbers                       used again, because the log has no gaps. The start logs from which one on, and a
-//	                                     replay from beyond the end is refused: past.Begin
+//	record numbers                       used again, because the log has no gaps. The start logs from which one on. A replay
+//	                                     from beyond the end is refused, and so is a progress file: republish.Progress.CheckHistory
 //
 // These need no change:
 //

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -43,6 +44,7 @@ type delivery struct {
 	host        *string     // the virtual host of the messages, once one has been read
 	checkedFrom segment.LSN // the first record of the rehearsal
 	checkedUpTo segment.LSN // its last; the log may have grown since
+	newest      time.Time   // the latest time of a message that each has read
 	movedCopies uint64      // that the last call of each has skipped
 }
 

@@ -56,6 +56,12 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 		if earlier.Excludes(m) {
 			return nil
 		}
+		if err := earlier.CheckHistory(m); err != nil {
+			return err
+		}
+		if m.Time.After(d.newest) {
+			d.newest = m.Time
+		}
 		repeats, leftOut := m.Original != 0 && covered.Contains(uint64(m.Original)), d.config.LeavesOut(m)
 		if repeats || !leftOut {
 			covered.Add(uint64(m.LSN))

@@ -267,6 +267,7 @@ func (r *replay) saveSelection() error {
 		return nil
 	}
 	p.VHost, p.LSN, p.End, p.HeldAt = *d.host, d.checkedFrom-1, d.checkedUpTo, r.log.heldAt()
+	p.Newest = d.newest
 	if r.remote != nil {
 		p.HeldAt = r.remote.facts.HeldAt
 	}
