@@ -38,6 +38,9 @@ func (h *Horizon) watch(now int64) {
 	h.reviewAt = now + horizonInterval
 }
 
+// nextTime returns when to call review, in ms, or 0.
+func (h *Horizon) nextTime() int64 { return h.reviewAt }
+
 // review ends the current interval if it is over.
 func (h *Horizon) review(now int64) {
 	if h.reviewAt == 0 || h.reviewAt > now {

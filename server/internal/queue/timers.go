@@ -123,7 +123,7 @@ func (q *Queue) nextTime() int64 {
 	if q.mayExpire() {
 		at = earlier(at, q.lastUsed+q.rules.Expires)
 	}
-	return earlier(at, q.horizon.reviewAt)
+	return earlier(at, q.horizon.nextTime())
 }
 
 // earlier returns the earlier of two times, of which 0 is never.
