@@ -246,6 +246,9 @@ func (t *Topology) KeepsTransient(id segment.QueueID, lsn segment.LSN) bool {
 	return q != nil && (q.survives() || q.Durable && q.Keeps == "" && t.keeping.Covers(uint64(lsn)) && schema.MayKeepTransient(q.Name))
 }
 
+// Replicated reports whether a cluster has written the last records.
+func (t *Topology) Replicated() bool { return t.keeping.Covers(uint64(t.at.LSN) + 1) }
+
 // Find returns the queues with a name in the named virtual host, oldest first. It includes deleted queues.
 func (t *Topology) Find(host, name string) []*Queue {
 	return slices.SortedFunc(slices.Values(t.byName[queueName{host, name}]), func(a, b *Queue) int { return cmp.Compare(a.ID, b.ID) })

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -41,6 +42,9 @@ func (r *Reader) Contents(at Position, chosen QueueChooser) (contents *history.C
 
 // dropUnlogged removes the messages that have left the chosen queues without a record, if the index can tell.
 func (r *Reader) dropUnlogged(contents *history.Contents, last history.Moment, chosen QueueChooser) {
+	if r.Topology.Replicated() && remote.CallerOf(r.command) == nil {
+		return // the folder may be a follower's, whose index has none of these messages; only a leader runs remote commands
+	}
 	queues, err := chosen(r.Topology, last)
 	if err != nil {
 		return // the caller asks again, and reports it

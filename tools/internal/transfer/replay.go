@@ -252,6 +252,9 @@ func (r *replay) loadProgress(c *cobra.Command) (err error) {
 	if *p, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
 		return err
 	}
+	if p.End != 0 && !namesHost(d.url) { // also if no message is left
+		d.config.Address.VHost = p.VHost
+	}
 	if p.End != 0 && p.LSN >= p.End {
 		display.Warn(c, "%s says that this replay is complete; remove the file to start another", d.config.Progress)
 	}
