@@ -174,11 +174,11 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
-			if pass(2 * time.Second); s.leader().status().FeatureLevel != featureLevel {
+			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelAudit {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()
-			m.level = featureLevel + 1
+			m.level = group.LevelAudit + 1
 			m.start()
 			s.awaitHealthy()
 			s.leader().send(m.name)
@@ -186,7 +186,7 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		m := s.machines[0]
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
-		m.level = featureLevel
+		m.level = group.LevelAudit
 		s.wantError(m.launch(), "feature level 7", "upgrade")
 		s.wantContents("a", "b", "c")
 	})
