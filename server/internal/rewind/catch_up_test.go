@@ -26,6 +26,7 @@ type site struct {
 
 func start(t *testing.T, cfg server.Config) *site {
 	t.Helper()
+	cfg.KeepUnroutable, cfg.RetainBytes = true, 1<<30
 	s := &site{Server: servertest.Start(t, cfg), t: t}
 	s.Client = (&brokertest.Broker{URL: "amqp://guest:guest@" + s.AMQP}).Connect(t)
 	s.ConfirmMode()
@@ -169,6 +170,26 @@ func TestCopiesOfRestoredMessagesAreFlagged(t *testing.T) {
 	s.wantFlag("work", "saved", true)
 	s.publish("first", "newer")
 	s.wantFlag("work", "new", false)
+}
+
+func TestMessagesFromTheRestoredHistoryAreFlagged(t *testing.T) {
+	t.Parallel()
+	s := start(t, server.Config{})
+	s.declare("purged", nil)
+	s.publish("purged", "saved")
+	s.publish("rescued", "saved")
+	_, err := s.QueuePurge("purged", false)
+	s.Must(err)
+	backup, s := s.backUp()
+
+	s = s.replace(backup, groupdir.MarkRestored)
+	s.publish("rescued", "new")
+	s.declare("rescued", nil)
+	s.API(t, "POST", "rescue/%2F", map[string]any{"exchange": "", "routing_key": "rescued"}, nil)
+	s.API(t, "POST", "undo/%2F", map[string]any{"queue": "purged"}, nil)
+	s.wantFlag("rescued", "saved", true)
+	s.wantFlag("rescued", "new", false)
+	s.wantFlag("purged", "saved", true)
 }
 
 func TestRestoredScheduledMessageMayHaveBeenReleased(t *testing.T) {

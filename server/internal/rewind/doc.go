@@ -15,7 +15,7 @@
 // What happened in the lost time is unknown, so each rule prefers a repeat to a loss. A feature that shows clients a number, a flag or a
 // position needs a row here and in docs/reference/backup.md.
 //
-//	redelivered, DUP, AMQP 1.0's count   set for every queued message and for its later copies: broker.DoubtDeliveries, state/rewind.go
+//	redelivered, DUP, AMQP 1.0's count   set for queued and returning messages, and their copies: broker.DoubtDeliveries, state/rewind.go
 //	stream offsets                       continue above all that can have been used: broker.SkipOffsets, and state/rewind.go for new streams
 //	MQTT identifiers of the client       forgotten, or a new message would pass for a duplicate: mqtt.Rewind
 //	MQTT identifiers of the broker       released before they are used, because the client may still hold any: mqtt.Rewind

@@ -28,6 +28,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	var restores []*Change
 	for _, c := range changes {
 		if c.Op == schema.RestoreQueue {
+			h.of.flagRepeats(c.Restore.Messages)
 			c.Restore.appendRecords(&s.batch, now, h.ID, c.Queue.ID)
 			restores, s.batch.Vital = append(restores, c), false // it may be large
 		}

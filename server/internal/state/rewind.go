@@ -49,6 +49,17 @@ func (s *State) repeatsLost(link segment.Link) bool {
 	return link.Original != 0 && s.Used.rewound != 0 && (link.Original <= s.Used.rewound || s.repeats.has(link.Original))
 }
 
+// flagRepeats flags the messages from before the rewind among those that an undo, backfill, rescue or seek puts into a queue. The lost
+// records may have done the same, and a consumer may then have got them.
+func (s *State) flagRepeats(messages *Messages) {
+	if rewound := s.Used.rewound; messages.Count > 0 && messages.Span().From <= rewound {
+		messages.Edit(func(m *segment.Restored) bool {
+			m.Redelivered = m.Redelivered || m.LSN <= rewound
+			return true
+		})
+	}
+}
+
 // skipLostOffsets lets a stream that record lsn declares after a rewind begin at a high offset. The lost records may have declared it too,
 // and its consumers then resume after the offsets that they know. The state lock is held.
 func (h *Host) skipLostOffsets(q *queue.Queue, lsn segment.LSN, at int64) {
