@@ -38,6 +38,8 @@ type account struct {
 	copies         int
 	arrivals       int // copies that a publisher, a move or a bridge has stored
 	acks           int
+	unroutable     int         // copies that reached no queue
+	discarded      int         // copies that a restore has discarded, and that have not yet explained a peer's ack
 	deletedWith    []queueName // without a request. The log omits the last acks before a deletion, so these may be acks
 	mayBeDuplicate bool
 	fates          []Fate
@@ -59,9 +61,12 @@ func (a *account) faultf(format string, args ...any) {
 	a.faults = append(a.faults, fmt.Sprintf(format, args...))
 }
 
-// balance compares the account with the number of times that clients have consumed the message.
-func (a *account) balance(consumed int) {
-	forwarded := max(a.arrivals-1, 0)
+// balance compares the account with the number of times that clients have consumed the message, and operators have republished it.
+func (a *account) balance(consumed, republished int) {
+	forwarded := max(a.arrivals-1-republished, 0)
+	if stored := a.arrivals + a.unroutable; republished > 0 && stored <= republished {
+		a.faultf("was republished %d times, but stored only %d times in all", republished, stored)
+	}
 	if consumed > 0 {
 		a.fates = append(a.fates, Consumed)
 	}
@@ -71,6 +76,8 @@ func (a *account) balance(consumed int) {
 	unexplained := a.acks > consumed+forwarded
 	switch {
 	case len(a.faults) > 0 || !unexplained && len(a.fates) > 0:
+	case a.afterBackup && a.copies == 0:
+		a.fates = append(a.fates, Discarded)
 	case a.optional && a.copies == 0:
 	case a.mayBeDuplicate:
 		a.fates = append(a.fates, Duplicate)
@@ -98,11 +105,11 @@ func (l *Ledger) judge() (map[Fate]int, error) {
 	defer l.mu.Unlock()
 	all := &audit{Ledger: l, accounts: map[string]*account{}}
 	for name, c := range l.confirmed {
-		all.accounts[name] = &account{confirmation: c, name: name}
+		all.accounts[name] = &account{confirmation: c, name: name, discarded: l.discarded[name]}
 	}
-	for group, log := range l.logs {
-		if err := all.replay(log); err != nil {
-			return nil, fmt.Errorf("the log of group %d: %w", group, err)
+	for name, log := range l.logs {
+		if err := all.replay(name, log); err != nil {
+			return nil, fmt.Errorf("the log of group %d of broker %d: %w", name.group, name.broker, err)
 		}
 	}
 	fates := map[Fate]int{}
@@ -111,7 +118,7 @@ func (l *Ledger) judge() (map[Fate]int, error) {
 		if a.copies > maxRepeats || l.consumed[name] > maxRepeats {
 			a.faults = []string{fmt.Sprintf("was stored %d times and consumed %d times", a.copies, l.consumed[name])}
 			looping = append(looping, a)
-		} else if a.balance(l.consumed[name]); len(a.faults) > 0 {
+		} else if a.balance(l.consumed[name], l.republished[name]); len(a.faults) > 0 {
 			lost = append(lost, a)
 		}
 		for _, fate := range a.fates {

@@ -31,11 +31,23 @@ const (
 var errGrowing = errors.New("the broker does not come to rest: its log keeps growing")
 
 // Check drains the broker, waits until it is at rest, and accounts for each confirmed message. It returns how often each fate occurred.
-// The run's own clients must have left, but its bridges go on.
-func (l *Ledger) Check(ctx context.Context, b Broker) (fates map[Fate]int, err error) {
-	d := &drain{Broker: b, ledger: l, connections: map[string]*amqp.Connection{}, consumers: map[queueName]*amqp.Channel{}}
-	defer d.close()
-	err = l.await(ctx, b, d.step, func() (err error) {
+// The run's own clients must have left, but its bridges go on. peers are the brokers at the other ends of those. They must keep their
+// whole history, and have no queue with the same virtual host and name.
+func (l *Ledger) Check(ctx context.Context, b Broker, peers ...Broker) (fates map[Fate]int, err error) {
+	brokers := append([]Broker{b}, peers...)
+	var drains []*drain
+	for _, b := range brokers {
+		d := &drain{Broker: b, ledger: l, connections: map[string]*amqp.Connection{}, consumers: map[queueName]*amqp.Channel{}}
+		defer d.close()
+		drains = append(drains, d)
+	}
+	step := func() (err error) {
+		for _, d := range drains {
+			err = errors.Join(err, d.step())
+		}
+		return err
+	}
+	err = l.await(ctx, brokers, step, func() (err error) {
 		fates, err = l.judge()
 		return err
 	})
@@ -45,16 +57,16 @@ func (l *Ledger) Check(ctx context.Context, b Broker) (fates map[Fate]int, err e
 // AwaitRest waits until the logs stop growing. It finds the loops that a willing consumer would end.
 func (l *Ledger) AwaitRest(ctx context.Context, b Broker) error {
 	nothing := func() error { return nil }
-	return l.await(ctx, b, nothing, nothing)
+	return l.await(ctx, []Broker{b}, nothing, nothing)
 }
 
 // await repeats step until that succeeds, the logs are quiet, and verdict succeeds too.
-func (l *Ledger) await(ctx context.Context, b Broker, step, verdict func() error) error {
+func (l *Ledger) await(ctx context.Context, brokers []Broker, step, verdict func() error) error {
 	// The timeout is counted in polls as well, so that it does not pass while this process is not running.
-	deadline, minPolls := time.Now().Add(b.Timeout), 2*loopPolls
+	deadline, minPolls := time.Now().Add(brokers[0].Timeout), 2*loopPolls
 	for polls, quiet, before := 1, 0, 0; ; polls++ {
 		stepErr := step()
-		records, err := l.readLogs(b.Dirs)
+		records, err := l.readLogs(brokers)
 		if err == nil && records != before {
 			before, err = records, errGrowing
 		}

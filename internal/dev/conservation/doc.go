@@ -17,6 +17,9 @@
 //   - That holds for each durable copy too, so a message that reached one queue does not excuse its loss in another.
 //   - Each ack in the log has a client that consumed the message, or a new copy that a move or a bridge has stored.
 //
+// A restore may discard only what the broker has stored since the backup began: see [Ledger.Restore]. Clients and peers are not restored,
+// so all that they send afterwards must arrive, whatever numbers they have seen or used before.
+//
 // A user asks for a removal with a command, with an argument of the queue, with a policy whose pattern matches, or with a property of the
 // message. The check predicts nothing: it does not know where a message should be routed, or which one a length limit should drop. That is
 // the model's job. The log need not say how a transient message leaves, so the check only requires that one was stored. A policy
@@ -26,5 +29,5 @@
 //
 // Any goroutine may use a ledger. Check runs a goroutine for each consumer, and waits for them.
 //
-// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice five losses and a loop.
+// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice several kinds of loss, and a loop.
 package conservation

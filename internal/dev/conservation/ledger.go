@@ -13,8 +13,9 @@ type Fate string
 // These fates need no request.
 const (
 	Consumed   Fate = "consumed"
-	Unroutable Fate = "unroutable" // it is in the log, and can be rescued
-	Transient  Fate = "transient"  // its queue would not keep it over a restart
+	Unroutable Fate = "unroutable"             // it is in the log, and can be rescued
+	Transient  Fate = "transient"              // its queue would not keep it over a restart
+	Discarded  Fate = "discarded by a restore" // the broker stored it after the backup
 )
 
 // These fates are removals, which a user must have asked for.
@@ -37,13 +38,15 @@ const (
 type Ledger struct {
 	nameOf func(body []byte) string
 
-	mu        sync.Mutex
-	confirmed map[string]confirmation
-	consumed  map[string]int
-	streamed  map[streamRead]bool
-	requests  map[Fate][]request
-	forbidden map[queueName][]Fate
-	logs      map[int][]record // by raft group
+	mu          sync.Mutex
+	confirmed   map[string]confirmation
+	consumed    map[string]int
+	streamed    map[streamRead]bool
+	requests    map[Fate][]request
+	forbidden   map[queueName][]Fate
+	republished map[string]int
+	logs        map[logName][]record
+	discarded   map[string]int // copies of each message that restores have discarded
 }
 
 type queueName struct{ VHost, Name string }
@@ -56,9 +59,10 @@ type streamRead struct {
 }
 
 type confirmation struct {
-	order    int // how many messages were confirmed before
-	keys     []string
-	optional bool
+	order       int // how many messages were confirmed before
+	keys        []string
+	optional    bool
+	afterBackup bool // a restore has since returned to an earlier backup
 }
 
 // request allows a removal.
@@ -72,7 +76,8 @@ type request struct {
 func NewLedger(nameOf func(body []byte) string) *Ledger {
 	return &Ledger{
 		nameOf: nameOf, confirmed: map[string]confirmation{}, consumed: map[string]int{}, streamed: map[streamRead]bool{},
-		requests: map[Fate][]request{}, forbidden: map[queueName][]Fate{}, logs: map[int][]record{},
+		requests: map[Fate][]request{}, forbidden: map[queueName][]Fate{}, republished: map[string]int{},
+		logs: map[logName][]record{}, discarded: map[string]int{},
 	}
 }
 
@@ -93,6 +98,14 @@ func (l *Ledger) enter(message string, c confirmation) {
 		c.order = earlier.order
 	}
 	l.confirmed[message] = c
+}
+
+// Republish records that an operator has published a message again, and that a queue has taken it. The log must have that copy, which
+// justifies no ack of the original.
+func (l *Ledger) Republish(message string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.republished[message]++
 }
 
 // Consume records that a client has taken a message, which justifies one ack in the log.

@@ -16,6 +16,18 @@ type record struct {
 	queues []segment.QueueID // of a publish
 }
 
+// logName names the log of a raft group. Broker 0 is the one under test, and its peers follow.
+type logName struct{ broker, group int }
+
+func openLog(dir string, group int) (*wal.Reader, error) {
+	return wal.OpenReader(filepath.Join(groupdir.Path(dir, group), "log"))
+}
+
+// find returns the position of an LSN in a copied log, and whether the log has it.
+func find(log []record, lsn segment.LSN) (at int, known bool) {
+	return slices.BinarySearchFunc(log, lsn, func(c record, lsn segment.LSN) int { return cmp.Compare(c.LSN(), lsn) })
+}
+
 // is reports whether r is the same record. Compaction rewrites routes, so the bytes may differ.
 func (c record) is(r segment.Record) bool {
 	return c.LSN() == r.LSN() && c.Time() == r.Time() && c.Kind() == r.Kind()
@@ -23,19 +35,21 @@ func (c record) is(r segment.Record) bool {
 
 // ReadLog copies the new records of a raft group from a data folder, in which a broker may be running. The folder may differ from call
 // to call. Records that a new leader has replaced are replaced in the copy too.
-func (l *Ledger) ReadLog(group int, dir string) error {
-	reader, err := wal.OpenReader(filepath.Join(groupdir.Path(dir, group), "log"))
+func (l *Ledger) ReadLog(group int, dir string) error { return l.readLog(logName{group: group}, dir) }
+
+func (l *Ledger) readLog(name logName, dir string) error {
+	reader, err := openLog(dir, name.group)
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	cursor := reader.Cursor(resumeAt(reader, l.logs[group]))
+	cursor := reader.Cursor(resumeAt(reader, l.logs[name]))
 	defer cursor.Close()
 	for cursor.Next() {
-		r, log := cursor.Record(), l.logs[group]
-		at, known := slices.BinarySearchFunc(log, r.LSN(), func(c record, lsn segment.LSN) int { return cmp.Compare(c.LSN(), lsn) })
+		r, log := cursor.Record(), l.logs[name]
+		at, known := find(log, r.LSN())
 		if known && log[at].is(r) {
 			continue
 		}
@@ -48,7 +62,7 @@ func (l *Ledger) ReadLog(group int, dir string) error {
 		if known {
 			log = log[:at]
 		}
-		l.logs[group] = slices.Insert(log, at, c)
+		l.logs[name] = slices.Insert(log, at, c)
 	}
 	return cursor.Err()
 }
@@ -67,15 +81,18 @@ func resumeAt(reader *wal.Reader, log []record) segment.LSN {
 	return 0
 }
 
-// readLogs reads the log of each group, and returns how many records the ledger has then.
-func (l *Ledger) readLogs(dirs []string) (records int, err error) {
-	for group, dir := range dirs {
-		if err := l.ReadLog(group, dir); err != nil {
-			return 0, err
+// readLogs reads all logs of the brokers, and returns how many records the ledger has then.
+func (l *Ledger) readLogs(brokers []Broker) (records int, err error) {
+	for i, b := range brokers {
+		for group, dir := range b.Dirs {
+			name := logName{i, group}
+			if err := l.readLog(name, dir); err != nil {
+				return 0, err
+			}
+			l.mu.Lock()
+			records += len(l.logs[name])
+			l.mu.Unlock()
 		}
-		l.mu.Lock()
-		records += len(l.logs[group])
-		l.mu.Unlock()
 	}
 	return records, nil
 }

@@ -24,6 +24,7 @@ var causes = map[segment.SettleReason]Fate{
 // replay follows the confirmed messages through one log, and enters what it finds in their accounts.
 type replay struct {
 	*audit
+	ofPeer   bool
 	topology *history.Topology // as of the log's end, with the deleted queues
 	policies policies
 	stored   map[segment.LSN]entry
@@ -61,9 +62,9 @@ type branch struct {
 
 func nameOfQueue(q *history.Queue) queueName { return queueName{q.Host, q.Name} }
 
-func (a *audit) replay(log []record) error {
+func (a *audit) replay(name logName, log []record) error {
 	p := &replay{
-		audit: a, topology: history.NewTopology(), restored: map[place]segment.LSN{},
+		audit: a, ofPeer: name.broker > 0, topology: history.NewTopology(), restored: map[place]segment.LSN{},
 		stored: map[segment.LSN]entry{}, queued: map[segment.QueueID]map[segment.LSN]entry{}, held: map[branch][]*account{},
 	}
 	// The topology comes first, because a compacted log has messages before the snapshot that names their queues.
@@ -130,7 +131,7 @@ func (p *replay) publish(r record) error {
 		account: a, lsn: r.LSN(), persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
 	}
 	if r.Flags()&segment.FlagUnroutable != 0 {
-		a.fates = append(a.fates, Unroutable)
+		a.fates, a.unroutable = append(a.fates, Unroutable), a.unroutable+1
 	}
 	entered := false
 	for _, id := range r.queues {
@@ -188,6 +189,8 @@ func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle, at segment.
 	switch {
 	case s.Reason == segment.SettleNoAck && p.askedLocked(nameOfQueue(q), AutoAck, e.name):
 		e.fates = append(e.fates, AutoAck)
+	case s.Reason == segment.SettleAck && p.ofPeer && e.discarded > 0: // a bridge had stored it in the broker that was then restored
+		e.fates, e.discarded = append(e.fates, Discarded), e.discarded-1
 	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck:
 		e.acks++
 	case s.Reason == segment.SettleTransfer:
