@@ -290,8 +290,8 @@ func browseAMQP1(r *run) {
 	a.SenderSettleMode, a.Source.DistributionMode, a.Source.Filter = amqp1.Settled, "copy", colorFilter(color)
 	if isStream(q) {
 		const name = amqp1.Symbol("rabbitmq:stream-offset-spec")
-		skipped := r.rand.IntN(len(want))
-		a.Source.Filter = append(a.Source.Filter, amqp1.Entry{Key: name, Value: amqp1.Described{Descriptor: name, Value: uint64(q.First + skipped)}})
+		skipped, offset := r.pickOffset(q)
+		a.Source.Filter = append(a.Source.Filter, amqp1.Entry{Key: name, Value: amqp1.Described{Descriptor: name, Value: uint64(offset)}})
 		want = want[skipped:]
 	}
 	want = slices.DeleteFunc(want, func(e model.Entry) bool { return color != "" && e.Color != color })

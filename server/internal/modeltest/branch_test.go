@@ -146,6 +146,7 @@ func (r *run) sendHeld(h *model.Host, b *model.Branch, m model.Message, version 
 	if h.Ignores.TransactionID {
 		take = h.Publish
 	}
+	m.Transactional = true
 	want, p := take(m), publishing(&m)
 	p.Headers[transactionHeader] = nameOf(b)
 	r.plan("%s: publish %s over %s in transaction %s", h.Name, describeNew(&m), version, nameOf(b))

@@ -272,31 +272,3 @@ func (r *run) killAllNodes(withoutIndexes bool) {
 	c.Start(c.t)
 	r.resume(r.dir)
 }
-
-// restoreCluster founds a new cluster from a backup of the leader and two empty folders. That is like a crash.
-func restoreCluster(r *run) {
-	c := r.cluster
-	r.calm(true)
-	r.awaitLog()
-	r.m.Restart(true)
-	founder, compacts := pick(r, c.Nodes...), r.groups == nil && r.oneIn(2)
-	r.plan("backup, empty all nodes, restore on %s, log compact %v, start them", founder.Name, compacts)
-	r.copyLogs()
-	backup := r.newFolder()
-	r.command("backup", backup, "--data", r.dir)
-	r.giveUpLeader()
-	c.Kill()
-	r.ended()
-	for _, n := range c.Nodes {
-		n.Empty(c.t)
-	}
-	r.command("restore", backup, "--data", founder.Dir)
-	if compacts { // the tool must not treat the folder as a single node's start would
-		r.forgetHistory()
-		r.command("log", "compact", "--data", founder.Dir)
-	}
-	if c.Start(c.t); r.groups != nil {
-		r.awaitPreferredLeaders()
-	}
-	r.resume(r.dir)
-}

@@ -39,6 +39,8 @@ func TestConservationCheckNoticesLosses(t *testing.T) {
 			r.fill(h, name, "sound")
 		}
 		r.ledger.Confirm("unstored")
+		r.fill(h, "uncopied", "uncopied")
+		r.ledger.Republish("uncopied")
 		ch := r.beginTransaction(h, nil)
 		get := func(queue string) amqp.Delivery {
 			d, _, err := ch.Get(queue, false)
@@ -58,10 +60,28 @@ func TestConservationCheckNoticesLosses(t *testing.T) {
 	if !errors.Is(err, conservation.ErrLost) {
 		t.Fatalf("got %v, want a loss", err)
 	}
-	for _, want := range []string{"purged was purged", "deleted was deleted", "rejected was rejected", "acked has 2 acks", "unstored has disappeared"} {
+	for _, want := range []string{
+		"purged was purged", "deleted was deleted", "rejected was rejected", "acked has 2 acks", "unstored has disappeared", "uncopied was republished",
+	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing from: %v", want, err)
 		}
+	}
+}
+
+// The ledger is told of a later backup than the one that is restored.
+func TestConservationCheckExcusesOnlyWhatIsNewerThanTheBackup(t *testing.T) {
+	err := playControl(t, func(r *run, h *model.Host) {
+		r.fill(h, "saved", "sound")
+		b := r.backUp()
+		r.fill(h, "unsaved", "sound")
+		b.mark = r.ledger.Backup()
+		r.fill(h, "newer", "sound")
+		r.start(r.restore(b))
+		r.timeout = time.Second / 3
+	})
+	if !errors.Is(err, conservation.ErrLost) || !strings.Contains(err.Error(), "1 of 3\n  unsaved has disappeared") {
+		t.Fatalf("got %v, want the loss of one message", err)
 	}
 }
 

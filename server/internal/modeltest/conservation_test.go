@@ -110,13 +110,17 @@ func (r *run) dirs() (dirs []string) {
 func (r *run) copyLogs() {
 	r.copiedAt = len(r.log)
 	for group, dir := range r.dirs() {
-		r.eventually(func() string { // the broker may be replacing a file
-			if err := r.ledger.ReadLog(group, dir); err != nil {
-				return err.Error()
-			}
-			return ""
-		})
+		r.copyLog(group, dir)
 	}
+}
+
+func (r *run) copyLog(group int, dir string) {
+	r.eventually(func() string { // the broker may be replacing a file
+		if err := r.ledger.ReadLog(group, dir); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
 }
 
 // conserve disconnects all clients, and runs the conservation check. The model does not describe the broker after that.

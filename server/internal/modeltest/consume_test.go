@@ -56,8 +56,9 @@ func (r *run) getOne(ch *amqp.Channel, queue string, noAck bool, want model.Entr
 	return got.DeliveryTag
 }
 
-func take(r *run) {
-	h, q := r.queue(readable)
+func take(r *run) { r.take(r.queue(readable)) }
+
+func (r *run) take(h *model.Host, q *model.Queue) {
 	want, found := q.Take()
 	r.plan("%s: get from %s without an ack", h.Name, q.Name)
 	r.getOne(r.channel(h), q.Name, true, want, found)
@@ -79,7 +80,10 @@ func get(r *run) {
 }
 
 func consume(r *run) {
-	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && q.Consumers() == 0 })
+	r.consume(r.queue(func(q *model.Queue) bool { return readable(q) && q.Consumers() == 0 }))
+}
+
+func (r *run) consume(h *model.Host, q *model.Queue) {
 	c := q.OpenChannel(pick(r, 1, 2, 5))
 	r.plan("%s: consume from %s on channel %d with prefetch %d", h.Name, q.Name, c.ID, c.Prefetch)
 	r.subscribe(h, c, nil)

@@ -52,7 +52,5 @@ func addIdentity(p *amqp.Publishing, id model.Identity) {
 func publishAgain(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return ofAMQP(q) && len(q.Identities()) > 0 })
 	m := model.Message{Key: q.Name, Body: r.body(), Persistent: !r.chooseTransient(5), Identity: pick(r, q.Identities()...)}
-	want := h.Publish(m)
-	r.plan("%s: publish %s", h.Name, describeNew(&m))
-	r.publishConfirmed(r.connection(h), &m, want)
+	r.publish(h, m)
 }

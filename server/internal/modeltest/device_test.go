@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"io"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
@@ -18,7 +19,7 @@ type device struct {
 	run      *run
 	lazy     bool
 	inbox    []mqtt.Publish // received and not yet compared
-	awaiting int            // PUBRECs whose PUBREL has not come
+	awaiting []uint16       // the identifiers of PUBRECs whose PUBREL has not come
 }
 
 // newDevice opens a connection that has sent nothing yet.
@@ -53,10 +54,10 @@ func (d *device) handleDelivery(p mqtt.Packet) bool {
 	switch p.Type {
 	case mqtt.PUBLISH:
 		d.receive(p)
-	case mqtt.PUBREL: // also of an earlier connection
+	case mqtt.PUBREL: // also of an earlier connection, or from before a restore
 		release, err := mqtt.ParseAck(p, d.Version)
 		d.run.must(err)
-		d.awaiting = max(0, d.awaiting-1)
+		d.awaiting = slices.DeleteFunc(d.awaiting, func(id uint16) bool { return id == release.ID })
 		d.Ack(mqtt.PUBCOMP, release.ID)
 	default:
 		return false
@@ -76,7 +77,7 @@ func (d *device) receive(p mqtt.Packet) {
 	case m.QoS == 1:
 		d.Ack(mqtt.PUBACK, m.ID)
 	case m.QoS == 2:
-		d.awaiting++
+		d.awaiting = append(d.awaiting, m.ID)
 		d.Ack(mqtt.PUBREC, m.ID)
 	}
 }

@@ -21,6 +21,15 @@
 // TestRestoresToRandomTimesMatchTheModel plays on a single node with a continuous backup, and saves the model at random times. It then
 // restores to each time, and compares a broker on that folder with the saved model.
 //
+// # Restores
+//
+// Clients carry on between a backup and its restore. The model then goes back, but remembers the deliveries and offsets that they have seen.
+//
+// TestClientsAndBridgesCarryOnAfterARestore has no model. Its clients keep their own offsets and MQTT sessions, and a second broker runs
+// the other ends of shovels and federation links. The first broker is restored from a one-off or a continuous backup, sometimes twice, and
+// sometimes a rehearsal runs beside it. Each receiver must get all that was confirmed before the backup or after the restore, and the
+// conservation check covers both brokers. A number or a position that a new feature shows to the outside needs a party in outside_test.go.
+//
 // # Adding an operation
 //
 // Every feature that clients or operators can see needs one.

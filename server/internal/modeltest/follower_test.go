@@ -3,8 +3,11 @@ package modeltest
 import (
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -63,6 +66,7 @@ func startFollower(r *run) {
 	backup, dir := r.newFolder(), r.newFolder()
 	r.command("backup", backup, "--data", r.dir)
 	r.command("restore", backup, "--data", dir)
+	r.must(os.Remove(filepath.Join(dir, groupdir.PauseBridges))) // it catches up, so it has not gone back in time
 	r.follow(dir)
 	r.compareDigests()
 }

@@ -35,7 +35,7 @@ func groupOperations() []operation {
 		{"restarts", "kill the leader before an answer", 3, endingSpare(killBeforeAnswer)},
 		{"restarts", "kill all nodes", 1, endingAll(killAllNodes)},
 		{"restarts", "start all nodes without their indexes", 1, endingAll(rebuildAllNodes)},
-		{"restarts", "back up and restore the cluster", 1, endingAll(restoreCluster)},
+		{"restarts", "back up and restore the cluster", 1, endingAll(backUpAndRestore)},
 
 		{"follower", "stop or kill a follower", 4, onIdleSpare(endFollower)},
 		{"follower", "damage a follower's log", 1, onIdleSpare(withAllNodes(damageFollower))},

@@ -15,12 +15,7 @@ func takeQueueName(r *run) {
 	r.call("DELETE", path("queues", host, name), nil, nil)
 	r.check()
 	if r.oneIn(2) {
-		r.attempt(func(r *run) {
-			h, m := r.m.Hosts[host], model.Message{Key: name, Body: r.body(), Persistent: true}
-			want := h.Publish(m)
-			r.plan("%s: publish %s", host, describeNew(&m))
-			r.publishConfirmed(r.connection(h), &m, want)
-		})
+		r.attempt(func(r *run) { r.publish(r.m.Hosts[host], model.Message{Key: name, Body: r.body(), Persistent: true}) })
 	}
 	r.m.Hosts[host].DeclareQueue(model.Declaration{Name: name, Durable: true, Tenant: r.m.NewTenant()})
 	r.plan("%s: another user declares queue %s", host, name)

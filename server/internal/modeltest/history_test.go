@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -128,19 +129,26 @@ func move(r *run) {
 }
 
 func (r *run) move(h *model.Host, q *model.Queue) {
-	var to model.Destination
-	request := object{"count": pick(r, 1, 3, 50)}
-	switch way := pick(r, "to_queue", "to_queue", "to_exchange", "to_origin"); way {
-	case "to_queue":
-		to.Queue = pickIf(r, model.Sorted(h.Queues), func(other *model.Queue) bool { return other != q && ofAMQP(other) }).Name
-		request[way] = to.Queue
-	case "to_exchange":
-		to.Exchange = r.ownExchange(h)
-		request[way] = to.Exchange
-	default:
-		to.Origin, request[way] = true, true
+	to := model.Destination{Origin: true}
+	switch pick(r, "queue", "queue", "exchange", "origin") {
+	case "queue":
+		to = model.Destination{Queue: pickIf(r, model.Sorted(h.Queues), func(other *model.Queue) bool { return other != q && ofAMQP(other) }).Name}
+	case "exchange":
+		to = r.toExchange(r.exchange(h))
 	}
-	moved, left, heldBack := q.Move(to, request["count"].(int))
+	r.moveTo(h, q, to)
+}
+
+// toExchange returns a destination that gives the messages another key, or not.
+func (r *run) toExchange(name string) model.Destination {
+	return model.Destination{Exchange: name, Key: pick(r, "", pick(r, routingKeys...))}
+}
+
+func (r *run) moveTo(h *model.Host, q *model.Queue, to model.Destination) {
+	count := pick(r, 1, 3, 50)
+	request := object{"count": count, "to_queue": to.Queue, "to_exchange": to.Exchange, "routing_key": to.Key, "to_origin": to.Origin}
+	maps.DeleteFunc(request, func(_ string, value any) bool { return value == "" || value == false })
+	moved, left, heldBack := q.Move(to, count)
 	r.plan("%s: move from %s %v", h.Name, q.Name, request)
 	var reply struct {
 		Moved, Left int

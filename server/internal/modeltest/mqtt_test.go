@@ -37,8 +37,10 @@ func (r *run) session(wanted func(*model.Session) bool) (*model.Host, *model.Ses
 func anySession(*model.Session) bool { return true }
 
 func connectDevice(r *run) {
-	h := r.host()
-	id := pick(r, clientIDs...)
+	r.connect(r.host(), pick(r, clientIDs...))
+}
+
+func (r *run) connect(h *model.Host, id string) {
 	previous := r.devices[deviceName{h.Name, id}] // is taken over
 	if previous != nil {
 		r.skipUnless(r.oneIn(3))
@@ -90,11 +92,16 @@ func (r *run) dropObsoleteDevices() {
 }
 
 func subscribe(r *run) {
-	h, s, d := r.session(anySession)
+	h, s, _ := r.session(anySession)
 	filter, qos := pick(r, filters...), pick(r, 0, 1, 1, 2, 2)
 	if isWorker(s.ID) {
 		filter = pick(r, sharedFilters...)
 	}
+	r.subscribeTo(h, s, filter, qos)
+}
+
+func (r *run) subscribeTo(h *model.Host, s *model.Session, filter string, qos int) {
+	d := r.devices[deviceName{h.Name, s.ID}]
 	s.Subscribe(filter, qos)
 	r.plan("%s: %s subscribes to %s with QoS %d", h.Name, s.ID, filter, qos)
 	r.expect("SUBACK", d.Subscribe(mqtttest.Filter(filter, uint8(qos))), []mqtt.ReasonCode{mqtt.ReasonCode(qos)})
@@ -109,8 +116,16 @@ func unsubscribe(r *run) {
 }
 
 func publishMQTT(r *run) {
-	h, s, d := r.session(anySession)
-	m, retain, id := model.FromTopic(pick(r, topics...), pick(r, 0, 1, 1, 2, 2), r.body()), r.oneIn(4), uint16(publishID)
+	h, s, _ := r.session(anySession)
+	r.publishMQTT(h, s, pick(r, topics...))
+}
+
+func (r *run) publishMQTT(h *model.Host, s *model.Session, topic string) {
+	d := r.devices[deviceName{h.Name, s.ID}]
+	m, retain, id := model.FromTopic(topic, pick(r, 0, 1, 1, 2, 2), r.body()), r.oneIn(4), uint16(publishID)
+	if s.Connection.V5 && r.oneIn(2) {
+		m.Tags = "x,y"
+	}
 	if retain && r.oneIn(4) {
 		m.Body = ""
 	}
@@ -124,7 +139,9 @@ func publishMQTT(r *run) {
 		s.Disconnect(false)
 	}
 	r.plan("%s: %s publishes %q to %s with QoS %d, retain %v, id %d", h.Name, s.ID, label(m.Body), m.Topic, m.QoS, retain, id)
-	d.Send(d.PublishPacket(mqtt.Publish{QoS: uint8(m.QoS), Retain: retain, Topic: []byte(m.Topic), ID: id, Payload: []byte(m.Body)}))
+	d.Send(d.PublishPacket(mqtt.Publish{
+		QoS: uint8(m.QoS), Retain: retain, Topic: []byte(m.Topic), ID: id, Properties: tagProperties(m.Tags), Payload: []byte(m.Body),
+	}))
 	switch {
 	case closes:
 	case m.QoS == 0:
@@ -172,7 +189,7 @@ func (r *run) receiveMQTT(deliveries []model.Delivery) {
 	slices.SortStableFunc(deliveries, func(a, b model.Delivery) int { return len(a.Clients) - len(b.Clients) })
 	r.eventually(func() string {
 		for name, d := range r.devices {
-			if slices.ContainsFunc(deliveries, func(want model.Delivery) bool { return isFor(want, name) }) || len(d.inbox)+d.awaiting > 0 {
+			if slices.ContainsFunc(deliveries, func(want model.Delivery) bool { return isFor(want, name) }) || len(d.inbox)+len(d.awaiting) > 0 {
 				deliveries = r.drain(name, d, deliveries)
 			}
 		}
@@ -180,7 +197,7 @@ func (r *run) receiveMQTT(deliveries []model.Delivery) {
 			return fmt.Sprintf("%v in %s has not received %s", deliveries[0].Clients, deliveries[0].Host, describe(deliveries[0].Message))
 		}
 		for name, d := range r.devices {
-			if d.awaiting > 0 {
+			if len(d.awaiting) > 0 {
 				return fmt.Sprintf("%v has not received a PUBREL", name)
 			}
 		}
@@ -194,8 +211,8 @@ func isFor(d model.Delivery, name deviceName) bool {
 
 // drain reads until a round trip brings nothing new, so that the broker has all acknowledgements. It returns the deliveries still missing.
 func (r *run) drain(name deviceName, d *device, missing []model.Delivery) []model.Delivery {
-	for received, awaiting := -1, 0; received < len(d.inbox) || awaiting != d.awaiting; {
-		received, awaiting = len(d.inbox), d.awaiting
+	for received, awaiting := -1, 0; received < len(d.inbox) || awaiting != len(d.awaiting); {
+		received, awaiting = len(d.inbox), len(d.awaiting)
 		d.roundTrip()
 	}
 	for _, got := range d.inbox {
@@ -209,6 +226,9 @@ func (r *run) drain(name deviceName, d *device, missing []model.Delivery) []mode
 		want := missing[at]
 		topic, _ := want.AsMQTT()
 		r.expect("delivery to "+name.id, []string{label(string(got.Payload)), string(got.Topic)}, []string{label(want.Body), topic})
+		if d.Version == mqtt.V5 {
+			r.expect("tags of "+label(want.Body), tagsOf(got.Properties), want.Tags)
+		}
 		if want.QoS >= 0 {
 			r.expect("QoS of "+label(want.Body), got.QoS, want.QoS)
 		}

@@ -67,6 +67,9 @@ func (r *run) check() {
 	for _, name := range effects.Touched {
 		r.eventually(func() string { return r.compareMessages(r.m, name) })
 	}
+	if effects.DropsLetters {
+		r.eventually(r.unreportedDrop)
+	}
 	delete(r.checked, "queues")
 	for _, v := range r.views() {
 		want := collect(r.m, v.want)

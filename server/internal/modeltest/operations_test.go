@@ -17,9 +17,15 @@ func (c config) operations() []operation {
 	if c.clusterTest == nil {
 		return operations()
 	}
-	ofSingleNode := func(op operation) bool { return op.subject == "restarts" || op.subject == "follower" }
-	return append(slices.DeleteFunc(operations(), ofSingleNode), c.operationsOfCluster()...)
+	return append(slices.DeleteFunc(operations(), ofBrokers), c.operationsOfCluster()...)
 }
+
+// clientOperations returns the operations of the seed that start and end no broker.
+func (r *run) clientOperations() []operation {
+	return slices.DeleteFunc(slices.Clone(r.table), ofBrokers)
+}
+
+func ofBrokers(op operation) bool { return op.subject == "restarts" || op.subject == "follower" }
 
 func (c config) operationsOfCluster() []operation {
 	if c.groupCount > 0 {
@@ -37,7 +43,7 @@ func clusterOperations() []operation {
 		{"restarts", "kill the leader before an answer", 3, withAllNodes(killBeforeAnswer)},
 		{"restarts", "kill all nodes", 1, killAllNodes},
 		{"restarts", "start all nodes without their indexes", 1, rebuildAllNodes},
-		{"restarts", "back up and restore the cluster", 1, restoreCluster},
+		{"restarts", "back up and restore the cluster", 1, backUpAndRestore},
 
 		{"follower", "stop or kill a follower", 4, endFollower},
 		{"follower", "damage a follower's log", 1, withAllNodes(damageFollower)},
@@ -93,6 +99,12 @@ func operations() []operation {
 		{"work queues", "release or cancel waiting messages", 40, endWaits},
 		{"work queues", "move groups while a job is unacked", 24, moveGroups},
 
+		{"rerouting", "chain dead-letter queues", 5, chainQueues},
+		{"rerouting", "reject a batch", 12, rejectBatch},
+		{"rerouting", "republish", 16, republish},
+		{"rerouting", "publish with x-millrace-mqtt", 10, publishCarried},
+		{"rerouting", "reroute an MQTT message", 5, rerouteMQTT},
+
 		{"history", "purge", 12, purge},
 		{"history", "undo", 30, undo},
 		{"history", "backfill", 14, backfill},
@@ -143,7 +155,7 @@ func operations() []operation {
 		{"restarts", "kill right after an answer", 4, killAfterAnswer},
 		{"restarts", "kill before an answer", 3, killBeforeAnswer},
 		{"restarts", "start without the index", 2, startWithoutIndex},
-		{"restarts", "back up and restore", 1, backUpAndRestore},
+		{"restarts", "back up and restore", 2, backUpAndRestore},
 		{"restarts", "migrate by definitions", 1, migrate},
 		{"restarts", "compact the log", 2, compact},
 

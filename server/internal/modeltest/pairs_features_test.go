@@ -44,12 +44,14 @@ const (
 	undoing        feature = "undo"
 	seeking        feature = "seek"
 	moving         feature = "move"
+	chained        feature = "chain of dead-letter queues with limits"
+	republishing   feature = "republishing"
 )
 
 var features = []feature{
 	replicated, streamed, prioritized, expiring, limited, deadLettering, deliveryLimit, retrying, delayedRequeue, scheduling, grouped,
 	lastValue, uniqueIDs, uniqueHeaders, selecting, singleActive, timingOut, afterSync, transactional, delayedRouting, overMQTT,
-	shovelled, federated, fedByExchange, undoing, seeking, moving,
+	shovelled, federated, fedByExchange, undoing, seeking, moving, chained, republishing,
 }
 
 // consumerTimeout is that of the queues that have one, and slowness is long enough for the broker to notice.
@@ -82,7 +84,9 @@ func newApp(r *run, number int, features []feature, proxy string) *app {
 	return a
 }
 
-func (a *app) has(f feature) bool { return slices.Contains(a.features, f) }
+func (a *app) has(f feature) bool {
+	return slices.Contains(a.features, f) || f == deadLettering && a.has(chained)
+}
 
 // isStream reports whether the queue is a stream. A quorum queue cannot be one, so that pair shares its messages with a stream instead.
 func (a *app) isStream() bool { return a.has(streamed) && !a.has(replicated) }
@@ -99,7 +103,7 @@ func (a *app) settings() object {
 	all := object{}
 	byFeature := map[feature]object{
 		expiring:       {"message-ttl": pick(a.run, 30, 300)},
-		limited:        {"max-length": pick(a.run, 2, 5), "overflow": pick(a.run, "drop-head", "drop-head", "reject-publish")},
+		limited:        {"max-length": pick(a.run, 2, 5), "overflow": pick(a.run, "drop-head", "drop-head", "reject-publish", "reject-publish-dlx")},
 		deadLettering:  {"dead-letter-exchange": "", "dead-letter-routing-key": a.sideQueue()},
 		deliveryLimit:  {"delivery-limit": pick(a.run, 0, 1)},
 		retrying:       {"retry-delays": pick(a.run, "1ms", "1ms", "10ms,1d")},
@@ -109,6 +113,7 @@ func (a *app) settings() object {
 		uniqueIDs:      {"deduplicate-ids": "1d"},
 		uniqueHeaders:  {"message-deduplication": true},
 		timingOut:      {"consumer-timeout": consumerTimeout.Milliseconds()},
+		chained:        {"dead-letter-exchange": "", "dead-letter-routing-key": a.sideQueue()},
 		afterSync:      {"deliver-after-sync": true},
 	}
 	for _, f := range a.features {
@@ -156,7 +161,9 @@ func (a *app) declare() {
 		a.arguments, a.policy = a.fixedArguments(), settings
 		a.must(a.declareQueue(nearHost, a.queue, a.arguments))
 	}
-	if a.has(deadLettering) || a.has(moving) {
+	if a.has(chained) {
+		a.declareChain()
+	} else if a.has(deadLettering) || a.has(moving) {
 		a.must(a.declareQueue(nearHost, a.sideQueue(), nil))
 	}
 	if a.declareExchange(); a.has(shovelled) || a.has(federated) {
@@ -179,6 +186,24 @@ func (a *app) declare() {
 	} else if a.has(retrying) {
 		a.ledger.Forbid(nearHost, a.queue, conservation.Rejection)
 	}
+}
+
+// declareChain declares the side queue and two more. Each passes on what it has no room or no time for, so none may lose a message.
+func (a *app) declareChain() {
+	name := a.sideQueue()
+	for range 2 {
+		next := name + ".next"
+		arguments := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": next, "x-max-length": pick(a.run, 0, 1, 2)}
+		if arguments["x-overflow"] = pick(a.run, "drop-head", "reject-publish-dlx", "reject-publish-dlx"); a.oneIn(4) {
+			arguments["x-message-ttl"] = 10
+		}
+		a.must(a.declareQueue(nearHost, name, arguments))
+		a.ledger.Forbid(nearHost, name, conservation.Expiry, conservation.Overflow)
+		if name = next; a.has(undoing) {
+			a.ledger.Allow(nearHost, name, conservation.Undo)
+		}
+	}
+	a.must(a.declareQueue(nearHost, name, nil))
 }
 
 func (a *app) declareExchange() {
@@ -226,9 +251,14 @@ func (a *app) bridgeExchange() {
 	}
 	a.call("PUT", path("parameters", component, nearHost, name), object{"value": value}, nil)
 	a.bridges = append(a.bridges, component+" of the exchange")
-	a.eventually(func() string {
+	a.awaitBindingFrom(farHost, a.id)
+}
+
+// awaitBindingFrom waits until a bridge has bound its queue to an exchange.
+func (r *run) awaitBindingFrom(host, exchange string) {
+	r.eventually(func() string {
 		var bindings []object
-		if a.call("GET", path("exchanges", farHost, a.id, "bindings", "source"), nil, &bindings); len(bindings) == 0 {
+		if r.call("GET", path("exchanges", host, exchange, "bindings", "source"), nil, &bindings); len(bindings) == 0 {
 			return "the bridge has not bound its queue"
 		}
 		return ""

@@ -71,6 +71,9 @@ func (a *app) newMessage() (p amqp.Publishing, keys []string) {
 	if a.transient {
 		p.DeliveryMode = amqp.Transient
 	}
+	if a.has(overMQTT) && a.oneIn(2) { // the session then gets it with QoS 2
+		p.Headers["x-millrace-mqtt"] = originalHeader(2, "")
+	}
 	if a.has(prioritized) {
 		p.Priority = pick[uint8](a.run, 0, 2, 7)
 	}
@@ -190,11 +193,39 @@ func (a *app) operate() {
 		a.request("POST", queue+"/move", object{"count": 3, "to_queue": a.sideQueue()}, nil)
 		a.request("POST", path("queues", nearHost, a.sideQueue(), "move"), object{"count": 2, "to_queue": a.queue}, nil)
 	}
+	if a.has(republishing) {
+		a.republish()
+	}
 	if a.has(seeking) && !a.isStream() {
 		a.seek()
 	}
 	if a.has(undoing) {
 		a.removeAndUndo()
+	}
+}
+
+// republish publishes the queue's first message again, as it is or with a new body.
+func (a *app) republish() {
+	var first []browsed
+	a.call("POST", path("queues", nearHost, a.queue, "get"), object{"count": 1, "encoding": "auto", "ackmode": "browse"}, &first)
+	if len(first) == 0 {
+		return
+	}
+	request, name := object{"record": first[0].Record, "routing_key": a.queue}, label(first[0].Payload)
+	if a.oneIn(2) {
+		a.messages++
+		name = fmt.Sprint(a.id, "-", a.messages)
+		a.sent, a.due = append(a.sent, name), append(a.due, name)
+		request["payload"], request["payload_encoding"], request["remove_properties"] = name, "string", []string{"message_id"}
+		request["remove_headers"] = []string{transactionHeader, "x-sequence", "x-deduplication-header"}
+	}
+	switch refusal := a.request("POST", path("exchanges", nearHost, "amq.default", "republish"), request, nil); {
+	case refusal != "":
+		a.expectAccepted(refusal, !a.has(limited))
+	case request["payload"] != nil:
+		a.ledger.Confirm(name)
+	default:
+		a.ledger.Republish(name)
 	}
 }
 

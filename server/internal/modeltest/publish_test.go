@@ -59,7 +59,10 @@ func publishing(m *model.Message) amqp.Publishing {
 
 func publish(r *run) {
 	h := r.host()
-	m := r.message(h)
+	r.publish(h, r.message(h))
+}
+
+func (r *run) publish(h *model.Host, m model.Message) {
 	want := h.Publish(m)
 	r.plan("%s: publish %s", h.Name, describeNew(&m))
 	r.publishConfirmed(r.connection(h), &m, want)

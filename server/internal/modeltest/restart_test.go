@@ -112,9 +112,11 @@ func restart(r *run) {
 
 func startWithoutIndex(r *run) {
 	r.end(r.oneIn(2), "delete the index, start")
-	r.must(os.RemoveAll(filepath.Join(r.dir, "index")))
+	r.deleteIndex()
 	r.resume(r.dir)
 }
+
+func (r *run) deleteIndex() { r.must(os.RemoveAll(filepath.Join(r.dir, "index"))) }
 
 func compact(r *run) {
 	withoutIndex := r.oneIn(2)
@@ -125,7 +127,7 @@ func compact(r *run) {
 	r.command("log", "compact", "--data", r.dir)
 	r.verify()
 	if withoutIndex {
-		r.must(os.RemoveAll(filepath.Join(r.dir, "index")))
+		r.deleteIndex()
 	}
 	r.resume(r.dir)
 }
@@ -136,26 +138,12 @@ func (r *run) forgetHistory() {
 	r.saved.Forget(r.m.Now())
 }
 
-// backUpAndRestore makes a backup of the running broker, and continues on a folder restored from it. That is like a crash.
-func backUpAndRestore(r *run) {
-	r.calm(true)
-	r.awaitLog()
-	r.restartIn(r.m, true)
-	r.plan("backup, restore, start on the restored folder")
-	backup, restored := r.newFolder(), r.newFolder()
-	r.command("backup", backup, "--data", r.dir)
-	r.kill()
-	r.must(r.unfollow())
-	r.command("restore", backup, "--data", restored)
-	r.resume(restored)
-}
-
 // killAfterAnswer plays another operation, and kills the broker as soon as it has answered. Everything that the answer promises must
 // survive. If the operation has effects that nobody has promised, the kill waits for them.
 func killAfterAnswer(r *run) {
 	r.calm(true)
 	r.awaitLog()
-	others := slices.DeleteFunc(slices.Clone(r.table), func(op operation) bool { return op.subject == "restarts" || op.subject == "follower" })
+	others := r.clientOperations()
 	r.killFollows = true
 	for !r.try(r.choose(others).play) {
 		r.awaitLog()

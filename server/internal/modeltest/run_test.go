@@ -53,7 +53,8 @@ type run struct {
 	checked   map[string][]string // the facts that each view had at its last check
 	messages  int                 // how many bodies have been made
 	exported  *export
-	moments   []moment // for seeks
+	moments   []moment                          // for seeks
+	offsets   map[model.Seq]map[model.Seq]int64 // that clients have seen, by the stream's origin and the message
 
 	ledger      *conservation.Ledger
 	copiedAt    int  // the step at which the ledger last read the logs
@@ -94,7 +95,7 @@ func newRun(c config) *run {
 		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
 		m: model.New(), saved: model.New(), ledger: newLedger(), fates: map[conservation.Fate]int{},
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
-		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]string{},
+		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]string{}, offsets: map[model.Seq]map[model.Seq]int64{},
 	}
 	// Each seed favours some subjects. An even mix would rarely get deep into any.
 	factors := map[string]int{}
@@ -237,6 +238,7 @@ func (r *run) plan(format string, args ...any) {
 	r.watchdog.Reset(stepTimeout)
 	r.pending.Deliveries = append(r.pending.Deliveries, effects.Deliveries...)
 	r.pending.Touched = append(r.pending.Touched, effects.Touched...)
+	r.pending.DropsLetters = r.pending.DropsLetters || effects.DropsLetters
 	r.pending.Unsynced = r.pending.Unsynced || effects.Unsynced
 }
 

@@ -1,6 +1,8 @@
 package modeltest
 
 import (
+	"cmp"
+
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -8,19 +10,59 @@ import (
 
 func isStream(q *model.Queue) bool { return q.Type == model.Stream }
 
+// offsetOf returns the offset of a stream's entry, if the model or an earlier delivery tells it.
+func (r *run) offsetOf(q *model.Queue, at int) (offset int64, known bool) {
+	if q.HasDenseOffset(q.Entries[at]) {
+		return int64(q.First + at), true
+	}
+	offset, known = r.offsets[q.Origin()][q.Entries[at].Seq]
+	return offset, known
+}
+
+// pickOffset picks an entry of a stream whose offset is known. Offset 0 always leads to the first.
+func (r *run) pickOffset(q *model.Queue) (at int, offset int64) {
+	at = r.rand.IntN(len(q.Entries))
+	if offset, known := r.offsetOf(q, at); known && !r.oneIn(8) {
+		return at, offset
+	}
+	return 0, 0
+}
+
+// expectStreamed compares a delivery with a stream's entry. A newer message has a higher offset than any that clients have seen, even
+// than those of messages that a restore has discarded (guarantee 21).
+func (r *run) expectStreamed(got amqp.Delivery, q *model.Queue, at int) {
+	e := q.Entries[at]
+	r.expectDelivery(got, model.Entry{Message: e.Message}) // STR-04: never redelivered
+	offset, _ := got.Headers["x-stream-offset"].(int64)
+	if want, known := r.offsetOf(q, at); known {
+		r.expect("offset of "+label(e.Body), offset, want)
+	}
+	if r.offsets[q.Origin()] == nil {
+		r.offsets[q.Origin()] = map[model.Seq]int64{}
+	}
+	for seq, seen := range r.offsets[q.Origin()] {
+		if cmp.Compare(offset, seen) != cmp.Compare(e.Seq, seq) {
+			r.failf("%s has offset %d, but clients have seen event %d of the model with offset %d", label(e.Body), offset, seq, seen)
+		}
+	}
+	r.offsets[q.Origin()][e.Seq] = offset
+}
+
 func readStream(r *run) {
-	h, q := r.queue(func(q *model.Queue) bool { return isStream(q) && len(q.Entries) > 0 })
-	offset := r.rand.IntN(q.End())
-	var argument any = int64(offset)
+	r.readStream(r.queue(func(q *model.Queue) bool { return isStream(q) && len(q.Entries) > 0 }))
+}
+
+func (r *run) readStream(h *model.Host, q *model.Queue) {
+	at, offset := r.pickOffset(q)
+	var argument any = offset
 	switch pick(r, "number", "number", "first", "last") {
 	case "first":
-		argument, offset = "first", 0
+		argument, at = "first", 0
 	case "last":
-		argument, offset = "last", q.End()-1
+		argument, at = "last", len(q.Entries)-1
 	}
-	offset = max(offset, q.First)
 	r.plan("%s: read stream %s from %v", h.Name, q.Name, argument)
-	r.readToEnd(h, q, "", amqp.Table{"x-stream-offset": argument}, model.Place{Earliest: offset, Latest: offset}, 0)
+	r.readToEnd(h, q, "", amqp.Table{"x-stream-offset": argument}, model.Place{Earliest: q.First + at, Latest: q.First + at}, 0)
 }
 
 // resumeStream reads with a tag that the broker remembers, and acknowledges some of the messages.
@@ -45,9 +87,7 @@ func selectFromStream(r *run) {
 	r.must(err)
 	for i, e := range q.Entries {
 		if model.Selectors[selector](e.Message) {
-			got := await(r, "a message of the stream", deliveries)
-			r.expect("offset", got.Headers["x-stream-offset"], q.First+i)
-			r.expectDelivery(got, model.Entry{Message: e.Message})
+			r.expectStreamed(await(r, "a message of the stream", deliveries), q, i)
 		}
 	}
 	r.must(ch.Close())
@@ -61,12 +101,13 @@ func (r *run) readToEnd(h *model.Host, q *model.Queue, tag string, arguments amq
 	r.must(err)
 	for from.Latest < q.End() {
 		got := await(r, "a message of the stream", deliveries)
-		header, _ := got.Headers["x-stream-offset"].(int64)
-		offset := int(header)
-		if offset < from.Earliest || offset > from.Latest {
-			r.failf("offset: the broker has %d, the model from %d to %d", offset, from.Earliest, from.Latest)
+		offset := from.Earliest // as the model counts
+		for ; offset < from.Latest; offset++ {
+			if seen, _ := r.offsetOf(q, offset-q.First); seen == got.Headers["x-stream-offset"] {
+				break
+			}
 		}
-		r.expectDelivery(got, model.Entry{Message: q.Entries[offset-q.First].Message}) // STR-04: never redelivered
+		r.expectStreamed(got, q, offset-q.First)
 		if offset < ackBefore {
 			r.must(got.Ack(false))
 		}

@@ -53,7 +53,7 @@ func (r *run) declareQueue(h *model.Host, name string) {
 		d.Durable, d.Exclusive = false, true
 	}
 	if d.Type != model.Stream && !d.Exclusive {
-		if r.addLimits(d.Arguments, "x-"); r.oneIn(2) {
+		if r.addLimits(d.Arguments, "x-", d.Type); r.oneIn(2) {
 			r.addWorkSettings(d.Arguments, "x-", d.Type)
 		}
 		if r.oneIn(8) {
@@ -61,7 +61,11 @@ func (r *run) declareQueue(h *model.Host, name string) {
 		}
 	}
 	r.addDeduplication(&d)
-	h.DeclareQueue(d)
+	r.declareAs(h, d)
+}
+
+func (r *run) declareAs(h *model.Host, d model.Declaration) *model.Queue {
+	q := h.DeclareQueue(d)
 	r.plan("%s: declare %+v", h.Name, d)
 	arguments := amqp.Table(maps.Clone(d.Arguments))
 	if d.Type != "" {
@@ -69,23 +73,26 @@ func (r *run) declareQueue(h *model.Host, name string) {
 	}
 	_, err := r.channel(h).QueueDeclare(d.Name, d.Durable, d.AutoDelete, d.Exclusive, false, arguments)
 	r.must(err)
+	return q
 }
 
 // addLimits adds some of the settings that both arguments and policies can have.
-func (r *run) addLimits(to model.Table, prefix string) {
+func (r *run) addLimits(to model.Table, prefix string, t model.Type) {
 	if r.oneIn(3) {
 		to[prefix+"max-length"] = pick(r, 1, 3, 6)
-		if r.oneIn(2) {
-			to[prefix+"overflow"] = "reject-publish"
+		if !r.oneIn(3) {
+			to[prefix+"overflow"] = r.overflowOf(t)
 		}
 	} else if r.oneIn(6) {
 		to[prefix+"message-ttl"] = pick(r, 1, day)
 	}
-	switch pick(r, "none", "none", "queue", "queue", "exchange") {
+	switch pick(r, "none", "none", "queue", "queue", "exchange", "topic") {
 	case "queue":
 		to[prefix+"dead-letter-exchange"], to[prefix+"dead-letter-routing-key"] = "", pick(r, queueNames...)
 	case "exchange":
 		to[prefix+"dead-letter-exchange"] = pick(r, exchangeNames...)
+	case "topic":
+		to[prefix+"dead-letter-exchange"], to[prefix+"dead-letter-routing-key"] = model.TopicExchange, pick(r, routingKeys...)
 	}
 }
 
@@ -189,7 +196,10 @@ func bindExchange(r *run) {
 
 func unbind(r *run) {
 	h := r.host()
-	b := pickIf(r, h.Bindings, func(b model.Binding) bool { return b.Marker == "" })
+	r.unbind(h, pickIf(r, h.Bindings, func(b model.Binding) bool { return b.Marker == "" }))
+}
+
+func (r *run) unbind(h *model.Host, b model.Binding) {
 	h.Unbind(b)
 	r.plan("%s: unbind %+v", h.Name, b)
 	if b.ToExchange {

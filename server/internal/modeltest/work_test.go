@@ -80,9 +80,7 @@ func (r *run) publishJobs(h *model.Host, q *model.Queue) {
 		if r.oneIn(5) {
 			m.Schedule = pick(r, schedules...)
 		}
-		want := h.Publish(m)
-		r.plan("%s: publish %s", h.Name, describeNew(&m))
-		r.publishConfirmed(r.connection(h), &m, want)
+		r.publish(h, m)
 		r.check()
 	}
 }

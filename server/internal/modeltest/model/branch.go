@@ -40,9 +40,10 @@ func (h *Host) NewBranch(xa bool) *Branch {
 // Hold adds a message to the branch. If one of its queues is full, no queue will get it.
 func (b *Branch) Hold(m Message) Outcome {
 	queues := b.host.route(&m)
-	if slices.ContainsFunc(queues, func(q *Queue) bool { return !q.admits(1) }) {
+	if slices.ContainsFunc(queues, func(q *Queue) bool { return !q.takes(&m) }) {
 		return Outcome{Routed: true, Refused: true}
 	}
+	m.source = b.host.broker.next()
 	b.held, b.Messages = append(b.held, heldMessage{&m, queues}), b.Messages+1
 	b.host.Branches[b.Seq] = b
 	return Outcome{Routed: len(queues) > 0, Stored: len(queues) > 0}

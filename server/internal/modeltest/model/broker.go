@@ -21,6 +21,9 @@ type Broker struct {
 	now       Seq
 	forgotten Seq // events up to here may have left the history
 	effects   Effects
+
+	firstRestore, lastRestore Seq           // 0 if there was none
+	abandoned                 map[sent]bool // deliveries before restores, which only the clients remember
 }
 
 // Seq numbers events in the order of the log.
@@ -61,6 +64,7 @@ type Host struct {
 	unroutable map[Seq]bool   // messages that wait for a rescue
 	stranded   map[Seq]*Loss  // those of them that were committed after the deletion of their only queue
 	losses     []*Loss
+	restarted  bool    // since the last restore
 	deaths     []death // wait for Settle
 }
 
@@ -76,6 +80,8 @@ type Effects struct {
 	Deliveries []Delivery
 	// Touched are the queues whose messages have changed, in the order of the changes.
 	Touched []QueueName
+	// DropsLetters reports that a dead letter has been dropped, which the operator must be told.
+	DropsLetters bool
 	// Unsynced reports that a crash may undo a part of the change, although the broker has answered.
 	Unsynced bool
 	// Unspecified is the reason why the change has more than one correct result, or empty. If it is set, the model is invalid.

@@ -49,12 +49,13 @@ const (
 // OpenChannel opens a channel, with a consumer if prefetch is not 0.
 func (q *Queue) OpenChannel(prefetch int) *Channel {
 	c := &Channel{ID: q.host.broker.next(), Queue: q, Prefetch: prefetch}
-	q.host.Channels[c.ID] = c
+	q.host.Channels[c.ID], q.attended = c, true
 	return c
 }
 
 // Take removes the next message, as basic.get does without an acknowledgement.
 func (q *Queue) Take() (e Entry, ok bool) {
+	q.attended = true
 	if e, ok = q.next(""); ok {
 		q.hold(e.Seq)
 		q.remove(e.Seq)

@@ -14,10 +14,11 @@ type Death struct {
 
 // death is a message that has left its queue and has not been dead-lettered yet.
 type death struct {
-	queue     *Queue
-	message   *Message
+	queue *Queue
+	Entry
 	reason    string
 	protected bool  // it stays in its queue if no other takes it
+	refused   bool  // its queue was full, and has never had it
 	series    *Loss // nil unless it can be undone
 }
 
@@ -36,7 +37,7 @@ func (q *Queue) die(e Entry, reason string) {
 		return
 	}
 	q.remove(e.Seq)
-	d := death{queue: q, message: e.Message, reason: reason, protected: e.released || q.protects(e, reason)}
+	d := death{queue: q, Entry: e, reason: reason, protected: e.released || q.protects(e, reason)}
 	if kind, ok := lossKinds[reason]; ok {
 		d.series = q.noteRemoval(kind, e)
 	}
@@ -55,11 +56,11 @@ func (h *Host) settle() {
 			return
 		}
 		for _, d := range deaths {
-			source := fmt.Sprint(d.queue.Name, d.reason, d.queue.rank(d.message))
 			for _, q := range h.deadLetter(d) {
-				_, limited := q.number("max-length")
+				source := fmt.Sprint(d.queue.Name, d.reason, d.queue.rank(d.Message), q.rank(d.Message))
 				before, again := sources[q]
-				h.unspecifiedIf(again && (before != source || limited || q.Consumers() > 0), "dead letters race with each other")
+				h.unspecifiedIf(again && (before != source || q.noticesDeadLetterBatches()), "dead letters race with each other")
+				h.unspecifiedIf(d.refused && q.hasHad(d.Message), "a message races with its dead letter from a full queue")
 				h.unspecifiedIf(q.hasSelected() && (q.Drops() || q.prioritized()), "a dead letter races with a selector's search")
 				sources[q] = source
 			}
@@ -67,22 +68,57 @@ func (h *Host) settle() {
 	}
 }
 
+// noticesDeadLetterBatches reports whether it matters how a series of dead letters of one priority is divided into batches.
+func (q *Queue) noticesDeadLetterBatches() bool {
+	_, limited := q.number("max-length")
+	return (limited || q.Consumers() > 0) && (q.choosy() || q.keepsLastValue() || q.expires(&Message{}))
+}
+
 // deadLetter publishes the dead letter of a message, and returns the queues that it was routed to.
 func (h *Host) deadLetter(d death) []*Queue {
-	exchange, ok := d.queue.text("dead-letter-exchange")
-	if !ok {
+	if !d.queue.DeadLetters() {
 		return nil
 	}
-	letter := *d.message
-	letter.Exchange, letter.Expires, letter.original, letter.uncertain = exchange, false, d.message, false
-	if key, ok := d.queue.text("dead-letter-routing-key"); ok {
-		letter.Key, letter.CC, letter.Topic = key, "", "" // DLX-03
-	} else {
-		h.unspecifiedIf(letter.moved && letter.CC != "", "the dead letter of a moved message may follow its CC header")
+	letter, routed := d.queue.letterOf(d.Message, d.reason)
+	takers := slices.DeleteFunc(slices.Clone(routed), func(q *Queue) bool {
+		return !q.takes(&letter) && !(q.deadLettersRefused() && q.DeadLetters())
+	})
+	dropped := len(takers) < max(len(routed), 1)
+	h.broker.effects.DropsLetters = h.broker.effects.DropsLetters || dropped
+	if len(takers) == 0 {
+		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, and its counts start over if its death is in the log")
+		if d.series != nil {
+			if d.queue.noteRemoval(DroppedLetter, d.Entry); d.reason != "maxlen" {
+				return routed
+			}
+		}
 	}
-	latest := Death{Queue: d.queue.Name, Reason: d.reason, Count: 1, Keys: []string{d.message.Key}}
-	if d.message.CC != "" {
-		latest.Keys = append(latest.Keys, d.message.CC)
+	letter.uncertain = d.refused
+	stored, _ := h.offer(letter, routed)
+	if d.series != nil {
+		d.series.letters = append(d.series.letters, stored)
+	}
+	if dropped { // no undo would bring it to those queues, so a rescue must
+		h.keepUnroutable(stored)
+	}
+	return routed
+}
+
+// letterOf returns the dead letter of a message that dies in the queue, and the queues that it is routed to.
+func (q *Queue) letterOf(m *Message, reason string) (letter Message, routed []*Queue) {
+	letter = m.copy()
+	letter.Exchange, _ = q.text("dead-letter-exchange")
+	if letter.Expires = false; letter.restarted {
+		letter.Deaths, letter.restarted = nil, false
+	}
+	if key, ok := q.text("dead-letter-routing-key"); ok {
+		letter.Key, letter.CC = key, "" // DLX-03
+	} else {
+		q.host.unspecifiedIf(letter.moved && letter.CC != "", "the dead letter of a moved message may follow its CC header")
+	}
+	latest := Death{Queue: q.Name, Reason: reason, Count: 1, Keys: []string{m.Key}}
+	if m.CC != "" {
+		latest.Keys = append(latest.Keys, m.CC)
 	}
 	letter.Deaths = slices.DeleteFunc(slices.Clone(letter.Deaths), func(earlier Death) bool { // DLX-05
 		same := earlier.Queue == latest.Queue && earlier.Reason == latest.Reason
@@ -92,16 +128,11 @@ func (h *Host) deadLetter(d death) []*Queue {
 		return same
 	})
 	letter.Deaths = slices.Insert(letter.Deaths, 0, latest)
-	routed := slices.DeleteFunc(h.route(&letter), func(q *Queue) bool { return inCycle(letter.Deaths, q.Name) })
-	if open := slices.DeleteFunc(slices.Clone(routed), func(q *Queue) bool { return !q.admits(1) }); len(open) > 0 {
-		if stored := h.store(letter, open); d.series != nil {
-			d.series.letters = append(d.series.letters, stored)
-		}
-	} else {
-		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, and its counts start over if its death is in the log")
-	}
-	return routed
+	return letter, slices.DeleteFunc(q.host.route(&letter), func(to *Queue) bool { return inCycle(letter.Deaths, to.Name) })
 }
+
+// isDeadLetter reports whether dead-lettering has made this very copy.
+func (m *Message) isDeadLetter() bool { return m.original != nil && !m.restarted }
 
 // inCycle reports whether a message has died in a queue since a client last rejected it (DLX-08).
 func inCycle(deaths []Death, queue string) bool {

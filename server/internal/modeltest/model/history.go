@@ -48,7 +48,7 @@ func (h *Host) Bind(b Binding, from Seq) bool {
 		return false
 	}
 	ways := append(slices.DeleteFunc(slices.Clone(h.Bindings), func(other Binding) bool { return !other.ToExchange }), b)
-	missed := q.missed(func(m *Message) bool {
+	missed := q.missed(b.Marker == Rescue, func(m *Message) bool {
 		return m.Seq >= from && m.Exchange != "" && (b.Marker != Rescue || h.unroutable[m.Seq]) && len(h.routeBy(m, ways, false)) > 0
 	})
 	h.unspecifiedIf(slices.ContainsFunc(missed, func(e Entry) bool { return h.stranded[e.Seq] != nil }), "a binding may find a stranded message")
@@ -78,7 +78,7 @@ func (h *Host) Rescue(exchange, key string, force bool) (counts map[string]int, 
 		if q.Type == Stream {
 			continue
 		}
-		found[name] = q.missed(func(m *Message) bool {
+		found[name] = q.missed(true, func(m *Message) bool {
 			if m.retained && strings.HasPrefix(name, "mqtt-subscription-") {
 				return false
 			}
@@ -105,15 +105,17 @@ func (h *Host) Rescue(exchange, key string, force bool) (counts map[string]int, 
 	return counts, true
 }
 
-// missed returns the wanted messages of the history that the queue has not had in any form.
-func (q *Queue) missed(wanted func(*Message) bool) (found []Entry) {
+// missed returns the wanted messages of the history that the queue has not had in any form. A rescue also brings a dropped dead letter
+// to a queue that has had its original.
+func (q *Queue) missed(rescue bool, wanted func(*Message) bool) (found []Entry) {
 	h := q.host
 	for _, m := range h.log {
 		if m.Seq < h.declared[m.Exchange] || !wanted(m) { // a new exchange has none of its namesake's messages
 			continue
 		}
-		had := h.hasArrived(q.had, func(a arrival) bool { return a.message.related(m) }, m)
-		if !had && !slices.ContainsFunc(found, func(e Entry) bool { return e.related(m) }) {
+		same := func(other *Message) bool { return other == m || other.related(m) && !(rescue && m.isDeadLetter()) }
+		had := h.hasArrived(q.had, func(a arrival) bool { return same(a.message) }, m)
+		if !had && !slices.ContainsFunc(found, func(e Entry) bool { return same(e.Message) }) {
 			h.unspecifiedIf(m.uncertain || !h.broker.Remembers(m.Seq), "the history may not have a message")
 			found = append(found, Entry{Message: m})
 		}
@@ -126,6 +128,10 @@ type arrival struct {
 	message  *Message
 	seq      Seq
 	restored bool
+}
+
+func (q *Queue) hasHad(m *Message) bool {
+	return slices.ContainsFunc(q.had, func(a arrival) bool { return a.message == m })
 }
 
 // hasArrived reports whether an arrival counts as that of m. The broker must be able to tell from its history.

@@ -2,12 +2,12 @@ package model
 
 import (
 	"slices"
-	"strings"
 )
 
-// Destination says where a move sends messages: to a queue, to an exchange with their own keys, or to the queue in which each died.
+// Destination says where a move sends messages: to a queue, to an exchange, or to the queue in which each died.
 type Destination struct {
 	Queue, Exchange string
+	Key             string // with Exchange; empty keeps their own
 	Origin          bool
 }
 
@@ -25,15 +25,13 @@ func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 			heldBack++
 			continue
 		}
-		m := *e.Message
-		m.Exchange, m.Topic, m.original, m.moved, m.uncertain = to.Exchange, "", e.Message, true, m.CC != ""
+		m := e.copyByOperator(to.Exchange, to.Key)
 		name := to.Queue
 		if to.Origin && len(m.Deaths) > 0 {
 			name, m.Key = m.Deaths[0].Queue, m.Deaths[0].Keys[0]
 		}
 		var queues []*Queue
 		if to.Exchange != "" {
-			h.unspecifiedIf(strings.Contains(e.Topic, "."), "a moved message may be routed by more keys")
 			queues = h.route(&m)
 		} else if h.Queues[name] != nil && (!to.Origin || h.Queues[name].inherits(e.Message)) {
 			queues = append(queues, h.Queues[name])
@@ -42,13 +40,13 @@ func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 		for _, other := range queues {
 			h.unspecifiedIf(moved > 0 && other.noticesBatches(), "a move may take several batches")
 		}
-		if len(queues) == 0 || queues[0] == q || slices.ContainsFunc(queues, func(other *Queue) bool { return !other.admits(1) }) {
+		if len(queues) == 0 || !acceptsCopy(&m, queues, q) {
 			left++
 			staying[e.Group] = e.Group != ""
 			continue
 		}
 		series := q.noteRemoval(Move, e)
-		if stored := h.store(m, queues); series != nil {
+		if stored := h.storeCopy(m, queues); series != nil {
 			series.letters = append(series.letters, stored)
 		}
 		q.Entries = slices.DeleteFunc(q.Entries, func(other Entry) bool { return other.Seq == e.Seq }) // synced with the copy
@@ -61,7 +59,7 @@ func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 // noticesBatches reports whether it matters if the next message comes together with the previous ones, or after the queue has dispatched them.
 func (q *Queue) noticesBatches() bool {
 	if q.receiver() != nil {
-		return q.prioritized() || q.exceeds(1)
+		return q.prioritized() || q.exceeds(1) && q.choosy()
 	}
 	return q.exceeds(1) && !q.rejects() && (q.prioritized() || q.DeadLetters())
 }

@@ -41,11 +41,11 @@ func FromTopic(topic string, qos int, body string) Message {
 
 // AsMQTT returns the topic and the highest QoS with which a message reaches MQTT clients.
 func (m *Message) AsMQTT() (topic string, qos int) {
-	if m.Topic != "" {
-		return m.Topic, m.QoS
-	}
 	if m.Persistent {
-		qos = 1
+		qos = max(1, m.QoS)
+	}
+	if strings.ReplaceAll(m.Topic, "/", ".") == m.Key { // a new routing key is a new topic
+		return m.Topic, qos
 	}
 	return strings.ReplaceAll(m.Key, ".", "/"), qos
 }
@@ -53,6 +53,8 @@ func (m *Message) AsMQTT() (topic string, qos int) {
 // PublishMQTT publishes a message of FromTopic. A retained message without a body clears its topic.
 func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
 	outcome := h.Publish(m)
+	refused := slices.ContainsFunc(h.deaths, func(d death) bool { return d.refused })
+	h.unspecifiedIf(refused && !outcome.Stored, "the model does not tell a publisher where its dead letter has gone")
 	if retain {
 		h.unspecifiedIf(outcome.Refused, "a refused message may be retained")
 		h.log[len(h.log)-1].retained = m.Body != ""

@@ -99,7 +99,7 @@ func (q *Queue) busyGroups() map[string]bool {
 
 // awaitsDeadLetter reports whether a message of a group has yet to be dead-lettered. It holds the group until then.
 func (q *Queue) awaitsDeadLetter(group string) bool {
-	return q.DeadLetters() && group != "" && slices.ContainsFunc(q.host.deaths, func(d death) bool { return d.queue == q && d.message.Group == group })
+	return q.DeadLetters() && group != "" && slices.ContainsFunc(q.host.deaths, func(d death) bool { return d.queue == q && d.Group == group })
 }
 
 // noteOrder runs after each dispatch, and records what makes later orders uncertain.

@@ -1,6 +1,9 @@
 package model
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Message is a published message. It is immutable once the model has it.
 type Message struct {
@@ -13,8 +16,10 @@ type Message struct {
 	Group         string   // empty for none
 	Schedule      Schedule // empty for none
 	Expires       bool     // at once
-	Topic         string   // as an MQTT client wrote it; empty if the message came another way
+	Topic         string   // as an MQTT client wrote it, even if the key has changed since; empty if the message came another way
 	QoS           int      // with Topic
+	Tags          string   // the values of a repeated user property of MQTT, with commas between them
+	Transactional bool     // it has the header x-transaction-id
 	Bare          string   // the bare message and footer, as an AMQP 1.0 client encoded them; empty if it came another way
 	Deaths        []Death
 	Identity
@@ -22,6 +27,8 @@ type Message struct {
 	Seq       Seq
 	original  *Message // of a dead letter or a moved message
 	moved     bool     // its CC header is not followed
+	restarted bool     // an operator has sent it since its last death, so Deaths no longer count
+	source    Seq      // the record of which it is a copy: its original, or the message that a branch held; 0 for none
 	retained  bool
 	uncertain bool // whether a backfill or rescue finds it is unspecified
 }
@@ -31,6 +38,20 @@ func (m *Message) keys() []string {
 		return []string{m.Key, m.CC}
 	}
 	return []string{m.Key}
+}
+
+// copy returns a message that continues m in another record.
+func (m *Message) copy() Message {
+	c := *m
+	c.original, c.source, c.retained, c.uncertain = m, m.Seq, false, false
+	return c
+}
+
+// copyByOperator is copy for a move or a republish, which is a fresh start.
+func (m *Message) copyByOperator(exchange, key string) Message {
+	c := m.copy()
+	c.Exchange, c.Key, c.moved, c.restarted, c.uncertain = exchange, cmp.Or(key, m.Key), true, true, m.CC != ""
+	return c
 }
 
 // Outcome is what a publisher learns.
@@ -44,9 +65,8 @@ type Outcome struct {
 func (h *Host) Publish(m Message) Outcome {
 	queues := h.route(&m)
 	fresh := slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return q.isDuplicate(&m, nil) })
-	open := slices.DeleteFunc(slices.Clone(fresh), func(q *Queue) bool { return !q.admits(1) })
-	m.uncertain = m.uncertain || len(open) < len(queues)
-	stored := h.store(m, open)
+	m.uncertain = m.uncertain || len(fresh) < len(queues)
+	stored, open := h.offer(m, fresh)
 	for _, q := range open {
 		q.remember(stored)
 	}
@@ -64,9 +84,10 @@ func (h *Host) Commit(messages []Message) bool {
 			if q.isDuplicate(&messages[i], staged[q]) {
 				continue
 			}
-			if staged[q] = append(staged[q], sighting{messages[i].Identity, q.keeps(&messages[i])}); !q.admits(len(staged[q])) {
+			if !q.fits(&messages[i], len(staged[q])) {
 				return false
 			}
+			staged[q] = append(staged[q], sighting{messages[i].Identity, q.keeps(&messages[i])})
 		}
 	}
 	for _, m := range messages {

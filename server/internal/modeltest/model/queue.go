@@ -43,7 +43,8 @@ type Queue struct {
 	delivered []Seq              // those of them that a consumer has seen
 	series    map[LossKind]*Loss // that the next removal of their kind continues
 
-	excused []Seq // were the oldest message of a consumer that closed, and did not fail
+	attended bool  // a client has asked for its messages
+	excused  []Seq // were the oldest message of a consumer that closed, and did not fail
 	// lostConsumer reports that a consumer was lost with messages, so that later redeliveries may be marked as repeats.
 	lostConsumer bool
 
@@ -80,7 +81,7 @@ func (h *Host) DeclareQueue(d Declaration) *Queue {
 	}
 	d.Type = cmp.Or(d.Type, Classic)
 	q := &Queue{Declaration: d, host: h, declared: h.broker.next(), Places: map[string]Place{}, series: map[LossKind]*Loss{}}
-	q.lineage = []Seq{q.declared}
+	q.lineage, q.attended = []Seq{q.declared}, q.OfMQTT()
 	h.Queues[d.Name] = q
 	return q
 }
@@ -138,7 +139,7 @@ func (q *Queue) insert(e Entry) {
 	if c := q.consumer(); c != nil {
 		c.declined = slices.DeleteFunc(c.declined, func(seq Seq) bool { return seq == e.Seq })
 	}
-	if q.scheduled(e.Message) {
+	if q.recallDelivery(&e); q.scheduled(e.Message) {
 		q.wait(e, Scheduled)
 	} else {
 		q.place(e)
@@ -159,6 +160,15 @@ func (q *Queue) All() []Entry {
 		order = bySeq
 	}
 	return slices.SortedFunc(slices.Values(slices.Concat(q.Entries, q.Waiting)), order)
+}
+
+// updateAll changes the ready, unacked and waiting entries.
+func (q *Queue) updateAll(update func(*Entry)) {
+	for _, entries := range [][]Entry{q.Entries, q.Waiting} {
+		for i := range entries {
+			update(&entries[i])
+		}
+	}
 }
 
 // place puts an entry among the ready ones.
@@ -189,15 +199,6 @@ func (q *Queue) touch() {
 		effects.Touched = append(effects.Touched, name)
 	}
 }
-
-// rejects reports whether the queue refuses publishes when it is full. Such a queue drops nothing, even if requeues make it too long.
-func (q *Queue) rejects() bool {
-	overflow, _ := q.text("overflow")
-	return overflow == "reject-publish"
-}
-
-// admits reports whether the queue takes n more messages (LEN-03). It keeps room for those of open branches.
-func (q *Queue) admits(n int) bool { return n == 0 || !q.rejects() || !q.exceeds(n+q.promised()) }
 
 // exceeds reports whether the queue would be too long with n more messages (LEN-01).
 func (q *Queue) exceeds(n int) bool {
@@ -254,7 +255,7 @@ func (q *Queue) dispatch() {
 		if !ok {
 			break
 		}
-		h.unspecifiedIf(q.exceeds(0) && !q.rejects(), "a length limit races with a delivery")
+		h.unspecifiedIf(q.exceeds(0) && !q.rejects() && (q.choosy() || e.Delivered || e.restored), "a length limit races with a delivery")
 		q.receiver()(e.Seq)
 	}
 	for q.exceeds(0) && !q.rejects() {

@@ -18,6 +18,7 @@ func (h *Host) Restart(crash bool) {
 		h.unspecifiedIf(!crash && len(c.Held) > 0 && c.Queue.NoticesRequeues(), "a clean stop may requeue messages before it ends")
 	}
 	clear(h.Channels)
+	h.restarted = true
 	for _, name := range slices.Sorted(maps.Keys(h.Exchanges)) {
 		if !h.Exchanges[name].Durable && !h.broker.Clustered {
 			h.DeleteExchange(name) // guarantee 11
@@ -78,11 +79,8 @@ func (q *Queue) restart(crash bool) {
 	q.release()
 	q.excused = nil
 	q.forgetTransientKeys()
-	for i := range q.Entries {
-		q.Entries[i].MayBeFlagged = true
-	}
-	for i := range q.Waiting {
-		q.Waiting[i].MayBeFlagged = true
+	if q.attended { // otherwise no consumer can have been sent anything
+		q.updateAll(func(e *Entry) { e.MayBeFlagged = true })
 	}
 	if crash {
 		q.doubtPlaces()

@@ -96,8 +96,8 @@ func (b *Binding) matches(exchangeType string, m *Message) bool {
 		return Selectors[b.Selector](m)
 	case "topic":
 		pattern := strings.Split(b.Key, ".")
-		// A level of an MQTT topic that has dots counts as one word, too.
-		return m.Topic != "" && matchWords(pattern, strings.Split(m.Topic, "/"), "*") ||
+		topic, _ := m.AsMQTT() // a level that has dots counts as one word, too
+		return matchWords(pattern, strings.Split(topic, "/"), "*") ||
 			slices.ContainsFunc(m.keys(), func(key string) bool { return matchWords(pattern, strings.Split(key, "."), "*") })
 	}
 	return true

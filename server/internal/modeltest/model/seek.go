@@ -77,7 +77,7 @@ func (q *Queue) Seek(to Moment) (restored, removed int, ok bool) {
 
 // oldest returns the first event that concerns the queue or a message that it has received.
 func (q *Queue) oldest() Seq {
-	oldest := slices.Min(q.lineage)
+	oldest := q.Origin()
 	for _, a := range q.had {
 		oldest = min(oldest, a.message.Seq)
 	}

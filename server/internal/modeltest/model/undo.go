@@ -19,6 +19,8 @@ const (
 	Overflow     LossKind = "drop"
 	Replacement  LossKind = "replace"
 	Move         LossKind = "move"
+	// DroppedLetter is a part of the other kinds: the messages whose dead letters no queue took.
+	DroppedLetter LossKind = "dead-letter"
 )
 
 // Loss is a purge, a deletion, a seek or a series of removals.
