@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -187,7 +188,7 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
 		m.level = group.LevelAudit
-		s.wantError(m.launch(), "feature level 7", "upgrade")
+		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelAudit+1), "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }
