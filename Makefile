@@ -189,7 +189,8 @@ chaos-control: ## the same with a broker that confirms before a majority has syn
 	go run ./internal/dev/chaos -control -duration $(CHAOS) $(ARGS)
 
 .PHONY: backups
-backups: ## continuous backup to a real SeaweedFS: chaos with bucket outages for CHAOS, then a restore that must give equal digests
+backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and unmounted, and again with outages of a real SeaweedFS; restores must agree
+	go run ./internal/dev/chaos -backup-folder -fault target -duration $(CHAOS) $(ARGS)
 	go test -count=1 -run SeaweedFS ./internal/bucket -seaweedfs
 	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
 

@@ -21,7 +21,9 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 	if *upgradeFrom == "" {
 		t.Skip("needs a released binary; run make upgrade")
 	}
-	brokertest.Binary(t) // so that the load does not run during the build
+	fresh := brokertest.StartCluster(t)
+	newLevel := fresh.Leader(t).Status(t).FeatureLevel
+	fresh.Stop(t)
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint("groups=", groups), func(t *testing.T) {
 			t.Parallel()
@@ -40,7 +42,7 @@ func TestClusterIsUpgradedNodeByNodeUnderLoad(t *testing.T) {
 				t.Fatalf("the feature level is %d beside a node of level %d", level, oldLevel)
 			}
 			u.upgrade(last)
-			u.await("a higher feature level", func() bool { return last.Status(t).FeatureLevel > oldLevel })
+			u.await("the feature level of a new cluster", func() bool { return last.Status(t).FeatureLevel == newLevel })
 			u.awaitClients()
 
 			u.wantTransferKeepsNonPersistentMessages()

@@ -241,12 +241,12 @@ func (m *member) copyFromLeader(ctx context.Context, group int, copyFrom copyFun
 	return done, errNoLeader
 }
 
-// copyFromAny copies a group from the first node that has a replica.
+// copyFromAny copies a group from the first node that has a replica. Nodes that are down come last, since a frozen one takes long to fail.
 func (m *member) copyFromAny(copyFrom copyFunc) (store.Backup, error) {
-	nodes := []string{m.cfg.Name}
-	for _, other := range m.groups.Status().Members {
-		if !slices.Contains(nodes, other.Name) {
-			nodes = append(nodes, other.Name)
+	var nodes []string
+	for _, node := range slices.Concat([]string{m.cfg.Name}, m.nodesUp(), m.roster.Names()) {
+		if !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
 		}
 	}
 	var failures []error
