@@ -3,6 +3,7 @@ package main_test
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -168,10 +169,25 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
 				want, err := os.ReadFile(contents)
 				failOn(t, err)
-				if got := describe(t, binary, archive); got != string(want) {
-					t.Errorf("the contents differ:\n%s", diff.Diff(contents, want, "today", []byte(got)))
-				}
+				wantSameAfterRewind(t, contents, string(want), describe(t, binary, archive))
 			})
 		}
+	}
+}
+
+// changedByRewind matches the parts of a description that a restore or recovery changes on purpose: see package rewind.
+var changedByRewind = regexp.MustCompile(strings.Join([]string{
+	`redelivered (true|false)`,
+	`(?m:^  "end" from .*x-stream-offset.*\n)`, // the first offset after the rewind
+	`(?m:^  PUBREL .*\n)`,
+	`repeated as packet \d+: `,
+	`(?m:^  "duplicate that must not be delivered".*\n)`, // its identifier is free again
+}, "|"))
+
+// wantSameAfterRewind checks that a restore or recovery has brought back every object and message of a description, once and in order.
+func wantSameAfterRewind(t *testing.T, file, want, got string) {
+	t.Helper()
+	if want, got = changedByRewind.ReplaceAllString(want, ""), changedByRewind.ReplaceAllString(got, ""); got != want {
+		t.Errorf("the contents differ:\n%s", diff.Diff(file, []byte(want), "today", []byte(got)))
 	}
 }

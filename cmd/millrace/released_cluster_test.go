@@ -34,9 +34,8 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 	if out := brokertest.RunBinary(t, binary, "cluster", "recover", "--accept-data-loss", "--data", heir.Dir); out.Code != 0 {
 		t.Fatalf("cluster recover: %+v", out)
 	}
-	if got := describeFolder(t, binary, heir.Dir, func(heading string) bool { return strings.Contains(string(want), heading) }); got != string(want) {
-		t.Errorf("the contents differ:\n%s", diff.Diff(name+".txt", want, "the copy", []byte(got)))
-	}
+	got := describeFolder(t, binary, heir.Dir, func(heading string) bool { return strings.Contains(string(want), heading) })
+	wantSameAfterRewind(t, name+".txt", string(want), got)
 }
 
 // releasedGroups is the number of raft groups of a released cluster. Group N has the virtual host group-N.
