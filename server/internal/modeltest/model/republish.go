@@ -16,6 +16,7 @@ func (h *Host) Republish(original *Message, again Republication) (Message, Outco
 	m := original.copyByOperator(again.Exchange, again.Key)
 	if again.Body != "" {
 		h.unspecifiedIf(m.Bare != "" || m.Transactional, "the model does not edit AMQP 1.0 sections or transactional messages")
+		h.unspecifiedIf(len(m.Deaths) > 0, "an edited dead letter keeps x-death, but only as a publisher's header")
 		m.Body, m.Color = again.Body, cmp.Or(again.Color, m.Color)
 		m.original, m.source, m.moved, m.uncertain = nil, 0, false, false
 		return m, h.Publish(m)

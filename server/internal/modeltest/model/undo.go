@@ -94,6 +94,8 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, l.Queue.session.Subscriptions), "a filter may get two bindings")
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) || l.returnedToSource(e.Message) })
+	overlaps := func(other *Loss) bool { return other.Kind == DroppedLetter && other.Queue.Name == name }
+	h.unspecifiedIf(l.inSeries && len(lost) == 0 && slices.ContainsFunc(h.losses, overlaps), "the undo of another kind may count as this one")
 	for _, e := range lost {
 		h.unspecifiedIf((kind == Replacement || kind == Move) && !h.broker.Remembers(e.Seq), "the history may not have a replaced or moved message")
 		onlyOnLeader := h.broker.Replicated && q.keeps(e.Message) && !l.Queue.keeps(e.Message)
