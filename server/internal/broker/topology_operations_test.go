@@ -57,6 +57,10 @@ var operationCases = []operationCase{
 		_, err := c.DropWaiting(c.f.Context(), "q", broker.WaitingQuery{States: anyWait})
 		return err
 	}},
+	{schema.NoteRemoval, func(c *client) error {
+		c.LogRemoval(state.RemovalNote{How: schema.Taken, Name: "q", Count: 1})
+		return nil
+	}},
 	{schema.PutPolicy, func(c *client) error {
 		return c.SetPolicy(policy.Policy{Name: "p", Pattern: "^q$", Definition: map[string]any{"max-length": int64(5)}})
 	}},
