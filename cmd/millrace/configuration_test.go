@@ -143,8 +143,9 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 	if err := declare("b"); err != nil {
 		t.Errorf("after the limit was raised: %v", err)
 	}
+	brokertest.Eventually(t, "a line at level DEBUG", func() bool { return strings.Contains(b.Stderr.String(), "level=DEBUG") })
 	log := b.Stderr.String()
-	for _, want := range []string{`settings="max-queues, log-level"`, `settings=retain-time`, `level=DEBUG`} { // flags still count more than the file
+	for _, want := range []string{`settings="max-queues, log-level"`, `settings=retain-time`} { // flags still count more than the file
 		if !strings.Contains(log, want) {
 			t.Errorf("the log lacks %s:\n%s", want, log)
 		}

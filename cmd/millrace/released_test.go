@@ -240,6 +240,9 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	c.awaitReady("late", 1)
 	c.declare("stamped", nil)
 	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0)}) // for head_message_timestamp
+	_, err := c.QueueDeclare("not durable", false, false, false, false, nil)
+	failOn(t, err)
+	c.store("", "not durable", "held") // for at_most
 	c.store("direct", "k", "routed")
 	c.store("direct", "no binding", "unroutable")
 	c.store("direct", "\xff", "\xff") // for the fields in base64

@@ -180,8 +180,13 @@ func ordersScene(c *scene) {
 	settle(func(d amqp.Delivery) error { return d.Ack(false) })
 	settle(func(d amqp.Delivery) error { return d.Nack(false, true) })
 	settle(func(d amqp.Delivery) error { return d.Ack(false) })
-	settle(func(d amqp.Delivery) error { return d.Nack(false, false) })
-	c.must(c.ch.Cancel("shipper", false))
+	settle(func(d amqp.Delivery) error {
+		c.must(c.ch.Cancel("shipper", false)) // otherwise the dead letter and the next delivery's horizon are logged in either order
+		synctest.Wait()
+		return d.Nack(false, false)
+	})
+	_, _, err = c.ch.Get("shipping", false) // unacked until the connection closes
+	c.must(err)
 	c.pass(time.Second)
 	got, ok, err := c.ch.Get("billing", false)
 	c.must(err)

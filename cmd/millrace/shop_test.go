@@ -73,10 +73,11 @@ func shopScene(c *scene) {
 	}
 }
 
-// consume starts a consumer of one message at a time.
+// consume starts a consumer that always has room. Otherwise a rejection would raise the horizon, and that record and the dead letter
+// would be logged in either order.
 func consume(c *scene, ch *amqp.Channel, queue, tag string) <-chan amqp.Delivery {
 	c.t.Helper()
-	c.must(ch.Qos(1, 0, false))
+	c.must(ch.Qos(2, 0, false))
 	deliveries, err := ch.Consume(queue, tag, false, false, false, false, nil)
 	c.must(err)
 	c.pass(time.Second)
