@@ -172,6 +172,31 @@ func TestCopiesOfRestoredMessagesAreFlagged(t *testing.T) {
 	s.wantFlag("work", "new", false)
 }
 
+func TestCopiesOfRestoredMessagesKeepTheirFlagThroughRestarts(t *testing.T) {
+	t.Parallel()
+	s := start(t, server.Config{})
+	chain := []string{"first", "second", "third", "work"}
+	s.declare("work", nil)
+	for i, name := range chain[:3] {
+		s.declare(name, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": chain[i+1]})
+	}
+	s.publish("first", "saved")
+	backup, s := s.backUp()
+
+	s = s.replace(backup, groupdir.MarkRestored)
+	s.publish("first", "new")
+	for i, name := range chain[:3] {
+		for range 2 {
+			s.Must(s.Fetch(name).Reject(false))
+		}
+		s.WantReady(chain[i+1], 2)
+		s.Must(s.Stop())
+		s = start(t, server.Config{Data: s.data()})
+	}
+	s.wantFlag("work", "saved", true)
+	s.wantFlag("work", "new", false)
+}
+
 func TestMessagesFromTheRestoredHistoryAreFlagged(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Config{})

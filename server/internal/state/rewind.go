@@ -1,6 +1,8 @@
 package state
 
 import (
+	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -24,8 +26,8 @@ func (s *State) CommitRewind(log Log, to segment.LSN) error {
 	})
 }
 
-// repeats are the copies for which repeatsLost was true, so that a message keeps its flag through a chain of queues. A start knows only those
-// that it replays.
+// repeats are the copies for which repeatsLost was true, so that a message keeps its flag through a chain of queues. A replay finds them
+// again, and a checkpoint holds those that it would not reach.
 type repeats struct {
 	mu      sync.Mutex // a leaf lock
 	records roaring64.Bitmap
@@ -41,6 +43,33 @@ func (r *repeats) has(lsn segment.LSN) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.records.Contains(uint64(lsn))
+}
+
+// RepeatsPayload forgets the repeats before a record, which no queue holds. It returns the others as an entry for a checkpoint, or nil if
+// there were none before either.
+func (s *State) RepeatsPayload(from segment.LSN) []byte {
+	r := &s.repeats
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.records.IsEmpty() {
+		return nil
+	}
+	r.records.RemoveRange(0, uint64(from))
+	r.records.RunOptimize()
+	encoded, _ := r.records.ToBytes() // it writes to memory
+	return appendEntry(nil, func(dst []byte) []byte { return Used{}.appendWith(dst, encoded) })
+}
+
+// load adds the records that [State.RepeatsPayload] has encoded.
+func (r *repeats) load(encoded string) error {
+	var stored roaring64.Bitmap
+	if _, err := stored.ReadFrom(strings.NewReader(encoded)); err != nil {
+		return fmt.Errorf("copies of restored messages: %w: %w", segment.ErrCorrupt, err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.records.Or(&stored)
+	return nil
 }
 
 // repeatsLost reports whether a message is the copy of one from before the rewind. The lost records may have had such a copy too, which a

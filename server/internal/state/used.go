@@ -27,12 +27,18 @@ func (u *Used) note(c access.Change) {
 	}
 }
 
-func (u Used) appendTo(dst []byte) []byte {
+func (u Used) appendTo(dst []byte) []byte { return u.appendWith(dst, nil) }
+
+// appendWith adds the field that only checkpoints have: see [State.RepeatsPayload].
+func (u Used) appendWith(dst, repeats []byte) []byte {
 	if u.LastUser != 0 {
 		dst = amqp.AppendInt64Field(dst, "last_user", int64(u.LastUser))
 	}
 	dst = amqp.AppendUint32Field(dst, "last_vhost", u.LastHost)
 	dst = amqp.AppendTextField(dst, "op", schema.NoteUsed)
+	if repeats != nil {
+		dst = amqp.AppendTextField(dst, "repeats", string(repeats))
+	}
 	if u.rewound != 0 {
 		dst = amqp.AppendInt64Field(dst, "rewound", int64(u.rewound))
 	}
@@ -48,6 +54,9 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	u.Users = f.Flag("users") || u.Users
 	u.rewound = max(u.rewound, segment.LSN(f.OptionalInt("rewound")))
 	r.knowsUsed = true
+	if repeats := schema.Optional[string](&f, "repeats"); repeats != "" {
+		return r.state.repeats.load(repeats)
+	}
 	return f.Err
 }
 

@@ -188,6 +188,10 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
+	if repeats := s.RepeatsPayload(needed); repeats != nil {
+		ck.PutObject(repeatsKey, repeats)
+	}
+
 	s.Timeline.Checkpoint(ck, dropped, s.stopping())
 
 	before := s.protected(unlogged)
@@ -316,6 +320,9 @@ const (
 func streamKey(id segment.QueueID) index.ObjectKey {
 	return index.ObjectKey{Kind: streamObject, ID: uint64(id)}
 }
+
+// repeatsKey holds [state.State.RepeatsPayload]. No queue has the id 0, and older versions would take another kind for a part of the topology.
+var repeatsKey = streamKey(0)
 
 // found notes an object that recovery read from the index.
 func (c *Checkpointer) found(key index.ObjectKey, value []byte) {
