@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// plausible bounds the values that somebody may mean for a setting. A value outside is valid, but most likely has the wrong unit or none.
+// plausible bounds the values that an operator is likely to mean for a setting. A value outside is valid, but most likely has the wrong unit or none.
 // The bounds are wide, because a warning that is often wrong gets ignored.
 type plausible struct {
 	least, most   string // written like the setting; empty is no bound. Zero and negative values have meanings of their own

@@ -86,8 +86,9 @@ func TestLogQueueReadsALongLogOnlySinceTheLastCheckpoint(t *testing.T) {
 			t.Errorf("%s: left behind: %v, %v", when, left, err)
 		}
 	}
-	brokertest.Eventually(t, "acknowledgements in the log", func() bool {
-		return strings.Contains(strings.Join(brokertest.LogCommand(t, b.Dir, "queue", "q", "--counts", "--limit", "1"), ""), "5 ack")
+	brokertest.Eventually(t, "the acknowledgements and the final horizon in the log", func() bool {
+		shown := strings.Join(brokertest.LogCommand(t, b.Dir, "queue", "q", "--counts", "--limit", "1"), "")
+		return strings.Contains(shown, "5 ack") && strings.Contains(shown, "none of them has been delivered")
 	})
 	compare("while the broker runs", 19)
 	b.Kill()

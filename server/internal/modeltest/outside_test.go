@@ -199,7 +199,7 @@ func (r *run) expectPausedBridges() {
 	r.call("GET", "bridges", nil, &bridges)
 	for _, b := range bridges {
 		if b.State != "paused" && b.State != "unused" {
-			r.failf("the bridge %s of a restored broker is %s, although nobody has resumed it", b.Name, b.State)
+			r.failf("the bridge %s of a restored broker is %s, although it was not resumed", b.Name, b.State)
 		}
 	}
 }

@@ -21,16 +21,21 @@ type subscriptions struct {
 	// made has the records of the bindings that were made in the history and still exist, by queue and by bindingKey.
 	made map[string]map[string]segment.LSN
 	// routers has a router for each queue in question, which leads from a key to the records of the matching bindings.
-	routers map[*queue.Queue]*router.Router[segment.LSN]
+	routers map[*queue.Queue]bindingFinder
 
 	scratch router.Scratch[segment.LSN]
 	matched []segment.LSN
 }
 
+// bindingFinder is a router. It is an interface for the reason given at [state.Router].
+type bindingFinder interface {
+	Route(dst []segment.LSN, m *router.Message, s *router.Scratch[segment.LSN]) ([]segment.LSN, router.Outcome, error)
+}
+
 const subscriptionsExchange = "subscriptions"
 
 func newSubscriptions(host *state.Host) *subscriptions {
-	return &subscriptions{host: host, made: map[string]map[string]segment.LSN{}, routers: map[*queue.Queue]*router.Router[segment.LSN]{}}
+	return &subscriptions{host: host, made: map[string]map[string]segment.LSN{}, routers: map[*queue.Queue]bindingFinder{}}
 }
 
 // note follows a change of the topology, unless s is nil.
@@ -62,7 +67,7 @@ func (s *subscriptions) precede(q *queue.Queue, m *router.Message, lsn segment.L
 	return slices.ContainsFunc(s.matched, func(made segment.LSN) bool { return made < lsn })
 }
 
-func (s *subscriptions) newRouter(q *queue.Queue) *router.Router[segment.LSN] {
+func (s *subscriptions) newRouter(q *queue.Queue) bindingFinder {
 	r := router.New[segment.LSN]()
 	_, _ = r.Declare(router.Exchange{Name: subscriptionsExchange, Type: router.Topic}) // the first of its router
 	for _, b := range s.host.Topology.Router.SomeBindings(router.ToQueue, q.Name, math.MaxInt) {

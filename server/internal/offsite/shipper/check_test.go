@@ -100,7 +100,7 @@ func TestLostObjectsAreNoticedAndReplaced(t *testing.T) {
 				strike := prepare(n)
 				n.writeChunks(4)
 				strike()
-				pass(15 * time.Second) // the log is idle, and nobody asks
+				pass(15 * time.Second) // the log is idle, and no status is requested
 				if n.wantRepaired(); n.errors.Load() != 1 {
 					t.Errorf("%d errors were logged, want 1", n.errors.Load())
 				}
