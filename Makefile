@@ -67,12 +67,16 @@ cluster: plain-build ## build and start three nodes on this machine, with data i
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
+# The checks of old releases' data have no small size, so 'make unit' runs them.
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
 test: plain-build ## the tests of every package at their smallest sizes, and one end-to-end path for each protocol; needs only Go
-	$(PREBUILT) go test $(OVERLAP) $$(echo "$(PACKAGES)" | grep -v /permtest)
-	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
+	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e & \
+	status=0; \
+	$(PREBUILT) go test $(OVERLAP) -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest) || status=$$?; \
+	wait $$!; \
+	exit $$status
 
 .PHONY: lint
 lint: ## formatting, vet, staticcheck, and the rules for imports, docs and released Go names

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -41,7 +42,8 @@ func (f *indexFault) fs() vfs.FS {
 // While the index finds no room, consumers are served; with room the log gives back what they have consumed.
 func TestCheckpointsResumeAfterAFullDisk(t *testing.T) {
 	t.Parallel()
-	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.EIO, syscall.EROFS} {
+	errnos := []syscall.Errno{syscall.ENOSPC, syscall.EIO, syscall.EDQUOT, syscall.EMFILE, syscall.EROFS}
+	for _, errno := range testsize.Pick(errnos[:2], errnos, errnos) {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
 			fault := &indexFault{}
