@@ -72,11 +72,8 @@ quick: ## the tests that start no process or load generator, at their smallest s
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
 test: plain-build ## the tests of every package at their smallest sizes, and one end-to-end path for each protocol; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e & \
-	status=0; \
-	$(PREBUILT) go test $(OVERLAP) -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest) || status=$$?; \
-	wait $$!; \
-	exit $$status
+	$(PREBUILT) go test $(OVERLAP) -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest)
+	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
 lint: ## formatting, vet, staticcheck, and the rules for imports, docs and released Go names
