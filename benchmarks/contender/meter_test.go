@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -126,10 +127,14 @@ func TestCPUTimeOfAStartedBrokerIsKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	used, err := r.CPU()
-	if err != nil || used <= 0 {
-		t.Errorf("%v, error %v", used, err)
-	}
+	// The scheduler counts a running process's time only at its next tick.
+	brokertest.Eventually(t, "CPU time", func() bool {
+		used, err := r.CPU()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return used > 0
+	})
 	if err := r.Stop(); err != nil {
 		t.Error(err)
 	}
