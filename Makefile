@@ -31,7 +31,7 @@ ARGS      =
 RIGS       = ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
 SLOWEST    = ./cmd/millrace $(addprefix ./server/internal/,broker cluster frontend/... queue) ./server ./wal
-PACKAGES   = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(RIGS)))
+PACKAGES   = $$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(RIGS)))
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
@@ -67,12 +67,12 @@ cluster: plain-build ## build and start three nodes on this machine, with data i
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
-# The checks of old releases' data have no small size, so 'make unit' runs them.
+# The tests that start a process or check old releases' data have no small size, so 'make unit' runs them.
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
 test: plain-build ## the tests of every package at their smallest sizes, and one end-to-end path for each protocol; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest)
+	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest)
 	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
@@ -145,8 +145,8 @@ darwin: ## compile and link the program for macOS on ARCHS, and vet all code for
 PORTABLE = GOFLAGS="$$(go env GOFLAGS) -tags=portable"
 
 .PHONY: portable
-portable: ## 'make test' with the fallbacks for macOS
-	$(PORTABLE) $(MAKE) test
+portable: ## 'make unit' and the smoke tests with the fallbacks for macOS
+	$(PORTABLE) $(MAKE) unit e2e ARGS='-run ^TestSmoke'
 
 .PHONY: matrix-cluster
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
