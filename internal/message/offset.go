@@ -1,9 +1,6 @@
 package message
 
-import (
-	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
-)
+import "github.com/millrace-mq/millrace/server/amqp"
 
 // The headers of streams (chapter 22).
 const (
@@ -24,9 +21,9 @@ func WithOffset(buffer, stored []byte, offset uint64) (header, grown []byte) {
 	return withFields(buffer, stored, field, headerStreamOffset) // replaces an offset from another broker's stream
 }
 
-// WithRecord is like WithOffset for a replay or a browse. It adds the message's LSN, and whether the message predates the consumer.
-func WithRecord(buffer, stored []byte, record segment.LSN, replayed bool) (header, grown []byte) {
-	fields := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerRecord, int64(record))
+// WithRecord is like WithOffset for a replay or a browse. It adds the message's position in the log, and whether the message predates the consumer.
+func WithRecord(buffer, stored []byte, position uint64, replayed bool) (header, grown []byte) {
+	fields := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerRecord, int64(position))
 	if replayed {
 		fields = amqp.AppendFlagField(fields, headerReplayed, true)
 	}

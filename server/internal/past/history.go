@@ -58,17 +58,20 @@ func (h History) complete() segment.LSN {
 
 // Begin is the record that a client means by a place in the log; an age counts back from now. Records before needed are of no
 // interest. If others are gone, it is refused with a text that begins with what. floor is as for Complete.
-func Begin(log *wal.Log, floor segment.LSN, asked policy.StreamOffset, now time.Time, needed segment.LSN, what string) (segment.LSN, error) {
+func Begin(log *wal.Log, floor segment.LSN, positions state.Positions, asked policy.StreamOffset, now time.Time, needed segment.LSN, what string) (segment.LSN, error) {
 	complete, since := Complete(log, floor)
 	from, at := complete, asked.Time
 	var missing string
 	switch asked.Kind {
 	case policy.FromNumber:
-		if from = segment.LSN(asked.Number); from > log.Last()+1 {
-			return 0, refusal.Errorf(refusal.Precondition, "%s is %d, but the log ends at record %d", what, from, log.Last())
+		if from = positions.Record(asked.Number); from > log.Last()+1 {
+			return 0, refusal.Errorf(refusal.Precondition, "%s is %d, but the log ends at record %d", what, asked.Number, positions.Of(log.Last()))
 		}
 		if from < complete {
 			missing = fmt.Sprintf("records %d to %d", max(from, 1), complete-1)
+			if now := positions.Of(segment.LSN(asked.Number)); positions.Of(from) != asked.Number && asked.Number <= uint64(log.Last()) {
+				what += fmt.Sprintf(" is a number from before a restore (today's record %d is at %d)", asked.Number, now)
+			}
 		}
 	case policy.FromAge:
 		at = now.Add(-asked.Age)

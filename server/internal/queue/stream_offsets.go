@@ -97,17 +97,22 @@ func (s *Stream) Appended(lsn segment.LSN) {
 }
 
 // SkipAhead returns the change that gives the messages after a record offsets which no lost record can have used. now is in ms.
+func (s *Stream) SkipAhead(after segment.LSN, now int64) *StreamState {
+	next := Mark{after, BeyondLost(s.tail.First, now)}
+	return &StreamState{Marks: []Mark{next}, End: next}
+}
+
+// BeyondLost returns where a count continues after a rewind has taken it back to next. now is in ms.
 //
-// They continue at the time in microseconds. A fixed step would not do: two restores of one backup would both take it, and so use the same
+// It continues at the time in microseconds. A fixed step would not do: two restores of one backup would both take it, and so use the same
 // offsets. The time is ahead of every stream that has averaged less than a million messages a second since it last skipped. It also stays
 // below 2^53, up to which JSON and JavaScript are exact.
-func (s *Stream) SkipAhead(after segment.LSN, now int64) *StreamState {
+func BeyondLost(next uint64, now int64) uint64 {
 	const step = 1 << 32 // for a clock that is behind
-	next := Mark{after, uint64(max(now, 0)) * 1000}
-	if next.First <= s.tail.First {
-		next.First = s.tail.First + step
+	if micros := uint64(max(now, 0)) * 1000; micros > next {
+		return micros
 	}
-	return &StreamState{Marks: []Mark{next}, End: next}
+	return next + step
 }
 
 // endMoved reports whether the stream has grown since its end was logged.

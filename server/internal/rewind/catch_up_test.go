@@ -1,9 +1,11 @@
 package rewind_test
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -254,29 +256,74 @@ func TestRestoredSessionReleasesAnIdentifierBeforeItIsUsed(t *testing.T) {
 	s := start(t, server.Config{})
 	valve, _ := s.device("valve")
 	valve.Subscribe(mqtttest.Filter("valve", 2))
-	command := func(text string) {
-		sender, _ := s.device("sender")
-		sender.Publish(mqtt.Publish{QoS: 2, Topic: []byte("valve"), Payload: []byte(text)})
-	}
 	backup, s := s.backUp()
 
-	s = s.replace(backup, groupdir.MarkRestored).rebuild()
-	command("open")
-	valve, _ = s.device("valve")
-	release, err := mqtt.ParseAck(valve.Expect(mqtt.PUBREL), mqtt.V311)
-	s.Must(err)
-	valve.Ack(mqtt.PUBCOMP, release.ID)
-	if m := valve.Message(); m.ID != release.ID || string(m.Payload) != "open" {
-		t.Fatalf("PUBREL of %d comes before %q with identifier %d", release.ID, m.Payload, m.ID)
-	}
+	for _, answers := range []bool{true, false} {
+		s = s.replace(backup, groupdir.MarkRestored).rebuild()
+		sender, _ := s.device("sender")
+		sender.Publish(mqtt.Publish{QoS: 2, Topic: []byte("valve"), Payload: []byte("open")})
+		valve, _ = s.device("valve")
+		valve.Expect(mqtt.PUBREL) // the connection breaks before the client acts on it
 
-	// The client may have this message now, so a PUBREL before the repeat would make it a second one.
-	valve, _ = s.device("valve")
-	if m := valve.Message(); !m.Dup || m.ID != release.ID {
-		t.Fatalf("the repeat has DUP %v and identifier %d", m.Dup, m.ID)
+		s = s.rebuild()
+		valve, _ = s.device("valve")
+		var released []uint16
+		for len(released) < 63 || len(released) == 63 && released[0] >= 64 { // the first block has no identifier 0
+			release, err := mqtt.ParseAck(valve.Expect(mqtt.PUBREL), mqtt.V311)
+			s.Must(err)
+			if released = append(released, release.ID); answers {
+				valve.Ack(mqtt.PUBCOMP, release.ID)
+			}
+		}
+		for i := 0; i < 2 && !answers; i++ {
+			valve.Send(mqtt.AppendPing(nil, mqtt.PINGREQ))
+			valve.Expect(mqtt.PINGRESP)
+		}
+		first := valve.Message()
+		if !slices.Contains(released, first.ID) || string(first.Payload) != "open" {
+			t.Fatalf("PUBRELs of %d come before %q with identifier %d", released, first.Payload, first.ID)
+		}
+
+		// The client may have this message now, so a PUBREL before the repeat would make it a second one.
+		s = s.rebuild()
+		valve, _ = s.device("valve")
+		if m := valve.Message(); !m.Dup || m.ID != first.ID {
+			t.Fatalf("the repeat has DUP %v and identifier %d", m.Dup, m.ID)
+		}
+		valve.Ack(mqtt.PUBREC, first.ID)
+		valve.ExpectAck(mqtt.PUBREL, first.ID)
 	}
-	valve.Ack(mqtt.PUBREC, release.ID)
-	valve.ExpectAck(mqtt.PUBREL, release.ID)
+}
+
+func TestReplayResumesAfterRestoresWithoutSkipping(t *testing.T) {
+	t.Parallel()
+	s := start(t, server.Config{})
+	resume := func(from int64, bodies ...string) (next int64) {
+		t.Helper()
+		got := s.NewChannel().NewConsumer("jobs", brokertest.ConsumerSpec{Args: amqp.Table{"x-replay-from": from}}).WantBodies(bodies...)
+		return got[len(got)-1].Headers["x-record"].(int64) + 1
+	}
+	s.declare("jobs", nil)
+	s.publish("jobs", "saved")
+	next := resume(1, "saved")
+	for round := range 2 {
+		var backup string
+		backup, s = s.backUp()
+		lost := slices.Repeat([]string{"lost"}, 50)
+		s.publish("jobs", lost...)
+		next = resume(next, lost...)
+		for restore := range 2 {
+			s = s.replace(backup, groupdir.MarkRestored).rebuild()
+			var fresh []string
+			for i := range 60 {
+				fresh = append(fresh, fmt.Sprint(round, restore, i))
+			}
+			s.publish("jobs", fresh...)
+			next = resume(next, fresh...)
+			s.publish("jobs", "one more")
+			next = resume(next, "one more")
+		}
+	}
 }
 
 func TestStartWithRepairIsARewindOnlyIfRecordsAreLost(t *testing.T) {

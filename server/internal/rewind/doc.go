@@ -12,7 +12,7 @@
 //
 // # What the outside may have seen
 //
-// What happened in the lost time is unknown, so each rule prefers a repeat to a loss. A feature that shows clients a number, a flag or a
+// The events of the lost time are unknown, so each rule prefers a repeat to a loss. A feature that shows clients a number, a flag or a
 // position needs a row here and in docs/reference/backup.md.
 //
 //	redelivered, DUP, AMQP 1.0's count   set for queued and returning messages, and their copies: broker.DoubtDeliveries, state/rewind.go
@@ -21,8 +21,9 @@
 //	MQTT identifiers of the broker       released before they are used, because the client may still hold any: mqtt.Rewind
 //	MQTT session expiry, will delay      count from the start, because the client may have returned: mqtt.Rewind
 //	bridges and their cleanups           paused after a restore, because the original may still run: bridge.Pause
-//	record numbers                       used again, because the log has no gaps. The start logs from which one on. A replay
-//	                                     from beyond the end is refused, and so is a progress file: republish.Progress.CheckHistory
+//	x-record, x-replay-from              continue above all that can have been used: state.Positions
+//	record numbers in commands           used again, because the log has no gaps. The start logs from which one on, and a progress
+//	                                     file with such numbers is refused: republish.Progress.CheckHistory
 //
 // These need no change:
 //

@@ -17,7 +17,7 @@ import (
 // CommitRewind logs that the log has gone back to a record.
 func (s *State) CommitRewind(log Log, to segment.LSN) error {
 	used := s.Used
-	used.rewound = to
+	used.rewound, used.positions = to, used.positions.jump(to, s.cfg.Now())
 	batch := segment.Batch{Vital: true} // a start needs it
 	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), used.appendTo(nil))
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
@@ -39,15 +39,21 @@ func (r *repeats) add(lsn segment.LSN) {
 	r.records.Add(uint64(lsn))
 }
 
+func (r *repeats) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.records.Clear()
+}
+
 func (r *repeats) has(lsn segment.LSN) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.records.Contains(uint64(lsn))
 }
 
-// RepeatsPayload forgets the repeats before a record, which no queue holds. It returns the others as an entry for a checkpoint, or nil if
+// CheckpointRepeats forgets the repeats before a record, which no queue holds. It returns the others as an entry for a checkpoint, or nil if
 // there were none before either.
-func (s *State) RepeatsPayload(from segment.LSN) []byte {
+func (s *State) CheckpointRepeats(from segment.LSN) []byte {
 	r := &s.repeats
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,7 +66,7 @@ func (s *State) RepeatsPayload(from segment.LSN) []byte {
 	return appendEntry(nil, func(dst []byte) []byte { return Used{}.appendWith(dst, encoded) })
 }
 
-// load adds the records that [State.RepeatsPayload] has encoded.
+// load adds the records that [State.CheckpointRepeats] has encoded.
 func (r *repeats) load(encoded string) error {
 	var stored roaring64.Bitmap
 	if _, err := stored.ReadFrom(strings.NewReader(encoded)); err != nil {

@@ -164,6 +164,7 @@ func (s *State) Forget() {
 	s.history.History = History{}
 	s.Control.Publish(&access.State{})
 	s.Used = Used{}
+	s.repeats.clear()
 	s.keeping.changes.Store(nil)
 }
 

@@ -14,7 +14,8 @@ type Used struct {
 	LastUser uint64 // the highest user id ever used
 	Users    bool   // there has been a user
 
-	rewound segment.LSN // the record to which a restore or recovery last took the log back, or 0; it does not change while clients are served
+	rewound   segment.LSN // the record to which a restore or recovery last took the log back, or 0; it does not change while clients are served
+	positions Positions
 }
 
 // note applies a logged change.
@@ -29,13 +30,16 @@ func (u *Used) note(c access.Change) {
 
 func (u Used) appendTo(dst []byte) []byte { return u.appendWith(dst, nil) }
 
-// appendWith adds the field that only checkpoints have: see [State.RepeatsPayload].
+// appendWith adds the field that only checkpoints have: see [State.CheckpointRepeats].
 func (u Used) appendWith(dst, repeats []byte) []byte {
 	if u.LastUser != 0 {
 		dst = amqp.AppendInt64Field(dst, "last_user", int64(u.LastUser))
 	}
 	dst = amqp.AppendUint32Field(dst, "last_vhost", u.LastHost)
 	dst = amqp.AppendTextField(dst, "op", schema.NoteUsed)
+	if u.positions != "" {
+		dst = amqp.AppendTextField(dst, "positions", string(u.positions))
+	}
 	if repeats != nil {
 		dst = amqp.AppendTextField(dst, "repeats", string(repeats))
 	}
@@ -53,6 +57,9 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	u.LastUser = max(u.LastUser, uint64(schema.Optional[int64](&f, "last_user")))
 	u.Users = f.Flag("users") || u.Users
 	u.rewound = max(u.rewound, segment.LSN(f.OptionalInt("rewound")))
+	if p := schema.Optional[string](&f, "positions"); len(p) > len(u.positions) {
+		u.positions = Positions(p)
+	}
 	r.knowsUsed = true
 	if repeats := schema.Optional[string](&f, "repeats"); repeats != "" {
 		return r.state.repeats.load(repeats)

@@ -188,7 +188,7 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
-	if repeats := s.RepeatsPayload(needed); repeats != nil {
+	if repeats := s.CheckpointRepeats(needed); repeats != nil {
 		ck.PutObject(repeatsKey, repeats)
 	}
 
@@ -321,7 +321,7 @@ func streamKey(id segment.QueueID) index.ObjectKey {
 	return index.ObjectKey{Kind: streamObject, ID: uint64(id)}
 }
 
-// repeatsKey holds [state.State.RepeatsPayload]. No queue has the id 0, and older versions would take another kind for a part of the topology.
+// repeatsKey holds [state.State.CheckpointRepeats]. No queue has the id 0, and older versions would take another kind for a part of the topology.
 var repeatsKey = streamKey(0)
 
 // found notes an object that recovery read from the index.

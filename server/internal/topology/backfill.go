@@ -38,7 +38,7 @@ func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (from pa
 	case policy.FromAge:
 		from.Time = now - asked.Age.Milliseconds()
 	}
-	from.Record, err = past.Begin(h.of.cfg.Log(), h.History().Floor, asked, time.UnixMilli(now), 1, what)
+	from.Record, err = past.Begin(h.of.cfg.Log(), h.History().Floor, h.Positions(), asked, time.UnixMilli(now), 1, what)
 	return from, err
 }
 

@@ -110,7 +110,7 @@ func (c *conn) withReturns(d *queue.Delivery, header []byte, due int64) []byte {
 		return header
 	}
 	if r := d.Consumer.Reading; r.Finder != nil {
-		header, c.scratch = message.WithRecord(c.scratch, header, d.LSN, d.LSN < r.Record)
+		header, c.scratch = message.WithRecord(c.scratch, header, c.Client.VHost().Positions().Of(d.LSN), d.LSN < r.Record)
 	} else {
 		header, c.scratch = message.WithOffset(c.scratch, header, offset)
 	}

@@ -32,7 +32,6 @@ type conn struct {
 	bridge         bool            // never gets its own messages back
 	wantsReasons   bool            // the client wants reason strings in replies
 	stored         bool            // CONNECT asked for a session that outlives the connection
-	rewound        bool            // a copy of the session's field, for the writer
 	inSysListeners bool            // registered for $SYS updates
 	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
 	keepAlive      time.Duration
@@ -279,6 +278,7 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 			return mqtt.Errorf(mqtt.MalformedPacket, "PINGREQ must be empty")
 		}
 		c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPing(dst, mqtt.PINGRESP) })
+		c.assumeReleased()
 		return nil
 	case mqtt.DISCONNECT:
 		return c.disconnect(p)

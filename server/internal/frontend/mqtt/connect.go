@@ -214,8 +214,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		c.session = nil
 		return c.refuseRegistered(mqtt.ServerUnavailable, err)
 	}
-	one.rewound = one.rewound && present // otherwise the client discards its packet identifiers
-	c.rewound = one.rewound
+	if !present { // the client discards its packet identifiers
+		one.staleIDs = nil
+	}
 	err = c.storeConnect(expiry, lastWill)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.

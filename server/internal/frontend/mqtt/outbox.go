@@ -40,6 +40,8 @@ type sent struct {
 	qos      uint8
 	claimed  bool     // the session stores its packet; see claim.go
 	released bool     // PUBREL has been sent, or will be after a sync
+	stale    bool     // not a message: the identifier stands for its block, see rewind.go
+	pinged   bool     // a PINGREQ has arrived since the block was released
 	retained retained // identifies the message if it is a retained one
 }
 

@@ -397,6 +397,10 @@ func (c *conn) handlePubcomp(id uint16) {
 	if !ok || !one.released || waits {
 		return
 	}
+	if one.stale {
+		c.forgetStale(id)
+		return
+	}
 	at := slices.Index(c.session.released, id)
 	if at >= 0 {
 		c.session.released = slices.Delete(c.session.released, at, at+1)

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -12,7 +13,7 @@ import (
 // no [Server].
 //
 // The identifiers that a client had not released are forgotten: it has probably released them since, and uses them for new messages.
-// The client in turn may wait for the PUBREL of any of our identifiers, so the session is marked: see [writer.releaseFirst]. And it may have
+// The client in turn may wait for the PUBREL of any of our identifiers, so the session is marked: see [staleIDs]. And it may have
 // been connected until the end, so it counts as that.
 func Rewind(b *broker.Broker) error {
 	for _, host := range b.Hosts() {
@@ -38,7 +39,7 @@ func rewindHost(vh *broker.VHost) error {
 				return fmt.Errorf("session %q: %w", id, err)
 			}
 			one.unretainReplacedWill() // that depends on the order of the records, which changes now
-			one.rewound, one.leftAt = true, 0
+			one.staleIDs, one.leftAt = (*staleIDs)(bytes.Repeat([]byte{0xFF}, len(staleIDs{}))), 0
 			change = one.record()
 		}
 		if changes = append(changes, change); len(changes) == changesAtOnce {
@@ -51,13 +52,85 @@ func rewindHost(vh *broker.VHost) error {
 	return vh.StoreState(changes...)
 }
 
-// releaseFirst sends a PUBREL ahead of a new QoS 2 message. If the client still holds the identifier for a message of the lost time, it would
-// otherwise acknowledge the new one as a duplicate and drop it. Its PUBCOMP is ignored, because it comes before the message's PUBREC.
+// staleIDs has a bit for each block of our packet identifiers that the client may still hold for messages of the lost time. The client would
+// acknowledge a new QoS 2 message with such an identifier as a duplicate, and drop it.
 //
-// Releasing all 65,535 identifiers once would flood small devices, and many return together after a restore.
-func (w *writer) releaseFirst(m *mqtt.Publish) {
-	if m.QoS == 2 && !m.Dup {
-		w.Buf = mqtt.AppendAck(w.Buf, w.conn.version, mqtt.Ack{Type: mqtt.PUBREL, ID: m.ID})
-		w.conn.server.sent.packets.Add(1)
+// So a block is released before its first use, and the message waits until the log has that. After a crash, a block that is still stale
+// has therefore carried no new message, and can be released again without doubling one. Releasing all 65,535 identifiers at once would
+// flood small devices, and many return together after a restore.
+type staleIDs [1 << 16 / staleBlock / 8]byte
+
+const staleBlock = 64
+
+func (s *staleIDs) has(id uint16) bool {
+	return s != nil && s[id/staleBlock/8]&(1<<(id/staleBlock%8)) != 0
+}
+func (s *staleIDs) remove(id uint16) { s[id/staleBlock/8] &^= 1 << (id / staleBlock % 8) }
+
+// releaseStaleLocked sends the PUBRELs that must precede a message, and reports whether the message must wait. Its own identifier comes
+// last, so that one PUBCOMP answers for all.
+func (w *writer) releaseStaleLocked(m *mqtt.Publish) bool {
+	c, o := w.conn, &w.conn.out
+	if m.QoS != 2 || c.session.staleIDs == nil {
+		return false
+	}
+	for i := range uint16(staleBlock) {
+		if o.mu.sent[m.ID^i].stale { // the release is under way
+			return true
+		}
+	}
+	if !c.session.staleIDs.has(m.ID) {
+		return false
+	}
+	for i := staleBlock - 1; i >= 0; i-- {
+		if id := m.ID ^ uint16(i); id != 0 && o.mu.sent[id].qos != 2 {
+			o.noteAckLocked(c, mqtt.Ack{Type: mqtt.PUBREL, ID: id})
+		}
+	}
+	o.beginLocked(m.ID, sent{qos: 2, released: true, stale: true})
+	return true
+}
+
+// forgetStale logs that the client has released the block of an identifier. The identifier is free after the sync of that record.
+func (c *conn) forgetStale(id uint16) {
+	s, o := c.session, &c.out
+	o.mu.Lock()
+	if s.staleIDs.remove(id); *s.staleIDs == (staleIDs{}) {
+		s.staleIDs = nil
+	}
+	o.mu.Unlock()
+	s.dirty = true
+	err := s.store()
+	if err == nil {
+		err = c.server.broker.AwaitAllSafe()
+	}
+	if err != nil {
+		c.Interrupt(&ending{code: mqtt.ImplementationError, text: "the session cannot be stored", cause: err})
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.finishLocked(c, id)
+}
+
+// assumeReleased is called for each PINGREQ, and lets the second one stand in for a PUBCOMP. A client that ignores the PUBREL of an unknown
+// identifier would otherwise get no more messages. It has read the first PINGRESP by then, and so the PUBRELs before it.
+func (c *conn) assumeReleased() {
+	if c.session.staleIDs == nil {
+		return
+	}
+	var released []uint16
+	c.out.mu.Lock()
+	for id, one := range c.out.mu.sent {
+		if one.pinged {
+			released = append(released, id)
+		} else if one.stale {
+			one.pinged = true
+			c.out.mu.sent[id] = one
+		}
+	}
+	c.out.mu.Unlock()
+	for _, id := range released {
+		c.forgetStale(id)
 	}
 }

@@ -26,13 +26,13 @@ type session struct {
 	stale     bool          // its queue was declared or deleted, or its will outdated, since the owner took the session
 
 	// The session's record holds these.
-	durable bool   // queue outlives the connection
-	adopted bool   // made for a queue that was found, and no client has connected since
-	rewound bool   // the log has lost a part of its past: see rewind.go
-	expiry  uint32 // how long it outlives its connection, in seconds
-	leftAt  int64  // when the client left, in ms; 0 while it is connected
-	queue   string // the session's own queue; empty before the first subscription
-	will    *will
+	durable  bool   // queue outlives the connection
+	adopted  bool   // made for a queue that was found, and no client has connected since
+	expiry   uint32 // how long it outlives its connection, in seconds
+	leftAt   int64  // when the client left, in ms; 0 while it is connected
+	queue    string // the session's own queue; empty before the first subscription
+	will     *will
+	staleIDs *staleIDs // nil except after a rewind; while there is a writer, changes need its outbox's lock
 
 	subscriptions subscriptions // also read by the writer and by operators; only the shared ones while the client is away
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
@@ -134,8 +134,8 @@ func (s *session) record() broker.StateChange {
 		return change
 	}
 	c := mqtt.Connect{Version: mqtt.V5, Clean: s.adopted, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
-	if s.rewound {
-		c.Properties = c.Properties.AppendNumber(mqtt.RequestResponseInfo, 1)
+	if s.staleIDs != nil {
+		c.Properties = c.Properties.AppendText(mqtt.AuthenticationMethod, []byte("stale")).AppendText(mqtt.AuthenticationData, s.staleIDs[:])
 	}
 	if s.user != 0 {
 		c.HasPassword, c.Password = true, binary.BigEndian.AppendUint64(nil, uint64(s.user))
@@ -186,7 +186,9 @@ func (s *session) read(value []byte) error {
 		s.user = userHash(binary.BigEndian.Uint64(c.Password))
 	}
 	s.expiry, _ = c.Properties.Number(mqtt.SessionExpiry)
-	_, s.rewound = c.Properties.Number(mqtt.RequestResponseInfo)
+	if stale, _ := c.Properties.Text(mqtt.AuthenticationData); len(stale) == len(staleIDs{}) {
+		s.staleIDs = new(staleIDs(stale))
+	}
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet
 		s.leftAt, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]

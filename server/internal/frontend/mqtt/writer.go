@@ -250,9 +250,6 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
-	if c.rewound {
-		w.releaseFirst(m)
-	}
 	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(w.terms.Payload))
 	w.gather(w.terms.Payload, d)
 	return true
@@ -286,7 +283,7 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 	m.ID = uint16(1 + lsn%(1<<16-1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, used := o.mu.sent[m.ID]; used || o.mu.unfinished >= w.windowLocked(m.QoS) {
+	if _, used := o.mu.sent[m.ID]; used || o.mu.unfinished >= w.windowLocked(m.QoS) || w.releaseStaleLocked(m) {
 		o.mu.stuck = true
 		return false
 	}
