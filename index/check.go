@@ -148,6 +148,7 @@ func (k *checker) page(c *chunk) {
 			readyBytes += int64(p.entries[slot].size)
 		}
 	}
+	k.hold(p.bundledIn(0, int(c.n)) == int(c.bundled), "%d bundled messages, noted %d", p.bundledIn(0, int(c.n)), c.bundled)
 	k.hold(p.bytes() == c.liveBytes && readyBytes == c.readyBytes,
 		"%d bytes live, %d ready, noted %d, %d", p.bytes(), readyBytes, c.liveBytes, c.readyBytes)
 	k.hold(countBits(p.live) == int(c.live) && countBits(p.ready) == int(c.ready) && countBits(p.transient) == int(c.transient),

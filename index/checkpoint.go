@@ -64,6 +64,8 @@ type chunkImage struct {
 	waits                         []segment.Wait // copied, as are the keys: both can change
 	keys                          []uint64
 	keyRule                       uint64
+	bundles                       []uint16
+	bundled                       int32
 	writeBitmaps                  bool
 	hasRedelivered, hasTransients bool // bitmaps in words, behind the live one
 	returns                       int
@@ -152,7 +154,7 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 	to := chunkImage{
 		number: from.number, base: from.base, last: from.last, lowest: from.lowestLive(),
 		liveBytes: from.liveBytes, leastDeadline: from.leastDeadline, n: from.n, live: from.live, transient: from.transient,
-		hasBitmaps: from.hasBitmaps || !from.plain(),
+		hasBitmaps: from.hasBitmaps || !from.plain(), bundled: from.bundled,
 	}
 	if p.entries != nil && (again || from.savedN != from.n) {
 		to.entries = p.entries[:from.n:from.n]
@@ -161,6 +163,9 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 		}
 		if waits := p.waits(); waits != nil {
 			to.waits = slices.Clone(waits[:from.n])
+		}
+		if bundles := p.bundles(); bundles != nil {
+			to.bundles = slices.Clone(bundles[:from.n])
 		}
 		if keys := p.keys(); keys != nil {
 			to.keys, to.keyRule = slices.Clone(keys[:from.n]), p.optional.keyRule
@@ -341,7 +346,7 @@ func (c *Checkpoint) encodeChunk(put func([]byte), id levelID, from *chunkImage,
 	put(c.key)
 	if from.entries != nil {
 		c.key = appendChunkKey(c.key[:0], id, kindEntries, from.number)
-		c.value = appendEntries(beginValue(c.value), slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule})
+		c.value = appendEntries(beginValue(c.value), slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule, from.bundles})
 		put(c.key)
 	}
 	if from.writeBitmaps {

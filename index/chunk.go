@@ -47,6 +47,7 @@ type chunk struct {
 	liveBytes, readyBytes int64
 	n, live, ready        uint16
 	transient             uint16 // live and transient
+	bundled               int32  // see bundles.go
 	due, leastDeadline    int64  // the latter is exact while the entries are paged out
 
 	// State of checkpoints.
@@ -192,7 +193,7 @@ func (c *chunk) dropEntries() {
 		c.tightenDeadlines()
 		c.page.entries = nil
 		if optional := c.page.optional; optional != nil {
-			optional.deadlines, optional.waits, optional.keys = nil, nil, nil
+			optional.deadlines, optional.waits, optional.keys, optional.bundles = nil, nil, nil, nil
 		}
 	}
 }

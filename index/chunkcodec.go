@@ -23,15 +23,17 @@ const (
 	flagDeadlines = 1 << iota // deadlines follow
 	flagWaits
 	flagKeys
+	flagBundles
 
-	entriesKnown = flagDeadlines | flagWaits | flagKeys
+	entriesKnown = flagDeadlines | flagWaits | flagKeys | flagBundles
 )
 
 // Bits of a directory entry's flags.
 const (
 	flagBitmaps = 1 << iota // bitmaps are stored
+	flagBundled             // the number of bundled messages follows
 
-	flagsKnown = flagBitmaps
+	flagsKnown = flagBitmaps | flagBundled
 )
 
 // slots is the part of a chunk that is stored with its entries.
@@ -42,6 +44,7 @@ type slots struct {
 	waits     []segment.Wait // likewise
 	keys      []uint64       // likewise
 	keyRule   uint64
+	bundles   []uint16 // nil = none
 }
 
 // appendEntries encodes the entries of a chunk.
@@ -55,6 +58,9 @@ func appendEntries(dst []byte, s slots) []byte {
 	}
 	if s.keys != nil {
 		flags |= flagKeys
+	}
+	if s.bundles != nil {
+		flags |= flagBundles
 	}
 	dst = binary.AppendUvarint(dst, uint64(s.base))
 	dst = binary.AppendUvarint(dst, uint64(len(s.entries)))
@@ -75,6 +81,9 @@ func appendEntries(dst []byte, s slots) []byte {
 	}
 	for _, key := range s.keys {
 		dst = binary.LittleEndian.AppendUint64(dst, key)
+	}
+	for _, more := range s.bundles {
+		dst = binary.AppendUvarint(dst, uint64(more))
 	}
 	return dst
 }
@@ -158,6 +167,12 @@ func decodeEntries(key, payload []byte) (slots, error) {
 	}
 	if flags&flagKeys != 0 && d.bad == "" {
 		d.keys(&s, int(n))
+	}
+	if flags&flagBundles != 0 && d.bad == "" {
+		s.bundles = make([]uint16, n)
+		for i := range s.bundles {
+			s.bundles[i] = uint16(d.bounded(math.MaxUint16, "size of a bundle"))
+		}
 	}
 	if uint64(base) > math.MaxUint64-last {
 		d.fault("LSN out of range")
@@ -281,6 +296,9 @@ func appendDirectory(dst []byte, c *chunkImage) []byte {
 	if c.hasBitmaps {
 		flags |= flagBitmaps
 	}
+	if c.bundled > 0 {
+		return binary.AppendUvarint(binary.AppendUvarint(dst, flags|flagBundled), uint64(c.bundled))
+	}
 	return binary.AppendUvarint(dst, flags)
 }
 
@@ -300,7 +318,12 @@ func decodeDirectory(number uint64, key, payload []byte) (*chunk, error) {
 	if c.leastDeadline == 0 {
 		c.leastDeadline = noDeadline
 	}
-	c.hasBitmaps = d.bounded(flagsKnown, "flags")&flagBitmaps != 0
+	flags := d.bounded(flagsKnown, "flags")
+	if c.hasBitmaps = flags&flagBitmaps != 0; flags&flagBundled != 0 {
+		if c.bundled = int32(d.bounded(uint64(c.live)*math.MaxUint16, "bundled messages")); c.bundled == 0 {
+			d.fault("no bundled messages")
+		}
+	}
 	if c.base == 0 || c.last < c.base || uint64(c.n) > span+1 {
 		d.fault("LSNs out of range")
 	}

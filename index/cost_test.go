@@ -62,16 +62,16 @@ func TestIdleQueuesAreCheap(t *testing.T) {
 	}
 }
 
-// TestBacklogCostsItsDirectory holds the arithmetic of the design: 24 bytes a
+// TestBacklogCostsItsDirectory holds the arithmetic of the design: 28 bytes a
 // thousand entries. That pages leave is TestStoredBacklogIsPagedOut's to show.
 func TestBacklogCostsItsDirectory(t *testing.T) {
-	if size := unsafe.Sizeof(chunk{}); size > 96 {
+	if size := unsafe.Sizeof(chunk{}); size > 112 {
 		t.Errorf("directory entry takes %d bytes", size)
 	}
 	if size := unsafe.Sizeof(page{}); size > 128 {
 		t.Errorf("page takes %d bytes and its columns", size)
 	}
-	if size := unsafe.Sizeof(Queue{}); size > 232 {
+	if size := unsafe.Sizeof(Queue{}); size > 240 {
 		t.Errorf("queue takes %d bytes and its chunks", size)
 	}
 }

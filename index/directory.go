@@ -62,6 +62,7 @@ func (q *Queue) forget(c *chunk) {
 	q.live -= int(c.live)
 	q.ready -= int(c.ready)
 	q.liveBytes -= c.liveBytes
+	q.addBundled(c, -int(c.bundled))
 	q.readyBytes -= c.readyBytes
 	q.dirty = true
 	if c.generation != never {

@@ -105,7 +105,13 @@ func (w *chunkWriter) merge(c *chunk, others []Entry) bool {
 			}
 		}
 		state := c.page.state(slot)
-		if w.add(&e, state); state != StateTaken {
+		w.add(&e, state)
+		if more := c.page.more(slot); more > 0 {
+			to := w.chunks[len(w.chunks)-1]
+			to.page.setMore(int(to.n)-1, more)
+			to.bundled += int32(more)
+		}
+		if state != StateTaken {
 			continue
 		}
 		if q.inserted.moved == nil {

@@ -204,6 +204,7 @@ func (q *Queue) adopt(c *chunk, key []byte) error {
 	q.live += int(c.live)
 	q.ready += int(c.ready)
 	q.liveBytes += c.liveBytes
+	q.bundled += int(c.bundled)
 	q.readyBytes += c.readyBytes
 	q.noteDeadline(c, 0, c.due)
 	return nil
@@ -239,9 +240,10 @@ func (s *Store) loadPage(id levelID, c *chunk) error {
 			return corruptf("key %x: %d entries from %d, directory says %d from %d", key, n, got.base, c.n, c.base)
 		}
 		p.entries = got.entries
-		if got.deadlines != nil || got.waits != nil || got.keys != nil {
+		if got.deadlines != nil || got.waits != nil || got.keys != nil || got.bundles != nil {
 			p.optional = &optionalColumns{
 				deadlines: got.deadlines, waits: got.waits, keys: got.keys, keyRule: got.keyRule, returns: p.returns(), held: p.held(),
+				bundles: got.bundles,
 			}
 		}
 		return nil

@@ -18,7 +18,7 @@ func (q *Queue) Memory() int64 {
 
 func (p *page) memory() int64 {
 	words := len(p.entries) + len(p.live) + len(p.ready) + len(p.redelivered) + len(p.transient) + len(p.deadlines())
-	words += len(p.waits()) + len(p.keys())
+	words += len(p.waits()) + len(p.keys()) + len(p.bundles())/4
 	if held := p.held(); held != nil {
 		words += int(unsafe.Sizeof(*held))/8 + 2*len(held.slots[0])
 	}

@@ -9,6 +9,7 @@ type optionalColumns struct {
 	waits     []segment.Wait
 	keys      []uint64
 	keyRule   uint64
+	bundles   []uint16 // see bundles.go
 
 	// These are paged out with the bitmaps.
 	returns []uint32
@@ -83,7 +84,7 @@ func (r *optionalColumns) read(e *Entry, slot int) {
 func (r *optionalColumns) grown(slots int) *optionalColumns {
 	return &optionalColumns{
 		deadlines: grownColumn(r.deadlines, slots), waits: grownColumn(r.waits, slots), keys: grownColumn(r.keys, slots), keyRule: r.keyRule,
-		returns: grownColumn(r.returns, slots), held: r.held,
+		returns: grownColumn(r.returns, slots), held: r.held, bundles: grownColumn(r.bundles, slots),
 	}
 }
 

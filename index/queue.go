@@ -19,6 +19,8 @@ type Item struct {
 	Size        uint32
 	Transient   bool // it vanishes at recovery
 	Redelivered bool
+
+	more uint16 // from Items to Restore: see bundles.go
 }
 
 // Entry is what a queue knows of one message.
@@ -59,7 +61,7 @@ type Queue struct {
 	level      byte   // of a priority queue
 	dirty      bool   // something changed since a checkpoint last copied it
 
-	live, ready           int
+	live, ready, bundled  int
 	liveBytes, readyBytes int64
 
 	expiry   *expiry   // nil = there were no deadlines
@@ -230,7 +232,7 @@ func (q *Queue) restart(c *chunk, lsn segment.LSN) {
 	}
 	p.redelivered, p.transient = nil, nil
 	if p.optional != nil {
-		p.optional.returns, p.optional.held = nil, nil // deadlines stay: every push writes its own
+		p.optional.returns, p.optional.held, p.optional.bundles = nil, nil, nil // deadlines stay: every push writes its own
 		clear(p.optional.waits[:min(int(c.n), len(p.optional.waits))])
 		clear(p.optional.keys[:min(int(c.n), len(p.optional.keys))])
 	}
@@ -341,6 +343,9 @@ func (q *Queue) Settle(p Position) bool {
 	if t := c.page.transient; t != nil && t[w]&bit != 0 {
 		t[w] &^= bit
 		c.transient--
+	}
+	if c.bundled > 0 {
+		q.addBundled(c, -int(c.page.more(slot)))
 	}
 	c.page.live[w] &^= bit
 	c.live--

@@ -93,6 +93,9 @@ func (q *Queue) settleWord(c *chunk, w int, gone uint64) {
 	count, readyCount := bits.OnesCount64(gone), bits.OnesCount64(wasReady)
 	c.live -= uint16(count)
 	c.ready -= uint16(readyCount)
+	if c.bundled > 0 {
+		q.addBundled(c, c.page.bundledIn(0, int(c.n))-int(c.bundled))
+	}
 	c.liveBytes -= all
 	c.readyBytes -= ready
 	c.bitsDirty = true

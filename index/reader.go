@@ -13,32 +13,58 @@ import (
 type Reader struct {
 	next    segment.LSN // the first record that was not passed
 	base    segment.LSN
-	entries []entry // of a chunk, those that were not passed
-	of      *chunk  // whose entries they are; nil if they are a copy
-	number  uint64  // of that chunk: numbering restarts when a chunk runs empty
+	entries []entry  // of a chunk, those that were not passed
+	of      *chunk   // whose entries they are; nil if they are a copy
+	number  uint64   // of that chunk: numbering restarts when a chunk runs empty
+	bundles []uint16 // beside entries, or nil
+	inside  uint16   // how many messages of the next entry were passed
 }
 
 // ReadFrom returns a place before the first entry whose LSN is at least lsn.
 func ReadFrom(lsn segment.LSN) Reader { return Reader{next: lsn} }
+
+// ReadInside returns a place after the first messages of a bundle.
+func ReadInside(lsn segment.LSN, messages int) Reader {
+	return Reader{next: lsn, inside: uint16(messages)}
+}
+
+// Inside returns how many messages of the next record were passed.
+func (r *Reader) Inside() int { return int(r.inside) }
 
 // Next is the first record that was not passed.
 func (r *Reader) Next() segment.LSN { return r.next }
 
 // Read passes the next entry, be it settled or not, if its LSN is not above upTo. It fails when the disk does; see Err.
 func (q *Queue) Read(r *Reader, upTo segment.LSN) (lsn segment.LSN, size uint32, ok bool) {
+	lsn, size, messages := q.ReadMessages(r, upTo, true)
+	return lsn, size, messages > 0
+}
+
+// ReadMessages is like Read, and returns how many messages it has passed. Unless whole is set, it passes only one message of a bundle, and
+// returns their average size.
+func (q *Queue) ReadMessages(r *Reader, upTo segment.LSN, whole bool) (lsn segment.LSN, size uint32, messages int) {
 	if len(r.entries) == 0 || r.of != nil && r.of.number != r.number {
 		if r.next > upTo || !q.fill(r) {
-			return 0, 0, false
+			return 0, 0, 0
 		}
 	}
 	e := r.entries[0]
 	lsn = r.base + segment.LSN(e.delta)
 	if lsn > upTo {
-		return 0, 0, false
+		return 0, 0, 0
 	}
-	r.entries = r.entries[1:]
-	r.next = lsn + 1
-	return lsn, e.size, true
+	if messages = 1; r.bundles != nil {
+		more := r.bundles[0]
+		if whole {
+			messages += int(more)
+		} else if e.size /= uint32(more) + 1; r.inside < more {
+			r.next, r.inside = lsn, r.inside+1
+			return lsn, e.size, 1
+		}
+		r.bundles = r.bundles[1:]
+	}
+	r.entries, r.next, r.inside = r.entries[1:], lsn+1, 0
+	return lsn, e.size, messages
 }
 
 // fill gives a reader the entries of the next chunk that has some for it.
@@ -59,7 +85,11 @@ func (q *Queue) fill(r *Reader) bool {
 		q.failed(err)
 		return false
 	}
-	*r = Reader{next: r.next, base: c.base, entries: loaded.page.entries[loaded.search(r.next):c.n]}
+	slot := loaded.search(r.next)
+	*r = Reader{next: r.next, inside: r.inside, base: c.base, entries: loaded.page.entries[slot:c.n]}
+	if bundles := loaded.page.bundles(); bundles != nil {
+		r.bundles = bundles[slot:c.n]
+	}
 	if loaded == c {
 		r.of, r.number = c, c.number
 	}
@@ -91,12 +121,12 @@ func (q *Queue) copied(c *chunk) (*chunk, error) {
 }
 
 // Count returns how many entries, settled ones too, have LSNs between from and to, both included. Those of chunks that are gone
-// do not count.
+// do not count. A live bundle counts with all its messages.
 func (q *Queue) Count(from, to segment.LSN) (n int, err error) {
 	for i := q.firstReaching(from); i < len(q.chunks) && q.chunks[i].base <= to; i++ {
 		c := q.chunks[i]
 		if from <= c.base && c.last <= to {
-			n += int(c.n)
+			n += int(c.n) + int(c.bundled)
 			continue
 		}
 		loaded, err := q.aside(c)
@@ -107,18 +137,19 @@ func (q *Queue) Count(from, to segment.LSN) (n int, err error) {
 		if to < c.last {
 			end = loaded.search(to + 1)
 		}
-		n += end - loaded.search(from)
+		begin := loaded.search(from)
+		n += end - begin + loaded.page.bundledIn(begin, end)
 	}
 	return n, nil
 }
 
 // Skip returns the LSN of the entry that has n others, settled ones too, between it and the record from, which counts with them.
-// If there are not so many it is the one after the last.
+// If there are fewer, it is the one after the last. Bundles count as in Count.
 func (q *Queue) Skip(from segment.LSN, n uint64) (segment.LSN, error) {
 	for i := q.firstReaching(from); i < len(q.chunks); i++ {
 		c := q.chunks[i]
-		if from <= c.base && n >= uint64(c.n) {
-			n -= uint64(c.n)
+		if all := uint64(c.n) + uint64(c.bundled); from <= c.base && n >= all {
+			n -= all
 			continue
 		}
 		loaded, err := q.aside(c)
@@ -126,6 +157,13 @@ func (q *Queue) Skip(from segment.LSN, n uint64) (segment.LSN, error) {
 			return 0, err
 		}
 		begin := loaded.search(from)
+		for ; c.bundled > 0 && begin < int(c.n); begin++ {
+			messages := uint64(1 + loaded.page.bundledIn(begin, begin+1))
+			if n < messages {
+				return loaded.lsn(begin), nil
+			}
+			n -= messages
+		}
 		if left := uint64(int(c.n) - begin); n >= left {
 			n -= left
 			continue

@@ -129,7 +129,7 @@ func (r *Rebuild) Queue(q *Queue) {
 		r.pending = append(r.pending, storedChunk{
 			id: q.levelID(), bitmaps: c.hasBitmaps && c.page == nil,
 			image: chunkImage{
-				number: c.number, base: c.base, last: c.last, lowest: c.lowest, liveBytes: c.liveBytes,
+				number: c.number, base: c.base, last: c.last, lowest: c.lowest, liveBytes: c.liveBytes, bundled: c.bundled,
 				leastDeadline: c.leastDeadline, n: c.n, live: c.live, transient: c.transient, hasBitmaps: c.hasBitmaps,
 			},
 		})

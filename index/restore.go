@@ -21,7 +21,8 @@ func (q *Queue) Items(from, to segment.LSN) ([]Item, error) {
 			for ; rest != 0; rest &= rest - 1 {
 				var e Entry
 				if q.read(&e, c, w<<6+bits.TrailingZeros64(rest)); from <= e.LSN && e.LSN <= to {
-					items = append(items, Item{LSN: e.LSN, Deadline: e.Deadline, Wait: e.Wait, Size: e.Size, Transient: e.Transient})
+					more := c.page.more(int(e.Position & chunkMask))
+					items = append(items, Item{LSN: e.LSN, Deadline: e.Deadline, Wait: e.Wait, Size: e.Size, Transient: e.Transient, more: more})
 				}
 			}
 		}
@@ -147,6 +148,9 @@ func (q *Queue) write(c *chunk, items []Item, slots []int) {
 			if w := items[next].Wait; w != 0 {
 				q.setWait(c, slot, w)
 			}
+			if more := items[next].more; more > 0 {
+				p.setMore(slot, more)
+			}
 			next++
 		} else if slot == int(c.n)-1 {
 			lsn = c.last
@@ -155,6 +159,7 @@ func (q *Queue) write(c *chunk, items []Item, slots []int) {
 		lsn++
 	}
 	c.liveBytes, c.readyBytes = p.bytes(), p.sizes(p.ready)
+	c.bundled = int32(p.bundledIn(0, int(c.n)))
 	c.tightenDeadlines()
 	c.savedN, c.bitsDirty = 0, true
 	q.clock++
@@ -167,6 +172,7 @@ func (q *Queue) write(c *chunk, items []Item, slots []int) {
 // count adds a chunk to the queue's sums, or subtracts it.
 func (q *Queue) count(c *chunk, sign int) {
 	q.live += sign * int(c.live)
+	q.bundled += sign * int(c.bundled)
 	q.ready += sign * int(c.ready)
 	q.liveBytes += int64(sign) * c.liveBytes
 	q.readyBytes += int64(sign) * c.readyBytes

@@ -64,6 +64,7 @@ type PublishHead struct {
 	BodySize int       // what AppendBody will add in all
 	Link     Link      // of a copy
 	Due      int64     // see [Publish.Due]
+	Bundle   []byte    // see [Publish.Bundle]; it needs exactly one stream
 }
 
 // Reset empties the batch for reuse.
@@ -109,7 +110,7 @@ func (b *Batch) BeginPublish(h PublishHead) {
 		return
 	}
 	// Ten bytes bound a varint; the body is bounded before anything is reserved for it.
-	size := publishFixed + 40 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header)
+	size := publishFixed + 40 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header) + len(h.Bundle)
 	if h.Link.Original != 0 {
 		size += 12 + len(h.Link.Exchange)
 	}
@@ -124,6 +125,9 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	fixed := len(b.buf)
 	b.buf = append(b.buf, 0, 0, 0, 0, 0, 0, 0, 0)
 	b.buf = appendOffsets(b.buf, h.Streams)
+	if h.Bundle != nil {
+		b.buf = appendBundle(b.buf, h.Bundle)
+	}
 	if h.Link.Original != 0 {
 		b.buf = appendLink(b.buf, h.Link)
 	}

@@ -13,6 +13,7 @@ const (
 	restoredPriority    // a byte follows
 	restoredExpiration  // a uvarint follows
 	restoredDue         // a uvarint follows
+	restoredBundle      // a uvarint follows
 	restoredBits        = 1<<iota - 1
 
 	restoreMessages = 8 // where they begin
@@ -27,6 +28,9 @@ type Restored struct {
 	Size                                uint32 // of the body
 	Priority                            uint8
 	Prioritized, Transient, Redelivered bool
+	// Bundle says that the record is a bundle, which holds More messages besides its first.
+	Bundle bool
+	More   uint16
 }
 
 // RestoreList is messages in the order of the log, a few bytes each. The zero value is empty.
@@ -66,6 +70,10 @@ func (l *RestoreList) Add(m Restored) {
 	if m.Due > 0 {
 		p[bits] |= restoredDue
 		p = binary.AppendUvarint(p, uint64(m.Due))
+	}
+	if m.Bundle {
+		p[bits] |= restoredBundle
+		p = binary.AppendUvarint(p, uint64(m.More))
 	}
 	l.encoded = p
 	l.count(&m)
@@ -119,6 +127,9 @@ func (m *Restored) next(p []byte) (rest []byte, ok bool) {
 	}
 	if bits&restoredDue != 0 {
 		m.Due = int64(number(MaxWaitTime))
+	}
+	if bits&restoredBundle != 0 {
+		m.Bundle, m.More = true, uint16(number(math.MaxUint16))
 	}
 	return rest, ok && distance > 0
 }

@@ -19,6 +19,13 @@ func (p Publish) StreamOffsets() StreamOffsets {
 	return StreamOffsets{offsets}
 }
 
+// First returns the first stream and the offset in it. The stream is 0 if there is none.
+func (o StreamOffsets) First() (stream QueueID, offset uint64) {
+	id, _ := binary.Uvarint(o.rest)
+	offset, _ = o.Seek(QueueID(id))
+	return QueueID(id), offset
+}
+
 // Seek returns the offset in a stream, and moves past it. Streams must be asked for in the order of the route.
 func (o *StreamOffsets) Seek(stream QueueID) (offset uint64, ok bool) {
 	for rest := o.rest; len(rest) > 0; {
@@ -65,9 +72,17 @@ func appendOffsets(dst []byte, streams []QueueID) []byte {
 	return dst
 }
 
-// cutOffsets splits a route into its offsets, if it has any, and its queues. ok is false if the offsets exceed the route.
+// cutOffsets splits a route into its offsets, if it has any, and its queues. It skips the description of a bundle.
 func cutOffsets(route []byte) (offsets, queues []byte, ok bool) {
-	if len(route) == 0 || route[0] != routeOffsets {
+	if offsets, queues, ok = cutPart(route, routeOffsets); offsets != nil {
+		_, queues, ok = cutPart(queues, routeBundle)
+	}
+	return offsets, queues, ok
+}
+
+// cutPart splits off a part that has a length, if the route begins with one of that kind. ok is false if the part exceeds the route.
+func cutPart(route []byte, kind byte) (part, rest []byte, ok bool) {
+	if len(route) == 0 || route[0] != kind {
 		return nil, route, true
 	}
 	size, used := binary.Uvarint(route[1:])

@@ -27,7 +27,7 @@ type Config struct {
 	// may be unusable after a power cut. See [TemporaryConfig].
 	Temporary bool
 	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if there is another
-	// port for AMQP, or a required one for MQTT.
+	// port for AMQP, or a required one for another protocol.
 	Listen string
 	// TLSListen is the same for AMQP over TLS; empty means none. TLS names the certificates for all TLS ports.
 	TLSListen string
@@ -53,6 +53,8 @@ type Config struct {
 	AMQP1 AMQP1Config
 	// MQTT holds the MQTT ports and settings.
 	MQTT MQTTConfig
+	// Stream holds the ports of the stream protocol.
+	Stream StreamConfig
 	// Cluster makes the server one node of several.
 	Cluster ClusterConfig
 	// Backup uploads the log continuously to object storage or a folder.
@@ -184,9 +186,9 @@ var directWrites = map[string]wal.DirectWrites{"": wal.DirectAuto, "auto": wal.D
 func (c Config) validateAddresses() error {
 	_, err := parseProxies(c.TrustedProxies)
 	_, hostsErr := c.bridgeHosts()
-	faults := []error{err, hostsErr}
+	faults := []error{err, hostsErr, c.Stream.validate()}
 	all := c.listeners()
-	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP || l.service == serviceMQTT && !l.optional }) {
+	if !slices.ContainsFunc(all, func(l listener) bool { return !l.answersProbes() && !l.optional }) {
 		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address
 	}
 	for _, l := range all {
@@ -194,6 +196,8 @@ func (c Config) validateAddresses() error {
 		switch {
 		case l.service == serviceMQTT:
 			subject = "address %q for MQTT"
+		case l.service == serviceStream:
+			subject = "address %q for the stream protocol"
 		case l.webSocket:
 			subject = "address %q for AMQP over WebSocket"
 		case l.secure:

@@ -23,6 +23,7 @@ type service int
 const (
 	serviceAMQP service = iota
 	serviceMQTT
+	serviceStream
 	serviceAPI
 	serviceMetrics
 )
@@ -62,6 +63,8 @@ func (c *Config) listeners() []listener {
 		{address: m.WebSocketListen, protocol: "http/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
 		{address: m.TLSListen, protocol: "mqtt/ssl", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true},
 		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
+		{address: c.Stream.Listen, protocol: "stream", service: serviceStream},
+		{address: c.Stream.TLSListen, protocol: "stream/ssl", service: serviceStream, secure: true},
 	}, func(l listener) bool { return l.address == "" })
 }
 
@@ -78,6 +81,7 @@ func addresses(list string) []string {
 func (s *Server) listen(cfg *Config) error {
 	names := map[service]struct{ name, flag string }{
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
+		serviceStream: {name: "stream protocol"},
 	}
 	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
 	proxies, _ := parseProxies(cfg.TrustedProxies) // already validated
@@ -134,7 +138,7 @@ func (s *Server) bind(l listener) (err error) {
 	return nil
 }
 
-// tlsPort is a port for AMQP or MQTT directly over TLS.
+// tlsPort is a messaging port directly over TLS.
 type tlsPort struct {
 	net.Listener
 	config *tls.Config
@@ -149,7 +153,7 @@ func (p tlsPort) Accept() (net.Conn, error) {
 	return frontend.AddTLS(conn, p.config), nil
 }
 
-// admitting is a port for AMQP or MQTT. It bounds the number of connections that have not logged in.
+// admitting is a messaging port. It bounds the number of connections that have not logged in.
 type admitting struct {
 	net.Listener
 	node *role.Node
@@ -191,9 +195,15 @@ func (l *listener) stop() {
 	l.Close()
 }
 
-// endpoint describes a port for AMQP or MQTT to the node.
+// endpoint describes a messaging port to the node.
 func (s *Server) endpoint(l *listener) role.Endpoint {
-	at := role.Endpoint{MQTT: l.service == serviceMQTT}
+	var at role.Endpoint
+	switch l.service {
+	case serviceMQTT:
+		at.Protocol = role.MQTT
+	case serviceStream:
+		at.Protocol = role.Stream
+	}
 	if l.secure {
 		at.Security = access.ListenerTLS
 		if s.certificates.current.Load().ClientAuth != tls.NoClientCert {
@@ -218,12 +228,12 @@ func (s *Server) addrs(protocols ...string) (all []net.Addr) {
 	return all
 }
 
-// openPorts lists the listeners for the management API, those for AMQP and MQTT first.
+// openPorts lists the listeners for the management API, the messaging ports first.
 func (s *Server) openPorts() []admin.Listener {
 	var messaging, others []admin.Listener
 	for _, l := range s.listeners {
 		list := &others
-		if l.service == serviceAMQP || l.service == serviceMQTT {
+		if !l.answersProbes() {
 			list = &messaging
 		}
 		*list = append(*list, admin.Listener{Protocol: l.protocol, Address: l.Addr()})

@@ -19,6 +19,8 @@ import (
 	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/millracetest"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -44,8 +46,11 @@ func runBelow(ctx context.Context, root func() *cobra.Command, args []string) br
 }
 
 // startWithLogTool starts a broker whose log commands run in this process. seen gets the arguments and the output of each.
-func startWithLogTool(t *testing.T, seen func(args []string, output string)) *millracetest.Broker {
+func startWithLogTool(t *testing.T, seen func(args []string, output string), options ...millracetest.Option) *millracetest.Broker {
 	return millracetest.Start(t, func(cfg *server.Config) {
+		for _, set := range options {
+			set(cfg)
+		}
 		cfg.LogTool = func(ctx context.Context, out io.Writer, args ...string) error {
 			got := runInProcess(ctx, slices.Concat([]string{"log", args[0], "--data=" + cfg.Data, "--json"}, args[1:])...)
 			seen(args, got.Stdout)
@@ -91,6 +96,7 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 	var mu sync.Mutex
 	var lines []api.LogLine
 	printed := map[string]any{} // the fields of all lines
+	streams := brokertest.FreeAddress(t, "127.0.0.1")
 	b := startWithLogTool(t, func(args []string, output string) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -101,7 +107,7 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 			}
 			lines = append(lines, line)
 		}
-	})
+	}, func(cfg *server.Config) { cfg.Stream.Listen = streams })
 	at := " --data " + b.Data
 	runAll(t, "queue declare orders"+at, "queue declare secret"+at, "queue publish orders order-1"+at, "queue publish orders order-2"+at,
 		"queue publish secret order-3"+at, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at)
@@ -131,6 +137,11 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 	ask("guest", "/api/replay/%2F", `{"queue":"orders","to_queue":"secret","missing":true,"dry_run":true}`, `"messages":2`)
 	ask("guest", "/api/replay/%2F", `{"select":{"queue":"secret"},"to_queue":"orders","dry_run":true}`, `"bytes":7`)
 	ask("guest", "/api/exchanges/%2F/amq.default/republish", fmt.Sprintf(`{"record":%d}`, newest), `"routed":true`)
+	c := streamtest.Dial(t, streams, "/")
+	c.Must(streamwire.Create, "events", 0)
+	c.Must(streamwire.DeclarePublisher, uint8(0), "", "events")
+	c.Publish(streamtest.Numbered(70, 73)...)
+	ask("guest", "/api/search?text=m7&limit=1", "", `"m70"`) // a page ends only with its record
 
 	for field := range reflect.TypeFor[api.LogLine]().Fields() {
 		if _, ok := printed[field.Tag.Get("json")]; !ok {

@@ -186,6 +186,7 @@ func startLine(s *server.Server, cfg server.Config) string {
 	where := slices.Concat(
 		describe(s.Addrs(false), "on %s", "%s"), describe(s.Addrs(true), "with TLS on %s", "%s"),
 		describe(s.WebSocketAddrs(false), "on ws://%s", "ws://%s"), describe(s.WebSocketAddrs(true), "on wss://%s", "wss://%s"),
+		describe(s.StreamAddrs(false), "for streams on %s", "%s"), describe(s.StreamAddrs(true), "for streams with TLS on %s", "%s"),
 	)
 	if len(where) == 0 {
 		where = []string{"for MQTT only"}

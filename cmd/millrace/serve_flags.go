@@ -89,6 +89,7 @@ func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.MetricsPerObject, "metrics-per-object", false, "make /metrics return series for every queue, exchange, channel and connection")
 	flags.BoolVar(&f.cfg.MetricsLogin, "metrics-login", false, "require a login on the Prometheus endpoint")
 	f.declareMQTT(flags)
+	f.declareStream(flags)
 }
 
 func (f *serveFlags) tls(flags *pflag.FlagSet) {
@@ -204,6 +205,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	for _, address := range []*string{
 		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MetricsListen,
 		&cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
+		&cfg.Stream.Listen, &cfg.Stream.TLSListen,
 	} {
 		if *address == "none" {
 			*address = ""

@@ -22,6 +22,7 @@ var flagGroups = []command.FlagGroup{
 	{Title: "Limits", Flags: "max-* memory-limit disk-free-limit consumer-timeout quorum-nack-counts heavy-rate login-wait stall-timeout"},
 	{Title: "Logging", Flags: "log-*"},
 	{Title: "MQTT", Flags: "mqtt mqtt-tls mqtt-ws* mqtt-*"},
+	{Title: "Stream protocol", Flags: "stream stream-*"},
 	{Title: "AMQP 1.0", Flags: "amqp1-*"},
 	{Title: "Auth backends", Flags: "auth auth-*"},
 }

@@ -26,7 +26,7 @@ var LogCommands = map[string][]string{
 	"cat":     slices.Concat(LogFilters, logFormats, []string{"limit"}),
 	"tail":    slices.Concat(LogFilters, logFormats, []string{"limit", "lines", "follow"}),
 	"export":  slices.Concat(LogFilters, []string{"limit", "held", "at"}),
-	"explain": {"message-id", "selector", "follow", "json"},
+	"explain": {"message-id", "selector", "offset", "follow", "json"},
 	"audit":   {"since", "json"},
 }
 

@@ -90,9 +90,11 @@ type LogLine struct {
 	Time string `json:"time"` // for kind progress, how far back the search is complete
 
 	// Kind publish:
-	Size     int64    `json:"size"` // of the body, in bytes
+	Size     int64    `json:"size"`   // of the body, in bytes
+	Offset   *uint64  `json:"offset"` // if it went to one stream only
 	Queues   []string `json:"queues"`
 	QueueIDs []uint64 `json:"queue_ids"` // only from search
+	More     bool     `json:"more"`      // only from search: the record has further matches
 
 	// Kind queue:
 	ID uint64 `json:"id"`
@@ -115,7 +117,7 @@ var LogViews = map[string]LogView{
 	"cat":      {Flags: append([]string{"limit"}, LogFilters...)},
 	"tail":     {Flags: append([]string{"lines"}, LogFilters...)},
 	"stat":     {Flags: append([]string{"by", "bucket", "words"}, LogFilters...)},
-	"explain":  {Flags: []string{"message-id", "follow"}, Argument: "record"},
+	"explain":  {Flags: []string{"message-id", "offset", "follow"}, Argument: "record"},
 	"queue":    {Flags: []string{"vhost", "at", "limit", "counts", "depth"}, Argument: "name"},
 	"ls":       {Flags: []string{"quick"}},
 	"bindings": {Flags: []string{"vhost", "exchange", "queue", "key", "at", "limit"}},

@@ -10,6 +10,14 @@ type QueueDetails struct {
 	DeadLetterExchange *string           `json:"dead_letter_exchange,omitzero"`
 	DeadLetterKey      *string           `json:"dead_letter_routing_key,omitzero"`
 	Warnings           []Warning         `json:"warnings,omitzero"`
+	NamedConsumers     []NamedConsumer   `json:"named_consumers,omitzero"`
+}
+
+// NamedConsumer is a position that is stored in a stream.
+type NamedConsumer struct {
+	Name string  `json:"name"`
+	Next uint64  `json:"next_offset"`
+	Lag  *uint64 `json:"lag,omitzero"` // the messages from there on, if that is known
 }
 
 // Warning is a [Finding] in the details of its queue.

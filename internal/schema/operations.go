@@ -59,6 +59,7 @@ const (
 	DeletePolicy    = "policy.delete"
 	DeclareHolding  = "keeper.declare" // a hidden queue that holds messages for an exchange
 	NoteStream      = "stream.note"    // a stream's first offset and its consumers' positions
+	NoteBundles     = "stream.bundles" // NoteStream for a stream that may have bundles, so that versions without them refuse it
 	DeclareStream   = "stream.declare" // not DeclareQueue, so that versions without streams refuse it
 
 	RaiseFloor    = "history.floor"  // the record from which on the log is kept whole
@@ -126,6 +127,7 @@ var Operations = map[string]Operation{
 	DeletePolicy:    {VHost, true},
 	DeclareHolding:  {VHost, true},
 	NoteStream:      {VHost, true},
+	NoteBundles:     {VHost, true},
 	DeclareStream:   {VHost, true},
 
 	RaiseFloor:    {Log, true},

@@ -25,22 +25,25 @@ type Message struct {
 	Original segment.LSN
 	// Due is when the message is due, if its headers do not say: it was rescued from a deleted delayed exchange. Otherwise it is zero.
 	Due time.Time
+	// Following is how many messages follow it in its record. Only those of the stream protocol share one.
+	Following int
 }
 
 // The fields of a message, in the order in which they are written; docs/spec/archive.md.
 const (
-	messageLSN      protowire.Number = 1
-	messageTime     protowire.Number = 2
-	messageFlags    protowire.Number = 3
-	messageVHost    protowire.Number = 4
-	messageExchange protowire.Number = 5
-	messageKey      protowire.Number = 6
-	messageQueue    protowire.Number = 7
-	messageHeader   protowire.Number = 8
-	messageBody     protowire.Number = 9
-	messageReleased protowire.Number = 10
-	messageOriginal protowire.Number = 11
-	messageDue      protowire.Number = 12
+	messageLSN       protowire.Number = 1
+	messageTime      protowire.Number = 2
+	messageFlags     protowire.Number = 3
+	messageVHost     protowire.Number = 4
+	messageExchange  protowire.Number = 5
+	messageKey       protowire.Number = 6
+	messageQueue     protowire.Number = 7
+	messageHeader    protowire.Number = 8
+	messageBody      protowire.Number = 9
+	messageReleased  protowire.Number = 10
+	messageOriginal  protowire.Number = 11
+	messageDue       protowire.Number = 12
+	messageFollowing protowire.Number = 13
 )
 
 // append appends the message's fields. What is zero or empty is left out.
@@ -61,12 +64,13 @@ func (m *Message) append(dst []byte) []byte {
 		dst = protowire.AppendString(protowire.AppendTag(dst, messageReleased, protowire.BytesType), name)
 	}
 	dst = appendNumber(dst, messageOriginal, uint64(m.Original))
-	return appendTime(dst, messageDue, m.Due)
+	dst = appendTime(dst, messageDue, m.Due)
+	return appendNumber(dst, messageFollowing, uint64(m.Following))
 }
 
-// size is about how many octets append appends, and no fewer.
+// size is about how many bytes append appends, and no fewer.
 func (m *Message) size() int {
-	const fields = 96 // tags, lengths and numbers
+	const fields = 108 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
 		n += len(name) + 8
@@ -101,6 +105,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Released = append(m.Released, known.of(f.bytes()))
 		case messageOriginal:
 			m.Original = segment.LSN(f.uint())
+		case messageFollowing:
+			m.Following = int(f.uint())
 		case messageDue:
 			m.Due = f.time()
 		case messageHeader:

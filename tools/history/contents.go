@@ -9,6 +9,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -36,6 +37,7 @@ type Held struct {
 
 	left       [segment.SettleSeek + 1]uint64
 	lsns       roaring64.Bitmap
+	bundles    []heldBundle // ascending
 	sizes      *sizes
 	restored   segment.LSN // the newest message that was restored
 	restoredAt segment.LSN // the record of the last restore
@@ -103,7 +105,7 @@ func (c *Contents) publish(r segment.Record, queues []segment.QueueID) error {
 		}
 		transient = header.DeliveryMode != amqp.Persistent
 	}
-	lsn := r.LSN()
+	lsn, more := r.LSN(), bundle.More(r)
 	if c.sizes.full() {
 		live := c.union()
 		c.sizes.sweep(live)
@@ -111,7 +113,8 @@ func (c *Contents) publish(r segment.Record, queues []segment.QueueID) error {
 	c.sizes.put(lsn, uint32(len(r)), transient)
 	for _, id := range queues {
 		h := c.held(id)
-		if h.Published++; lsn > h.until {
+		c.SetBundled(id, lsn, more)
+		if h.Published += 1 + uint64(more); lsn > h.until {
 			h.lsns.Add(uint64(lsn))
 		}
 	}
@@ -125,8 +128,9 @@ func (c *Contents) applyRestore(r segment.Record) error {
 		if c.inLog(m.LSN) {
 			size, _ := c.sizes.of(m.LSN)
 			c.Hold(restore.Queue, m.LSN, int(max(size, m.Size)), m.Transient)
+			c.SetBundled(restore.Queue, m.LSN, m.More)
 			h := c.held(restore.Queue)
-			h.Published, h.restored, h.restoredAt = h.Published+1, max(h.restored, m.LSN), r.LSN()
+			h.Published, h.restored, h.restoredAt = h.Published+1+uint64(m.More), max(h.restored, m.LSN), r.LSN()
 		}
 	}
 	return err
@@ -165,6 +169,9 @@ func (h *Held) settle(s *segment.Settle) {
 	}
 	left := uint64(0)
 	for at := range s.Ranges() {
+		if len(h.bundles) > 0 {
+			left += h.dropBundles(at)
+		}
 		if at.From == at.To {
 			if h.lsns.CheckedRemove(uint64(at.From)) {
 				left++
@@ -264,7 +271,7 @@ func (c *Contents) sorted() []*Held {
 }
 
 // Count returns the number of messages in the queue.
-func (h *Held) Count() uint64 { return h.lsns.GetCardinality() }
+func (h *Held) Count() uint64 { return h.lsns.GetCardinality() + h.bundled(h.bundles) }
 
 // Delivered returns how many of the messages may have been delivered.
 func (h *Held) Delivered() uint64 { return h.lsns.Rank(uint64(h.Horizon)) }

@@ -117,6 +117,15 @@ func describe(q object, past *chart) string {
 			c.number("prefetch_count"), c.text("channel_details.user"), c.text("channel_details.connection_name"))
 		title = ""
 	}
+	title = "offsets"
+	for _, c := range own.NamedConsumers {
+		lag := "unknown"
+		if c.Lag != nil {
+			lag = units.Count(*c.Lag, "message")
+		}
+		line(title, "%s: next %d, lag %s", c.Name, c.Next, lag)
+		title = ""
+	}
 	return b.String()
 }
 

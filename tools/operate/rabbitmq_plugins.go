@@ -48,5 +48,8 @@ func enablePlugins(c *ctl) error {
 	if slices.Contains(c.args, plugins.WebMQTT) {
 		fmt.Fprintln(c.streams.Err, "warning: this command opens no port; MQTT over WebSocket needs the setting mqtt-ws, such as MILLRACE_MQTT_WS=:15675")
 	}
+	if slices.Contains(c.args, plugins.Stream) {
+		fmt.Fprintln(c.streams.Err, "warning: this command opens no port; the stream protocol needs the setting stream, such as MILLRACE_STREAM=:5552")
+	}
 	return saying(strings.Join(c.args, "\n"))(c)
 }

@@ -146,6 +146,9 @@ func (r *Renderer) route(e *Entry, p *segment.Publish, flags segment.Flags, queu
 		r.print(safe(r.queueName(id)))
 	}
 	r.print("; " + units.Count(len(p.Body), "byte"))
+	if offset := OffsetOf(p); offset != nil {
+		r.printf(", offset %d", *offset)
+	}
 	if flags&segment.FlagAMQP1 != 0 {
 		r.print(", AMQP 1.0")
 	}

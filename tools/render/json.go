@@ -358,6 +358,9 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 	o.text("exchange", string(exchange))
 	o.text("routing_key", string(key))
 	r.queuesField(o, queues)
+	if offset := OffsetOf(p); offset != nil {
+		o.number("offset", *offset)
+	}
 	if flags&segment.FlagTransient != 0 {
 		o.flag("transient")
 	}

@@ -170,3 +170,16 @@ func (r *Renderer) vhostName(id uint32) string {
 	}
 	return "#" + strconv.FormatUint(uint64(id), 10)
 }
+
+// OffsetOf returns a message's offset if it went to one stream and nowhere else, and otherwise nil. The offset tells the messages of a
+// bundle apart.
+func OffsetOf(p *segment.Publish) *uint64 {
+	stream, offset := p.StreamOffsets().First()
+	if stream == 0 {
+		return nil
+	}
+	if queues, _ := p.AppendQueues(nil); len(queues) != 1 {
+		return nil
+	}
+	return new(offset)
+}

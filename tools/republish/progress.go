@@ -22,6 +22,8 @@ type Progress struct {
 	LSN       segment.LSN `json:"lsn"`       // all up to this record are confirmed; 0: none
 	Messages  uint64      `json:"messages"`  // that were confirmed, in all runs
 	Updated   time.Time   `json:"updated"`
+	// Following is how many messages of the record LSN are not confirmed yet, if that is a bundle.
+	Following int `json:"following,omitempty"`
 	// Begun is when the first run began. Ages and times of today in the selection count from then in all runs.
 	Begun time.Time `json:"begun,omitzero"`
 	// The first run fixes what all runs select from a log: the messages of VHost up to the record End, and with --held those that the
@@ -49,7 +51,9 @@ func (p *Progress) Excludes(m *archive.Message) bool {
 }
 
 // Covers reports whether an earlier run has dealt with a message.
-func (p *Progress) Covers(m *archive.Message) bool { return m.LSN != 0 && m.LSN <= p.LSN }
+func (p *Progress) Covers(m *archive.Message) bool {
+	return m.LSN != 0 && (m.LSN < p.LSN || m.LSN == p.LSN && m.Following >= p.Following)
+}
 
 // LoadProgress reads a progress file; one that is not there says that nothing has been done. It must be of the same
 // replay: what the others say besides the number must be equal.

@@ -110,8 +110,9 @@ type Sender struct {
 
 // sent is a message that waits for its confirm.
 type sent struct {
-	tag uint64 // of its last publish
-	lsn segment.LSN
+	tag       uint64 // of its last publish
+	lsn       segment.LSN
+	following int // see [archive.Message.Following]
 }
 
 const (
@@ -291,7 +292,7 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 		tag = s.result.Publishes // it counts as confirmed with the one before
 	}
 	s.result.BodyBytes += uint64(len(m.Body))
-	s.waiting = append(s.waiting, sent{tag, m.LSN})
+	s.waiting = append(s.waiting, sent{tag, m.LSN, m.Following})
 	if s.since++; s.since < lookEvery {
 		return nil
 	}
@@ -430,6 +431,7 @@ func (s *Sender) note(now bool) error {
 	confirmed, n := s.publisher.Confirmed(), 0
 	for n < len(s.waiting) && s.waiting[n].tag <= confirmed {
 		s.result.Last = max(s.result.Last, s.waiting[n].lsn)
+		s.progress.Following = s.waiting[n].following
 		n++
 	}
 	if n > 0 {

@@ -102,3 +102,9 @@ func legacyListener(section string) func(line, file) (string, error) {
 		return httpAddress(f, "management.listener", standardPorts[section])
 	}
 }
+
+// advertised makes one address of a pair of keys that end in host and port.
+func advertised(l line, f file) (string, error) {
+	prefix := strings.ToLower(l.key[:len(l.key)-len("host")])
+	return strings.TrimSuffix(net.JoinHostPort(strings.Trim(f.last(prefix+"host"), "[]"), f.last(prefix+"port")), ":"), nil
+}

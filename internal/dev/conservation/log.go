@@ -2,10 +2,12 @@ package conservation
 
 import (
 	"cmp"
+	"errors"
 	"path/filepath"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -95,4 +97,16 @@ func (l *Ledger) readLogs(brokers []Broker) (records int, err error) {
 		}
 	}
 	return records, nil
+}
+
+// eachMessage calls visit for the message of a publish record, or for each one of a bundle, until it fails.
+func eachMessage(r record, visit func(*segment.Publish) error) (err error) {
+	damage := new(message.Unbundler).Each(r.Record, func(one segment.Record) bool {
+		var m segment.Publish
+		if m, err = one.Publish(); err == nil {
+			err = visit(&m)
+		}
+		return err == nil
+	})
+	return errors.Join(damage, err)
 }

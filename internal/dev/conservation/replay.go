@@ -27,17 +27,22 @@ type replay struct {
 	ofPeer   bool
 	topology *history.Topology // as of the log's end, with the deleted queues
 	policies policies
-	stored   map[segment.LSN]entry
-	queued   map[segment.QueueID]map[segment.LSN]entry
+	stored   map[segment.LSN][]entry // a bundle has several
+	queued   map[segment.QueueID]map[slot]entry
 	held     map[branch][]*account
 	removed  []removal
 	restored map[place]segment.LSN // the last record that brought a copy back
 }
 
+// slot is a confirmed message in a record.
+type slot struct {
+	*account
+	lsn segment.LSN
+}
+
 // entry is a copy of a confirmed message.
 type entry struct {
-	*account
-	lsn                           segment.LSN
+	slot
 	persistent, hasTTL, wasParked bool
 }
 
@@ -65,7 +70,7 @@ func nameOfQueue(q *history.Queue) queueName { return queueName{q.Host, q.Name} 
 func (a *audit) replay(name logName, log []record) error {
 	p := &replay{
 		audit: a, ofPeer: name.broker > 0, topology: history.NewTopology(), restored: map[place]segment.LSN{},
-		stored: map[segment.LSN]entry{}, queued: map[segment.QueueID]map[segment.LSN]entry{}, held: map[branch][]*account{},
+		stored: map[segment.LSN][]entry{}, queued: map[segment.QueueID]map[slot]entry{}, held: map[branch][]*account{},
 	}
 	// The topology comes first, because a compacted log has messages before the snapshot that names their queues.
 	var last segment.LSN
@@ -97,10 +102,11 @@ func (p *replay) apply(r record, earlier []record) error {
 	case segment.KindRestore:
 		restore, err := r.Restore()
 		for m := range restore.Messages.All {
-			if p.enter(restore.Queue, m.LSN, r.LSN()) {
-				p.restored[place{nameOfQueue(p.topology.Queue(restore.Queue)), m.LSN}] = r.LSN()
-				a := p.stored[m.LSN].account
-				a.arrivals = max(a.arrivals, 1) // a rescued message arrives only now
+			for _, e := range p.stored[m.LSN] {
+				if p.enter(restore.Queue, e, r.LSN()) {
+					p.restored[place{nameOfQueue(p.topology.Queue(restore.Queue)), m.LSN}] = r.LSN()
+					e.arrivals = max(e.arrivals, 1) // a rescued message arrives only now
+				}
 			}
 		}
 		return err
@@ -112,30 +118,30 @@ func (p *replay) apply(r record, earlier []record) error {
 			p.deduplicate(&note, earlier)
 			return nil
 		}
-		return p.publish(r)
+		return eachMessage(r, func(m *segment.Publish) error { return p.publish(r, m) })
 	}
 	return nil
 }
 
-func (p *replay) publish(r record) error {
-	message, err := r.Publish()
+func (p *replay) publish(r record, message *segment.Publish) error {
 	a := p.accounts[p.nameOf(message.Body)]
-	if err != nil || a == nil {
-		return err
+	if a == nil {
+		return nil
 	}
 	header, err := amqp.ParseHeader(message.Header)
 	if err != nil {
 		return err
 	}
-	p.stored[r.LSN()] = entry{
-		account: a, lsn: r.LSN(), persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
+	e := entry{
+		slot: slot{a, r.LSN()}, persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
 	}
+	p.stored[r.LSN()] = append(p.stored[r.LSN()], e)
 	if r.Flags()&segment.FlagUnroutable != 0 {
 		a.fates, a.unroutable = append(a.fates, Unroutable), a.unroutable+1
 	}
 	entered := false
 	for _, id := range r.queues {
-		entered = p.enter(id, r.LSN(), r.LSN()) || entered
+		entered = p.enter(id, e, r.LSN()) || entered
 	}
 	if a.copies++; entered {
 		a.arrivals++
@@ -143,21 +149,21 @@ func (p *replay) publish(r record) error {
 	return nil
 }
 
-// enter puts a message into a queue, and reports whether the check covers both.
-func (p *replay) enter(id segment.QueueID, message, at segment.LSN) bool {
-	q, e := p.topology.Queue(id), p.stored[message]
-	if e.account == nil || q == nil || q.Keeps != "" && q.Keeps != "delayed" {
+// enter puts a message into a queue, and reports whether the check covers that queue.
+func (p *replay) enter(id segment.QueueID, e entry, at segment.LSN) bool {
+	q := p.topology.Queue(id)
+	if q == nil || q.Keeps != "" && q.Keeps != "delayed" {
 		return false
 	}
 	e.note(at, "enters", q)
-	if !q.Durable || !e.persistent && !p.topology.KeepsTransient(id, message) {
+	if !q.Durable || !e.persistent && !p.topology.KeepsTransient(id, e.lsn) {
 		e.fates = append(e.fates, Transient)
 		return true
 	}
 	if p.queued[id] == nil {
-		p.queued[id] = map[segment.LSN]entry{}
+		p.queued[id] = map[slot]entry{}
 	}
-	p.queued[id][message] = e
+	p.queued[id][e.slot] = e
 	return true
 }
 
@@ -168,17 +174,17 @@ func (p *replay) settle(r record) error {
 	}
 	q, entries := p.topology.Queue(s.Queue), p.queued[s.Queue]
 	for span := range s.Ranges() {
-		for lsn, e := range entries {
-			if lsn < span.From || lsn > span.To {
+		for _, e := range entries {
+			if e.lsn < span.From || e.lsn > span.To {
 				continue
 			}
 			e.note(r.LSN(), s.Reason.String()+" in", q)
 			if s.Reason.Removes() {
-				delete(entries, lsn)
+				delete(entries, e.slot)
 				p.leave(e, q, &s, r.LSN())
 			} else if s.Reason == segment.SettleWait && history.WaitOf(r.Record, &s).What == history.Parked {
 				e.wasParked = true
-				entries[lsn] = e
+				entries[e.slot] = e
 			}
 		}
 	}
@@ -194,7 +200,7 @@ func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle, at segment.
 	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck:
 		e.acks++
 	case s.Reason == segment.SettleTransfer:
-		if p.stored[s.Successor].account == e.account {
+		if next := p.stored[s.Successor]; len(next) == 1 && next[0].account == e.account {
 			e.arrivals-- // that copy justifies no ack
 		} else if !e.mayBeDuplicate { // a delayed message is checked when it is due
 			e.faultf("was passed on from %v without a new copy", nameOfQueue(q))

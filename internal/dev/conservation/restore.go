@@ -43,11 +43,13 @@ func (l *Ledger) Restore(b Backup, dir string) error {
 			if r.Kind() != segment.KindPublish {
 				continue
 			}
-			message, err := r.Publish()
+			err := eachMessage(r, func(m *segment.Publish) error {
+				l.discarded[l.nameOf(m.Body)]++
+				return nil
+			})
 			if err != nil {
 				return fmt.Errorf("record %d: %w", r.LSN(), err)
 			}
-			l.discarded[l.nameOf(message.Body)]++
 		}
 		l.logs[name] = log[:kept]
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"unicode/utf8"
 
@@ -215,11 +216,23 @@ func (f *fetch) show(c *connection, lsn segment.LSN, o object) (more bool, err e
 	}
 	view := f.r.api.Broker.NewView()
 	defer view.Release()
-	err = view.Read(lsn, func(record segment.Record) error { return f.writeMessage(record, &queue.Delivery{}, o) })
+	more = true
+	err = view.Read(lsn, func(record segment.Record) (err error) {
+		if !record.IsBundle() {
+			return f.writeMessage(record, &queue.Delivery{}, o)
+		}
+		unpacking := new(message.Unbundler).Each(record, func(one segment.Record) bool {
+			if more, err = f.wantsMore(); more {
+				err = f.writeMessage(one, &queue.Delivery{}, maps.Clone(o))
+			}
+			return more && err == nil
+		})
+		return cmp.Or(err, unpacking)
+	})
 	if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
 		return false, f.readError(lsn, err)
 	}
-	return true, nil
+	return more, nil
 }
 
 // readError returns the error for a message that could not be read or written. If only this node's copy is damaged, a retry will reach

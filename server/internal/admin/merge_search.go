@@ -25,6 +25,8 @@ const maxSearchLine = 8 << 20
 // Record numbers belong to a group, so lines have resume in place of next: the value of that parameter that continues the search.
 type mergedSearch struct {
 	limit int
+	// inRecord says that the last result's record has further matches. They go beyond the limit, because a search resumes at a record.
+	inRecord bool
 	// next has the record at which each unfinished group continues; 0 is the end of its log.
 	next     map[int]int64
 	percent  map[int]int64
@@ -119,7 +121,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 	ended := make(map[int]bool)
 	var faults []string
 	var progressed time.Time
-	for len(s.reached) > 0 && (s.found < s.limit || s.found == 0) {
+	for len(s.reached) > 0 && (s.found < s.limit || s.found == 0 || s.inRecord) {
 		var line searchLine
 		select {
 		case line = <-lines:
@@ -172,13 +174,15 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 func (s *mergedSearch) sendResults(out *lines) {
 	for {
 		group, ok := s.newest()
-		if !ok || s.found == s.limit {
+		if !ok || s.found >= s.limit && !s.inRecord {
 			return
 		}
 		line := s.waiting[group][0]
 		s.waiting[group] = s.waiting[group][1:]
 		s.found++
-		if s.continueAt(group, int64(line.known.LSN)-1); line.known.LSN <= 1 {
+		if s.inRecord = line.known.More; s.inRecord {
+			s.continueAt(group, int64(line.known.LSN))
+		} else if s.continueAt(group, int64(line.known.LSN)-1); line.known.LSN <= 1 {
 			delete(s.next, group)
 		}
 		line.fields["group"], _ = json.Marshal(group) // a number

@@ -186,7 +186,7 @@ func showQueue(r *request) (any, error) {
 	head := r.api.Monitor.Head(&q)
 	left, drains := q.EmptyIn()
 	own := api.QueueDetails{
-		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns),
+		Growth: q.Growth(), Removed: q.Removed(), HeadReturns: int(head.Returns), NamedConsumers: q.NamedConsumers(),
 		OldestAge: optional(time.Since(head.Oldest).Seconds(), !head.Oldest.IsZero()), EmptyIn: optional(left.Seconds(), drains),
 	}
 	if to, key, ok := q.DeadLetters(); ok {

@@ -165,6 +165,8 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 type foundMessages struct {
 	from  segment.LSN // older ones are skipped
 	lsns  roaring64.Bitmap
+	runs  []offsetRun // of the messages that have an offset, in log order
+	count uint64
 	bytes int64    // of their bodies
 	first [][]byte // the first lines
 	time  string   // as of which a queue held them
@@ -172,8 +174,41 @@ type foundMessages struct {
 	schedule replaySchedule
 }
 
+// offsetRun names consecutive messages of a record, which may be a bundle.
+type offsetRun struct{ lsn, first, end uint64 }
+
+func (f *foundMessages) add(line *api.LogLine) {
+	f.lsns.Add(line.LSN)
+	f.count, f.bytes = f.count+1, f.bytes+line.Size
+	switch last := len(f.runs) - 1; {
+	case line.Offset == nil:
+	case last >= 0 && f.runs[last].lsn == line.LSN && f.runs[last].end == *line.Offset:
+		f.runs[last].end++
+	default:
+		f.runs = append(f.runs, offsetRun{line.LSN, *line.Offset, *line.Offset + 1})
+	}
+}
+
+// take removes the first n messages, and returns their records and offsets.
+func (f *foundMessages) take(n int) (lsns []segment.LSN, offsets []uint64) {
+	for len(lsns) < n && !f.lsns.IsEmpty() {
+		lsn, offset := f.lsns.Minimum(), uint64(0)
+		if len(f.runs) > 0 && f.runs[0].lsn == lsn {
+			offset = f.runs[0].first
+			if f.runs[0].first++; f.runs[0].first == f.runs[0].end {
+				f.runs = f.runs[1:]
+			}
+		}
+		if len(f.runs) == 0 || f.runs[0].lsn != lsn {
+			f.lsns.Remove(lsn)
+		}
+		lsns, offsets = append(lsns, segment.LSN(lsn)), append(offsets, offset)
+	}
+	return lsns, offsets
+}
+
 func (f *foundMessages) totals() object {
-	o := object{"kind": "found", "messages": f.lsns.GetCardinality(), "bytes": f.bytes}
+	o := object{"kind": "found", "messages": f.count, "bytes": f.bytes}
 	if !f.lsns.IsEmpty() {
 		o["first"], o["last"] = f.lsns.Minimum(), f.lsns.Maximum()
 	}
@@ -196,8 +231,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
 			return nil
 		}
-		found.lsns.Add(record.LSN)
-		found.bytes += record.Size
+		found.add(&record)
 		if len(found.first) < shownFirst {
 			found.first = append(found.first, append(bytes.Clone(line), '\n'))
 		}
@@ -256,11 +290,11 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 		}
 		defer address.close()
 		n := replayed{Kind: "replayed"}
-		batch := make([]uint64, atOnce)
 		due := time.Now()
 		reported := due
-		for messages := found.lsns.ManyIterator(); ; {
-			taken := messages.NextMany(batch)
+		for {
+			lsns, offsets := found.take(atOnce)
+			taken := len(lsns)
 			if n.Done = taken == 0; n.Done || time.Since(reported) >= reportEvery {
 				out.tell(n)
 				reported = time.Now()
@@ -277,13 +311,9 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 			if err := cmp.Or(p.mayRead(c.Permits), c.Rights.MayStay()); err != nil {
 				return err
 			}
-			lsns := make([]segment.LSN, taken)
-			for i := range lsns {
-				lsns[i] = segment.LSN(batch[i])
-			}
 			dueTimes, err := found.schedule.dueTimes(ctx, r.api.Broker, lsns)
 			if err == nil {
-				err = c.republish(address, lsns, dueTimes, &n)
+				err = c.republish(address, lsns, offsets, dueTimes, &n)
 			}
 			if err != nil {
 				out.tell(n)
@@ -302,8 +332,8 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 }
 
 // republish sends messages of the log and counts them in n. A full queue is an error.
-func (c *connection) republish(to *addresser, lsns []segment.LSN, dueTimes map[segment.LSN]int64, n *replayed) error {
-	result, err := c.session.Replay(lsns, func(m *message.Message) (broker.Address, bool) {
+func (c *connection) republish(to *addresser, lsns []segment.LSN, offsets []uint64, dueTimes map[segment.LSN]int64, n *replayed) error {
+	result, err := c.session.Replay(lsns, offsets, func(m *message.Message) (broker.Address, bool) {
 		m.Due = dueTimes[m.Link.Original]
 		return to.of(m)
 	})

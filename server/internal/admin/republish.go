@@ -28,10 +28,11 @@ func republishMessage(r *request) (any, error) {
 	}
 	b.need("record")
 	lsn, key, edit := segment.LSN(b.number("record", 0)), b.routingKey(), b.edit()
+	offset := uint64(b.number("offset", -1))
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	stored, err := r.readableMessage(lsn)
+	stored, err := r.readableMessage(lsn, offset)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +43,7 @@ func republishMessage(r *request) (any, error) {
 	err = r.connected(func(c *connection) (err error) {
 		exchange := r.exchangeName("exchange")
 		if edit.Body == nil && !edit.ChangesProperties() {
-			routed, err = c.publishCopy(r, lsn, broker.Address{Exchange: exchange, Key: key})
+			routed, err = c.publishCopy(r, lsn, offset, broker.Address{Exchange: exchange, Key: key})
 			return err
 		}
 		var m message.Message
@@ -71,8 +72,8 @@ func (b *body) edit() (e message.Edit) {
 }
 
 // readableMessage returns a user's message of the virtual host in the path. The user must be allowed to read one of its queues, or its
-// exchange.
-func (r *request) readableMessage(lsn segment.LSN) (m message.Message, err error) {
+// exchange. offset matters only for a bundle.
+func (r *request) readableMessage(lsn segment.LSN, offset uint64) (m message.Message, err error) {
 	queues, err := r.queuesOfMessage(lsn)
 	if err != nil {
 		return m, err
@@ -80,6 +81,18 @@ func (r *request) readableMessage(lsn segment.LSN) (m message.Message, err error
 	view := r.api.Broker.NewView()
 	defer view.Release()
 	err = view.Read(lsn, func(record segment.Record) (err error) {
+		if record.IsBundle() {
+			var u message.Unbundler
+			if err := u.Load(record); err != nil {
+				return err
+			}
+			if first, end := u.Offsets(); offset < first || offset >= end {
+				return badRequest(fmt.Sprintf("record %d is a batch of stream messages; name one of them with offset", lsn))
+			}
+			if record, err = u.At(offset); err != nil {
+				return err
+			}
+		}
 		if err = r.memory.reserve(int64(len(record))); err == nil {
 			m, err = message.Stored(bytes.Clone(record))
 		}
@@ -126,7 +139,7 @@ func noMessage(lsn segment.LSN) error {
 }
 
 // publishCopy replays one record.
-func (c *connection) publishCopy(r *request, lsn segment.LSN, to broker.Address) (routed bool, err error) {
+func (c *connection) publishCopy(r *request, lsn segment.LSN, offset uint64, to broker.Address) (routed bool, err error) {
 	if active := r.api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
 	}
@@ -136,7 +149,7 @@ func (c *connection) publishCopy(r *request, lsn segment.LSN, to broker.Address)
 		return false, err
 	}
 	var n replayed
-	if err = c.republish(address, []segment.LSN{lsn}, nil, &n); n.Gone > 0 {
+	if err = c.republish(address, []segment.LSN{lsn}, []uint64{offset}, nil, &n); n.Gone > 0 {
 		err = noMessage(lsn)
 	}
 	return n.Unrouted == 0, err

@@ -72,6 +72,12 @@ func (sc *SessionConfirms) number() {
 	}
 }
 
+// numberMany numbers n publishes of a session in confirm mode.
+func (sc *SessionConfirms) numberMany(n int) {
+	sc.number()
+	sc.numbered += uint64(n - 1)
+}
+
 // Numbered returns the sequence number that [Sink.Confirm] will use for the last publish, state change or safe settlement.
 func (sc *SessionConfirms) Numbered() uint64 { return sc.numbered }
 

@@ -95,6 +95,8 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	settings := policy.Defaults(policy.Classic)
 	switch {
+	case c.Chunks && !q.Stream:
+		return vh.noStream(q.Name)
 	case q.Quorum:
 		settings.Type = policy.Quorum
 	case q.Stream && c.Arguments[amqp.TransferArgument] != nil:
@@ -241,11 +243,11 @@ func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
 	return nil
 }
 
-// FillWithNext fills the capacity of dst with the records that a consumer's queue will probably deliver next.
-func (c *Connection) FillWithNext(dst []segment.LSN, consumer *queue.Consumer) []segment.LSN {
+// FillWithNext fills the capacity of dst with the records that will probably follow a delivery.
+func (c *Connection) FillWithNext(dst []segment.LSN, d *queue.Delivery) []segment.LSN {
 	c.vhost.LockQueues()
 	defer c.vhost.UnlockQuiet()
-	return consumer.FillWithNext(dst)
+	return d.Session.FillWithNext(dst, d.Consumer)
 }
 
 // AckSlack returns how many of the connection's acks may stay unread without holding up a delivery.

@@ -73,7 +73,11 @@ func (r *streamReader) measure(vh *VHost) bool {
 	}
 	for i := range r.sizes.Messages {
 		m := &r.sizes.Messages[i]
-		_ = r.view.Read(m.LSN, func(record segment.Record) error { // the delivery of an unreadable message reports the fault
+		var offset uint64
+		if r.sizes.Offsets != nil {
+			offset = r.sizes.Offsets[i]
+		}
+		_ = readMessage(r.view, &r.bundle, m.LSN, offset, func(record segment.Record) error { // the delivery of an unreadable message reports the fault
 			m.Size = r.sizes.Measure(record)
 			return nil
 		})

@@ -96,6 +96,10 @@ type mover struct {
 	batch  state.Batch
 	claims []queue.Claim // of the batch's messages, if there is a source
 	record []byte        // the message being staged
+
+	// Only a replay meets bundles.
+	offsets []uint64 // beside the records of the current step
+	bundle  message.Unbundler
 }
 
 // movedAtOnce is the most messages in one batch of a move.
@@ -158,15 +162,16 @@ func (vh *VHost) streamStays(q *queue.Queue) error {
 	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is a stream; replay its messages from the log instead", q.Name, vh.Name)
 }
 
-// Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue.
-func (s *Session) Replay(lsns []segment.LSN, to Addresser) (MoveResult, error) {
-	m := mover{session: s, address: to}
+// Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue. For each record that is a bundle,
+// offsets says which of its messages is meant.
+func (s *Session) Replay(lsns []segment.LSN, offsets []uint64, to Addresser) (MoveResult, error) {
+	m := mover{session: s, address: to, offsets: offsets}
 	for len(lsns) > 0 {
 		done, err := m.step(lsns)
 		if err != nil {
 			return m.result, err
 		}
-		lsns = lsns[done:]
+		lsns, m.offsets = lsns[done:], m.offsets[done:]
 	}
 	return m.result, nil
 }
@@ -186,7 +191,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	m.batch.Begin(c.host)
 	staged := m.result
 	for ; done < min(len(lsns), movedAtOnce) && m.batch.Messages() < movedAtOnce && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
-		if err := m.stage(view, lsns[done], &staged); err != nil {
+		if err := m.stage(view, lsns[done], done, &staged); err != nil {
 			return 0, err
 		}
 	}
@@ -206,10 +211,10 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	return done, c.vhost.broker.term.AwaitSafe(last)
 }
 
-// stage adds a message to the batch if it can move, and counts it in r.
-func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
+// stage adds a message to the batch if it can move, and counts it in r. place is its place in the step.
+func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult) error {
 	c := m.session.connection
-	p, found, err := m.read(view, lsn)
+	p, found, err := m.read(view, lsn, place)
 	if err != nil {
 		return err
 	}
@@ -262,7 +267,7 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 
 // read copies a message out of the log, so that a disk fault cannot happen under a lock. found is false if the message is not ready in
 // the source any more, or not in the log.
-func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found bool, err error) {
+func (m *mover) read(view *wal.View, lsn segment.LSN, place int) (p message.Message, found bool, err error) {
 	if vh := m.session.connection.vhost; m.source != nil {
 		now := vh.broker.Now()
 		vh.LockQueues()
@@ -275,7 +280,11 @@ func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found 
 			return p, false, err
 		}
 	}
-	err = view.Read(lsn, func(record segment.Record) error {
+	var offset uint64
+	if m.offsets != nil {
+		offset = m.offsets[place]
+	}
+	err = readMessage(view, &m.bundle, lsn, offset, func(record segment.Record) error {
 		m.record = append(m.record[:0], record...)
 		return nil
 	})
@@ -283,7 +292,9 @@ func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found 
 		return p, false, nil
 	}
 	if err == nil {
-		p, err = message.Stored(m.record)
+		if p, err = message.Stored(m.record); m.bundle.Has(lsn) {
+			p.Link = segment.Link{} // it would make the message a copy of the whole bundle
+		}
 	} else if m.session.connection.vhost.broker.historyAwaitsRepair(lsn) {
 		err = ErrNotLeader
 	}

@@ -86,6 +86,12 @@ func (p *publishCounts) count(s *Session, to *exchangeCounts, size uint64, queue
 	p.run++
 }
 
+// countMany counts the messages of bundles, each with their average size.
+func (p *publishCounts) countMany(s *Session, to *exchangeCounts, messages, bytes int) {
+	p.count(s, to, uint64(bytes/messages), 1)
+	p.run += uint64(messages - 1)
+}
+
 // countDecision counts a decision as a publish of its session, because its confirm is counted too. Decisions alternate with messages, so
 // it leaves their run alone. unlisted stands in for an exchange if there is no run.
 func (p *publishCounts) countDecision(s *Session, unlisted *exchangeCounts) {

@@ -173,8 +173,11 @@ func portionOf(limits []*rateLimit) int64 {
 }
 
 // Spend records a published message and reports whether it is time to call [Quota.Pay].
-func (q *Quota) Spend(bytes int) bool {
-	q.unpaid.messages++
+func (q *Quota) Spend(bytes int) bool { return q.SpendMany(1, bytes) }
+
+// SpendMany is Spend for several messages.
+func (q *Quota) SpendMany(messages, bytes int) bool {
+	q.unpaid.messages += int64(messages)
 	q.unpaid.bytes += int64(bytes)
 	return q.unpaid.messages >= q.portion.messages || q.unpaid.bytes >= q.portion.bytes || q.IndexFull()
 }

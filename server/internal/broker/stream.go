@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -36,22 +37,27 @@ func (vh *VHost) streamReading(q *queue.Queue, c *queue.Consumer, args *policy.C
 	}
 	_, asked := c.Arguments["x-stream-offset"]
 	r.Remembered = !asked && !c.UsesCredit() && !strings.HasPrefix(c.Tag, generatedTag)
-	var err error
-	switch offset := &args.Offset; offset.Kind {
+	r.Rewinds = c.Arguments[amqp.RewindArgument] == true
+	return r, vh.broker.setStart(r, &args.Offset)
+}
+
+// setStart says where a reading begins. It may read the log.
+func (b *Broker) setStart(r *queue.Reading, offset *policy.StreamOffset) (err error) {
+	switch offset.Kind {
 	case policy.FromFirst:
 		r.Start = queue.StartFirst
 	case policy.FromLast:
 		r.Start = queue.StartLast
 	case policy.FromNumber:
-		r.Start, r.Offset, r.Rewinds = queue.StartOffset, offset.Number, c.Arguments[amqp.RewindArgument] == true
+		r.Start, r.Offset = queue.StartOffset, offset.Number
 	case policy.FromTime:
 		r.Start = queue.StartRecord
-		r.Record, err = vh.broker.log.FindExactly(offset.Time)
+		r.Record, err = b.log.FindExactly(offset.Time)
 	case policy.FromAge:
 		r.Start = queue.StartRecord
-		r.Record, err = vh.broker.log.FindExactly(time.UnixMilli(vh.broker.Now()).Add(-offset.Age))
+		r.Record, err = b.log.FindExactly(time.UnixMilli(b.Now()).Add(-offset.Age))
 	}
-	return r, err
+	return err
 }
 
 // enrol returns when a place for the consumer's tag is safe in the log. The consume-ok promises that the tag misses no later message, and
@@ -83,6 +89,7 @@ type streamReader struct {
 	sizes  queue.SizeRequest
 	wanted []bool
 	view   *wal.View
+	bundle message.Unbundler
 
 	observers []observed // waiting for messages
 	found     []queue.Message
@@ -117,6 +124,9 @@ func (r *streamReader) run(stop <-chan struct{}) {
 				return
 			}
 		}
+		if r.bundle.Memory() > maxBatchBytes {
+			r.bundle = message.Unbundler{}
+		}
 	}
 }
 
@@ -139,8 +149,8 @@ func (r *streamReader) choose(vh *VHost) bool {
 	}
 	r.wanted = r.wanted[:0]
 	t := turn{now: r.broker.Now()}
-	for _, m := range r.choice.Messages {
-		if r.wanted = append(r.wanted, r.wants(m.LSN, reading, &t)); t.over() {
+	for i := range r.choice.Messages {
+		if r.wanted = append(r.wanted, r.wants(i, &t)); t.over() {
 			break
 		}
 	}
@@ -152,10 +162,16 @@ func (r *streamReader) choose(vh *VHost) bool {
 	return true
 }
 
-// wants reports whether a message passes a consumer's filter and selector. An unreadable message does, so that its sender reports the damage.
-func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
-	wanted := true
-	_ = r.view.Read(lsn, func(record segment.Record) error {
+// wants reports whether a message of the choice passes its consumer's filter and selector. An unreadable message does, so that its sender
+// reports the damage. A consumer of chunks gets a whole bundle if any of its messages passes.
+func (r *streamReader) wants(i int, t *turn) bool {
+	lsn, of, wanted := r.choice.Messages[i].LSN, r.choice.Consumer.Reading, true
+	test := func(record segment.Record) error {
+		if record.IsBundle() {
+			b, err := bundle.Of(record)
+			wanted = err != nil || b.HasAny(of.Filter, of.Unfiltered)
+			return err
+		}
 		p, err := record.Publish()
 		if err != nil {
 			return err
@@ -166,13 +182,40 @@ func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
 		}
 		if of.Filter != nil {
 			value, ok := message.FilterValue(&header)
+			if r.bundle.Has(lsn) && r.bundle.FilterValue() != nil {
+				value, ok = string(r.bundle.FilterValue()), true
+			}
 			wanted = ok && slices.Contains(of.Filter, value) || value == "" && of.Unfiltered // as in RabbitMQ, an empty value is none
 		}
 		s, _ := of.Selector.(*selector.Selector)
 		wanted = wanted && t.matches(s, record, 0)
 		return nil
-	})
+	}
+	if r.choice.Consumer.Chunks {
+		_ = r.view.Read(lsn, test)
+	} else {
+		_ = readMessage(r.view, &r.bundle, lsn, r.choice.Offset(i), test)
+	}
 	return wanted
+}
+
+// readMessage calls read with a record. If that is a bundle, it passes the message at an offset instead.
+func readMessage(view *wal.View, u *message.Unbundler, lsn segment.LSN, offset uint64, read func(segment.Record) error) error {
+	if !u.Has(lsn) {
+		if err := view.Read(lsn, func(record segment.Record) error {
+			if record.IsBundle() {
+				return u.Load(record)
+			}
+			return read(record)
+		}); err != nil || !u.Has(lsn) {
+			return err
+		}
+	}
+	record, err := u.At(offset)
+	if err != nil {
+		return err
+	}
+	return read(record)
 }
 
 // shedRetry is the delay in ms before a failed removal of a stream's messages is retried. The usual cause is a full disk.

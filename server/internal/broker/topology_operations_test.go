@@ -82,6 +82,13 @@ var operationCases = []operationCase{
 		c.f.eventually("retention", func() bool { return c.ready("s") < 2 })
 		return nil
 	}},
+	{schema.NoteBundles, func(c *client) error {
+		s, err := c.ch.FindStream("s", access.Read)
+		if err != nil {
+			return err
+		}
+		return errors.Join(s.StoreOffset("reader", 1), c.f.broker.AwaitAllSafe())
+	}},
 }
 
 type operationCase struct {

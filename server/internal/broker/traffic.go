@@ -40,6 +40,8 @@ func protocolOf(f *Facts) queue.Protocol {
 		switch f.Protocol {
 		case "AMQP 1-0":
 			return queue.AMQP10
+		case "stream":
+			return queue.StreamProtocol
 		case "AMQP 0-10":
 			return queue.AMQP010
 		case "MQTT 3-1", "MQTT 3-1-0":

@@ -41,6 +41,7 @@ type Output struct {
 	splices []splice
 	spliced int // bytes in splices
 	failed  bool
+	copies  bool // the record being encoded does not last until the next flush
 	sealed  int  // encrypted bytes that TryWrite has left in the TLS layer
 	counted int  // bytes of Buf that are counted as the connection's memory
 	tight   bool // the virtual host had no memory to spare when Buf last grew
@@ -87,7 +88,7 @@ func (o *Output) Fail() {
 // ShouldSplice reports whether a body of the given size should go to [Output.Splice] rather than to Buf. WebSocket copies anyway, and
 // makes a frame of each piece. It splices only large bodies, so that a client that does not read pins no copy of one.
 func (o *Output) ShouldSplice(size int) bool {
-	return size >= SpliceFrom && (size > copyStep || o.conn.NonBlocking())
+	return size >= SpliceFrom && !o.copies && (size > copyStep || o.conn.NonBlocking())
 }
 
 // Splice adds piece, a part of d's body, without copying it.
@@ -97,14 +98,14 @@ func (o *Output) Splice(piece []byte, d *queue.Delivery) {
 }
 
 // Prefetch reads the records of the upcoming deliveries together. d is the first of them, and taken is how many the writer got at once. If
-// those are few, the consumer has a small prefetch limit, so the next records of its queue are read ahead too.
+// those are few, the client has a small prefetch limit or uses basic.get, so the next records of its queue are read ahead too.
 func (o *Output) Prefetch(d *queue.Delivery, taken int, upcoming iter.Seq[segment.LSN]) {
-	if taken > InlineItems || d.Consumer == nil {
+	if taken > InlineItems || d.Session == nil {
 		o.View.Prefetch(upcoming)
 		return
 	}
 	records := slices.AppendSeq(make([]segment.LSN, 0, readAhead), upcoming)
-	o.View.ReadAhead(o.conn.Client.FillWithNext(records, d.Consumer))
+	o.View.ReadAhead(o.conn.Client.FillWithNext(records, d))
 }
 
 // Count accounts for a delivery that is gathered or dropped. Each delivery must be counted once.

@@ -54,9 +54,12 @@ func (c *Conn) awaitTurn(bytes int) {
 }
 
 // Spend counts a published message against the rate limits, and reports whether the caller must call KeepRate.
-func (c *Conn) Spend(bytes int) bool {
+func (c *Conn) Spend(bytes int) bool { return c.SpendMany(1, bytes) }
+
+// SpendMany is Spend for several messages.
+func (c *Conn) SpendMany(messages, bytes int) bool {
 	c.limited = c.limited || c.Client.Quota.IndexFull()
-	return c.limited && c.Client.Quota.Spend(bytes)
+	return c.limited && c.Client.Quota.SpendMany(messages, bytes)
 }
 
 // KeepRate waits while the user or virtual host has published more than a limit allows. It calls flush first, so that

@@ -43,14 +43,15 @@ type Writer struct {
 	// mu is held by the goroutine that writes: run, or for a few microseconds a caller of SendNow. It guards the rest.
 	mu     sync.Mutex
 	out    Output
-	taken  sequence // from the outbox
-	next   int      // index of the item to encode next
-	frames []byte   // the rest of taken.frames
-	blocks [][]byte // the rest of taken.blocks
-	calls  int      // how many of taken.calls were made
-	fault  int      // 1 + the index of the item whose first read faulted
-	inline bool     // SendNow is encoding, and must not block in a write
-	resume bool     // SendNow has left it to run to resume the consumers
+	taken  sequence    // from the outbox
+	next   int         // index of the item to encode next
+	frames []byte      // the rest of taken.frames
+	blocks [][]byte    // the rest of taken.blocks
+	calls  int         // how many of taken.calls were made
+	fault  int         // 1 + the index of the item whose first read faulted
+	inline bool        // SendNow is encoding, and must not block in a write
+	resume bool        // SendNow has left it to run to resume the consumers
+	bundle *unbundling // nil until a message of a bundle is sent
 }
 
 type heartbeats struct {
@@ -229,7 +230,7 @@ func (w *Writer) encode() {
 		default:
 			w.finishDelivery(&it.delivery, w.delivery(&it.delivery))
 		}
-		if len(o.Buf)+o.spliced >= writeSize && !w.inline {
+		if len(o.Buf)+o.spliced >= writeSize && !w.inline && !w.withinChunk() {
 			o.FlushFull()
 		}
 	}
@@ -238,6 +239,9 @@ func (w *Writer) encode() {
 func (w *Writer) delivery(d *queue.Delivery) error {
 	if w.out.failed || w.conn.Client.Outlet.LeftToNextLeader(d) {
 		return nil
+	}
+	if w.bundle != nil && w.bundle.Has(d.LSN) {
+		return w.deliverFromBundle(d, nil)
 	}
 	if view, soon := w.out.View, w.next+hintAhead; view.WantsPrefetch() {
 		w.out.Prefetch(d, len(w.taken.items), w.upcoming)
@@ -248,7 +252,11 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 	if err != nil {
 		return err
 	}
-	w.out.Trace(d, record)
+	if d.Returns == 0 || !record.IsBundle() { // the deliveries of streams have returns
+		w.out.Trace(d, record)
+	} else if !d.Consumer.Chunks {
+		return w.deliverFromBundle(d, record)
+	}
 	return w.encoder.AppendDelivery(&w.out, d, record)
 }
 

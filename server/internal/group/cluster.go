@@ -23,6 +23,9 @@ const LevelUpkeep = 6
 // LevelAudit is the feature level from which on the log notes who has moved or fetched messages, or deleted MQTT state.
 const LevelAudit = 7
 
+// LevelBundles is the feature level that adds the bundles, sequences and stored offsets of the stream protocol.
+const LevelBundles = 7
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

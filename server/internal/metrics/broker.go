@@ -15,7 +15,7 @@ import (
 // protocols are RabbitMQ's values for the label protocol.
 var protocols = [queue.Protocols]string{
 	queue.AMQP091: "amqp091", queue.MQTT310: "mqtt310", queue.MQTT311: "mqtt311", queue.MQTT50: "mqtt50",
-	queue.AMQP10: "amqp10", queue.AMQP010: "amqp010",
+	queue.AMQP10: "amqp10", queue.AMQP010: "amqp010", queue.StreamProtocol: "stream",
 }
 
 func truth(yes bool) float64 {
@@ -70,9 +70,11 @@ func delivered(read func(*queue.Counts) uint64) func(*scrape) []*dto.Metric {
 			add := func(t *queue.Totals, name string) {
 				all = append(all, series(float64(read(&t.ByProtocol[p])), "protocol", protocols[p], "queue_type", queueType(name)))
 			}
-			add(&s.counts.Queues.Classic, "classic")
-			add(&s.counts.Queues.Quorum, "quorum")
-			if p.IsAMQP() {
+			if p != queue.StreamProtocol {
+				add(&s.counts.Queues.Classic, "classic")
+				add(&s.counts.Queues.Quorum, "quorum")
+			}
+			if p.IsAMQP() || p == queue.StreamProtocol {
 				add(&s.counts.Queues.Stream, "stream")
 			}
 		}

@@ -1,12 +1,18 @@
 package modeltest
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	"github.com/millrace-mq/millrace/internal/streamclient"
+	"github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -106,20 +112,45 @@ type streamReader struct {
 	*outside
 	events *inbox
 	next   int64
-	late   bool // its application is newer than the first backup
+	read   map[string]bool
+	lastID uint64 // of its named publisher
+	late   bool   // its application is newer than the first backup
 }
 
 const eventStream = "events"
 
 func (o *outside) newStreamReader() *streamReader {
-	return &streamReader{outside: o, events: o.newInbox("the reader of the stream"), late: o.oneIn(4)}
+	return &streamReader{outside: o, events: o.newInbox("the reader of the stream"), read: map[string]bool{}, late: o.oneIn(4)}
 }
 
 func (s *streamReader) work() {
 	if s.late = s.late && !s.backedUp; !s.late {
 		s.near.declare(eventStream, model.Stream)
 		s.events.expect(len(s.log)-1, s.send(s.near, "", eventStream)...)
+		s.events.expect(len(s.log)-1, s.sendBundle()...)
 	}
+}
+
+// sendBundle publishes the same frame twice over the stream protocol, and returns the names of its messages.
+func (s *streamReader) sendBundle() (names []string) {
+	socket, err := net.Dial("tcp", s.entry().stream())
+	s.must(err)
+	defer socket.Close()
+	c := streamclient.New(socket, 4096, s.timeout)
+	s.must(c.LogIn("model", model.Admin, model.Admin, s.near.Name))
+	_, err = c.Call(streamwire.DeclarePublisher, uint8(0), "meter", eventStream)
+	s.must(err)
+	var entries []bundle.Entry
+	for range pick(s.run, 1, 2, 5) {
+		name := s.name("bundled")
+		s.lastID++
+		names, entries = append(names, name), append(entries, streamtest.Entry(s.lastID, streamtest.Data(name)))
+	}
+	s.must(errors.Join(streamtest.Publish(c, entries...), streamtest.Publish(c, entries...)))
+	for _, name := range names {
+		s.ledger.Confirm(name)
+	}
+	return names
 }
 
 func (s *streamReader) catchUp() {
@@ -131,7 +162,8 @@ func (s *streamReader) catchUp() {
 		if offset < s.next {
 			s.failf("%s has offset %d, but the reader has asked for %d", d.Body, offset, s.next)
 		}
-		s.next = offset + 1
+		s.expect("an earlier copy of "+string(d.Body), s.read[string(d.Body)], false)
+		s.next, s.read[string(d.Body)] = offset+1, true
 	})
 }
 

@@ -19,12 +19,14 @@ import (
 // own state, as real ones do: offsets, packet identifiers, sequence numbers and the work that they have done.
 
 func TestClientsAndBridgesCarryOnAfterARestore(t *testing.T) {
-	playSeeds(t, testsize.Pick[uint64](1, 4, 500), config{script: playOutside, flags: wholeHistory})
+	playSeeds(t, testsize.Pick[uint64](1, 4, 500), config{script: playOutside, flags: outsideFlags})
 }
 
 func TestClientsAndBridgesCarryOnAfterARestoreOfACluster(t *testing.T) {
-	playSeeds(t, testsize.Pick[uint64](1, 1, 50), config{script: playOutside, flags: wholeHistory, clusterTest: t})
+	playSeeds(t, testsize.Pick[uint64](1, 1, 50), config{script: playOutside, flags: outsideFlags, clusterTest: t})
 }
+
+var outsideFlags = append([]string{"--stream", "127.0.0.1:0"}, wholeHistory...)
 
 // outside is all that a restore does not take back. Its run has the broker that is restored.
 type outside struct {

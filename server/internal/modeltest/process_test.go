@@ -33,7 +33,10 @@ type process struct {
 }
 
 // entry has the addresses at which clients reach one node.
-type entry struct{ amqp, api, mqtt string }
+type entry struct {
+	amqp, api, mqtt string
+	stream          func() string // needs --stream
+}
 
 // entry returns the node for the next connection or request. The nodes of a cluster take turns.
 func (r *run) entry() entry {
@@ -89,7 +92,7 @@ func (r *run) start(dir string) {
 		if found == nil {
 			return "the broker has not announced its ports"
 		}
-		r.entries = []entry{{amqp: found[1], api: found[2], mqtt: found[3]}}
+		r.entries = []entry{{amqp: found[1], api: found[2], mqtt: found[3], stream: r.broker.StreamAddress}}
 		return ""
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -154,7 +155,7 @@ func (h History) messages(from, to segment.LSN, visit func(*published) error) er
 		queued := state.QueueMessage(&m, m.Size(), false)
 		p = published{message: m, queues: queues, unroutable: r.Flags()&segment.FlagUnroutable != 0, Restored: segment.Restored{
 			LSN: r.LSN(), Size: queued.Size, Time: queued.Time, Expiration: queued.Expiration, Due: queued.Due, Transient: queued.Transient,
-			Priority: queued.Priority, Prioritized: queued.Prioritized,
+			Priority: queued.Priority, Prioritized: queued.Prioritized, Bundle: r.IsBundle(), More: bundle.More(r),
 		}}
 		return visit(&p)
 	})
@@ -169,7 +170,7 @@ type published struct {
 }
 
 func (p *published) addTo(found *state.Messages) error {
-	if found.Count == MaxMessages {
+	if found.Records == MaxMessages {
 		return refusal.Errorf(refusal.Precondition, "cannot restore more than %d messages at once; start at a later point, or use 'millrace replay'", MaxMessages)
 	}
 	found.Add(p.Restored)

@@ -3,6 +3,7 @@ package past
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -23,7 +24,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 	missing := removal.Messages
 	for m := range messages.All {
 		if m.LSN <= removal.AsOf {
-			missing--
+			missing -= 1 + int(m.More)
 		}
 	}
 	view := h.Log.NewView()
@@ -41,8 +42,13 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			if m.LSN > l.Records.To {
 				offset = max(offset, s.End.First, s.First+uint64(removal.Messages))
 			}
-			if !known { // only the record can tell
+			if known = known && !m.Bundle; !known { // only the record can tell
 				if err := view.Read(m.LSN, func(r segment.Record) error {
+					if m.Bundle {
+						b, err := bundle.Of(r)
+						s, offset, known = *s.With(state.ChangeOfBundle(&b, m.LSN)), b.First, true
+						return err
+					}
 					p, err := r.Publish()
 					offsets := p.StreamOffsets()
 					for i := 0; i < len(ids) && !known; i++ {
@@ -60,7 +66,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			if offset != next || m.LSN == list.Span().From { // each list is a record, which may be lost alone
 				s.Marks = append(s.Marks, queue.Mark{After: m.LSN - 1, First: offset})
 			}
-			next, last = offset+1, max(last, m.LSN)
+			next, last = offset+1+uint64(m.More), max(last, m.LSN)
 		}
 		view.Release()
 	}

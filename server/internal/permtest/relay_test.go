@@ -74,6 +74,7 @@ func (b *broker) useAddressesOf(s *server.Server) {
 	for protocol, addresses := range map[string][]net.Addr{
 		"amqp": s.Addrs(false), "amqp/ssl": s.Addrs(true), "http/web-amqp": s.WebSocketAddrs(false), "https/web-amqp": s.WebSocketAddrs(true),
 		"mqtt": plain, "mqtt/ssl": secure, "http/web-mqtt": web, "https/web-mqtt": s.MQTTSecureWebAddrs(), "http": {s.HTTPAddr()},
+		"stream": s.StreamAddrs(false), "stream/ssl": s.StreamAddrs(true),
 	} {
 		b.addresses[protocol] = addresses[0].String()
 	}

@@ -335,6 +335,8 @@ func (c *cell) fill(text string) string {
 		return c.ownerName
 	case value == "amqp1":
 		return url.PathEscape(c.connectionWith("container_id", secretConnection))
+	case value == "stream":
+		return url.PathEscape(c.connectionWith("protocol", "stream"))
 	case value != "":
 		return value
 	case name == "connection":

@@ -39,6 +39,8 @@ type Consumer struct {
 	Acquires bool
 	// OwnsGroups: the consumer may hold several messages of a group at a time. See keys_groups_kept.go.
 	OwnsGroups bool
+	// Chunks: the consumer takes whole records of a stream. Consecutive deliveries with the same tag are one chunk, and cost one credit.
+	Chunks bool
 	// Link is opaque state of the front end.
 	Link any
 
@@ -105,12 +107,17 @@ func (c *Consumer) Active() bool {
 	return c.queue != nil && (!c.queue.rules.SingleActive || c.queue.consumers.singleActive() == c)
 }
 
-// FillWithNext fills the capacity of dst with the first ready messages of the queue, if the consumer takes them in that order.
-func (c *Consumer) FillWithNext(dst []segment.LSN) []segment.LSN {
-	if c.queue == nil || c.Reading != nil || c.Selector != nil || c.Browses || c.queue.rules.Groups {
+// FillWithNext fills the capacity of dst with the first ready messages of a consumer's queue, if it takes them in that order.
+// A nil consumer stands for basic.get.
+func (s *Session) FillWithNext(dst []segment.LSN, c *Consumer) []segment.LSN {
+	q := s.gotFrom
+	if c != nil {
+		q = c.queue
+	}
+	if q == nil || q.deleted || q.rules.Groups || c != nil && (c.Reading != nil || c.Selector != nil || c.Browses) {
 		return dst
 	}
-	for l, from := c.queue.lanes.first(), segment.LSN(0); l != nil && len(dst) < cap(dst); {
+	for l, from := q.lanes.first(), segment.LSN(0); l != nil && len(dst) < cap(dst); {
 		e, state := l.Seek(from, index.StateReady)
 		if state == 0 {
 			break

@@ -300,7 +300,9 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	if noAck {
 		q.autoAck(&d, l.entry(&e))
 	}
-	d.Remaining = uint32(q.Ready())
+	if d.Remaining, s.gotFrom = uint32(q.Ready()), nil; d.Remaining > 0 {
+		s.gotFrom = q
+	}
 	s.outlet.Deliver(d)
 	return true, nil
 }

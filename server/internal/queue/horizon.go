@@ -180,9 +180,9 @@ func (h *Horizon) SetLogged(at segment.LSN) { h.logged.Store(uint64(at)) }
 // Logged returns the horizon in the log. The append lock suffices.
 func (h *Horizon) Logged() segment.LSN { return segment.LSN(h.logged.Load()) }
 
-// Rest lowers the horizon to the last delivery, because no consumer is left. For a stream it also has the end logged.
+// Rest lowers the horizon to the last delivery, because no consumer is left. For a stream it also has the end and the offsets logged.
 func (q *Queue) Rest() {
-	if q.stream != nil && q.stream.endMoved() {
+	if q.stream != nil && (q.stream.endMoved() || q.stream.placesMoved()) {
 		q.agenda.scheduleJournal(q)
 	}
 	q.horizon.requestFall()
@@ -194,9 +194,6 @@ func (q *Queue) HandOver() {
 	q.horizon.stop()
 	q.Rest()
 	q.SuspendDeaths()
-	if q.stream != nil && q.stream.placesMoved() {
-		q.agenda.scheduleJournal(q)
-	}
 }
 
 // Raise allows deliveries up to a horizon that has been logged.

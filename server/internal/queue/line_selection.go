@@ -242,7 +242,7 @@ func (c *Choice) Keep(n int) {
 			}
 		}
 	} else if r := c.Consumer.Reading; n < len(c.Messages) { // on a stream
-		r.place, r.offset = index.ReadFrom(c.Messages[n].LSN), c.offsets[n]
+		r.place, r.offset = c.placeOf(n), c.Offset(n)
 	}
 	c.Messages = c.Messages[:n]
 }

@@ -28,7 +28,11 @@ func TestLookingAheadTakesNoMessage(t *testing.T) {
 	c := f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet()), Limit: 1})
 	all := f.push(q, 5)
 	f.settleDown()
-	want(t, "the next two", c.FillWithNext(make([]segment.LSN, 0, 2)), all[1:3])
-	want(t, "the rest", c.FillWithNext(make([]segment.LSN, 0, 9)), all[1:])
+	want(t, "the next two", c.Session.FillWithNext(make([]segment.LSN, 0, 2), c), all[1:3])
+	want(t, "the rest", c.Session.FillWithNext(make([]segment.LSN, 0, 9), c), all[1:])
 	wantCounts(t, q, 4, 1)
+	if found, err := q.Take(c.Session, false, 0); !found {
+		t.Fatal("basic.get has found nothing:", err)
+	}
+	want(t, "after basic.get", c.Session.FillWithNext(make([]segment.LSN, 0, 9), nil), all[2:])
 }

@@ -162,7 +162,7 @@ func (q *Queue) Err() error { return q.lanes.err() }
 // Ready is the number of messages that wait for a consumer.
 func (q *Queue) Ready() int {
 	due, _ := q.waits.count(index.StateDue)
-	return q.lanes.ready() + due
+	return q.lanes.ready() + due + q.stream.bundled()
 }
 
 // HasPriorities reports whether the queue has had messages of different priorities.

@@ -37,12 +37,12 @@ type Reading struct {
 	// Finder is the broker's own state for finding an observer's messages.
 	Finder any
 
-	place     index.Reader
-	offset    uint64 // of the next message at the place
-	listed    bool   // waits to be served; in a stream, is in runnable or atEnd
-	moved     bool   // in Stream.moved
-	settled   bool   // it has settled a delivery, so its place is worth storing
-	cancelled bool   // the subscription has ended at the offset resumeAt
+	position
+	whole     bool // see [Consumer.Chunks]
+	listed    bool // waits to be served; in a stream, is in runnable or atEnd
+	moved     bool // in Stream.moved
+	settled   bool // it has settled a delivery, so its place is worth storing
+	cancelled bool // the subscription has ended at the offset resumeAt
 	resumeAt  uint64
 	// firstRequeued is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next
 	// consumer of its tag does: libraries requeue their prefetched messages when a subscription ends.
@@ -52,10 +52,19 @@ type Reading struct {
 	caughtUp bool
 	newest   segment.LSN
 
-	choosing bool      // a Choice is pending
-	chosen   []Message // LSNs and sizes of the matches that are not yet delivered
-	offsets  []uint64  // of chosen; while choosing, of the first message being tested
+	choosing bool // a Choice is pending
 }
+
+// position is how far a consumer has read. A copy of it can take back the last step.
+type position struct {
+	place   index.Reader
+	offset  uint64        // of the next message at the place
+	chosen  []Message     // LSNs and sizes of the matches that are not yet delivered
+	offsets []offsetRange // of chosen; while choosing, of the first message being tested
+}
+
+// offsetRange has the offsets of a message or of a whole bundle. end is not among them.
+type offsetRange struct{ first, end uint64 }
 
 // filters reports whether the consumer wants only some messages.
 func (r *Reading) filters() bool { return r.Filter != nil || r.Selector != nil }
@@ -131,7 +140,21 @@ type Choice struct {
 	Consumer *Consumer
 	Messages []Message // their LSNs and sizes
 
-	offsets []uint64 // of the messages in a stream; otherwise their lanes' levels, and above that byte their testKey
+	offsets []uint64      // outside a stream: the levels of the messages' lanes, and above that byte their testKey
+	ranges  []offsetRange // in a stream
+	inside  int           // how many messages of its bundle precede the first one
+}
+
+// Offset returns the offset of a message in a stream.
+func (c *Choice) Offset(i int) uint64 { return c.ranges[i].first }
+
+// placeOf returns the place before a message in a stream.
+func (c *Choice) placeOf(i int) index.Reader {
+	lsn := c.Messages[i].LSN
+	if c.Messages[0].LSN == lsn {
+		return index.ReadInside(lsn, c.inside+i)
+	}
+	return index.ReadInside(lsn, i-slices.IndexFunc(c.Messages, func(m Message) bool { return m.LSN == lsn }))
 }
 
 // scanBatch is how many messages are examined before the state lock is yielded.
@@ -149,7 +172,7 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 		if c.queue == nil {
 			continue
 		}
-		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0]}
+		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0], ranges: choice.ranges[:0]}
 		if c.selection != nil {
 			c.queue.line.fillChoice(choice)
 		} else if c.queue.stream != nil {
@@ -170,7 +193,7 @@ func (c *Choice) Choose(wants func(i int) bool) {
 	r.chosen, r.offsets = nil, nil
 	for i, m := range c.Messages {
 		if wants(i) {
-			r.chosen, r.offsets = append(r.chosen, m), append(r.offsets, c.offsets[i])
+			r.chosen, r.offsets = append(r.chosen, m), append(r.offsets, c.ranges[i])
 		}
 	}
 	r.choosing = false

@@ -61,9 +61,9 @@ func (q *Queue) Discard(lsn segment.LSN) {
 
 // RemoveRange removes the messages within [from, to], after the caller has logged that.
 func (q *Queue) RemoveRange(from, to segment.LSN, cause segment.RemovalCause) {
-	before := q.lanes.live()
+	before := q.lanes.live() + q.stream.bundled()
 	q.Settled(from, to)
-	q.stats.countRemoved(before-q.lanes.live(), cause)
+	q.stats.countRemoved(before-q.lanes.live()-q.stream.bundled(), cause)
 }
 
 // Settled replays the removal of the messages within [from, to]. The broker that logged it has counted them.
@@ -97,7 +97,7 @@ func (q *Queue) removeReady() {
 // removeAll forgets the messages of a queue that has been deleted.
 func (q *Queue) removeAll() {
 	if q.agenda.dispatched != 0 { // a replay never dispatches
-		q.stats.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
+		q.stats.countRemoved(q.lanes.live()+q.stream.bundled(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
 	if !q.allowsScheduling() || q.Exclusive || !q.journal.hasLoss() {

@@ -75,6 +75,9 @@ func (q *Queue) Restore(messages *segment.RestoreList) {
 			}
 		}
 	})
+	if q.stream != nil {
+		q.stream.restoreBundles(messages)
+	}
 	q.rescan()
 	q.stats.changing()
 	q.agenda.schedule(q)

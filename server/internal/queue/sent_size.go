@@ -30,7 +30,7 @@ func (c *Consumer) UseSentCredit(measure func(segment.Record) uint32) {
 
 // cost returns the byte credit that a message takes. ok is false if the message must be measured first.
 func (c *Consumer) cost(lsn segment.LSN, body uint32) (bytes int64, ok bool) {
-	if c.sizes == nil || int64(body) > c.credit.Bytes { // more than the body would not fit either
+	if c.sizes == nil || int64(body) > c.credit.Bytes && c.queue.stream.bundled() == 0 { // the whole message would not fit either; a bundle has only an average
 		return int64(body), true
 	}
 	size, ok := c.sizes.known[lsn]
@@ -64,6 +64,8 @@ type SizeRequest struct {
 	Measure func(segment.Record) uint32
 	// Messages have the sizes of their bodies. The broker replaces the size of each message that it can read.
 	Messages []Message
+	// Offsets are those of the messages in a stream, and otherwise nil.
+	Offsets []uint64
 
 	consumer *Consumer
 }
@@ -72,7 +74,12 @@ type SizeRequest struct {
 func (a *Agenda) TakeSizeRequest(r *SizeRequest) bool {
 	for len(a.measuring) > 0 {
 		if c := takeFirst(&a.measuring); c.queue != nil {
-			*r = SizeRequest{Measure: c.sizes.measure, Messages: c.queue.appendUpcoming(r.Messages[:0], c), consumer: c}
+			*r = SizeRequest{Measure: c.sizes.measure, Messages: r.Messages[:0], consumer: c}
+			if c.queue.stream != nil {
+				c.queue.stream.fillSizeRequest(r)
+			} else {
+				r.Messages = c.queue.appendUpcoming(r.Messages, c)
+			}
 			return true
 		}
 	}
@@ -84,9 +91,6 @@ func (q *Queue) appendUpcoming(dst []Message, c *Consumer) []Message {
 	from := c.sizes.awaited
 	if r := c.Reading; r != nil && len(r.chosen) > 0 && r.chosen[0].LSN == from {
 		return append(dst, r.chosen[:min(len(r.chosen), measureBatch)]...)
-	}
-	if q.stream != nil {
-		return q.stream.read(dst, new(index.ReadFrom(from)), measureBatch)
 	}
 	for l, e, state := q.lanes.lookup(from); state != 0 && len(dst) < measureBatch; e, state = l.Seek(e.LSN+1, index.StateReady) {
 		dst = append(dst, Message{LSN: e.LSN, Size: e.Size})
@@ -103,7 +107,10 @@ func (r *SizeRequest) Answer() {
 	if s.known == nil || len(s.known) >= maxSizes {
 		s.known = make(map[segment.LSN]uint32)
 	}
-	for _, m := range r.Messages {
+	for i, m := range r.Messages {
+		if r.Offsets != nil {
+			m.LSN = sizeKey(r.Offsets[i])
+		}
 		s.known[m.LSN] = m.Size
 	}
 	s.awaited, c.credit.tooLarge = 0, false

@@ -119,6 +119,7 @@ type Session struct {
 
 	counts Counts // without Published, which the broker counts
 
+	gotFrom *Queue                  // of the last basic.get, if that left messages
 	getters map[*Queue]*ConsumerRef // by durable queue, for basic.get
 	sweepAt int                     // size of getters at which deleted queues are removed
 }

@@ -148,7 +148,7 @@ func (st *Stats) depth() Depth {
 func (st *Stats) durableDepth() (d Depth) {
 	if st.q.Durable {
 		for lane := range st.q.lanes.each {
-			d.Ready += lane.Ready() + lane.InFlight() - lane.Transient()
+			d.Ready += lane.Ready() + lane.InFlight() + lane.Bundled() - lane.Transient()
 		}
 	}
 	return d

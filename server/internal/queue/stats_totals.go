@@ -23,6 +23,7 @@ const (
 	MQTT50
 	AMQP10
 	AMQP010
+	StreamProtocol
 	Protocols
 )
 
@@ -98,6 +99,17 @@ func (st *Stats) countPublished() {
 }
 
 func (st *Stats) countRelieved() { st.totals.Relieved++ }
+
+// countBundled counts the further messages of a bundle that countPublished has counted.
+func (st *Stats) countBundled(more uint16) { st.counts.Published += uint64(more) }
+
+// countChunk counts the messages of a chunk, which need no ack.
+func (st *Stats) countChunk(s *Session, messages uint64) {
+	st.changing()
+	st.counts.DeliveredSettled += messages
+	s.counts.DeliveredSettled += messages
+	st.totals.ByProtocol[s.Protocol].DeliveredSettled += messages
+}
 
 // countDelivery counts a delivery to a consumer, or a basic.get.
 func (st *Stats) countDelivery(s *Session, got, noAck, redelivered bool) {

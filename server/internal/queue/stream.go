@@ -36,6 +36,10 @@ type Stream struct {
 	enrolled map[string]uint64 // places of new tags, not logged yet
 	storeAt  int64             // when to log the places and the end, in ms; 0 if they are logged, or storeRequested
 
+	storing       map[string]uint64 // stored offsets that are not logged yet
+	loggingStored map[string]uint64 // those in the last result of TakePlaces
+	watchers      map[any]func()
+
 	examined  segment.LSN // the newest message at the last retention check
 	expiresAt int64       // when the oldest segment expires, in ms; 0 if unknown
 	shedding  bool        // on the agenda's list
@@ -61,6 +65,12 @@ type StreamState struct {
 	End Mark
 	// Places are the stored offsets at which consumers resume, by tag.
 	Places map[string]uint64
+	// Extended says that the stream may have bundles and the following fields, which older versions would misread.
+	Extended bool
+	// Stored are the offsets that clients have stored, by name.
+	Stored map[string]uint64
+	// Sequences are those of the named publishers, in log order.
+	Sequences []Sequence
 }
 
 // With returns the state after a change.
@@ -89,6 +99,15 @@ func (s *StreamState) With(c *StreamState) *StreamState {
 			}
 		}
 	}
+	next.Extended = s.Extended || c.Extended
+	if len(c.Stored) > 0 {
+		next.Stored = make(map[string]uint64, len(s.Stored)+1)
+		maps.Copy(next.Stored, s.Stored)
+		maps.Copy(next.Stored, c.Stored)
+	}
+	if len(c.Sequences) > 0 {
+		next.Sequences = mergeSequences(s.Sequences, c.Sequences)
+	}
 	return &next
 }
 
@@ -101,13 +120,19 @@ func (s *Stream) Change(c *StreamState) { s.state.Store(s.State().With(c)) }
 
 // subscribe finds the place of a new consumer.
 func (s *Stream) subscribe(c *Consumer) error {
-	r, state := c.Reading, s.State()
+	r := c.Reading
+	r.whole = c.Chunks
 	if r.Remembered {
 		if at, ok := s.placeOf(c.Tag); ok {
 			r.Start, r.Offset = StartOffset, at
 		}
 	}
-	from := s.entries.Last() + 1
+	return s.start(r)
+}
+
+// start positions a reading where it asks to begin.
+func (s *Stream) start(r *Reading) error {
+	state, from, inside := s.State(), s.entries.Last()+1, false
 	var err error
 	switch r.Start {
 	case StartFirst:
@@ -119,12 +144,17 @@ func (s *Stream) subscribe(c *Consumer) error {
 	case StartOffset:
 		if from, err = s.recordAt(r.Offset); r.Rewinds && from > s.entries.Last() {
 			from = state.After + 1
+		} else {
+			inside = from <= s.entries.Last() && !r.whole
 		}
 	case StartRecord:
 		from = min(max(r.Record, state.After+1), from)
 	}
 	if err == nil {
 		err = s.moveTo(r, from)
+	}
+	if err == nil && inside && r.offset < r.Offset {
+		r.place, r.offset = index.ReadInside(from, int(r.Offset-r.offset)), r.Offset
 	}
 	return err
 }
@@ -181,50 +211,57 @@ func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
 		s.atEnd = append(s.atEnd, c) // Reread resumes it
 		return
 	}
+	if c.Chunks {
+		s.serveChunk(c, end, now)
+		return
+	}
 	for messages, bytes := 0, 0; messages < burstMessages && bytes < burstBytes; messages++ {
 		if !c.canTake() || !c.admitted(now) {
 			r.listed = false
 			return
 		}
-		place, before, chosen, offsets := r.place, r.offset, r.chosen, r.offsets
-		m, offset, ok := s.nextOf(r, end)
-		if ok && !c.fits(m.LSN, m.Size) {
-			r.place, r.offset, r.chosen, r.offsets, r.listed = place, before, chosen, offsets, false
-			return
-		}
+		before := r.position
+		m, at, ok := s.nextOf(r, end)
 		if !ok {
-			switch {
-			case r.choosing:
-				r.listed = false // Choose resumes it
-			case r.filters() && r.place.Next() <= end && s.entries.Err() == nil:
-				r.choosing, r.listed = true, false
-				s.q.agenda.choosing = append(s.q.agenda.choosing, c)
-			default: // after a failed read, Reread resumes it
-				s.atEnd = append(s.atEnd, c)
-			}
+			s.awaitMore(c, end)
 			return
 		}
-		c.Session.outlet.Deliver(c.copyOf(&m, offset, now))
-		c.spend(m.LSN, m.Size)
+		if !c.fits(sizeKey(at.first), m.Size) {
+			r.position, r.listed = before, false
+			return
+		}
+		c.Session.outlet.Deliver(c.copyOf(&m, at.first, now))
+		c.spend(sizeKey(at.first), m.Size)
 		bytes += int(m.Size)
 	}
 	s.runnable = append(s.runnable, c)
 }
 
+// awaitMore puts a consumer that has no next message on the list that will resume it.
+func (s *Stream) awaitMore(c *Consumer, end segment.LSN) {
+	switch r := c.Reading; {
+	case r.choosing:
+		r.listed = false // Choose resumes it
+	case r.filters() && r.place.Next() <= end && s.entries.Err() == nil:
+		r.choosing, r.listed = true, false
+		s.q.agenda.choosing = append(s.q.agenda.choosing, c)
+	default: // after a failed read, Reread resumes it
+		s.atEnd = append(s.atEnd, c)
+	}
+}
+
 // nextOf takes the next message for a consumer.
-func (s *Stream) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, ok bool) {
+func (s *Stream) nextOf(r *Reading, end segment.LSN) (m Message, at offsetRange, ok bool) {
 	if !r.filters() {
-		if m.LSN, m.Size, ok = s.entries.Read(&r.place, end); ok {
-			offset = r.pass(s.State(), m.LSN)
-		}
-		return m, offset, ok
+		m.LSN, m.Size, at = s.step(r, end)
+		return m, at, m.LSN != 0
 	}
 	for len(r.chosen) > 0 && !ok {
-		m, offset = r.chosen[0], r.offsets[0]
+		m, at = r.chosen[0], r.offsets[0]
 		r.chosen, r.offsets = r.chosen[1:], r.offsets[1:]
 		ok = m.LSN > s.State().After
 	}
-	return m, offset, ok
+	return m, at, ok
 }
 
 // enqueue has the next dispatch serve a consumer.
@@ -234,31 +271,44 @@ func (s *Stream) enqueue(c *Consumer) { s.runnable = append(s.runnable, c) }
 func (s *Stream) reread() { s.end = 0 }
 
 func (s *Stream) isAtEnd(c *Consumer) bool { return slices.Contains(s.atEnd, c) }
-func (s *Stream) dropConsumers()           { s.runnable, s.atEnd, s.moved = nil, nil, nil }
 
-// read appends the synced messages at a place, and advances it, until dst has limit messages.
-func (s *Stream) read(dst []Message, place *index.Reader, limit int) []Message {
-	for len(dst) < limit {
-		lsn, size, ok := s.entries.Read(place, s.end)
+// dropConsumers is called when the stream is deleted.
+func (s *Stream) dropConsumers() {
+	for _, deleted := range s.watchers {
+		deleted()
+	}
+	s.runnable, s.atEnd, s.moved, s.watchers = nil, nil, nil, nil
+}
+
+// sizeKey identifies a message for [Consumer.cost]. The messages of a bundle share their record, so a stream uses the offset.
+func sizeKey(offset uint64) segment.LSN { return segment.LSN(offset + 1) }
+
+// fillSizeRequest lists the next messages of the request's consumer.
+func (s *Stream) fillSizeRequest(request *SizeRequest) {
+	r := *request.consumer.Reading
+	for len(request.Messages) < measureBatch {
+		m, at, ok := s.nextOf(&r, s.end)
 		if !ok {
 			break
 		}
-		dst = append(dst, Message{LSN: lsn, Size: size})
+		request.Messages, request.Offsets = append(request.Messages, m), append(request.Offsets, at.first)
 	}
-	return dst
 }
 
 // fillChoice gives an empty choice the next messages that its consumer's filter must test.
 func (s *Stream) fillChoice(choice *Choice) {
 	r := choice.Consumer.Reading
-	choice.Messages = s.read(choice.Messages, &r.place, scanBatch)
+	for choice.inside = r.place.Inside(); len(choice.Messages) < scanBatch; {
+		lsn, size, at := s.step(r, s.end)
+		if lsn == 0 {
+			break
+		}
+		choice.Messages, choice.ranges = append(choice.Messages, Message{LSN: lsn, Size: size}), append(choice.ranges, at)
+	}
 	if len(choice.Messages) < scanBatch && r.place.Next() <= s.end && s.entries.Err() == nil {
 		r.place = index.ReadFrom(s.end + 1)
 	}
-	for i := range choice.Messages {
-		choice.offsets = append(choice.offsets, r.pass(s.State(), choice.Messages[i].LSN))
-	}
-	if len(choice.offsets) > 0 { // a stored place must not skip messages that may yet be chosen
-		r.offsets = []uint64{choice.offsets[0]}
+	if len(choice.ranges) > 0 { // a stored place must not skip messages that may yet be chosen
+		r.offsets = []offsetRange{choice.ranges[0]}
 	}
 }

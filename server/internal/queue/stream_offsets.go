@@ -52,7 +52,7 @@ func (s *Stream) offsetAt(lsn segment.LSN) (uint64, error) {
 	return mark.First + uint64(n), err
 }
 
-// recordAt returns the LSN from which all messages have at least the given offset.
+// recordAt returns the first record that may have a message with at least the given offset.
 func (s *Stream) recordAt(offset uint64) (segment.LSN, error) {
 	state := s.State()
 	mark, limit := Mark{state.After, state.First}, endOfLog
@@ -70,27 +70,31 @@ func (s *Stream) recordAt(offset uint64) (segment.LSN, error) {
 	return min(lsn, limit), err
 }
 
-// pass returns the offset of the message that a consumer has just read from the index.
-func (r *Reading) pass(s *StreamState, lsn segment.LSN) uint64 {
-	if len(s.Marks) > 0 {
-		r.offset = max(r.offset, s.MarkBefore(lsn).First)
+// step passes the next message in the index, or the next record if the reading takes whole ones. lsn is 0 if there is none up to end.
+func (s *Stream) step(r *Reading, end segment.LSN) (lsn segment.LSN, size uint32, at offsetRange) {
+	lsn, size, messages := s.entries.ReadMessages(&r.place, end, r.whole)
+	if state := s.State(); len(state.Marks) > 0 && messages > 0 {
+		r.offset = max(r.offset, state.MarkBefore(lsn).First)
 	}
-	r.offset++
-	return r.offset - 1
+	at = offsetRange{r.offset, r.offset + uint64(messages)}
+	r.offset = at.end
+	return lsn, size, at
 }
 
 // BeginOffsets prepares the stream for a batch that is about to be appended. The append lock is held.
 func (s *Stream) BeginOffsets() { s.claimed = s.tail.First }
 
-// ClaimOffset returns the offset for that batch's next message. The offset is reused unless Appended follows. The append lock is held.
-func (s *Stream) ClaimOffset() uint64 {
-	s.claimed++
-	return s.claimed - 1
+// ClaimOffset returns the offset for that batch's next record, which holds more messages besides its first. The offset is reused unless
+// Appended follows. The append lock is held.
+func (s *Stream) ClaimOffset(more uint16) uint64 {
+	first := s.claimed
+	s.claimed += 1 + uint64(more)
+	return first
 }
 
 // Appended advances the tail past a logged message. The caller holds the append lock and the state lock, and calls Push next.
-func (s *Stream) Appended(lsn segment.LSN) {
-	s.tail = Mark{lsn, s.tail.First + 1}
+func (s *Stream) Appended(lsn segment.LSN, more uint16) {
+	s.tail = Mark{lsn, s.tail.First + 1 + uint64(more)}
 	if s.storeAt == 0 {
 		s.q.agenda.schedule(s.q) // sets the timer for logging the end
 	}
@@ -149,7 +153,7 @@ func (s *Stream) needsOffset(lsn segment.LSN) bool {
 }
 
 // ReplayMessage is Push for a stream in a replay. If the record states no offset, the message gets the next one.
-func (s *Stream) ReplayMessage(m Message, offset uint64, stated bool) error {
+func (s *Stream) ReplayMessage(m Message, more uint16, offset uint64, stated bool) error {
 	if s.needsOffset(m.LSN) {
 		next, err := s.nextOffset(m.LSN)
 		if err != nil {
@@ -159,14 +163,17 @@ func (s *Stream) ReplayMessage(m Message, offset uint64, stated bool) error {
 			s.Change(&StreamState{Marks: []Mark{{m.LSN - 1, offset}}})
 			next = offset
 		}
-		s.tail = Mark{m.LSN, next + 1}
+		s.tail = Mark{m.LSN, next + 1 + uint64(more)}
 	}
-	s.q.Push(m)
+	isNew := m.LSN > s.entries.Last()
+	if s.q.Push(m); isNew {
+		s.Bundled(m.LSN, more)
+	}
 	return nil
 }
 
 // ReplayLoss leaves a gap for a message that a restore lists and the log no longer has.
-func (s *Stream) ReplayLoss(lsn segment.LSN) error {
+func (s *Stream) ReplayLoss(lsn segment.LSN, more uint16) error {
 	state := *s.State()
 	if !s.needsOffset(lsn) || state.MarkBefore(lsn+1).After == lsn {
 		return nil
@@ -177,7 +184,7 @@ func (s *Stream) ReplayLoss(lsn segment.LSN) error {
 	}
 	// Marks after the last message apply to no message, so a run of losses needs only one.
 	kept := state.Marks[:marksBefore(state.Marks, s.entries.Last())]
-	state.Marks = slices.Concat(kept, []Mark{{lsn, offset + 1}}, state.Marks[marksBefore(state.Marks, lsn):])
+	state.Marks = slices.Concat(kept, []Mark{{lsn, offset + 1 + uint64(more)}}, state.Marks[marksBefore(state.Marks, lsn):])
 	s.state.Store(&state)
 	return nil
 }
@@ -214,19 +221,19 @@ func (s *Stream) findTail() error {
 // offsets, even to messages whose records state none.
 func (s *Stream) MarkLosses(inLog func(segment.LSN) bool) error {
 	state := s.State()
-	r := Reading{place: index.ReadFrom(state.After + 1), offset: state.First}
+	r := Reading{position: position{place: index.ReadFrom(state.After + 1), offset: state.First}, whole: true}
 	var marks []Mark
 	for inRun := false; ; {
-		lsn, _, ok := s.entries.Read(&r.place, endOfLog)
-		if !ok {
+		lsn, _, at := s.step(&r, endOfLog)
+		if lsn == 0 {
 			break
 		}
-		offset, lost := r.pass(state, lsn), !inLog(lsn)
+		lost := !inLog(lsn)
 		if lost && inRun {
 			marks = marks[:len(marks)-1]
 		}
 		if inRun = lost; lost {
-			marks = append(marks, Mark{lsn, offset + 1})
+			marks = append(marks, Mark{lsn, at.end})
 		}
 	}
 	s.Change(&StreamState{Marks: marks})

@@ -63,7 +63,7 @@ func (c *Consumer) nextPlace() uint64 {
 	if u, ok := c.Session.unacked.first(c); ok {
 		at = uint64(u.entry.position)
 	} else if len(r.offsets) > 0 {
-		at = r.offsets[0]
+		at = r.offsets[0].first
 	}
 	if r.firstRequeued > 0 {
 		return min(at, r.firstRequeued-1)
@@ -90,7 +90,7 @@ func (s *Stream) notePlace(c *Consumer) {
 	}
 }
 
-func (s *Stream) placesMoved() bool { return len(s.moved) > 0 }
+func (s *Stream) placesMoved() bool { return len(s.moved)+len(s.storing) > 0 }
 
 // TakePlaces returns the changed places and the stream's end for the log, or nil if there is nothing new or s is nil. The caller calls
 // Change once they are logged.
@@ -98,7 +98,7 @@ func (s *Stream) TakePlaces() *StreamState {
 	if s == nil || s.q.deleted {
 		return nil
 	}
-	s.logging = nil
+	s.logging, s.loggingStored, s.storing = nil, s.storing, nil
 	known, places := s.state.Load().Places, make(map[string]uint64, len(s.moved))
 	maps.Copy(places, s.enrolled)
 	for _, c := range s.moved {
@@ -115,12 +115,12 @@ func (s *Stream) TakePlaces() *StreamState {
 	clear(s.moved)
 	s.moved, s.storeAt = s.moved[:0], 0
 	s.q.agenda.setTimer(s.q)
-	if len(places) == 0 && !s.endMoved() {
+	if len(places)+len(s.loggingStored) == 0 && !s.endMoved() {
 		return nil
 	}
 	s.dropPlaces(known, places)
 	s.logging, s.enrolled = places, nil
-	return &StreamState{End: s.tail, Places: places}
+	return &StreamState{End: s.tail, Places: places, Stored: s.loggingStored}
 }
 
 // dropPlaces adds a ForgottenPlace to changed for each place beyond maxPlaces.

@@ -198,14 +198,14 @@ func TestReplayedMessageWithoutAnOffsetGetsTheNext(t *testing.T) {
 	f := newFixture(t)
 	q, out := f.stream(queue.NoRules), newOutlet()
 	for _, err := range []error{
-		q.AsStream().ReplayMessage(queue.Message{LSN: 2}, 0, false),
-		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, false),
-		q.AsStream().ReplayLoss(4),
-		q.AsStream().ReplayLoss(5),
-		q.AsStream().ReplayMessage(queue.Message{LSN: 6}, 0, false),
-		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, false), // the index was ahead
-		q.AsStream().ReplayMessage(queue.Message{LSN: 8}, 7, true),
-		q.AsStream().ReplayMessage(queue.Message{LSN: 9}, 8, true),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 2}, 0, 0, false),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, 0, false),
+		q.AsStream().ReplayLoss(4, 0),
+		q.AsStream().ReplayLoss(5, 0),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 6}, 0, 0, false),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 3}, 0, 0, false), // the index was ahead
+		q.AsStream().ReplayMessage(queue.Message{LSN: 8}, 0, 7, true),
+		q.AsStream().ReplayMessage(queue.Message{LSN: 9}, 0, 8, true),
 		q.Recovered(),
 	} {
 		if err != nil {

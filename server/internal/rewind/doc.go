@@ -30,6 +30,7 @@
 //	delivery counts, retry steps         go back with their message, which gets more attempts and never fewer
 //	stored offsets of streams            go back, which repeats messages
 //	deduplication keys, producers        go back with the queue, so exactly the lost messages can be sent again
+//	publishing ids of streams            likewise
 //	a bridge's sequence numbers          a link draws a new producer name for each run, and an origin covers a record's time and content
 //	a shovel's place in a stream         has a checksum, so the shovel notices another message there and starts over
 //	prepared transactions                are open again, and their managers and check-backs decide them again

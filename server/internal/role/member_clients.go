@@ -1,6 +1,7 @@
 package role
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -92,16 +93,14 @@ func (m *member) place(at Endpoint, conn net.Conn) (own *term, link *relay.Link)
 	if !ok {
 		return nil, nil
 	}
-	client := newClient(at)
-	client.Origin = origin
-	return m.offer(0, client, conn)
+	return m.offer(0, m.newClient(at, origin), conn)
 }
 
-// newClient describes a client of a port, except for its origin.
-func newClient(at Endpoint) relay.Client {
-	client := relay.Client{Protocol: relay.AMQP, AskedForCertificate: at.Security == access.ListenerTLSClients}
-	if at.MQTT {
-		client.Protocol = relay.MQTT
+// newClient describes a client of a port to the leader.
+func (m *member) newClient(at Endpoint, origin frontend.Origin) relay.Client {
+	client := relay.Client{Origin: origin, Protocol: cmp.Or(at.Protocol, relay.AMQP), AskedForCertificate: at.Security == access.ListenerTLSClients}
+	if at.Protocol == Stream {
+		client.Advertised = m.node.settings.Load().Streams.Address(&origin.Identity)
 	}
 	return client
 }
@@ -174,7 +173,7 @@ func (m *member) serveRelayed(from string, conn net.Conn) {
 		return
 	}
 	defer t.clients.Done()
-	at := Endpoint{MQTT: client.Protocol == relay.MQTT}
+	at := Endpoint{Protocol: client.Protocol, relayedBy: client.Advertised}
 	if client.AskedForCertificate {
 		at.Security = access.ListenerTLSClients
 	} else if client.TLS != nil {

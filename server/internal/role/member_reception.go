@@ -21,7 +21,10 @@ func (m *member) newDesk(cfg *Settings) *reception.Desk {
 
 // reception returns the settings for the handshake of a new client.
 func (c *Settings) reception(at Endpoint) *reception.Settings {
-	if at.MQTT {
+	switch at.Protocol {
+	case Stream:
+		return &reception.Settings{Listener: at.Security, Streams: &c.Streams}
+	case MQTT:
 		return &reception.Settings{MQTT: new(c.MQTT.WithDefaults())}
 	}
 	return &reception.Settings{Listener: at.Security, AMQP: c.AMQP}
@@ -33,8 +36,8 @@ func (m *member) serveInGroup(at Endpoint, conn net.Conn) {
 	if arrival == nil {
 		return
 	}
-	client := newClient(at)
-	client.Origin, client.Progress = arrival.Origin, arrival.Progress
+	client := m.newClient(at, arrival.Origin)
+	client.Progress = arrival.Progress
 	switch t, link := m.offer(m.groupFor(arrival), client, conn); {
 	case t != nil:
 		defer t.clients.Done()

@@ -13,7 +13,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/role/relay"
 )
 
 // Settings are the server's validated configuration. They are immutable; a reload replaces them as a whole.
@@ -26,6 +28,7 @@ type Settings struct {
 
 	AMQP         *amqpmux.Config
 	MQTT         mqtt.Config
+	Streams      streams.Config
 	StallTimeout time.Duration
 	BridgeHosts  bridge.Hosts
 
@@ -63,6 +66,14 @@ type Ports struct {
 
 // Endpoint describes the port that a client has connected to. The zero value is AMQP without TLS.
 type Endpoint struct {
-	MQTT     bool
+	Protocol relay.Protocol
 	Security access.Listener
+	// relayedBy is [streams.Port.RelayedBy].
+	relayedBy string
 }
+
+// The protocols of endpoints, besides AMQP.
+const (
+	MQTT   = relay.MQTT
+	Stream = relay.Stream
+)

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/offsite/shipper"
@@ -31,6 +32,7 @@ type term struct {
 	broker  *broker.Broker
 	amqp    amqpmux.Mux
 	mqtt    *mqtt.Server
+	streams streams.Server
 	conns   *frontend.Group
 	bridges *bridge.Supervisor
 	shipper *shipper.Shipper // nil without a continuous backup
@@ -190,9 +192,12 @@ func (t *term) serve(at Endpoint, conn net.Conn) {
 	t.mu.Lock()
 	front, amqp := t.mu.front, t.mu.amqp
 	t.mu.Unlock()
-	if at.MQTT {
+	switch at.Protocol {
+	case MQTT:
 		t.mqtt.Serve(front, conn)
-	} else {
+	case Stream:
+		t.streams.Serve(front, &t.node.settings.Load().Streams, streams.Port{Security: at.Security, RelayedBy: at.relayedBy}, conn)
+	default:
 		t.amqp.Serve(front, amqp, at.Security, conn)
 	}
 }

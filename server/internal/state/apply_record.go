@@ -165,9 +165,11 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 	}
 	offsets := p.StreamOffsets()
 	for _, id := range queues {
-		if q := byID[id]; q != nil && q.Stream {
+		if q := byID[id]; q != nil && q.Stream && p.Bundle() != nil {
+			return r.applyBundle(q, m, record)
+		} else if q != nil && q.Stream {
 			offset, stated := offsets.Seek(id)
-			if err := q.AsStream().ReplayMessage(m, offset, stated); err != nil {
+			if err := q.AsStream().ReplayMessage(m, 0, offset, stated); err != nil {
 				return err
 			}
 		} else if q != nil {

@@ -25,6 +25,7 @@ type Batch struct {
 	streamed  []streamed
 	claims    *claims      // nil until a message has a key for deduplication
 	branches  *branchSteps // nil until it changes a branch
+	bundles   *bundles     // nil until it has a bundle
 
 	indexBytes int64 // estimated for the messages
 
@@ -32,6 +33,7 @@ type Batch struct {
 	counted int   // publishes already included in loads
 
 	// Rerouted is set if Commit found more queues for some messages, which may then no longer be transient: see reroute.go.
+	// It is also set if Commit dropped duplicates from bundles.
 	Rerouted bool
 	keepable bool   // a message was staged as transient for a queue that may begin to keep it: see KeptLate
 	refused  bool   // a full queue has refused a message
@@ -109,7 +111,7 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 		head.Flags |= segment.FlagTransient
 	}
 	if len(r.streams) > 0 {
-		b.streamed = append(b.streamed, streamed{b.Count(), r.streams})
+		b.streamed = append(b.streamed, streamed{b.Count(), r.streams, 0})
 	}
 	b.BeginPublish(head)
 	for _, piece := range p.Body {
@@ -142,6 +144,9 @@ func (b *Batch) Memory() int {
 	}
 	if b.branches != nil {
 		bytes += cap(b.branches.steps) * stepBytes
+	}
+	if b.bundles != nil {
+		bytes += 8*cap(b.bundles.ids) + cap(b.bundles.builder.Description)
 	}
 	return bytes
 }
@@ -190,6 +195,11 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 					return err
 				}
 			}
+			if b.bundles != nil {
+				if err := b.bundles.check(); err != nil {
+					return err
+				}
+			}
 			b.stampOffsets()
 			return nil
 		}
@@ -197,6 +207,9 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			b.first = first
 			h.LockQueues()
 			b.useOffsets(first)
+			if b.bundles != nil {
+				b.bundles.advance(h, first)
+			}
 			if b.stagedClaims() > 0 {
 				h.windows.changes++
 			}
@@ -234,6 +247,11 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}
+	if b.bundles != nil {
+		for _, m := range b.streamed {
+			m.streams[0].AsStream().Bundled(b.first+segment.LSN(m.place), m.more)
+		}
+	}
 	for i := range b.states {
 		h.applyState(&b.states[i], b.first+segment.LSN(b.states[i].place))
 	}
@@ -254,6 +272,8 @@ func (b *Batch) append(log Log, h *Host) error {
 			return nil
 		case errors.Is(err, errRebound):
 			b.reroute(h)
+		case errors.Is(err, errRepeated):
+			b.dropRepeats(h)
 		case !errors.Is(err, ErrBranchChanged) || !b.dropLosers(h):
 			return err
 		}
@@ -273,6 +293,9 @@ func (b *Batch) Reset() {
 	b.states = b.states[:0]
 	clear(b.streamed)
 	b.streamed = b.streamed[:0]
+	if b.bundles != nil {
+		b.bundles.reset()
+	}
 	b.loads.reset()
 	b.counted, b.indexBytes, b.Rerouted, b.refused, b.keepable = 0, 0, false, false, false
 	if b.claims != nil {

@@ -114,15 +114,33 @@ func offsetsFootprint(s *queue.StreamState) (f router.Footprint) {
 	for tag := range s.Places {
 		f = f.Plus(offsetFootprint(tag))
 	}
+	for name := range s.Stored {
+		f = f.Plus(offsetFootprint(name))
+	}
+	return f.Plus(sequencesFootprint(s))
+}
+
+func sequencesFootprint(s *queue.StreamState) (f router.Footprint) {
+	for _, one := range s.Sequences {
+		f = f.Plus(offsetFootprint(one.Reference))
+	}
 	return f
 }
 
-// chargeOffsets records the effect that a change is about to have on a stream's stored offsets.
+// chargeOffsets records the effect that a change is about to have on a stream's stored offsets and sequences.
 func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
 	var removed, added router.Footprint
-	stored := stream.AsStream().State().Places
+	before := stream.AsStream().State()
+	if len(change.Sequences) > 0 {
+		removed, added = sequencesFootprint(before), sequencesFootprint(before.With(change))
+	}
+	for name := range change.Stored {
+		if _, ok := before.Stored[name]; !ok {
+			added = added.Plus(offsetFootprint(name))
+		}
+	}
 	for tag, offset := range change.Places {
-		if _, ok := stored[tag]; ok {
+		if _, ok := before.Places[tag]; ok {
 			removed = removed.Plus(offsetFootprint(tag))
 		}
 		if offset != queue.ForgottenPlace {

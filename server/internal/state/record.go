@@ -152,6 +152,8 @@ func (c *Change) appendOperation(dst []byte) []byte {
 	op := c.Op
 	if op == schema.DeclareQueue && c.Queue.Stream {
 		op = schema.DeclareStream
+	} else if op == schema.NoteStream && c.Stream.Extended {
+		op = schema.NoteBundles
 	}
 	return amqp.AppendTextField(dst, "op", op)
 }
@@ -195,8 +197,8 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	case schema.RestoreQueue:
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
 	case schema.NoteRemoval:
-	case schema.NoteStream:
-		c.Queue.ID, c.Stream = segment.QueueID(f.Int("id")), readStream(f)
+	case schema.NoteStream, schema.NoteBundles:
+		c.Op, c.Queue.ID, c.Stream = schema.NoteStream, segment.QueueID(f.Int("id")), readStream(f)
 	case schema.DeclareHolding:
 		c.Queue.Name, c.Queue.ID = f.Text("exchange"), segment.QueueID(f.OptionalInt("id"))
 		purpose, ok := f.Text("keeps"), false

@@ -48,9 +48,11 @@ type Restore struct {
 
 // Messages lists the messages to restore, in log order. The zero value is empty.
 type Messages struct {
-	Count int
-	Bytes int64                 // of their bodies
-	Lists []segment.RestoreList // a record each
+	Count   int
+	Records int                   // fewer than Count if some are bundles
+	Bundles bool                  // some are
+	Bytes   int64                 // of their bodies
+	Lists   []segment.RestoreList // a record each
 }
 
 // listLength matches the length of an index chunk.
@@ -58,11 +60,11 @@ const listLength = 4096
 
 // Add appends a message.
 func (m *Messages) Add(one segment.Restored) {
-	if m.Count%listLength == 0 {
+	if m.Records%listLength == 0 {
 		m.Lists = append(m.Lists, segment.RestoreList{})
 	}
 	m.Lists[len(m.Lists)-1].Add(one)
-	m.Count++
+	m.Count, m.Records, m.Bundles = m.Count+1+int(one.More), m.Records+1, m.Bundles || one.Bundle
 	m.Bytes += int64(one.Size)
 }
 

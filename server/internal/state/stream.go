@@ -1,6 +1,9 @@
 package state
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -71,7 +74,7 @@ func (b *Batch) stampOffsets() {
 	for _, m := range b.streamed {
 		b.offsets = b.offsets[:0]
 		for _, q := range m.streams {
-			b.offsets = append(b.offsets, q.AsStream().ClaimOffset())
+			b.offsets = append(b.offsets, q.AsStream().ClaimOffset(m.more))
 		}
 		b.SetStreamOffsets(m.place, b.offsets)
 	}
@@ -81,7 +84,7 @@ func (b *Batch) stampOffsets() {
 func (b *Batch) useOffsets(first segment.LSN) {
 	for _, m := range b.streamed {
 		for _, q := range m.streams {
-			q.AsStream().Appended(first + segment.LSN(m.place))
+			q.AsStream().Appended(first+segment.LSN(m.place), m.more)
 		}
 	}
 }
@@ -90,17 +93,18 @@ func (b *Batch) useOffsets(first segment.LSN) {
 type streamed struct {
 	place   int            // of its record
 	streams []*queue.Queue // immutable
+	more    uint16         // further messages, if it is a bundle
 }
 
 // restoreStream replays the restore of a deleted stream. The stream is new, so the messages arrive in order.
 func (r *Replayer) restoreStream(q *queue.Queue, messages *segment.RestoreList) (err error) {
 	for m := range messages.All {
 		if r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
-			err = q.AsStream().ReplayMessage(queue.Message{LSN: m.LSN, Size: m.Size}, 0, false)
+			err = q.AsStream().ReplayMessage(queue.Message{LSN: m.LSN, Size: m.Size}, m.More, 0, false)
 		} else if r.following {
 			err = errNotInLog(q, m.LSN)
 		} else {
-			err = q.AsStream().ReplayLoss(m.LSN)
+			err = q.AsStream().ReplayLoss(m.LSN, m.More)
 		}
 		if err != nil {
 			break
@@ -144,7 +148,45 @@ func (c *Change) appendStream(dst []byte) []byte {
 		}
 		dst = amqp.AppendTableField(dst, "places", places)
 	}
+	if len(c.Stream.Sequences) > 0 {
+		sequences := make([]any, 0, 3*len(c.Stream.Sequences))
+		for _, s := range c.Stream.Sequences {
+			sequences = append(sequences, s.Reference, int64(s.ID), int64(s.Record))
+		}
+		dst = append(dst, amqp.Table{"sequences": sequences}.Raw()...)
+	}
+	if len(c.Stream.Stored) > 0 { // a list, because a name may be too long for the key of a table
+		stored := make([]any, 0, 2*len(c.Stream.Stored))
+		for _, name := range slices.Sorted(maps.Keys(c.Stream.Stored)) {
+			stored = append(stored, name, int64(c.Stream.Stored[name]))
+		}
+		dst = append(dst, amqp.Table{"stored": stored}.Raw()...)
+	}
 	return dst
+}
+
+// readExtension reads the fields that only the stream protocol sets.
+func readExtension(f *schema.Fields, s *queue.StreamState) {
+	s.Extended = f.Table["op"] == schema.NoteBundles
+	sequences, stored := schema.Optional[[]any](f, "sequences"), schema.Optional[[]any](f, "stored")
+	for ; len(sequences) >= 3; sequences = sequences[3:] {
+		reference, isText := sequences[0].(string)
+		id, isID := amqp.Int(sequences[1])
+		record, isRecord := amqp.Int(sequences[2])
+		f.Require(isText && isID && isRecord, "sequences")
+		s.Sequences = append(s.Sequences, queue.Sequence{Reference: reference, ID: uint64(id), Record: segment.LSN(record)})
+	}
+	f.Require(len(sequences) == 0, "sequences")
+	if len(stored) > 0 {
+		s.Stored = make(map[string]uint64, len(stored)/2)
+	}
+	for ; len(stored) >= 2; stored = stored[2:] {
+		name, isText := stored[0].(string)
+		offset, isOffset := amqp.Int(stored[1])
+		f.Require(isText && isOffset, "stored")
+		s.Stored[name] = uint64(offset)
+	}
+	f.Require(len(stored) == 0, "stored")
 }
 
 func readStream(f *schema.Fields) *queue.StreamState {
@@ -169,5 +211,6 @@ func readStream(f *schema.Fields) *queue.StreamState {
 			s.Places[tag] = uint64(offset)
 		}
 	}
+	readExtension(f, s)
 	return s
 }

@@ -122,6 +122,10 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 // restoreLocked returns the change that makes a restore, which cannot fail once the log has it.
 func (c *Caller) restoreLocked(q *queue.Queue, r *state.Restore) (*state.Change, error) {
 	h := c.Host
+	if r.Messages.Bundles && !q.Stream {
+		return nil, refusal.Errorf(refusal.Precondition, "messages of the stream protocol cannot be restored to queue '%s' in vhost '%s'; "+
+			"delete it and undo the stream's deletion, or copy them with 'millrace replay'", q.Name, h.Name)
+	}
 	err := h.admits(q, r.Messages)
 	if err == nil {
 		err = h.prepareRestore(q, r.Messages)

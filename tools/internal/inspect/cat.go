@@ -56,7 +56,7 @@ func cat(c *cobra.Command, data string, selected *selection.Selection, o *output
 	if !terminal.Of(c.OutOrStdout()).IsTerminal() { // on a terminal, the records themselves show the progress
 		reader.ShowProgress("read", from)
 	}
-	for !s.filter.Done() && reader.Next() && !s.filter.Past(reader.LSN(), reader.Time) {
+	for !s.filter.Done() && reader.NextMessage() && !s.filter.Past(reader.LSN(), reader.Time) {
 		if err := s.printIfSelected(); err != nil {
 			return display.IgnoreClosedPipe(err)
 		}

@@ -42,9 +42,14 @@ Give the message's record number, which log search and log cat print, its --mess
 	data, asJSON := logscan.SourceFlags(c), logscan.JSONFlag(c)
 	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
 	selector := c.Flags().String("selector", "", "explain the ten newest messages for which this SQL `condition` is true, as in log search")
+	offset := c.Flags().Uint64("offset", 0, "explain the message with this stream `offset`, if the record has several")
 	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		find, err := newFinder(args, *id, *selector)
+		var chosen *uint64
+		if c.Flags().Changed("offset") {
+			chosen = offset
+		}
+		find, err := newFinder(args, *id, *selector, chosen)
 		if err != nil {
 			return err
 		}
@@ -75,9 +80,14 @@ func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) er
 	}
 	restored := reader.Topology.Restored()
 	var routes routeCounts
+	add := func(lsn segment.LSN) {
+		if lsn != 0 && !slices.ContainsFunc(todo, func(m messageRef) bool { return m.lsn == lsn }) {
+			todo = append(todo, messageRef{lsn: lsn})
+		}
+	}
 	for i := 0; i < len(todo) && i < maxExplained; i++ {
 		e, err := explainOne(reader, todo[i], restored)
-		for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != reader.File(todo[i]).Old; again++ {
+		for again := 0; again < maxRereads && err == nil && !e.story.Ended() && e.compacted != reader.File(todo[i].lsn).Old; again++ {
 			// Its file was compacted during the read, so the record of its removal may be gone.
 			e, err = explainOne(reader, todo[i], restored)
 		}
@@ -86,7 +96,7 @@ func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) er
 			display.Warn(c, "%v", err)
 			continue
 		case errors.Is(err, errOtherKind):
-			return fmt.Errorf("%w; see 'millrace log cat --from %d --to %[2]d%s'", err, todo[i], sourceOptions(c))
+			return fmt.Errorf("%w; see 'millrace log cat --from %d --to %[2]d%s'", err, todo[i].lsn, sourceOptions(c))
 		case err != nil:
 			return err
 		}
@@ -102,21 +112,17 @@ func explain(c *cobra.Command, data string, find finder, follow, asJSON bool) er
 			continue
 		}
 		for _, step := range e.transactionSteps() {
-			if step.Successor != 0 && !slices.Contains(todo, step.Successor) {
-				todo = append(todo, step.Successor)
-			}
+			add(step.Successor)
 		}
 		for _, event := range e.story.Events() {
-			if event.Successor != 0 && !slices.Contains(todo, event.Successor) {
-				todo = append(todo, event.Successor)
-			}
+			add(event.Successor)
 		}
 	}
 	if !asJSON {
 		routes.printOmitted(c.OutOrStdout())
 	}
 	if len(todo) > maxExplained {
-		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained], sourceOptions(c))
+		display.Warn(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", maxExplained, todo[maxExplained].lsn, sourceOptions(c))
 	}
 	return reader.End()
 }
@@ -157,7 +163,8 @@ type origin struct {
 }
 
 // explainOne reads the log from the message's file on, until nothing more can happen to it. restored is the last restore.
-func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation, error) {
+func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*explanation, error) {
+	lsn := ref.lsn
 	if reader.Log.Last() == 0 {
 		return nil, logscan.ErrEmpty
 	}
@@ -187,7 +194,11 @@ func explainOne(reader *logscan.Reader, lsn, restored segment.LSN) (*explanation
 				defer reader.HideProgress()
 				return e, cmp.Or(e.explainBranchRecord(reader), reader.Interrupted())
 			}
-			e.begin(reader)
+			one, err := reader.MessageAt(r, ref.offset)
+			if err != nil {
+				return nil, err
+			}
+			e.begin(reader, one)
 		} else if e.record == nil {
 			break
 		}
@@ -229,8 +240,8 @@ func errNoMessage(lsn segment.LSN, kind string) error {
 }
 
 // begin is called with the message.
-func (e *explanation) begin(reader *logscan.Reader) {
-	e.record, e.when, e.queues = bytes.Clone(reader.Record()), reader.Time, slices.Clone(reader.Queues)
+func (e *explanation) begin(reader *logscan.Reader, record segment.Record) {
+	e.record, e.when, e.queues = bytes.Clone(record), reader.Time, slices.Clone(reader.Queues)
 	e.publish, _ = e.record.Publish() // the caller has checked the kind
 	e.host, _ = reader.VHostName(e.record.VHost())
 	e.group = groupOf(e.record)

@@ -14,18 +14,25 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 	"github.com/millrace-mq/millrace/tools/internal/search"
+	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
-// finder returns the messages to explain.
-type finder func(*logscan.Reader) ([]segment.LSN, error)
+// messageRef names a message by its record and, in a bundle, its offset. A nil offset stands for the first message.
+type messageRef struct {
+	lsn    segment.LSN
+	offset *uint64
+}
 
-func newFinder(args []string, id, selector string) (finder, error) {
+// finder returns the messages to explain.
+type finder func(*logscan.Reader) ([]messageRef, error)
+
+func newFinder(args []string, id, selector string, offset *uint64) (finder, error) {
 	switch {
 	case len(args) == 0 && id != "" && selector == "":
-		return func(r *logscan.Reader) ([]segment.LSN, error) { return findID(r, id) }, nil
+		return func(r *logscan.Reader) ([]messageRef, error) { return findID(r, id) }, nil
 	case len(args) == 0 && id == "" && selector != "":
-		return func(r *logscan.Reader) ([]segment.LSN, error) { return findSelected(r, selector) }, nil
+		return func(r *logscan.Reader) ([]messageRef, error) { return findSelected(r, selector) }, nil
 	case len(args) == 0 || id != "" || selector != "":
 		return nil, command.Usagef("give either a record number or --message-id or --selector")
 	}
@@ -33,14 +40,14 @@ func newFinder(args []string, id, selector string) (finder, error) {
 	if err != nil || n == 0 {
 		return nil, command.Usagef("%q is not a record number", args[0])
 	}
-	return func(*logscan.Reader) ([]segment.LSN, error) { return []segment.LSN{segment.LSN(n)}, nil }, nil
+	return func(*logscan.Reader) ([]messageRef, error) { return []messageRef{{segment.LSN(n), offset}}, nil }, nil
 }
 
 // findSelected finds the newest messages that match a selector.
-func findSelected(reader *logscan.Reader, selector string) (found []segment.LSN, err error) {
+func findSelected(reader *logscan.Reader, selector string) (found []messageRef, err error) {
 	s := &searcher{log: reader, limit: maxFound, term: new(search.Term), emit: func(e searchEvent) error {
-		if e.message != nil {
-			found = append(found, e.message.LSN)
+		if e.message != nil && len(found) < maxFound {
+			found = append(found, messageRef{e.message.LSN, e.message.Offset})
 		}
 		return nil
 	}}
@@ -54,12 +61,12 @@ func findSelected(reader *logscan.Reader, selector string) (found []segment.LSN,
 }
 
 // findID finds the first messages that have an id.
-func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) {
+func findID(reader *logscan.Reader, id string) (found []messageRef, err error) {
 	first := reader.Log.First()
 	reader.Begin(first)
 	reader.ShowProgress("search", first)
 	held := make(map[segment.LSN]bool)
-	for len(found) < maxFound && reader.Next() {
+	for len(found) < maxFound && reader.NextMessage() {
 		r := reader.Record()
 		if r.Kind() != segment.KindPublish || reader.Hidden() {
 			continue
@@ -75,9 +82,9 @@ func findID(reader *logscan.Reader, id string) (found []segment.LSN, err error) 
 		header, err := amqp.ParseHeader(publish.Header)
 		if err == nil && string(header.Shortstr(amqp.PropertyMessageID)) == id {
 			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
-				found = slices.DeleteFunc(found, func(lsn segment.LSN) bool { return lsn == link.Original })
+				found = slices.DeleteFunc(found, func(m messageRef) bool { return m.lsn == link.Original })
 			}
-			found, held[r.LSN()] = append(found, r.LSN()), reader.IsBranchRecord(r, reader.Queues)
+			found, held[r.LSN()] = append(found, messageRef{r.LSN(), render.OffsetOf(&publish)}), reader.IsBranchRecord(r, reader.Queues)
 		}
 	}
 	reader.HideProgress()

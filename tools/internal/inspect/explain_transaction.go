@@ -62,7 +62,7 @@ type possibleCopy struct {
 
 // explainBranchRecord explains the current record, which belongs to a prepared transaction.
 func (e *explanation) explainBranchRecord(reader *logscan.Reader) error {
-	e.begin(reader)
+	e.begin(reader, reader.Record())
 	b, err := history.ReadBranchRecord(e.record)
 	if err != nil {
 		return fmt.Errorf("record %d: %w", reader.LSN(), err)

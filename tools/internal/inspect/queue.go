@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -17,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // QueueCommand is 'millrace log queue'.
@@ -222,15 +225,26 @@ func (s *queueState) delivered() string {
 // showHeld shows messages, the oldest first.
 func showHeld(c *cobra.Command, reader *logscan.Reader, renderer *render.Renderer, out io.Writer, held *history.Held, limit int, format render.Format) error {
 	n, gone := 0, 0
-	for cursor, found := range reader.Lookup(held.LSNs()) {
-		if !found {
-			gone++
-		} else if queues, err := cursor.Queues(nil); err != nil {
-			return err
-		} else if err := renderer.Write(render.Entry{Record: cursor.Record(), Time: cursor.Time(), Queues: queues}); err != nil {
+	var bundles message.Unbundler
+	show := func(cursor *wal.Cursor) error {
+		queues, err := cursor.Queues(nil)
+		if err != nil {
 			return err
 		}
-		if n++; n == limit || n%logscan.CheckEvery == 0 && reader.Interrupted() != nil {
+		unpacking := bundles.Each(cursor.Record(), func(r segment.Record) bool {
+			n++
+			err = renderer.Write(render.Entry{Record: r, Time: cursor.Time(), Queues: queues})
+			return err == nil && n != limit
+		})
+		return cmp.Or(err, unpacking)
+	}
+	for cursor, found := range reader.Lookup(held.LSNs()) {
+		if !found {
+			gone, n = gone+1, n+1
+		} else if err := show(cursor); err != nil {
+			return err
+		}
+		if n == limit || reader.Interrupted() != nil {
 			break
 		}
 	}

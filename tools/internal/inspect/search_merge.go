@@ -99,6 +99,15 @@ func mergeSearches(out *searchOutput, limit uint64, run logSearch) error {
 		if err := out.event(newest); err != nil {
 			return err
 		}
+		// The next page begins before this record, so a caller that pages gets all of the record's matches.
+		for out.flags.progress && newest.head.message != nil && newest.head.message.More {
+			if newest.advance(); !newest.running {
+				break
+			}
+			if err := out.event(newest); err != nil {
+				return err
+			}
+		}
 		newest.advance()
 	}
 	if err := out.command.Context().Err(); err != nil {

@@ -35,12 +35,15 @@ type searchHit struct {
 	queues   []string
 	queueIDs []segment.QueueID
 	retained bool
+	offsets  []uint64 // of the matches in the record, ascending; they matter only for a bundle
 }
 
 // searchLine, searchProgress and searchEnd are the lines of 'millrace log search --json'. A message has the fields of 'log cat'.
 type searchLine struct {
 	Kind          string            `json:"kind"` // publish
 	LSN           segment.LSN       `json:"lsn"`
+	Offset        *uint64           `json:"offset,omitempty"`
+	More          bool              `json:"more,omitempty"` // the record has further matches
 	Time          render.Time       `json:"time"`
 	VHost         string            `json:"vhost"`
 	VHostDeleted  bool              `json:"vhost_deleted,omitempty"`
@@ -87,7 +90,7 @@ func newSearchLine(hit searchHit, r segment.Record, term *search.Term, asDeliver
 		Kind: "publish", LSN: hit.lsn, Time: render.Time{Time: hit.when}, VHost: hit.vhost, Exchange: string(exchange), Key: string(key),
 		Queues: append([]string{}, hit.queues...), QueueIDs: append([]segment.QueueID{}, hit.queueIDs...),
 		DeadLettered: r.Flags()&segment.FlagDeadLettered != 0, Unroutable: r.Flags()&segment.FlagUnroutable != 0,
-		Retained: hit.retained, Matches: term.Matches(&p, r.Flags()), Size: len(p.Body),
+		Retained: hit.retained, Matches: term.Matches(&p, r.Flags()), Size: len(p.Body), Offset: render.OffsetOf(&p),
 	}
 	if line.Properties, err = render.PropertiesJSON(&p, r.Flags(), asDelivered); err != nil {
 		line.Properties = json.RawMessage("{}") // a malformed header must not hide the message
@@ -114,10 +117,11 @@ type searchOutput struct {
 	flags   searchFlags
 	logs    *logscan.Logs
 
-	found       uint64
-	newest      segment.LSN // the first message printed
-	newestGroup int
-	oldest      time.Time // of the last message printed
+	found        uint64
+	newest       segment.LSN // the first message printed
+	newestGroup  int
+	newestOffset *uint64
+	oldest       time.Time // of the last message printed
 
 	bar      *terminal.Progress // nil while it is not drawn
 	barGroup int
@@ -169,7 +173,7 @@ func (o *searchOutput) closeBar() {
 func (o *searchOutput) message(group int, m *searchLine) error {
 	o.closeBar()
 	if o.newest == 0 {
-		o.newest, o.newestGroup = m.LSN, group
+		o.newest, o.newestGroup, o.newestOffset = m.LSN, group, m.Offset
 	}
 	o.found, o.oldest = o.found+1, m.Time.Time
 	if o.flags.asJSON {
@@ -190,6 +194,9 @@ func (o *searchOutput) message(group int, m *searchLine) error {
 		queues = display.Names(m.Queues)
 	}
 	fmt.Fprintf(&b, ", exchange %q, key %q -> %s; %s", m.Exchange, m.Key, queues, units.Count(m.Size, "byte"))
+	if m.Offset != nil {
+		fmt.Fprintf(&b, ", offset %d", *m.Offset)
+	}
 	if m.Retained {
 		b.WriteString(", retained")
 	}
@@ -236,6 +243,9 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 		more = fmt.Sprintf(" For older ones, raise --limit or add --to %s.", display.Time(o.oldest))
 	} else if next != 0 {
 		more = fmt.Sprintf(" For older ones, add --to %d%s.", next, options)
+	}
+	if o.newestOffset != nil {
+		options += fmt.Sprintf(" --offset %d", *o.newestOffset)
 	}
 	return display.Printf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
 		units.Count(o.found, "message"), more, o.newest, options+placeOption(o.command, o.logs))

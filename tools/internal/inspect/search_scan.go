@@ -7,6 +7,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/search"
@@ -22,11 +23,12 @@ import (
 //   - choose reads a file with matches again, with the topology, to apply the filter and find names.
 //   - show reads the chosen messages, newest first. Until then only their record numbers and names are held in memory.
 type searcher struct {
-	log    *logscan.Reader
-	term   *search.Term
-	filter *selection.Filter
-	limit  uint64 // 0 is none
-	emit   func(searchEvent) error
+	log     *logscan.Reader
+	term    *search.Term
+	filter  *selection.Filter
+	limit   uint64 // 0 is none. A search resumes at a record, so it shows all matches in its last one.
+	bundles message.Unbundler
+	emit    func(searchEvent) error
 
 	found, searched uint64
 	next            segment.LSN // all newer records are done; 0 if the search is complete
@@ -59,6 +61,9 @@ func (s *searcher) run() error {
 			return err
 		}
 		for _, hit := range slices.Backward(hits) {
+			if s.limit > 0 && s.found >= s.limit {
+				return nil
+			}
 			if err := s.show(hit); err != nil {
 				return err
 			}
@@ -66,7 +71,7 @@ func (s *searcher) run() error {
 		if more {
 			s.next = hits[0].lsn - 1
 		}
-		if more || s.filter.Done() || s.limit > 0 && s.found == s.limit && i > 0 {
+		if more || s.filter.Done() || s.limit > 0 && s.found >= s.limit && i > 0 {
 			return nil
 		}
 	}
@@ -90,6 +95,14 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 	defer cursor.Close()
 	var queues []segment.QueueID
 	unreported := int64(0)
+	test := func(r segment.Record) bool {
+		if p, err := r.Publish(); err == nil {
+			if s.searched++; s.term.In(&p, r.Flags()) {
+				candidates.Add(uint64(r.LSN()))
+			}
+		}
+		return true
+	}
 	if err := s.report(); err != nil {
 		return nil, err
 	}
@@ -110,12 +123,8 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 				continue
 			}
 		}
-		p, err := r.Publish()
-		if err != nil {
-			continue
-		}
-		if s.searched++; s.term.In(&p, r.Flags()) {
-			candidates.Add(uint64(r.LSN()))
+		if err := s.bundles.Each(r, test); err != nil {
+			candidates.Add(uint64(r.LSN())) // choose reports the fault
 		}
 	}
 	return candidates, cursor.Err()
@@ -132,6 +141,7 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 	} else {
 		reader.Begin(file.Base)
 	}
+	var offsets []uint64
 	oldest := 0 // once hits is full, it is a ring
 	for !s.filter.Done() && reader.Next() && reader.LSN() <= last {
 		if reader.CheckDue() {
@@ -139,15 +149,18 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 				return nil, false, err
 			}
 		}
-		if !candidates.Contains(uint64(reader.LSN())) || reader.IsInternal() || !s.filter.Match(reader.Record(), reader.Time, reader.Queues) {
+		if !candidates.Contains(uint64(reader.LSN())) || reader.IsInternal() {
+			continue
+		}
+		if offsets = s.appendMatches(offsets[:0]); len(offsets) == 0 {
 			continue
 		}
 		if s.limit == 0 || uint64(len(hits)) < s.limit-s.found {
 			hits = append(hits, searchHit{})
-			s.describe(&hits[len(hits)-1])
+			s.describe(&hits[len(hits)-1], offsets)
 			continue
 		}
-		s.describe(&hits[oldest])
+		s.describe(&hits[oldest], offsets)
 		oldest, more = (oldest+1)%len(hits), true
 	}
 	if s.filter.Done() { // newer matches of this file are unknown
@@ -156,12 +169,28 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 	return slices.Concat(hits[oldest:], hits[:oldest]), more, cmp.Or(reader.Interrupted(), reader.Err())
 }
 
+// appendMatches appends an offset for each message of the current candidate that has the term and passes the filter.
+func (s *searcher) appendMatches(offsets []uint64) []uint64 {
+	reader := s.log
+	single := !reader.Record().IsBundle() // then scan has found the term in it
+	if err := s.bundles.Each(reader.Record(), func(r segment.Record) bool {
+		if p, _ := r.Publish(); (single || s.term.In(&p, r.Flags())) && s.filter.Match(r, reader.Time, reader.Queues) {
+			_, offset := p.StreamOffsets().First()
+			offsets = append(offsets, offset)
+		}
+		return true
+	}); err != nil {
+		reader.Fault(err)
+	}
+	return offsets
+}
+
 // describe notes the position and names of the current record.
-func (s *searcher) describe(hit *searchHit) {
+func (s *searcher) describe(hit *searchHit, offsets []uint64) {
 	reader := s.log
 	hit.lsn, hit.when, hit.queues, hit.queueIDs = reader.LSN(), reader.Time, hit.queues[:0], hit.queueIDs[:0]
 	hit.vhost, _ = reader.VHostName(reader.Record().VHost())
-	hit.retained = false
+	hit.retained, hit.offsets = false, append(hit.offsets[:0], offsets...)
 	for _, id := range reader.Queues {
 		if q := reader.Topology.Queue(id); q != nil && q.HoldsClientState() {
 			hit.retained = true
@@ -175,19 +204,28 @@ func (s *searcher) describe(hit *searchHit) {
 	}
 }
 
-// show prints a message, unless the broker has removed it from the log in the meantime.
+// show prints the matches in a record, unless the broker has removed it from the log in the meantime.
 func (s *searcher) show(hit searchHit) error {
 	cursor := s.log.Log.Cursor(hit.lsn)
 	defer cursor.Close()
 	if !cursor.Next() || cursor.LSN() != hit.lsn {
 		return cursor.Err()
 	}
-	line, err := newSearchLine(hit, cursor.Record(), s.term, s.log.Restricted())
-	if err != nil {
-		s.log.Fault(err)
-		return nil
+	for i, offset := range slices.Backward(hit.offsets) {
+		var line *searchLine
+		record, err := s.log.MessageAt(cursor.Record(), &offset)
+		if err == nil {
+			line, err = newSearchLine(hit, record, s.term, s.log.Restricted())
+		}
+		if err != nil {
+			s.log.Fault(err)
+			continue
+		}
+		line.VHostDeleted, line.More = s.log.Former.Count(record, hit.vhost), i > 0
+		s.found, s.next = s.found+1, hit.lsn-1
+		if err := cmp.Or(s.log.Interrupted(), s.emit(searchEvent{message: line})); err != nil {
+			return err
+		}
 	}
-	line.VHostDeleted = s.log.Former.Count(cursor.Record(), hit.vhost)
-	s.found, s.next = s.found+1, hit.lsn-1
-	return cmp.Or(s.log.Interrupted(), s.emit(searchEvent{message: line}))
+	return nil
 }

@@ -91,7 +91,7 @@ func stat(c *cobra.Command, data string, selected *selection.Selection, f statFl
 	reader.Begin(from)
 	reader.ShowProgress("count", from)
 	t := newTotals(f)
-	for !filter.Done() && reader.Next() && !filter.Past(reader.LSN(), reader.Time) {
+	for !filter.Done() && reader.NextMessage() && !filter.Past(reader.LSN(), reader.Time) {
 		if filter.Match(reader.Record(), reader.Time, reader.Queues) {
 			host, _ := reader.VHostName(reader.Record().VHost()) // now, because older versions reused ids
 			reader.Former.Count(reader.Record(), host)
@@ -201,8 +201,8 @@ func newTotals(f statFlags) *totals {
 // add counts the current record. Bookkeeping and prepared transactions are stored as publishes, but do not count as messages.
 func (t *totals) add(log *logscan.Reader, host string) {
 	r, when, queues := log.Record(), log.Time, log.Queues
-	t.records.add(len(r))
-	t.ofKind(log).add(len(r))
+	t.records.add(log.StoredBytes())
+	t.ofKind(log).add(log.StoredBytes())
 	if t.first == 0 {
 		t.first, t.from = r.LSN(), when
 	}

@@ -111,7 +111,7 @@ func (s *recordPrinter) gather(from segment.LSN, n uint64) (last []tailRecord, e
 	reader, size := s.log, 0
 	reader.Begin(from)
 	next := 0 // the oldest, once there are n
-	for !s.filter.Done() && reader.Next() {
+	for !s.filter.Done() && reader.NextMessage() {
 		if s.filter.Past(reader.LSN(), reader.Time) {
 			ended = true
 			break
@@ -178,7 +178,7 @@ func (s *recordPrinter) follow(c *cobra.Command) error {
 	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for {
-		for reader.Next() {
+		for reader.NextMessage() {
 			if s.filter.Past(reader.LSN(), reader.Time) {
 				return s.end(c, reader.Finish)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/control"
@@ -93,6 +94,7 @@ func (r *Reader) loadQueue(store *index.Store, id segment.QueueID, contents *his
 			for cursor, found := range r.Lookup(slices.Values(some)) {
 				if found { // otherwise it has left the queue since the checkpoint
 					contents.Hold(id, cursor.LSN(), len(cursor.Record()), isTransient(cursor.Record()))
+					contents.SetBundled(id, cursor.LSN(), bundle.More(cursor.Record()))
 				}
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -40,13 +41,15 @@ type Reader struct {
 	progress *terminal.Progress
 	until    Position // later records are not read
 	only     restriction
+	bundle   unbundling
+	chosen   message.Unbundler // for MessageAt
 
 	last             segment.LSN // the record read last
 	unreported       int64       // bytes of records since the last progress update
 	records          int         // read so far
 	lost             uint64      // records that the cursor has skipped
 	messageOnlyFiles int         // files without topology records that the cursor has entered
-	reusedIDs        bool        // the current file has none, and was written by a version that reused the ids of virtual hosts
+	reusedIDs        bool        // the current file has no topology records, and its writer reused virtual host ids
 	indexCurrent     bool        // the contents of queues come from an index that lacks no removal
 	faults           []string    // found in records
 }
@@ -91,7 +94,7 @@ func (r *Reader) BeginAt(lsn segment.LSN) {
 		r.cursor.Close()
 	}
 	r.Topology, r.lost, r.messageOnlyFiles, r.LaterSnapshot = history.NewTopology(), 0, 0, 0
-	r.cursor, r.last = r.Log.Cursor(lsn), 0
+	r.cursor, r.last, r.bundle.following = r.Log.Cursor(lsn), 0, 0
 }
 
 // SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
@@ -114,6 +117,7 @@ func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
 // Next moves to the next record. It returns false at the end of the log, past the position given to GoTo or Replay, after Ctrl-C, and on a
 // read error: see [Reader.End].
 func (r *Reader) Next() bool {
+	r.bundle.current, r.bundle.following = nil, 0
 	if r.CheckDue() {
 		if r.Interrupted() != nil {
 			return false
@@ -195,6 +199,9 @@ func (r *Reader) mayPrecedeHost(id uint32) bool {
 
 // Record returns the current record, which is valid until the reader moves.
 func (r *Reader) Record() segment.Record {
+	if r.bundle.current != nil {
+		return r.bundle.current
+	}
 	if r.only.cleaned != nil {
 		return r.only.cleaned
 	}
@@ -207,8 +214,8 @@ func (r *Reader) LSN() segment.LSN { return r.cursor.LSN() }
 // LastRead returns the last record for which Next was true since Begin, or 0.
 func (r *Reader) LastRead() segment.LSN { return r.last }
 
-// CheckDue reports true once in [CheckEvery] records.
-func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 }
+// CheckDue reports true once in [CheckEvery] records, and never in the middle of one.
+func (r *Reader) CheckDue() bool { return r.records%CheckEvery == 0 && r.bundle.following == 0 }
 
 // Interrupted returns the error of the command's context.
 func (r *Reader) Interrupted() error { return r.command.Context().Err() }

@@ -36,6 +36,7 @@ type move struct {
 	declare       bool
 	withoutUserID bool
 	force         bool
+	streams       streamFlags
 }
 
 // MoveCommand is 'millrace move'.
@@ -62,7 +63,10 @@ MILLRACE_DATA, the current context, or this machine.
 The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
 
 The queues must exist on the target, except the temporary queues in a definitions file. If messages have a user-id
-property, log in to the target as a user with the impersonator tag.`,
+property, log in to the target as a user with the impersonator tag.
+
+With --streams, the names are streams. They are copied as far as they reach now, and the source keeps them. Run the
+command again to add newer messages; none arrives twice.`,
 		Example: `
   millrace move --definitions rabbit.json --from-url amqp://me:secret@rabbit/ --to-url amqp://me:secret@millrace/ --follow
   millrace move orders invoices --from-url amqp://me:secret@rabbit/shop --to-url amqp://me:secret@millrace/shop`,
@@ -77,11 +81,18 @@ property, log in to the target as a user with the impersonator tag.`,
 	f.BoolVar(&m.declare, "declare", false, "create missing queues, durable and without arguments")
 	f.BoolVar(&m.withoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
 	f.BoolVar(&m.force, "force", false, "continue even if a broker would count deliveries or change routing keys")
+	m.streams.declare(f)
 	tlsFlags(c, &m.trust)
 	c.RunE = func(c *cobra.Command, queues []string) error {
+		if err := m.checkStreamFlags(); err != nil {
+			return err
+		}
 		all, err := m.plan(queues)
 		if err != nil {
 			return err
+		}
+		if m.streams.enabled {
+			return m.copyStreams(c.Context(), all[0])
 		}
 		return m.run(c.Context(), all)
 	}
@@ -176,7 +187,7 @@ func (m *move) queuesOf(path, vhost string) (map[string]map[string]bool, error) 
 		}
 		switch {
 		case q.Arguments["x-queue-type"] == "stream":
-			display.Warn(m.command, "queue %s in vhost %s is not moved: it is a stream", q.Name, vhost)
+			display.Warn(m.command, "queue %s in vhost %s is not moved: it is a stream; copy it with --streams", q.Name, vhost)
 		case strings.HasPrefix(q.Name, "amq."):
 			display.Warn(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
 		default:

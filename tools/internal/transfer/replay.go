@@ -255,7 +255,7 @@ func (r *replay) loadProgress(c *cobra.Command) (err error) {
 	if p.End != 0 && !namesHost(d.url) { // also if no message is left
 		d.config.Address.VHost = p.VHost
 	}
-	if p.End != 0 && p.LSN >= p.End {
+	if p.End != 0 && p.LSN >= p.End && p.Following == 0 {
 		display.Warn(c, "%s says that this replay is complete; remove the file to start another", d.config.Progress)
 	}
 	r.archive.now, r.archive.ordered = p.Begun, true

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
+	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
 
@@ -84,7 +85,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 	if s.seen = nil; s.filtered {
 		s.seen = logscan.NewNames()
 	}
-	last := segment.LSN(0)
+	var last republish.Progress
 	for n := 0; ; n++ {
 		if n%logscan.CheckEvery == 0 && ctx.Err() != nil {
 			return ctx.Err()
@@ -114,11 +115,11 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 			s.part, s.head = now, s.reader.Head()
 		}
 		s.seen.AddMessage(m)
-		if s.ordered && m.LSN <= last && m.LSN != 0 {
+		if s.ordered && last.Covers(m) {
 			return fmt.Errorf("%s: record %d follows record %d: archives that were joined out of order, or come from different logs, "+
-				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last)
+				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last.LSN)
 		}
-		last = m.LSN
+		last.LSN, last.Following = m.LSN, m.Following
 		if s.filtered && !s.match(m) {
 			if err := cmp.Or(s.filter.Err(), ctx.Err()); err != nil {
 				return err

@@ -168,7 +168,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	}
 	s.reader.Begin(from)
 	var copies ancestry
-	for !s.filter.Done() && s.reader.Next() && !s.filter.Past(s.reader.LSN(), s.reader.Time) {
+	for !s.filter.Done() && s.reader.NextMessage() && !s.filter.Past(s.reader.LSN(), s.reader.Time) {
 		r := s.reader.Record()
 		if r.Kind() != segment.KindPublish {
 			continue
@@ -199,7 +199,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 	s.reader.Begin(segment.LSN(all.Minimum()))
 	s.reader.OnlyHeld = true
 	last := segment.LSN(all.Maximum())
-	for !s.filter.Done() && s.reader.Next() && s.reader.LSN() <= last {
+	for !s.filter.Done() && s.reader.NextMessage() && s.reader.LSN() <= last {
 		lsn := s.reader.LSN()
 		if !all.Contains(uint64(lsn)) || !s.filter.Match(s.reader.Record(), s.reader.Time, s.reader.Queues) {
 			continue
@@ -287,7 +287,7 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 	}
 	m := archive.Message{
 		LSN: r.LSN(), Time: s.reader.Time, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
-		Header: publish.Header, Body: publish.Body,
+		Header: publish.Header, Body: publish.Body, Following: s.reader.Following(),
 	}
 	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 {
 		m.Original = original

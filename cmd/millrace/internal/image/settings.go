@@ -36,6 +36,9 @@ func (f Files) Settings(given []settings.Setting, ownConfig bool) (all []setting
 	if slices.Contains(f.plugins(), plugins.WebMQTT) {
 		listen("mqtt-ws", "15675", false)
 	}
+	if slices.ContainsFunc(f.plugins(), func(name string) bool { return strings.HasPrefix(name, plugins.Stream) }) {
+		listen("stream", "5552", false)
+	}
 	if found := loadDefinitions.FindStringSubmatch(os.Getenv(erlangVariable)); found != nil {
 		all = append(all, settings.Setting{Flag: "definitions", Value: found[1], From: settings.Place{Variable: erlangVariable}})
 	}

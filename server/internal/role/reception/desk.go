@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 )
 
 // Config holds what does not change while a node runs.
@@ -26,10 +27,11 @@ type Config struct {
 
 // Settings are those that a broker's front ends would have for a connection.
 type Settings struct {
-	// MQTT is nil for a port that serves AMQP. Otherwise the other fields are ignored.
+	// Only the configuration of the port's protocol is set.
 	MQTT     *mqtt.Config
-	Listener access.Listener
 	AMQP     *amqpmux.Config
+	Streams  *streams.Config
+	Listener access.Listener
 }
 
 // Desk receives the clients of one node. It is safe for concurrent use.
@@ -52,9 +54,12 @@ func (d *Desk) Receive(directory *access.Control, s *Settings, conn net.Conn) *f
 		StallTimeout: -1, // the handshake has its own timeout
 	}
 	arrival := &frontend.Arrival{Conn: conn}
-	if s.MQTT != nil {
+	switch {
+	case s.MQTT != nil:
 		mqtt.Receive(front, s.MQTT, arrival)
-	} else {
+	case s.Streams != nil:
+		new(streams.Server).Serve(front, s.Streams, streams.Port{Security: s.Listener}, arrival)
+	default:
 		amqpmux.Mux{}.Serve(front, s.AMQP, s.Listener, arrival)
 	}
 	if !arrival.Referred {

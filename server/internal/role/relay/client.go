@@ -19,9 +19,10 @@ type Protocol string
 
 // The protocols that are relayed.
 const (
-	AMQP Protocol = "amqp"
-	MQTT Protocol = "mqtt"
-	API  Protocol = "api"
+	AMQP   Protocol = "amqp"
+	MQTT   Protocol = "mqtt"
+	Stream Protocol = "stream"
+	API    Protocol = "api"
 	// Operator is the API for the owner of the data folder, who does not log in.
 	Operator Protocol = "operator"
 )
@@ -33,6 +34,8 @@ type Client struct {
 	Protocol Protocol
 	// AskedForCertificate says that the client's port asks for client certificates.
 	AskedForCertificate bool
+	// Advertised is the address at which a stream client reaches the accepting node.
+	Advertised string
 	// Group is the raft group whose leader is wanted. The relay sets it from [Leader.Group].
 	Group int
 	// Part says that the API of another group has logged the client in, and asks for this group's part of an answer.
@@ -59,6 +62,7 @@ type description struct {
 	Local    string          `json:"local"`
 	Source   string          `json:"source"`
 	Loopback bool            `json:"loopback,omitempty"`
+	Address  string          `json:"advertised,omitempty"`
 	Asked    bool            `json:"asked,omitempty"`
 	TLS      *tlsDescription `json:"tls,omitempty"`
 	Answers  int             `json:"answers,omitempty"`
@@ -76,7 +80,7 @@ type tlsDescription struct {
 
 func (c *Client) encode() []byte {
 	d := description{Protocol: c.Protocol, Peer: c.Peer, Local: c.Local, Source: c.Source, Loopback: c.Loopback, Asked: c.AskedForCertificate}
-	d.Part, d.Rerouted = c.Part, c.Rerouted
+	d.Part, d.Rerouted, d.Address = c.Part, c.Rerouted, c.Advertised
 	d.Group, d.Answers, d.Waited = c.Group, c.Progress.Answers, c.Progress.Waited
 	if c.Owner != nil {
 		d.Owner, d.VHost = c.Owner.AppendTo(nil), []byte(c.VHost)
@@ -97,7 +101,7 @@ func decode(text []byte) (c Client, err error) {
 		return Client{}, fmt.Errorf("description of a client: %w", err)
 	}
 	c.Protocol, c.AskedForCertificate, c.Group = d.Protocol, d.Asked, d.Group
-	c.Part, c.Rerouted = d.Part, d.Rerouted
+	c.Part, c.Rerouted, c.Advertised = d.Part, d.Rerouted, d.Address
 	c.Peer, c.Local, c.Source, c.Loopback = d.Peer, d.Local, d.Source, d.Loopback
 	c.Progress = frontend.Progress{Answers: d.Answers, Waited: d.Waited}
 	if len(d.Owner) > 0 {
@@ -129,7 +133,7 @@ func (c *Client) preamble() []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
 }
 
-// ReadPreamble reads the description of an AMQP or MQTT client from the start of a connection, and nothing after it.
+// ReadPreamble reads the description of a messaging client from the start of a connection, and nothing after it.
 func ReadPreamble(r io.Reader) (Client, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -144,7 +148,7 @@ func ReadPreamble(r io.Reader) (Client, error) {
 		return Client{}, err
 	}
 	c, err := decode(text)
-	if err == nil && c.Protocol != AMQP && c.Protocol != MQTT {
+	if err == nil && c.Protocol != AMQP && c.Protocol != MQTT && c.Protocol != Stream {
 		return Client{}, fmt.Errorf("a client speaks the unknown protocol %.20q", c.Protocol)
 	}
 	return c, err

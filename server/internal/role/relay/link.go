@@ -72,7 +72,7 @@ func (l *Link) Copy(conn net.Conn) {
 	defer conn.Close()
 
 	up := pump{from: client, to: leader, quickAck: true}
-	if l.protocol == AMQP { // the last publishes of an MQTT client outlast its connection, as they do without a relay
+	if l.protocol != MQTT { // the last publishes of an MQTT client outlast its connection, as they do without a relay
 		up.checkEvery = hangUpCheck
 	}
 	uploaded := make(chan struct{})

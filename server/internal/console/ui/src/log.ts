@@ -7,6 +7,7 @@ import type { Message } from './types';
 /** LogRecord is a line of 'millrace log tail'. Its fields depend on the kind. */
 export interface LogRecord {
   lsn: number;
+  offset?: number; // in a stream, where messages may share a record
   time: string;
   kind: string;
   vhost?: string;

@@ -63,14 +63,17 @@ export function LogPage() {
   const total = stat?.[0]?.records ?? records?.length ?? 0;
   const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
   const chosen = Number(query.get('record') ?? 0);
-  const choose = (record: number) => setQuery({ record: `${record}` });
-  const listed = records?.find(({ lsn }) => lsn === chosen);
+  const choose = (record: number, offset?: number) => setQuery({ record: `${record}`, offset: `${offset ?? ''}` });
+  // The messages of a stream may share a record.
+  const isChosen = ({ lsn, offset }: LogRecord) =>
+    lsn === chosen && (!query.get('offset') || query.get('offset') === `${offset}`);
+  const listed = records?.find(isChosen);
   // A link may name a record that is not in the list.
   const linked = useLog<LogRecord>(
     'cat',
     chosen > 0 && !listed ? { ...log, from: `${chosen}`, to: `${chosen}` } : undefined,
   ).body;
-  const shown = listed ?? linked?.[0];
+  const shown = listed ?? linked?.find(isChosen);
   const text = asked.selector || asked.where || asked.body;
   return (
     <>
@@ -129,7 +132,7 @@ export function LogPage() {
               )}
             </Empty>
           )}
-          {records && records.length > 0 && <Records of={records} chosen={chosen} onChoose={choose} />}
+          {records && records.length > 0 && <Records of={records} chosen={listed} onChoose={choose} />}
         </Panel>
         {chosen > 0 && (
           <Panel
@@ -146,7 +149,7 @@ export function LogPage() {
             {shown && shown.kind !== 'publish' && shown.step !== 'held' ? (
               <pre>{visible(JSON.stringify(shown.change ?? shown, null, 2)).replaceAll('␊', '\n')}</pre>
             ) : (
-              <Journey of={chosen} log={log} onRecord={choose} />
+              <Journey of={chosen} offset={shown?.offset} log={log} onRecord={choose} />
             )}
             {(shown?.kind === 'publish' || shown?.step === 'held') && <Content of={messageOf(shown)} />}
           </Panel>
@@ -215,20 +218,33 @@ function Filters({ asked }: { asked: Record<string, string> }) {
   );
 }
 
-function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; onChoose: (record: number) => void }) {
+function Records({
+  of,
+  chosen,
+  onChoose,
+}: {
+  of: LogRecord[];
+  chosen: LogRecord | undefined;
+  onChoose: (record: number, offset?: number) => void;
+}) {
   return (
     <Rows
       stacks
       label="Records"
       of={of}
-      id={({ lsn }) => lsn}
-      chosen={({ lsn }) => lsn === chosen}
+      id={({ lsn, offset }) => `${lsn} ${offset}`}
+      chosen={(record) => record === chosen}
       columns={[
         {
           title: 'Record',
-          cell: ({ lsn }) => (
-            <button type="button" class="link mono" aria-current={lsn === chosen} onClick={() => onChoose(lsn)}>
-              {count(lsn)}
+          cell: (record) => (
+            <button
+              type="button"
+              class="link mono"
+              aria-current={record === chosen}
+              onClick={() => onChoose(record.lsn, record.offset)}
+            >
+              {count(record.lsn)}
             </button>
           ),
         },

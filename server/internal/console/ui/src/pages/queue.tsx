@@ -126,6 +126,9 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
     ['First message requeued', !!own.head_message_returns && counted(own.head_message_returns, 'time')],
     ['Blocked groups', queue.blocked_groups > 0 && count(queue.blocked_groups)],
     ['Deduplicated', !!queue.messages_deduplicated && `${counted(queue.messages_deduplicated, 'message')} since startup`],
+    ...(own.named_consumers ?? []).map(
+      ({ name, lag }): Fact => [`Lag of ${visible(name)}`, lag === undefined ? 'unknown' : counted(lag, 'message')],
+    ),
     ['Size', size(queue.message_bytes)],
     ['Virtual host', <Name key="vhost" of={queue.vhost} />],
     ['Dead-letter exchange', own.dead_letter_exchange !== undefined && <Name of={own.dead_letter_exchange} empty="(default)" />],

@@ -22,6 +22,7 @@ interface Match {
 
 interface Result extends LogRecord {
   kind: 'publish';
+  more?: boolean; // its record has further matches
   matches?: Match[]; // of the text; a selector has none
   dead_lettered?: boolean;
   retained?: boolean;
@@ -69,7 +70,11 @@ function advance(earlier: State, line: Line): State {
   const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
   switch (line.kind) {
     case 'publish':
-      return { ...state, results: [...state.results, line], next: line.group === undefined ? before(line.lsn - 1) : undefined };
+      return {
+        ...state,
+        results: [...state.results, line],
+        next: line.group === undefined ? before(line.more ? line.lsn : line.lsn - 1) : undefined,
+      };
     case 'progress':
       return { ...state, percent: line.percent, searched: line.searched, next: before(line.next) };
     case 'end':
@@ -183,7 +188,8 @@ function summary({ status, results, percent, searched, resumed }: State): string
 }
 
 /** idOf includes the raft group, since each numbers its own records. */
-const idOf = ({ group, lsn }: Result) => (group === undefined ? `${lsn}` : `${group}:${lsn}`);
+const idOf = ({ group, lsn, offset }: Result) =>
+  `${group === undefined ? '' : `${group}:`}${lsn}${offset === undefined ? '' : `@${offset}`}`;
 
 function Results({ query, chosen }: { query: string; chosen: string }) {
   const search = useSearch(query);
@@ -280,11 +286,17 @@ function Details({ of }: { of: Result }) {
   const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '' } : {};
   const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ ...log, record: `${record}` })}`;
   return (
-    <Panel title="Message" detailOf={idOf(of)} note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
+    <Panel
+      title="Message"
+      detailOf={idOf(of)}
+      note={
+        mayReadLog(scope) && <a href={inLog(of.lsn) + (of.offset === undefined ? '' : `&offset=${of.offset}`)}>Open in the log</a>
+      }
+    >
       <p class="hint">
         Virtual host <Name of={of.vhost ?? ''} />
       </p>
-      {mayReadLog(scope) && <Journey of={of.lsn} log={log} onRecord={(record) => go(inLog(record))} />}
+      {mayReadLog(scope) && <Journey of={of.lsn} offset={of.offset} log={log} onRecord={(record) => go(inLog(record))} />}
       <Content of={messageOf(of)} />
       {of.body_truncated && <p class="hint">Search results show the first 4KiB of a body.</p>}
     </Panel>

@@ -82,8 +82,18 @@ const steps: typeof happenings = {
 };
 
 /** Journey shows what happened to a message, including its dead letters. log selects the raft group. */
-export function Journey({ of, log, onRecord }: { of: number; log: Record<string, string>; onRecord: (record: number) => void }) {
-  const { body: lines, fault } = useLog<Line>('explain', { ...log, record: `${of}`, follow: 'true' });
+export function Journey({
+  of,
+  offset,
+  log,
+  onRecord,
+}: {
+  of: number;
+  offset?: number | undefined;
+  log: Record<string, string>;
+  onRecord: (record: number) => void;
+}) {
+  const { body: lines, fault } = useLog<Line>('explain', { ...log, record: `${of}`, offset: `${offset ?? ''}`, follow: 'true' });
   if (fault) return <p class="fault">{fault}</p>;
   if (!lines) return <Empty>Reading the log…</Empty>;
   return <ol class="journey">{lines.map((line, i) => stopOf(line, i, onRecord))}</ol>;

@@ -108,7 +108,7 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
           </p>
           <ul class="few">
             {messages?.map((record) => (
-              <li key={record.lsn}>
+              <li key={`${record.lsn} ${record.offset}`}>
                 <span class="dim">{timeOf(record.time)}</span> <Name of={record.routing_key ?? ''} mono />{' '}
                 <span class="mono dim">{visible(messageOf(record).payload.slice(0, 80))}</span>
               </li>

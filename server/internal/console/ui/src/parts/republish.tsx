@@ -25,6 +25,7 @@ export function RepublishDialog({ of, onClose }: { of: LogRecord; onClose: () =>
     if (Object.keys(setHeaders).length > 0) setProperties.headers = setHeaders;
     return publishTo(of.vhost ?? '/', exchange, 'republish', {
       record: of.lsn,
+      offset: of.offset,
       properties: setProperties,
       remove_properties,
       remove_headers,

@@ -1,0 +1,189 @@
+package broker
+
+import (
+	"cmp"
+
+	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/policy"
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// Stream is a session's handle on a stream, for the stream protocol. That protocol bypasses exchanges, so its permissions are those of
+// the stream itself. The connection's reader owns the handle. Errors are *refusal.Error unless the log fails.
+type Stream struct {
+	Queue   *queue.Queue
+	session *Session
+}
+
+// FindStream returns the stream with a name, if the user may use it for an operation.
+func (s *Session) FindStream(name string, o access.Operation) (Stream, error) {
+	c := s.connection
+	err := c.MayUse(o, access.Queue(name))
+	if err == nil && o == access.Read {
+		_, err = c.Rights.mayRead(name)
+	}
+	if err != nil {
+		return Stream{}, err
+	}
+	q := c.vhost.QueueNamed(name)
+	if q == nil || !q.Stream {
+		return Stream{}, c.vhost.noStream(name)
+	}
+	return Stream{q, s}, nil
+}
+
+func (vh *VHost) noStream(name string) error {
+	return refusal.Errorf(refusal.NotFound, "no stream '%s' in vhost '%s'", name, vh.Name)
+}
+
+// locked calls use with the state lock held, unless the stream has been deleted.
+func (s Stream) locked(use func(*queue.Stream) error) error {
+	vh := s.session.connection.vhost
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
+	if s.Queue.Deleted() {
+		return vh.noStream(s.Queue.Name)
+	}
+	return use(s.Queue.AsStream())
+}
+
+// Watch is [queue.Stream.Watch].
+func (s Stream) Watch(owner any, deleted func()) error {
+	return s.locked(func(stream *queue.Stream) error {
+		stream.Watch(owner, deleted)
+		return nil
+	})
+}
+
+// extend logs that the stream may have bundles and stored offsets from now on. Older versions refuse that record.
+func (s Stream) extend() error {
+	vh := s.session.connection.vhost
+	if s.Queue.AsStream().State().Extended {
+		return nil
+	}
+	if !vh.broker.registry.HasLevel(group.LevelBundles) {
+		return refusal.Errorf(refusal.Precondition, "the stream protocol needs the cluster's feature level %d; upgrade and start all nodes", group.LevelBundles)
+	}
+	batch, change := segment.Batch{Vital: true}, &queue.StreamState{Extended: true} // vital like any declaration
+	vh.AppendStream(&batch, s.Queue, change, vh.broker.Now())
+	return vh.broker.term.AppendIf(&batch, nil, func(segment.LSN) { vh.ChangeStream(s.Queue, change) })
+}
+
+// Sequence returns the highest publishing id that is stored for a reference, or 0. The publisher will not send that id again, so the
+// answer is a promise, and waits for the sync of its bundle.
+func (s Stream) Sequence(reference string) (uint64, error) {
+	last, ok := s.Queue.AsStream().State().Sequence(reference)
+	if !ok {
+		return 0, nil
+	}
+	return last.ID, s.session.connection.vhost.broker.AwaitSafe(last.Record)
+}
+
+// StoreOffset stores an offset under a name. The log has it within a second.
+func (s Stream) StoreOffset(name string, offset uint64) error {
+	vh := s.session.connection.vhost
+	_, logged := s.Queue.AsStream().State().Stored[name]
+	if !logged {
+		if err := cmp.Or(vh.CheckStoredOffset(s.Queue, name), s.extend()); err != nil {
+			return err
+		}
+	}
+	err := s.locked(func(stream *queue.Stream) error {
+		if !stream.Store(name, offset) {
+			return refusal.AtLimit(refusal.Precondition, "stream '%s' has the maximum of %d stored offsets", s.Queue.Name, queue.MaxStoredOffsets)
+		}
+		return nil
+	})
+	if err == nil && !logged { // a name counts against the limits once it is logged
+		_, err = vh.broker.journal.awaitUnlessFull()
+	}
+	return err
+}
+
+// StoredOffset returns the offset that is stored under a name.
+func (s Stream) StoredOffset(name string) (offset uint64, found bool, err error) {
+	err = s.locked(func(stream *queue.Stream) error {
+		offset, found = stream.Stored(name)
+		return nil
+	})
+	return offset, found, err
+}
+
+// Resolve returns the offsets at which consumers with these starts would begin now. It waits until no power cut can reassign them.
+func (s Stream) Resolve(starts ...policy.StreamOffset) (offsets []uint64, err error) {
+	b := s.session.connection.vhost.broker
+	readings := make([]queue.Reading, len(starts))
+	for i := range starts {
+		if err := b.setStart(&readings[i], &starts[i]); err != nil {
+			return nil, err
+		}
+	}
+	offsets = make([]uint64, len(starts))
+	if err := s.locked(func(stream *queue.Stream) (err error) {
+		for i := 0; i < len(starts) && err == nil; i++ {
+			offsets[i], err = stream.Resolve(&readings[i])
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return offsets, b.AwaitAllSafe()
+}
+
+// StreamPublisher publishes bundles to a stream. Its connection must publish nothing else.
+type StreamPublisher struct {
+	Stream
+	source state.Source
+}
+
+// NewPublisher returns a publisher. Unless reference is empty, the stream stores only entries whose ids are above all earlier ones.
+func (s Stream) NewPublisher(reference string) (*StreamPublisher, error) {
+	c := s.session.connection
+	if _, known := s.Queue.AsStream().State().Sequence(reference); reference != "" && !known {
+		if err := c.vhost.CheckStoredOffset(s.Queue, reference); err != nil {
+			return nil, err
+		}
+	}
+	return &StreamPublisher{s, state.Source{Stream: s.Queue, Keys: amqp.MakeKeys("", s.Queue.Name), User: c.user.Name, Reference: reference}}, s.extend()
+}
+
+// Publish stages entries for the next flush. Each of their messages takes a number for [Sink.Confirm].
+func (p *StreamPublisher) Publish(entries []bundle.Entry, now int64) (messages int, err error) {
+	s, c := p.session, p.session.connection
+	if err := c.MayUse(access.Write, access.Queue(p.Queue.Name)); err != nil {
+		return 0, err
+	}
+	messages, bytes := c.batch.PublishBundles(c.host, &p.source, entries, now)
+	s.Confirms.numberMany(messages)
+	s.Confirms.awaitSync(c.batch.Messages())
+	c.publishing.Load().countMany(s, c.vhost.countsOf(""), messages, bytes)
+	return messages, nil
+}
+
+// StreamLink describes a publisher or a subscription of the stream protocol to operators.
+type StreamLink struct {
+	Queue      *queue.Queue
+	ID         uint8
+	Publishes  bool
+	Reference  string            // of a publisher
+	Properties map[string]string // of a subscription; immutable
+	// Messages were published or sent. A publisher's sub-entry counts as one in Refused.
+	Messages, Confirmed, Refused uint64
+	Next                         uint64 // the offset that a subscription gets next
+	Credit                       int64
+	Active                       bool
+}
+
+// StreamLinks returns the publishers and subscriptions of a connection. Other protocols have none.
+func StreamLinks(c *Connection) []StreamLink {
+	if sink, ok := c.sink.(interface{ StreamLinks() []StreamLink }); ok {
+		return sink.StreamLinks()
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package streams
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/policy"
+	wire "github.com/millrace-mq/millrace/internal/streamwire"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+// storeOffset handles StoreOffset. That has no response, so a refusal closes the connection. A deleted stream needs no offset.
+func (c *conn) storeOffset(f *wire.Frame) error {
+	reference, name, offset := f.Text(), f.Text(), f.Uint64()
+	s, err := c.find(f, name, access.Read)
+	if err = cmp.Or(err, checkReference(reference)); err == nil {
+		err = s.StoreOffset(reference, offset)
+	}
+	if code, _ := codeOf(err); code == wire.NoStream {
+		return nil
+	}
+	return err
+}
+
+func (c *conn) queryOffset(r *request) error {
+	r.result = []any{uint64(0)}
+	reference := r.Text()
+	s, err := c.find(&r.Frame, r.Text(), access.Read)
+	if err != nil {
+		return err
+	}
+	offset, found, err := s.StoredOffset(reference)
+	if r.result[0] = offset; !found && err == nil {
+		return wire.NoOffset
+	}
+	return err
+}
+
+func offsetOf(s wire.Start) policy.StreamOffset {
+	switch s.Kind {
+	case wire.StartFirst:
+		return policy.StreamOffset{Kind: policy.FromFirst}
+	case wire.StartLast:
+		return policy.StreamOffset{Kind: policy.FromLast}
+	case wire.StartOffset:
+		return policy.StreamOffset{Kind: policy.FromNumber, Number: s.Value}
+	case wire.StartTime:
+		return policy.StreamOffset{Kind: policy.FromTime, Time: time.UnixMilli(int64(s.Value))}
+	}
+	return policy.StreamOffset{Kind: policy.FromNext}
+}
+
+func (c *conn) resolveOffset(r *request) error {
+	r.result = []any{wire.Start{Kind: wire.StartOffset}}
+	name, start := r.Text(), r.Start()
+	s, err := c.find(&r.Frame, name, access.Read)
+	if err != nil {
+		return err
+	}
+	offsets, err := s.Resolve(offsetOf(start))
+	if err == nil {
+		r.result[0] = wire.Start{Kind: wire.StartOffset, Value: offsets[0]}
+	}
+	return err
+}
+
+// stats answers StreamStats. A chunk's id is its first offset, and the last chunk is the last record.
+func (c *conn) stats(r *request) error {
+	r.result = []any{0}
+	s, err := c.find(&r.Frame, r.Text(), access.Read)
+	if err != nil {
+		return err
+	}
+	offsets, err := s.Resolve(policy.StreamOffset{Kind: policy.FromFirst}, policy.StreamOffset{Kind: policy.FromLast}, policy.StreamOffset{Kind: policy.FromNext})
+	if err != nil {
+		return err
+	}
+	first, last, newest := offsets[0], offsets[1], offsets[2]-1
+	if last == offsets[2] { // the stream is empty
+		first, last, newest = math.MaxUint64, math.MaxUint64, math.MaxUint64 // -1
+	}
+	r.result = []any{4, "first_chunk_id", first, "last_chunk_id", last, "committed_chunk_id", last, "committed_offset", newest}
+	return nil
+}

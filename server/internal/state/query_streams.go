@@ -1,0 +1,14 @@
+package state
+
+import "github.com/millrace-mq/millrace/server/internal/queue"
+
+// StreamLag returns how many of a stream's messages have at least an offset. ok is false if that is unknown.
+func (h *Host) StreamLag(q *queue.Queue, offset uint64) (lag uint64, ok bool) {
+	h.LockQueues()
+	defer h.UnlockQuiet()
+	if q.Deleted() {
+		return 0, false
+	}
+	lag, err := q.AsStream().Lag(offset)
+	return lag, err == nil
+}

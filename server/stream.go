@@ -1,0 +1,58 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
+)
+
+// StreamConfig holds the ports of RabbitMQ's stream protocol. There is none by default.
+type StreamConfig struct {
+	// Listen and TLSListen are addresses, separated by commas.
+	Listen, TLSListen string
+	// Advertise is the address to which clients reconnect: HOST, HOST:PORT or :PORT. The defaults are the port that a client has used, and
+	// its TLS server name, localhost or the machine's name. AdvertiseTLS is the same for TLS, and takes its default host from Advertise.
+	Advertise, AdvertiseTLS string
+}
+
+func (c *StreamConfig) validate() error {
+	for _, address := range []string{c.Advertise, c.AdvertiseTLS} {
+		host, port := streams.SplitAddress(address)
+		if n, err := strconv.ParseUint(cmp.Or(port, "1"), 10, 16); err != nil || n == 0 || strings.ContainsAny(host, "/, ") {
+			return fmt.Errorf("advertised stream address %q: expected HOST, HOST:PORT or :PORT", address)
+		}
+	}
+	return nil
+}
+
+// streams returns the settings of stream connections, which log in like those of AMQP 0-9-1 and have their limits.
+func (c *Config) streams() streams.Config {
+	shared := c.amqp().AMQP091
+	hostname, _ := os.Hostname() // empty after an error
+	return streams.Config{
+		Heartbeat: shared.Heartbeat, MaxMessageSize: int(shared.MaxMessageSize), SASL: shared.SASL, Version: c.Version, Hostname: hostname,
+		Advertise: withPortOf(c.Stream.Advertise, c.Stream.Listen), AdvertiseTLS: withPortOf(c.Stream.AdvertiseTLS, c.Stream.TLSListen),
+	}
+}
+
+// withPortOf gives an advertised address the port of the first listener, unless it has one. A relayed client has used another node's port.
+func withPortOf(advertised, listen string) string {
+	host, port := streams.SplitAddress(advertised)
+	if _, own := streams.SplitAddress(addresses(listen)[0]); port == "" && own != "0" {
+		port = own
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// StreamAddrs returns the addresses of the stream protocol's ports, with or without TLS.
+func (s *Server) StreamAddrs(secure bool) []net.Addr {
+	if secure {
+		return s.addrs("stream/ssl")
+	}
+	return s.addrs("stream")
+}
