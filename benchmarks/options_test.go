@@ -146,7 +146,7 @@ func TestOptionsForMQTT(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--protocol stomp":                    `--protocol must be amqp, amqp1, amqp010 or mqtt, not "stomp"`,
+		"--protocol stomp":                    `--protocol must be amqp, amqp1, amqp010, stream or mqtt, not "stomp"`,
 		"--protocol amqp1 --qos 1":            "--qos requires --protocol mqtt",
 		"--protocol amqp1 --consumer-arg a=1": "--consumer-arg cannot be used with AMQP 1.0",
 		"--protocol amqp1 --workload W11":     "only declares queues, which is always done over AMQP 0-9-1",

@@ -18,10 +18,11 @@ const (
 	protocolAMQP    = "amqp"
 	protocolAMQP1   = "amqp1"
 	protocolAMQP010 = "amqp010"
+	protocolStream  = "stream"
 	protocolMQTT    = "mqtt"
 )
 
-var protocols = []string{protocolAMQP, protocolAMQP1, protocolAMQP010, protocolMQTT}
+var protocols = []string{protocolAMQP, protocolAMQP1, protocolAMQP010, protocolStream, protocolMQTT}
 
 // notForMQTT are the flags of loads that MQTT has no word for.
 var notForMQTT = []string{
@@ -31,19 +32,21 @@ var notForMQTT = []string{
 
 // protocol says how the broker is spoken to.
 type protocol struct {
-	name string
-	qos  uint8
+	name       string
+	qos        uint8
+	streamHost string
 }
 
 func (p *protocol) declare(flags *pflag.FlagSet) {
-	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp (0-9-1), amqp1 (1.0), amqp010 (0-10) or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
+	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp (0-9-1), amqp1 (1.0), amqp010 (0-10), stream or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
+	flags.StringVar(&p.streamHost, "stream-address", "", "`HOST:PORT` of the stream protocol at the broker of --url (default: its host, with port 5552, or 5551 for TLS)")
 	flags.Uint8Var(&p.qos, "qos", 0, "MQTT QoS: 0, 1 or 2")
 }
 
 func (p *protocol) validate(flags *pflag.FlagSet) error {
 	switch {
 	case !slices.Contains(protocols, p.name):
-		return fmt.Errorf("--protocol must be amqp, amqp1, amqp010 or mqtt, not %q", p.name)
+		return fmt.Errorf("--protocol must be amqp, amqp1, amqp010, stream or mqtt, not %q", p.name)
 	case p.name != protocolMQTT && flags.Changed("qos"):
 		return errors.New("--qos requires --protocol mqtt")
 	case p.qos > 2:
@@ -62,6 +65,18 @@ func (p *protocol) validate(flags *pflag.FlagSet) error {
 
 // adapt returns the workloads for this protocol. With all set, those that do not suit it are left out.
 func (p *protocol) adapt(workloads []load.Workload, all bool) []load.Workload {
+	if p.name == protocolStream {
+		if all {
+			workloads = slices.DeleteFunc(workloads, func(w load.Workload) bool {
+				plain := w.AMQP091()
+				w.OverStreams()
+				return !plain || w.Validate() != nil
+			})
+		}
+		for i := range workloads {
+			workloads[i].OverStreams()
+		}
+	}
 	if p.name != protocolAMQP1 && p.name != protocolAMQP010 {
 		return workloads
 	}

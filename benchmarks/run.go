@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ func listCommand() *cobra.Command {
 // workloadList words the catalogue.
 func workloadList() string {
 	var b strings.Builder
-	for _, w := range load.Catalogue() {
+	for _, w := range append(load.Catalogue(), load.Streams()...) {
 		fmt.Fprintf(&b, "  %-6s %-17s %s\n", w.ID, w.Name, w.Summary)
 	}
 	return b.String()
@@ -44,7 +45,7 @@ func workloadList() string {
 // workloadNames are what --workload takes, with what they are.
 func workloadNames() []string {
 	names := []string{"all"}
-	for _, w := range load.Catalogue() {
+	for _, w := range append(load.Catalogue(), load.Streams()...) {
 		names = append(names, w.Name)
 	}
 	return names
@@ -124,7 +125,7 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 // measureOne runs one workload, against the broker that is named or one of its own.
 func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(load.Tick)) (results []load.Result, err error) {
 	settings := o.settings
-	settings.TLS = w.TLS
+	settings.TLS, settings.Stream = w.TLS, w.Stream
 	broker, err := o.broker.Start(ctx, settings)
 	if err != nil {
 		return nil, &load.Unreachable{Reason: err}
@@ -140,5 +141,6 @@ func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(loa
 		return m.Run(ctx)
 	}
 	m := load.Measurement{Workload: w, Address: broker.Address, Meter: meter, Patience: o.patience, Ticks: ticks}
+	m.StreamHost = cmp.Or(o.protocol.streamHost, broker.StreamHost)
 	return m.Run(ctx)
 }

@@ -23,12 +23,13 @@ import (
 
 // child is a broker of our own: an executable run as 'millrace serve' on a folder that goes with it.
 type child struct {
-	address client.Address
-	version string // as its start-up line has it
-	folder  *scratch.Folder
-	cmd     *exec.Cmd
-	stderr  bytes.Buffer // owned by cmd until the process has ended
-	ended   chan error
+	address    client.Address
+	streamHost string
+	version    string // as its start-up line has it
+	folder     *scratch.Folder
+	cmd        *exec.Cmd
+	stderr     bytes.Buffer // owned by cmd until the process has ended
+	ended      chan error
 }
 
 const (
@@ -65,6 +66,11 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 		c.cmd.Args = append(c.cmd.Args, "--tls-listen", "127.0.0.1:0", "--tls-cert", cert, "--tls-key", key)
 		scheme, trust.CA = "amqps://", cert
 	}
+	if s.Stream && s.TLS {
+		c.cmd.Args = append(c.cmd.Args, "--stream-tls", "127.0.0.1:0")
+	} else if s.Stream {
+		c.cmd.Args = append(c.cmd.Args, "--stream", "127.0.0.1:0")
+	}
 	c.cmd.ExtraFiles = []*os.File{c.folder.Lease}
 	c.cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none") // not flags: older executables would refuse them
 	if s.MQTT {
@@ -91,7 +97,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	}()
 	select {
 	case found := <-ready:
-		c.version = found[1]
+		c.version, c.streamHost = found[1], found[3]
 		if c.address, err = client.ParseURL(scheme+found[2], trust); err == nil {
 			if s.MQTT {
 				c.address.User, c.address.Password = "", ""
@@ -112,8 +118,8 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 }
 
 var (
-	listening    = regexp.MustCompile(`^(.*) listening on ([^\s,]+)`)
-	listeningTLS = regexp.MustCompile(`^(.*) listening .*?with TLS on ([^\s,]+)`)
+	listening    = regexp.MustCompile(`^(.*) listening on ([^\s,]+)(?:.*?for streams on ([^\s,]+))?`)
+	listeningTLS = regexp.MustCompile(`^(.*) listening .*?with TLS on ([^\s,]+)(?:.*?for streams with TLS on ([^\s,]+))?`)
 	speakingMQTT = regexp.MustCompile(`^MQTT on ([^\s,]+)`)
 )
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/platform"
+	"github.com/millrace-mq/millrace/internal/streamclient"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -23,6 +24,7 @@ type Contender struct {
 
 	address    client.Address // of one that runs already
 	tlsAddress client.Address // its TLS port; TLS is nil if none is known
+	streamHost string         // HOST:PORT of its stream protocol, unless that has the standard port
 	pids       []int          // its processes, if they are known
 	executable string         // of one that is started here; "" otherwise
 	sync       string         // its --sync, if it has one of its own
@@ -30,11 +32,12 @@ type Contender struct {
 
 // Settings are for brokers that are started here.
 type Settings struct {
-	Data string // folder in which each gets its own; "" is the system's place for such
-	Sync string // what a confirm stands for: disk or os; "" is disk
-	CPUs int    // GOMAXPROCS; 0 leaves it to the runtime
-	MQTT bool   // the address is to be that for MQTT, without a user
-	TLS  bool   // the address is to be that for AMQP over TLS
+	Data   string // folder in which each gets its own; "" is the system's place for such
+	Sync   string // what a confirm stands for: disk or os; "" is disk
+	CPUs   int    // GOMAXPROCS; 0 leaves it to the runtime
+	MQTT   bool   // the address is to be that for MQTT, without a user
+	TLS    bool   // the address is to be that for AMQP over TLS
+	Stream bool   // the stream protocol is needed too
 }
 
 // ErrNoTLS is returned by Start if TLS is asked for and the broker's TLS port is not known.
@@ -45,13 +48,14 @@ const Itself = "millrace"
 
 var (
 	namePrefix    = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9 ._-]*)=`)
-	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync|tls)=[^,=]*)+$`)
+	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync|tls|stream)=[^,=]*)+$`)
 )
 
 // Parse reads NAME=WHERE,pid=N. WHERE is the URL of a broker that runs, the word millrace for a broker of
 // this executable, or the path of another executable that is started as 'PATH serve --data …'. Each
 // ",pid=N" names a process of a running broker, whose children are measured too; ",sync=os" is for one
-// started here. ",tls=HOST:PORT" is the TLS port of a running broker. Without NAME the contender is called after its host or file.
+// started here. ",tls=HOST:PORT" is the TLS port of a running broker, and ",stream=HOST:PORT" that of its stream protocol.
+// Without NAME the contender is called after its host or file.
 func Parse(text string, trust client.TLS) (Contender, error) {
 	var c Contender
 	where := text
@@ -114,8 +118,12 @@ func (c *Contender) option(option string, trust client.TLS) error {
 	case name == "sync":
 		c.sync = value
 		return CheckSync(value)
-	case name == "tls" && c.Started():
-		return errors.New("tls applies only to a broker that is already running")
+	case (name == "tls" || name == "stream") && c.Started():
+		return errors.New(name + " applies only to a broker that is already running")
+	case name == "stream":
+		_, _, err := net.SplitHostPort(value)
+		c.streamHost = value
+		return err
 	case name == "tls":
 		return c.setTLSPort(value, trust)
 	}
@@ -176,6 +184,8 @@ type Running struct {
 	Address client.Address
 	Meter   *Meter // nil if its processes are unknown, or the system has no /proc
 	Version string // of one that was started; "": ask it
+	// StreamHost is HOST:PORT of the stream protocol.
+	StreamHost string
 
 	child *child // nil: it was there before
 }
@@ -190,6 +200,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 		if s.TLS && c.tlsAddress.TLS != nil {
 			r.Address = c.tlsAddress
 		}
+		r.StreamHost = cmp.Or(c.streamHost, streamclient.StandardAddress(r.Address.Host, r.Address.TLS != nil))
 		if len(c.pids) > 0 && !platform.Portable {
 			r.Meter = NewMeter(c.pids...)
 		}
@@ -200,7 +211,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Running{Address: child.address, Version: child.version, child: child}
+	r := &Running{Address: child.address, Version: child.version, StreamHost: child.streamHost, child: child}
 	if !platform.Portable {
 		r.Meter = NewMeter(child.pid())
 		r.Meter.Data = child.data()

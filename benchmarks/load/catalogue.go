@@ -14,14 +14,15 @@ func Base() Workload {
 	}
 }
 
-// Catalogue returns the named workloads.
+func define(id, name, summary string, change func(*Workload)) Workload {
+	w := Base()
+	w.ID, w.Name, w.Summary = id, name, summary
+	change(&w)
+	return w
+}
+
+// Catalogue returns the named workloads of AMQP.
 func Catalogue() []Workload {
-	define := func(id, name, summary string, change func(*Workload)) Workload {
-		w := Base()
-		w.ID, w.Name, w.Summary = id, name, summary
-		change(&w)
-		return w
-	}
 	all := []Workload{
 		define("W1", "transient-16", "transient 16 B, auto-ack", func(w *Workload) {
 			w.Messages, w.Size, w.AutoAck = 3_000_000, Bytes(16), true
@@ -76,7 +77,7 @@ func Catalogue() []Workload {
 
 // Find returns the workload of that name or id. Each of two ids finds one that has both.
 func Find(name string) (Workload, bool) {
-	all := Catalogue()
+	all := append(Catalogue(), Streams()...)
 	i := slices.IndexFunc(all, func(w Workload) bool {
 		return w.Name == name || slices.Contains(strings.Split(w.ID, "/"), strings.ToUpper(name))
 	})

@@ -16,6 +16,8 @@ type magazine struct {
 	next    int // the slot of the next message
 	stamped bool
 	label   *Label // nil for none
+	// frame, unless nil, returns the frames for some slots. In the stream protocol they share a frame.
+	frame func(buf []byte, slots []slot) []byte
 
 	// In AMQP 1.0, messages and frames are counted from 0 on each session.
 	taken, frames uint32
@@ -112,6 +114,9 @@ func (m *magazine) take(limit int, stamps func(i int) stamp) (octets []byte, n i
 		m.number(m.slots[first : first+n])
 	}
 	octets = m.buf[m.slots[first].start:m.slots[first+n-1].end]
+	if m.frame != nil {
+		octets = m.frame(m.buf, m.slots[first:first+n])
+	}
 	m.next = (first + n) % len(m.slots)
 	return octets, n
 }

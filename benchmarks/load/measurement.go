@@ -17,10 +17,11 @@ import (
 
 // Measurement runs one workload against one broker.
 type Measurement struct {
-	Workload Workload
-	Address  client.Address
-	Meter    Meter         // nil: the broker's cost is not known
-	Patience time.Duration // the longest time without any progress; 0 is DefaultPatience
+	Workload   Workload
+	Address    client.Address
+	StreamHost string        // HOST:PORT of the stream protocol
+	Meter      Meter         // nil: the broker's cost is not known
+	Patience   time.Duration // the longest time without any progress; 0 is DefaultPatience
 	// Ticks is told each second how it goes; it may be nil.
 	Ticks func(Tick)
 
@@ -106,7 +107,7 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 		return results, err
 	}
 	last.Left, err = undeclare(ctx, m.Address, w)
-	if len(w.discarding()) > 0 {
+	if len(w.discarding()) > 0 || w.Stream {
 		last.Left = 0 // what the broker keeps or drops is then its own business
 	}
 	return results, err
@@ -114,7 +115,17 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 
 // audit looks for faults in what the consumers got.
 func (m *Measurement) audit() Faults {
-	faults := m.published.audit(m.byQueue)
+	var faults Faults
+	if !m.Workload.Stream {
+		faults = m.published.audit(m.byQueue)
+	}
+	for reader := 0; m.Workload.Stream && reader < len(m.byQueue[0]); reader++ { // each must have got everything
+		var alone [][]*ledger
+		for _, ledgers := range m.byQueue {
+			alone = append(alone, ledgers[reader:reader+1])
+		}
+		faults.add(m.published.audit(alone))
+	}
 	// What was refused is missing with good reason, in as many queues as its route has.
 	faults.Lost -= min(faults.Lost, m.missing())
 	if len(m.Workload.discarding()) > 0 {
@@ -270,6 +281,10 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 
 // dialLink opens one of count connections.
 func (m *Measurement) dialLink(ctx context.Context, count int) (*link, error) {
+	if a := m.Address; m.Workload.Stream {
+		a.Host = m.StreamHost
+		return dialLinkStream(ctx, a, count)
+	}
 	if m.Workload.AMQP1 {
 		return dialLink1(ctx, m.Address, count)
 	}

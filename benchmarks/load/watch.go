@@ -92,14 +92,14 @@ func (m *Measurement) setGoals(ctx context.Context, r *running) error {
 // deliveries is how many there will be of all that was published and not refused.
 func (m *Measurement) deliveries() uint64 {
 	all := sum(m.routing.expected(m.published.sent))
-	return all - min(all, m.missing())
+	return (all - min(all, m.missing())) * m.Workload.readers()
 }
 
 // aimAtWhatIsThere is for consuming alone: as much as was in the queues before it began, or as many
 // messages as were asked for, or with a time limit whatever comes.
 func (m *Measurement) aimAtWhatIsThere(ctx context.Context) error {
 	w := &m.Workload
-	goal := sum(m.there)
+	goal := sum(m.there) * w.readers()
 	if w.Messages > 0 {
 		goal = uint64(w.Messages)
 	}

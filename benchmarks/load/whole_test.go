@@ -14,7 +14,15 @@ import (
 // startServer runs a server in this process until the test ends; a segmentSize of 0 is the default.
 func startServer(tb testing.TB, segmentSize int64) client.Address {
 	tb.Helper()
-	s, err := server.Open(server.Config{Data: tb.TempDir(), Listen: "127.0.0.1:0", SegmentSize: segmentSize})
+	a, _ := startStreamServer(tb, segmentSize)
+	return a
+}
+
+// startStreamServer is startServer, and also returns the address of the stream protocol.
+func startStreamServer(tb testing.TB, segmentSize int64) (client.Address, string) {
+	tb.Helper()
+	const anyPort = "127.0.0.1:0"
+	s, err := server.Open(server.Config{Data: tb.TempDir(), Listen: anyPort, Stream: server.StreamConfig{Listen: anyPort}, SegmentSize: segmentSize})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -32,7 +40,7 @@ func startServer(tb testing.TB, segmentSize int64) client.Address {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return a
+	return a, s.StreamAddrs(false)[0].String()
 }
 
 // BenchmarkWholePath runs each workload on a server in this process, over loopback: publish, route,
@@ -44,7 +52,7 @@ func startServer(tb testing.TB, segmentSize int64) client.Address {
 // The operations of Apps differ a hundredfold in cost. Each runs b.N millionths of its full size at most, so that none dominates
 // the profile. Their allocs/msg include the generator's.
 func BenchmarkWholePath(b *testing.B) {
-	for _, w := range Catalogue() {
+	for _, w := range append(Catalogue(), Streams()...) {
 		if w.Rate > 0 || w.Mode == ModeDeclare {
 			continue // takes as long as it is told to, or sends nothing
 		}
@@ -72,7 +80,8 @@ func BenchmarkWholePath(b *testing.B) {
 
 func runBenchmark(b *testing.B, w Workload) []Result {
 	b.StopTimer()
-	m := Measurement{Workload: w, Address: startServer(b, 0), Meter: &benchmarkMeter{b: b}}
+	m := Measurement{Workload: w, Meter: &benchmarkMeter{b: b}}
+	m.Address, m.StreamHost = startStreamServer(b, 0)
 	results, err := m.Run(b.Context())
 	if err != nil {
 		b.Fatal(err)

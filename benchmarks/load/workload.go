@@ -32,6 +32,8 @@ type Workload struct {
 	AMQP1 bool
 	// AMQP010 does the same for AMQP 0-10.
 	AMQP010 bool
+	// Stream does the same for the stream protocol, where each consumer of a queue gets all its messages. See [Workload.OverStreams].
+	Stream bool
 
 	Size       Sizes
 	Persistent bool
@@ -184,6 +186,9 @@ func (w *Workload) contradictions() (faults []error) {
 		{w.produces() && w.latency() && w.Size.least() < stampSize, fmt.Sprintf("latency needs bodies of %d bytes or more", stampSize)},
 		{(w.ConsumerRate > 0 || w.StopReading) && w.Connections > 0, "--consumer-rate and --stop-reading cannot be used with shared connections"},
 		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "--stop-reading requires concurrent publishing, and cannot be used with --prefill"},
+		{w.Stream && (w.Exchange != ExchangeDefault || w.Connections+w.Prefill+len(w.ConsumerArguments) > 0), "--exchange, --connections, --prefill and --consumer-arg cannot be used with the stream protocol"},
+		{w.Stream && w.Window == 0, "the stream protocol confirms every message, so --window must not be 0"},
+		{w.Stream && w.Queues > 0 && w.Consumers%w.Queues != 0, "with the stream protocol, --consumers must be a multiple of --queues"},
 		{w.AMQP1 && w.AMQP010, "a workload cannot use both AMQP 1.0 and AMQP 0-10"},
 		{!w.AMQP091() && w.Mode == ModeDeclare, "this workload only declares queues, which is always done over AMQP 0-9-1"},
 		{w.AMQP1 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 1.0, which has no basic.consume"},
@@ -238,7 +243,7 @@ func (w *Workload) Unchecked() []string {
 		return []string{"messages are only counted, because this run did not publish them"}
 	case !w.stamped():
 		reasons = append(reasons, fmt.Sprintf("messages are only counted: bodies under %d bytes have no room for a sequence number", stampSize))
-	case w.Consumers > w.Queues:
+	case w.Consumers > w.Queues && !w.Stream:
 		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
 	}
 	if w.Unordered {
@@ -300,4 +305,4 @@ func (w *Workload) exchangeName() string {
 }
 
 // AMQP091 reports whether producers and consumers speak AMQP 0-9-1.
-func (w *Workload) AMQP091() bool { return !w.AMQP1 && !w.AMQP010 }
+func (w *Workload) AMQP091() bool { return !w.AMQP1 && !w.AMQP010 && !w.Stream }

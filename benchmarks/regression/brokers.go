@@ -42,7 +42,7 @@ func newBrokers(base, head string) (b brokers, err error) {
 // start starts a build on an empty folder, with a TLS port if the workload needs one.
 func (b *brokers) start(ctx context.Context, build *contender.Contender, w load.Workload) (*contender.Running, error) {
 	settings := b.settings
-	settings.TLS = w.TLS
+	settings.TLS, settings.Stream = w.TLS, w.Stream
 	running, err := build.Start(ctx, settings)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", build.Name, err)
@@ -106,7 +106,7 @@ func measure(ctx context.Context, w load.Workload, broker *contender.Running, su
 
 // runChecked gives a broker the load once. Lost or wrong messages are an error.
 func runChecked(ctx context.Context, w load.Workload, broker *contender.Running) ([]load.Result, error) {
-	m := load.Measurement{Workload: w, Address: broker.Address, Meter: &meter{broker: broker}}
+	m := load.Measurement{Workload: w, Address: broker.Address, StreamHost: broker.StreamHost, Meter: &meter{broker: broker}}
 	results, err := m.Run(ctx)
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func parse(args []string, errOut io.Writer) (o options, ok bool) {
 	flags.SetOutput(errOut)
 	base := flags.String("base", "", "millrace executable to compare with")
 	head := flags.String("head", "", "millrace executable that may be slower")
-	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10,apps", "workloads, by name or number; apps is A1 to A10")
+	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10,apps", "workloads, by name or number; apps is A1 to A10; S1 to S4 need a base with the stream protocol")
 	flags.DurationVar(&o.time, "time", 40*time.Minute, "stop after this time, even if the result is still open")
 	scale := flags.Float64("scale", 0.2, "multiply numbers of messages; at 0.2 a run takes half a second of CPU; with -in-turns the default is 1")
 	data := flags.String("data", "", "folder for the brokers' temporary data")

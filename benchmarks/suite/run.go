@@ -227,14 +227,14 @@ func (cfg *Config) take(ctx context.Context, c Case, broker, round int, o *Outco
 
 func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Contender, version *string) (results []load.Result, err error) {
 	settings := cfg.Settings
-	settings.CPUs, settings.TLS = c.CPUs, c.Workload.TLS
+	settings.CPUs, settings.TLS, settings.Stream = c.CPUs, c.Workload.TLS, c.Workload.Stream
 	running, err := broker.Start(ctx, settings)
 	if err != nil {
 		return nil, &load.Unreachable{Reason: err}
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
 	*version = cmp.Or(*version, running.Version)
-	m := load.Measurement{Workload: c.Workload, Address: running.Address, Patience: cfg.Patience, Ticks: cfg.Ticks}
+	m := load.Measurement{Workload: c.Workload, Address: running.Address, StreamHost: running.StreamHost, Patience: cfg.Patience, Ticks: cfg.Ticks}
 	if c.Beside != nil {
 		return cfg.measureBeside(ctx, m, running.Meter, c.Beside)
 	}

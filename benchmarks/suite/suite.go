@@ -28,7 +28,7 @@ type Case struct {
 
 // All returns the suites.
 func All() []Suite {
-	return []Suite{Compare(), Ordinary(), apps(), AMQP1(), AMQP010(), Scaling(), Neighbours()}
+	return []Suite{Compare(), Ordinary(), apps(), AMQP1(), AMQP010(), streams(), Scaling(), Neighbours()}
 }
 
 // Find returns the suite of that name.
@@ -48,6 +48,14 @@ func Compare() Suite {
 		if w.AMQP091() {
 			s.Cases = append(s.Cases, Case{Workload: w})
 		}
+	}
+	return s
+}
+
+func streams() Suite {
+	s := Suite{Name: "streams", Summary: "the stream protocol: publishing, replay and many readers"}
+	for _, w := range load.Streams() {
+		s.Cases = append(s.Cases, Case{Workload: w})
 	}
 	return s
 }

@@ -32,20 +32,26 @@ func TestBrokersAreCompared(t *testing.T) {
 	authority := brokertest.NewAuthority(t)
 	cert, key := authority.ServerFiles(t)
 	args = append(args, "--tls-ca", authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw))
-	needsAMQP1 := *benchSuite == "amqp1"
-	if needsAMQP1 && proc.RabbitMQ4Home() == "" {
+	needsRabbitMQ4 := *benchSuite == "amqp1" || *benchSuite == "streams"
+	if needsRabbitMQ4 && proc.RabbitMQ4Home() == "" {
 		fmt.Fprintln(t.Output(), "RabbitMQ 4 is not installed (see internal/e2e/doc.go), and is not measured")
 	} else if home := proc.RabbitMQHome(); home == "" {
 		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see internal/e2e/doc.go), and is not measured")
 	} else {
-		tlsPort := brokertest.FreePort(t)
-		r := brokertest.StartRabbitMQWith(t, home, fmt.Sprintf(
+		tlsPort, streamAddress := brokertest.FreePort(t), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+		var settings string
+		var plugins []string
+		if *benchSuite == "streams" {
+			settings, plugins = "stream.listeners.tcp.1 = "+streamAddress+"\n", []string{"rabbitmq_stream"}
+		}
+		r := brokertest.StartRabbitMQWith(t, home, settings+fmt.Sprintf(
 			"listeners.ssl.1 = 127.0.0.1:%d\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n",
-			tlsPort, cert, key))
+			tlsPort, cert, key), plugins...)
 		args = append(args, againstFlags(t, "rabbitmq", r.URL, tlsPort, r.EPMD, r.Nodes[0].Process)...)
+		args[len(args)-1] += ",stream=" + streamAddress
 	}
-	if needsAMQP1 {
-		fmt.Fprintln(t.Output(), "LavinMQ does not speak AMQP 1.0, and is not measured")
+	if needsRabbitMQ4 {
+		fmt.Fprintln(t.Output(), "LavinMQ does not speak this protocol, and is not measured")
 	} else if _, err := exec.LookPath("lavinmq"); err != nil {
 		fmt.Fprintln(t.Output(), "lavinmq is not on the PATH, and is not measured")
 	} else {
