@@ -40,7 +40,7 @@ var durableQueues = map[string]amqp.Table{
 	"dead-letters": {"x-single-active-consumer": true},
 	failingQueue:   {"x-single-active-consumer": true, "x-retry-delays": "100ms,1s"},
 	backlogQueue:   {"x-single-active-consumer": true, "x-message-ttl": longTTL.Milliseconds()},
-	streamQueue:    {"x-queue-type": "stream", "x-max-length-bytes": 4 << 20, "x-stream-max-segment-size-bytes": 128 << 10},
+	streamQueue:    {"x-queue-type": "stream", "x-max-length-bytes": 8 << 20, "x-stream-max-segment-size-bytes": 128 << 10},
 
 	localShovel:              nil,
 	remoteShovel:             {"x-queue-type": "quorum"},

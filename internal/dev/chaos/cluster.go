@@ -129,13 +129,13 @@ func (c *cluster) setUpNamespaces() (err error) {
 func (c *cluster) connect(n *node) error {
 	if c.network != nil {
 		err := c.network.attach(n)
-		n.AMQP, n.HTTP, n.MQTT, n.Peer = n.host+":5672", n.host+":15672", n.host+":1883", n.host+":5680"
+		n.AMQP, n.HTTP, n.MQTT, n.stream, n.Peer = n.host+":5672", n.host+":15672", n.host+":1883", n.host+":5552", n.host+":5680"
 		if c.nameServer != nil {
 			n.Peer = c.nameServer.add(n) + ":5680"
 		}
 		return err
 	}
-	return c.ports.Assign(n.host, &n.AMQP, &n.HTTP, &n.MQTT, &n.Peer)
+	return c.ports.Assign(n.host, &n.AMQP, &n.HTTP, &n.MQTT, &n.stream, &n.Peer)
 }
 
 // mount gives a node a disk of the kind, or else of ext4. If the machine can do neither, the run goes on without disk faults.

@@ -14,7 +14,8 @@
 // Each wait ends after -timeout. Only the check of availability has a shorter limit, and it leaves out the time in which the machine is
 // starved of CPU, disk or memory. The report says how much time that was.
 //
-// The load, in load.go, uses AMQP 0-9-1, AMQP 1.0, MQTT and shovels on all nodes. The faults are the rows of faults.go: signals, partitions,
+// The load, in load.go, uses AMQP 0-9-1, AMQP 1.0, MQTT, the stream protocol and shovels on all nodes.
+// The faults are the rows of faults.go: signals, partitions,
 // failing DNS, filtered packets, slow and failing disks, bit rot, clock jumps and changes of members.
 // Each has its turn before any is repeated, and none destroys data on more than one node.
 //

@@ -98,6 +98,7 @@ func (l *load) start(ctx context.Context, rate float64) {
 	client("consumer of "+left.name, amqp, l.nodes, l.consumer1(left.name, true))
 	client("consumer of "+right.name, amqp, l.nodes, l.consumer(right.name))
 
+	client("bundles", func(n *node) string { return n.stream }, l.nodes, l.namedPublisher(add("bundles", false)))
 	subscribed := new(atomic.Bool)
 	client("mqtt", mqtt, l.nodes, l.mqttPublisher(add("mqtt", false), subscribed))
 	client("mqtt subscriber", mqtt, l.nodes, l.mqttSubscriber(subscribed))

@@ -48,11 +48,12 @@ func isCrash(line string) bool {
 // node is a member of the cluster, with its disk, clock and log. Its Wrapper enters its network namespace, if it has one.
 type node struct {
 	proc.Node
-	host  string
-	clock string   // path of the file with the clock's offset
-	env   []string // more variables of the broker
-	disk  *smalldisk.Volume
-	log   *logFile
+	host   string
+	stream string   // the address for the stream protocol
+	clock  string   // path of the file with the clock's offset
+	env    []string // more variables of the broker
+	disk   *smalldisk.Volume
+	log    *logFile
 
 	watcher *watcher      // nil while the node is down
 	frozen  bool          // its disk hangs
@@ -72,6 +73,7 @@ type watcher struct {
 // start starts the broker. fail is called if it crashes, or exits unexpectedly.
 func (n *node) start(fail func(error)) error {
 	n.Prepare = func(cmd *exec.Cmd) {
+		cmd.Args = append(cmd.Args, "--stream", n.stream)
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "MILLRACE_") })
 		cmd.Env = append(cmd.Env, clockVariable+"="+n.clock, "GODEBUG=netdns=go") // libc might ask a daemon of the machine
 		cmd.Env = append(cmd.Env, n.env...)
