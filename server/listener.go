@@ -107,7 +107,11 @@ func (s *Server) listen(cfg *Config) error {
 // bind opens one port and adds its layers. Accept reads nothing: PROXY headers and TLS handshakes are read in each connection's
 // goroutine, so a slow client delays no other.
 func (s *Server) bind(l listener) (err error) {
-	if l.Listener, err = listenOn(l.address, s.logger); err != nil {
+	var socket net.ListenConfig
+	if l.service == serviceStream {
+		socket.Control = limitSegments
+	}
+	if l.Listener, err = listenOn(socket, l.address, s.logger); err != nil {
 		return err
 	}
 	if len(l.proxies) > 0 {

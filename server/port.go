@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -26,8 +27,8 @@ const (
 	portWarnEvery = time.Minute           // between warnings
 )
 
-func listenOn(address string, logger *slog.Logger) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
+func listenOn(cfg net.ListenConfig, address string, logger *slog.Logger) (net.Listener, error) {
+	l, err := cfg.Listen(context.Background(), "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 )
@@ -55,4 +56,12 @@ func (s *Server) StreamAddrs(secure bool) []net.Addr {
 		return s.addrs("stream/ssl")
 	}
 	return s.addrs("stream")
+}
+
+// limitSegments makes a port's TCP segments fit the 8 KiB to which the Go client shrinks its receive buffer after it has connected. Those
+// of loopback never fit that window, so the kernel would send only when a timer expires, at 80 kB/s.
+func limitSegments(_, _ string, socket syscall.RawConn) error {
+	return socket.Control(func(fd uintptr) {
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 8000) // the port works without it
+	})
 }

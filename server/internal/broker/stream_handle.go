@@ -140,7 +140,11 @@ func (s Stream) Resolve(starts ...policy.StreamOffset) (offsets []uint64, err er
 type StreamPublisher struct {
 	Stream
 	source state.Source
+	begun  bool
 }
+
+// firstEntries limits a publisher's first bundle. RabbitMQ's first chunks are small, and clients expect one credit to bring little of a new stream.
+const firstEntries = 128
 
 // NewPublisher returns a publisher. Unless reference is empty, the stream stores only entries whose ids are above all earlier ones.
 func (s Stream) NewPublisher(reference string) (*StreamPublisher, error) {
@@ -150,7 +154,8 @@ func (s Stream) NewPublisher(reference string) (*StreamPublisher, error) {
 			return nil, err
 		}
 	}
-	return &StreamPublisher{s, state.Source{Stream: s.Queue, Keys: amqp.MakeKeys("", s.Queue.Name), User: c.user.Name, Reference: reference}}, s.extend()
+	source := state.Source{Stream: s.Queue, Keys: amqp.MakeKeys("", s.Queue.Name), User: c.user.Name, Reference: reference}
+	return &StreamPublisher{Stream: s, source: source}, s.extend()
 }
 
 // Publish stages entries for the next flush. Each of their messages takes a number for [Sink.Confirm].
@@ -159,7 +164,15 @@ func (p *StreamPublisher) Publish(entries []bundle.Entry, now int64) (messages i
 	if err := c.MayUse(access.Write, access.Queue(p.Queue.Name)); err != nil {
 		return 0, err
 	}
-	messages, bytes := c.batch.PublishBundles(c.host, &p.source, entries, now)
+	bytes := 0
+	for len(entries) > 0 {
+		n := len(entries)
+		if !p.begun {
+			n, p.begun = min(n, firstEntries), true
+		}
+		count, size := c.batch.PublishBundles(c.host, &p.source, entries[:n], now)
+		messages, bytes, entries = messages+count, bytes+size, entries[n:]
+	}
 	s.Confirms.numberMany(messages)
 	s.Confirms.awaitSync(c.batch.Messages())
 	c.publishing.Load().countMany(s, c.vhost.countsOf(""), messages, bytes)

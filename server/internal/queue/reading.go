@@ -39,6 +39,7 @@ type Reading struct {
 
 	position
 	whole     bool // see [Consumer.Chunks]
+	hadChunk  bool
 	listed    bool // waits to be served; in a stream, is in runnable or atEnd
 	moved     bool // in Stream.moved
 	settled   bool // it has settled a delivery, so its place is worth storing

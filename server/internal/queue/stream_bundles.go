@@ -38,7 +38,8 @@ const (
 	chunkBytes    = 512 << 10
 )
 
-// serveChunk delivers consecutive records under one tag, for one credit. It never waits for more.
+// serveChunk delivers consecutive records under one tag, for one credit. It never waits for more. The first chunk has one record, so
+// that the client can begin at once.
 func (s *Stream) serveChunk(c *Consumer, end segment.LSN, now int64) {
 	r := c.Reading
 	if !c.canTake() || !c.admitted(now) {
@@ -47,8 +48,11 @@ func (s *Stream) serveChunk(c *Consumer, end segment.LSN, now int64) {
 	}
 	d := Delivery{Session: c.Session, Consumer: c}
 	var first, next uint64
-	bytes := uint32(0)
-	for n := 0; n < chunkRecords && next-first < chunkMessages; n++ {
+	bytes, records := uint32(0), 1
+	if r.hadChunk {
+		records = chunkRecords
+	}
+	for n := 0; n < records && next-first < chunkMessages; n++ {
 		before := r.position
 		m, at, ok := s.nextOf(r, end)
 		if !ok {
@@ -68,6 +72,7 @@ func (s *Stream) serveChunk(c *Consumer, end segment.LSN, now int64) {
 		s.awaitMore(c, end)
 		return
 	}
+	r.hadChunk = true
 	s.q.stats.countChunk(c.Session, next-first)
 	c.spend(d.LSN, bytes)
 	s.runnable = append(s.runnable, c)

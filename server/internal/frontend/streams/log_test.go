@@ -142,8 +142,8 @@ func TestFiltersSkipBundlesAndAreExactInOtherProtocols(t *testing.T) {
 	}
 	s.publisher("").Publish(all...)
 	got, _ := s.dial().Read(events, 0, 256, map[string]string{"filter.0": "600"})
-	equal(t, "the first bundle that has the value", got[:255], bodies(510, 765))
-	equal(t, "the next such bundle", got[255], "m1275")
+	equal(t, "the first bundle that has the value", got[:255], bodies(383, 638))
+	equal(t, "the next such bundle", got[255], "m1148")
 	filtered := brokertest.ConsumerSpec{Args: amqp.Table{"x-stream-offset": 601, "x-stream-filter": []any{"599", "600"}}}
 	s.amqp().NewConsumer(events, filtered).WantBodies("m1299", "m1300", "m1999")
 }
@@ -212,4 +212,12 @@ func TestNamedPublisherCarriesOnAfterARestore(t *testing.T) {
 		got, _ = s.dial().Read(events, 0, 30, nil)
 		equal(t, "all", got, bodies(0, 30))
 	})
+}
+
+func TestFirstCreditBringsLittleOfANewStream(t *testing.T) {
+	s := start(t, nil)
+	s.publisher("a").Publish(numbered(0, 500)...)
+	got, _ := s.dial().Read(events, 0, 1, nil)
+	equal(t, "the first chunk", got, bodies(0, 128))
+	s.want(0, bodies(0, 500)...)
 }
