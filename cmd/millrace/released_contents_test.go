@@ -384,13 +384,17 @@ func describeSessions(b *releasedBroker, printf printLine) {
 	}{{"display", mqtt.V5}, {"legacy", mqtt.V311}, {"late", mqtt.V311}, {"worker", mqtt.V5}} {
 		c := b.dialMQTT(session.id, session.version)
 		printf("%s: session present %v", session.id, c.resumed)
-		for done := !c.resumed; !done; {
+		for done, releases := !c.resumed, 0; !done; {
 			p, err := c.Read()
 			failOn(b.t, err)
 			if p.Type != mqtt.PUBLISH {
 				ack, err := mqtt.ParseAck(p, c.Version)
 				failOn(b.t, err)
 				printf("  %v %d", p.Type, ack.ID)
+				// The session's one stored PUBREL stays open for the next description. Further ones come from a rewind, and hold up QoS 2.
+				if releases++; releases > 1 {
+					failOn(b.t, c.Write(mqtt.AppendAck(nil, c.Version, mqtt.Ack{Type: mqtt.PUBCOMP, ID: ack.ID})))
+				}
 				continue
 			}
 			m, err := mqtt.ParsePublish(p, c.Version)
