@@ -18,7 +18,9 @@ func TestSuccessorIsTheNodeThatStartedLast(t *testing.T) {
 			last.stop()
 			last.start()
 			pass(3 * time.Second)
-			if s.must(leader.node.Load().Transfer(s.Context(), "")); s.leader() != last {
+			s.must(leader.node.Load().Transfer(s.Context(), ""))
+			pass(100 * time.Millisecond) // Transfer may return before the old leader's broker has stopped
+			if s.leader() != last {
 				t.Errorf("%s leads, want %s", s.leader().name, last.name)
 			}
 		}
