@@ -20,6 +20,9 @@ func (r Record) IsBundle() bool {
 	if r.Kind() != KindPublish || len(r) <= route || r[route] != routeOffsets {
 		return false
 	}
+	if _, next, _ := cutPart(r[route:], routeOffsets); len(next) == 0 || next[0] != routeBundle { // each delivery of a stream asks
+		return false
+	}
 	p, _ := r.Publish()
 	return p.Bundle() != nil
 }

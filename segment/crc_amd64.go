@@ -1,12 +1,33 @@
 package segment
 
-import "golang.org/x/sys/cpu"
+import (
+	"hash/crc32"
 
-// canFold says that this machine has what foldChecksum needs, and canFold512 that it also has AVX-512. Both are constant after start.
+	"golang.org/x/sys/cpu"
+)
+
+// canFold says that this machine has what fold256 needs, and canFold512 that it also has AVX-512. Both are constant after start.
 var (
 	canFold    = cpu.X86.HasAVX2 && cpu.X86.HasSSE42 && hasVPCLMULQDQ()
 	canFold512 = canFold && cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL
 )
+
+// foldFrom is the length from which folding is faster. The standard library runs three streams of the CRC instruction, which takes two to
+// three times as long, and joins them with tables of 8 KiB that messages push out of the cache.
+const foldFrom = 256
+
+// extend returns the checksum after p. The assembly functions take and return its state, which is its complement.
+func extend(crc uint32, p []byte) uint32 {
+	switch {
+	case len(p) < foldFrom && cpu.X86.HasSSE42:
+		return ^sumWords(^crc, p)
+	case canFold512:
+		return ^fold512(^crc, p)
+	case canFold:
+		return ^fold256(^crc, p)
+	}
+	return crc32.Update(crc, castagnoli, p)
+}
 
 // hasVPCLMULQDQ asks the processor, which must have AVX2. Package cpu reports the instruction only together with AVX-512.
 func hasVPCLMULQDQ() bool
@@ -25,13 +46,10 @@ var folds = [16]uint64{
 	0, 0,
 }
 
-// foldChecksum returns the state of a checksum, which is its complement, after p. p has at least foldFrom bytes.
-func foldChecksum(state uint32, p []byte) uint32 {
-	if canFold512 {
-		return fold512(state, p)
-	}
-	return fold256(state, p)
-}
+// sumWords runs the CRC instruction over p. For a short record, the standard library's dispatch and alignment cost as much again.
+//
+//go:noescape
+func sumWords(state uint32, p []byte) uint32
 
 // fold512 folds four registers of 64 bytes at a time onto the following bytes, by carry-less multiplication. It folds the rest onto the
 // last sixteen bytes, and reduces those with the CRC instruction.

@@ -188,6 +188,42 @@ done:
 	MOVL AX, ret+32(FP)
 	RET
 
+// func sumWords(state uint32, p []byte) uint32
+TEXT ·sumWords(SB), NOSPLIT, $0-36
+	MOVL state+0(FP), AX
+	MOVQ p_base+8(FP), SI
+	MOVQ p_len+16(FP), CX
+	SUBQ $8, CX
+	JB   four
+
+words:
+	CRC32Q 0(SI), AX
+	ADDQ   $8, SI
+	SUBQ   $8, CX
+	JAE    words
+
+four:
+	// The low three bits of CX are still those of the length.
+	TESTQ  $4, CX
+	JEQ    two
+	CRC32L 0(SI), AX
+	ADDQ   $4, SI
+
+two:
+	TESTQ  $2, CX
+	JEQ    one
+	CRC32W 0(SI), AX
+	ADDQ   $2, SI
+
+one:
+	TESTQ  $1, CX
+	JEQ    done
+	CRC32B 0(SI), AX
+
+done:
+	MOVL AX, ret+32(FP)
+	RET
+
 // func hasVPCLMULQDQ() bool
 TEXT ·hasVPCLMULQDQ(SB), NOSPLIT, $0-1
 	MOVL  $7, AX

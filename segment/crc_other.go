@@ -2,7 +2,6 @@
 
 package segment
 
-const canFold = false
+import "hash/crc32"
 
-// foldChecksum is for machines that canFold.
-func foldChecksum(state uint32, p []byte) uint32 { return ^extend(^state, p) }
+func extend(crc uint32, p []byte) uint32 { return crc32.Update(crc, castagnoli, p) }

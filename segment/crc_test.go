@@ -9,9 +9,6 @@ import (
 
 // The standard library's checksum is the oracle of the folded one.
 func TestChecksumIsTheStandardLibrarys(t *testing.T) {
-	if !canFold {
-		t.Skip("this machine does not fold")
-	}
 	random := rand.New(rand.NewPCG(1, 2))
 	p := make([]byte, 64<<10)
 	for i := range p {
@@ -50,7 +47,7 @@ func FuzzChecksum(f *testing.F) {
 }
 
 func BenchmarkChecksum(b *testing.B) {
-	for _, n := range []int{16, 256, 1130, 4 << 10, 64 << 10} {
+	for _, n := range []int{16, 150, 256, 1130, 4 << 10, 64 << 10} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			p := make([]byte, n)
 			b.SetBytes(int64(n))
