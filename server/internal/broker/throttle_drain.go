@@ -12,11 +12,12 @@ import (
 // and deliveries from disk are paced: see throttle_drain_rate.go.
 
 const (
-	// coldShare is the lowest rate of deliveries from disk, as a multiple of the heavy publishers' shared rate. The rate is
-	// per connection: if many connections shared it, they would never catch up.
+	// coldShare is the lowest rate of deliveries from disk, as a multiple of the heavy publishers' shared rate. All connections share it.
 	coldShare = 2
 	// coldCredit is the most oversleeping that is compensated for.
 	coldCredit = time.Millisecond
+	// longestRest bounds a writer's wait. Many writers take long to have one turn each.
+	longestRest = 500 * time.Millisecond
 	// maxGrowthCredit caps the credit that log growth can build up.
 	maxGrowthCredit = 16 << 20
 )
@@ -42,7 +43,7 @@ func (t *Throttle) SentCold(bytes int) {
 	}
 	now := b.clock.time.elapsed()
 	rate := b.drains.rate(now, coldShare*b.sharedRate(), b.log.SyncTimes)
-	rest := t.drain.pause(int64(bytes), b.log.Written(), now, rate)
+	rest := b.drains.pause(t.drain.excess(int64(bytes), b.log.Written(), now), now, rate)
 	if rest > 0 {
 		time.Sleep(rest)
 	} else {
@@ -51,18 +52,20 @@ func (t *Throttle) SentCold(bytes int) {
 	b.drains.rested(rest, b.clock.time.elapsed()-now)
 }
 
-// drain paces a connection's deliveries from disk. It is owned by the connection's writer.
+// drain is a connection's credit for deliveries from disk. It is owned by the connection's writer.
 type drain struct {
-	next    time.Duration // when the writer may continue
+	until   time.Duration // when the drain counts as ended
 	written int64         // log growth already used as credit
 }
 
-// pause accounts for sent bytes and returns how long to wait. Bytes up to the log's growth are free, so the backlog
-// shrinks at the given rate however much is published.
-func (d *drain) pause(bytes, written int64, now time.Duration, rate int64) time.Duration {
-	d.written = max(d.written, written-maxGrowthCredit)
+// excess returns how many of the sent bytes must be paced. Bytes up to the log's growth during the drain are free for each connection, so
+// every backlog shrinks however much is published.
+func (d *drain) excess(bytes, written int64, now time.Duration) int64 {
+	if now >= d.until {
+		d.written = written
+	}
+	d.until, d.written = now+drainGap, max(d.written, written-maxGrowthCredit)
 	free := min(bytes, written-d.written)
-	bytes, d.written = bytes-free, d.written+free
-	d.next = min(max(d.next, now-coldCredit)+time.Duration(bytes)*time.Second/time.Duration(rate), now+longestTurn)
-	return max(d.next-now, 0)
+	d.written += free
+	return bytes - free
 }

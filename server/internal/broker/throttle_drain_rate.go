@@ -31,6 +31,7 @@ const (
 type drainRate struct {
 	mu      sync.Mutex
 	since   time.Duration // start of the window
+	next    time.Duration // when the bytes sent so far are paid for
 	factor  float64       // of the lowest rate; 0 before the first drain
 	delayed bool          // something was delayed since the drain began
 	held    bool          // a writer has rested in this window
@@ -40,7 +41,7 @@ type drainRate struct {
 	usual wal.Distribution // the syncs without a drain, or at the lowest rate
 }
 
-// rate returns the bytes per second that each writer may send now. syncs returns the durations of all syncs so far.
+// rate returns the bytes per second that all writers together may send now. syncs returns the durations of all syncs so far.
 func (d *drainRate) rate(now time.Duration, lowest int64, syncs func() wal.Distribution) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,6 +50,17 @@ func (d *drainRate) rate(now time.Duration, lowest int64, syncs func() wal.Distr
 		d.since = now
 	}
 	return int64(d.factor * float64(lowest))
+}
+
+// pause accounts for sent bytes, and returns how long their writer must wait.
+func (d *drainRate) pause(bytes int64, now time.Duration, rate int64) time.Duration {
+	if bytes == 0 {
+		return 0
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.next = min(max(d.next, now-coldCredit)+time.Duration(bytes)*time.Second/time.Duration(rate), now+longestRest)
+	return max(d.next-now, 0)
 }
 
 // rested records how long a writer wanted to sleep, and how long the sleep took.
