@@ -191,7 +191,7 @@ func Streams() []Workload {
 		define("S2", "stream-1k", "1 KiB over the stream protocol, confirmed and consumed", func(w *Workload) {
 			w.Messages, w.Window = 1_000_000, 20_000
 		}),
-		define("S3", "stream-replay", "100 B over the stream protocol, published and then replayed", func(w *Workload) {
+		define("S3", "stream-replay", "100 B over the stream protocol, confirmed: all published, then replayed", func(w *Workload) {
 			w.Messages, w.Size, w.Mode = 10_000_000, Bytes(100), ModeBacklog
 		}),
 		define("S4", "stream-readers", "100 B over the stream protocol, to 100 readers of one stream", func(w *Workload) {

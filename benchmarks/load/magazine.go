@@ -95,9 +95,9 @@ func (w *Workload) properties(r route) amqp.Properties {
 }
 
 // take returns the next messages as they go to the wire, and how many they are: at most limit, and as
-// many as lie together. stamps tells what each one's body is to say. The octets are valid until the
+// many as lie together. stamps tells what each one's body is to say. The frames are valid until the
 // next call.
-func (m *magazine) take(limit int, stamps func(i int) stamp) (octets []byte, n int) {
+func (m *magazine) take(limit int, stamps func(i int) stamp) (frames []byte, n int) {
 	n = min(limit, len(m.slots)-m.next)
 	first := m.next
 	if m.stamped {
@@ -113,12 +113,12 @@ func (m *magazine) take(limit int, stamps func(i int) stamp) (octets []byte, n i
 	if m.mostFrames > 0 {
 		m.number(m.slots[first : first+n])
 	}
-	octets = m.buf[m.slots[first].start:m.slots[first+n-1].end]
+	frames = m.buf[m.slots[first].start:m.slots[first+n-1].end]
 	if m.frame != nil {
-		octets = m.frame(m.buf, m.slots[first:first+n])
+		frames = m.frame(m.buf, m.slots[first:first+n])
 	}
 	m.next = (first + n) % len(m.slots)
-	return octets, n
+	return frames, n
 }
 
 // number gives the next transfers their delivery ids and tags.

@@ -107,7 +107,7 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 		return results, err
 	}
 	last.Left, err = undeclare(ctx, m.Address, w)
-	if len(w.discarding()) > 0 || w.Stream {
+	if len(w.discarding()) > 0 || w.Arguments["x-queue-type"] == "stream" {
 		last.Left = 0 // what the broker keeps or drops is then its own business
 	}
 	return results, err

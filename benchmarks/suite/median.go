@@ -99,11 +99,9 @@ func (r *Row) title() string {
 	if r.Phase == "drain" {
 		return "drain of that backlog"
 	}
-	if r.Phase == "publish" && r.Case.Workload.ID == "S3" {
-		return "100 B over the stream protocol, confirmed, publish only"
-	}
 	if r.Phase == "publish" {
-		return "persistent 1 KiB, confirmed, publish only"
+		messages, _, _ := strings.Cut(r.Case.Workload.Summary, ":")
+		return messages + ", publish only"
 	}
 	return r.Case.Workload.Summary
 }

@@ -80,7 +80,7 @@ func TestSmokeStreamProtocol(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	b := brokertest.Start(t, t.TempDir(), withStreams...)
-	useGoStreamClient(t, b.StreamAddress(), b.Connect(t))
+	useGoStreamClient(t, b.StreamAddress(t), b.Connect(t))
 }
 
 func TestStreamClientWorksThroughAFollower(t *testing.T) {
@@ -92,7 +92,7 @@ func TestStreamClientWorksThroughAFollower(t *testing.T) {
 				c.AwaitGroups(t, groups)
 			}
 			follower := c.Follower(t)
-			useGoStreamClient(t, follower.StreamAddress(), follower.Connect(t))
+			useGoStreamClient(t, follower.StreamAddress(t), follower.Connect(t))
 		})
 	}
 }
@@ -117,7 +117,7 @@ func TestNamedPublisherStoresEachIDOnceThroughKills(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	b := brokertest.Start(t, t.TempDir(), withStreams...)
 	for round := range lastRound + 1 {
-		if !publishUntilKilled(t, b.StreamAddress(), round) {
+		if !publishUntilKilled(t, b.StreamAddress(t), round) {
 			t.Fatal("not confirmed")
 		}
 		if b.Kill(); round == 1 {
@@ -137,7 +137,7 @@ func TestNamedPublisherStoresEachIDOnceThroughLeaderChanges(t *testing.T) {
 	c := brokertest.StartCluster(t, withStreams...)
 	for round := range lastRound + 1 {
 		leader := c.AwaitReady(t)
-		brokertest.Eventually(t, "confirms", func() bool { return publishUntilKilled(t, c.Follower(t).StreamAddress(), round) })
+		brokertest.Eventually(t, "confirms", func() bool { return publishUntilKilled(t, c.Follower(t).StreamAddress(t), round) })
 		leader.Kill()
 		leader.Start(t)
 	}
@@ -149,7 +149,7 @@ func startWithBundles(t *testing.T, flags ...string) (*brokertest.Broker, *strea
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	b := brokertest.Start(t, t.TempDir(), append(flags, withStreams...)...)
-	c := streamtest.Dial(t, b.StreamAddress(), "/")
+	c := streamtest.Dial(t, b.StreamAddress(t), "/")
 	c.Must(wire.Create, "events", 0)
 	c.Must(wire.DeclarePublisher, uint8(0), "", "events")
 	c.Publish(streamtest.Numbered(0, 50)...)
@@ -221,14 +221,33 @@ func TestMoveCopiesAStreamOnceAndTranslatesOffsets(t *testing.T) {
 	to := brokertest.Start(t, t.TempDir(), withStreams...)
 	for _, copied := range []string{"20 messages copied", "5 messages copied"} {
 		out := brokertest.Run(t, "move", "short", "--streams", "--declare", "--offsets-of", "billing", "--from-url", from.URL, "--to-url", to.URL,
-			"--from-stream", from.StreamAddress(), "--to-stream", to.StreamAddress())
+			"--from-stream", from.StreamAddress(t), "--to-stream", to.StreamAddress(t))
 		if out.Code != 0 || !strings.Contains(out.Stdout, copied) {
 			t.Fatalf("want %q: %+v", copied, out)
 		}
 		c.Publish(streamtest.Numbered(120, 125)...)
 	}
 	wantStreamFrom(t, to.Connect(t), "short", 0, streamtest.Bodies(100, 125))
-	if got := streamtest.Dial(t, to.StreamAddress(), "/").Must(wire.QueryOffset, "billing", "short").Uint64(); got != 9 {
+	if got := streamtest.Dial(t, to.StreamAddress(t), "/").Must(wire.QueryOffset, "billing", "short").Uint64(); got != 9 {
 		t.Errorf("the stored offset is %d, want 9", got)
 	}
+}
+
+func TestMoveSkipsNothingOfAStreamThatWasCreatedAgain(t *testing.T) {
+	from, c := startWithBundles(t)
+	to := brokertest.Start(t, t.TempDir(), withStreams...)
+	move := []string{
+		"move", "events", "--streams", "--declare", "--from-url", from.URL, "--to-url", to.URL,
+		"--from-stream", from.StreamAddress(t), "--to-stream", to.StreamAddress(t),
+	}
+	brokertest.Run(t, move...)
+	c.Must(wire.DeletePublisher, uint8(0))
+	c.Must(wire.Delete, "events")
+	c.Must(wire.Create, "events", 0)
+	c.Must(wire.DeclarePublisher, uint8(0), "", "events")
+	c.Publish(streamtest.Numbered(1000, 1200)...)
+	if out := brokertest.Run(t, move...); out.Code != 1 || !strings.Contains(out.Stderr, "created again") {
+		t.Fatalf("want a refusal: %+v", out)
+	}
+	to.Connect(t).WantReady("events", 100)
 }

@@ -53,9 +53,6 @@ func (u *Unbundler) Offsets() (first, end uint64) {
 // Memory estimates the bytes that u keeps.
 func (u *Unbundler) Memory() int { return cap(u.record) + u.unpacked.Cap() + u.batch.Cap() }
 
-// FilterValue returns the filter value that the publisher sent beside the last message returned, or nil.
-func (u *Unbundler) FilterValue() []byte { return u.bundle.Filter(u.entries - 1) }
-
 // Each calls visit for each message in a bundle, or once with any other record, until visit returns false.
 func (u *Unbundler) Each(r segment.Record, visit func(segment.Record) bool) error {
 	if !r.IsBundle() {
@@ -79,10 +76,11 @@ func (u *Unbundler) At(offset uint64) (segment.Record, error) {
 		return nil, fmt.Errorf("record %d, offset %d: %w: %w", u.record.LSN(), offset, segment.ErrCorrupt, err)
 	}
 	p, _ := u.record.Publish() // Load has decoded it
-	m := &u.message
-	if u.convert(encoded, p.Keys) != nil { // the stream protocol takes any bytes
+	m, filter := &u.message, filterAnnotation(u.bundle.Filter(u.entries-1))
+	if u.convert(encoded, p.Keys, filter) != nil { // the stream protocol takes any bytes
 		*m = Message{Body: append(m.Body[:0], encoded)}
 		m.Header.Raw = amqp.AppendHeader(nil, uint64(len(encoded)), &amqp.Properties{DeliveryMode: amqp.Persistent})
+		m.Header.Raw = WithAnnotations(m.Header.Raw, filter)
 	}
 	stream, b := []segment.QueueID{u.bundle.Stream}, &u.batch
 	b.Reset()
@@ -99,6 +97,17 @@ func (u *Unbundler) At(offset uint64) (segment.Record, error) {
 	b.SetStreamOffsets(0, []uint64{offset})
 	b.Seal(u.record.LSN(), 0, 0, 0)
 	return b.Record(0), nil
+}
+
+// filterAnnotation returns a section with the filter value that a publisher sent beside a message, or nil if there is none. Other protocols
+// have the value inside the message, where its copies keep it.
+func filterAnnotation(value []byte) wire.Value {
+	if value == nil {
+		return nil
+	}
+	w := beginMap(nil, wire.CodeMessageAnnotations)
+	w.buf = wire.AppendString(w.symbol(headerFilterValue), string(value))
+	return w.end()
 }
 
 var errNoSuchMessage = errors.New("the bundle has no such message")
@@ -132,7 +141,7 @@ func (u *Unbundler) seek(offset uint64) (entry []byte, err error) {
 }
 
 // convert fills u.message from AMQP 1.0. The publish has not checked the user-id, so one that names another user is dropped.
-func (u *Unbundler) convert(encoded []byte, keys amqp.Keys) error {
+func (u *Unbundler) convert(encoded []byte, keys amqp.Keys, filter wire.Value) error {
 	var s wire.Sections
 	if err := s.Parse(encoded); err != nil {
 		return err
@@ -146,6 +155,9 @@ func (u *Unbundler) convert(encoded []byte, keys amqp.Keys) error {
 			p[wire.UserID] = nil
 			s.Properties = p.Append(nil)
 		}
+	}
+	if filter != nil {
+		s.MessageAnnotations = AddAnnotations(s.MessageAnnotations, filter)
 	}
 	u.converter.DurableDefault = true
 	return u.converter.Message(&u.message, &s, keys, "", u.record.Time())

@@ -124,8 +124,19 @@ func (b *Broker) prepare(cmd *exec.Cmd) {
 // Announced waits for the line of stdout that begins with prefix, such as "MQTT ", and returns the address in it.
 func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
 	t.Helper()
-	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(prefix) + `.*?(127\.0\.0\.\d+:\d+).*\n`)
-	Eventually(t, "the line "+prefix, func() bool { return line.MatchString(b.Stdout.String()) })
+	return b.addressAfter(t, `^`+regexp.QuoteMeta(prefix))
+}
+
+// StreamAddress returns the address of the stream protocol's listener.
+func (b *Broker) StreamAddress(t testing.TB) string {
+	t.Helper()
+	return b.addressAfter(t, "for streams on ")
+}
+
+func (b *Broker) addressAfter(t testing.TB, pattern string) string {
+	t.Helper()
+	line := regexp.MustCompile(`(?m)` + pattern + `.*?(127\.0\.0\.\d+:\d+).*\n`)
+	Eventually(t, "a line with "+pattern, func() bool { return line.MatchString(b.Stdout.String()) })
 	return line.FindStringSubmatch(b.Stdout.String())[1]
 }
 

@@ -182,9 +182,6 @@ func (r *streamReader) wants(i int, t *turn) bool {
 		}
 		if of.Filter != nil {
 			value, ok := message.FilterValue(&header)
-			if r.bundle.Has(lsn) && r.bundle.FilterValue() != nil {
-				value, ok = string(r.bundle.FilterValue()), true
-			}
 			wanted = ok && slices.Contains(of.Filter, value) || value == "" && of.Unfiltered // as in RabbitMQ, an empty value is none
 		}
 		s, _ := of.Selector.(*selector.Selector)

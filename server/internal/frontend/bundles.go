@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// maxChunkWrite is the most that is gathered for one write so that a chunk stays whole.
-const maxChunkWrite = 768 << 10
+// maxChunkWrite is the most that is gathered for one write so that a chunk stays whole. It leaves room for earlier output and for headers.
+const maxChunkWrite = queue.ChunkBytes + 2*writeSize
 
 // withinChunk reports whether the next item continues the chunk of the current one: see [queue.Consumer.Chunks].
 func (w *Writer) withinChunk() bool {

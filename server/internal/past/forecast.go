@@ -86,7 +86,7 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 		case over && !t.Rules.ParksRestored(&m):
 			f.Expired++
 		default:
-			f.Staying++
+			f.Staying += 1 + int(m.More)
 			f.StayingBytes += int64(m.Size)
 			if over {
 				f.Parked++

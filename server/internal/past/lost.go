@@ -102,7 +102,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		}
 		routed := slices.Contains(p.queues, l.Queue.ID)
 		if has, delivered := removal.Has(&p.Restored, routed); has {
-			missing--
+			missing -= 1 + int(p.More)
 			p.Redelivered = delivered || !routed // a restored message may have been delivered by a queue that this one continues
 		} else if late := routed && p.LSN > removal.AsOf; !late || l.Kind != Deletion {
 			return nil

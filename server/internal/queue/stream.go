@@ -215,12 +215,15 @@ func (s *Stream) serve(c *Consumer, end segment.LSN, now int64) {
 		s.serveChunk(c, end, now)
 		return
 	}
+	var before position
 	for messages, bytes := 0, 0; messages < burstMessages && bytes < burstBytes; messages++ {
 		if !c.canTake() || !c.admitted(now) {
 			r.listed = false
 			return
 		}
-		before := r.position
+		if c.credit != nil { // only byte credit takes a step back, and the copy is large
+			before = r.position
+		}
 		m, at, ok := s.nextOf(r, end)
 		if !ok {
 			s.awaitMore(c, end)

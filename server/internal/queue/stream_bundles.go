@@ -35,7 +35,8 @@ func (s *Stream) restoreBundles(records *segment.RestoreList) {
 const (
 	chunkRecords  = 1024
 	chunkMessages = 32 << 10
-	chunkBytes    = 512 << 10
+	// ChunkBytes limits the bodies in a chunk of several records.
+	ChunkBytes = 512 << 10
 )
 
 // serveChunk delivers consecutive records under one tag, for one credit. It never waits for more. The first chunk has one record, so
@@ -60,7 +61,7 @@ func (s *Stream) serveChunk(c *Consumer, end segment.LSN, now int64) {
 		}
 		if n == 0 {
 			d.Tag, first = c.Session.NextTag(), at.first
-		} else if at.first != next || bytes+m.Size > chunkBytes {
+		} else if at.first != next || bytes+m.Size > ChunkBytes {
 			r.position = before
 			break
 		}

@@ -177,6 +177,8 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue,
 	fmt.Fprintf(&b, "  %s", t.Paint(terminal.Bold, units.Count(s.Messages, "message")))
 	if s.Messages > 0 {
 		fmt.Fprintf(&b, ", %d bytes in the log, oldest record %d, newest %d", s.Bytes, s.Oldest, s.Newest)
+	}
+	if s.Messages > 0 && !q.Stream {
 		fmt.Fprintf(&b, "\n  %s", s.delivered())
 	}
 	if s.Published != nil {

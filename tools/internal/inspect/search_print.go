@@ -122,6 +122,7 @@ type searchOutput struct {
 	newestGroup  int
 	newestOffset *uint64
 	oldest       time.Time // of the last message printed
+	inRecord     bool      // that message's record has further matches
 
 	bar      *terminal.Progress // nil while it is not drawn
 	barGroup int
@@ -175,7 +176,7 @@ func (o *searchOutput) message(group int, m *searchLine) error {
 	if o.newest == 0 {
 		o.newest, o.newestGroup, o.newestOffset = m.LSN, group, m.Offset
 	}
-	o.found, o.oldest = o.found+1, m.Time.Time
+	o.found, o.oldest, o.inRecord = o.found+1, m.Time.Time, m.More
 	if o.flags.asJSON {
 		return o.json(group, m)
 	}
@@ -239,7 +240,9 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	if o.logs.Labelled {
 		options = fmt.Sprintf(" --group %d", o.newestGroup)
 	}
-	if next != 0 && len(o.logs.Groups) > 1 {
+	if o.inRecord {
+		more = " The last record has more matches; raise --limit to see them."
+	} else if next != 0 && len(o.logs.Groups) > 1 {
 		more = fmt.Sprintf(" For older ones, raise --limit or add --to %s.", display.Time(o.oldest))
 	} else if next != 0 {
 		more = fmt.Sprintf(" For older ones, add --to %d%s.", next, options)

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -71,9 +72,12 @@ type streamCopy struct {
 	*move
 	name           string
 	source, target *streamclient.Conn
+	earlier        *streamclient.Conn // reads the target
 	consumers      []copiedConsumer
 
 	done, end uint64 // offsets of the source: the target has all before done, and the run stops at end
+	skipped   uint64 // messages before done that the source still has
+	matched   bool   // the last of them was found on the target
 	frame     []byte // the entries of the next Publish
 	entries   int    // in frame
 	copied    int    // messages
@@ -92,7 +96,7 @@ func dialStream(ctx context.Context, a client.Address) (*streamclient.Conn, erro
 	c := streamclient.New(socket, 256<<10, client.CallTimeout)
 	context.AfterFunc(ctx, c.HangUp)
 	if err := c.LogIn("millrace move", a.User, a.Password, a.VHost); err != nil {
-		return nil, fmt.Errorf("log in at %s: %w", a.Host, err)
+		return nil, fmt.Errorf("log in to vhost %s at %s as %s: %w", display.Name(a.VHost), a.Host, display.Name(a.User), err)
 	}
 	return c, nil
 }
@@ -104,6 +108,9 @@ func (s *streamCopy) run(ctx context.Context, from, to client.Address) (err erro
 		return err
 	}
 	if s.target, err = dialStream(ctx, to); err != nil {
+		return err
+	}
+	if s.earlier, err = dialStream(ctx, to); err != nil {
 		return err
 	}
 	if err := s.readSource(); err != nil {
@@ -133,7 +140,7 @@ func (s *streamCopy) firstOffset(c *streamclient.Conn) (int64, error) {
 }
 
 // readSource finds the consumers' offsets, and then the end of the stream, which is therefore past them.
-func (s *streamCopy) readSource() error {
+func (s *streamCopy) readSource() (err error) {
 	for _, name := range s.streams.consumers {
 		switch f, err := s.source.Call(wire.QueryOffset, name, s.name); {
 		case errors.Is(err, wire.NoOffset):
@@ -144,20 +151,25 @@ func (s *streamCopy) readSource() error {
 			s.consumers = append(s.consumers, copiedConsumer{name: name, stored: f.Uint64()})
 		}
 	}
-	if first, err := s.firstOffset(s.source); first < 0 || err != nil {
-		return err
-	}
-	// The last chunk in the statistics may hold only RabbitMQ's stored offsets, and is then never delivered.
-	if _, err := s.source.Call(wire.Subscribe, uint8(1), s.name, wire.Start{Kind: wire.StartLast}, uint16(1), 0); err != nil {
-		return err
-	}
-	last, _, err := s.nextChunk()
-	s.end = last.First + uint64(last.Messages)
+	s.end, err = s.endOffset(s.source)
 	return err
 }
 
-func (s *streamCopy) nextChunk() (wire.Chunk, []byte, error) {
-	f, err := s.source.Expect(wire.Deliver)
+// endOffset returns the offset after a stream's newest message, or 0 if it is empty. Call it once for a connection.
+func (s *streamCopy) endOffset(c *streamclient.Conn) (uint64, error) {
+	if first, err := s.firstOffset(c); first < 0 || err != nil {
+		return 0, err
+	}
+	// The last chunk in the statistics may hold only RabbitMQ's stored offsets, and is then never delivered.
+	if _, err := c.Call(wire.Subscribe, uint8(1), s.name, wire.Start{Kind: wire.StartLast}, uint16(1), 0); err != nil {
+		return 0, err
+	}
+	last, _, err := nextChunk(c)
+	return last.First + uint64(last.Messages), err
+}
+
+func nextChunk(c *streamclient.Conn) (wire.Chunk, []byte, error) {
+	f, err := c.Expect(wire.Deliver)
 	f.Uint8()
 	chunk, entries := f.Chunk()
 	return chunk, entries, cmp.Or(err, f.Err())
@@ -200,7 +212,7 @@ func (s *streamCopy) copy() error {
 
 // copyChunk copies the entries of a chunk as they are, and returns the offset after them.
 func (s *streamCopy) copyChunk() (next uint64, err error) {
-	chunk, rest, err := s.nextChunk()
+	chunk, rest, err := nextChunk(s.source)
 	for i, c := range s.consumers {
 		if c.stored >= chunk.First {
 			s.consumers[i].had += min(c.stored+1-chunk.First, uint64(chunk.Messages))
@@ -212,7 +224,13 @@ func (s *streamCopy) copyChunk() (next uint64, err error) {
 			return 0, wire.ErrMalformed
 		}
 		if next += uint64(bundle.Count(entry)); next <= s.done {
+			if s.skipped += uint64(bundle.Count(entry)); next == s.done {
+				err = s.match(entry)
+			}
 			continue
+		}
+		if next-uint64(bundle.Count(entry)) < s.done || s.skipped > 0 && !s.matched {
+			return 0, errOtherStream
 		}
 		if len(s.frame)+len(entry) > min(s.target.FrameMax, 1<<20)/2 {
 			err = s.flush()
@@ -221,6 +239,26 @@ func (s *streamCopy) copyChunk() (next uint64, err error) {
 		s.entries, s.copied = s.entries+1, s.copied+bundle.Count(entry)
 	}
 	return next, err
+}
+
+var errOtherStream = errors.New("the target lacks the last message of the earlier copy; if the source was created again, copy it to a new stream")
+
+// match checks that the target has the last entry that an earlier run copied. A source that was deleted and created again has other messages
+// at those offsets, and they must not be skipped.
+func (s *streamCopy) match(entry []byte) error {
+	c, next := s.earlier, s.skipped-1 // the entry cannot end sooner
+	end, err := s.endOffset(c)
+	if err == nil {
+		_, err = c.Call(wire.Subscribe, uint8(0), s.name, wire.Start{Kind: wire.StartOffset, Value: next}, uint16(1), 0)
+	}
+	for next < end && err == nil {
+		chunk, entries, failed := nextChunk(c)
+		if s.matched = bytes.Contains(entries, entry); s.matched {
+			return nil
+		}
+		next, err = chunk.First+uint64(chunk.Messages), cmp.Or(failed, c.Send(wire.Credit, uint8(0), uint16(1)))
+	}
+	return cmp.Or(err, errOtherStream)
 }
 
 // flush publishes the gathered entries, and waits for their confirms.
@@ -253,7 +291,9 @@ func (s *streamCopy) storeOffsets() error {
 		if err == nil { // StoreOffset has no response
 			_, err = s.firstOffset(s.target)
 		}
-		if err == nil {
+		if err == nil && offset >= c.had {
+			err = display.Printf(s.command.OutOrStdout(), "  %s: keeps its later offset %d\n", display.Name(c.name), offset)
+		} else if err == nil {
 			err = display.Printf(s.command.OutOrStdout(), "  %s: offset %d is now %d\n", display.Name(c.name), c.stored, offset)
 		}
 		if err != nil {

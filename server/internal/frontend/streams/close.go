@@ -57,7 +57,8 @@ func (c *conn) IsProtocolError(err error) bool {
 	return ok || errors.Is(err, wire.ErrMalformed)
 }
 
-// Explain implements [frontend.Protocol]. Clients reconnect after a lost connection, but not all do after a Close. So a shutdown sends none.
+// Explain implements [frontend.Protocol]. Clients reconnect after a lost connection, but a Close makes the Node client throw an exception. So
+// only a client's own faults get one. If its user or virtual host is gone, it is told that its streams are.
 func (c *conn) Explain(e frontend.Ending, err error) error {
 	switch why, ok := errors.AsType[*closeError](err); {
 	case ok:
@@ -67,15 +68,26 @@ func (c *conn) Explain(e frontend.Ending, err error) error {
 	case e == frontend.Shutdown:
 		return &closeError{text: e.Text(err)}
 	}
+	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Cause == refusal.Gone {
+		return &closeError{wire.NotAvailable, e.Text(err)}
+	}
 	code, _ := codeOf(err)
 	return &closeError{code, e.Text(err)}
 }
 
 // SendClose implements [frontend.Protocol]. The client's response says nothing, so the connection does not wait for it.
 func (c *conn) SendClose(why error) time.Duration {
+	used := make(map[string]bool)
+	for _, l := range c.StreamLinks() {
+		used[l.Queue.Name] = true
+	}
 	c.release()
 	c.Out.StopHeartbeats()
-	if e := why.(*closeError); e.code != 0 {
+	if e := why.(*closeError); e.code == wire.NotAvailable {
+		for name := range used {
+			c.send(wire.MetadataUpdate, e.code, name)
+		}
+	} else if e.code != 0 {
 		c.send(wire.Close, c.correlation+1, e.code, e.text)
 	}
 	return 0
@@ -151,6 +163,12 @@ func (c *conn) loseStream(q *queue.Queue) error {
 	err := c.awaitConfirms()
 	c.send(wire.MetadataUpdate, wire.NotAvailable, q.Name)
 	return err
+}
+
+// Revoke implements [broker.Revoker]. The connection keeps its other streams.
+func (c *conn) Revoke(channel uint16, consumer string) bool {
+	c.Cancel(channel, consumer)
+	return true
 }
 
 // Cancel implements [broker.Sink].

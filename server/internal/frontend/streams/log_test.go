@@ -97,7 +97,9 @@ func TestUndoneStreamHasItsOffsetsAndSequences(t *testing.T) {
 	s.dial().Must(wire.Delete, events)
 	_, err := p.Expect(wire.MetadataUpdate) // an idle publisher is told
 	p.Check(err)
-	s.API(t, "POST", "undo/%2F", map[string]any{"queue": events}, nil)
+	var undone api.Undo
+	s.API(t, "POST", "undo/%2F", map[string]any{"queue": events}, &undone)
+	equal(t, "restored and missing messages", [2]int{undone.Messages, undone.Missing}, [2]int{20, 0})
 	s.inEveryLife(func() {
 		s.publisher("a").Publish(numbered(15, 25)...)
 		s.want(7, bodies(7, 25)...)
@@ -220,4 +222,17 @@ func TestFirstCreditBringsLittleOfANewStream(t *testing.T) {
 	got, _ := s.dial().Read(events, 0, 1, nil)
 	equal(t, "the first chunk", got, bodies(0, 128))
 	s.want(0, bodies(0, 500)...)
+}
+
+func TestShovelledMessagesKeepTheirFilterValues(t *testing.T) {
+	s := start(t, nil)
+	s.dial().Must(wire.Create, "copy", 0)
+	all := append(numbered(0, 2), streamtest.Entry(2, []byte("raw")))
+	all[0].Filter, all[1].Filter, all[2].Filter = []byte("a"), []byte("b"), []byte("b")
+	s.publisher("").Publish(all...)
+	s.API(t, "PUT", "parameters/shovel/%2F/copy", map[string]any{"value": map[string]any{
+		"src-uri": "amqp://", "src-queue": events, "src-consumer-args": map[string]any{"x-stream-offset": "first"}, "dest-uri": "amqp://", "dest-queue": "copy",
+	}}, nil)
+	got, _ := s.dial().Read("copy", 0, 2, map[string]string{"filter.0": "b"})
+	equal(t, "copies", got, []string{"m1", "raw"})
 }

@@ -209,7 +209,7 @@ func (c *conn) updateAnswered(f *wire.Frame) error {
 			return nil
 		}
 		err := u.consume(cmp.Or(start, u.start))
-		if code, _ := codeOf(err); code == wire.NoStream {
+		if code, _ := codeOf(err); code == wire.NoStream || code == wire.AccessRefused {
 			return c.loseStream(u.stream.Queue)
 		}
 		credit := max(u.unspent.Load(), u.initial) // a client may return no credit for the chunks that it dropped when it stepped down
