@@ -35,6 +35,8 @@ type LogGroups struct {
 	Count  int            `json:"count"`  // of the cluster's raft groups
 	Groups []int          `json:"groups"` // that may have records for the user; at least one
 	VHosts map[string]int `json:"vhosts"` // the group of each of the user's virtual hosts
+	// Shards has all groups of those hosts that are sharded.
+	Shards map[string][]int `json:"shards,omitempty"`
 }
 
 // LogCaller is what a log command must know of its remote caller.

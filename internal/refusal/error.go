@@ -36,6 +36,7 @@ const (
 	InvalidMessage                  // a header, key or body that the broker must interpret is not valid
 	WrongUserID                     // a message's user id is not its publisher's
 	ExclusiveUse                    // a consumer conflicts with an exclusive one
+	StreamExists                    // a new stream or super stream exists already
 )
 
 // Errorf makes a refusal of this kind.

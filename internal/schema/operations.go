@@ -40,6 +40,8 @@ const (
 	ClearParameter        = "parameter.clear"
 	SetVHostParameter     = "vhost_parameter.set"
 	ClearVHostParameter   = "vhost_parameter.clear"
+	PutShared             = "shared.put" // a super stream or policy of a sharded virtual host
+	DeleteShared          = "shared.delete"
 	NoteDirectory         = "directory.note" // the revision of the directory that a raft group has copied
 
 	DeclareExchange = "exchange.declare"
@@ -108,6 +110,8 @@ var Operations = map[string]Operation{
 	ClearParameter:        {Broker, true},
 	SetVHostParameter:     {Broker, true},
 	ClearVHostParameter:   {Broker, true},
+	PutShared:             {Broker, true},
+	DeleteShared:          {Broker, true},
 	NoteDirectory:         {Broker, true},
 
 	DeclareExchange: {VHost, true},

@@ -29,7 +29,8 @@ type Topology struct {
 	consumers map[segment.LSN]*Consumer
 	started   Moment
 	unknown   map[string]int
-	groups    map[string]int // of all virtual hosts, remote ones too
+	groups    map[string]int   // of all virtual hosts, remote ones too
+	shards    map[string][]int // likewise; nil unless the host is sharded
 	directory segment.LSN
 	keeping   schema.Keeping
 	snapshot  segment.LSN // the last one that was applied
@@ -50,7 +51,7 @@ func NewTopology() *Topology {
 	return &Topology{
 		hosts: make(map[uint32]*vhost), hostNames: make(map[uint32]string), queues: make(map[segment.QueueID]*Queue),
 		byName: make(map[queueName][]*Queue), consumers: make(map[segment.LSN]*Consumer), unknown: make(map[string]int),
-		groups: make(map[string]int), missed: true, untouched: true,
+		groups: make(map[string]int), shards: make(map[string][]int), missed: true, untouched: true,
 	}
 }
 
@@ -103,6 +104,7 @@ func (t *Topology) applySnapshot(r segment.Record) error {
 		}
 		clear(t.hosts)
 		clear(t.groups)
+		clear(t.shards)
 	}
 	var faults []error
 	for raw, err := range Entries(r.Payload()) {
@@ -188,7 +190,7 @@ func (t *Topology) createHost(f *schema.Fields) {
 	if f.Err != nil {
 		return
 	}
-	t.groups[name] = int(schema.Optional[int64](f, "group"))
+	t.groups[name], t.shards[name] = int(schema.Optional[int64](f, "group")), f.Shards()
 	if t.hosts[id] != nil {
 		return
 	}
@@ -199,6 +201,7 @@ func (t *Topology) createHost(f *schema.Fields) {
 
 func (t *Topology) deleteHost(name string) {
 	delete(t.groups, name)
+	delete(t.shards, name)
 	for id, host := range t.hosts {
 		if host.name != name {
 			continue
@@ -309,6 +312,9 @@ func (t *Topology) VHosts() iter.Seq2[uint32, string] {
 
 // HostGroups returns the raft group of each virtual host, including the hosts of other groups, which VHosts omits.
 func (t *Topology) HostGroups() map[string]int { return maps.Clone(t.groups) }
+
+// HostShards returns the raft groups of each sharded virtual host. The caller must not change the lists.
+func (t *Topology) HostShards() map[string][]int { return maps.Clone(t.shards) }
 
 // Directory is the record of group 0 up to which this group has copied the users and virtual hosts, or 0.
 func (t *Topology) Directory() segment.LSN { return t.directory }

@@ -20,11 +20,17 @@ import (
 )
 
 var queueTable = []column[object]{
-	text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
+	text("NAME", "name"), text("VHOST", "vhost"), optional(left("SHARD", shardOf)), text("TYPE", "type"),
+	number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
 	wide(optional(number("SCHEDULED", "messages_scheduled"))), wide(optional(number("RETRYING", "messages_retrying"))),
 	wide(optional(number("PARKED", "messages_parked"))),
 	number("CONSUMERS", "consumers"), rate("IN/S", "message_stats.publish_details.rate"), rate("OUT/S", "message_stats.deliver_get_details.rate"),
 	wide(text("STATE", "state")), wide(left("FEATURES", featuresOf)), wide(left("POLICY", policiesOf)),
+}
+
+// shardOf says where a queue of a sharded virtual host lives.
+func shardOf(q object) string {
+	return onlyIf(q.at("shard") != nil, q.text("shard")+" on "+q.text("node"))
 }
 
 // featuresOf lists a queue's flags and arguments with the abbreviations of RabbitMQ's management UI.

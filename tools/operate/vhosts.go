@@ -14,7 +14,7 @@ import (
 
 func vhostCommands() []*cobra.Command {
 	return []*cobra.Command{
-		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")),
+		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")), optional(text("SHARDS", "shards")),
 			ifKnown("READY", "messages_ready"), ifKnown("UNACKED", "messages_unacknowledged"),
 			text("DEFAULT TYPE", "default_queue_type"), text("DESCRIPTION", "description")),
 		vhostAdd(), vhostTrace(), vhostIgnoreHeader(), vhostDelete(),
@@ -38,6 +38,7 @@ func vhostAdd() *cobra.Command {
 	}
 	description := c.Flags().String("description", "", "description shown in lists")
 	group := c.Flags().Int("group", 0, "`number` of the raft group that keeps the virtual host for good; by default the emptiest")
+	shards := c.Flags().Int("shards", 1, "spread the partitions of its super streams over this `number` of raft groups; it cannot change")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		at, next := path("vhosts", args[0]), object{}
 		previous, err := a.find(ctx, at)
@@ -49,6 +50,9 @@ func vhostAdd() *cobra.Command {
 		}
 		if c.Flags().Changed("group") {
 			next["group"] = *group
+		}
+		if c.Flags().Changed("shards") {
+			next["shards"] = *shards
 		}
 		if err := a.do(ctx, http.MethodPut, at, next, nil); err != nil {
 			return err

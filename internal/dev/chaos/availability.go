@@ -172,7 +172,7 @@ func (c canary) publish(ctx context.Context) error {
 		return err
 	}
 	m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, mtu)}
-	confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", canaryQueue, false, false, m)
+	confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", c.load.canaryQueue, false, false, m)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@
 // Each has its turn before any is repeated, and none destroys data on more than one node.
 //
 // Half of the time goes to three nodes with one group, and half to five nodes with four. There each group has a virtual host with the same
-// queues and clients, and a fifth host moves between groups. A round aims its fault at the voters of one group.
+// queues and clients, a fifth host moves between groups, and a sixth has three shards. A round aims its fault at the voters of one group.
 //
 // # Checks
 //

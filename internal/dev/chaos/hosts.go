@@ -19,11 +19,14 @@ const (
 	roamingHost = "roaming"
 )
 
-// addHosts starts the load of one virtual host in each group, and with several groups that of roamingHost.
+// addHosts starts the load of one virtual host in each group, and with several groups those of shardedHost and roamingHost.
 func (r *run) addHosts() {
 	r.addHost(defaultHost, 0)
 	for group := 1; group < r.groups; group++ {
 		r.addHost(fmt.Sprint("host-", group), group)
+	}
+	if r.groups > 2 {
+		r.addShardedHost()
 	}
 	if r.groups > 1 {
 		r.addHost(roamingHost, r.groups-1)
@@ -32,7 +35,7 @@ func (r *run) addHosts() {
 
 // addHost creates a virtual host with its queues and shovels, and starts its clients.
 func (r *run) addHost(name string, group int) {
-	l := &load{vhost: name, group: group, tag: name, nodes: r.all, log: r.clientLog, fail: r.fail}
+	l := &load{vhost: name, group: group, canaryQueue: canaryQueue, tag: name, nodes: r.all, log: r.clientLog, fail: r.fail}
 	if name == roamingHost {
 		l.tag = fmt.Sprint(name, "-", len(r.deleted)+1)
 	}
@@ -43,13 +46,11 @@ func (r *run) addHost(name string, group int) {
 	}
 	r.await("the queues of "+name+" to be declared", func(context.Context) error { return l.declareQueues(via) })
 	r.await("the shovels of "+name+" to be created", func(ctx context.Context) error { return l.createShovels(ctx, via) })
-	hosts := 1
-	if r.groups > 1 {
-		hosts = r.groups + 1
-	}
-	l.start(r.ctx, float64(r.rate)/float64(hosts))
+	l.start(r.ctx, r.ratePerHost())
 	r.loads = append(r.loads, l)
 }
+
+func (r *run) ratePerHost() float64 { return float64(r.rate) / float64(r.groups+min(r.groups-1, 2)) }
 
 // createHost creates the virtual host, checks its group, and lets the clients' user in.
 func (l *load) createHost(ctx context.Context, via *node) error {
@@ -64,7 +65,11 @@ func (l *load) createHost(ctx context.Context, via *node) error {
 	if err := json.Unmarshal(body, &host); err != nil || host.Group != l.group {
 		return fmt.Errorf("want group %d, got %s", l.group, body)
 	}
-	_, err = via.Request(ctx, http.MethodPut, "/api/permissions/"+l.vhost+"/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	return admitUser(ctx, via, l.vhost)
+}
+
+func admitUser(ctx context.Context, via *node, vhost string) error {
+	_, err := via.Request(ctx, http.MethodPut, "/api/permissions/"+vhost+"/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
 	return err
 }
 

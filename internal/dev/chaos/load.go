@@ -21,10 +21,11 @@ const (
 	loginTimeout = 10 * time.Second
 )
 
-// load is the clients of one virtual host. They reconnect until stop is called. All hosts have the same queues and MQTT client ids.
+// load is the clients of one virtual host or shard. They reconnect until stop is called. Plain hosts have the same queues and MQTT client ids.
 type load struct {
-	vhost string
-	group int
+	vhost       string
+	group       int
+	canaryQueue string
 	// tag is in each message. A host that is deleted and made again gets another tag.
 	tag string
 
@@ -98,7 +99,7 @@ func (l *load) start(ctx context.Context, rate float64) {
 	client("consumer of "+left.name, amqp, l.nodes, l.consumer1(left.name, true))
 	client("consumer of "+right.name, amqp, l.nodes, l.consumer(right.name))
 
-	client("bundles", func(n *node) string { return n.stream }, l.nodes, l.namedPublisher(add("bundles", false)))
+	client("bundles", streamAddress, l.nodes, l.namedPublisher(add("bundles", false), l.vhost, streamQueue))
 	subscribed := new(atomic.Bool)
 	client("mqtt", mqtt, l.nodes, l.mqttPublisher(add("mqtt", false), subscribed))
 	client("mqtt subscriber", mqtt, l.nodes, l.mqttSubscriber(subscribed))

@@ -12,15 +12,17 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 )
 
-// namedPublisher sends a flow to the stream in bundles. After a reconnect it repeats the unconfirmed ids, which must be stored only once.
-func (l *load) namedPublisher(f *flow) session {
+func streamAddress(n *node) string { return n.stream }
+
+// namedPublisher sends a flow to a stream in bundles. After a reconnect it repeats the unconfirmed ids, which must be stored only once.
+func (l *load) namedPublisher(f *flow, vhost, stream string) session {
 	var open []sending
 	return func(ctx context.Context, conn net.Conn, via *node, _ uint32) error {
 		c := streamclient.New(conn, 4096, loginTimeout)
-		if err := c.LogIn("chaos", user, password, l.vhost); err != nil {
+		if err := c.LogIn("chaos", user, password, vhost); err != nil {
 			return err
 		}
-		if _, err := c.Call(wire.DeclarePublisher, uint8(0), f.name, streamQueue); err != nil {
+		if _, err := c.Call(wire.DeclarePublisher, uint8(0), f.name, stream); err != nil {
 			return err
 		}
 		for i := range open {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/schema"
 )
 
 // drain releases what waits in a broker, and consumes it.
@@ -24,6 +26,7 @@ type drain struct {
 type listedQueue struct {
 	queueName
 	Type, State string
+	Shard       int
 	Messages    int
 	Ready       int `json:"messages_ready"`
 	Unacked     int `json:"messages_unacknowledged"`
@@ -45,7 +48,7 @@ func (d *drain) step() error {
 		}
 	}
 	var queues []listedQueue
-	err = errors.Join(err, d.get("queues?columns=vhost,name,type,state,messages,messages_ready,messages_unacknowledged", &queues))
+	err = errors.Join(err, d.get("queues?columns=vhost,name,type,state,shard,messages,messages_ready,messages_unacknowledged", &queues))
 	for _, q := range queues {
 		if q.Messages > 0 {
 			err = errors.Join(err, d.empty(q))
@@ -85,7 +88,11 @@ func (d *drain) consume(q listedQueue) error {
 	if ch := d.consumers[q.queueName]; ch != nil && !ch.IsClosed() {
 		return nil
 	}
-	ch, err := d.channel(q.VHost)
+	vhost := q.VHost
+	if q.Shard > 0 {
+		vhost = schema.ShardName(vhost, q.Shard)
+	}
+	ch, err := d.channel(vhost)
 	if err != nil {
 		return err
 	}

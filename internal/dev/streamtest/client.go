@@ -129,22 +129,32 @@ func (c *Client) Read(stream string, from uint64, n int, properties map[string]s
 	c.t.Helper()
 	c.Must(wire.Subscribe, uint8(0), stream, wire.Start{Kind: wire.StartOffset, Value: from}, uint16(0), properties)
 	for len(bodies) < n {
-		c.Check(c.Send(wire.Credit, uint8(0), uint16(1)))
-		f, err := c.Expect(wire.Deliver)
-		f.Uint8()
-		chunk, entries := f.Chunk()
-		c.Check(cmp.Or(err, f.Err()))
-		next := chunk.First
-		c.Check(bundle.EachMessage(entries, new(bytes.Buffer), func(message []byte) {
-			if next++; next > from {
-				bodies, offsets = append(bodies, bodyOf(message)), append(offsets, next-1)
-			}
-		}))
-		if int(next-chunk.First) != chunk.Messages {
-			c.t.Fatalf("a chunk has %d messages, and announces %d", next-chunk.First, chunk.Messages)
-		}
+		c.Check(ReadChunk(c.Conn, from, func(offset uint64, body string) { bodies, offsets = append(bodies, body), append(offsets, offset) }))
 	}
 	return bodies, offsets
+}
+
+// ReadChunk gives subscription 0 a credit, and calls visit for the messages of the next chunk from an offset on.
+func ReadChunk(c *streamclient.Conn, from uint64, visit func(offset uint64, body string)) error {
+	if err := c.Send(wire.Credit, uint8(0), uint16(1)); err != nil {
+		return err
+	}
+	f, err := c.Expect(wire.Deliver)
+	f.Uint8()
+	chunk, entries := f.Chunk()
+	if err = cmp.Or(err, f.Err()); err != nil {
+		return err
+	}
+	next := chunk.First
+	err = bundle.EachMessage(entries, new(bytes.Buffer), func(message []byte) {
+		if next++; next > from {
+			visit(next-1, bodyOf(message))
+		}
+	})
+	if err == nil && int(next-chunk.First) != chunk.Messages {
+		err = fmt.Errorf("a chunk has %d messages, and announces %d", next-chunk.First, chunk.Messages)
+	}
+	return err
 }
 
 func bodyOf(message []byte) string {

@@ -17,7 +17,7 @@ var (
 
 // Change is one step from a state to another: PutVHost, DeleteVHost, SetVHostLimits, PutUser, DeleteUser,
 // SetUserLimits, SetPermission, ClearPermission, SetTopicPermission, ClearTopicPermission,
-// ClearTopicPermissions, SetParameter, ClearParameter, SetVHostParameter, ClearVHostParameter or NoteDirectory.
+// ClearTopicPermissions, SetParameter, ClearParameter, SetVHostParameter, ClearVHostParameter, PutShared, DeleteShared or NoteDirectory.
 type Change interface {
 	// Op is the operation's name in the log.
 	Op() string
@@ -68,7 +68,7 @@ type ClearTopicPermission struct{ User, VHost, Exchange string }
 // ClearTopicPermissions ends all restrictions of a user's topics in a virtual host.
 type ClearTopicPermissions struct{ User, VHost string }
 
-func (c PutVHost) validate(*State) error      { return nil }
+func (c PutVHost) validate(s *State) error    { return s.checkShardNames(&c.VHost) }
 func (c DeleteVHost) validate(s *State) error { return s.requireVHost(c.Name) }
 
 func (c SetVHostLimits) validate(s *State) error { return s.requireVHost(c.VHost) }
@@ -112,7 +112,7 @@ func (c PutVHost) apply(d *draft) error {
 	}
 	next := &vhostEntry{vhost: c.VHost.clone()}
 	if known, ok := d.vhosts[c.VHost.Name]; ok {
-		next.limits, next.parameters = known.limits, known.parameters
+		next.limits, next.parameters, next.shared = known.limits, known.parameters, known.shared
 	}
 	d.changeVHosts()[c.VHost.Name] = next
 	return nil
@@ -137,7 +137,7 @@ func (c SetVHostLimits) apply(d *draft) error {
 		return err
 	}
 	if known, ok := d.vhosts[c.VHost]; ok {
-		d.changeVHosts()[c.VHost] = &vhostEntry{vhost: known.vhost, limits: maps.Clone(c.Limits), parameters: known.parameters}
+		d.changeVHosts()[c.VHost] = &vhostEntry{vhost: known.vhost, limits: maps.Clone(c.Limits), parameters: known.parameters, shared: known.shared}
 	}
 	return nil
 }

@@ -24,6 +24,8 @@ func (SetParameter) Op() string          { return schema.SetParameter }
 func (ClearParameter) Op() string        { return schema.ClearParameter }
 func (SetVHostParameter) Op() string     { return schema.SetVHostParameter }
 func (ClearVHostParameter) Op() string   { return schema.ClearVHostParameter }
+func (PutShared) Op() string             { return schema.PutShared }
+func (DeleteShared) Op() string          { return schema.DeleteShared }
 func (NoteDirectory) Op() string         { return schema.NoteDirectory }
 
 // Encode returns a change as a field table, as it stands in the log. Of the fields' names "vhost" is the
@@ -41,6 +43,9 @@ func (c PutVHost) encode(t amqp.Table) {
 	t["tracing"], t["protected"] = c.VHost.Tracing, c.VHost.Protected
 	if c.VHost.Group != 0 || c.VHost.Remote {
 		t["group"], t["remote"] = int64(c.VHost.Group), c.VHost.Remote
+	}
+	if c.VHost.Shards != nil {
+		t["shards"], t["shard"] = schema.EncodeShards(c.VHost.Shards), int64(c.VHost.Shard)
 	}
 	if ignores := c.VHost.Ignores; ignores != (IgnoredHeaders{}) {
 		t["ignore_transaction_id"], t["ignore_sequence"] = ignores.TransactionID, ignores.Sequence
@@ -125,6 +130,7 @@ func readChange(f *schema.Fields, op string) Change {
 			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
 			Group: int(schema.Optional[int64](f, "group")), Cluster: schema.Optional[string](f, "cluster"), Remote: schema.Optional[bool](f, "remote"),
+			Shards: f.Shards(), Shard: int(f.OptionalInt("shard")),
 			Ignores: IgnoredHeaders{schema.Optional[bool](f, "ignore_transaction_id"), schema.Optional[bool](f, "ignore_sequence")},
 		}}
 	case schema.DeleteVHost:
@@ -160,6 +166,10 @@ func readChange(f *schema.Fields, op string) Change {
 		return SetVHostParameter{readVHostParameter(f)}
 	case schema.ClearVHostParameter:
 		return ClearVHostParameter{f.Text("vhost_name"), f.Text("component"), f.Text("name"), uint64(schema.Optional[int64](f, "parameter_id"))}
+	case schema.PutShared:
+		return PutShared{readShared(f)}
+	case schema.DeleteShared:
+		return DeleteShared{readSharedID(f)}
 	case schema.NoteDirectory:
 		return NoteDirectory{Revision{f.Text("cluster"), uint64(f.Int("record"))}}
 	}

@@ -44,9 +44,10 @@ func (s *State) In(group int) *State {
 	next := *s
 	next.vhosts = make(map[string]*vhostEntry, len(s.vhosts))
 	for name, entry := range s.vhosts {
-		if remote := entry.vhost.Group != group; remote != entry.vhost.Remote {
+		shard := slices.Index(entry.vhost.Groups(), group)
+		if remote := shard < 0; remote != entry.vhost.Remote || max(shard, 0) != entry.vhost.Shard {
 			entry = new(*entry)
-			entry.vhost.Remote = remote
+			entry.vhost.Remote, entry.vhost.Shard = remote, max(shard, 0)
 		}
 		next.vhosts[name] = entry
 	}
@@ -72,7 +73,7 @@ func (s *State) LostIn(directory *State) (lost []VHost) {
 // HasHost reports whether s has a virtual host, and not merely one with its name.
 func (s *State) HasHost(v VHost) bool {
 	known, ok := s.VHost(v.Name)
-	return ok && known.ID == v.ID && known.Group == v.Group
+	return ok && known.ID == v.ID && slices.Equal(known.Groups(), v.Groups())
 }
 
 // Diff returns the changes that turn from into to. A user, virtual host or parameter whose name now stands for another one is deleted
@@ -81,7 +82,7 @@ func Diff(from, to *State) []Change {
 	var changes []Change
 	for _, name := range slices.Sorted(maps.Keys(from.vhosts)) {
 		old, next := &from.vhosts[name].vhost, to.vhosts[name]
-		if next == nil || next.vhost.ID != old.ID || next.vhost.Group != old.Group {
+		if next == nil || next.vhost.ID != old.ID || !slices.Equal(next.vhost.Groups(), old.Groups()) {
 			changes = append(changes, DeleteVHost{name})
 		}
 	}
@@ -137,7 +138,7 @@ func diffVHost(changes []Change, old, next *vhostEntry) []Change {
 			changes = append(changes, SetVHostParameter{p})
 		}
 	}
-	return changes
+	return diffShared(changes, old.shared, next.shared)
 }
 
 // diffAccount appends the changes to one user. old is nil if the user is new.

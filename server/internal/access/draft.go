@@ -89,7 +89,7 @@ func (d *draft) vhostParameters(name string) map[parameterKey]VHostParameter {
 		return nil
 	}
 	if !d.ownedVHosts[entry] {
-		entry = &vhostEntry{vhost: entry.vhost, limits: entry.limits, parameters: writableCopy(entry.parameters)}
+		entry = &vhostEntry{vhost: entry.vhost, limits: entry.limits, parameters: writableCopy(entry.parameters), shared: entry.shared}
 		if d.ownedVHosts == nil {
 			d.ownedVHosts = make(map[*vhostEntry]bool)
 		}

@@ -32,6 +32,7 @@ type vhostEntry struct {
 	vhost      VHost
 	limits     Limits
 	parameters map[parameterKey]VHostParameter
+	shared     catalog
 }
 
 // User finds a user.
@@ -141,6 +142,9 @@ func (s *State) Changes() iter.Seq[Change] {
 		all = append(all, PutVHost{v})
 		if limits := s.VHostLimits(v.Name); len(limits) > 0 {
 			all = append(all, SetVHostLimits{v.Name, limits})
+		}
+		for _, one := range s.AllShared(v.Name) {
+			all = append(all, PutShared{one})
 		}
 	}
 	for u := range s.Users() {

@@ -25,6 +25,11 @@ type VHost struct {
 	Ignores IgnoredHeaders
 	// Group is the raft group that holds the host's queues. It never changes.
 	Group int
+	// Shards has the group of each shard, beginning with Group. It is nil unless the host is sharded, and never changes. For a new host
+	// only its length counts.
+	Shards []int
+	// Shard is the shard that this State's group holds, unless the host is remote.
+	Shard int
 	// Cluster is the [Revision.Cluster] under which the host was created. It is empty if there was only one group.
 	Cluster string
 	// Remote says that the host belongs to another group than this State does. The broker sets it.
@@ -56,7 +61,8 @@ func (v VHost) check() error {
 func (v *VHost) equal(w *VHost) bool {
 	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
 		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected &&
-		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Ignores == w.Ignores
+		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Ignores == w.Ignores &&
+		v.Shard == w.Shard && slices.Equal(v.Shards, w.Shards)
 }
 
 func (v VHost) clone() VHost {

@@ -136,7 +136,9 @@ type request struct {
 	ownView *clusterView    // caches replicas
 	changed []access.Change // made by the request
 
-	scope   scope
+	scope scope
+	// place is the virtual host as the path has it, which may be the name of a shard. names has the host's own name.
+	place   string
 	header  http.Header // of the answer
 	parts   []*part     // asked of the groups
 	missing []int       // the groups that have not answered
@@ -323,6 +325,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 			}
 		}
 		r.names, r.path, r.scope = names, e.path, e.scope
+		r.resolveShard()
 		if failed := r.check(e.need); failed != nil {
 			reply(w, failed)
 			return

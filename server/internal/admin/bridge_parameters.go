@@ -81,7 +81,7 @@ func (r *request) checkBridge(p access.VHostParameter) error {
 
 func (r *request) checkURI(u spec.URI) error {
 	if u.ActsAsOwner() {
-		if _, exists := r.api.Broker.Access().VHost(u.VHost); !exists || !r.mayEnter(u.VHost) {
+		if p, exists := r.api.Broker.Access().Locate(u.VHost); !exists || !r.mayEnter(p.Host.Name) {
 			return fmt.Errorf("user %q may not connect to vhost %q", r.user.Name, u.VHost)
 		}
 		return nil
@@ -105,7 +105,8 @@ func (r *request) checkLocalEnd(e *spec.End, o access.Operation) error {
 		if !u.ActsAsOwner() {
 			continue
 		}
-		permits := r.permits(u.VHost)
+		p, _ := r.api.Broker.Access().Locate(u.VHost)
+		permits := r.permits(p.Host.Name)
 		var err error
 		switch queue := e.QueueName(); {
 		case queue != "" && o == access.Read:
@@ -127,12 +128,9 @@ func (r *request) checkLocalEnd(e *spec.End, o access.Operation) error {
 
 // lacksQueue reports whether a queue is known not to exist. The queues of other groups are unknown.
 func (r *request) lacksQueue(vhost, name string) bool {
-	h := r.api.Monitor.Host(vhost)
-	if h == nil {
-		v, _ := r.api.Broker.Access().VHost(vhost)
-		return !v.Remote
-	}
-	return h.QueueNamed(name) == nil
+	p, _ := r.api.Broker.Access().Locate(vhost)
+	h := r.api.Monitor.Host(p.Host.Name)
+	return !p.Remote() && (h == nil || h.QueueNamed(name) == nil)
 }
 
 // checkImportedBridges refuses an import with a bridge that is malformed or may not reach its host.

@@ -35,7 +35,7 @@ func listBridges(r *request) (any, error) {
 		if p.Component != spec.UpstreamComponent || linked[[2]string{p.VHost, p.Name}] || !r.seesVHost(p.VHost) {
 			continue
 		}
-		if v, _ := r.api.Broker.Access().VHost(p.VHost); v.Remote { // its own group lists it
+		if v, _ := r.api.Broker.Access().VHost(p.VHost); v.Remote || v.Shard > 0 { // its own group lists it
 			continue
 		}
 		unused := api.Bridge{VHost: p.VHost, Name: p.Name, Kind: api.Upstream, State: "unused"}

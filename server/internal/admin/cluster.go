@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -99,8 +100,14 @@ func showCluster(r *request) (any, error) {
 	}
 	if s := r.api.directory(); s != nil && groups != nil {
 		for v := range s.VHosts() {
-			if v.Group < len(groups) {
-				groups[v.Group].VHosts = append(groups[v.Group].VHosts, v.Name)
+			for shard, group := range v.Groups() {
+				name := v.Name
+				if v.Shards != nil {
+					name = schema.ShardName(name, shard)
+				}
+				if group < len(groups) {
+					groups[group].VHosts = append(groups[group].VHosts, name)
+				}
 			}
 		}
 	}

@@ -72,7 +72,9 @@ func (r *request) exportDirectory(s *access.State) export {
 	}
 	for v := range s.VHosts() {
 		o := exportedSettings(r.withDefaultType(v))
-		if o["name"] = v.Name; r.api.hasGroups() {
+		if o["name"] = v.Name; v.Shards != nil {
+			o["shards"] = len(v.Shards)
+		} else if r.api.hasGroups() {
 			o["group"] = v.Group
 		}
 		e.add("vhosts", o)
@@ -118,6 +120,10 @@ func exportedSettings(v access.VHost) object {
 // exportContents exports what a virtual host contains, except exclusive queues and predeclared exchanges (DEF-03).
 func exportContents(h *state.Host, s *access.State, add func(list string, o object)) {
 	i := h.Inventory()
+	exportQueues(&i, add)
+	if shard, _ := h.Shard(); shard > 0 { // the first shard exports what they share
+		return
+	}
 	if l := s.VHostLimits(h.Name); len(l) > 0 {
 		add("parameters", object{"component": hostLimits, "name": hostLimitsName, "value": limitsObject(l)})
 	}
@@ -143,6 +149,10 @@ func exportContents(h *state.Host, s *access.State, add func(list string, o obje
 			})
 		}
 	}
+}
+
+// exportQueues exports the queues that outlast their clients, and the bindings.
+func exportQueues(i *state.Inventory, add func(list string, o object)) {
 	temporary := make(map[string]bool) // queues that end with their clients
 	for name, q := range i.Queues() {
 		if q.Exclusive || q.ServerNamed && q.Arguments[bridge.ShovelArgument] != nil || topology.IsTransientSubscription(&q.Declaration) {

@@ -52,7 +52,7 @@ var exchangeColumns = columns[exchange]{
 
 func listExchanges(r *request) (any, error) {
 	var all []exchange
-	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+	for _, h := range r.api.Monitor.Hosts(r.seesOnce) {
 		i := h.Inventory()
 		activity := r.api.Monitor.Exchanges(h.Name)
 		for x := range i.Exchanges() {

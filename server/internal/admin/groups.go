@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -62,11 +63,13 @@ func (r *request) handler(e *route) (serve func(*request) (any, error), asks boo
 	if !r.api.hasGroups() {
 		return e.serve, false
 	}
-	switch group := e.scope.groupFor(r.names, r.URL.Query(), r.api.Broker.Access()); {
+	names := maps.Clone(r.names)
+	names["vhost"] = r.place
+	switch group := e.scope.groupFor(names, r.URL.Query(), r.api.Broker.Access()); {
 	case group == AnyGroup && e.scope.merge != nil && !isPart(r.Request):
 		return e.scope.merge, true
 	case group == AnyGroup || group == r.api.Group || group >= r.api.groupCount():
-		return e.serve, false
+		return e.serve, r.totalsShards()
 	case r.live:
 		return func(r *request) (any, error) { return r.answerOf(group) }, true
 	}
@@ -117,6 +120,10 @@ func (r *request) groupOfLog() (rest url.Values, err error) {
 		err = r.api.checkGroup(group)
 	}
 	query.Del("group")
+	for i, name := range query["vhost"] { // a shard's log knows only the name of its host
+		p, _ := r.api.Broker.Access().Locate(name)
+		query["vhost"][i] = p.Host.Name
+	}
 	return query, err
 }
 

@@ -15,6 +15,9 @@ type virtualHost struct {
 	access.VHost
 	trend   *monitor.Trend // computed on first use
 	traffic object         // likewise
+
+	others     []object // the rows of its other shards
+	incomplete bool     // one of them has not answered
 }
 
 func (v *virtualHost) totals(r *request) *monitor.Trend {
@@ -49,21 +52,24 @@ func hostTraffic(name string) func(*request, *virtualHost) any {
 // hostSettings are the columns that are not statistics.
 var hostSettings = []string{
 	"name", "description", "tags", "default_queue_type", "metadata", "tracing", "protected_from_deletion", "cluster_state", "group",
-	"ignore_transaction_id", "ignore_sequence",
+	"ignore_transaction_id", "ignore_sequence", "shards",
 }
 
 func (r *request) hostColumns() columns[virtualHost] {
 	all := hostColumns.unlessStatsDisabled(r, hostSettings...)
-	if !isPart(r.Request) {
+	if !r.api.hasGroups() {
 		return all
 	}
 	known := make(columns[virtualHost], len(all)) // the statistics of a missing group are unknown, not 0
 	for name, get := range all {
 		known[name] = func(r *request, v *virtualHost) any {
-			if v.Remote && !slices.Contains(hostSettings, name) {
+			switch {
+			case slices.Contains(hostSettings, name):
+				return get(r, v)
+			case v.Remote || v.incomplete:
 				return absent{}
 			}
-			return get(r, v)
+			return v.withOthers(name, get(r, v))
 		}
 	}
 	return known
@@ -81,6 +87,7 @@ var hostColumns = columns[virtualHost]{
 	"ignore_sequence":         func(_ *request, v *virtualHost) any { return v.Ignores.Sequence },
 	"cluster_state":           func(r *request, v *virtualHost) any { return r.nodeStates(&v.VHost) },
 	"group":                   func(r *request, v *virtualHost) any { return orAbsent(v.Group, r.api.hasGroups()) },
+	"shards":                  func(_ *request, v *virtualHost) any { return orAbsent(len(v.Shards), v.Shards != nil) },
 	"message_stats":           func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
 	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
@@ -128,7 +135,7 @@ func listHosts(r *request) (any, error) {
 	standsIn := missingIn(r.Header)
 	for v := range r.api.Broker.Access().VHosts() {
 		if r.listsHost(&v, standsIn) && r.maySee(v.Name) {
-			all = append(all, virtualHost{VHost: v})
+			all = append(all, r.newVirtualHost(v))
 		}
 	}
 	return listing[virtualHost]{all, r.hostColumns(), func(v *virtualHost) string { return v.Name }}, nil
@@ -139,7 +146,7 @@ func showHost(r *request) (any, error) {
 	if !ok {
 		return nil, notFound
 	}
-	return r.hostColumns().object(r, &virtualHost{VHost: v}, nil), nil
+	return r.hostColumns().object(r, new(r.newVirtualHost(v)), nil), nil
 }
 
 func putHost(r *request, b *body) (_ any, err error) {
@@ -163,6 +170,9 @@ func putHost(r *request, b *body) (_ any, err error) {
 	v.Protected = b.flag("protected_from_deletion", v.Protected)
 	v.Ignores.TransactionID = b.flag("ignore_transaction_id", v.Ignores.TransactionID)
 	v.Ignores.Sequence = b.flag("ignore_sequence", v.Ignores.Sequence)
+	if v.Shards, err = shardsOfHost(b, v, existed); err != nil {
+		return nil, cmp.Or(b.fault, err)
+	}
 	if v.Group, err = r.groupOfHost(b, v, existed); b.fault != nil || err != nil {
 		return nil, cmp.Or(b.fault, err)
 	}

@@ -27,11 +27,14 @@ const (
 
 // showLogGroups tells a remote log command which groups to ask.
 func showLogGroups(r *request) (any, error) {
-	g := api.LogGroups{Count: r.api.groupCount(), VHosts: make(map[string]int)}
+	g := api.LogGroups{Count: r.api.groupCount(), VHosts: make(map[string]int), Shards: make(map[string][]int)}
 	admin, used := r.user.MayAdminister(), make(map[int]bool)
 	for v := range r.api.Broker.Access().VHosts() {
 		if admin || r.mayEnter(v.Name) {
 			g.VHosts[v.Name], used[v.Group] = v.Group, true
+			for _, group := range v.Shards {
+				g.Shards[v.Name], used[group] = v.Shards, true
+			}
 		}
 	}
 	for group := range g.Count {

@@ -43,8 +43,8 @@ func (a *API) vhostInPath(r *http.Request, s *access.State) string {
 		if !ok {
 			continue
 		}
-		if v, exists := s.VHost(cmp.Or(names["vhost"], names["name"])); exists {
-			return v.Name
+		if p, exists := s.Locate(cmp.Or(names["vhost"], names["name"])); exists {
+			return p.Host.Name
 		}
 		break
 	}

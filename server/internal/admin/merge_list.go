@@ -33,6 +33,7 @@ type rowsHead struct {
 type rowKey struct {
 	Sort  any    `json:"sort"` // null, a number or a string
 	VHost string `json:"vhost"`
+	Name  string `json:"name,omitempty"` // orders the rows of a virtual host's shards
 }
 
 // wantedRows returns how many rows another API has asked for, or false if the request is a client's.
@@ -75,6 +76,7 @@ func (l groupRows[T]) key(r *request, of *T, by string) (k rowKey) {
 			break
 		}
 	}
+	k.Name, _ = l.columns.at(r, of, "name").(string)
 	v := sortKey(l.columns.at(r, of, by))
 	if n, ok := numeric(v); ok {
 		k.Sort = n
@@ -142,6 +144,9 @@ func mergeList(r *request) (any, error) {
 	if r.path == hostsPath {
 		r.standIn(parts, unpaged(r.api.Group), header)
 	}
+	if slices.ContainsFunc(parts, func(p *part) bool { return p.status == http.StatusOK }) { // a connection need not use all shards
+		parts = slices.DeleteFunc(parts, func(p *part) bool { return p.status == http.StatusNotFound && r.place != "" })
+	}
 	var l mergedList
 	total := 0
 	for _, p := range parts {
@@ -189,7 +194,7 @@ func (l mergedList) write(w http.ResponseWriter, r *request) error {
 	query := r.URL.Query()
 	sorted, reverse := query.Get("sort") != "", isTrue(query, "sort_reverse")
 	order := func(a, b *rowSource) int {
-		byHost := cmp.Compare(a.key.VHost, b.key.VHost)
+		byHost := cmp.Or(cmp.Compare(a.key.VHost, b.key.VHost), cmp.Compare(a.key.Name, b.key.Name))
 		switch {
 		case !reverse:
 			return cmp.Or(compare(a.key.Sort, b.key.Sort), byHost)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,7 +52,8 @@ type searchLine struct {
 
 func mergeSearch(r *request) (any, error) {
 	query := r.URL.Query()
-	if r.api.LogTool == nil || len(query["vhost"]) == 1 { // that virtual host does not exist
+	groups := r.groupsToSearch(query)
+	if r.api.LogTool == nil || groups == nil { // its virtual host does not exist
 		return searchMessages(r)
 	}
 	for _, text := range slices.Concat(query["from"], query["to"]) {
@@ -63,7 +65,7 @@ func mergeSearch(r *request) (any, error) {
 	s.waiting, s.reached = make(map[int][]searchLine), make(map[int]time.Time)
 	s.limit, _ = strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit))) // the groups refuse a wrong one
 	if !query.Has("resume") {
-		for group := range r.api.groupCount() {
+		for _, group := range groups {
 			s.next[group] = 0
 		}
 		return s, nil
@@ -85,6 +87,11 @@ func (s *mergedSearch) start(ctx context.Context, r *request) <-chan searchLine 
 	for group, record := range s.next {
 		query := r.URL.Query()
 		query.Del("resume")
+		if len(query["vhost"]) == 1 { // a shard refuses the names of the others' queues
+			query["queue"] = slices.DeleteFunc(query["queue"], func(name string) bool {
+				return !slices.Contains(r.groupsToSearch(url.Values{"vhost": query["vhost"], "queue": {name}}), group)
+			})
+		}
 		if record > 0 {
 			query.Set("to", strconv.FormatInt(record, 10))
 		}

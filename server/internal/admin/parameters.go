@@ -31,7 +31,7 @@ func (r *request) parameters() []object {
 		all = append(all, object{"vhost": vhost, "component": component, "name": name, "value": value})
 	}
 	s := r.api.Broker.Access()
-	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+	for _, h := range r.api.Monitor.Hosts(r.seesOnce) {
 		if l := s.VHostLimits(h.Name); len(l) > 0 {
 			add(h.Name, hostLimits, hostLimitsName, limitsObject(l))
 		}

@@ -133,15 +133,16 @@ func (p *part) await(ctx context.Context) bool {
 	}
 }
 
-// askAll asks all groups at once, and returns those that have begun to answer, in order. It names the others as missing. A group that
+// askAll asks all groups at once, or those of the path's virtual host, and returns those that have begun to answer, in order. It names the others as missing. A group that
 // fails is missing, and so is one that refuses a login which this group has accepted.
 func (r *request) askAll(query func(group int) url.Values, header http.Header) ([]*part, error) {
-	all := make([]*part, r.api.groupCount())
+	groups := r.groupsOf(r.place)
+	all := make([]*part, len(groups))
 	if err := r.memory.reserve(int64(len(all)) * partCost); err != nil {
 		return nil, err
 	}
-	for group := range all {
-		all[group] = r.ask(group, query(group), header)
+	for i, group := range groups {
+		all[i] = r.ask(group, query(group), header)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), partTimeout)
 	defer cancel()

@@ -10,7 +10,7 @@ func policyObject(p policy.Policy) object {
 
 func (r *request) policies(operator bool) (any, error) {
 	var all []object
-	for _, h := range r.api.Monitor.Hosts(r.seesVHost) {
+	for _, h := range r.api.Monitor.Hosts(r.seesOnce) {
 		for _, p := range r.api.Broker.In(h).Policies(operator) {
 			all = append(all, policyObject(p))
 		}

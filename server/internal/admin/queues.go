@@ -29,6 +29,8 @@ var queueColumns = columns[monitor.Queue]{
 	"auto_delete": func(_ *request, q *monitor.Queue) any { return q.AutoDelete },
 	"exclusive":   func(_ *request, q *monitor.Queue) any { return q.Exclusive || q.ExclusiveTo != nil },
 	"arguments":   func(_ *request, q *monitor.Queue) any { return plainTable(q.Arguments) },
+	"shard":       ofShard(func(v *access.VHost) int { return v.Shard }),
+	"group":       ofShard(func(v *access.VHost) int { return v.Groups()[v.Shard] }),
 	"node":        func(r *request, _ *monitor.Queue) any { return r.nodeName() },
 	"state": func(_ *request, q *monitor.Queue) any {
 		if q.Paused {
@@ -116,7 +118,7 @@ var noGarbageCollection = object{"fullsweep_after": 0, "max_heap_size": 0, "min_
 func (r *request) queueColumns() columns[monitor.Queue] {
 	basic := []string{
 		"name", "vhost", "type", "durable", "auto_delete", "exclusive", "internal", "arguments", "node", "state", "policy", "operator_policy",
-		"effective_policy_definition", "delivery_limit", "leader", "members", "online", "owner_pid_details",
+		"effective_policy_definition", "delivery_limit", "leader", "members", "online", "owner_pid_details", "shard", "group",
 	}
 	if isTrue(r.URL.Query(), "enable_queue_totals") {
 		basic = append(basic, "messages", "messages_ready", "messages_unacknowledged")

@@ -41,9 +41,14 @@ var (
 	listed     = merged(mergeList)
 	located    = merged(findInGroups)
 	everywhere = merged(doInGroups)
+
+	listedInHost = ofShards(mergeList)
 )
 
 func merged(merge func(*request) (any, error)) scope { return scope{atAny, merge} }
+
+// ofShards is ofHost for an endpoint that merges the answers of a sharded host's groups.
+func ofShards(merge func(*request) (any, error)) scope { return scope{atHost, merge} }
 
 // gathered is merged for a function that needs only the groups' whole answers.
 func gathered[T any](merge func(*request, []answerFrom[T]) (any, error)) scope {
@@ -62,12 +67,17 @@ const AnyGroup = -1
 // groupFor returns the group that must answer a request, or AnyGroup. A request for an unknown virtual host is refused by any group.
 func (s scope) groupFor(names map[string]string, query url.Values, directory *access.State) int {
 	ofVHost := func(name string) int {
-		if directory != nil {
-			if v, ok := directory.VHost(name); ok {
-				return v.Group
-			}
+		if directory == nil {
+			return AnyGroup
 		}
-		return AnyGroup
+		switch p, ok := directory.Locate(name); {
+		case !ok:
+			return AnyGroup
+		case p.Host.Shards == nil || p.Host.Name != name:
+			return p.Group()
+		default:
+			return s.groupInShards(&p.Host, names, query, directory)
+		}
 	}
 	switch {
 	case s.at == atDirectory:

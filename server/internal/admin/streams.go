@@ -138,3 +138,11 @@ func createSuperStream(r *request) (any, error) {
 	}
 	return done{}, c.CreateSuperStream(name, partitions, prefixed)
 }
+
+func deleteSuperStream(r *request) (any, error) {
+	c, err := r.caller()
+	if err != nil {
+		return nil, err
+	}
+	return done{}, c.DeleteSuperStream(r.names["exchange"])
+}

@@ -107,11 +107,11 @@ func hangUp(nc net.Conn) error {
 // remoteHost returns the virtual host of a local URI if it is in another raft group, or nil. That group is another broker with a log of
 // its own, so a message takes the same precautions as on the way to another cluster.
 func (a *Attempt) remoteHost(u spec.URI) *frontend.RemoteHost {
-	host, _ := a.supervisor.cfg.Broker.Access().VHost(u.VHost)
-	if !u.IsLocal() || !host.Remote {
+	place, _ := a.supervisor.cfg.Broker.Access().Locate(u.VHost)
+	if !u.IsLocal() || !place.Remote() {
 		return nil
 	}
-	remote := &frontend.RemoteHost{Group: host.Group, Name: host.Name}
+	remote := &frontend.RemoteHost{Group: place.Group(), Name: place.Host.Name}
 	if !u.HasCredentials {
 		remote.Owner = new(a.job.Owner)
 	}
@@ -126,7 +126,8 @@ func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHo
 		Remote:   remote,
 	}
 	if !u.HasCredentials {
-		login, err := s.cfg.Broker.Control().OwnerLogin(a.job.Owner, u.VHost, time.Now())
+		place, _ := s.cfg.Broker.Access().Locate(u.VHost)
+		login, err := s.cfg.Broker.Control().OwnerLogin(a.job.Owner, place.Host.Name, time.Now())
 		if err != nil {
 			return nil, err
 		}

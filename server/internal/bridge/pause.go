@@ -30,7 +30,7 @@ func Pause(b *broker.Broker, bridged map[string]bool) error {
 	}
 	for _, h := range b.Hosts() {
 		vh := h.Leader().(*broker.VHost)
-		if IsPaused(vh) || !bridged[vh.Name] && len(stateKeys(vh, schema.BridgeCleanup)) == 0 {
+		if shard, _ := h.Shard(); shard > 0 || IsPaused(vh) || !bridged[vh.Name] && len(stateKeys(vh, schema.BridgeCleanup)) == 0 {
 			continue
 		}
 		if err := vh.StoreState(broker.StateChange{Key: pauseKey, Value: []byte{1}}); err != nil {

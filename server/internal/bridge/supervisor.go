@@ -198,6 +198,9 @@ func (s *Supervisor) replan() {
 
 	wanted, planned, present := make(map[Key]*Plan), make(map[string]bool), make(map[*broker.VHost]bool)
 	for _, h := range s.cfg.Broker.Hosts() {
+		if shard, _ := h.Shard(); shard > 0 { // the first shard runs the bridges
+			continue
+		}
 		vh := h.Leader().(*broker.VHost)
 		present[vh] = true
 		if _, isStale := stale[vh]; all || isStale {

@@ -94,6 +94,13 @@ func (r *routes) find(p *message.Message, copies [][]byte) (*state.Route, error)
 	if m.Internal {
 		return nil, r.vhost.InternalExchange(string(exchange))
 	}
+	if r.vhost.Sharded() {
+		for _, key := range append([][]byte{p.Keys.RoutingKey()}, copies...) {
+			if err := r.vhost.CheckShardRoute(string(exchange), string(key), len(m.Route.Queues) > 0); err != nil {
+				return nil, err
+			}
+		}
+	}
 	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(exchange) {
 		r.exchange, r.exchangeAt = r.vhost.countsOf(string(exchange)), generation
 	}

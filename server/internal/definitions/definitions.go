@@ -75,6 +75,8 @@ type VHost struct {
 	FromRabbitMQ bool
 	// Group is the raft group for a new host. It is ignored if the cluster has no such group.
 	Group *int
+	// Shards is the number of shards for a new host, or 0.
+	Shards int
 	// OnlyUnset keeps the settings that the host already has. It is true for the target of a single virtual host's export.
 	OnlyUnset bool
 }

@@ -71,7 +71,7 @@ func mergeVHost(earlier, later VHost) VHost {
 	}
 	later.Description = cmp.Or(later.Description, earlier.Description)
 	later.DefaultQueueType = cmp.Or(later.DefaultQueueType, earlier.DefaultQueueType)
-	later.Group = cmp.Or(later.Group, earlier.Group)
+	later.Group, later.Shards = cmp.Or(later.Group, earlier.Group), cmp.Or(later.Shards, earlier.Shards)
 	later.Tracing = cmp.Or(later.Tracing, earlier.Tracing)
 	later.Protected = cmp.Or(later.Protected, earlier.Protected)
 	later.IgnoreTransactionID = cmp.Or(later.IgnoreTransactionID, earlier.IgnoreTransactionID)

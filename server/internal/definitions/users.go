@@ -17,6 +17,7 @@ func (d *Definitions) readVHosts(r *record) {
 		v := VHost{Where: item.where(), Name: item.text("name")}
 		v.describe(item)
 		v.readGroup(item)
+		v.readShards(item)
 		item.markKnown("cluster_state")
 		if item.repeats(seen, v.Name) {
 			continue
@@ -58,6 +59,14 @@ func (v *VHost) readGroup(r *record) {
 		v.Group = new(int(n))
 	} else {
 		m.fault("expected the number of a group, such as 0")
+	}
+}
+
+func (v *VHost) readShards(r *record) {
+	if m, ok := r.field("shards"); ok {
+		if v.Shards, _ = strconv.Atoi(m.value.text); v.Shards < 1 {
+			m.fault("expected a number of shards, such as 4")
+		}
 	}
 }
 

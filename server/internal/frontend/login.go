@@ -101,8 +101,9 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 	if c.Config.Reception != nil {
 		return c.Refer(vhost)
 	}
-	if host, _ := c.Config.Access().VHost(vhost); host.Remote { // the node that chose this broker was behind; the client may try again
-		c.Logger().Info("the client's virtual host is in another raft group", "vhost", vhost, "group", host.Group)
+	place, _ := c.Config.Access().Locate(vhost)
+	if vhost = place.Host.Name; place.Remote() { // the node that chose this broker was behind; the client may try again
+		c.Logger().Info("the client's virtual host is in another raft group", "vhost", vhost, "group", place.Group())
 		return broker.ErrNotLeader
 	}
 	user := broker.UserOf(login)

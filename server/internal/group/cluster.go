@@ -26,6 +26,9 @@ const LevelAudit = 7
 // LevelBundles is the feature level that adds the bundles, sequences and stored offsets of the stream protocol.
 const LevelBundles = 7
 
+// LevelShards is the feature level that adds virtual hosts with shards in several groups.
+const LevelShards = 7
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

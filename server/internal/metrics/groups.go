@@ -62,23 +62,30 @@ func joined(p *page, views []view, write func(view, *page)) {
 			if !ok {
 				return
 			}
-			all.Name, all.Help, all.Type, all.Metric = f.Name, f.Help, f.Type, addSeries(all.Metric, f, views[i].Group)
+			all.Name, all.Help, all.Type, all.Metric = f.Name, f.Help, f.Type, views[i].addSeries(all.Metric, f)
 		}
 		p.write(&all)
 	}
 }
 
-// addSeries adds the series of one group. Those of a virtual host need no label, since it is in one group for good.
-func addSeries(all []*dto.Metric, f *dto.MetricFamily, group int) []*dto.Metric {
+// addSeries adds the series of one group. Those of a virtual host need no label, since it is in one group for good, unless it is sharded.
+func (v view) addSeries(all []*dto.Metric, f *dto.MetricFamily) []*dto.Metric {
 	if name := strings.Replace(f.GetName(), "_detailed_", "_", 1); slices.Contains(processMetrics, name) || slices.Contains(sharedMetrics, name) {
 		if len(all) == 0 || len(f.Metric) > 0 && f.Metric[0].GetGauge().GetValue() > all[0].GetGauge().GetValue() {
 			return f.Metric
 		}
 		return all
 	}
-	label := labels(groupLabel, strconv.Itoa(group))
+	label := labels(groupLabel, strconv.Itoa(v.Group))
+	namesGroup := func(l *dto.LabelPair) bool {
+		if l.GetName() != "vhost" && l.GetName() != "queue_vhost" {
+			return false
+		}
+		host, _ := v.Broker.Access().VHost(l.GetValue())
+		return host.Shards == nil
+	}
 	for _, m := range f.Metric {
-		if !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "vhost" || l.GetName() == "queue_vhost" }) {
+		if !slices.ContainsFunc(m.Label, namesGroup) {
 			m = &dto.Metric{Label: slices.Concat(m.Label, label), Gauge: m.Gauge, Counter: m.Counter, Histogram: m.Histogram}
 		}
 		all = append(all, m)

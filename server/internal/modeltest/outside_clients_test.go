@@ -133,7 +133,7 @@ func (s *streamReader) work() {
 
 // sendBundle publishes the same frame twice over the stream protocol, and returns the names of its messages.
 func (s *streamReader) sendBundle() (names []string) {
-	socket, err := net.Dial("tcp", s.entry().stream())
+	socket, err := net.Dial("tcp", s.entry().stream(s.t))
 	s.must(err)
 	defer socket.Close()
 	c := streamclient.New(socket, 4096, s.timeout)

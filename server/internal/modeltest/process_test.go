@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -35,7 +36,7 @@ type process struct {
 // entry has the addresses at which clients reach one node.
 type entry struct {
 	amqp, api, mqtt string
-	stream          func() string // needs --stream
+	stream          func(testing.TB) string // needs --stream
 }
 
 // entry returns the node for the next connection or request. The nodes of a cluster take turns.

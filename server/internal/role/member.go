@@ -152,7 +152,9 @@ func (m *member) startGroups(cfg *Settings, logins []access.Step) (*replicas.Set
 		Version:     n.version, Settings: func() map[string]string { return n.settings.Load().Shared() }, Logger: n.logger,
 	}
 	replica.HandoverWait = m.cfg.HandoverWait
-	return replicas.Start(replicas.Config{Node: replica, Groups: m.cfg.Groups, RebalanceAfter: m.cfg.RebalanceAfter, Lead: m.lead})
+	return replicas.Start(replicas.Config{
+		Node: replica, Groups: m.cfg.Groups, RebalanceAfter: m.cfg.RebalanceAfter, Addresses: m.streamAddresses(&cfg.Streams), Lead: m.lead,
+	})
 }
 
 func (m *member) dialer(service peer.Service) func(context.Context, string) (net.Conn, error) {

@@ -38,6 +38,10 @@ func (m *member) serveInGroup(at Endpoint, conn net.Conn) {
 	}
 	client := m.newClient(at, arrival.Origin)
 	client.Progress = arrival.Progress
+	if p, _ := m.directory.Control().State().Locate(arrival.VHost); at.Protocol == Stream && p.Host.Shards != nil {
+		m.serveShards(at, arrival, client, &p.Host)
+		return
+	}
 	switch t, link := m.offer(m.groupFor(arrival), client, conn); {
 	case t != nil:
 		defer t.clients.Done()

@@ -63,6 +63,7 @@ type clusterHooks interface {
 	nodeNames() []string
 	uploading(group int) shipper.Cluster
 	passBridge(*frontend.Inside)
+	streamLeader(group int, secure bool) (address string, ok bool)
 }
 
 // openTerm opens the data folder as a broker. prepare runs before the MQTT sessions are loaded.
@@ -70,6 +71,9 @@ func (n *Node) openTerm(cfg *Settings, open broker.Config, cluster clusterHooks,
 	t := &term{node: n, cluster: cluster, conns: &frontend.Group{Lobby: &n.lobby}}
 	if open.Groups != nil {
 		t.group = open.Groups.Own()
+	}
+	if cluster != nil {
+		t.streams.LeaderOf = cluster.streamLeader
 	}
 	logins, cancel := context.WithCancel(context.Background())
 	t.cancelLogins = cancel

@@ -19,6 +19,8 @@ func (s *State) ApplyHost(c access.Change) {
 			s.add(c.VHost.ID, c.VHost.Name)
 		}
 		h := s.host(c.VHost.ID)
+		h.shard.Store(int32(c.VHost.Shard))
+		h.shards.Store(int32(len(c.VHost.Shards)))
 		h.traced.Store(c.VHost.Tracing)
 		h.ignoresTransactionID.Store(c.VHost.Ignores.TransactionID)
 		h.ignoresSequence.Store(c.VHost.Ignores.Sequence)

@@ -151,7 +151,12 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 			}
 			placed, exists := hosts[v.Name]
 			if !exists {
-				if placed.Group, err = chooseGroup(v, hosts, groups); err != nil {
+				if v.Shards == nil {
+					placed.Group, err = chooseGroup(v, hosts, groups)
+				} else if placed.Shards, err = chooseShards(v, hosts, groups); err == nil {
+					placed.Group = placed.Shards[0]
+				}
+				if err != nil {
 					return err
 				}
 				last++
@@ -159,6 +164,7 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 				hosts[v.Name] = placed
 			}
 			v.ID, v.Group, v.Cluster, v.Remote = placed.ID, placed.Group, placed.Cluster, placed.Group != 0
+			v.Shards, v.Shard = placed.Shards, 0
 			changes[i] = c
 		case access.DeleteVHost:
 			delete(hosts, c.Name)

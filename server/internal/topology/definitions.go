@@ -265,12 +265,16 @@ func textOf(err error) string {
 
 // define creates the missing objects and returns the number of changes. Policies come first, so that new queues start with the
 // right settings.
-func (r *Registry) define(defs *hostDefinitions, unlimited bool) (int, error) {
+func (r *Registry) define(defs *hostDefinitions, unlimited bool) (shared int, err error) {
 	h := r.host(defs.name)
 	if h == nil {
 		return 0, nil // it is in another group, or was deleted with the policies that were to be dropped
 	}
-	h.unlimited = unlimited
+	if h.unlimited = unlimited; h.Sharded() {
+		if shared, err = h.defineShared(defs); err != nil {
+			return 0, err
+		}
+	}
 	done, lsn, bound, err := h.defineAll(defs)
 	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {
 		return 0, refusal.AtLimit(refused.Cause, "%s; the import is incomplete, and can be repeated", refused.Text)
@@ -283,7 +287,7 @@ func (r *Registry) define(defs *hostDefinitions, unlimited bool) (int, error) {
 			return 0, err
 		}
 	}
-	return done, r.settle(true, lsn) // the answer to an import stands on this sync
+	return shared + done, r.settle(true, lsn) // the answer to an import stands on this sync
 }
 
 // defineAll is define without the wait for the sync. It returns the number of changes, the last record, and the new bindings.

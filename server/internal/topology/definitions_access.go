@@ -32,7 +32,7 @@ func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *def
 
 // groupsFor returns the number of groups if d asks for one of them.
 func (r *Registry) groupsFor(d *definitions.Definitions) int {
-	if r.cfg.Groups == nil || !slices.ContainsFunc(d.VHosts, func(v definitions.VHost) bool { return v.Group != nil }) {
+	if r.cfg.Groups == nil || !slices.ContainsFunc(d.VHosts, func(v definitions.VHost) bool { return v.Group != nil || v.Shards > 1 }) {
 		return 1
 	}
 	return r.cfg.Groups.Count()
@@ -71,6 +71,15 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 			skipped.Add(v.Where, "group %d is ignored, because the highest is %d (see --cluster-groups)", *v.Group, groups-1)
 		default:
 			present.Group = *v.Group
+		}
+		switch {
+		case v.Shards == 0 || v.Shards == len(present.Groups()):
+		case ok:
+			skipped.Add(v.Where, "shards is ignored, because the virtual host exists with %d", len(present.Groups()))
+		case v.Shards >= groups:
+			skipped.Add(v.Where, "shards is ignored, because %d shards need a cluster with --cluster-groups %d", v.Shards, v.Shards+1)
+		default:
+			present.Shards = make([]int, v.Shards)
 		}
 		if !ok || v.Changes(present) {
 			a.add(access.PutVHost{VHost: v.ApplyTo(present)})

@@ -58,11 +58,19 @@ func Gone(vhost string) *refusal.Error {
 	return refusal.Errorf(refusal.Gone, "vhost '%s' is deleted", vhost)
 }
 
+// NoQueue refuses the use of a queue that does not exist, or is in another shard.
 func (h *Host) NoQueue(name string) *refusal.Error {
+	if why := h.otherShard(name); why != nil {
+		return why
+	}
 	return refusal.Errorf(refusal.NotFound, "no queue '%s' in vhost '%s'", name, h.Name)
 }
 
+// NoExchange is NoQueue for an exchange.
 func (h *Host) NoExchange(name string) *refusal.Error {
+	if own, _ := h.Shard(); own > 0 {
+		return h.onlyPartitions()
+	}
 	return refusal.Errorf(refusal.NotFound, "no exchange '%s' in vhost '%s'", name, h.Name)
 }
 

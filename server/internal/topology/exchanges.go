@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"cmp"
+
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -78,6 +80,9 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	if err := c.MayUse(access.Configure, access.Exchange(name)); err != nil {
 		return err
 	}
+	if h.sharedSuperStream(name) != nil {
+		return partOfSuperStream("exchange", name)
+	}
 	h.Topology.Lock()
 	x, ok := h.Topology.Router.Exchange(name)
 	if !ok {
@@ -153,7 +158,7 @@ func (c *Caller) bind(b router.Binding) error {
 func (c *Caller) checkBindLocked(b *router.Binding) (exists bool, err error) {
 	exists, err = c.Host.Topology.Router.CheckBind(*b)
 	if source, _ := c.Host.Topology.Router.Exchange(b.Source); err == nil && !exists {
-		err = checkSelectorApplies(&source, b)
+		err = cmp.Or(checkSelectorApplies(&source, b), c.Host.checkShardBinding(b))
 	}
 	if err == nil && b.DestinationKind == router.ToQueue {
 		err = c.checkExclusive(b.Destination)
@@ -182,7 +187,9 @@ func (c *Caller) unbind(b router.Binding) error {
 	var lsn segment.LSN
 	var err error
 	if b.DestinationKind == router.ToQueue {
-		err = c.checkExclusive(b.Destination)
+		if err = c.checkExclusive(b.Destination); err == nil && h.sharedSuperStream(b.Source) != nil {
+			err = h.keepPartition(b.Destination)
+		}
 	}
 	if err == nil && h.Topology.Router.HasBinding(b) {
 		lsn, err = h.commit(&state.Change{Op: schema.Unbind, Binding: b, By: c.author()})

@@ -1,10 +1,12 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
@@ -40,7 +42,10 @@ func (r *Registry) clusterID() string {
 
 // countGroups returns the number of groups. It waits for groups that are being formed only if a change puts a virtual host.
 func (r *Registry) countGroups(changes []access.Change) int {
-	placed := func(c access.Change) bool { put, ok := c.(access.PutVHost); return ok && put.VHost.Group != 0 }
+	placed := func(c access.Change) bool {
+		put, ok := c.(access.PutVHost)
+		return ok && put.VHost.Group != 0 || isSharded(c)
+	}
 	if r.cfg.Groups == nil || !slices.ContainsFunc(changes, placed) {
 		return 1
 	}
@@ -50,12 +55,7 @@ func (r *Registry) countGroups(changes []access.Change) int {
 // chooseGroup returns the group for a new virtual host, given the existing ones.
 func chooseGroup(v *access.VHost, hosts map[string]access.VHost, groups int) (int, error) {
 	if v.Group == access.AnyGroup {
-		counts := make([]int, groups)
-		for _, h := range hosts {
-			if h.Group < groups { // a restored cluster may still be forming its groups
-				counts[h.Group]++
-			}
-		}
+		counts := hostsByGroup(hosts, groups)
 		// Group 0 loses a tie, because every node stores it.
 		return slices.Index(counts[1:], slices.Min(counts)) + 1, nil
 	}
@@ -63,6 +63,39 @@ func chooseGroup(v *access.VHost, hosts map[string]access.VHost, groups int) (in
 		return 0, refusal.Errorf(refusal.Precondition, "there is no group %d; the highest is %d (see --cluster-groups)", v.Group, groups-1)
 	}
 	return v.Group, nil
+}
+
+// chooseShards returns the emptiest groups for a new sharded host. Group 0 gets no shard, because every node stores it.
+func chooseShards(v *access.VHost, hosts map[string]access.VHost, groups int) (chosen []int, _ error) {
+	if n := len(v.Shards); n >= groups {
+		return nil, refusal.Errorf(refusal.Precondition, "%d shards need a cluster with --cluster-groups %d or more: one group for each, and group 0", n, n+1)
+	}
+	if v.Name == router.EventVHost {
+		return nil, refusal.Errorf(refusal.Precondition, "virtual host '%s' has the broker's events, and cannot be sharded", v.Name)
+	}
+	for group := 1; group < groups; group++ {
+		chosen = append(chosen, group)
+	}
+	counts := hostsByGroup(hosts, groups)
+	slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(counts[a], counts[b]) })
+	return chosen[:len(v.Shards)], nil
+}
+
+func hostsByGroup(hosts map[string]access.VHost, groups int) []int {
+	counts := make([]int, groups)
+	for _, h := range hosts {
+		for _, group := range h.Groups() {
+			if group < groups { // a restored cluster may still be forming its groups
+				counts[group]++
+			}
+		}
+	}
+	return counts
+}
+
+func isSharded(c access.Change) bool {
+	put, ok := c.(access.PutVHost)
+	return ok && put.VHost.Shards != nil
 }
 
 // SafeAccess returns the users, permissions and virtual hosts once they are safe, and a record after which they were so.
@@ -86,12 +119,12 @@ func (r *Registry) ReclaimHosts(lost []access.VHost) error {
 			continue
 		}
 		for other := range before.VHosts() {
-			if other.Name == v.Name || other.ID == v.ID && other.Group == v.Group {
+			if other.Name == v.Name || other.ID == v.ID && slices.ContainsFunc(v.Groups(), func(g int) bool { return slices.Contains(other.Groups(), g) }) {
 				return fmt.Errorf("virtual host %q of group %d conflicts with %q in the recovered directory; "+
 					"delete the latter with 'millrace vhost delete', and the former returns with its messages", v.Name, v.Group, other.Name)
 			}
 		}
-		v.Remote = true
+		v.Remote, v.Shard = true, 0
 		changes, names = append(changes, access.PutVHost{VHost: v}), append(names, v.Name)
 	}
 	after, err := before.ValidWith(changes...)
@@ -106,14 +139,19 @@ func (r *Registry) ReclaimHosts(lost []access.VHost) error {
 }
 
 // CopyDirectory makes this group's users, permissions and virtual hosts those of the directory, in one batch, and returns when that is
-// safe. It does nothing if the group has that revision or a later one. Calls must not overlap.
+// safe. It copies nothing if the group has that revision or a later one. Calls must not overlap.
+//
+// Shards drop their old super streams before the copy, and add the new ones after it. So the next leader's first call finishes either step.
 func (r *Registry) CopyDirectory(directory *access.State) error {
 	before := r.Access()
 	if before.Revision().Covers(directory.Revision()) {
-		return nil
+		return r.followShared(0)
 	}
 	changes := access.Diff(before, directory.In(r.cfg.Groups.Own()))
 	after, err := before.With(changes...)
+	if err == nil {
+		err = r.dropShared(before, after)
+	}
 	if err != nil {
 		return err
 	}
@@ -124,5 +162,5 @@ func (r *Registry) CopyDirectory(directory *access.State) error {
 		return err
 	}
 	r.cfg.AccessChanged(before, after)
-	return r.settle(true, lsn)
+	return r.followShared(lsn)
 }

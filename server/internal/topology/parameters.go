@@ -46,11 +46,14 @@ func ignoresHeaders(c access.Change) bool {
 	return ok && put.VHost.Ignores != access.IgnoredHeaders{}
 }
 
-// checkLevel refuses parameters and header settings of virtual hosts while a node of the cluster could not read their records. No lock may be held.
+// checkLevel refuses parameters, shards and header settings of virtual hosts while a node of the cluster could not read their records. No lock may be held.
 func (r *Registry) checkLevel(changes []access.Change) error {
 	if slices.ContainsFunc(changes, ignoresHeaders) && !r.HasLevel(group.LevelConservation) {
 		return refusal.Errorf(refusal.Precondition,
 			"ignoring a header needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
+	}
+	if slices.ContainsFunc(changes, isSharded) && !r.HasLevel(group.LevelShards) {
+		return refusal.Errorf(refusal.Precondition, "shards need the cluster's feature level %d; upgrade and start all nodes", group.LevelShards)
 	}
 	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
 	if sets && !r.HasLevel(group.LevelBridges) {

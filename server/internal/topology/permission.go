@@ -30,7 +30,10 @@ func (c *Caller) mayDeclareQueue(d *QueueDeclaration) error {
 // mayCreateQueue refuses a new queue if there are enough (QUEUE-17), or if it is to dead-letter to an exchange
 // that the client may not write to, or what the client may not read. The caller holds the topology lock.
 func (c *Caller) mayCreateQueue(d *QueueDeclaration) error {
-	if err := c.checkQueueLimits(d.Name); err != nil {
+	if why := c.Host.otherShard(d.Name); why != nil {
+		return why
+	}
+	if err := c.checkQueueLimits(d.Name, 1); err != nil {
 		return err
 	}
 	return c.mayForward(access.Queue(d.Name), d.Arguments["x-dead-letter-exchange"])
@@ -48,16 +51,17 @@ func (c *Caller) mayForward(from access.Resource, argument any) error {
 	return c.MayUse(access.Write, access.Exchange(router.CleanName(exchange)))
 }
 
-func (c *Caller) checkQueueLimits(name string) error {
+// checkQueueLimits refuses n new queues, of which the last has a name.
+func (c *Caller) checkQueueLimits(name string, n int) error {
 	h, r, who := c.Host, c.Host.of, c.Permits.Subject()
-	declared := access.Queues{InVHost: int(h.QueueCount.Load())}
+	declared := access.Queues{InVHost: int(h.QueueCount.Load()) + n - 1}
 	if _, limited := r.Access().UserLimit(who.User, access.MaxQueues); limited {
-		declared.OfUser = r.cfg.State.QueuesOf(who.User)
+		declared.OfUser = r.cfg.State.QueuesOf(who.User) + n - 1
 	}
 	if err := r.Access().CheckQueue(who, name, declared); err != nil {
 		return err
 	}
-	onNode := 0
+	onNode := n - 1
 	for _, host := range r.cfg.State.Hosts() {
 		onNode += int(host.QueueCount.Load())
 	}
@@ -78,6 +82,9 @@ func (c *Caller) mayDeclareExchange(d *ExchangeDeclaration) error {
 // mayCreateExchange refuses a new exchange if there are enough (EXCH-12), or if what it cannot route is to go
 // where the client may not write to, or what the client may not read. The caller holds the topology lock.
 func (c *Caller) mayCreateExchange(x *router.Exchange) error {
+	if own, _ := c.Host.Shard(); own > 0 {
+		return c.Host.onlyPartitions()
+	}
 	declared := 0
 	for _, host := range c.Host.of.cfg.State.Hosts() {
 		declared += int(host.ExchangeCount.Load())

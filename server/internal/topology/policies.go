@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -45,6 +46,9 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	} else if p.NamesJMS() {
 		return refusal.Errorf(refusal.Precondition, jmsNeedsLevel, group.LevelConservation)
 	}
+	if h.Sharded() {
+		return h.sharePolicy(p, author)
+	}
 	h.Topology.Lock()
 	if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok && reflect.DeepEqual(present, p) {
 		h.Topology.Unlock()
@@ -65,6 +69,9 @@ func (c *Caller) DeletePolicy(name string, operator bool) error {
 }
 
 func (h *Host) deletePolicy(name string, operator bool, author access.Author) error {
+	if shared := h.of.Access().Shared(h.Name, policyKind(operator), name); shared != nil {
+		return h.share(author, access.DeleteShared{SharedID: shared.SharedID})
+	}
 	h.Topology.Lock()
 	if _, ok := h.Topology.Policies.Policy(name, operator); !ok {
 		h.Topology.Unlock()
@@ -83,16 +90,22 @@ func (h *Host) Policies(operator bool) []policy.Policy {
 // changePolicy brings a change of the policies to the log and gives the queues their new rules. The caller has
 // taken the topology lock, which is let go of when all obey: what is told of a change holds everywhere.
 func (h *Host) changePolicy(c *state.Change) error {
-	lsn, err := h.commit(c)
-	if err == nil {
-		h.ApplyRules(h.of.cfg.Now(), h.pause)
-		if missing := h.MissingHoldingLocked(); len(missing) > 0 {
-			lsn, err = h.commitMany(missing)
-		}
-	}
+	lsn, err := h.commitPolicies(c)
 	h.Topology.Unlock()
 	if err != nil {
 		return err
 	}
 	return h.of.settle(true, lsn) // the reply waits for the sync
+}
+
+// commitPolicies is changePolicy without the unlock and the wait. It releases the topology lock from time to time.
+func (h *Host) commitPolicies(changes ...*state.Change) (segment.LSN, error) {
+	lsn, err := h.commitMany(changes)
+	if err == nil && len(changes) > 0 {
+		h.ApplyRules(h.of.cfg.Now(), h.pause)
+		if missing := h.MissingHoldingLocked(); len(missing) > 0 {
+			lsn, err = h.commitMany(missing)
+		}
+	}
+	return lsn, err
 }

@@ -295,7 +295,7 @@ func (c *Caller) PauseQueue(name string, paused bool) error {
 func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	h := c.Host
 	name = router.CleanName(name)
-	if err := c.MayUse(access.Configure, access.Queue(name)); err != nil {
+	if err := cmp.Or(c.MayUse(access.Configure, access.Queue(name)), h.keepPartition(name)); err != nil {
 		return 0, err
 	}
 	h.Topology.Lock()

@@ -2,7 +2,6 @@ package topology
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -27,24 +27,28 @@ const (
 )
 
 // Partition is a stream of a super stream.
-type Partition struct{ Stream, Key string }
+type Partition = access.Partition
 
 // ErrExists refuses a stream or a super stream whose name is taken.
-var ErrExists = refusal.Errorf(refusal.Precondition, "the stream exists already")
+var ErrExists = refusal.StreamExists.Errorf("the stream exists already")
 
 // CreateStream declares a new stream. It returns [ErrExists] if there is an equivalent one.
 func (c *Caller) CreateStream(name string, arguments amqp.Table) error {
 	if err := checkStreamName(name); err != nil {
 		return err
 	}
-	all := amqp.Table{}
-	maps.Copy(all, arguments)
-	all["x-queue-type"] = "stream"
-	_, created, err := c.EnsureQueue(QueueDeclaration{Name: name, Durable: true, Arguments: all})
+	_, created, err := c.EnsureQueue(QueueDeclaration{Name: name, Durable: true, Arguments: ofStream(arguments)})
 	if err == nil && !created {
 		return ErrExists
 	}
 	return err
+}
+
+func ofStream(arguments amqp.Table) amqp.Table {
+	all := amqp.Table{}
+	maps.Copy(all, arguments)
+	all["x-queue-type"] = "stream"
+	return all
 }
 
 func checkStreamName(name string) error {
@@ -54,30 +58,29 @@ func checkStreamName(name string) error {
 	return nil
 }
 
-// CreateSuperStream declares a super stream. The exchange and its bindings come last, in one batch, so no client hashes over a partial
-// list. A repeat after a failure takes over the streams that exist.
+// CreateSuperStream declares a super stream in one batch, or in one record of the directory, so no client hashes over a partial list. It
+// takes over equivalent streams that exist.
 func (c *Caller) CreateSuperStream(name string, partitions []Partition, arguments amqp.Table) error {
-	h := c.Host
+	h, who := c.Host, c.Permits.Subject()
 	if err := c.checkSuperStream(name, partitions); err != nil {
 		return err
 	}
-	exchange := router.Exchange{Name: name, Type: router.Direct, Durable: true, Arguments: map[string]any{argSuperStream: true}}
-	changes := []*state.Change{{Op: schema.DeclareExchange, Exchange: exchange, By: c.author()}}
-	for i, p := range partitions {
-		if err := c.CreateStream(p.Stream, arguments); err != nil && !errors.Is(err, ErrExists) {
-			return err
-		}
-		changes = append(changes, &state.Change{Op: schema.Bind, By: c.author(), Binding: router.Binding{
-			Source: name, Destination: p.Stream, DestinationKind: router.ToQueue, Key: p.Key, Arguments: map[string]any{argPartitionOrder: int64(i)},
-		}})
-	}
+	s := h.newShared(access.SuperStream, name, ofStream(arguments))
+	s.Partitions, s.Declarer = partitions, access.Identity{Name: who.User, Backend: who.Backend, ID: who.ID}
+	var lsn segment.LSN
 	h.Topology.Lock()
-	lsn, err := h.bindPartitionsLocked(name, partitions, changes)
+	changes, err := c.planSuperStreamLocked(s)
+	if err == nil && !h.Sharded() {
+		lsn, err = h.commit(changes...)
+	}
 	h.Topology.Unlock()
 	if err != nil {
 		return err
 	}
-	return h.of.settle(true, lsn)
+	if !h.Sharded() {
+		return h.of.settle(true, lsn)
+	}
+	return h.share(c.author(), access.PutShared{Shared: s})
 }
 
 func (c *Caller) checkSuperStream(name string, partitions []Partition) error {
@@ -92,44 +95,92 @@ func (c *Caller) checkSuperStream(name string, partitions []Partition) error {
 		}
 		err = cmp.Or(checkStreamName(p.Stream), c.MayUse(access.Configure, access.Queue(p.Stream)), c.MayUse(access.Write, access.Queue(p.Stream)))
 	}
-	if _, exists := c.Host.ExchangeNamed(name); exists && err == nil {
-		return ErrExists
-	}
 	return err
 }
 
-func (h *Host) bindPartitionsLocked(name string, partitions []Partition, changes []*state.Change) (segment.LSN, error) {
-	if _, exists := h.Topology.Router.Exchange(name); exists {
-		return 0, ErrExists
+// planSuperStreamLocked checks a new super stream, and returns this shard's changes. No shard has more partitions than the first, so its
+// limits stand for all.
+func (c *Caller) planSuperStreamLocked(s *access.Shared) ([]*state.Change, error) {
+	h := c.Host
+	if _, exists := h.Topology.Router.Exchange(s.Name); exists {
+		return nil, ErrExists
 	}
-	for _, p := range partitions {
-		if q, ok := h.Topology.Router.Queue(p.Stream); !ok || !q.Stream {
-			return 0, h.NoQueue(p.Stream)
+	first := partitionQueue(s, s.Partitions[0])
+	if err := cmp.Or(c.mayCreateExchange(&router.Exchange{Name: s.Name}), h.checkQueue(&first, h.Wish(&first))); err != nil {
+		return nil, err
+	}
+	own, count := h.Shard()
+	added := 0
+	for i, p := range s.Partitions {
+		var err error
+		switch q, exists := h.Topology.Router.Queue(p.Stream); {
+		case exists && i%count != own:
+			err = refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' exists, and cannot move to shard %d", p.Stream, h.Name, i%count)
+		case exists:
+			err = h.checkEquivalent(q, &first)
+		case i%count == own:
+			added++
+			err = c.checkQueueLimits(p.Stream, added)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return h.commit(changes...)
+	changes := h.superStreamChangesLocked(s, c.author())
+	return changes, h.CheckGrowth(changes...)
+}
+
+func partitionQueue(s *access.Shared, p Partition) queue.Declaration {
+	return queue.Declaration{
+		Name: p.Stream, Durable: true, Stream: true, Arguments: s.Settings, User: s.Declarer.Name, UserBackend: s.Declarer.Backend, UserID: s.Declarer.ID,
+	}
+}
+
+// superStreamChangesLocked returns the changes for those parts of a super stream that belong in this shard and are missing.
+func (h *Host) superStreamChangesLocked(s *access.Shared, by access.Author) (changes []*state.Change) {
+	x, exists := h.Topology.Router.Exchange(s.Name)
+	if !exists {
+		x = router.Exchange{Name: s.Name, Type: router.Direct, Durable: true, Arguments: map[string]any{argSuperStream: true}}
+		changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, By: by})
+	}
+	for i, count := h.Shard(); i < len(s.Partitions); i += count {
+		p := s.Partitions[i]
+		if _, exists := h.Topology.Router.Queue(p.Stream); !exists {
+			changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: partitionQueue(s, p), By: by})
+		}
+		b := router.Binding{Source: s.Name, Destination: p.Stream, DestinationKind: router.ToQueue, Key: p.Key, Arguments: map[string]any{argPartitionOrder: int64(i)}}
+		if x.Type == router.Direct && !h.Topology.Router.HasBinding(b) { // a client may just have taken the exchange's name
+			changes = append(changes, &state.Change{Op: schema.Bind, Binding: b, By: by})
+		}
+	}
+	return changes
 }
 
 // Partitions returns the streams that are bound to an exchange, in order. Errors are *refusal.Error.
 func (h *Host) Partitions(name string) (all []Partition, err error) {
+	if shared := h.sharedSuperStream(name); shared != nil {
+		return shared.Partitions, nil
+	}
 	if _, ok := h.ExchangeNamed(name); !ok || name == "" {
 		return nil, refusal.Errorf(refusal.NotFound, "no super stream '%s' in vhost '%s'", name, h.Name)
 	}
 	bindings := h.BindingsOf(router.ToExchange, name)
-	slices.SortFunc(bindings, func(a, b router.Binding) int {
-		first, _ := amqp.Int(a.Arguments[argPartitionOrder])
-		second, _ := amqp.Int(b.Arguments[argPartitionOrder])
-		return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key))
-	})
+	slices.SortFunc(bindings, byPartitionOrder)
 	for _, b := range bindings {
 		if q := h.QueueNamed(b.Destination); b.DestinationKind == router.ToQueue && q != nil && q.Stream {
-			all = append(all, Partition{b.Destination, b.Key})
+			all = append(all, Partition{Stream: b.Destination, Key: b.Key})
 		}
 	}
 	return all, nil
 }
 
-// DeleteSuperStream deletes a super stream and its partitions. The exchange goes last, so a repeat after a failure finds the rest.
+func byPartitionOrder(a, b router.Binding) int {
+	first, _ := amqp.Int(a.Arguments[argPartitionOrder])
+	second, _ := amqp.Int(b.Arguments[argPartitionOrder])
+	return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key))
+}
+
+// DeleteSuperStream deletes a super stream and its partitions. Like its creation, that is atomic.
 func (c *Caller) DeleteSuperStream(name string) error {
 	if err := cmp.Or(checkStreamName(name), c.MayUse(access.Configure, access.Exchange(name))); err != nil {
 		return err
@@ -138,11 +189,41 @@ func (c *Caller) DeleteSuperStream(name string) error {
 	for i := 0; i < len(partitions) && err == nil; i++ {
 		err = c.MayUse(access.Configure, access.Queue(partitions[i].Stream))
 	}
-	for i := 0; i < len(partitions) && err == nil; i++ {
-		_, err = c.DeleteQueue(partitions[i].Stream, false, false)
-	}
 	if err != nil {
 		return err
 	}
-	return c.DeleteExchange(name, false)
+	if shared := c.Host.sharedSuperStream(name); shared != nil {
+		return c.Host.share(c.author(), access.DeleteShared{SharedID: shared.SharedID})
+	}
+	for _, p := range partitions {
+		if err := c.Host.keepPartition(p.Stream); err != nil {
+			return err
+		}
+	}
+	lsn, err := c.Host.deleteSuperStream(name, partitions, c.author())
+	if err != nil {
+		return err
+	}
+	return c.Host.of.settle(true, lsn)
+}
+
+// deleteSuperStream deletes an exchange and some streams in one batch. It returns 0 if none of them exists.
+func (h *Host) deleteSuperStream(name string, partitions []Partition, by access.Author) (segment.LSN, error) {
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	var changes []*state.Change
+	if _, ok := h.Topology.Router.Exchange(name); ok {
+		changes = append(changes, &state.Change{Op: schema.DeleteExchange, Exchange: router.Exchange{Name: name}, By: by})
+	}
+	seen := make(map[*queue.Queue]bool) // a stream may be bound with several keys
+	for _, p := range partitions {
+		if q, ok := h.Topology.Router.Queue(p.Stream); ok && q.Stream && !seen[q] {
+			changes, seen[q] = append(changes, h.deletion(q, by)), true
+		}
+	}
+	if changes == nil {
+		return 0, nil
+	}
+	defer h.sweep()
+	return h.commit(changes...)
 }

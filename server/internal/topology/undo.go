@@ -141,7 +141,7 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	case err != nil:
 		return err
 	case q == nil && u.Kind == past.Deletion:
-		return cmp.Or(c.MayUse(access.Configure, access.Queue(u.Queue.Name)), c.checkQueueLimits(u.Queue.Name))
+		return cmp.Or(c.MayUse(access.Configure, access.Queue(u.Queue.Name)), c.checkQueueLimits(u.Queue.Name, 1))
 	case u.Kind != past.Deletion && !u.Continues:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue was deleted afterwards; undo the deletion first", u.Loss)
 	case q.Stream:

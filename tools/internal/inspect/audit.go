@@ -248,7 +248,7 @@ func entryOf(t amqp.Table) auditEntry {
 		}
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
-	case schema.SetVHostParameter, schema.ClearVHostParameter:
+	case schema.SetVHostParameter, schema.ClearVHostParameter, schema.PutShared, schema.DeleteShared:
 		d.Detail = text("component")
 	case schema.PutUser:
 		tags, _ := t["tags"].([]any)

@@ -2,6 +2,7 @@ package logscan
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,9 +16,9 @@ import (
 
 // Groups describes the raft groups of a data folder.
 type Groups struct {
-	Present []int          // have a log in the folder; ascending
-	Missing []int          // have virtual hosts, but no log in the folder
-	OfHost  map[string]int // according to group 0
+	Present []int            // have a log in the folder; ascending
+	Missing []int            // have virtual hosts, but no log in the folder
+	OfHost  map[string][]int // by shard, according to group 0
 }
 
 // ReadGroups finds the groups of a folder. Only a cluster node's folder, or one with the subfolder groups, can be part of several.
@@ -30,15 +31,25 @@ func ReadGroups(c *cobra.Command, data string) (g Groups, err error) {
 	}
 	g.Present = slices.DeleteFunc(g.Present, func(n int) bool { return n > 0 && !hasSegments(groupdir.Path(data, n)) })
 	if t := LastTopology(c, data); t != nil { // otherwise the command reports what is wrong with group 0
-		g.OfHost = t.HostGroups()
+		g.OfHost = groupsOfHosts(t.HostGroups(), t.HostShards())
 	}
-	for _, n := range g.OfHost {
+	for _, n := range slices.Concat(slices.Collect(maps.Values(g.OfHost))...) {
 		if !slices.Contains(g.Present, n) && !slices.Contains(g.Missing, n) {
 			g.Missing = append(g.Missing, n)
 		}
 	}
 	slices.Sort(g.Missing)
 	return g, c.Context().Err()
+}
+
+func groupsOfHosts(first map[string]int, shards map[string][]int) map[string][]int {
+	all := make(map[string][]int)
+	for name, group := range first {
+		if all[name] = shards[name]; all[name] == nil {
+			all[name] = []int{group}
+		}
+	}
+	return all
 }
 
 // Several reports whether the cluster has more than one group.

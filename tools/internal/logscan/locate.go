@@ -109,7 +109,7 @@ func (l *Logs) readGroups() (Groups, error) {
 	}
 	g, err := l.Broker.Groups(l.command.Context())
 	l.Labelled = g.Count > 1
-	return Groups{Present: g.Groups, OfHost: g.VHosts}, err
+	return Groups{Present: g.Groups, OfHost: groupsOfHosts(g.VHosts, g.Shards)}, err
 }
 
 // whyOneGroup says why the command cannot run for several groups, or returns "".
@@ -138,19 +138,11 @@ func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
 	if c.Name() == "queue" {
 		names.Queues = args
 	}
-	for _, host := range names.VHosts {
-		if n, ok := g.OfHost[host]; ok && !slices.Contains(groups, n) {
-			if slices.Contains(g.Missing, n) {
-				return nil, fmt.Errorf("virtual host %s is in group %d, which is not in %s; see 'millrace cluster status'", display.Name(host), n, l.data)
-			}
-			groups = append(groups, n)
-		}
-	}
-	switch {
-	case len(groups) > 1:
-		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", display.Groups(groups))
-	case len(groups) == 1:
-		return groups, nil
+	if ofHosts, err := l.groupsOf(g, names.VHosts); err != nil || len(ofHosts) == 1 {
+		return ofHosts, err
+	} else if ofHosts != nil { // the other names choose among the shards
+		other := func(n int) bool { return !slices.Contains(ofHosts, n) }
+		g.Present, g.Missing, names.VHosts = slices.DeleteFunc(g.Present, other), slices.DeleteFunc(g.Missing, other), nil
 	}
 	g.WarnMissing(c)
 	if len(names.VHosts)+len(names.Queues)+len(names.Exchange) == 0 {
@@ -167,6 +159,30 @@ func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
 		return nil, fmt.Errorf("no group in this %s has all these names; in group %d, %w", l.place(), g.Present[0], first)
 	}
 	return groups, c.Context().Err()
+}
+
+// groupsOf returns the groups of some virtual hosts, which must all have the same ones, or nil if none is known. At least one is present.
+func (l *Logs) groupsOf(g *Groups, hosts []string) (groups []int, _ error) {
+	fewest := groupdir.Max
+	for _, host := range hosts {
+		of, ok := g.OfHost[host]
+		if !ok {
+			continue
+		}
+		if !slices.ContainsFunc(of, func(n int) bool { return !slices.Contains(g.Missing, n) }) {
+			return nil, fmt.Errorf("virtual host %s is in %s, which is not in %s; see 'millrace cluster status'", display.Name(host), display.Groups(of), l.data)
+		}
+		for _, n := range of {
+			if !slices.Contains(groups, n) {
+				groups = append(groups, n)
+			}
+		}
+		fewest = min(fewest, len(of))
+	}
+	if len(groups) > fewest {
+		return nil, command.Usagef("these virtual hosts are in %s; run the command for one group at a time", display.Groups(groups))
+	}
+	return groups, nil
 }
 
 // checkNames returns an error if a group lacks one of the names. A group that cannot be read passes, so that the command reports it.

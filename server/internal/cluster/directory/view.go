@@ -82,10 +82,10 @@ func (v *View) Await(ctx context.Context, r access.Revision) bool {
 	return v.await(ctx, func() bool { return v.Control() != nil && (r == access.Revision{} || v.revision().Covers(r)) })
 }
 
-// GroupOf returns the group of a virtual host.
+// GroupOf returns the group of a virtual host or shard.
 func (v *View) GroupOf(vhost string) (group int, ok bool) {
-	host, ok := v.control.State().VHost(vhost)
-	return host.Group, ok
+	place, ok := v.control.State().Locate(vhost)
+	return place.Group(), ok
 }
 
 // Offer takes the state of a group, if it is a newer revision of this cluster's directory.

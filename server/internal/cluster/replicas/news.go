@@ -23,6 +23,8 @@ type bulletin struct {
 	// Misses has the groups whose leaders the node has not known for a while. StandsIn answers that: the node is ready and knows all leaders.
 	Misses   []int `json:"misses,omitempty"`
 	StandsIn bool  `json:"stands_in,omitempty"`
+	// Addresses are the node's Config.Addresses.
+	Addresses map[string]string `json:"addresses,omitempty"`
 }
 
 // announcement is a leader's view of a group above 0.
@@ -124,7 +126,7 @@ func (s *Set) refresh() {
 			own.Leads[group] = a
 		}
 	}
-	own.Misses = s.noteMissedLocked()
+	own.Misses, own.Addresses = s.noteMissedLocked(), s.cfg.Addresses
 	if !reflect.DeepEqual(own, s.mu.own) {
 		close(s.mu.revised)
 		s.mu.own, s.mu.revised = own, make(chan struct{})
@@ -156,6 +158,16 @@ func (s *Set) rebalanceLocked(group int, status *api.ClusterStatus) {
 	if (due || g.node.Standing().Founded) && g.node.Yield(seats[0], due && time.Since(g.healthySince)/after >= faultWait) {
 		g.healthySince = time.Time{}
 	}
+}
+
+// AddressesOf returns the [Config.Addresses] of a node. ok is false unless the node is heard from.
+func (s *Set) AddressesOf(node string) (addresses map[string]string, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b := s.mu.heard[node]; b != nil {
+		return b.Addresses, true
+	}
+	return s.cfg.Addresses, node == s.cfg.Node.Name
 }
 
 // bulletinsLocked yields this node's bulletin, and those of the other nodes of its cluster.

@@ -25,6 +25,8 @@ type Config struct {
 	// RebalanceAfter is how long a group must be healthy before its leadership returns to the preferred node. Zero means a minute, and
 	// a negative value never. balance.go says when the wait is longer.
 	RebalanceAfter time.Duration
+	// Addresses say where clients reach this node, by protocol. The other nodes learn them. Immutable.
+	Addresses map[string]string
 	// Lead is [cluster.Config.Lead] for a group.
 	Lead func(group int, takeover cluster.Takeover) (cluster.Leader, error)
 }

@@ -128,6 +128,9 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if err := c.Connect(login, id, vhost, c); err != nil {
 		return c.refuseFor(c.server.vhostErrorCode(vhost, err), err)
 	}
+	if name := c.Client.VHost().Name; name != vhost {
+		return c.refuseRegistered(mqtt.BadUserNameOrPassword, refusal.Errorf(refusal.NotAllowed, "'%s' is a shard; MQTT clients must use vhost '%s'", vhost, name))
+	}
 	return c.open(p, id, made, login.Save())
 }
 

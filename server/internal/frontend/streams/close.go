@@ -33,9 +33,11 @@ func codeOf(err error) (code wire.Code, ok bool) {
 		return max(code, wire.OK), true
 	}
 	switch refused, ok := errors.AsType[*refusal.Error](err); {
+	case errors.Is(err, topology.ErrDirectory):
+		return wire.NotAvailable, true
 	case !ok:
 		return wire.InternalError, false
-	case refused == topology.ErrExists:
+	case refused.Kind == refusal.StreamExists:
 		return wire.StreamExists, true
 	case refused.Cause == refusal.NotFound:
 		return wire.NoStream, true

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -25,6 +26,14 @@ const (
 
 	// connBytes estimates what a connection takes from max-client-memory: two goroutines, and buffers up to the size from which they are counted.
 	connBytes = 40 << 10
+)
+
+// What a connection to a shard and its switchboard agree on.
+const (
+	// SwitchBuffer is the size of the switchboard's buffer for each direction. The connection counts both as its memory.
+	SwitchBuffer = 64 << 10
+	// ShardModulus gives the shard that has sent a ConsumerUpdate, as the remainder of its correlation id.
+	ShardModulus = groupdir.Max
 )
 
 // step is a step of the handshake.
@@ -143,6 +152,10 @@ func (c *conn) open(correlation uint32, f *wire.Frame) error {
 	if err == nil {
 		err = c.Client.Memory.Reserve(connBytes + frontend.TableMemory(facts.Properties))
 	}
+	if err == nil && c.Client.Host.Sharded() {
+		shard, _ := c.Client.Host.Shard()
+		c.correlation, err = uint32(shard), c.Client.Memory.Reserve(2*SwitchBuffer)
+	}
 	if err == nil {
 		c.session, err = c.Client.OpenSession(1)
 	}
@@ -158,7 +171,7 @@ func (c *conn) open(correlation uint32, f *wire.Frame) error {
 	c.address = cmp.Or(c.relayedBy, c.cfg.Address(&facts.Identity))
 	host, port := SplitAddress(c.address)
 	c.send(wire.Open|wire.Response, correlation, wire.OK, map[string]string{"advertised_host": host, "advertised_port": port})
-	if host, port := c.cfg.advertised(&facts.Identity); host != "" && port != "" {
+	if host, port := c.cfg.Advertised(facts.TLS != nil); host != "" && port != "" {
 		c.address = net.JoinHostPort(host, port)
 	}
 	if c.frameMax = int(facts.FrameMax); facts.Heartbeat > 0 {

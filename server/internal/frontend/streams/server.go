@@ -38,7 +38,7 @@ type Port struct {
 // Address returns the address at which a client can reach the node that has accepted it. Unless one is configured, that is the port which
 // it has used, with its TLS server name, localhost, or else the machine's name.
 func (c *Config) Address(client *broker.Identity) string {
-	host, port := c.advertised(client)
+	host, port := c.Advertised(client.TLS != nil)
 	local, _ := netip.ParseAddrPort(client.Local)
 	switch ip := local.Addr().Unmap(); {
 	case host != "":
@@ -54,13 +54,13 @@ func (c *Config) Address(client *broker.Identity) string {
 	return net.JoinHostPort(host, cmp.Or(port, strconv.Itoa(int(local.Port()))))
 }
 
-// advertised returns the configured host and port for a client. Either may be empty.
-func (c *Config) advertised(client *broker.Identity) (host, port string) {
-	if host, port = SplitAddress(c.Advertise); client.TLS == nil {
+// Advertised returns the configured host and port, with or without TLS. Either may be empty.
+func (c *Config) Advertised(secure bool) (host, port string) {
+	if host, port = SplitAddress(c.Advertise); !secure {
 		return host, port
 	}
-	secure, port := SplitAddress(c.AdvertiseTLS)
-	return cmp.Or(secure, host), port
+	own, port := SplitAddress(c.AdvertiseTLS)
+	return cmp.Or(own, host), port
 }
 
 // SplitAddress splits an address whose port is optional.
@@ -73,7 +73,13 @@ func SplitAddress(address string) (host, port string) {
 }
 
 // Server holds what the connections to one broker share. The zero value is ready to use.
-type Server struct{ groups groups }
+type Server struct {
+	// LeaderOf returns the address of a raft group's leader, with or without TLS. That is empty if the node has no such port, and ok is false
+	// if there is no leader. Only sharded virtual hosts need it.
+	LeaderOf func(group int, secure bool) (address string, ok bool)
+
+	groups groups
+}
 
 const loginTimeout = 10 * time.Second
 

@@ -3,7 +3,6 @@ package streams
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -179,7 +178,7 @@ func (u *subscription) tell(active bool) {
 			return nil
 		}
 		u.cancel()
-		c.correlation = c.correlation%math.MaxInt32 + 1
+		c.correlation = c.correlation%(ShardModulus<<20) + ShardModulus
 		u.asked = c.correlation
 		flag := uint8(0)
 		if active {

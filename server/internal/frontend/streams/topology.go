@@ -1,7 +1,8 @@
 package streams
 
 import (
-	"math"
+	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
@@ -79,24 +80,40 @@ func (c *conn) partitions(r *request) error {
 	return err
 }
 
-// metadata names one broker and no replicas, because followers serve no reads. Its response has a code for each stream, and none of its own.
+// metadata names the leaders and no replicas, because followers serve no reads. Its response has a code for each stream, and none of its own.
 func (c *conn) metadata(r *request) error {
-	const noLeader = math.MaxUint16
 	names := r.Texts()
 	if err := r.Err(); err != nil {
 		return err
 	}
-	host, text := SplitAddress(c.address)
-	port, _ := strconv.ParseUint(text, 10, 16) // the settings are valid
-	fields := []any{r.correlation, 1, uint16(0), host, uint32(port), len(names)}
+	var addresses []string
+	var brokers, streams []any
 	for _, name := range names {
-		if q := c.Client.VHost().QueueNamed(name); q != nil && q.Stream {
-			fields = append(fields, name, wire.OK, uint16(0), 0)
-		} else {
-			fields = append(fields, name, wire.NoStream, uint16(noLeader), 0)
+		address, code := c.leaderOf(name)
+		if code == wire.OK && !slices.Contains(addresses, address) {
+			host, text := SplitAddress(address)
+			port, _ := strconv.ParseUint(text, 10, 16) // the settings are valid
+			brokers, addresses = append(brokers, uint16(len(addresses)), host, uint32(port)), append(addresses, address)
 		}
+		streams = append(streams, name, code, uint16(slices.Index(addresses, address)), 0) // -1 is no leader
 	}
-	c.send(wire.Metadata|wire.Response, fields...)
+	c.send(wire.Metadata|wire.Response, r.correlation, len(addresses), brokers, len(names), streams)
 	r.answered = true
 	return nil
+}
+
+// leaderOf returns the address at which a client should use a stream.
+func (c *conn) leaderOf(stream string) (address string, code wire.Code) {
+	h, directory := c.Client.Host, c.Config.Access()
+	shard, partition := directory.ShardOf(h.Name, stream)
+	if q := h.QueueNamed(stream); !partition && (q == nil || !q.Stream) {
+		return "", wire.NoStream
+	}
+	if v, _ := directory.VHost(h.Name); v.Shards != nil {
+		var ok bool
+		if address, ok = c.server.LeaderOf(v.Shards[shard], c.Facts().TLS != nil); !ok {
+			return "", wire.NotAvailable
+		}
+	}
+	return cmp.Or(address, c.address), wire.OK
 }

@@ -178,8 +178,10 @@ func finish(dir string, result restoring.Result, directory *access.State) error 
 		restored[g.Group] = true
 	}
 	for v := range directory.VHosts() {
-		if !restored[v.Group] {
-			return fmt.Errorf("group %d, which holds virtual host %q, is missing from line %s at that time", v.Group, v.Name, result.Line)
+		for _, group := range v.Groups() {
+			if !restored[group] {
+				return fmt.Errorf("group %d, which holds virtual host %q, is missing from line %s at that time", group, v.Name, result.Line)
+			}
 		}
 	}
 	for n := range result.Groups[len(result.Groups)-1].Group + 1 {

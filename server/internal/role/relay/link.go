@@ -18,7 +18,7 @@ type Link struct {
 }
 
 // Connect offers a client to the leader, and waits until its broker takes the client, ctx ends or the leader changes. Unless it fails,
-// the caller must call [Link.Copy].
+// the caller must call [Link.Copy] or [Link.Open].
 func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error) {
 	c.Group = to.Group
 	leads := r.whileLeading(to)
@@ -46,6 +46,38 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 	return &Link{conn: conn, protocol: c.Protocol, leads: leads}, nil
 }
 
+// onChange has abort called soon after the leader changes.
+func (l *Link) onChange(abort func()) (stop func() bool) {
+	return afterChange(l.leads, func() {
+		if s, shared := l.conn.(*stream); shared {
+			s.cut() // the leader may still lead, and only this node has lost it
+		}
+		abort()
+	})
+}
+
+// OpenLink is a link that its caller reads and writes. It ends when the leader changes.
+type OpenLink struct {
+	net.Conn
+	stream *frontend.Stream
+	stop   func() bool
+}
+
+// Open is for a caller that passes on only some of a client's bytes. It must close the result.
+func (l *Link) Open() *OpenLink {
+	stream := frontend.NewStream(l.conn)
+	return &OpenLink{l.conn, stream, l.onChange(stream.Reset)}
+}
+
+// HungUp reports whether the link has ended, even if input is still unread.
+func (l *OpenLink) HungUp() bool { return l.stream.HungUp() }
+
+// Close implements net.Conn.
+func (l *OpenLink) Close() error {
+	l.stop()
+	return l.Conn.Close()
+}
+
 // Prepend has Copy begin with bytes that have already been read from the client.
 func (l *Link) Prepend(input []byte) { l.first = input }
 
@@ -62,12 +94,7 @@ func (l *Link) Copy(conn net.Conn) {
 		client.Abort()
 		leader.Reset()
 	}
-	defer afterChange(l.leads, func() {
-		if s, shared := l.conn.(*stream); shared {
-			s.cut() // the leader may still lead, and only this node has lost it
-		}
-		abort()
-	})()
+	defer l.onChange(abort)()
 	defer l.conn.Close()
 	defer conn.Close()
 

@@ -1,0 +1,85 @@
+package topology
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+)
+
+// defineShared has the directory store the policies and super streams of a sharded host, and removes them from defs. It runs in the first
+// shard, and returns the number of changes.
+func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
+	h.Topology.Lock()
+	local := h.policyChangesLocked(defs, true)
+	var changes []access.Change
+	for _, c := range local {
+		if c.Op == schema.PutPolicy {
+			changes = append(changes, h.putSharedPolicy(c.Policy))
+		} else if s := h.of.Access().Shared(h.Name, policyKind(c.Policy.Operator), c.Policy.Name); s != nil {
+			changes = append(changes, access.DeleteShared{SharedID: s.SharedID})
+		}
+	}
+	for _, s := range h.newSuperStreamsLocked(defs) {
+		changes, local = append(changes, access.PutShared{Shared: s}), append(local, h.superStreamChangesLocked(s, access.Author{})...)
+	}
+	err := h.CheckGrowth(local...)
+	h.Topology.Unlock()
+	if err == nil || h.unlimited {
+		err = h.share(access.Author{}, changes...)
+	}
+	if err != nil {
+		return 0, err
+	}
+	defs.policies, defs.dropped = nil, nil
+	defs.queues = slices.DeleteFunc(defs.queues, func(q definitions.Queue) bool { return h.otherShard(q.Name) != nil })
+	for i := range defs.bindings {
+		b := definedBinding(&defs.bindings[i])
+		if h.checkShardBinding(&b) != nil || b.DestinationKind == router.ToQueue && h.otherShard(b.Destination) != nil && h.sharedSuperStream(b.Source) == nil {
+			return 0, refusal.Errorf(refusal.Precondition, "%s: a binding cannot lead to another shard; the import is incomplete", defs.bindings[i].Where)
+		}
+	}
+	return len(changes), nil
+}
+
+// newSuperStreamsLocked finds the super streams among the exchanges that are defined and do not exist.
+func (h *Host) newSuperStreamsLocked(defs *hostDefinitions) (all []*access.Shared) {
+	queues, from, sources := make(map[string]*definitions.Queue), make(map[string][]router.Binding), make(map[string]int)
+	for i := range defs.queues {
+		queues[defs.queues[i].Name] = &defs.queues[i]
+	}
+	for i := range defs.bindings {
+		b := definedBinding(&defs.bindings[i])
+		if sources[b.Destination]++; b.Arguments[argPartitionOrder] != nil && b.DestinationKind == router.ToQueue {
+			from[b.Source] = append(from[b.Source], b)
+		}
+	}
+	for _, x := range defs.exchanges {
+		bindings := from[x.Name]
+		if _, exists := h.Topology.Router.Exchange(x.Name); exists || x.Type != router.Direct || bindings == nil {
+			continue
+		}
+		slices.SortFunc(bindings, byPartitionOrder)
+		first := queues[bindings[0].Destination]
+		unfit := func(b router.Binding) bool {
+			q := queues[b.Destination]
+			_, exists := h.Topology.Router.Queue(b.Destination)
+			return exists || q == nil || sources[q.Name] > 1 || q.Arguments["x-queue-type"] != "stream" || !reflect.DeepEqual(q.Arguments, first.Arguments)
+		}
+		if len(bindings) > MaxPartitions || sources[x.Name] > 0 || slices.ContainsFunc(bindings, unfit) {
+			h.of.cfg.Logger.Warn("definitions: a super stream stays in the first shard; its partitions must be new streams with equal arguments and no other bindings",
+				"name", x.Name, "vhost", h.Name)
+			continue
+		}
+		s := h.newShared(access.SuperStream, x.Name, first.Arguments)
+		for _, b := range bindings {
+			s.Partitions = append(s.Partitions, Partition{Stream: b.Destination, Key: b.Key})
+		}
+		all = append(all, s)
+	}
+	return all
+}
