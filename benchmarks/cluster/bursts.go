@@ -23,8 +23,9 @@ const (
 
 // burstLoad sends a fixed rate in bursts. A burst takes one path through the cluster, so batches have the same size on any number of nodes.
 type burstLoad struct {
-	rate  int
-	hosts [][]*lane
+	rate    int
+	relayed bool // clients use all nodes, and not only their leaders
+	hosts   [][]*lane
 }
 
 // lane is a queue with its publisher and its consumer. A message's body begins with its number.
@@ -35,8 +36,21 @@ type lane struct {
 	sent, received uint64
 }
 
-// connect adds a virtual host. It gets a publisher on each of the nodes, with a consumer on the next. The connections end with ctx.
-func (l *burstLoad) connect(ctx context.Context, vhost string, nodes []*proc.Node) error {
+func (l *burstLoad) connect(ctx context.Context, c *cluster, leaders []leadership) error {
+	for group := 1; group <= busyGroups; group++ {
+		entries := c.nodes
+		if !l.relayed {
+			entries = []*proc.Node{leaders[group].leader}
+		}
+		if err := l.addHost(ctx, hostName(group), entries); err != nil {
+			return fmt.Errorf("connect to %s: %w", hostName(group), err)
+		}
+	}
+	return nil
+}
+
+// addHost adds a virtual host. It gets a publisher on each of the nodes, with a consumer on the next. The connections end with ctx.
+func (l *burstLoad) addHost(ctx context.Context, vhost string, nodes []*proc.Node) error {
 	dial := func(i int) (*client.Conn, error) {
 		address := asGuest(nodes[i%len(nodes)].AMQP)
 		address.VHost = vhost
@@ -69,23 +83,27 @@ func (l *burstLoad) connect(ctx context.Context, vhost string, nodes []*proc.Nod
 	return nil
 }
 
-// run sends the messages of d, and returns their number once all are confirmed and consumed. On a slow machine that takes longer than d.
 func (l *burstLoad) run(ctx context.Context, d time.Duration) (messages int, err error) {
-	gap := time.Second * burstSize / time.Duration(l.rate)
-	turns := max(1, int(d/gap)/len(l.hosts))
-	began, errs := time.Now(), make([]error, len(l.hosts))
-	var hosts sync.WaitGroup
-	for i, lanes := range l.hosts {
-		hosts.Go(func() {
+	return sendBursts(ctx, d, l.rate, len(l.hosts), func(i, turn int) error { return l.hosts[i][(turn+i)%len(l.hosts[i])].burst(ctx) })
+}
+
+// sendBursts has some senders take turns for d, and returns the number of their messages.
+func sendBursts(ctx context.Context, d time.Duration, rate, senders int, burst func(sender, turn int) error) (messages int, err error) {
+	gap := time.Second * burstSize / time.Duration(rate)
+	turns := max(1, int(d/gap)/senders)
+	began, errs := time.Now(), make([]error, senders)
+	var running sync.WaitGroup
+	for i := range senders {
+		running.Go(func() {
 			for turn := 0; turn < turns && errs[i] == nil; turn++ {
-				if errs[i] = driver.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*len(l.hosts)+i)))); errs[i] == nil {
-					errs[i] = lanes[(turn+i)%len(lanes)].burst(ctx)
+				if errs[i] = driver.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*senders+i)))); errs[i] == nil {
+					errs[i] = burst(i, turn)
 				}
 			}
 		})
 	}
-	hosts.Wait()
-	return turns * len(l.hosts) * burstSize, cmp.Or(errs...)
+	running.Wait()
+	return turns * senders * burstSize, cmp.Or(errs...)
 }
 
 // close ends the connections in good order.

@@ -1,6 +1,6 @@
 // Command cluster measures a cluster of three nodes on this machine: throughput beside a single node and RabbitMQ's quorum queues,
 // serial time, fail-over time, catching up, elections under load, and idle CPU time. It also measures how groups spread the work over 3, 5
-// and 7 nodes. It prints Markdown tables, and each target as met or missed.
+// and 7 nodes, and shards over 3, 6 and 9. It prints Markdown tables, and each target as met or missed.
 //
 //	make bench-cluster ARGS="-only failover -failovers 20"
 //

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -21,9 +22,19 @@ const (
 	maxShare = 0.55
 )
 
-// groupsFlags keep the 66 logs small, and prevent elections while all nodes share a few CPUs.
-var groupsFlags = strings.Fields(fmt.Sprint("--cluster-groups ", busyGroups+1,
-	" --segment-size 4MiB --retain-bytes 4MiB --cluster-election-timeout 3s --cluster-rebalance-after 2s"))
+// groupsFlags returns flags that keep the many logs small, and prevent elections while all nodes share a few CPUs.
+func groupsFlags(busy int) []string {
+	return strings.Fields(fmt.Sprint("--cluster-groups ", busy+1, " --segment-size 4MiB --retain-bytes 4MiB --cluster-election-timeout 3s --cluster-rebalance-after 2s"))
+}
+
+// spreadLoad is a load on all busy groups.
+type spreadLoad interface {
+	// connect opens the connections, which end with ctx.
+	connect(ctx context.Context, c *cluster, leaders []leadership) error
+	// run sends the messages of d, and returns their number once all are confirmed and consumed. On a slow machine that takes longer than d.
+	run(ctx context.Context, d time.Duration) (messages int, err error)
+	close() error
+}
 
 // work is what each node of a cluster did for one load.
 type work struct {
@@ -33,16 +44,21 @@ type work struct {
 	written  []int64 // bytes
 }
 
+func (w work) String() string {
+	return fmt.Sprintf("%d messages in %v; CPU %v; bytes written %v", w.messages, w.took.Round(time.Millisecond), w.cpu, w.written)
+}
+
 // perMessage returns a node's CPU time in µs per message of the whole cluster.
 func (w work) perMessage(cpu time.Duration) float64 {
 	return float64(cpu.Microseconds()) / float64(w.messages)
 }
 
-// routes are the ways in which clients reach their virtual hosts. The target applies to the first.
+// routes are the ways in which clients reach their virtual hosts.
 var routes = []struct {
 	name    string
 	relayed bool
-}{{"spread over all nodes", true}, {"at their leaders", false}}
+	targets map[int]float64
+}{{"spread over all nodes", true, map[int]float64{7: maxShare}}, {"at their leaders", false, nil}}
 
 // groups measures each node's work for the same load on 3, 5 and 7 nodes.
 func (b *bench) groups(ctx context.Context) error {
@@ -53,17 +69,16 @@ func (b *bench) groups(ctx context.Context) error {
 	}
 	for round := range b.groupsRounds {
 		for _, size := range sizes {
-			err := b.withNodes(size, groupsFlags, func(c *cluster) error {
+			err := b.withNodes(size, groupsFlags(busyGroups), func(c *cluster) error {
 				if err := c.addHosts(ctx); err != nil {
 					return err
 				}
 				for i, route := range routes {
-					w, err := b.measureWork(ctx, c, route.relayed)
+					w, err := b.measureWork(ctx, c, busyGroups, &burstLoad{rate: b.groupsRate, relayed: route.relayed})
 					if err != nil {
 						return err
 					}
-					fmt.Fprintf(b.progress, "round %d: %d nodes, clients %s: %d messages in %v; CPU %v; bytes written %v\n",
-						round+1, size, route.name, w.messages, w.took.Round(time.Millisecond), w.cpu, w.written)
+					fmt.Fprintf(b.progress, "round %d: %d nodes, clients %s: %v\n", round+1, size, route.name, w)
 					samples[i][size] = append(samples[i][size], w)
 				}
 				return nil
@@ -74,28 +89,32 @@ func (b *bench) groups(ctx context.Context) error {
 		}
 	}
 	for i, route := range routes {
-		b.Table(fmt.Sprintf("Work per message of the cluster, clients %s: the median of %d runs", route.name, b.groupsRounds),
-			"nodes", "CPU µs, busiest node", "share", "CPU µs, mean", "disk bytes, busiest node", "share", "messages/s per CPU, calculated")
-		three := medianWork(samples[i][sizes[0]])
-		var cpuShare, diskShare float64
-		for _, size := range sizes {
-			w := medianWork(samples[i][size])
-			cpu, written := slices.Max(w.cpu), slices.Max(w.written)
-			cpuShare, diskShare = float64(cpu)/float64(slices.Max(three.cpu)), float64(written)/float64(slices.Max(three.written))
-			var sum time.Duration
-			for _, used := range w.cpu {
-				sum += used
-			}
-			b.Row(fmt.Sprint(size), fmt.Sprintf("%.1f", w.perMessage(cpu)), fmt.Sprintf("%.2f", cpuShare),
-				fmt.Sprintf("%.1f", w.perMessage(sum)/float64(size)), fmt.Sprint(written/int64(w.messages)), fmt.Sprintf("%.2f", diskShare),
-				fmt.Sprintf("%.0f", 1e6/w.perMessage(cpu)))
-		}
-		if route.relayed {
-			b.Target(cpuShare <= maxShare && diskShare <= maxShare,
-				"the busiest of seven nodes has %.2f of the CPU time and %.2f of the disk bytes; the target is %.2f", cpuShare, diskShare, maxShare)
-		}
+		b.reportWork(route.name, samples[i], route.targets)
 	}
 	return nil
+}
+
+// reportWork prints the samples for each number of nodes. A target is the most work of the busiest node, as a share of that on three nodes.
+func (b *bench) reportWork(clients string, samples map[int][]work, targets map[int]float64) {
+	b.Table(fmt.Sprintf("Work per message of the cluster, clients %s: the median of %d runs", clients, b.groupsRounds),
+		"nodes", "CPU µs, busiest node", "share", "CPU µs, mean", "disk bytes, busiest node", "share", "messages/s per CPU, calculated")
+	three, cpuShare, diskShare := medianWork(samples[3]), map[int]float64{}, map[int]float64{}
+	for _, size := range slices.Sorted(maps.Keys(samples)) {
+		w := medianWork(samples[size])
+		cpu, written := slices.Max(w.cpu), slices.Max(w.written)
+		cpuShare[size], diskShare[size] = float64(cpu)/float64(slices.Max(three.cpu)), float64(written)/float64(slices.Max(three.written))
+		var sum time.Duration
+		for _, used := range w.cpu {
+			sum += used
+		}
+		b.Row(fmt.Sprint(size), fmt.Sprintf("%.1f", w.perMessage(cpu)), fmt.Sprintf("%.2f", cpuShare[size]),
+			fmt.Sprintf("%.1f", w.perMessage(sum)/float64(size)), fmt.Sprint(written/int64(w.messages)), fmt.Sprintf("%.2f", diskShare[size]),
+			fmt.Sprintf("%.0f", 1e6/w.perMessage(cpu)))
+	}
+	for _, size := range slices.Sorted(maps.Keys(targets)) {
+		b.Target(max(cpuShare[size], diskShare[size]) <= targets[size],
+			"the busiest of %d nodes has %.2f of the CPU time and %.2f of the disk bytes; the target is %.2f", size, cpuShare[size], diskShare[size], targets[size])
+	}
 }
 
 // medianWork returns the sample with the median CPU time of the busiest node.
@@ -112,14 +131,20 @@ func (c *cluster) addHosts(ctx context.Context) error {
 		return err
 	}
 	for group := 1; group <= busyGroups; group++ {
-		if _, err := c.nodes[0].Request(ctx, http.MethodPut, "/api/vhosts/"+hostName(group), fmt.Sprintf(`{"group": %d}`, group)); err != nil {
-			return err
-		}
-		if _, err := c.nodes[0].Request(ctx, http.MethodPut, "/api/permissions/"+hostName(group)+"/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`); err != nil {
+		if err := c.addHost(ctx, hostName(group), fmt.Sprintf(`{"group": %d}`, group)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addHost creates a virtual host that guest may use.
+func (c *cluster) addHost(ctx context.Context, name, settings string) error {
+	_, err := c.nodes[0].Request(ctx, http.MethodPut, "/api/vhosts/"+name, settings)
+	if err == nil {
+		_, err = c.nodes[0].Request(ctx, http.MethodPut, "/api/permissions/"+name+"/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	}
+	return err
 }
 
 // leadership is a group's leader and its term.
@@ -168,22 +193,15 @@ func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leade
 }
 
 // measureWork runs the load after a warm-up. It fails if a leader changes, or a message is lost.
-func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w work, err error) {
-	leaders, err := c.awaitSettled(ctx, busyGroups+1)
+func (b *bench) measureWork(ctx context.Context, c *cluster, busy int, load spreadLoad) (w work, err error) {
+	leaders, err := c.awaitSettled(ctx, busy+1)
 	if err != nil {
 		return w, err
 	}
 	ctx, hangUp := context.WithTimeout(ctx, proc.ClusterTimeout+10*b.groupsTime)
 	defer hangUp()
-	load := burstLoad{rate: b.groupsRate}
-	for group := 1; group <= busyGroups; group++ {
-		entries := c.nodes
-		if !relayed {
-			entries = []*proc.Node{leaders[group].leader}
-		}
-		if err := load.connect(ctx, hostName(group), entries); err != nil {
-			return w, fmt.Errorf("connect to %s: %w", hostName(group), err)
-		}
+	if err := load.connect(ctx, c, leaders); err != nil {
+		return w, err
 	}
 	if _, err := load.run(ctx, b.groupsTime/3); err != nil {
 		return w, err
@@ -208,7 +226,7 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w wo
 		w.written = append(w.written, after[i]-before[i])
 	}
 
-	last, err := c.awaitSettled(ctx, busyGroups+1)
+	last, err := c.awaitSettled(ctx, busy+1)
 	if err == nil && !slices.Equal(leaders, last) {
 		err = errors.New("a leader changed during the load")
 	}

@@ -22,8 +22,8 @@ type bench struct {
 	runTime, loadTime, idleTime                    time.Duration
 	withRabbitMQ                                   bool
 
-	groupsRate, groupsRounds int
-	groupsTime               time.Duration
+	groupsRate, shardsRate, groupsRounds int
+	groupsTime                           time.Duration
 
 	scorecard.Card
 	progress io.Writer
@@ -54,8 +54,9 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.DurationVar(&b.loadTime, "load-time", 10*time.Minute, "elections: duration of the load")
 	flags.DurationVar(&b.idleTime, "idle-time", time.Minute, "idle, idle-groups: duration of the measurement")
 	flags.IntVar(&b.groupsRate, "groups-rate", 21_000, "groups: messages per second, of all publishers together")
-	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups: number of rounds, in which the sizes take turns")
-	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups: duration of each load")
+	flags.IntVar(&b.shardsRate, "shards-rate", 36_000, "shards: messages per second, of all publishers together")
+	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups, shards: number of rounds, in which the sizes take turns")
+	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups, shards: duration of each load")
 	parts, ok := driver.Parse(flags, args, []driver.Part{
 		{Name: "throughput", Measure: b.throughput},
 		{Name: "serial", Measure: b.serial},
@@ -66,6 +67,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		{Name: "idle", Measure: b.idle},
 		{Name: "idle-groups", Measure: b.idleGroups},
 		{Name: "groups", Measure: b.groups},
+		{Name: "shards", Measure: b.shards},
 	})
 	if !ok {
 		return driver.ExitFailed

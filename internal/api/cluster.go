@@ -88,8 +88,9 @@ type MemberStatus struct {
 	Stalled string `json:"stalled,omitempty"`
 	// RelayFault says to which leader the node cannot relay clients, and why.
 	RelayFault string `json:"relay_fault,omitempty"`
-	// Receiving says that the node is being sent a copy of the data folder.
-	Receiving bool `json:"receiving,omitempty"`
+	// Receiving says that the node is being sent a copy of the data folder, and BytesLeft how much of it has not been sent.
+	Receiving bool  `json:"receiving,omitempty"`
+	BytesLeft int64 `json:"bytes_left,omitempty"`
 
 	// The node reports these itself. They are zero until it has.
 	Version  string `json:"version"`

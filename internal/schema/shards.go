@@ -1,6 +1,9 @@
 package schema
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // ShardName returns the name by which clients and operators select one shard of a virtual host.
 func ShardName(vhost string, shard int) string { return vhost + "." + strconv.Itoa(shard) }
@@ -19,4 +22,15 @@ func (f *Fields) Shards() (groups []int) {
 		groups = append(groups, int(group))
 	}
 	return groups
+}
+
+const otherShard = "' is in another shard; open vhost '"
+
+// InOtherShard returns the text that refuses a queue, and names the shard that has it.
+func InOtherShard(queue, shard string) string { return "queue '" + queue + otherShard + shard + "'" }
+
+// ShardToOpen returns the shard in a text that ends with the result of [InOtherShard].
+func ShardToOpen(text string) (shard string, ok bool) {
+	_, rest, _ := strings.Cut(text, otherShard)
+	return strings.CutSuffix(rest, "'")
 }

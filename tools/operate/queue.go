@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -239,9 +240,12 @@ func queuePublish() *cobra.Command {
 		if !utf8.Valid(body) {
 			m["payload"], m["payload_encoding"] = body, "base64" // as encoding/json writes bytes
 		}
-		to := cmp.Or(*exchange, "amq.default")
+		to := path("exchanges", *vhost, cmp.Or(*exchange, "amq.default"), "publish")
+		if *exchange == "" { // selects the shard
+			to += "?queue=" + url.QueryEscape(args[0])
+		}
 		var answer struct{ Routed bool }
-		if err := a.do(ctx, http.MethodPost, path("exchanges", *vhost, to, "publish"), m, &answer); err != nil {
+		if err := a.do(ctx, http.MethodPost, to, m, &answer); err != nil {
 			return err
 		}
 		if !answer.Routed {

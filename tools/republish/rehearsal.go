@@ -61,7 +61,7 @@ func (s *Sender) checkQueue(m *archive.Message) error {
 	if all.queues == nil || len(all.queues) == maxProbes {
 		all.queues = make(map[string]bool)
 	}
-	_, err := s.target.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	err := s.target.lookUp(name)
 	switch {
 	case client.ClosedWith(err, amqp.NotFound):
 		return fmt.Errorf("no queue %q in virtual host %q of %s: declare it there, or use --allow-unrouted to send the other messages",

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -95,12 +96,26 @@ func (t *target) exchange(name string) error {
 // ErrNoQueue says that the broker lacks a queue to which messages should go.
 var ErrNoQueue = errors.New("no queue")
 
+// ErrOtherShard says that a queue is a partition in another shard of the virtual host.
+var ErrOtherShard = errors.New("wrong shard")
+
+// lookUp declares a queue passively.
+func (t *target) lookUp(name string) error {
+	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	if closed, ok := errors.AsType[*client.Closed](err); ok {
+		if shard, ok := schema.ShardToOpen(closed.Text); ok {
+			return fmt.Errorf("%w: %s", ErrOtherShard, schema.InOtherShard(name, shard))
+		}
+	}
+	return err
+}
+
 // queue makes sure that a queue is there.
 func (t *target) queue(name string) error {
 	if t.known["\x00"+name] || t.rehearsing && t.missing[name] {
 		return nil
 	}
-	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	err := t.lookUp(name)
 	if client.ClosedWith(err, amqp.NotFound) {
 		if !t.declare {
 			return fmt.Errorf("%w %q in virtual host %q of %s: declare it there, or use --declare", ErrNoQueue, name, t.address.VHost, t.address.Host)

@@ -164,3 +164,15 @@ func bodyOf(message []byte) string {
 	}
 	return string(amqp1.Value(s.Body).Content().Data())
 }
+
+// LeaderOf returns the address that Metadata gives for a stream.
+func LeaderOf(c *streamclient.Conn, stream string) (string, error) {
+	if err := c.Send(wire.Metadata, uint32(1), []string{stream}); err != nil {
+		return "", err
+	}
+	f, err := c.Expect(wire.Metadata | wire.Response)
+	if _, brokers, _ := f.Uint32(), f.Uint32(), f.Uint16(); err != nil || brokers != 1 {
+		return "", cmp.Or(err, fmt.Errorf("%s has no leader", stream))
+	}
+	return net.JoinHostPort(f.Text(), fmt.Sprint(f.Uint32())), f.Err()
+}

@@ -12,7 +12,7 @@ import (
 )
 
 // DefaultElectionTimeout is how long a follower waits for its leader, at least, before it calls an election. It waits longer for
-// a leader whose connection is still open: see [SilenceTimeout].
+// a leader whose connection is still open: see [consensus.SilenceTimeout].
 const DefaultElectionTimeout = 300 * time.Millisecond
 
 // Config describes one node of a cluster.

@@ -96,6 +96,8 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		return head, err
 	}
 	buf := make([]byte, frameTarget)
+	s.unsent.Store(head.bytes())
+	defer s.unsent.Store(0)
 	for _, f := range head.Files {
 		allow(f.Size)
 		file, err := os.Open(filepath.Join(dir, f.Name))
@@ -105,6 +107,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		if err := errors.Join(copyBytes(c.Conn, file, f.Size, buf), file.Close()); err != nil {
 			return head, err
 		}
+		s.unsent.Add(-f.Size)
 	}
 	allow(total)
 	return head, answered()

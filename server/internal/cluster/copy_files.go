@@ -207,7 +207,7 @@ func (f folder) unlinkReused() {
 
 // dropIncomingLocked removes an interrupted copy once the node has caught up without it, or needs the space.
 func (r *replica) dropIncomingLocked() {
-	if r.noIncoming || !r.caughtUp && !r.stalled && r.leading == nil || r.ctx.Err() != nil || r.raft == nil || !r.receiving.TryLock() {
+	if r.noIncoming || !r.caughtUp && !r.stalled && r.leading == nil || r.ctx.Err() != nil || !r.raft.Running() || !r.receiving.TryLock() {
 		return
 	}
 	r.noIncoming = true

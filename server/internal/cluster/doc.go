@@ -1,6 +1,6 @@
 // Package cluster keeps the same log on several nodes, and decides which of them leads. Elections and commits are those of etcd's raft
-// library. The commit log is raft's storage: a batch is an entry, and there is no second log. The package knows no clients, and gets its
-// connections from the caller.
+// library, behind package consensus. The commit log is raft's storage: a batch is an entry, and there is no second log. The package
+// knows no clients, and gets its connections from the caller.
 //
 //	node, err := cluster.Start(cluster.Config{Name: "a", Peers: names, Dial: dial, Follower: folder, Lead: openBroker})
 //	go node.Serve(peer, conn) // for each connection that a peer has dialed
@@ -33,8 +33,8 @@
 //
 // # Time
 //
-// A leader whose connections have closed is replaced after the election timeout, and a silent one after [SilenceTimeout]. Elections
-// wait for slow disks: see election.go. Each leader continues the cluster's time, and steers it towards the voters' clocks: see steering.go.
+// A leader whose connections have closed is replaced after the election timeout, and a silent one after [consensus.SilenceTimeout]. Elections
+// wait for slow disks: see package consensus. Each leader continues the cluster's time, and steers it towards the voters' clocks: see steering.go.
 //
 // # Members
 //
@@ -47,7 +47,7 @@
 // A damaged node first fetches just the damaged records, from any member, and keeps its id: see repair.go. If that fails, it sets its files
 // aside and joins as a new member. A copy leaves out the sound files that its receiver has, which are hard-linked: see copy_files.go.
 //
-// A node that starts without its last synced entries does not lead, and votes as if it still had them: see shortfall.go.
+// A node that starts without its last synced entries does not lead, and votes as if it still had them.
 //
 // Founding needs equal lists of peers. To join, it is enough that one list extends the other: greetings carry the addresses that a list
 // lacks. A list never removes a member. See [Roster].

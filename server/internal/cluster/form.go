@@ -191,10 +191,10 @@ var errStartOver = errors.New("the replica starts over")
 func (r *replica) watch() {
 	for leaderless := time.Now(); ; {
 		r.mu.Lock()
-		if self, _ := r.state.Membership.find(r.id); !self.Voter && r.lead != 0 && !r.upLocked(r.peers[r.lead]) && !r.awaitsLeaderLocked() {
-			r.driveLocked(input{}, func() { _ = r.raft.ForgetLeader() }) // only a voter does that by itself
+		if self, _ := r.state.Membership.find(r.id); !self.Voter && r.leaderLocked() != 0 && !r.upLocked(r.peers[r.leaderLocked()]) && !r.raft.AwaitsLeader(time.Now()) {
+			r.raft.ForgetLeader()
 		}
-		empty, led := r.state.Origin == 0, r.lead != 0
+		empty, led := r.state.Origin == 0, r.leaderLocked() != 0
 		r.unlock()
 		switch patience := 4 * r.cfg.ElectionTimeout; {
 		case led:

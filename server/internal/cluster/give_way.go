@@ -1,15 +1,8 @@
 package cluster
 
-import (
-	"time"
-
-	pb "go.etcd.io/raft/v3/raftpb"
-)
+import "time"
 
 const (
-	// abstainFor is how long a leader that has resigned calls no election. Its log is the longest, so it would win. The time is short,
-	// because the others may turn out to need that log.
-	abstainFor = 5 * time.Second
 	// relayTimeout is how long a majority must report that it cannot relay. Each node has tried for seconds before it reports.
 	relayTimeout = time.Second
 	// A fault that begins within youngTerm of an election, after a majority has just given way, is probably shared by all nodes.
@@ -29,11 +22,9 @@ const (
 	heavyPenalty          // also, the node counts as evidence of a fault that all nodes share
 )
 
-// setbacks has the times at which a replica last failed as a leader. The replica's mutex guards it.
-type setbacks struct{ gaveWayAt, resignedAt time.Time }
-
-func (s *setbacks) penalty() penalty {
-	switch age := time.Since(s.gaveWayAt); {
+// penaltyFor returns the penalty of a node that last gave way at a time.
+func penaltyFor(gaveWayAt time.Time) penalty {
+	switch age := time.Since(gaveWayAt); {
 	case age < 20*time.Second:
 		return heavyPenalty
 	case age < 3*sharedFaultTimeout:
@@ -42,11 +33,6 @@ func (s *setbacks) penalty() penalty {
 		return lightPenalty
 	}
 	return noPenalty
-}
-
-// withholds reports whether one of raft's messages must not be sent.
-func (s *setbacks) withholds(m *pb.Message) bool {
-	return m.GetType() == pb.MsgPreVote && time.Since(s.resignedAt) < abstainFor
 }
 
 // outranks reports whether a peer is a better successor than another.
@@ -67,11 +53,12 @@ func (o *opening) checkServesLocked() {
 	case o.handingOver && o.ackWait.Err() != nil: // the wait for unacked messages may be long, so faults still count during it
 	case o.overdueLocked(o.progress.unsent, stallTimeout):
 		r.logger.Warn("this node cannot commit, and gives up the leadership; check the network's MTU and the firewall", "why", o.whyStalledLocked())
-		r.setbacks = setbacks{gaveWayAt: time.Now(), resignedAt: time.Now()}
+		r.gaveWayAt = time.Now()
+		r.raft.Abstain(r.gaveWayAt)
 		o.resignLocked(o.furthestLocked()) // a handover would wait for the successor to get all entries
 	case o.overdueLocked(o.progress.unrelayed, relayTimeout):
 		if successor, ok := o.successorLocked(""); ok {
-			r.setbacks.gaveWayAt = time.Now()
+			r.gaveWayAt = time.Now()
 			o.handOverLocked(successor, "the other nodes cannot relay clients to it")
 		}
 	}
@@ -102,22 +89,8 @@ func (o *opening) furthestLocked() (best memberID) {
 	return best
 }
 
-// resignLocked ends the term and tells all members, so that none waits for a silent leader. The candidate, unless it is 0, calls an
-// election at once. Raft has no call for this, but any message of a later term makes a node forget its leader.
+// resignLocked ends the term at once. The candidate, unless it is 0, calls the election.
 func (o *opening) resignLocked(candidate memberID) {
-	r := o.replica
-	message := func(kind pb.MessageType, to memberID, term uint64) *pb.Message {
-		return &pb.Message{Type: kind.Enum(), From: new(uint64(r.id)), To: new(uint64(to)), Term: &term}
-	}
 	o.leasedUntil.Store(0) // the others will vote before it would have expired
-	r.stepLocked(message(pb.MsgHeartbeatResp, r.id, o.term+1), input{})
-	for _, m := range r.state.Membership.Members {
-		switch m.ID {
-		case r.id:
-		case candidate:
-			r.sendLocked(message(pb.MsgTimeoutNow, m.ID, o.term), 0)
-		default:
-			r.sendLocked(message(pb.MsgHeartbeatResp, m.ID, o.term+1), 0)
-		}
-	}
+	o.replica.raft.Resign(uint64(candidate))
 }

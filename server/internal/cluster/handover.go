@@ -175,7 +175,7 @@ func (o *opening) transfer(to memberID) {
 		switch {
 		case o != r.leading:
 		case time.Since(start) < transferTimeout:
-			r.driveLocked(input{}, func() { r.raft.TransferLeader(uint64(to)) })
+			r.raft.Transfer(uint64(to))
 		default:
 			o.resignLocked(0)
 		}
@@ -222,9 +222,9 @@ func (o *opening) checkFitLocked() {
 	case r.own.DiskFull:
 		why = "its disk is full"
 	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && r.pauses.since(r.unsynced[0].at) > limit:
-		why, r.setbacks.gaveWayAt = "its disk is slow", time.Now()
+		why, r.gaveWayAt = "its disk is slow", time.Now()
 	case blocked > limit:
-		why, r.setbacks.gaveWayAt = "its disk does not answer", time.Now()
+		why, r.gaveWayAt = "its disk does not answer", time.Now()
 	}
 	if why != "" {
 		if o.handOverLocked(successor, why); blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 )
 
 // Hub makes idle groups cheap. Their cost is mostly that of waking the process, so the replicas of a hub tick together, and their
@@ -91,7 +92,7 @@ func (h *Hub) tickAll(run *hubRun) {
 	defer timer.Stop()
 	for skip := false; chans.Await(run.ctx, timer.C); {
 		all, t := h.all(), tick{number: int64(time.Since(run.began) / run.tick), afterSkip: skip}
-		skip = len(all) > 1 && t.number%heartbeatTicks == 0
+		skip = len(all) > 1 && t.number%consensus.HeartbeatTicks == 0
 		for _, r := range all {
 			// Ticks must not pile up behind a held mutex. Many at once would let a follower vote during its leader's lease.
 			if r.hub == run && r.ticking.CompareAndSwap(false, true) && !r.visit(func() { r.tickLocked(t) }) {
@@ -134,7 +135,7 @@ func (r *replica) visit(fn func()) bool {
 }
 
 func (r *replica) visitLocked(fn func()) {
-	if r.raft != nil && r.ctx.Err() == nil {
+	if r.raft.Running() && r.ctx.Err() == nil {
 		r.visited = true
 		fn()
 		r.visited = false

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
@@ -196,16 +197,16 @@ func (n *Node) Starts() map[string]int64 {
 // favour lets the preferred leader call the first election after a start, before the others' timeouts end.
 func (r *replica) favour() {
 	wait := r.cfg.ElectionTimeout // before its restart this node may have renewed a lease
-	for range 4 * electionTicks {
+	for range 4 * consensus.ElectionTicks {
 		if !chans.Sleep(r.ctx, wait) {
 			return
 		}
 		r.mu.Lock()
 		self, _ := r.state.Membership.find(r.id)
 		seats := r.node.seats()
-		due := r.lead == 0 && r.ledAt.IsZero() && self.Voter && len(seats) > 0 && seats[0] == r.cfg.Name
+		due := r.leaderLocked() == 0 && r.ledAt.IsZero() && self.Voter && len(seats) > 0 && seats[0] == r.cfg.Name
 		if due {
-			r.driveLocked(input{}, r.campaignLocked)
+			r.raft.Campaign()
 		}
 		if r.unlock(); !due {
 			return

@@ -86,7 +86,7 @@ func (o *opening) appended(b wal.Stored) {
 	switch {
 	case o != r.leading || r.ctx.Err() != nil:
 	case b.Index == o.member.Next: // raft has had this entry since the election
-		r.commitLocked(r.commit)
+		r.commitLocked(r.raft.Commit())
 		for _, s := range o.senders {
 			chans.Signal(s.wake)
 		}

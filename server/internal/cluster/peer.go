@@ -85,7 +85,7 @@ func (r *replica) nameLocked(id memberID) string {
 
 func (r *replica) sendLocked(m *pb.Message, stamp time.Duration) {
 	id := memberID(m.GetTo())
-	if name := r.nameLocked(id); name != "" && !r.setbacks.withholds(m) {
+	if name := r.nameLocked(id); name != "" {
 		p, env := r.peerLocked(id, name), envelope{stamp: stamp, synced: r.synced.Last}
 		env.now, env.inherited = r.timeForLocked(p, m)
 		if !isBeat(m) || !r.shareLocked(p, frameBeat, appendBeat(make([]byte, 0, beatSize), env, m)) {

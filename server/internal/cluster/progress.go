@@ -29,7 +29,7 @@ func (o *opening) noteProgressLocked() {
 	r, p, members := o.replica, &o.progress, &o.replica.state.Membership
 	elapsed := r.pauses.since(p.checkedAt)
 	p.checkedAt = r.pauses.tickedAt
-	if p.pending && p.commit == r.commit {
+	if p.pending && p.commit == r.raft.Commit() {
 		lacksEntries := func(m member) bool { return o.awaitsEntriesLocked(m) || r.cutOffLocked(m.ID) }
 		if p.stalled += elapsed; members.spare(lacksEntries) >= 0 {
 			p.unsent += elapsed
@@ -37,7 +37,7 @@ func (o *opening) noteProgressLocked() {
 	} else {
 		p.stalled, p.unsent = 0, 0
 	}
-	p.commit, p.pending = r.commit, r.written.Term == o.term && r.written.Index > r.commit
+	p.commit, p.pending = r.raft.Commit(), r.written.Term == o.term && r.written.Index > r.raft.Commit()
 
 	cannotRelay := func(m member) bool {
 		return r.upLocked(r.peers[m.ID]) && r.peers[m.ID].report.RelayFaults[r.cfg.Name] != "" || r.cutOffLocked(m.ID)
@@ -74,14 +74,14 @@ func (o *opening) sendsCopyLocked(to memberID) bool {
 // whyStalledLocked says what keeps each voter from storing the next entry. It returns "" while the leader commits.
 func (o *opening) whyStalledLocked() string {
 	r := o.replica
-	if o.progress.stalled < stallTimeout || o.progress.commit != r.commit {
+	if o.progress.stalled < stallTimeout || o.progress.commit != r.raft.Commit() {
 		return ""
 	}
 	var causes []string
 	for _, m := range r.state.Membership.Members {
 		cause := "the disk of %s is slow"
 		switch p := r.peers[m.ID]; {
-		case !m.Voter, m.ID == r.id && r.synced.Index > r.commit:
+		case !m.Voter, m.ID == r.id && r.synced.Index > r.raft.Commit():
 			continue
 		case m.ID == r.id:
 		case !r.upLocked(p):
@@ -104,7 +104,7 @@ func (o *opening) whyStalledLocked() string {
 
 // busyLocked reports whether this follower is receiving or storing entries. Another leader would then commit no sooner.
 func (r *replica) busyLocked() bool {
-	return r.inflow.moved.Swap(false) || r.queuedBytes > 0 || len(r.writes) > 0 || len(r.unsynced) > 0 || r.opening == nil
+	return r.inflow.moved.Swap(false) || !r.writes.empty() || len(r.unsynced) > 0 || r.opening == nil
 }
 
 // inflow tells a long frame that arrives slowly from one that does not arrive.

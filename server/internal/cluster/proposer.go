@@ -54,9 +54,7 @@ func (o *opening) proposeLocked() {
 		entries[i], err = entryOf(batches[i])
 	}
 	if err == nil {
-		r.driveLocked(input{}, func() {
-			err = r.raft.Step(&pb.Message{Type: pb.MsgProp.Enum(), From: new(uint64(r.id)), Entries: entries})
-		})
+		err = r.raft.Propose(entries)
 	}
 	if err != nil { // a later proposal would get the first batch's index
 		r.logger.Error("a batch could not be proposed", "error", err)

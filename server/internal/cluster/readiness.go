@@ -11,8 +11,8 @@ type readiness struct{ leasedAt, caughtUpAt time.Time }
 
 // leaderlessLocked reports whether the node has been without a leader for too long. The wait for silent nodes counts towards that.
 func (r *replica) leaderlessLocked() bool {
-	silence := min(time.Since(r.beatAt), time.Since(r.readiness.leasedAt))
-	return r.lead == 0 && (time.Since(r.ledAt) > readyFor || silence > readyFor+2*r.cfg.ElectionTimeout)
+	silence := min(time.Since(r.raft.BeatAt()), time.Since(r.readiness.leasedAt))
+	return r.leaderLocked() == 0 && (time.Since(r.ledAt) > readyFor || silence > readyFor+2*r.cfg.ElectionTimeout)
 }
 
 // behindLocked reports whether the node has never caught up, or has been behind for too long.

@@ -22,7 +22,7 @@ func (r *replica) serve(name string, theirs *greeting, c *conn) {
 		o.joining[name] = member{ID: theirs.ID, Name: name}
 		chans.Signal(o.wakeManager)
 	}
-	if r.raft == nil || theirs.For == forProbe || theirs.ID == r.id || slices.Contains(r.state.Membership.removed(), theirs.ID) {
+	if !r.raft.Running() || theirs.For == forProbe || theirs.ID == r.id || slices.Contains(r.state.Membership.removed(), theirs.ID) {
 		r.mu.Unlock()
 		return
 	}
@@ -93,29 +93,24 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 	}
 	p.clock = clock{env.now, p.heardAt, env.inherited}
 	switch kind := m.GetType(); {
-	case kind == pb.MsgHeartbeat && m.GetTerm() >= r.term:
+	case kind == pb.MsgHeartbeat && m.GetTerm() >= r.raft.Term():
 		// A heartbeat's commit index is at most what this node has said that it has.
-		if m.GetCommit() > r.storage.last && m.GetCommit() > r.commit {
+		if m.GetCommit() > r.storage.last && m.GetCommit() > r.raft.Commit() {
 			r.cancel(&damageError{lost: true, error: fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
 			return
 		}
-		if r.beatAt = p.heardAt; env.inherited {
+		if env.inherited {
 			p.clock.at = r.beatTime.note(m.GetTerm(), env.stamp, p.heardAt)
 			r.clock = p.clock
 		}
-	case kind == pb.MsgHeartbeatResp && m.GetTerm() == r.term && r.leading != nil:
+	case kind == pb.MsgHeartbeatResp && m.GetTerm() == r.raft.Term() && r.leading != nil:
 		p.answered = max(p.answered, env.stamp)
 		r.leading.renewLocked()
 		r.noteWallLocked(p, env)
-	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
-		return // before its restart this node may have renewed a lease
-	case kind == pb.MsgPreVote && !r.election.storing.IsZero():
-		return // the answer would wait for the disk, and then depose the winner of the current election
 	}
-	if r.risksLossLocked(m) || r.rival.goesFirst(m) {
-		return
-	}
-	r.stepLocked(m, input{stamp: env.stamp, acked: accepts(m)})
+	r.input = input{stamp: env.stamp, acked: accepts(m)}
+	r.raft.Receive(p.heardAt, m)
+	r.input = input{}
 }
 
 // frame is a received frame of entries.
@@ -133,9 +128,6 @@ func (f *frame) release() {
 		frames.Put(f)
 	}
 }
-
-// maxQueued is how many received bytes may wait for the writer. Beyond that the connection is not read.
-const maxQueued = 16 << 20
 
 func (r *replica) receiveEntries(p *peer, c *conn) error {
 	// A connection that waits for the writer does not notice its end, so the next one ends it.
@@ -176,13 +168,9 @@ func (r *replica) receiveEntries(p *peer, c *conn) error {
 func (r *replica) awaitWriter(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.queuedBytes > maxQueued && ctx.Err() == nil {
-		if r.drained == nil {
-			r.drained = make(chan struct{})
-		}
-		drained := r.drained
+	for shrunk := r.writes.full(); shrunk != nil && ctx.Err() == nil; shrunk = r.writes.full() {
 		r.mu.Unlock()
-		chans.Await(ctx, drained)
+		chans.Await(ctx, shrunk)
 		r.mu.Lock()
 	}
 }

@@ -3,26 +3,18 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
-)
-
-// Raft's clock. An election begins after one to two election timeouts without a heartbeat. Ticks do not count while a
-// replica waits for a silent leader or a slow disk: see silence.go and election.go.
-const (
-	electionTicks  = 6
-	heartbeatTicks = 2
 )
 
 // replica is a node under one raft id, from its start until it stops, fails or has to start over.
@@ -57,30 +49,24 @@ type replica struct {
 
 	// mu guards the remaining fields. Release it with unlock after raft was given anything.
 	mu      sync.Mutex
-	raft    *raft.RawNode // nil before the folder is open, and after a panic
+	raft    *consensus.Gate // runs once the folder is open
+	input   input           // of the message that raft is being given
 	storage storage
 	state   memberState // changed by the writer only
-	term    uint64
-	lead    memberID
-	ledAt   time.Time // when a leader was last known
-	commit  uint64
+	ledAt   time.Time   // when a leader was last known
 	clock   clock
 	peers   map[memberID]*peer
 	view    leaderView
 	own     report
 
-	setbacks  setbacks
+	gaveWayAt time.Time // when this node last failed as a leader
 	readiness readiness
 
 	settings   *map[string]string // those in own
 	visited    bool               // the hub is visiting
-	beat       bool               // raft has sent a heartbeat in this tick
-	beatAt     time.Time          // when the last heartbeat of a leader arrived
 	nextReport int64              // the number of the tick
 	pauses     pauses
 	beatTime   heartbeatTime
-	election   election
-	rival      rival
 	steering   steering
 
 	caughtUp   bool      // as of the last leader's view
@@ -92,15 +78,10 @@ type replica struct {
 	leaving bool     // the node is stopping
 	damage  error    // a damaged record was found
 
-	shortfall *shortfall // nil unless the log has lost its last entries
-
 	repairing  bool // see repairLocked
 	noIncoming bool // the folder has no interrupted copy
 
-	writes      []write
-	queuedBytes int           // of the frames in writes
-	drained     chan struct{} // closed when queuedBytes falls; made on demand
-	applying    int           // how many of writes apply entries
+	writes writeQueue
 
 	written      wal.Stored // the last batch in the log
 	unsynced     []unsynced
@@ -138,10 +119,13 @@ func (e *damageError) Unwrap() error { return e.error }
 
 func newReplica(n *Node, s *memberState) *replica {
 	r := &replica{
-		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s, term: s.Term, election: election{term: s.Term},
+		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s,
 		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
 		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
+	r.raft = consensus.New(consensus.Config{
+		ID: uint64(r.id), ElectionTimeout: r.cfg.ElectionTimeout, MaxMessageSize: 1024 * entrySize, Host: raftHost{r}, Logger: r.logger, Steps: &n.steps,
+	})
 	r.repairer = repairer{node: n, due: n.repairDue}
 	r.mark = loadSyncMark(n.folder, s.ID, n.logger)
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
@@ -154,7 +138,8 @@ func (r *replica) run() (err error) {
 		r.cancel(err)
 		r.node.setReplica(nil)
 		r.mu.Lock()
-		r.raft, r.leading = nil, nil
+		r.raft.Stop()
+		r.leading = nil
 		r.mu.Unlock()
 		r.node.setLeader("", 0)
 		closed := r.closeFolder(true)
@@ -178,28 +163,21 @@ func (r *replica) run() (err error) {
 	return r.writeAll()
 }
 
-func (r *replica) startRaft() (err error) {
+func (r *replica) startRaft() error {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.storage.conf == nil {
 		r.storage.conf = new(pb.ConfState)
 	}
 	r.started = time.Now()
-	r.raft, err = raft.NewRawNode(&raft.Config{
-		ID: uint64(r.id), Storage: &r.storage, Applied: r.applied, Logger: raftLogger{r.logger},
-		ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, MaxSizePerMsg: 1024 * entrySize, MaxInflightMsgs: 512,
-		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true, StepDownOnRemoval: true, DisableProposalForwarding: true,
-		// The log has a change before raft sees it, so raft must not turn it into an empty entry. See opening.change.
-		DisableConfChangeValidation: true,
-	})
-	if err != nil {
+	if err := r.raft.Start(r.started, &r.storage, r.applied); err != nil {
 		return err
 	}
 	if r.state.Membership.spare(func(m member) bool { return m.ID == r.id }) >= 0 { // the only voter
-		r.driveLocked(input{}, func() { _ = r.raft.Campaign() })
+		r.raft.Campaign()
 	}
 	r.node.setReplica(r)
-	if r.raft != nil { // not after a panic
+	if r.raft.Running() { // not after a panic
 		r.cfg.Hub.attach(r)
 	}
 	r.spawnLocked(r.finishVisits)
@@ -214,7 +192,7 @@ func (r *replica) startRaft() (err error) {
 
 // spawnLocked starts a goroutine for which run waits, unless the replica has ended.
 func (r *replica) spawnLocked(fn func()) {
-	if r.raft != nil {
+	if r.raft.Running() {
 		r.workers.Go(fn)
 	}
 }
@@ -228,64 +206,28 @@ type input struct {
 }
 
 func (r *replica) stepLocked(m *pb.Message, in input) {
-	r.driveLocked(in, func() { _ = r.raft.Step(m) }) // an error only says that the sender is no member
+	r.input = in
+	r.raft.Step(m)
+	r.input = input{}
 }
 
-// driveLocked calls fn, which gives raft some input, and passes on all that raft produces. Raft panics when it finds an invariant broken,
-// which ends the replica.
-func (r *replica) driveLocked(in input, fn func()) {
-	if r.raft == nil {
-		return
-	}
-	defer func() {
-		if p := recover(); p != nil {
-			r.raft, r.leading = nil, nil
-			r.cancel(fmt.Errorf("internal error in replication: %v", p))
-		}
-	}()
-	r.node.steps.Add(1)
-	for fn(); r.raft.HasReady(); {
-		ready := r.raft.Ready()
-		if ready.HardState != nil {
-			r.term, r.commit = ready.GetTerm(), ready.GetCommit()
-		}
-		if ready.SoftState != nil {
-			r.lead = memberID(ready.Lead)
-		}
-		if ready.SoftState != nil || ready.MustSync {
-			r.noteRoleLocked()
-		}
-		var requests []*pb.Message
-		for _, m := range ready.Messages {
-			switch m.GetType() {
-			case pb.MsgVote: // these wait for the node's own vote, so that a node whose disk hangs is never elected
-				requests = append(requests, m)
-				continue
-			case pb.MsgStorageAppend:
-				m.Responses = append(r.grantPreVotesLocked(m.Responses), requests...)
-			}
-			r.routeLocked(m, in)
-		}
-		if r.leading != nil && r.leading == r.opening { // a leader need not wait for its own disk
-			r.commitLocked(r.commit)
-		}
-	}
-}
+// leaderLocked returns the leader that raft knows, or 0.
+func (r *replica) leaderLocked() memberID { return memberID(r.raft.Leader()) }
 
 // noteRoleLocked begins and ends this node's terms as the leader.
 func (r *replica) noteRoleLocked() {
-	deposed := r.leading != nil && (r.lead != r.id || r.leading.term != r.term)
+	deposed := r.leading != nil && (r.leaderLocked() != r.id || r.leading.term != r.raft.Term())
 	if deposed {
 		r.leading.cancel()
 		r.leading = nil
 		r.nextReport = 0 // the report tells the followers to stop waiting
 		chans.Signal(r.wakeWriter)
 	}
-	if r.lead == r.id && r.leading == nil {
-		r.leading = r.newOpening(r.term)
+	if r.leaderLocked() == r.id && r.leading == nil {
+		r.leading = r.newOpening(r.raft.Term())
 	}
-	if r.lead != 0 || deposed { // see tickLocked for a follower that has lost its leader
-		r.node.setLeader(r.nameLocked(r.lead), r.term)
+	if r.leaderLocked() != 0 || deposed { // see tickLocked for a follower that has lost its leader
+		r.node.setLeader(r.nameLocked(r.leaderLocked()), r.raft.Term())
 	}
 }
 
@@ -297,8 +239,7 @@ func (r *replica) routeLocked(m *pb.Message, in input) {
 			r.enqueueLocked(m, in)
 		}
 	case pb.MsgStorageApply:
-		if r.applying > 0 || changesMembers(m.Entries) {
-			r.applying++
+		if r.writes.hasApply() || changesMembers(m.Entries) {
 			r.enqueueLocked(m, input{})
 		} else {
 			r.appliedLocked(m)
@@ -309,7 +250,6 @@ func (r *replica) routeLocked(m *pb.Message, in input) {
 			r.leading.senderLocked(memberID(m.GetTo())).addLocked(m)
 		}
 	case pb.MsgHeartbeat:
-		r.beat = true
 		r.sendLocked(m, time.Since(r.started))
 	default:
 		r.sendLocked(m, in.stamp)
@@ -329,7 +269,7 @@ func changesMembers(entries []*pb.Entry) bool {
 func (r *replica) appliedLocked(m *pb.Message) {
 	r.applied = max(r.applied, m.Entries[len(m.Entries)-1].GetIndex())
 	for _, response := range m.Responses {
-		_ = r.raft.Step(response)
+		r.raft.Step(response)
 	}
 	r.commitLocked(r.applied)
 }
@@ -393,7 +333,7 @@ func (r *replica) noteSynced(lsn segment.LSN) {
 	for len(r.unsynced) > 0 && r.unsynced[0].Last <= last.Last {
 		r.synced, r.unsynced = r.unsynced[0].Stored, r.unsynced[1:]
 	}
-	r.reviewShortfallLocked()
+	r.raft.ReviewShortfall()
 	r.respondLocked()
 }
 
@@ -431,21 +371,3 @@ func (r *replica) respondLocked() {
 }
 
 func accepts(m *pb.Message) bool { return m.GetType() == pb.MsgAppResp && !m.GetReject() }
-
-// raftLogger passes raft's lines on. The replica logs changes of role itself, so most are for debugging.
-type raftLogger struct{ to *slog.Logger }
-
-func (l raftLogger) Debug(...any)                  {}
-func (l raftLogger) Debugf(string, ...any)         {}
-func (l raftLogger) Info(v ...any)                 { l.Infof("%s", fmt.Sprint(v...)) }
-func (l raftLogger) Infof(format string, v ...any) { l.to.Debug("raft: " + fmt.Sprintf(format, v...)) }
-func (l raftLogger) Warning(v ...any)              { l.Warningf("%s", fmt.Sprint(v...)) }
-func (l raftLogger) Warningf(format string, v ...any) {
-	l.Infof(format, v...)
-}
-func (l raftLogger) Error(v ...any)                 { l.Errorf("%s", fmt.Sprint(v...)) }
-func (l raftLogger) Errorf(format string, v ...any) { l.to.Warn("raft: " + fmt.Sprintf(format, v...)) }
-func (l raftLogger) Fatal(v ...any)                 { l.Panic(v...) }
-func (l raftLogger) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
-func (l raftLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
-func (l raftLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/millrace-mq/millrace/internal/api"
@@ -94,7 +93,7 @@ func (r *replica) reportLocked() {
 		}
 	}
 	if o := r.leading; o != nil {
-		o.pastCommits = [2]uint64{r.commit, o.pastCommits[0]}
+		o.pastCommits = [2]uint64{r.raft.Commit(), o.pastCommits[0]}
 		o.noteProgressLocked()
 		own.Members = o.membersLocked()
 		o.noteRoomLocked()
@@ -102,7 +101,7 @@ func (r *replica) reportLocked() {
 		o.checkServesLocked()
 		chans.Signal(o.wakeManager)
 	}
-	own.Penalty = r.setbacks.penalty() // the checks above may have raised it
+	own.Penalty = penaltyFor(r.gaveWayAt) // the checks above may have raised it
 	r.sendReportLocked(&own)
 }
 
@@ -173,7 +172,7 @@ func (r *replica) whyUnreachableLocked(p *peer) string {
 
 func (r *replica) receiveReportLocked(p *peer, got *report) {
 	p.heardAt, p.report = time.Now(), *got
-	if got.Members != nil && p.id == r.lead {
+	if got.Members != nil && p.id == r.leaderLocked() {
 		r.view = leaderView{p.id, got.Members}
 		r.caughtUp = slices.ContainsFunc(got.Members, func(m api.MemberStatus) bool { return m.ID == r.id.String() && m.Votes() && m.CaughtUp })
 		if r.caughtUp {
@@ -212,12 +211,12 @@ func (r *replica) upLocked(p *peer) bool {
 func (o *opening) conditionsLocked() func(memberID) condition {
 	r, all := o.replica, make(map[memberID]condition)
 	if o == r.leading {
-		r.raft.WithProgress(func(raw uint64, _ raft.ProgressType, progress tracker.Progress) {
+		for raw, progress := range r.raft.Progress {
 			if p := r.peers[memberID(raw)]; r.upLocked(p) {
 				caughtUp := progress.Match >= max(o.pastCommits[1], 1) && progress.State != tracker.StateSnapshot
 				all[p.id] = condition{up: true, caughtUp: caughtUp, level: p.report.Level}
 			}
-		})
+		}
 	}
 	all[r.id] = condition{up: true, caughtUp: true, level: r.cfg.level}
 	return func(id memberID) condition { return all[id] }
@@ -229,7 +228,9 @@ func (o *opening) membersLocked() []api.MemberStatus {
 	all := r.heardLocked()
 	for i, m := range r.state.Membership.Members {
 		all[i].CaughtUp = of(m.ID).caughtUp
-		all[i].Receiving = o.sendsCopyLocked(m.ID)
+		if all[i].Receiving = o.sendsCopyLocked(m.ID); all[i].Receiving {
+			all[i].BytesLeft = o.senders[m.ID].unsent.Load()
+		}
 		if m.ID == r.id {
 			all[i].Stalled = o.whyStalledLocked()
 		}
@@ -278,7 +279,7 @@ func (r *replica) roleLocked(id memberID) api.Role {
 	switch m, ok := r.state.Membership.find(id); {
 	case !ok:
 		return api.RoleJoining
-	case id == r.lead:
+	case id == r.leaderLocked():
 		return api.RoleLeader
 	case m.Voter:
 		return api.RoleFollower

@@ -3,8 +3,6 @@ package cluster
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
-
 	"github.com/millrace-mq/millrace/internal/api"
 )
 
@@ -81,13 +79,6 @@ func (n *Node) Yield(to string, retry bool) bool {
 		o.planHandOverLocked(successor, "it is the preferred leader")
 	}
 	return ok
-}
-
-// campaignLocked asks for pre-votes, unless a real election is under way.
-func (r *replica) campaignLocked() {
-	if r.raft.BasicStatus().RaftState != raft.StateCandidate {
-		_ = r.raft.Campaign()
-	}
 }
 
 // learnsOnlyLocked reports whether this node is a learner for good, and has caught up.

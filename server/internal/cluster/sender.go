@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -17,6 +18,8 @@ import (
 
 // sender sends a leader's batches to one follower, for one term.
 type sender struct {
+	unsent atomic.Int64 // bytes of the copy that is under way
+
 	// Immutable.
 	opening *opening
 	ctx     context.Context
@@ -66,9 +69,9 @@ func (s *sender) addLocked(m *pb.Message) {
 }
 
 func (s *sender) raftProbesLocked() (probes bool) {
-	s.opening.replica.raft.WithProgress(func(id uint64, _ raft.ProgressType, progress tracker.Progress) {
+	for id, progress := range s.opening.replica.raft.Progress {
 		probes = probes || memberID(id) == s.link.id && progress.State == tracker.StateProbe
-	})
+	}
 	return probes
 }
 
@@ -185,7 +188,7 @@ func (s *sender) failed(err error) {
 		r.storage.compacted = max(r.storage.compacted, min(missing, r.applied))
 	}
 	s.queue.clear()
-	r.driveLocked(input{}, func() { r.raft.ReportUnreachable(uint64(s.link.id)) })
+	r.raft.ReportUnreachable(uint64(s.link.id))
 }
 
 // copyFolder sends a copy of the data folder, and tells raft the result.
@@ -212,6 +215,6 @@ func (s *sender) copyFolder() {
 	r.mu.Lock()
 	defer r.unlock()
 	if o == r.leading {
-		r.driveLocked(input{}, func() { r.raft.ReportSnapshot(uint64(s.link.id), result) })
+		r.raft.ReportSnapshot(uint64(s.link.id), result)
 	}
 }

@@ -36,10 +36,10 @@ func (n *Node) Status() api.ClusterStatus {
 }
 
 func (r *replica) describeLocked(s *api.ClusterStatus) {
-	s.Role, s.Leader, s.Term = r.roleLocked(r.id), r.nameLocked(r.lead), r.term
+	s.Role, s.Leader, s.Term = r.roleLocked(r.id), r.nameLocked(r.leaderLocked()), r.raft.Term()
 	s.Committed, s.FeatureLevel = r.safe.Load(), r.state.Membership.Level
 	s.Members = r.viewLocked()
-	if r.lead != 0 {
+	if r.leaderLocked() != 0 {
 		s.MayFail = max(spareVoters(s.Members, ""), 0)
 	}
 	s.MayStop = spareVoters(s.Members, r.id.String()) >= 0 || s.Role == api.RoleLearner || s.Role == api.RoleJoining
@@ -62,13 +62,13 @@ func (r *replica) viewLocked() []api.MemberStatus {
 	if r.leading != nil {
 		return r.leading.membersLocked()
 	}
-	if r.lead == 0 || r.view.from != r.lead {
+	if r.leaderLocked() == 0 || r.view.from != r.leaderLocked() {
 		return r.heardLocked()
 	}
 	members := slices.Clone(r.view.members)
 	for _, p := range r.peers { // this node may have seen a connection close since, or the leader fall silent
 		i := slices.IndexFunc(members, func(m api.MemberStatus) bool { return m.ID == p.id.String() })
-		if i >= 0 && (p.connections == 0 || p.id == r.lead && !r.upLocked(p)) && !p.heardAt.IsZero() {
+		if i >= 0 && (p.connections == 0 || p.id == r.leaderLocked() && !r.upLocked(p)) && !p.heardAt.IsZero() {
 			members[i].Up, members[i].CaughtUp = false, false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/crcfile"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -19,15 +20,9 @@ const (
 	syncMarkDelay = time.Second
 )
 
-// position identifies an entry.
-type position struct{ Term, Index uint64 }
+type position = consensus.Position
 
-func positionOf(b wal.Stored) position { return position{b.Term, b.Index} }
-
-// before reports whether a log that ends at p is less up to date than one that ends at q, by raft's rule for votes.
-func (p position) before(q position) bool {
-	return p.Term < q.Term || p.Term == q.Term && p.Index < q.Index
-}
+func positionOf(b wal.Stored) position { return position{Term: b.Term, Index: b.Index} }
 
 // storedMark is the contents of the mark's file. The id ends its validity when the folder is set aside or recovered.
 type storedMark struct {
@@ -36,7 +31,7 @@ type storedMark struct {
 }
 
 // syncMark stores the last entry that a node has synced, and so may have acknowledged. The log cannot tell that: a lost last batch looks
-// like an unfinished write. See [shortfall] for a log that ends before its mark.
+// like an unfinished write. See [consensus.Gate.CheckMark] for a log that ends before its mark.
 //
 // The mark is written between the log's sync and the acknowledgement, and synced later. So it is never ahead of a sound log, it is exact
 // after the process has died, and a power cut sets it back by about syncMarkDelay at most.
@@ -73,7 +68,7 @@ func loadSyncMark(f folder, id memberID, logger *slog.Logger) *syncMark {
 func (m *syncMark) raise(to position) position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.mu.Last.before(to) {
+	if m.mu.Last.Before(to) {
 		m.writeLocked(to)
 	}
 	return m.mu.Last
@@ -82,7 +77,7 @@ func (m *syncMark) raise(to position) position {
 // lower moves the mark back durably. The log must be closed.
 func (m *syncMark) lower(to position) {
 	m.mu.Lock()
-	moves := to.before(m.mu.Last)
+	moves := to.Before(m.mu.Last)
 	if moves {
 		m.writeLocked(to)
 	}
@@ -143,5 +138,25 @@ func (m *syncMark) warn(err error) {
 		m.warned.Do(func() {
 			m.logger.Warn("this node cannot record how far its log is synced, so it may not notice a loss of its newest records", "error", err)
 		})
+	}
+}
+
+// explainShortfallLocked returns what to add to the reasons why there is no leader.
+func (r *replica) explainShortfallLocked() string {
+	if !r.raft.HasShortfall() {
+		return ""
+	}
+	return "; this node has lost records that it had synced, and waits for a node that has them; if that node is gone for good, see " +
+		r.node.recoverCommand()
+}
+
+// lowerMark must be called before a cut or a copy makes the log end at an entry, or a crash would make that look like a loss. During a
+// shortfall the mark stays, since the leader may fail before it has sent the lost entries.
+func (r *replica) lowerMark(to position) {
+	r.mu.Lock()
+	complete := !r.raft.HasShortfall()
+	r.mu.Unlock()
+	if complete {
+		r.mark.lower(to)
 	}
 }

@@ -20,14 +20,6 @@ import (
 // The writer does raft's disk work in the order in which raft asks for it. It also opens and closes the folder, because the role follows
 // from the entries: a leader's own need a broker, and all others a follower.
 
-// write is a MsgStorageAppend or MsgStorageApply.
-type write struct {
-	*pb.Message
-	frame   *frame   // has the batches of a leader's entries
-	own     *opening // set for this node's own entries
-	arrival *arrival // has the files of a snapshot
-}
-
 func (r *replica) enqueueLocked(m *pb.Message, in input) {
 	w := write{Message: m}
 	switch {
@@ -36,19 +28,18 @@ func (r *replica) enqueueLocked(m *pb.Message, in input) {
 		w.arrival, in.arrival.taken = in.arrival, true
 	case len(m.Entries) > 0 && in.frame != nil:
 		w.frame, in.frame.taken = in.frame, true
-		r.queuedBytes += len(in.frame.data)
 	case len(m.Entries) > 0:
 		w.own = r.leading
 	}
 	// Most writes of a leader have nothing left to do but wait for the sync.
-	if len(r.writes) == 0 && w.own != nil && w.own == r.opening && !r.changesVote(m) {
+	if r.writes.empty() && w.own != nil && w.own == r.opening && !r.changesVote(m) {
 		if err := r.storage.append(m.Entries); err != nil {
 			r.cancel(err)
 		}
 		r.responses = append(r.responses, responses{r.storage.last, m.Responses})
 		return
 	}
-	r.writes = append(r.writes, w)
+	r.writes.push(w)
 	chans.Signal(r.wakeWriter)
 }
 
@@ -56,14 +47,11 @@ func (r *replica) changesVote(m *pb.Message) bool {
 	return m.Term != nil && (m.GetTerm() != r.state.Term || memberID(m.GetVote()) != r.state.Vote)
 }
 
-// writeAll is the writer. A write stays in the queue until it is done.
+// writeAll is the writer.
 func (r *replica) writeAll() (err error) {
 	for err == nil && r.ctx.Err() == nil {
-		var w write
 		r.mu.Lock()
-		if len(r.writes) > 0 {
-			w = r.writes[0]
-		}
+		w := r.writes.first()
 		deposed := r.opening != nil && r.opening.term != 0 && r.opening != r.leading && !r.leaving
 		r.mu.Unlock()
 		switch {
@@ -78,20 +66,6 @@ func (r *replica) writeAll() (err error) {
 		}
 	}
 	return err
-}
-
-// finishLocked takes the first write from the queue.
-func (r *replica) finishLocked() {
-	if f := r.writes[0].frame; f != nil {
-		r.queuedBytes -= len(f.data)
-		f.release()
-		if r.drained != nil {
-			close(r.drained)
-			r.drained = nil
-		}
-	}
-	r.writes[0] = write{}
-	r.writes = r.writes[1:]
 }
 
 // save changes the member file. A node without data has none: it is a new member again after a restart.
@@ -134,7 +108,7 @@ func (r *replica) store(w write) (err error) {
 	if len(w.Entries) > 0 {
 		err = r.storage.append(w.Entries)
 	}
-	r.finishLocked()
+	r.writes.pop()
 	r.responses = append(r.responses, responses{r.storage.last, w.Responses})
 	r.respondLocked()
 	return err
@@ -178,8 +152,8 @@ func (r *replica) takeWhenRoom(batch wal.Entry, err error) error {
 		defer r.unlock()
 		r.stalled = on
 		// The checkpoint that makes room waits until the whole log is safe, and raft has not heard of this write's first batches.
-		if !slices.ContainsFunc(r.writes[1:], r.replacesLocked) {
-			r.commitLocked(r.commit)
+		if !r.writes.hasLater(r.replacesLocked) {
+			r.commitLocked(r.raft.Commit())
 		}
 	}
 	defer stall(false)
@@ -217,8 +191,8 @@ func (r *replica) apply(w write) error {
 			return errLevel(c.Level, r.cfg.level)
 		}
 		r.mu.Lock()
-		if !slices.ContainsFunc(r.writes, func(later write) bool { return later.arrival != nil }) { // raft has a newer membership then
-			r.driveLocked(input{}, func() { r.raft.ApplyConfChange(c.confChange()) })
+		if !r.writes.hasLater(func(later write) bool { return later.arrival != nil }) { // raft has a newer membership then
+			r.raft.ApplyChange(c.confChange())
 		}
 		r.notifyLeased = r.notifyLeased || c.Op == opLevel // the broker then reads the level
 		if c.Op == opRemove {
@@ -228,9 +202,8 @@ func (r *replica) apply(w write) error {
 	}
 	r.mu.Lock()
 	defer r.unlock()
-	r.applying--
-	r.finishLocked()
-	r.driveLocked(input{}, func() { r.appliedLocked(w.Message) })
+	r.writes.pop()
+	r.appliedLocked(w.Message)
 	return nil
 }
 
@@ -285,7 +258,7 @@ func (r *replica) cut(keep uint64) error {
 	r.mu.Lock()
 	term, _ := r.storage.Term(keep) // raft cuts no committed entry, so this one is not compacted
 	r.mu.Unlock()
-	r.lowerMark(position{term, keep})
+	r.lowerMark(position{Term: term, Index: keep})
 	if err := wal.Cut(dir, from); err != nil {
 		return err
 	}
@@ -357,7 +330,7 @@ func (r *replica) openFound() error {
 	defer r.unlock()
 	r.storage, r.written, r.synced, r.applied = found.storage, found.last, found.last, found.committed.Index
 	r.setUncommittedLocked(found.tail)
-	r.checkMarkLocked(mark)
+	r.raft.CheckMark(mark)
 	r.notify = true
 	r.safe.Store(uint64(found.committed.Last))
 	return nil

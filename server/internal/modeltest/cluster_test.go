@@ -88,7 +88,7 @@ func (r *run) findLeader() {
 	r.broker, r.dir, r.entries = leader.Broker, leader.Dir, nil
 	r.running.Store(r.broker)
 	for _, n := range []*brokertest.Node{leader, followers[1]} {
-		r.entries = append(r.entries, entry{amqp: n.AMQP, api: n.API, mqtt: n.MQTT, stream: n.StreamAddress})
+		r.entries = append(r.entries, entry{amqp: n.AMQP, api: n.API, mqtt: n.MQTT, broker: n.Broker})
 	}
 }
 

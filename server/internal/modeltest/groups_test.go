@@ -88,7 +88,7 @@ func (r *run) findLeaders() {
 	c.lost, r.entries = c.lostLeaders(), nil
 	for _, n := range c.Others(c.spare) {
 		c.leader, r.broker, r.dir = n, n.Broker, n.Dir // any node will do, since each has all groups
-		r.entries = append(r.entries, entry{amqp: n.AMQP, api: n.API, mqtt: n.MQTT, stream: n.StreamAddress})
+		r.entries = append(r.entries, entry{amqp: n.AMQP, api: n.API, mqtt: n.MQTT, broker: n.Broker})
 	}
 	r.running.Store(r.broker)
 }

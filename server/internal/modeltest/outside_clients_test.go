@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	"github.com/millrace-mq/millrace/internal/streamclient"
@@ -131,9 +133,19 @@ func (s *streamReader) work() {
 	}
 }
 
+var streamPort = regexp.MustCompile(`for streams on .*?(127\.0\.0\.\d+:\d+).*\n`)
+
 // sendBundle publishes the same frame twice over the stream protocol, and returns the names of its messages.
 func (s *streamReader) sendBundle() (names []string) {
-	socket, err := net.Dial("tcp", s.entry().stream(s.t))
+	var found []string
+	broker := s.entry().broker
+	s.within(brokertest.Timeout, func() string {
+		if found = streamPort.FindStringSubmatch(broker.Stdout.String()); found == nil {
+			return "the broker has not announced its stream port"
+		}
+		return ""
+	})
+	socket, err := net.Dial("tcp", found[1])
 	s.must(err)
 	defer socket.Close()
 	c := streamclient.New(socket, 4096, s.timeout)

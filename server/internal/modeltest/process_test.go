@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -36,7 +35,7 @@ type process struct {
 // entry has the addresses at which clients reach one node.
 type entry struct {
 	amqp, api, mqtt string
-	stream          func(testing.TB) string // needs --stream
+	broker          *brokertest.Broker
 }
 
 // entry returns the node for the next connection or request. The nodes of a cluster take turns.
@@ -93,7 +92,7 @@ func (r *run) start(dir string) {
 		if found == nil {
 			return "the broker has not announced its ports"
 		}
-		r.entries = []entry{{amqp: found[1], api: found[2], mqtt: found[3], stream: r.broker.StreamAddress}}
+		r.entries = []entry{{amqp: found[1], api: found[2], mqtt: found[3], broker: r.broker}}
 		return ""
 	})
 }

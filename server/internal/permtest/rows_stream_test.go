@@ -136,6 +136,7 @@ func (v *tenant) connectOwnersStream() {
 func streamRouteRows() []row {
 	rows := []row{
 		route("PUT /api/stream/super-streams/{vhost}/{exchange=new}", manage|enter|configure|write|read, changes, `{"partitions": 2}`),
+		route("DELETE /api/stream/super-streams/{vhost}/{exchange=parts}", manage|enter|configure, changes).after(addSuperStream),
 		route("DELETE /api/stream/connections/{vhost}/{connection}", closeConnections|enter, changes),
 		route("GET /api/stream/{vhost}/{queue=journal}/tracking", seeHost, shows(secretName)).after((*tenant).connectOwnersStream),
 	}

@@ -31,7 +31,7 @@ func (h *Host) otherShard(queue string) *refusal.Error {
 	case shard == own:
 		return nil
 	case partition:
-		return refusal.Errorf(refusal.NotFound, "queue '%s' is in another shard; open vhost '%s'", queue, schema.ShardName(h.Name, shard))
+		return refusal.Errorf(refusal.NotFound, "%s", schema.InOtherShard(queue, schema.ShardName(h.Name, shard)))
 	}
 	return h.onlyPartitions()
 }

@@ -33,15 +33,31 @@ func SourceFlags(c *cobra.Command) *string {
 	return data
 }
 
-// Broker returns the remote broker whose log a command reads, or nil for a data folder.
+// Broker returns the broker through which a command reads the log, or nil if it reads a data folder.
 func Broker(c *cobra.Command) (*remote.Broker, error) {
 	if c.Flags().Changed("url") && c.Flags().Changed("data") {
 		return nil, command.Usagef("use only one of --data and --url")
 	}
-	if chosen := choice.ToReadFiles(c.Flags()); chosen.Remote && c.Flag("url") != nil {
+	switch chosen := choice.ToReadFiles(c.Flags()); {
+	case c.Flag("url") == nil:
+	case chosen.Remote:
 		return chosen.Connect()
+	case readsShards(c, chosen.Address):
+		if broker, err := chosen.Connect(); err == nil { // otherwise the command reads the shards that the folder has
+			return broker, nil
+		}
 	}
 	return nil, nil
+}
+
+// readsShards reports whether a command names a sharded virtual host, whose logs may be on other nodes.
+func readsShards(c *cobra.Command, data string) bool {
+	hosts := remote.FlagValues(c, "vhost")
+	if len(hosts) != 1 || remote.CallerOf(c) != nil || c.Name() == "replay" {
+		return false
+	}
+	g, _ := ReadGroups(c, data) // the command reports what is wrong with the folder
+	return len(g.OfHost[hosts[0]]) > 1
 }
 
 // Logs are the logs that a command's flags select.

@@ -41,16 +41,17 @@ type delivery struct {
 	asJSON    bool
 	total     int64 // messages that will be sent; 0: not known
 
-	host        *string     // the virtual host of the messages, once one has been read
-	checkedFrom segment.LSN // the first record of the rehearsal
-	checkedUpTo segment.LSN // its last; the log may have grown since
-	newest      time.Time   // the latest time of a message that each has read
-	movedCopies uint64      // that the last call of each has skipped
+	host        *string           // the virtual host of the messages, once one has been read
+	checkedFrom segment.LSN       // the first record of the rehearsal
+	checkedUpTo segment.LSN       // its last; the log may have grown since
+	newest      time.Time         // the latest time of a message that each has read
+	shards      map[string]string // by queue: see shardOf
+	movedCopies uint64            // that the last call of each has skipped
 }
 
 // deliveryFlags gives a command the flags for the destination. broker is the name of the flag for its URL.
 func deliveryFlags(c *cobra.Command, broker string) *delivery {
-	d := &delivery{command: c}
+	d := &delivery{command: c, shards: make(map[string]string)}
 	f := c.Flags()
 	d.declare(c, broker, "; without a vhost, messages stay in their own")
 	tlsFlags(c, &d.trust)
@@ -132,11 +133,11 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	progress := terminal.NewProgress(d.command.ErrOrStderr(), what, cmp.Or(d.total, -1), terminal.Messages)
 	defer progress.Close()
 	d.config.Confirmed = progress.Add
-	d.config.Known = d.source.declaration
 	var unbound []republish.Unbound // of queues that exist before the first message is sent
-	sender, err := republish.Open(ctx, d.config)
+	all := make(senders)
+	_, err := all.open(ctx, d, "")
 	if err != nil {
-		return d.explain(err)
+		return err
 	}
 	compared := false
 	err = d.each(ctx, func(m *archive.Message) error {
@@ -149,10 +150,13 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		if !compared {
 			compared, unbound = true, d.source.unbound()
 		}
-		sender.ToQueues(d.config.Route.Queues)
+		sender, err := all.open(ctx, d, d.shardOf(m))
+		if err != nil {
+			return err
+		}
 		return sender.Send(ctx, m)
 	})
-	result, finished := sender.Finish(ctx)
+	result, finished := all.finish(ctx)
 	if err == nil || errors.Is(finished, err) {
 		err = finished
 	}

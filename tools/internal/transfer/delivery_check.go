@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
-	"github.com/millrace-mq/millrace/tools/republish"
 )
 
 // namesHost reports whether a broker's URL names a virtual host. A trailing slash does not: "/" is written as %2F.
@@ -43,6 +42,7 @@ func (d *delivery) takeHost(name string) error {
 // same, because it has the originals of later copies.
 func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
 	var covered roaring64.Bitmap // the records that are sent, and their copies
+	var last segment.LSN
 	part, earlier := 0, &d.config.Begin
 	d.movedCopies = 0
 	return d.source.each(ctx, func(m *archive.Message) error {
@@ -53,7 +53,10 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 				covered.Clear()
 			}
 		}
-		if earlier.Excludes(m) {
+		if m.LSN < last { // the next shard's log
+			covered.Clear()
+		}
+		if last = m.LSN; earlier.Excludes(m) {
 			return nil
 		}
 		if err := earlier.CheckHistory(m); err != nil {
@@ -86,33 +89,36 @@ func (d *delivery) skipsRepeat(m *archive.Message) bool {
 // rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.
 type rehearsal struct {
 	*delivery
-	sender *republish.Sender
+	senders senders
 }
 
-func (r *rehearsal) add(ctx context.Context, m *archive.Message) (err error) {
+func (r *rehearsal) add(ctx context.Context, m *archive.Message) error {
 	if err := r.takeHost(m.VHost); err != nil {
 		return err
 	}
-	if r.sender == nil {
-		config := r.config
-		config.Known = r.source.declaration
-		if r.sender, err = republish.Open(ctx, config); err != nil {
-			return r.explain(err)
+	for {
+		sender, err := r.senders.open(ctx, r.delivery, r.shardOf(m))
+		if err != nil {
+			return err
+		}
+		if err = sender.Rehearse(ctx, m); err == nil {
+			return nil
+		}
+		if err = r.followRefusal(m, err); err != nil {
+			return err
 		}
 	}
-	r.sender.ToQueues(r.config.Route.Queues)
-	return r.sender.Rehearse(ctx, m)
 }
 
 // finish completes the checks unless err has ended them, disconnects, and returns the first error.
 func (r *rehearsal) finish(ctx context.Context, err error) error {
-	if r.sender == nil {
-		return err
+	for _, sender := range r.senders {
+		if err == nil {
+			err = sender.EndRehearsal(ctx)
+		}
+		err = cmp.Or(err, sender.Close())
 	}
-	if err == nil {
-		err = r.sender.EndRehearsal(ctx)
-	}
-	return cmp.Or(err, r.sender.Close())
+	return err
 }
 
 // rehearse reads all messages and checks them against the destination, so that a refusal comes before the first is sent. It passes each
@@ -121,7 +127,7 @@ func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) er
 	if d.absent != nil {
 		return d.absent
 	}
-	r := rehearsal{delivery: d}
+	r := rehearsal{d, make(senders)}
 	err := d.each(ctx, func(m *archive.Message) error {
 		if err := r.add(ctx, m); err != nil {
 			return err
@@ -136,7 +142,7 @@ func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) er
 	if err = r.finish(ctx, err); err != nil {
 		_ = d.source.finish() // err says more
 	}
-	if _, refused := errors.AsType[*client.Closed](err); refused && r.sender != nil {
+	if _, refused := errors.AsType[*client.Closed](err); refused && len(r.senders) > 0 {
 		return fmt.Errorf("nothing was sent: %w", err)
 	}
 	return err

@@ -93,7 +93,7 @@ func (s *remoteSource) heldQueues() ([]archive.Declaration, error) {
 }
 
 func (s *remoteSource) each(_ context.Context, fn func(*archive.Message) error) error {
-	left := s.flags.selected.Limit
+	left, found := s.flags.selected.Limit, false
 	for _, group := range s.logs.Groups {
 		if left == 0 && s.flags.selected.Limit > 0 {
 			break
@@ -105,7 +105,10 @@ func (s *remoteSource) each(_ context.Context, fn func(*archive.Message) error) 
 		if err != nil {
 			return err
 		}
-		left -= min(left, messages)
+		if found && messages > 0 && s.flags.command.Name() == "replay" { // its pace and progress follow one log
+			return command.Usagef("the messages are in several shards; replay one at a time, with --queue or --group")
+		}
+		left, found = left-min(left, messages), found || messages > 0
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/cluster/consensus"
 )
 
 // bulletin is the state that a node broadcasts. It is sent when it changes, and is valid until its connection breaks or times out.
@@ -38,7 +39,7 @@ const (
 	// heartbeatInterval is the time between two heartbeats, and between two checks of the groups that a node leads.
 	heartbeatInterval = time.Second
 	// bulletinTimeout is how long a bulletin stays valid without a heartbeat.
-	bulletinTimeout = heartbeatInterval + cluster.SilenceTimeout
+	bulletinTimeout = heartbeatInterval + consensus.SilenceTimeout
 )
 
 // run is the set's goroutine. It does nothing before there is a sign of several groups.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/units"
 )
 
 // firstNews is how long a node that has started waits to hear of the groups that it does not keep, before it is ready without them.
@@ -44,7 +45,7 @@ func (s *Set) Status() api.ClusterStatus {
 	for i := range status.Groups {
 		view, seats := &status.Groups[i], layout.Groups[i].Seats
 		if view.Preferred = seats[0]; view.Waiting == "" && !slices.Equal(voterNames(view.Members), slices.Sorted(slices.Values(seats))) {
-			view.Waiting = "its replicas are moving"
+			view.Waiting = "its replicas are moving: " + describeMove(view.Members, seats)
 		}
 	}
 	var relayFaults map[string]string
@@ -55,6 +56,27 @@ func (s *Set) Status() api.ClusterStatus {
 	s.judgeCutOff(&status)
 	agreeOnNodes(&status)
 	return status
+}
+
+// describeMove says how far a group has come on the way to its seats.
+func describeMove(members []api.MemberStatus, seats []string) string {
+	var steps []string
+	for _, name := range seats {
+		switch i := slices.IndexFunc(members, func(m api.MemberStatus) bool { return m.Name == name }); {
+		case i < 0 || members[i].Role == api.RoleJoining:
+			steps = append(steps, name+" has not joined yet")
+		case members[i].Receiving:
+			steps = append(steps, name+" is receiving a copy ("+units.RoundSize(members[i].BytesLeft)+" left)")
+		case !members[i].Votes():
+			steps = append(steps, name+" is "+units.Count(members[i].Lag, "record")+" behind")
+		}
+	}
+	for _, name := range voterNames(members) {
+		if !slices.Contains(seats, name) {
+			steps = append(steps, name+" will leave")
+		}
+	}
+	return strings.Join(steps, ", ")
 }
 
 // groupStatus describes a group above 0. notReady says why the node must wait for the group, or is empty.

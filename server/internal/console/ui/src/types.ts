@@ -187,6 +187,9 @@ export interface Consumer {
 }
 
 export interface Queue extends QueueRow {
+  shard?: number; // only in a sharded virtual host, like group
+  group?: number;
+  node: string;
   effective_policy_definition?: Record<string, unknown>;
   message_bytes: number;
   blocked_groups: number;
@@ -360,6 +363,7 @@ export interface VHost extends Totals {
   name: string;
   description: string;
   group?: number;
+  shards?: number;
   message_stats: Stats;
 }
 

@@ -155,10 +155,16 @@ export function LogPage() {
           </Panel>
         )}
       </div>
-      {doing === 'publish' && shown && <RepublishDialog of={shown} onClose={() => open(undefined)} />}
+      {doing === 'publish' && shown && <RepublishDialog of={shown} group={group} onClose={() => open(undefined)} />}
       {doing === 'rescue' && <RescueDialog vhost={records?.[0]?.vhost ?? '/'} onClose={() => open(undefined)} />}
       {doing === 'replay' && (
-        <ReplayDialog vhost={vhost} source={{ select: replayed(flags) }} way="to_queue" onClose={() => open(undefined)} />
+        <ReplayDialog
+          vhost={vhost}
+          group={group}
+          source={{ select: replayed(flags) }}
+          way="to_queue"
+          onClose={() => open(undefined)}
+        />
       )}
     </>
   );

@@ -79,7 +79,7 @@ function VirtualHosts() {
   const scope = useScope();
   const may = mayAdminister(scope);
   const groups = Array.from({ length: scope.groups }, (_, group) => `${group}`);
-  const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages,group');
+  const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages,group,shards');
   const [creating, setCreating] = useState(false);
   const [deleting, setDeleting] = useState('');
   return (
@@ -107,7 +107,9 @@ function VirtualHosts() {
             wraps: true,
             cell: ({ description }) => <Name of={description} empty="" />,
           },
-          ...(groups.length > 1 ? [{ title: 'Group', cell: ({ group }: VHost) => `group ${group}` }] : []),
+          ...(groups.length > 1
+            ? [{ title: 'Group', cell: ({ group, shards }: VHost) => (shards ? counted(shards, 'shard') : `group ${group}`) }]
+            : []),
           {
             title: 'Messages',
             num: true,
@@ -131,10 +133,11 @@ function VirtualHosts() {
           title="New virtual host"
           submit="Create"
           onClose={() => setCreating(false)}
-          act={async ({ name = '', description, group }) => {
+          act={async ({ name = '', description, group, shards }) => {
             await create(`/api/vhosts${path(name)}`, `Virtual host "${name}"`, {
               description,
               group: group ? Number(group) : undefined,
+              shards: shards ? Number(shards) : undefined,
             });
             return 'Virtual host created. You have full permissions in it.';
           }}
@@ -143,6 +146,14 @@ function VirtualHosts() {
           <Field label="Description" name="description" />
           {groups.length > 1 && (
             <Field label="Group" name="group" options={[['', 'The emptiest'], ...groups]} hint="It cannot be changed later." />
+          )}
+          {groups.length > 2 && (
+            <Field
+              label="Shards"
+              name="shards"
+              options={[['', 'None'], ...groups.slice(2)]}
+              hint="Spreads super streams over this many groups, instead of one."
+            />
           )}
         </Dialog>
       )}

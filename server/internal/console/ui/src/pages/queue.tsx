@@ -92,7 +92,9 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
             title="Now"
             note={
               readsLog && (
-                <a href={`${href('log')}?queue=${encodeURIComponent(name)}&vhost=${encodeURIComponent(vhost)}`}>
+                <a
+                  href={`${href('log')}?queue=${encodeURIComponent(name)}&vhost=${encodeURIComponent(vhost)}${queue?.group ? `&group=${queue.group}` : ''}`}
+                >
                   Show in the log
                 </a>
               )
@@ -130,6 +132,7 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
       ({ name, lag }): Fact => [`Lag of ${visible(name)}`, lag === undefined ? 'unknown' : counted(lag, 'message')],
     ),
     ['Size', size(queue.message_bytes)],
+    ['Shard', queue.shard !== undefined && `${queue.shard}, on ${visible(queue.node)}`],
     ['Virtual host', <Name key="vhost" of={queue.vhost} />],
     ['Dead-letter exchange', own.dead_letter_exchange !== undefined && <Name of={own.dead_letter_exchange} empty="(default)" />],
     ['Dead-letter routing key', own.dead_letter_routing_key && <Name of={own.dead_letter_routing_key} mono />],

@@ -13,9 +13,19 @@ interface Props {
 /** exactTable is like table, but keeps numbers as they were typed. */
 export const exactTable = (text: string | undefined, what: string) => table(text, what, parseExactly);
 
-/** publishTo sends a message and returns the notice to show. It throws if no queue gets the message. */
-export async function publishTo(vhost: string, exchange: string, verb: 'publish' | 'republish', message: object) {
-  const done = await send<{ routed: boolean }>('POST', `/api/exchanges${path(vhost, exchange || 'amq.default', verb)}`, message);
+/** publishTo sends a message and returns the notice to show. It throws if no queue gets the message. shard selects one in a sharded host. */
+export async function publishTo(
+  vhost: string,
+  exchange: string,
+  verb: 'publish' | 'republish',
+  message: object,
+  shard: Record<string, string>,
+) {
+  const done = await send<{ routed: boolean }>(
+    'POST',
+    `/api/exchanges${path(vhost, exchange || 'amq.default', verb)}?${new URLSearchParams(shard)}`,
+    message,
+  );
   if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
   return 'Message published.';
 }
@@ -24,7 +34,13 @@ export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
   const publish = async ({ key = '', body, type, headers, mode }: Record<string, string>) => {
     const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: exactTable(headers, 'Headers') };
     if (type) properties.content_type = type;
-    return publishTo(vhost, exchange, 'publish', { properties, routing_key: key, payload: body, payload_encoding: 'string' });
+    return publishTo(
+      vhost,
+      exchange,
+      'publish',
+      { properties, routing_key: key, payload: body, payload_encoding: 'string' },
+      { queue: exchange ? '' : key },
+    );
   };
   return (
     <Dialog

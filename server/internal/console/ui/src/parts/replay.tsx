@@ -35,20 +35,21 @@ type Ways = Way | 'back';
 
 interface Props {
   vhost: string;
+  group?: string; // selects a shard
   source: Source;
   way: Ways;
   onClose: () => void;
 }
 
 /** ReplayDialog shows which messages the log has, and publishes them again. */
-export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
+export function ReplayDialog({ vhost, group = '', source, way: first, onClose }: Props) {
   const [from, setSource] = useState(source);
   const [way, setWay] = useState<Ways>(first);
   const [chosen, setHost] = useState(vhost);
   const { hosts } = useScope();
   const queue = 'queue' in source ? source.queue : '';
   const host = chosen || hosts[0] || '/';
-  const address = `/api/replay${path(host)}`;
+  const address = `/api/replay${path(host)}?${new URLSearchParams({ group, queue })}`;
   const back = { to_queue: queue, missing: true };
   const look = useAnswer(JSON.stringify([from, way === 'back', host]), async (signal) => {
     const to = way === 'back' ? back : { to_exchange: '' }; // a dry run goes nowhere

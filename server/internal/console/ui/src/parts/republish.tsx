@@ -14,7 +14,7 @@ function changes(before: Table, after: Table): [Table, string[]] {
 const asTyped = (text: string) => text.replace(/\r\n?/g, '\n');
 
 /** RepublishDialog sends only what the user has edited. The broker takes the rest from the log, byte for byte. */
-export function RepublishDialog({ of, onClose }: { of: LogRecord; onClose: () => void }) {
+export function RepublishDialog({ of, group, onClose }: { of: LogRecord; group: string; onClose: () => void }) {
   const { exchange, routing_key, payload, payload_encoding, properties: all } = messageOf(of);
   const { headers: shown, ...properties } = all;
   // These two only describe what other protocols have stored.
@@ -23,15 +23,21 @@ export function RepublishDialog({ of, onClose }: { of: LogRecord; onClose: () =>
     const [setProperties, remove_properties] = changes(properties, exactTable(fields.properties, 'Properties'));
     const [setHeaders, remove_headers] = changes(headers, exactTable(fields.headers, 'Headers'));
     if (Object.keys(setHeaders).length > 0) setProperties.headers = setHeaders;
-    return publishTo(of.vhost ?? '/', exchange, 'republish', {
-      record: of.lsn,
-      offset: of.offset,
-      properties: setProperties,
-      remove_properties,
-      remove_headers,
-      ...(key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key }),
-      ...(asTyped(body) !== asTyped(payload) && { payload: body, payload_encoding }),
-    });
+    return publishTo(
+      of.vhost ?? '/',
+      exchange,
+      'republish',
+      {
+        record: of.lsn,
+        offset: of.offset,
+        properties: setProperties,
+        remove_properties,
+        remove_headers,
+        ...(key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key }),
+        ...(asTyped(body) !== asTyped(payload) && { payload: body, payload_encoding }),
+      },
+      { group },
+    );
   };
   return (
     <Dialog title="Publish again" submit="Publish" act={publish} onClose={onClose}>

@@ -1,4 +1,4 @@
-package cluster
+package consensus
 
 import "time"
 
@@ -21,41 +21,40 @@ type election struct {
 }
 
 // begin notes a new term. Pre-votes begin none, so a node that only lacks a majority does not back off.
-func (e *election) begin(term uint64, timeout time.Duration) {
+func (e *election) begin(now time.Time, term uint64, timeout time.Duration) {
 	if e.begun {
 		e.backoff = min(2*e.backoff+timeout, maxVoteWait)
 	}
-	e.term, e.begun, e.until, e.logged = term, true, time.Now().Add(e.backoff), false
+	e.term, e.begun, e.until, e.logged = term, true, now.Add(e.backoff), false
 }
 
 // noteStoring returns for how long the vote has been waiting for the disk. The other nodes' disks get twice that time.
-func (e *election) noteStoring() time.Duration {
+func (e *election) noteStoring(now time.Time) time.Duration {
 	if e.storing.IsZero() {
-		e.storing = time.Now()
+		e.storing = now
 	}
-	took := time.Since(e.storing)
-	e.until = time.Now().Add(min(2*took+e.backoff, maxVoteWait))
+	took := now.Sub(e.storing)
+	e.until = now.Add(min(2*took+e.backoff, maxVoteWait))
 	return took
 }
 
-// awaitsVotesLocked reports whether an election needs more time. It must be called at each tick.
-func (r *replica) awaitsVotesLocked() bool {
-	e := &r.election
-	if r.lead != 0 || r.raft == nil {
-		*e = election{term: r.term}
+// awaitsVotes reports whether an election needs more time. It must be called at each tick.
+func (g *Gate) awaitsVotes() bool {
+	e := &g.election
+	if g.lead != 0 || g.raft == nil {
+		*e = election{term: g.term}
 		return false
 	}
-	vote := memberID(r.raft.BasicStatus().GetVote())
-	if r.term != e.term {
-		e.begin(r.term, r.cfg.ElectionTimeout)
+	if g.term != e.term {
+		e.begin(g.now, g.term, g.cfg.ElectionTimeout)
 	}
-	if r.term == r.state.Term && vote == r.state.Vote {
+	if term, vote := g.cfg.Host.StoredVote(); term == g.term && vote == g.raft.BasicStatus().GetVote() {
 		e.storing = time.Time{}
-		return time.Now().Before(e.until)
+		return g.now.Before(e.until)
 	}
-	if took := e.noteStoring(); took >= slowVote && !e.logged {
+	if took := e.noteStoring(g.now); took >= slowVote && !e.logged {
 		e.logged = true
-		r.logger.Warn("the disk is slow; the election waits until this node's vote is stored", "file", r.node.folder.join(memberName), "waited", took)
+		g.cfg.Logger.Warn("the disk is slow; the election waits until this node's vote is stored", "waited", took)
 	}
 	return true
 }
