@@ -194,11 +194,11 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 	wantOutput(t, n, "vhost ls", "events", 1)
 	wantOutput(t, n, "policy ls --vhost events", "week", 1)
 	wantOutput(t, n, "exchange ls --vhost events", "orders", 1)
-	wantOutput(t, n, "queue ls --vhost events", "orders-", partitionCount)
-	wantOutput(t, n, "queue show orders-5 --vhost events", "events.2", 1)
+	wantOutput(t, n, "queue ls --vhost events", " 2 on ", partitionCount/shardCount)
+	wantOutput(t, n, "queue show orders-5 --vhost events", "in group 3", 1)
 	wantOutput(t, n, "log search m7 --vhost events", "body: m7", partitionCount)
 	var hit struct{ LSN, Group int }
-	if err := json.Unmarshal([]byte(wantOutput(t, n, "log search m7 --vhost events --queue orders-5 --json", `"body"`, 1)), &hit); err != nil {
+	if err := json.NewDecoder(strings.NewReader(wantOutput(t, n, "log search m7 --vhost events --queue orders-5 --json", `"lsn"`, 1))).Decode(&hit); err != nil {
 		t.Fatal(err)
 	}
 	if out := n.Operate(t, "log", "explain", "--group", fmt.Sprint(hit.Group), "--offset", "7", fmt.Sprint(hit.LSN)); !strings.Contains(out, orders(5)) {
@@ -214,7 +214,7 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 
 	t.Log("definitions and an archive bring the deleted host back")
 	definitions, archive := filepath.Join(t.TempDir(), "definitions.json"), filepath.Join(t.TempDir(), "events.mra")
-	n.Operate(t, "definitions", "export", "-o", definitions)
+	n.Operate(t, "definitions", "export", definitions)
 	n.Operate(t, "log", "export", "--vhost", "events", "-o", archive)
 	untilAnswered(t, n, http.MethodDelete, "/api/vhosts/events", nil, nil)
 	n.Operate(t, "definitions", "import", definitions)

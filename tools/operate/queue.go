@@ -31,7 +31,7 @@ var queueTable = []column[object]{
 
 // shardOf says where a queue of a sharded virtual host lives.
 func shardOf(q object) string {
-	return onlyIf(q.at("shard") != nil, q.text("shard")+" on "+q.text("node"))
+	return onlyIf(q.at("shard") != nil, textOf(q.at("shard"))+" on "+q.text("node"))
 }
 
 // featuresOf lists a queue's flags and arguments with the abbreviations of RabbitMQ's management UI.

@@ -56,7 +56,7 @@ func describe(q object, past *chart) string {
 	fmt.Fprintf(&b, "Queue %s in vhost %s, %s", terminal.Safe(q.text("name")), terminal.Safe(q.text("vhost")), q.text("type"))
 	fmt.Fprintln(&b, onlyIf(q.text("state") == "paused", ", paused"))
 	if shard := shardOf(q); shard != "" {
-		line("shard", "%s, in group %s", shard, q.text("group"))
+		line("shard", "%s, in group %s", shard, textOf(q.at("group")))
 	}
 	isStream, depth := q.text("type") == "stream", "ready"
 	if isStream { // consuming does not remove its messages

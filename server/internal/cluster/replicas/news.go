@@ -28,6 +28,24 @@ type bulletin struct {
 	Addresses map[string]string `json:"addresses,omitempty"`
 }
 
+// isNewsAfter reports whether two bulletins differ in more than the progress of logs. Either may be nil.
+func (b *bulletin) isNewsAfter(earlier *bulletin) bool {
+	return b == nil || earlier == nil || !reflect.DeepEqual(b.withoutProgress(), earlier.withoutProgress())
+}
+
+func (b *bulletin) withoutProgress() bulletin {
+	rest := *b
+	rest.Leads = make(map[int]announcement, len(b.Leads))
+	for group, a := range b.Leads {
+		a.Committed, a.Members = 0, slices.Clone(a.Members)
+		for i := range a.Members {
+			a.Members[i].Lag, a.Members[i].BytesLeft = 0, 0
+		}
+		rest.Leads[group] = a
+	}
+	return rest
+}
+
 // announcement is a leader's view of a group above 0.
 type announcement struct {
 	api.GroupStatus
@@ -52,14 +70,16 @@ func (s *Set) run() {
 	s.workers.Go(s.steward)
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
-	for {
+	for ticked := true; ; {
 		peers, changed := s.cfg.Node.Peers.Watch()
 		s.listenTo(peers)
-		s.refresh()
+		s.refresh(ticked)
+		ticked = false
 		select {
 		case <-changed:
 		case <-s.wake:
 		case <-ticker.C:
+			ticked = true
 		case <-s.ctx.Done():
 			return
 		}
@@ -91,8 +111,9 @@ func (s *Set) wasAsked() bool {
 	return s.mu.asked
 }
 
-// refresh starts the replicas that the layout asks for, finds the leaders, and revises this node's bulletin.
-func (s *Set) refresh() {
+// refresh starts the replicas that the layout asks for, finds the leaders, and revises this node's bulletin. Mere progress waits for a
+// tick: under load it changes all the time, and each bulletin would provoke one from every other node.
+func (s *Set) refresh(ticked bool) {
 	own := &bulletin{Cluster: s.first.ClusterID(), Asks: s.cfg.Groups, Holds: s.holds, Leads: make(map[int]announcement), StandsIn: s.standsIn()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +149,7 @@ func (s *Set) refresh() {
 		}
 	}
 	own.Misses, own.Addresses = s.noteMissedLocked(), s.cfg.Addresses
-	if !reflect.DeepEqual(own, s.mu.own) {
+	if !reflect.DeepEqual(own, s.mu.own) && (ticked || own.isNewsAfter(s.mu.own)) {
 		close(s.mu.revised)
 		s.mu.own, s.mu.revised = own, make(chan struct{})
 	}
@@ -248,10 +269,12 @@ func (s *Set) receiveBulletins(peer string, redial <-chan struct{}) {
 	note := func(b *bulletin) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if b.isNewsAfter(s.mu.heard[peer]) {
+			chans.Signal(s.wake)
+		}
 		if s.mu.heard[peer] = b; b == nil {
 			delete(s.mu.heard, peer)
 		}
-		chans.Signal(s.wake)
 	}
 	for slices.Contains(s.cfg.Node.Peers.Names(), peer) {
 		if news, err := cluster.DialNews(s.ctx, &s.cfg.Node, peer); err == nil {

@@ -24,13 +24,16 @@ type Conn interface {
 // Pipe returns the two ends of a connection to a shard in this process.
 func Pipe() (Conn, net.Conn) {
 	ours, theirs := net.Pipe()
-	return pipe{ours}, theirs
+	return pipe{ours}, pipe{theirs}
 }
 
 type pipe struct{ net.Conn }
 
 // HungUp implements Conn. A pipe refuses a deadline once either end is closed.
 func (p pipe) HungUp() bool { return p.SetWriteDeadline(time.Time{}) != nil }
+
+// CloseWrite closes the pipe, so that the other end need not wait for this one to linger. A pipe has no buffer, so no output is lost.
+func (p pipe) CloseWrite() error { return p.Close() }
 
 // sink takes whole frames from several goroutines. Each holds the lock from the start of a frame to its end.
 type sink struct {
