@@ -21,15 +21,14 @@ const (
 	// shardedHost has a shard in each group but the first.
 	shardedHost = "sharded"
 	superStream = "events"
-	// partitionsPerShard is the number of a shard's flows. Each is the messages of one key.
-	partitionsPerShard = 2
 )
 
-// addShardedHost creates shardedHost, and starts a load for each shard. Its clients open the whole host, on any node.
+// addShardedHost creates shardedHost, and starts a load for each shard. Its clients open the whole host. A shard has one partition for each
+// node, which stands for the messages of one key.
 func (r *run) addShardedHost() {
 	via, shards := r.runningNode(), r.groups-1
 	r.note("create %s through node %s", shardedHost, via)
-	r.await("the sharded host to be created", func(ctx context.Context) error { return createShardedHost(ctx, via, shards) })
+	r.await("the sharded host to be created", func(ctx context.Context) error { return createShardedHost(ctx, via, shards, len(r.all)) })
 	for shard := range shards {
 		l := &load{
 			vhost: schema.ShardName(shardedHost, shard), canaryQueue: partition(canaryQueue, shard), tag: shardedHost,
@@ -39,7 +38,7 @@ func (r *run) addShardedHost() {
 			body, err := via.Request(ctx, http.MethodGet, "/api/queues/"+shardedHost+"/"+l.canaryQueue, "")
 			return errors.Join(err, json.Unmarshal(body, &struct{ Group *int }{&l.group}))
 		})
-		for i := range partitionsPerShard {
+		for i := range r.all {
 			l.flows = append(l.flows, &flow{name: partition(superStream, shard+i*shards), host: l.tag, group: l.group})
 		}
 		l.startPartitions(r.ctx, r.ratePerHost()/float64(shards))
@@ -49,7 +48,7 @@ func (r *run) addShardedHost() {
 
 func partition(of string, number int) string { return fmt.Sprint(of, "-", number) }
 
-func createShardedHost(ctx context.Context, via *node, shards int) error {
+func createShardedHost(ctx context.Context, via *node, shards, partitionsPerShard int) error {
 	if _, err := via.Request(ctx, http.MethodPut, "/api/vhosts/"+shardedHost, fmt.Sprintf(`{"shards": %d}`, shards)); err != nil {
 		return err
 	}
@@ -67,7 +66,7 @@ func createShardedHost(ctx context.Context, via *node, shards int) error {
 		for i := range count {
 			streams, keys = append(streams, partition(name, i)), append(keys, strconv.Itoa(i))
 		}
-		_, err := c.Call(wire.CreateSuperStream, name, streams, keys, map[string]string{"max-length-bytes": "2000000", "stream-max-segment-size-bytes": "131072"})
+		_, err := c.Call(wire.CreateSuperStream, name, streams, keys, map[string]string{"max-length-bytes": "1000000", "stream-max-segment-size-bytes": "131072"})
 		if err != nil && !errors.Is(err, wire.StreamExists) { // an earlier attempt may have succeeded without an answer
 			return err
 		}
@@ -75,12 +74,13 @@ func createShardedHost(ctx context.Context, via *node, shards int) error {
 	return nil
 }
 
-// startPartitions starts a publisher and a consumer for each flow, which has the name of its partition.
+// startPartitions starts a publisher and a consumer for each flow, which has the name of its partition. The publishers stay with their nodes, so that
+// a stopped node cannot hold all of them.
 func (l *load) startPartitions(ctx context.Context, rate float64) {
 	ctx, l.cancel = context.WithCancel(ctx)
 	l.perTick = rate * tick.Seconds() / float64(len(l.flows))
-	for _, f := range l.flows {
-		l.clients.Go(func() { l.reconnect(ctx, f.name, streamAddress, l.nodes, l.namedPublisher(f, shardedHost, f.name)) })
+	for i, f := range l.flows {
+		l.clients.Go(func() { l.reconnect(ctx, f.name, streamAddress, l.nodes[i:i+1], l.namedPublisher(f, shardedHost, f.name)) })
 		l.clients.Go(func() { l.reconnect(ctx, "consumer of "+f.name, streamAddress, l.nodes, l.partitionReader(f.name)) })
 	}
 }
