@@ -282,7 +282,7 @@ func (r *replay) saveSelection() error {
 func (r *replay) showPlan(c *cobra.Command) error {
 	d := r.delivery
 	plan, f, refusal := newPlan(&d.config), newForecast(r), error(nil)
-	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url") || d.via != nil
+	checks, connects := rehearsal{d, make(senders)}, c.Flags().Changed("to-url") || d.via != nil
 	ctx, giveUp := context.WithCancelCause(c.Context())
 	defer giveUp(nil)
 	d.config.Blocked = func(reason string) { giveUp(fmt.Errorf("the broker is blocking publishers (%s)", reason)) }
