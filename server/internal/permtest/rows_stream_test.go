@@ -88,7 +88,6 @@ func streamRows() []row {
 			c.expect(conn, secretBody)
 		}}
 	}
-	addSuperStream := func(v *tenant) { v.admin("PUT /api/stream/super-streams/{vhost}/parts", `{"partitions": 1}`) }
 	return []row{
 		subscribe("stream"),
 		subscribe("stream/ssl"),
@@ -148,4 +147,8 @@ func streamRouteRows() []row {
 		rows = append(rows, route("GET /api/stream/"+path, seeConnections, shows(secretConnection)).after((*tenant).connectOwnersStream))
 	}
 	return rows
+}
+
+func addSuperStream(v *tenant) {
+	v.admin("PUT /api/stream/super-streams/{vhost}/parts", `{"partitions": 1}`)
 }
