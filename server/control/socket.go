@@ -1,9 +1,11 @@
 package control
 
 import (
+	"context"
 	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/millrace-mq/millrace/internal/platform"
 )
@@ -26,15 +28,16 @@ func listen(data string) (*net.UnixListener, error) {
 	if err := os.RemoveAll(filepath.Join(data, unnamed)); err != nil {
 		return nil, err
 	}
-	var l *net.UnixListener
+	var l net.Listener
+	config := net.ListenConfig{Control: presetMode}
 	if err := within(data, unnamed, func(path string) (err error) {
-		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+		l, err = config.Listen(context.Background(), "unix", path)
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	l.SetUnlinkOnClose(false) // it will have another name
-	err := os.Chmod(filepath.Join(data, unnamed), 0o600)
+	l.(*net.UnixListener).SetUnlinkOnClose(false) // it will have another name
+	err := restrict(filepath.Join(data, unnamed))
 	if err == nil {
 		err = os.Rename(filepath.Join(data, unnamed), filepath.Join(data, name))
 	}
@@ -42,5 +45,18 @@ func listen(data string) (*net.UnixListener, error) {
 		l.Close()
 		return nil, err
 	}
-	return l, nil
+	return l.(*net.UnixListener), nil
+}
+
+// presetMode makes Linux create the socket's file for its owner only. Other systems refuse the call, and rely on restrict.
+func presetMode(_, _ string, socket syscall.RawConn) error {
+	return socket.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), 0o600) })
+}
+
+// restrict closes a socket to other users. It avoids a needless chmod, which virtiofs refuses for sockets.
+func restrict(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Perm() == 0o600 {
+		return nil
+	}
+	return os.Chmod(path, 0o600)
 }
