@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -59,8 +60,8 @@ func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 		progress.limit(after.Count)
 	}
 	if !finished(a.Meter()) {
-		err := s.forward(ctx, a, progress)
-		if progress.store(); !finished(a.Meter()) {
+		expired, err := s.forwardUntilExpiry(ctx, a, progress)
+		if progress.store(); !expired && !finished(a.Meter()) {
 			return err
 		}
 	}
@@ -78,6 +79,18 @@ func (s *shovel) namesOffset() bool { return s.Source.ConsumerArgs[streamOffset]
 func finished(meter *forward.Meter) bool {
 	status := meter.Status()
 	return status.Limited && status.Remaining <= 0
+}
+
+// forwardUntilExpiry applies src-delete-after-duration. As in RabbitMQ, the time starts again with each attempt.
+func (s *shovel) forwardUntilExpiry(ctx context.Context, a *Attempt, progress *progress) (expired bool, err error) {
+	if s.Source.DeleteAfterDuration == 0 {
+		return false, s.forward(ctx, a, progress)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(s.Source.DeleteAfterDuration, cancel)
+	err = s.forward(ctx, a, progress)
+	return !timer.Stop(), err
 }
 
 // forward chooses the ends and the way between them, and runs the engine.

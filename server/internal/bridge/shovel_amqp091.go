@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -16,7 +17,7 @@ import (
 func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 	from := &s.Source
 	config := forward.ConsumerConfig{
-		Tag:      fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
+		Tag:      cmp.Or(from.ConsumerName, fmt.Sprintf("shovel-%x", s.parameter.ID)), // a stream stores its offset under it
 		Prefetch: a.Meter().Prefetch(from.Prefetch), NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
 	}
 	progress.place().resume(config.Arguments)

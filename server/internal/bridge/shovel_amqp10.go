@@ -16,7 +16,7 @@ import (
 func (s *shovel) source10(a *Attempt) forward.OpenSource {
 	config := amqp10.SourceConfig{
 		Address: s.Source.Address, Prefetch: a.Meter().Prefetch(s.Source.Prefetch), Settled: s.AckMode == spec.NoAck, MaxSize: forward.MaxBody,
-		Native: s.Destination.Protocol == spec.AMQP10,
+		Native: s.Destination.Protocol == spec.AMQP10, Name: s.Source.ConsumerName,
 	}
 	return func(ctx context.Context) (forward.Source, error) {
 		if err := a.Meter().AwaitRequeue(ctx, s.ReconnectDelay); err != nil {

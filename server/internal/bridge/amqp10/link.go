@@ -92,7 +92,7 @@ func loginOf(u spec.URI) amqp1client.Config {
 }
 
 func (l *link) open(a *wire.Attach) error {
-	a.Name, a.DesiredCapabilities = "shovel-"+rand.Text(), []wire.Symbol{sections.HopCapability}
+	a.Name, a.DesiredCapabilities = cmp.Or(a.Name, "shovel-"+rand.Text()), []wire.Symbol{sections.HopCapability}
 	begin := &wire.Begin{IncomingWindow: amqp1client.Window, OutgoingWindow: amqp1client.Window}
 	if err := l.Write(wire.AppendFrame(wire.AppendFrame(nil, 0, begin), 0, a)); err != nil {
 		return err

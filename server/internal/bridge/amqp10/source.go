@@ -16,9 +16,10 @@ import (
 // SourceConfig says what a source receives.
 type SourceConfig struct {
 	Address  string
-	Prefetch int  // the most messages that are unacked or on their way
-	Settled  bool // the broker settles messages as it sends them
-	MaxSize  int  // in bytes; a larger message fails the source, and stays with its broker
+	Name     string // the link's name; empty for a random one
+	Prefetch int    // the most messages that are unacked or on their way
+	Settled  bool   // the broker settles messages as it sends them
+	MaxSize  int    // in bytes; a larger message fails the source, and stays with its broker
 	// Native leaves messages as they are encoded, for a destination of this package. Otherwise they get the stored form.
 	Native bool
 }
@@ -51,7 +52,7 @@ type source struct {
 func Receive(ctx context.Context, socket net.Conn, uri spec.URI, cfg SourceConfig) (forward.Source, error) {
 	// With released as the default outcome, a lost connection does not count as a failed delivery. The attach names no size limit, because
 	// a broker may drop or dead-letter a message that exceeds it.
-	a := &wire.Attach{Role: wire.Receiver, Target: &wire.Target{}, Source: &wire.Source{
+	a := &wire.Attach{Name: cfg.Name, Role: wire.Receiver, Target: &wire.Target{}, Source: &wire.Source{
 		Terminus: wire.Terminus{Address: cfg.Address}, DefaultOutcome: wire.State{Code: wire.CodeReleased},
 	}}
 	if cfg.Settled {

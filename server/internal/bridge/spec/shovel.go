@@ -69,6 +69,10 @@ type Source struct {
 	Prefetch     int // 1 to MaxPrefetch
 	ConsumerArgs amqp.Table
 	DeleteAfter  DeleteAfter
+	// ConsumerName is the consumer tag, or the link's name in AMQP 1.0. If it is empty, the shovel chooses one.
+	ConsumerName string
+	// DeleteAfterDuration is how long the shovel runs without interruption before it deletes itself; 0 means forever.
+	DeleteAfterDuration time.Duration
 }
 
 // DeleteAfter says when a shovel deletes itself. The zero value is never.
@@ -160,6 +164,7 @@ func (f *fields) end(side string) End {
 func (f *fields) source() Source {
 	s := Source{
 		End: f.end("src"), Prefetch: f.prefetch(DefaultPrefetch, "src-prefetch-count", "prefetch-count"), DeleteAfter: f.deleteAfter(),
+		ConsumerName: f.name("src-consumer-name", ""), DeleteAfterDuration: f.deleteAfterDuration(),
 	}
 	if s.Protocol == AMQP10 {
 		f.refuse("does not apply to protocol amqp10", "src-consumer-args")
@@ -186,6 +191,15 @@ func (f *fields) deleteAfter() DeleteAfter {
 		f.fault(`%s must be "never", "queue-length" or a number`, key)
 	}
 	return DeleteAfter{Counted: true, Count: f.number(0, 0, math.MaxInt64, key)}
+}
+
+// deleteAfterDuration applies RabbitMQ's bounds: it refuses more than ten years, and raises a short time to a minute.
+func (f *fields) deleteAfterDuration() time.Duration {
+	const tenYears = 10 * 365 * 24 * 3600
+	if seconds := f.number(0, 1, tenYears, "src-delete-after-duration"); seconds > 0 {
+		return max(time.Duration(seconds)*time.Second, time.Minute)
+	}
+	return 0
 }
 
 func (f *fields) destination() Destination {

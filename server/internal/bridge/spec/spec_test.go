@@ -210,3 +210,12 @@ func FuzzPasswordStaysHidden(f *testing.F) {
 		}
 	})
 }
+
+func TestShovelTakesAConsumerNameAndADuration(t *testing.T) {
+	const value = `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "src-consumer-name": "mover", "src-delete-after-duration": %d}`
+	for seconds, duration := range map[int64]time.Duration{0: 0, 1: time.Minute, 3600: time.Hour, 1 << 40: 0} {
+		s, err := spec.ParseShovel(fmt.Sprintf(value, seconds))
+		want(t, "accepted", err == nil && s.Source.ConsumerName == "mover", duration > 0)
+		want(t, "duration", s.Source.DeleteAfterDuration, duration)
+	}
+}
