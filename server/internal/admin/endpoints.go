@@ -205,6 +205,7 @@ func endpoints() []endpoint {
 		{remove, "/api/users/{user}", administrator, ofDirectory, "Delete a user", deleteUser},
 		{get, "/api/users/{user}/permissions", administrator, ofAny, "List a user's permissions", listPermissions},
 		{get, "/api/users/{user}/topic-permissions", administrator, ofAny, "List a user's topic permissions", listTopicPermissions},
+		{get, "/api/users/{user}/queues", management, listed, "List the queues that a user has declared", listQueues},
 		{get, "/api/user-limits", management, ofAny, "List user limits; only administrators see those of other users", listUserLimits},
 		{get, "/api/user-limits/{user}", management, ofAny, "List a user's limits; only administrators see those of other users", listUserLimits},
 		{put, "/api/user-limits/{user}/{limit}", administrator, ofDirectory, "Set a user limit, such as max-connections: value", setUserLimit},

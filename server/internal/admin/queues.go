@@ -160,7 +160,11 @@ func orNull(text string) any {
 func ofReplicated(q *monitor.Queue, v any) any { return orAbsent(v, q.Quorum || q.Stream) }
 
 func listQueues(r *request) (any, error) {
-	return listing[monitor.Queue]{r.api.Monitor.Queues(r.seesVHost), r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
+	all := r.api.Monitor.Queues(r.seesVHost)
+	if user, ok := r.names["user"]; ok {
+		all = slices.DeleteFunc(all, func(q monitor.Queue) bool { return q.User != user })
+	}
+	return listing[monitor.Queue]{all, r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
 }
 
 func (r *request) queue() (monitor.Queue, error) {

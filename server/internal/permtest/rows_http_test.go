@@ -191,6 +191,7 @@ func routeRows() []row {
 		route("DELETE /api/users/{user}", administer, changes),
 		route("GET /api/users/{user}/permissions", administer, names),
 		route("GET /api/users/{user}/topic-permissions", administer, names),
+		route("GET /api/users/{user="+root+"}/queues", seeHost, names).after(asRoot("PUT /api/queues/{vhost}/secret-name-2", `{"durable": true}`)),
 		route("GET /api/user-limits", administer, users),
 		route("GET /api/user-limits/{user}", administer, answers),
 		route("PUT /api/user-limits/{user}/{limit=max-channels}", administer, changes, `{"value": 1}`),
