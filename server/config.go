@@ -49,6 +49,8 @@ type Config struct {
 	HTTPS TLSConfig
 	// HTTPPathPrefix is the path below which the management API and the console are served, such as /mq.
 	HTTPPathPrefix string
+	// HTTPMaxConnections and HTTPSMaxConnections limit the connections to each management port; zero means no limit.
+	HTTPMaxConnections, HTTPSMaxConnections int
 	// AMQP1 holds the settings of AMQP 1.0.
 	AMQP1 AMQP1Config
 	// MQTT holds the MQTT ports and settings.
@@ -111,6 +113,8 @@ type Config struct {
 	Definitions string
 	// DefinitionsStrict rejects a definitions file if any part of it would be skipped.
 	DefinitionsStrict bool
+	// DefinitionsSkipIfUnchanged applies the definitions only if they differ from the last ones applied.
+	DefinitionsSkipIfUnchanged bool
 	// MemoryLimit is how much memory the process may hold before connections that publish are blocked, and
 	// DiskFreeLimit how many bytes must be free on the disk with the data. Zero is no limit.
 	MemoryLimit   MemoryLimit
@@ -159,6 +163,7 @@ func (c Config) Validate() error {
 	if c.Heartbeat < 0 || c.Heartbeat > maxHeartbeat || c.Heartbeat%time.Second != 0 {
 		faults = append(faults, fmt.Errorf("heartbeat %v must be whole seconds, at most %v", c.Heartbeat, maxHeartbeat))
 	}
+	faults = append(faults, c.validatePortLimits())
 	if c.CheckpointEvery < 0 {
 		faults = append(faults, fmt.Errorf("checkpoint interval %v is negative", c.CheckpointEvery))
 	}

@@ -118,7 +118,7 @@ func (s *Server) bind(l listener) (err error) {
 		l.Listener = proxiesOnly{l.Listener, l.proxies, s.logger}
 	}
 	if l.answersProbes() || l.webSocket {
-		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}
+		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}.limitedTo(s.config.portLimit(&l))
 	}
 	if !l.answersProbes() {
 		l.Listener = admitting{l.Listener, s.node}

@@ -44,6 +44,8 @@ type MQTTConfig struct {
 	Prefetch, ReceiveMaximum, TopicAliases, MaxRetained int
 	// MaxSubscriptions limits the subscriptions of a session; the default is 100,000.
 	MaxSubscriptions int
+	// MaxConnections limits the connected clients, and WebSocketMaxConnections the connections to each WebSocket port; zero means no limit.
+	MaxConnections, WebSocketMaxConnections int
 	// MaxKeepAlive limits the keep alive of 5.0 clients; zero means no limit. LoginTimeout is the time allowed for CONNECT. SysInterval is
 	// the time between updates of the $SYS topics; negative disables them. Both default to 10 s.
 	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
@@ -60,7 +62,7 @@ func (c *Config) mqtt() mqtt.Config {
 		Exchange: c.MQTT.Exchange, ResponsePrefix: c.MQTT.ResponsePrefix, Prefetch: c.MQTT.Prefetch, ReceiveMaximum: c.MQTT.ReceiveMaximum,
 		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained, MaxSubscriptions: c.MQTT.MaxSubscriptions,
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
-		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace,
+		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace, MaxConnections: c.MQTT.MaxConnections,
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)

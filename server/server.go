@@ -41,7 +41,7 @@ func Open(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.definitions, err = role.ReadDefinitions(cfg.Definitions, cfg.DefinitionsStrict, cfg.Logger); err != nil {
+	if s.definitions, err = role.ReadDefinitions(cfg.Definitions, cfg.DefinitionsStrict, cfg.DefinitionsSkipIfUnchanged, cfg.Logger); err != nil {
 		return nil, err
 	}
 	if err = s.loadCertificates(&cfg); err != nil {

@@ -40,6 +40,10 @@ var plausibleValues = map[string]plausible{
 	"tls-cert-san-index":  {},
 
 	"max-connections":           {},
+	"http-max-connections":      {},
+	"https-max-connections":     {},
+	"mqtt-max-connections":      {},
+	"mqtt-ws-max-connections":   {},
 	"max-channels":              {},
 	"max-consumers-per-channel": {},
 	"max-queues":                {},

@@ -47,6 +47,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.amqp1.declare(flags)
 	flags.StringVar(&f.cfg.Definitions, "definitions", "",
 		"definitions `file` in RabbitMQ's export format, or a folder of such files; applied at startup and on SIGHUP")
+	flags.BoolVar(&f.cfg.DefinitionsSkipIfUnchanged, "definitions-skip-if-unchanged", false, "apply the definitions only if they differ from the last ones applied")
 	flags.BoolVar(&f.cfg.DefinitionsStrict, "definitions-strict", false,
 		"fail if any part of the definitions would be skipped")
 	flags.BoolVar(&f.cfg.Repair, "repair", false,
@@ -85,6 +86,8 @@ func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API and the console, or none")
 	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API and the console over TLS, usually port 15671")
 	flags.StringVar(&f.cfg.HTTPPathPrefix, "http-path-prefix", "", "serve the management API and the console below this `path`, such as /mq")
+	flags.IntVar(&f.cfg.HTTPMaxConnections, "http-max-connections", 0, "maximum connections to the HTTP management port; 0 means no limit")
+	flags.IntVar(&f.cfg.HTTPSMaxConnections, "https-max-connections", 0, "maximum connections to the HTTPS management port; 0 means no limit")
 	flags.StringVar(&f.cfg.MetricsListen, "metrics", "", "`address` of the Prometheus endpoint, usually port 15692; the management API also serves /metrics, with a login")
 	flags.BoolVar(&f.cfg.MetricsPerObject, "metrics-per-object", false, "make /metrics return series for every queue, exchange, channel and connection")
 	flags.BoolVar(&f.cfg.MetricsLogin, "metrics-login", false, "require a login on the Prometheus endpoint")

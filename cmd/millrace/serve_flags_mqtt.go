@@ -31,6 +31,8 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	flags.IntVar(&m.Prefetch, "mqtt-prefetch", 100, "maximum unacked QoS 1 and 2 messages sent to an MQTT client")
 	flags.IntVar(&m.ReceiveMaximum, "mqtt-receive-maximum", 1024, "maximum unacked QoS 1 and 2 messages accepted from an MQTT client")
 	flags.IntVar(&m.TopicAliases, "mqtt-topic-aliases", 16, "maximum topic aliases per MQTT connection and direction")
+	flags.IntVar(&m.MaxConnections, "mqtt-max-connections", 0, "maximum connected MQTT clients; 0 means no limit")
+	flags.IntVar(&m.WebSocketMaxConnections, "mqtt-ws-max-connections", 0, "maximum connections to each port for MQTT over WebSocket; 0 means no limit")
 	flags.IntVar(&m.MaxRetained, "mqtt-max-retained", 0, "maximum retained messages per virtual host; 0 means no limit")
 	flags.IntVar(&m.MaxSubscriptions, "mqtt-max-subscriptions", 100_000, "maximum subscriptions per MQTT session")
 	flags.DurationVar(&m.MaxKeepAlive, "mqtt-max-keep-alive", 0, "maximum keep-alive for MQTT 5.0 clients; 0 means no limit")

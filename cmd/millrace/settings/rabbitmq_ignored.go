@@ -30,7 +30,7 @@ var ignored = []struct {
 	}, "it tunes RabbitMQ's internals"},
 	{[]string{"default_permissions.*", "default_user_tags.*"}, "the default user is an administrator with all permissions; use definitions for other users"},
 	{[]string{"default_users.*", "default_policies.*", "default_limits.*"}, "put users, policies and limits in a definitions file"},
-	{[]string{"definitions.skip_if_unchanged", "definitions.hashing.*"}, "definitions are applied at every start"},
+	{[]string{"definitions.hashing.*"}, "definitions are always compared by SHA-256"},
 	{[]string{"definitions.*"}, "definitions are loaded only from a local file or folder; set load_definitions"},
 	{[]string{"ssl_options.password", "management.*ssl*.password"}, "encrypted private keys are not supported; decrypt the key"},
 	{[]string{"ssl_options.*", "ssl_allow_poodle_attack", "management.*ssl*.*"}, "Millrace uses Go's TLS defaults"},

@@ -94,3 +94,7 @@ func (c SetParameter) encode(t amqp.Table) {
 	t["name"], t["value"] = c.Parameter.Name, c.Parameter.Value
 }
 func (c ClearParameter) encode(t amqp.Table) { t["name"] = c.Name }
+
+// DefinitionsHash names the global parameter that identifies the last definitions file applied. The API does not show it, because the
+// hash could be used to guess the file's passwords.
+const DefinitionsHash = "millrace_definitions_hash"

@@ -153,7 +153,7 @@ func (r *request) globals(s *access.State) []object {
 		all = append(all, object{"name": access.ClusterName, "value": s.ClusterName()})
 	}
 	for p := range s.Parameters() {
-		if r.user.MayMonitor() || !strings.HasPrefix(p.Name, mqttParameters) {
+		if p.Name != access.DefinitionsHash && (r.user.MayMonitor() || !strings.HasPrefix(p.Name, mqttParameters)) {
 			all = append(all, object{"name": p.Name, "value": json.RawMessage(p.Value)})
 		}
 	}
@@ -162,7 +162,7 @@ func (r *request) globals(s *access.State) []object {
 
 // mayChangeGlobal leaves the parameters that the broker uses to administrators.
 func (r *request) mayChangeGlobal(name string) error {
-	if name == access.ClusterName || strings.HasPrefix(name, mqttParameters) {
+	if name == access.ClusterName || name == access.DefinitionsHash || strings.HasPrefix(name, mqttParameters) {
 		if failed := r.check(administrator); failed != nil {
 			return failed
 		}

@@ -2,6 +2,7 @@ package role
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,15 +10,17 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
 // DefinitionsFile is the configured definitions file (see package definitions).
 type DefinitionsFile struct {
-	logger   *slog.Logger
-	atStart  bool                        // the node was started with a file
-	hasUsers bool                        // the version at the start names users
-	current  atomic.Pointer[fileVersion] // the last valid version; nil if there is no file
+	logger        *slog.Logger
+	atStart       bool                        // the node was started with a file
+	hasUsers      bool                        // the version at the start names users
+	current       atomic.Pointer[fileVersion] // the last valid version; nil if there is no file
+	skipUnchanged bool                        // see fileVersion.SkipUnchanged
 
 	mu struct {
 		sync.Mutex              // held from reading the file until it is applied, so that an older version never undoes a newer one
@@ -35,6 +38,8 @@ type fileVersion struct {
 	Strict bool   `json:"strict"`
 	// Files replaces Text if the definitions are a folder.
 	Files []definitionsText `json:"files"`
+	// SkipUnchanged skips this version if the log says that it was the last one applied.
+	SkipUnchanged bool `json:"skip_unchanged,omitempty"`
 
 	parsed *definitions.Definitions
 }
@@ -52,9 +57,19 @@ func (r *fileVersion) parse() error {
 	return nil
 }
 
+// hash identifies the content, as a JSON string.
+func (r *fileVersion) hash() string {
+	sum := sha256.New()
+	sum.Write(r.Text)
+	for _, file := range r.Files {
+		sum.Write(file.Text)
+	}
+	return fmt.Sprintf(`"%x"`, sum.Sum(nil))
+}
+
 // ReadDefinitions reads a definitions file or folder. The path is empty if there is none.
-func ReadDefinitions(path string, strict bool, logger *slog.Logger) (f *DefinitionsFile, err error) {
-	f = &DefinitionsFile{logger: logger, atStart: path != ""}
+func ReadDefinitions(path string, strict, skipUnchanged bool, logger *slog.Logger) (f *DefinitionsFile, err error) {
+	f = &DefinitionsFile{logger: logger, atStart: path != "", skipUnchanged: skipUnchanged}
 	if f.SetPath(path, strict); path == "" {
 		return f, nil
 	}
@@ -77,7 +92,7 @@ func (f *DefinitionsFile) SetPath(path string, strict bool) {
 
 // readLocked reads the file, and logs the parts that will be skipped.
 func (f *DefinitionsFile) readLocked() (r *fileVersion, err error) {
-	r = &fileVersion{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
+	r = &fileVersion{Name: filepath.Base(f.mu.path), Strict: f.mu.strict, SkipUnchanged: f.skipUnchanged}
 	if err = r.load(f.mu.path, f.logger); err == nil {
 		err = r.parse()
 	}
@@ -117,6 +132,22 @@ func (f *DefinitionsFile) applyLocked(define func(next, previous *fileVersion) e
 func (t *term) define(next, previous *fileVersion) error {
 	t.defining.Lock()
 	defer t.defining.Unlock()
+	if !next.SkipUnchanged {
+		return t.applyDefinitions(next, previous)
+	}
+	hash := next.hash()
+	if last, _ := t.broker.Access().Parameter(access.DefinitionsHash); last.Value == hash && (previous == nil || previous.hash() == hash) {
+		t.node.logger.Info("definitions are unchanged and were skipped")
+		return nil
+	}
+	if err := t.applyDefinitions(next, previous); err != nil {
+		return err
+	}
+	// The hash is logged last, so that an interrupted import is repeated.
+	return t.broker.ChangeAccess(access.SetParameter{Parameter: access.Parameter{Name: access.DefinitionsHash, Value: hash}})
+}
+
+func (t *term) applyDefinitions(next, previous *fileVersion) error {
 	if previous == nil {
 		return t.broker.ApplyDefinitions(next.parsed, nil)
 	}
@@ -125,7 +156,7 @@ func (t *term) define(next, previous *fileVersion) error {
 
 // configuredDefinitions returns this node's definitions file, or else the last one that another node has sent, or nil.
 func (t *term) configuredDefinitions() *definitions.Definitions {
-	if r := cmp.Or(t.node.definitions.current.Load(), t.defined.Load()); r != nil {
+	if r := cmp.Or(t.node.definitions.current.Load(), t.defined.Load()); r != nil && !r.SkipUnchanged { // a skipped file reverts nothing
 		return r.parsed
 	}
 	return nil

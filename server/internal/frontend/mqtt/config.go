@@ -32,6 +32,8 @@ type Config struct {
 	MaxKeepAlive time.Duration
 	// MaxSubscriptions limits the subscriptions of a session.
 	MaxSubscriptions int
+	// MaxConnections limits the connected clients; 0 means no limit.
+	MaxConnections int
 	// ResponsePrefix is the prefix of the response topics offered to clients; empty offers none.
 	ResponsePrefix string
 	// SysInterval is the time between updates of the $SYS topics; negative disables them. Version is published there.
@@ -77,6 +79,7 @@ func (c Config) Validate() error {
 	check(0 < c.Prefetch && c.Prefetch <= math.MaxUint16, "the MQTT prefetch must be between 1 and 65535, not %d", c.Prefetch)
 	check(0 < c.ReceiveMaximum && c.ReceiveMaximum <= math.MaxUint16, "the MQTT receive maximum must be between 1 and 65535, not %d", c.ReceiveMaximum)
 	check(c.TopicAliases <= math.MaxUint16, "the number of MQTT topic aliases must be at most 65535, not %d", c.TopicAliases)
+	check(c.MaxConnections >= 0, "the limit on MQTT connections must not be negative, but is %d", c.MaxConnections)
 	check(c.MaxRetained >= 0, "the limit on retained messages must not be negative, but is %d", c.MaxRetained)
 	check(c.MaxSubscriptions > 0, "the limit on MQTT subscriptions must not be negative, but is %d", c.MaxSubscriptions)
 	check(c.LoginTimeout > 0, "the MQTT login timeout must not be negative, but is %v", c.LoginTimeout)

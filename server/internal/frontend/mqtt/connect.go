@@ -131,7 +131,20 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if name := c.Client.VHost().Name; name != vhost {
 		return c.refuseRegistered(mqtt.BadUserNameOrPassword, refusal.Errorf(refusal.NotAllowed, "'%s' is a shard; MQTT clients must use vhost '%s'", vhost, name))
 	}
-	return c.open(p, id, made, login.Save())
+	return c.openWithinLimit(p, id, made, login.Save())
+}
+
+// openWithinLimit calls open unless too many clients are connected. A client that gets a session is counted until endSession.
+func (c *conn) openWithinLimit(p *mqtt.Connect, id string, made bool, login access.SavedLogin) (err error) {
+	if n, limit := c.server.clients.Add(1), int64(c.server.cfg.MaxConnections); limit > 0 && n > limit {
+		err = c.refuseRegistered(mqtt.QuotaExceeded, refusal.Errorf(refusal.NotAllowed, "the limit of %d MQTT connections is reached", limit))
+	} else {
+		err = c.open(p, id, made, login)
+	}
+	if c.session == nil {
+		c.server.clients.Add(-1)
+	}
+	return err
 }
 
 // begin opens the channel for publishing and subscribing on first use. Many clients never need it.
@@ -364,6 +377,7 @@ func (c *conn) withRoom(write func() error) error {
 // session's record then stays as it is, and the next leader finds it as after a crash.
 // interrupted says that the relaying node has ended the connection, so the will gets the same grace as after a change of leader.
 func (c *conn) endSession(cutOff, interrupted bool) {
+	c.server.clients.Add(-1)
 	s := c.session
 	s.leftAt, s.dirty = c.server.broker.Now(), true
 	c.out.wait() // the writer may still be sending the last packets

@@ -22,6 +22,7 @@ type Server struct {
 	loaded  chan struct{} // closed when load has returned
 	loadErr error         // set before that
 	stopped atomic.Bool   // set with mu held
+	clients atomic.Int64  // connections that have a session or are opening one
 
 	mu struct { // a leaf lock
 		sync.Mutex
