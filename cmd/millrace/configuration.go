@@ -63,9 +63,10 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	given = slices.Concat(given, secrets, variables, settings.FromCommandLine(commandLine))
 	environ := os.Environ()
 	if image.Active() {
+		erlang, erlangNotes := settings.FromErlangArguments(new(serveFlags).newSet(), thisMachine)
 		var imageNotes []string
-		given, imageNotes = image.Root.Settings(given, path != "")
-		notes, environ = append(notes, imageNotes...), image.Environ()
+		given, imageNotes = image.Root.Settings(append(erlang, given...), path != "")
+		notes, environ = slices.Concat(notes, erlangNotes, imageNotes), image.Environ()
 	}
 	given, temporaryErr := withTemporary(given)
 	given, tlsNotes := withoutUnusedTLS(given)

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	_ "time/tzdata" // TZ must also work where the system has no zone files, as in the image
 
 	"github.com/spf13/cobra"
 

@@ -105,7 +105,7 @@ func MisspeltVariables(flags *pflag.FlagSet, environ []string) (notes []string) 
 	for _, one := range environ {
 		name, value, _ := strings.Cut(one, "=")
 		if on, ok := boolean(value); value != "" && (on || !ok) && slices.ContainsFunc(imageVariables, func(p string) bool { return matches(p, name) }) ||
-			name == "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS" && strings.Contains(value, "-rabbit") {
+			name == ErlangVariable && strings.Contains(value, "-rabbit") {
 			foreign = append(foreign, name)
 		}
 		own, ours := strings.CutPrefix(name, variablePrefix)

@@ -1,12 +1,10 @@
 package image
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,22 +69,16 @@ func (f Files) ConfigFiles(main, more string) (string, string) {
 	return main, more
 }
 
-var erlangComment, pluginName = regexp.MustCompile(`%.*`), regexp.MustCompile(`\w+`)
-
-func pluginsFile() string {
-	return cmp.Or(os.Getenv("RABBITMQ_ENABLED_PLUGINS_FILE"), rabbitMQConfig+"/enabled_plugins")
-}
-
 // plugins returns the names in the file enabled_plugins.
 func (f Files) plugins() []string {
-	return pluginName.FindAllString(erlangComment.ReplaceAllString(f.read(pluginsFile()), ""), -1)
+	return plugins.Parse(f.read(plugins.File()))
 }
 
 // ignoredFiles returns warnings about mounted files that RabbitMQ would use.
 func (f Files) ignoredFiles() (notes []string) {
 	for _, name := range f.plugins() {
 		if !slices.Contains(plugins.BuiltIn, name) {
-			notes = append(notes, pluginsFile()+": "+name+" is not supported and is ignored")
+			notes = append(notes, plugins.File()+": "+name+" is not supported and is ignored")
 		}
 	}
 	for _, name := range []string{"rabbitmq.config", "advanced.config", "rabbitmq-env.conf"} {

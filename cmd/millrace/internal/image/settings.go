@@ -3,7 +3,6 @@ package image
 import (
 	"cmp"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,10 +12,6 @@ import (
 
 // Default is the place of the settings that the image adds.
 var Default = settings.Place{Variable: marker}
-
-const erlangVariable = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
-
-var loadDefinitions = regexp.MustCompile(`-rabbit(?:mq_management)?\s+load_definitions\s+[\\"']*([^\\"'\s]+)\S*`)
 
 // Settings adds the image's defaults to the given settings, and returns warnings. ownConfig says that --config or MILLRACE_CONFIG
 // named the files. As in released images, such files neither replace the first three listeners nor open the broker to guest by naming it.
@@ -33,14 +28,8 @@ func (f Files) Settings(given []settings.Setting, ownConfig bool) (all []setting
 	listen("http", "15672", ownConfig)
 	listen("metrics", "15692", ownConfig)
 	listen("mqtt", "1883", false)
-	if slices.Contains(f.plugins(), plugins.WebMQTT) {
-		listen("mqtt-ws", "15675", false)
-	}
-	if slices.ContainsFunc(f.plugins(), func(name string) bool { return strings.HasPrefix(name, plugins.Stream) }) {
-		listen("stream", "5552", false)
-	}
-	if found := loadDefinitions.FindStringSubmatch(os.Getenv(erlangVariable)); found != nil {
-		all = append(all, settings.Setting{Flag: "definitions", Value: found[1], From: settings.Place{Variable: erlangVariable}})
+	for _, l := range plugins.Listeners(f.plugins()) {
+		listen(l.Flag, l.Port, false)
 	}
 	for _, s := range given {
 		switch name := s.From.Variable; {
@@ -82,11 +71,7 @@ func last(given []settings.Setting, flag string) settings.Setting {
 	return settings.Setting{}
 }
 
-// Environ is os.Environ without the Erlang argument that [Files.Settings] applies, so that only the others are reported as ignored.
+// Environ is os.Environ without the Erlang arguments, which the image applies and must not report as ignored.
 func Environ() []string {
-	all := os.Environ()
-	for i := range all {
-		all[i] = loadDefinitions.ReplaceAllString(all[i], "")
-	}
-	return all
+	return slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, settings.ErlangVariable+"=") })
 }
