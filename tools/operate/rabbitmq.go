@@ -60,8 +60,9 @@ type ctlCommand struct {
 type ctl struct {
 	context.Context
 	*client
-	args  []string
-	flags struct {
+	args    []string
+	options *pflag.FlagSet
+	flags   struct {
 		vhost, formatter, user, applyTo, unit string
 		timeout                               string
 		priority, within                      int
@@ -79,14 +80,14 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	c := &ctl{Context: ctx, streams: streams}
 	f := pflag.NewFlagSet(program, pflag.ContinueOnError)
 	f.SetOutput(io.Discard)
+	c.options = f
 	f.String("data", "", "")
 	f.String("url", "", "")
 	help := f.BoolP("help", "h", false, "")
 	if filepath.Base(program) == adminProgram {
-		c.declareAdminFlags(f)
-	} else {
-		c.declare(f)
+		return c.exit(c.runAdmin(f, args))
 	}
+	c.declare(f)
 	err := f.Parse(args)
 	c.args = f.Args()
 	if err != nil {
@@ -130,14 +131,14 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 }
 
 // changingVerbs are the first words of the emulated commands that change a broker.
-var changingVerbs = strings.Fields("add change clear close declare delete enable forget import purge restart set shutdown stop trace")
+var changingVerbs = strings.Fields("add change clear close delete disable enable forget import purge restart set shutdown stop trace update")
 
 // connectFor finds the broker for a command. Start scripts enable plugins before they start the broker, and then wait for it.
 func (c *ctl) connectFor(name string, f *pflag.FlagSet) (err error) {
 	timeout, _ := c.timeout(startTimeout)
 	verb, _, _ := strings.Cut(name, "_")
 	for {
-		switch c.client, err = connect(f, !slices.Contains(changingVerbs, verb), c.streams.Err); {
+		switch c.client, err = connect(f, name == "disable" || !slices.Contains(changingVerbs, verb), c.streams.Err); {
 		case err == nil:
 			return nil
 		case name == "enable":
@@ -182,10 +183,19 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 	for _, ignored := range []string{"vhost-pattern", "queue-pattern", "membership", "address", "erlang-cookie"} {
 		f.String(ignored, "", "")
 	}
+	for _, name := range []string{"description", "tags", "default-queue-type", "hashing-algorithm"} {
+		f.String(name, "", "")
+	}
+	for _, name := range strings.Fields("pre-hashed-password protected-from-deletion no-protected-from-deletion opt-in experimental used table-headers") {
+		f.Bool(name, false, "")
+	}
 	f.StringP("pid", "P", "", "")
 	f.StringP("node", "n", "", "")
 	f.StringVarP(&c.flags.timeout, "timeout", "t", "", "")
 }
+
+func (c *ctl) option(name string) string { return c.options.Lookup(name).Value.String() }
+func (c *ctl) isOn(name string) bool     { return c.option(name) == "true" }
 
 // commandsOf returns the commands of a tool.
 func commandsOf(program string) []ctlCommand {
@@ -307,7 +317,7 @@ func (c *ctl) table(all []object, standard ...string) error {
 // otherFields are valid in RabbitMQ but may be missing here. Their cells are empty.
 var otherFields = strings.Fields(`owner_pid exclusive_consumer_pid slave_pids synchronised_slave_pids mirror_pids synchronised_mirror_pids disk_reads disk_writes
 	messages_ready_ram messages_unacknowledged_ram messages_persistent message_bytes_persistent open_files policy operator_policy leader members online
-	idle_since message_stats owner_pid_details user_provided_name client_properties container_id connected_at last_blocked_by last_blocked_age`)
+	idle_since message_stats owner_pid_details user_provided_name client_properties container_id connected_at last_blocked_by last_blocked_age limits`)
 
 // unknownFields returns the fields that no object has. A misspelt one would look like an empty column.
 func unknownFields(all []object, fields []string) (unknown []string) {
@@ -333,6 +343,8 @@ func (o object) field(name string) any {
 	switch {
 	case name == "source_kind":
 		return "exchange"
+	case name == "limits" && o["limits"] == nil: // in a list of limits
+		name = "value"
 	case name == "user" && o["user"] == nil: // of a user
 		name = "name"
 	}

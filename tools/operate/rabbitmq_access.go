@@ -33,10 +33,10 @@ var ctlAccess = []ctlCommand{
 			return object{"exchange": c.args[1], "write": c.args[2], "read": c.args[3]}, nil
 		}),
 	},
-	{"clear_topic_permissions", "<username>", "topic-permission clear", `Clearing topic permissions for user "$1" in vhost "$p" ...`, changing(http.MethodDelete, "/api/topic-permissions/$p/$1", nil)},
+	{"clear_topic_permissions", "<username> [exchange]", "topic-permission clear", `Clearing topic permissions for user "$1" in vhost "$p" ...`, clearTopics},
 	{"list_topic_permissions", "", "topic-permission ls", `Listing topic permissions for vhost "$p" ...`, listing("/api/vhosts/$p/topic-permissions", "user", "exchange", "write", "read")},
-	{"add_vhost", "<vhost>", "vhost add", `Adding vhost "$1" ...`, changing(http.MethodPut, "/api/vhosts/$1", nil)},
-	{"delete_vhost", "<vhost>", "vhost delete", `Deleting vhost "$1" ...`, missing(changing(http.MethodDelete, "/api/vhosts/$1", nil), codeData, "Virtual host '$1' does not exist")},
+	{"add_vhost", "<vhost>", "vhost add", `Adding vhost "$1" ...`, putVHost},
+	{"delete_vhost", "<vhost>", "vhost delete", `Deleting vhost "$1" ...`, missing(changing(http.MethodDelete, "/api/vhosts/$1", nil), codeData, noVHost)},
 	{"list_vhosts", "[column…]", "vhost ls", "Listing vhosts ...", listing("/api/vhosts", "name")},
 	{"set_vhost_limits", "<definition>", "limits set", `Setting vhost limits to "$1" for vhost "$p" ...`, setLimits("vhost-limits")},
 	{"clear_vhost_limits", "", "limits clear", `Clearing vhost "$p" limits ...`, clearLimits("vhost-limits")},
@@ -44,6 +44,10 @@ var ctlAccess = []ctlCommand{
 	{"set_user_limits", "<username> <definition>", "limits set", `Setting user limits to "$2" for user "$1" ...`, setLimits("user-limits")},
 	{"clear_user_limits", "<username> [limit]", "limits clear", `Clearing user limits for user "$1" ...`, clearLimits("user-limits")},
 	{"list_user_limits", "", "limits ls", "Listing user limits ...", showLimits("user-limits")},
+}
+
+func clearTopics(c *ctl) error {
+	return c.ask(http.MethodDelete, path(append([]string{"topic-permissions", c.flags.vhost}, c.args...)...), nil, nil)
 }
 
 func addUser(c *ctl) error {
@@ -57,7 +61,11 @@ func addUser(c *ctl) error {
 	if err != nil {
 		return err
 	}
-	if err := c.ask(http.MethodPut, path("users", c.args[0]), object{"password": password, "tags": ""}, nil); err != nil || c.flags.quiet || c.flags.silent {
+	key := "password"
+	if c.isOn("pre-hashed-password") || password == "" {
+		key = "password_hash"
+	}
+	if err := c.ask(http.MethodPut, path("users", c.args[0]), object{key: password, "tags": ""}, nil); err != nil || c.flags.quiet || c.flags.silent {
 		return err
 	}
 	return saying("Done. Don't forget to grant the user permissions to some virtual hosts! See 'rabbitmqctl help set_permissions' to learn more.")(c)
@@ -101,7 +109,12 @@ func hashOf(c *ctl) error {
 		return err
 	}
 	var answer struct{ OK string }
-	if err := c.get(&answer, "auth", "hash_password", password); err != nil {
+	if algorithm := c.option("hashing-algorithm"); algorithm != "" {
+		answer.OK, err = saltedHash(algorithm, password)
+	} else {
+		err = c.get(&answer, "auth", "hash_password", password)
+	}
+	if err != nil {
 		return err
 	}
 	return saying(answer.OK)(c)
@@ -169,6 +182,9 @@ func clearLimits(kind string) func(*ctl) error {
 
 func showLimits(kind string) func(*ctl) error {
 	return func(c *ctl) error {
+		if c.flags.global {
+			return listing(path(kind), strings.TrimSuffix(kind, "-limits"), "limits")(c)
+		}
 		at := path(kind, c.flags.vhost)
 		if kind == "user-limits" {
 			if at = path(kind); c.flags.user != "" {

@@ -14,7 +14,7 @@ import (
 )
 
 // ctlCommands are in the order of the help.
-var ctlCommands = slices.Concat(ctlAccess, ctlObjects, ctlSettings, ctlBridges, ctlNode, ctlCluster, ctlUnsupported)
+var ctlCommands = slices.Concat(ctlAccess, ctlVHosts, ctlObjects, ctlSettings, ctlBridges, ctlNode, ctlCluster, ctlUnsupported)
 
 // listing makes a command that lists what the API has at a path; "$p" in it is the virtual host.
 func listing(at string, fields ...string) func(*ctl) error {

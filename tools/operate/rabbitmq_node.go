@@ -24,7 +24,8 @@ var ctlNode = []ctlCommand{
 	{"shutdown", "", "(SIGTERM)", "Shutting down RabbitMQ node $n ...", stop},
 	{"wait", "[pid file]", "health", "", awaitReady},
 	{"hash_password", "[password]", "user password", "Will hash password ...", hashOf},
-	{"enable_feature_flag", "<name>", "status", "Enabling feature flag \"$1\" ...", changing(http.MethodPut, "/api/feature-flags/$1/enable", nil)},
+	{"enable_feature_flag", "<name>", "status", "Enabling feature flag \"$1\" ...", enableFeatureFlag},
+	{"list_deprecated_features", "[column…]", "status", "Listing deprecated features ...", listing("/api/deprecated-features", "name")},
 	{"rotate_logs", "", "(not needed: the broker logs to stderr)", "Rotating logs for node $n ...", func(*ctl) error { return nil }},
 	{"trace_on", "", "vhost trace", `Starting tracing for vhost "$p" ...`, trace(true, "Trace enabled for vhost $p")},
 	{"trace_off", "", "vhost trace --off", `Stopping tracing for vhost "$p" ...`, trace(false, "Trace disabled for vhost $p")},
@@ -73,6 +74,13 @@ var ctlNode = []ctlCommand{
 		checking("/api/health/checks/node-is-quorum-critical", "Node $n reported no quorum queues with minimum quorum"),
 	},
 	{"listeners", "", "status", "Asking node $l to report its protocol listeners ...", listeners},
+}
+
+func enableFeatureFlag(c *ctl) error {
+	if c.args[0] == "all" { // all flags are always enabled
+		return c.get(nil, "feature-flags")
+	}
+	return c.ask(http.MethodPut, path("feature-flags", c.args[0], "enable"), nil, nil)
 }
 
 func status(c *ctl) error {

@@ -64,9 +64,11 @@ func closeAll(c *ctl) error {
 	return nil
 }
 
-func exportDefinitions(c *ctl) error {
+func exportDefinitions(c *ctl) error { return c.exportFrom(path("definitions")) }
+
+func (c *ctl) exportFrom(at string) error {
 	var data []byte
-	if err := c.get(&data, "definitions"); err != nil {
+	if err := c.ask(http.MethodGet, at, nil, &data); err != nil {
 		return err
 	}
 	if len(c.args) > 0 && c.args[0] != "-" {
@@ -76,10 +78,12 @@ func exportDefinitions(c *ctl) error {
 	return err
 }
 
-func importDefinitions(c *ctl) error {
+func importDefinitions(c *ctl) error { return c.importTo(path("definitions")) }
+
+func (c *ctl) importTo(at string) error {
 	data, err := readDefinitions(c.args, c.streams.In)
 	if err != nil {
 		return failed(codeData, "%s", err)
 	}
-	return c.ask(http.MethodPost, path("definitions"), data, nil)
+	return c.ask(http.MethodPost, at, data, nil)
 }

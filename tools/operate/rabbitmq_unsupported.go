@@ -18,6 +18,8 @@ var ctlUnsupported = []ctlCommand{
 	{"revive", "", "(not needed)", "", saying("Nothing to revive. " + howToDrain)},
 	{"post_upgrade", "", "(not needed)", "", saying("Nothing to do: Millrace needs no steps after an upgrade.")},
 	{"rebalance", "[type]", "cluster transfer", "", saying("Nothing to rebalance: one node leads all queues. To change the leader, run 'millrace cluster transfer'.")},
+	{"reconcile_vhosts", "", "(not needed)", "", saying("Nothing to do: virtual hosts always run.")},
+	{"remove_classic_queue_mirroring_from_policies", "", "(not needed)", "", saying("Nothing to do: mirroring keys have no effect in Millrace.")},
 	{"grow", "[node] [strategy]", "(not needed)", "", instead(howToReplicate)},
 	{"shrink", "[node]", "cluster remove", "", instead(howToReplicate)},
 	{"add_member", "[queue] [node]", "(not needed)", "", instead(howToReplicate)},
