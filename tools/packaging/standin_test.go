@@ -42,15 +42,16 @@ func (i *image) wantStandIn() {
 		}
 	}
 	wantHealthy(false)
-	i.start([]string{i.command[0], "bash", "-c", "rabbitmq-plugins enable rabbitmq_mqtt && rabbitmq-server"}, "RABBITMQ_DEFAULT_USER=guest", "RABBITMQ_DEFAULT_PASS=guest")
+	i.start([]string{i.command[0], "bash", "-c", "rabbitmq-plugins enable rabbitmq_stream && rabbitmq-server"},
+		"RABBITMQ_DEFAULT_USER=guest", "RABBITMQ_DEFAULT_PASS=guest")
 	wantHealthy(true)
 	conn, err := amqp.DialConfig("amqp://192.0.2.1:5673/", amqp.Config{Dial: i.m.dial})
 	if err != nil {
 		t.Fatal(err)
 	}
 	wantMessageCarried(t, conn)
-	if said, err := shell("test -d /var/lib/rabbitmq/millrace/log && rabbitmqctl list_queues | grep defined"); err != nil {
-		t.Errorf("the volume or the definitions are not used: %v\n%s", err, said)
+	if said, err := shell("nc -z 127.0.0.1 5552 && test -d /var/lib/rabbitmq/millrace/log && rabbitmqctl list_queues | grep defined"); err != nil {
+		t.Errorf("the plugin, the volume or the definitions are not used: %v\n%s", err, said)
 	}
 }
 

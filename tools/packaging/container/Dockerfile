@@ -12,13 +12,16 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
     CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/usr/bin/millrace ./cmd/millrace
 WORKDIR /out
 # A restore by root gives a new volume to the user named millrace.
-RUN mkdir -p /empty bin etc/rabbitmq/conf.d usr/local/bin var/lib && \
-    mkdir -m 1777 tmp var/lib/rabbitmq var/lib/rabbitmq/mnesia && \
+# sh is Bash, because BusyBox's shell would prefer its own nc to the script.
+RUN mkdir -p /empty bin etc opt/rabbitmq/sbin usr/local/bin var/lib var/log && \
+    mkdir -m 1777 tmp etc/rabbitmq etc/rabbitmq/conf.d var/log/rabbitmq var/lib/rabbitmq var/lib/rabbitmq/mnesia && \
     cp --parents /etc/ssl/certs/ca-certificates.crt /usr/share/doc/bash-static/copyright /usr/share/doc/busybox-static/copyright . && \
     cp /bin/bash-static bin/bash && cp /bin/busybox bin && ln -s /bin/busybox usr/bin/env && \
-    for name in $(busybox --list | grep -vx busybox); do ln -s busybox "bin/$name"; done && \
+    for name in $(busybox --list | grep -vxE 'busybox|nc|sh'); do ln -s busybox "bin/$name"; done && \
+    ln -s bash bin/sh && ln -s /usr/local/bin/nc bin/nc && \
     for name in rabbitmqctl rabbitmqadmin rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade; do ln -s millrace "usr/bin/$name"; done && \
     install /src/tools/packaging/container/scripts/* usr/local/bin && \
+    for name in usr/bin/rabbitmq* usr/local/bin/rabbitmq-server; do ln -s "/$name" opt/rabbitmq/sbin; done && \
     printf '%s\n' root:x:0:0::/: millrace:x:10001:10001::/: rabbitmq:x:10001:10001::/: >etc/passwd && \
     printf '%s\n' root:x:0: millrace:x:10001: rabbitmq:x:10001: >etc/group
 

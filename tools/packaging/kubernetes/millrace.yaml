@@ -106,6 +106,7 @@ spec:
           # Also mount the backup's key and CA here, if it has any.
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
+            - {name: tmp, mountPath: /tmp}
             # - {name: backup, mountPath: /var/lib/millrace-backup}
       containers:
         - name: millrace
@@ -156,6 +157,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
             - {name: secret, mountPath: /etc/millrace/secret, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
             # - {name: backup, mountPath: /var/lib/millrace-backup}
       volumes:
         - name: secret
@@ -163,6 +165,8 @@ spec:
             secretName: millrace
             defaultMode: 0440
             items: [{key: cluster-secret, path: cluster-secret}]
+        # The root file system is read-only, so temporary files need a volume.
+        - {name: tmp, emptyDir: {}}
         # To back up to a folder, enable this volume and both of its mounts. All nodes write to it, so the claim must be ReadWriteMany.
         # - {name: backup, persistentVolumeClaim: {claimName: millrace-backup}}
   volumeClaimTemplates:
