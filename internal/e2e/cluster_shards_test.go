@@ -176,6 +176,36 @@ func TestAMQPClientIsToldWhichShardToOpen(t *testing.T) {
 	wantStreamFrom(t, client, orders(4), 0, []string{"m0"})
 }
 
+func TestNothingIsForwardedToAnotherShard(t *testing.T) {
+	c := startShardedCluster(t)
+	open := func() *amqp.Channel { return c.Nodes[0].As("guest", "guest", "events").Connect(t).Channel }
+	declare := func(name string, arguments amqp.Table) error {
+		_, err := open().QueueDeclare(name, true, false, false, false, arguments)
+		return err
+	}
+	if err := declare("early", amqp.Table{"x-dead-letter-exchange": "late"}); err != nil {
+		t.Fatal(err)
+	}
+	for what, err := range map[string]error{
+		"dead letters":         declare("q", amqp.Table{"x-dead-letter-exchange": "orders"}),
+		"dead letters by name": declare("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": orders(1)}),
+		"alternate exchange":   open().ExchangeDeclare("x", "direct", true, false, false, false, amqp.Table{"alternate-exchange": "orders"}),
+		"binding":              open().QueueBind("early", "2", "orders", false, nil),
+	} {
+		if err == nil || !strings.Contains(err.Error(), "shard") {
+			t.Errorf("%s: got %v, want a refusal", what, err)
+		}
+	}
+	for path, body := range map[string]string{
+		"/api/policies/events/p":                `{"pattern": "", "definition": {"dead-letter-exchange": "orders"}}`,
+		"/api/stream/super-streams/events/late": `{"partitions": 3}`,
+	} {
+		if err := c.Nodes[0].Request(http.MethodPut, path, json.RawMessage(body), nil); err == nil || !strings.Contains(err.Error(), "several shards") {
+			t.Errorf("%s: got %v, want a refusal", path, err)
+		}
+	}
+}
+
 // wantOutput checks how often a command prints a text.
 func wantOutput(t *testing.T, n *brokertest.Node, command, text string, times int) string {
 	t.Helper()

@@ -9,6 +9,10 @@ import (
 // EffectiveQueue merges the settings from a queue's arguments with its policies, and returns the result and those policies. Policies also
 // apply to exclusive and server-named queues (POL-05).
 func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied) {
+	if arguments.FilePieces > 0 {
+		arguments.MaxLengthBytes = arguments.fileRoom()
+		return arguments, Applied{}
+	}
 	applied := s.apply(name, func(p *Policy) bool {
 		return p.ApplyTo.queues(arguments.Type) && (fits(p.Definition, arguments.Type) || p.CoversJMS && fitsJMS(p.Definition, &arguments))
 	})

@@ -17,6 +17,7 @@ var refinements = []argument{
 	{ArgMinPriority, onClassic, atMost(255, "max_value_exceeded", integer(0, func(s *Settings, n int64) { s.MinPriority = uint8(n) })), nil},
 	{ArgGroupHeader, notOnStream, name(func(s *Settings) *Optional[string] { return &s.GroupHeader }), nil},
 	{ArgDeadLetterOnDelete, notOnStream, boolean(func(s *Settings, v bool) { s.DeadLetterOnDelete = v }), nil},
+	{ArgFilePieces, onStream, atMost(MaxFilePieces, "value_too_large", integer(1, func(s *Settings, n int64) { s.FilePieces = n })), nil},
 }
 
 func (q Queue) parseRefinements(s *Settings, args amqp.Table) error {

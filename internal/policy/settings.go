@@ -145,6 +145,8 @@ type Settings struct {
 	DeadLetterRoutingKey Optional[string]
 	// DeadLetterOnDelete: the queue's messages are dead-lettered when it is deleted.
 	DeadLetterOnDelete bool
+	// FilePieces is the value of [ArgFilePieces], or 0.
+	FilePieces int64
 	// DeadLetterStrategy applies to quorum queues.
 	DeadLetterStrategy Optional[DeadLetterStrategy]
 

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -14,6 +15,9 @@ import (
 // defineShared has the directory store the policies and super streams of a sharded host, and removes them from defs. It runs in the first
 // shard, and returns the number of changes.
 func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
+	if err := h.checkAllForwarding(defs.settings); err != nil {
+		return 0, err
+	}
 	h.Topology.Lock()
 	local := h.policyChangesLocked(defs, true)
 	var changes []access.Change
@@ -48,14 +52,16 @@ func (h *Host) defineShared(defs *hostDefinitions) (int, error) {
 
 // newSuperStreamsLocked finds the super streams among the exchanges that are defined and do not exist.
 func (h *Host) newSuperStreamsLocked(defs *hostDefinitions) (all []*access.Shared) {
-	queues, from, sources := make(map[string]*definitions.Queue), make(map[string][]router.Binding), make(map[string]int)
+	queues, from, links := make(map[string]*definitions.Queue), make(map[string][]router.Binding), make(map[string]int)
 	for i := range defs.queues {
 		queues[defs.queues[i].Name] = &defs.queues[i]
 	}
 	for i := range defs.bindings {
 		b := definedBinding(&defs.bindings[i])
-		if sources[b.Destination]++; b.Arguments[argPartitionOrder] != nil && b.DestinationKind == router.ToQueue {
+		if links[b.Destination]++; b.Arguments[argPartitionOrder] != nil && b.DestinationKind == router.ToQueue {
 			from[b.Source] = append(from[b.Source], b)
+		} else {
+			links[b.Source]++
 		}
 	}
 	for _, x := range defs.exchanges {
@@ -68,18 +74,19 @@ func (h *Host) newSuperStreamsLocked(defs *hostDefinitions) (all []*access.Share
 		unfit := func(b router.Binding) bool {
 			q := queues[b.Destination]
 			_, exists := h.Topology.Router.Queue(b.Destination)
-			return exists || q == nil || sources[q.Name] > 1 || q.Arguments["x-queue-type"] != "stream" || !reflect.DeepEqual(q.Arguments, first.Arguments)
+			return exists || q == nil || links[q.Name] > 1 || q.Arguments["x-queue-type"] != "stream" || !reflect.DeepEqual(q.Arguments, first.Arguments)
 		}
-		if len(bindings) > MaxPartitions || sources[x.Name] > 0 || slices.ContainsFunc(bindings, unfit) {
-			h.of.cfg.Logger.Warn("definitions: a super stream stays in the first shard; its partitions must be new streams with equal arguments and no other bindings",
-				"name", x.Name, "vhost", h.Name)
-			continue
-		}
-		s := h.newShared(access.SuperStream, x.Name, first.Arguments)
+		s := h.newShared(access.SuperStream, x.Name, nil)
 		for _, b := range bindings {
 			s.Partitions = append(s.Partitions, Partition{Stream: b.Destination, Key: b.Key})
 		}
-		all = append(all, s)
+		if len(bindings) > MaxPartitions || links[x.Name] > 0 || slices.ContainsFunc(bindings, unfit) ||
+			cmp.Or(checkForwarders(defs.settings, s), checkForwarders(h.settingsLocked, s)) != nil {
+			h.of.cfg.Logger.Warn("definitions: a super stream stays in the first shard; it needs new streams with equal arguments, and no other bindings or dead letters",
+				"name", x.Name, "vhost", h.Name)
+			continue
+		}
+		s.Settings, all = first.Arguments, append(all, s)
 	}
 	return all
 }

@@ -59,7 +59,7 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 	if err := c.mayCreateExchange(&x); err != nil {
 		return 0, err
 	}
-	if err := policy.CheckExchange(h.Name, &x); err != nil {
+	if err := cmp.Or(policy.CheckExchange(h.Name, &x), h.checkForwarding(x.Name, x.Arguments)); err != nil {
 		return 0, err
 	}
 	x = h.WithPolicies(x)
@@ -147,6 +147,7 @@ func (c *Caller) bind(b router.Binding) error {
 		return h.bindingError(err, &b)
 	}
 	if !exists {
+		h.warnIfNotSpread(&b)
 		if err := h.of.cfg.Letters.TellHistory(h.Host, &b); err != nil {
 			return err
 		}

@@ -122,7 +122,8 @@ func (c *Caller) createQueueLocked(d QueueDeclaration, with ...*state.Change) (*
 	if d.Exclusive {
 		declaration.Owner = c.Owner
 	}
-	if err := h.checkQueue(&declaration, h.Wish(&declaration)); err != nil {
+	if err := cmp.Or(h.checkQueue(&declaration, h.Wish(&declaration)), h.checkForwarding(declaration.Name, declaration.Arguments),
+		h.Topology.Policies.CheckFile(declaration.Name, declaration.Arguments)); err != nil {
 		return nil, 0, err
 	}
 	if from, ok := d.Arguments[argBackfill]; ok {

@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -49,7 +51,8 @@ func (h *Host) keepPartition(queue string) error {
 }
 
 func partOfSuperStream(kind, name string) error {
-	return refusal.Errorf(refusal.Precondition, "%s '%s' belongs to a sharded super stream, which can only be deleted as a whole", kind, name)
+	return refusal.Errorf(refusal.Precondition,
+		"%s '%s' belongs to a sharded super stream; delete that with a stream client, or DELETE /api/stream/super-streams/VHOST/NAME", kind, name)
 }
 
 // checkShardBinding refuses a new binding whose messages would have to cross shards.
@@ -60,7 +63,18 @@ func (h *Host) checkShardBinding(b *router.Binding) error {
 	if b.DestinationKind == router.ToExchange && h.sharedSuperStream(b.Destination) != nil {
 		return refusal.Errorf(refusal.Precondition, "cannot bind to exchange '%s': its partitions are in several shards", b.Destination)
 	}
+	s := h.sharedSuperStream(b.Source)
+	if s != nil && h.checkPartitionKey(s, b.Key) != nil && !slices.Contains(s.Partitions, Partition{Stream: b.Destination, Key: b.Key}) {
+		return refusal.Errorf(refusal.Precondition, "cannot bind key '%s' of exchange '%s': its messages are in another shard", b.Key, b.Source)
+	}
 	return nil
+}
+
+// warnIfNotSpread warns of a super stream that a client assembles from its parts, which are already in the first shard by then.
+func (h *Host) warnIfNotSpread(b *router.Binding) {
+	if h.Sharded() && b.Arguments[argPartitionOrder] != nil {
+		h.of.cfg.Logger.Warn("a partition stays in the first shard; create a super stream in one request to spread it", "queue", b.Destination, "vhost", h.Name)
+	}
 }
 
 // CheckShardRoute refuses a routing key that leads to another shard, where the message would never arrive. routed says that the message has

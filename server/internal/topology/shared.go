@@ -2,6 +2,7 @@ package topology
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -48,7 +49,7 @@ func (h *Host) putSharedPolicy(p policy.Policy) access.Change {
 
 func (h *Host) sharePolicy(p policy.Policy, by access.Author) error {
 	h.Topology.Lock()
-	err := h.CheckGrowth(&state.Change{Op: schema.PutPolicy, Policy: p})
+	err := cmp.Or(h.checkForwarding(p.Name, p.Definition), h.CheckGrowth(&state.Change{Op: schema.PutPolicy, Policy: p}))
 	h.Topology.Unlock()
 	if err != nil {
 		return err

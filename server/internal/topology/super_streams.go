@@ -110,6 +110,11 @@ func (c *Caller) planSuperStreamLocked(s *access.Shared) ([]*state.Change, error
 		return nil, err
 	}
 	own, count := h.Shard()
+	if count > 1 {
+		if err := checkForwarders(h.settingsLocked, s); err != nil {
+			return nil, err
+		}
+	}
 	added := 0
 	for i, p := range s.Partitions {
 		var err error

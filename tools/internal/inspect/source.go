@@ -43,7 +43,7 @@ func placeOption(c *cobra.Command, logs *logscan.Logs) string {
 
 // sourceOptions is groupOption, followed by the --url of a remote caller.
 func sourceOptions(c *cobra.Command) string {
-	if caller := remote.CallerOf(c); caller != nil {
+	if caller := remote.CallerOf(c); caller != nil && remote.IsURL(caller.URL) {
 		return groupOption(c) + " --url " + caller.URL
 	}
 	return groupOption(c)

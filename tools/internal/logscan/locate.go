@@ -50,14 +50,21 @@ func Broker(c *cobra.Command) (*remote.Broker, error) {
 	return nil, nil
 }
 
-// readsShards reports whether a command names a sharded virtual host, whose logs may be on other nodes.
+// readsShards reports whether a command names a sharded virtual host, whose logs may be on other nodes, or needs a shard that is.
 func readsShards(c *cobra.Command, data string) bool {
 	hosts := remote.FlagValues(c, "vhost")
-	if len(hosts) != 1 || remote.CallerOf(c) != nil || c.Name() == "replay" {
+	group, _ := c.Flags().GetInt("group") // 0 if there is no such flag
+	if len(hosts) != 1 && group == 0 && c.Name() != "explain" || remote.CallerOf(c) != nil || c.Name() == "replay" {
 		return false
 	}
 	g, _ := ReadGroups(c, data) // the command reports what is wrong with the folder
-	return len(g.OfHost[hosts[0]]) > 1
+	needed := func(n int) bool { return slices.Contains(g.Missing, n) && (n == group || !c.Flags().Changed("group")) }
+	for name, groups := range g.OfHost {
+		if len(groups) > 1 && (slices.Contains(hosts, name) || len(hosts) == 0 && slices.ContainsFunc(groups, needed)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Logs are the logs that a command's flags select.
@@ -170,6 +177,9 @@ func (l *Logs) selectGroups(g *Groups, args []string) (groups []int, _ error) {
 		if first = cmp.Or(first, unknown); unknown == nil {
 			groups = append(groups, n)
 		}
+	}
+	if len(groups) == 0 && len(g.Missing) > 0 {
+		return nil, fmt.Errorf("no group in this folder has all these names; for %s, use --url or another node", display.Groups(g.Missing))
 	}
 	if len(groups) == 0 {
 		return nil, fmt.Errorf("no group in this %s has all these names; in group %d, %w", l.place(), g.Present[0], first)
