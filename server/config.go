@@ -57,6 +57,8 @@ type Config struct {
 	MQTT MQTTConfig
 	// Stream holds the ports of the stream protocol.
 	Stream StreamConfig
+	// STOMP holds the ports and settings of STOMP.
+	STOMP STOMPConfig
 	// Cluster makes the server one node of several.
 	Cluster ClusterConfig
 	// Backup uploads the log continuously to object storage or a folder.
@@ -203,6 +205,8 @@ func (c Config) validateAddresses() error {
 			subject = "address %q for MQTT"
 		case l.service == serviceStream:
 			subject = "address %q for the stream protocol"
+		case l.service == serviceSTOMP:
+			subject = "address %q for STOMP"
 		case l.webSocket:
 			subject = "address %q for AMQP over WebSocket"
 		case l.secure:

@@ -24,6 +24,7 @@ const (
 	serviceAMQP service = iota
 	serviceMQTT
 	serviceStream
+	serviceSTOMP
 	serviceAPI
 	serviceMetrics
 )
@@ -50,7 +51,7 @@ func (l *listener) answersProbes() bool {
 
 // listeners is the table of configured ports, in the order in which they are bound.
 func (c *Config) listeners() []listener {
-	m := &c.MQTT
+	m, st := &c.MQTT, &c.STOMP
 	return slices.DeleteFunc([]listener{
 		{address: c.Listen, protocol: "amqp", service: serviceAMQP, proxy: c.ProxyProtocol},
 		{address: c.TLSListen, protocol: "amqp/ssl", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true},
@@ -65,6 +66,10 @@ func (c *Config) listeners() []listener {
 		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
 		{address: c.Stream.Listen, protocol: "stream", service: serviceStream},
 		{address: c.Stream.TLSListen, protocol: "stream/ssl", service: serviceStream, secure: true},
+		{address: st.Listen, protocol: "stomp", service: serviceSTOMP, proxy: st.ProxyProtocol},
+		{address: st.TLSListen, protocol: "stomp/ssl", service: serviceSTOMP, proxy: st.ProxyProtocol, secure: true},
+		{address: st.WebSocketListen, protocol: "http/web-stomp", service: serviceSTOMP, proxy: st.ProxyProtocol, webSocket: true, origins: newOrigins(st.WebSocketOrigins)},
+		{address: st.WebSocketTLSListen, protocol: "https/web-stomp", service: serviceSTOMP, proxy: st.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(st.WebSocketOrigins)},
 	}, func(l listener) bool { return l.address == "" })
 }
 
@@ -81,7 +86,7 @@ func addresses(list string) []string {
 func (s *Server) listen(cfg *Config) error {
 	names := map[service]struct{ name, flag string }{
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
-		serviceStream: {name: "stream protocol"},
+		serviceStream: {name: "stream protocol"}, serviceSTOMP: {name: "STOMP"},
 	}
 	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
 	proxies, _ := parseProxies(cfg.TrustedProxies) // already validated
@@ -207,6 +212,8 @@ func (s *Server) endpoint(l *listener) role.Endpoint {
 		at.Protocol = role.MQTT
 	case serviceStream:
 		at.Protocol = role.Stream
+	case serviceSTOMP:
+		at.Protocol = role.STOMP
 	}
 	if l.secure {
 		at.Security = access.ListenerTLS

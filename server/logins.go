@@ -11,17 +11,19 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/access/httpauth"
+	"github.com/millrace-mq/millrace/server/internal/access/ldapauth"
 	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
 // LoginConfig selects the auth backends.
 type LoginConfig struct {
-	// Backends are tried in order until one accepts the user: internal (the default), http and oauth2. With http:internal and
-	// oauth2:internal, the backend only authenticates, and the internal user of the same name supplies tags and permissions.
+	// Backends are tried in order until one accepts the user: internal (the default), http and oauth2. With http:internal,
+	// oauth2:internal and ldap:internal, the backend only authenticates, and the internal user of the same name supplies tags and permissions.
 	Backends []string
-	// HTTP and OAuth2 configure those backends.
+	// HTTP, OAuth2 and LDAP configure those backends.
 	HTTP   HTTPLogin
 	OAuth2 OAuth2Login
+	LDAP   LDAPLogin
 	// AuthorityFile holds the CAs for a backend that names none. Empty means the system's.
 	AuthorityFile string
 }
@@ -31,6 +33,9 @@ type HTTPLogin = httpauth.Config
 
 // OAuth2Login configures the identity providers.
 type OAuth2Login = oauth2.Config
+
+// LDAPLogin configures the directory that checks passwords.
+type LDAPLogin = ldapauth.Config
 
 // uses reports whether a backend is enabled.
 func (c LoginConfig) uses(name string) bool {
@@ -48,9 +53,11 @@ func (c LoginConfig) Validate() error {
 	seen := make(map[string]bool)
 	for _, b := range c.Backends {
 		switch b {
-		case "internal", "http", "oauth2", "http:internal", "oauth2:internal":
+		case "internal", "http", "oauth2", "http:internal", "oauth2:internal", "ldap:internal":
+		case "ldap":
+			faults = append(faults, errors.New("LDAP only checks passwords; use ldap:internal, or auth_backends.N.authn = ldap with auth_backends.N.authz = internal"))
 		default:
-			faults = append(faults, fmt.Errorf("unknown auth backend %q; choose from internal, http, oauth2, http:internal and oauth2:internal", b))
+			faults = append(faults, fmt.Errorf("unknown auth backend %q; choose from internal, http, oauth2, http:internal, oauth2:internal and ldap:internal", b))
 		}
 		if seen[b] {
 			faults = append(faults, fmt.Errorf("auth backend %s is listed twice", b))
@@ -62,6 +69,9 @@ func (c LoginConfig) Validate() error {
 	}
 	if c.uses("oauth2") {
 		faults = append(faults, c.OAuth2.Validate())
+	}
+	if c.uses("ldap") {
+		faults = append(faults, c.LDAP.Validate())
 	}
 	return errors.Join(faults...)
 }
@@ -90,6 +100,13 @@ func (c LoginConfig) steps(ctx context.Context, logger *slog.Logger) ([]access.S
 		if made["oauth2"], err = oauth2.New(ctx, c.OAuth2, trust, logger); err != nil {
 			return nil, err
 		}
+	}
+	if c.uses("ldap") {
+		roots, err := loadAuthorities(cmp.Or(c.LDAP.AuthorityFile, c.AuthorityFile))
+		if err != nil {
+			return nil, fmt.Errorf("ldap auth backend: CA certificates: %w", err)
+		}
+		made["ldap"] = ldapauth.New(ctx, c.LDAP, roots)
 	}
 	var steps []access.Step
 	for _, b := range c.Backends {

@@ -510,7 +510,7 @@ func TestSettingsOfLoginsAreChecked(t *testing.T) {
 		want   []string
 	}{
 		{"nothing", server.LoginConfig{}, nil},
-		{"a name that is none", server.LoginConfig{Backends: []string{"internal", "ldap"}}, []string{`unknown auth backend "ldap"`}},
+		{"a name that is none", server.LoginConfig{Backends: []string{"internal", "radius"}}, []string{`unknown auth backend "radius"`}},
 		{"twice", server.LoginConfig{Backends: []string{"internal", "internal"}}, []string{"internal is listed twice"}},
 		{"without their settings", server.LoginConfig{Backends: []string{"http", "oauth2:internal"}}, []string{"user URL is missing", "resource server id is missing", "no signing keys"}},
 		{"settings that nobody uses", server.LoginConfig{Backends: []string{"internal"}, HTTP: server.HTTPLogin{Method: "put"}}, nil},

@@ -18,7 +18,7 @@ func (c *Config) settings() *role.Settings {
 	hosts, _ := c.bridgeHosts() // already validated
 	return &role.Settings{
 		Broker: c.broker(), Logins: c.Logins.steps, MemoryLimit: int64(min(c.MemoryLimit.InBytes(), math.MaxInt64)),
-		AMQP: c.amqp(), MQTT: c.mqtt(), Streams: c.streams(), StallTimeout: c.StallTimeout, BridgeHosts: hosts,
+		AMQP: c.amqp(), MQTT: c.mqtt(), Streams: c.streams(), STOMP: c.stomp(), StallTimeout: c.StallTimeout, BridgeHosts: hosts,
 		PathPrefix: string(c.pathPrefix()), MetricsPerObject: c.MetricsPerObject, LogTool: c.LogTool, Shared: c.sharedSettings,
 	}
 }

@@ -11,17 +11,19 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/millrace-mq/millrace/internal/stompws"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/role"
 )
 
-// webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
+var subprotocols = map[service][]string{
+	serviceAMQP: {"amqp", "AMQPWSB10", "binary"}, serviceMQTT: {"mqtt", "mqttv3.1"}, serviceSTOMP: {"v12.stomp", "v11.stomp", "v10.stomp", "stomp"},
+}
+
+// webSocketServer serves a protocol over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
 // the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
 func (s *Server) webSocketServer(l *listener) *http.Server {
-	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "AMQPWSB10", "binary"}, InsecureSkipVerify: true} // upgrade checks the origin
-	if l.service == serviceMQTT {
-		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
-	}
+	options := &websocket.AcceptOptions{Subprotocols: subprotocols[l.service], InsecureSkipVerify: true} // upgrade checks the origin
 	server := s.httpServer(func(w http.ResponseWriter, r *http.Request) {
 		if !s.node.Enter() {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -66,9 +68,11 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
-	c := webSocketConn{
-		Conn: websocket.NetConn(s.node.Context(), socket, websocket.MessageBinary), input: out, below: role.ConnOf(r),
-		forwarded: forwarded,
+	c := webSocketConn{input: out, below: role.ConnOf(r), forwarded: forwarded}
+	if l.service == serviceSTOMP {
+		c.Conn = stompws.New(s.node.Context(), socket, c.below)
+	} else {
+		c.Conn = websocket.NetConn(s.node.Context(), socket, websocket.MessageBinary)
 	}
 	var reading sync.WaitGroup
 	defer reading.Wait()

@@ -126,7 +126,7 @@ func TestInvalidSettingsStopTheStart(t *testing.T) {
 	for text, want := range map[string]string{
 		"cluster-peer = a,b,c": `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
 		"cluster_peer = a,b,c": `did you mean "cluster-peers"?`,
-		"auth_backends.1 = cache\nauth_cache.cached_backend = ldap":      `"ldap"`,
+		"auth_backends.1 = cache\nauth_cache.cached_backend = radius":    `"radius"`,
 		"auth_mechanisms.1 = RABBIT-CR-DEMO":                             "is not PLAIN, AMQPLAIN, EXTERNAL or ANONYMOUS",
 		"default_user = $(default_pass)\ndefault_pass = $(default_user)": "circular reference",
 		"include millrace.conf":                                          "includes itself",

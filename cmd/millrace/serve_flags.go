@@ -93,6 +93,7 @@ func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.MetricsLogin, "metrics-login", false, "require a login on the Prometheus endpoint")
 	f.declareMQTT(flags)
 	f.declareStream(flags)
+	f.declareSTOMP(flags)
 }
 
 func (f *serveFlags) tls(flags *pflag.FlagSet) {
@@ -208,7 +209,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	for _, address := range []*string{
 		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MetricsListen,
 		&cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
-		&cfg.Stream.Listen, &cfg.Stream.TLSListen,
+		&cfg.Stream.Listen, &cfg.Stream.TLSListen, &cfg.STOMP.Listen, &cfg.STOMP.TLSListen, &cfg.STOMP.WebSocketListen, &cfg.STOMP.WebSocketTLSListen,
 	} {
 		if *address == "none" {
 			*address = ""

@@ -20,9 +20,10 @@ import (
 func (f *serveFlags) logins(flags *pflag.FlagSet) {
 	logins := &f.cfg.Logins
 	flags.StringSliceVar(&logins.Backends, "auth", []string{"internal"},
-		"auth `backends` to try, in order: internal, http, oauth2; http:internal and oauth2:internal use the permissions of internal users")
-	flags.StringVar(&logins.AuthorityFile, "auth-ca", "", "CA certificate `file` for the HTTPS URLs of auth backends; by default the system's CAs")
+		"auth `backends` to try, in order: internal, http, oauth2; http:internal, oauth2:internal and ldap:internal use the permissions of internal users")
+	flags.StringVar(&logins.AuthorityFile, "auth-ca", "", "CA certificate `file` for the servers of auth backends; by default the system's CAs")
 	httpAuthFlags(flags, &logins.HTTP)
+	ldapFlags(flags, &logins.LDAP)
 	oauth2ProviderFlags(flags, &logins.OAuth2)
 	oauth2ClaimFlags(flags, &logins.OAuth2)
 }
@@ -39,6 +40,18 @@ func httpAuthFlags(flags *pflag.FlagSet, c *server.HTTPLogin) {
 	flags.StringVar(&c.CertificateFile, "auth-http-cert", "", "client certificate `file` to present to the service")
 	flags.StringVar(&c.KeyFile, "auth-http-key", "", "private key `file` for --auth-http-cert")
 	checkFlag(flags, &c.SkipTLSVerify, "auth-http-verify-tls", "verify the service's certificate")
+}
+
+func ldapFlags(flags *pflag.FlagSet, c *server.LDAPLogin) {
+	flags.StringSliceVar(&c.URLs, "auth-ldap", nil, "`URLs` of the LDAP servers, as ldaps://HOST or ldap://HOST")
+	flags.BoolVar(&c.StartTLS, "auth-ldap-starttls", false, "secure ldap:// connections with StartTLS")
+	flags.StringVar(&c.AuthorityFile, "auth-ldap-ca", "", "CA certificate `file` for the LDAP servers; by default --auth-ca")
+	flags.DurationVar(&c.Timeout, "auth-ldap-timeout", 5*time.Second, "give up on an LDAP server after this `time`")
+	flags.StringVar(&c.UserPattern, "auth-ldap-user-pattern", "", "`name` to bind as or search for, with ${username} in it; by default the user name alone")
+	flags.StringVar(&c.SearchBase, "auth-ldap-search-base", "", "search for the user below this `entry`, and bind as the result")
+	flags.StringVar(&c.SearchAttribute, "auth-ldap-search-attribute", "uid", "`attribute` that holds the user name")
+	flags.StringVar(&c.SearchUser, "auth-ldap-search-user", "", "`name` to bind as for the search; by default it is anonymous")
+	flags.StringVar(&c.SearchPassword, "auth-ldap-search-pass", "", "`password` of --auth-ldap-search-user")
 }
 
 func oauth2ProviderFlags(flags *pflag.FlagSet, c *server.OAuth2Login) {
@@ -129,6 +142,6 @@ func (s scopeAliases) GetSlice() (aliases []string) {
 }
 
 func completeLogins(c *cobra.Command) {
-	command.List(c, "auth", "internal\tthe broker's own users", "http\tan HTTP service", "oauth2\ttokens")
+	command.List(c, "auth", "internal\tthe broker's own users", "http\tan HTTP service", "oauth2\ttokens", "ldap:internal\tpasswords in a directory")
 	command.Choices(c, "auth-http-method", "get", "post")
 }

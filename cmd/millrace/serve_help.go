@@ -23,6 +23,7 @@ var flagGroups = []command.FlagGroup{
 	{Title: "Logging", Flags: "log-*"},
 	{Title: "MQTT", Flags: "mqtt mqtt-tls mqtt-ws* mqtt-*"},
 	{Title: "Stream protocol", Flags: "stream stream-*"},
+	{Title: "STOMP", Flags: "stomp stomp-*"},
 	{Title: "AMQP 1.0", Flags: "amqp1-*"},
 	{Title: "Auth backends", Flags: "auth auth-*"},
 }

@@ -18,3 +18,10 @@ func TestMain(m *testing.M) {
 	brokertest.ReleaseBuild = *releaseBuild || *scaleFull || *benchCompare || *benchShovels || *operators || *scrapes
 	os.Exit(brokertest.Main(m))
 }
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

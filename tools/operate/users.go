@@ -49,9 +49,13 @@ func userAdd() *cobra.Command {
 		Example: "\n  millrace user add ann --tags monitoring\n  millrace user add billing < password.txt",
 	}
 	tags := c.Flags().StringSlice("tags", nil, "comma-separated tags: administrator, monitoring, policymaker, management, or your own")
+	none := c.Flags().Bool("no-password", false, "let the user log in only through an auth backend or with a certificate")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := checkUserIsNew(ctx, a, args[0]); err != nil {
 			return err
+		}
+		if *none {
+			return a.do(ctx, http.MethodPut, path("users", args[0]), object{"password_hash": "", "tags": strings.Join(*tags, ",")}, nil)
 		}
 		password, err := readPassword(c, args[0])
 		if err != nil {

@@ -156,7 +156,7 @@ var translations = slices.Concat([]translation{
 	{"log.default.level", "log-level", logLevel},
 	{"log.console.formatter", "log-format", formatter},
 	{"log.file.formatter", "log-format", unless("log.console.formatter", formatter)},
-}, amqp1Translations, loginTranslations, oauth2Translations)
+}, amqp1Translations, stompTranslations, loginTranslations, ldapTranslations, oauth2Translations)
 
 // file is the whole configuration, for translations that depend on several keys.
 type file struct {

@@ -59,6 +59,7 @@ func splitAddress(text string) (host, port string, err error) {
 
 var standardPorts = map[string]string{
 	"management.tcp": "15672", "management.ssl": "15671", "prometheus.tcp": "15692", "web_mqtt.tcp": "15675", "web_mqtt.ssl": "15676",
+	"web_stomp.tcp": "15674", "web_stomp.ssl": "15673",
 }
 
 // httpPort makes one address of the keys port, ip and listener of an HTTP listener.

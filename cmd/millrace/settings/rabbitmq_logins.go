@@ -49,8 +49,8 @@ func byNumber(a, b line) int {
 
 // authBackends lists the backends. One that authenticates, paired with another that authorises, becomes http:internal.
 func authBackends(l line, f file) (string, error) {
-	if !slices.Contains([]string{"internal", "http", "oauth2"}, backendName(l.value)) {
-		return "", errNotAllowed(l.value, "internal, http or oauth2")
+	if !slices.Contains([]string{"internal", "http", "oauth2", "ldap"}, backendName(l.value)) {
+		return "", errNotAllowed(l.value, "internal, http, oauth2 or ldap")
 	}
 	all := map[string]string{}
 	for _, other := range f.lines {

@@ -38,7 +38,7 @@ func minVersion(l line, f file) (string, error) {
 // sharedFile makes a plugin's certificate file that of all ports, unless a section that takes precedence has another.
 func sharedFile(l line, f file) (string, error) {
 	_, name := splitKey(l.key)
-	for _, section := range []string{"ssl_options", "web_mqtt.ssl"} {
+	for _, section := range []string{"ssl_options", "web_mqtt.ssl", "web_stomp.ssl"} {
 		if other := f.last(section + "." + name); other == l.value {
 			break
 		} else if other != "" {

@@ -194,7 +194,7 @@ func TestFaultsAreNamedTogether(t *testing.T) {
 		"default-user = J\xf6rg":                {"m.conf:1: not UTF-8"},
 		"default-user = a\x00b":                 {"m.conf:1: contains control characters"},
 		"listeners.tcp.1 = here":                {`m.conf:1: listeners.tcp.1: "here" is not a port or address:port`},
-		"auth_backends.1 = ldap":                {`"ldap" is not internal, http or oauth2`},
+		"auth_backends.1 = radius":              {`"radius" is not internal`},
 		"default_pass = encrypted:kDnCy":        {"m.conf:1: default_pass: encrypted values are not supported"},
 		"ssl_options.verify = yes":              {`"yes" is not verify_peer or verify_none`},
 		"log.console.level = loud":              {`"loud" is not alert, critical, debug, emergency, error, info, none, notice, warning`},

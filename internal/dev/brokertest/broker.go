@@ -127,6 +127,12 @@ func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
 	return b.addressAfter(t, `^`+regexp.QuoteMeta(prefix))
 }
 
+// STOMPAddress returns the address of the plain STOMP listener.
+func (b *Broker) STOMPAddress(t testing.TB) string {
+	t.Helper()
+	return b.addressAfter(t, "for STOMP on ")
+}
+
 // StreamAddress returns the address of the stream protocol's listener.
 func (b *Broker) StreamAddress(t testing.TB) string {
 	t.Helper()

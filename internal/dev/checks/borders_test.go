@@ -63,9 +63,9 @@ var centralTypes = []struct {
 		"Replies": "replies", "replySender": "replies", "Rights": "rights", "routes": "routes", "settlements": "settlements", "borrowed": "stamp",
 		"Throttle": "throttle", "Traces": "traces", "transaction": "transaction", "transactional": "transactional", "XA": "xa", "Work": "xa",
 	}},
-	{"server/internal/cluster", "replica", 1, map[string]string{"writeQueue": "write_queue", "syncMark": "sync_mark"}},
-	{"server/internal/state", "Host", 1, nil},
-	{"wal", "Log", 1, nil},
+	{"server/internal/cluster", "replica", 100, map[string]string{"writeQueue": "write_queue", "syncMark": "sync_mark"}},
+	{"server/internal/state", "Host", 150, nil},
+	{"wal", "Log", 205, nil},
 }
 
 func TestCentralTypesAreMadeOfParts(t *testing.T) {

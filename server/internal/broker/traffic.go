@@ -42,6 +42,8 @@ func protocolOf(f *Facts) queue.Protocol {
 			return queue.AMQP10
 		case "stream":
 			return queue.StreamProtocol
+		case "STOMP 1.0", "STOMP 1.1", "STOMP 1.2":
+			return queue.STOMP
 		case "AMQP 0-10":
 			return queue.AMQP010
 		case "MQTT 3-1", "MQTT 3-1-0":

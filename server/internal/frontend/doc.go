@@ -8,7 +8,7 @@
 //	n, err := c.Read(buffer)    // in a loop, with Login and Connect, then Throttle for each read
 //	c.Close()                   // or Linger, or Reset
 //
-// The three versions of AMQP and the stream protocol share that loop, and the closing handshake: each embeds an [AMQPConn] and implements
+// AMQP, STOMP and the stream protocol share that loop, and the closing handshake: each embeds an [AMQPConn] and implements
 // [Protocol]. Alarms stay with the protocol, because AMQP 1.0 keeps reading during one. MQTT has its own loop, which parks idle connections.
 //
 // # Goroutines

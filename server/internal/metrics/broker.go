@@ -15,7 +15,7 @@ import (
 // protocols are RabbitMQ's values for the label protocol.
 var protocols = [queue.Protocols]string{
 	queue.AMQP091: "amqp091", queue.MQTT310: "mqtt310", queue.MQTT311: "mqtt311", queue.MQTT50: "mqtt50",
-	queue.AMQP10: "amqp10", queue.AMQP010: "amqp010", queue.StreamProtocol: "stream",
+	queue.AMQP10: "amqp10", queue.AMQP010: "amqp010", queue.StreamProtocol: "stream", queue.STOMP: "stomp",
 }
 
 func truth(yes bool) float64 {
@@ -74,7 +74,7 @@ func delivered(read func(*queue.Counts) uint64) func(*scrape) []*dto.Metric {
 				add(&s.counts.Queues.Classic, "classic")
 				add(&s.counts.Queues.Quorum, "quorum")
 			}
-			if p.IsAMQP() || p == queue.StreamProtocol {
+			if p.IsAMQP() || p == queue.StreamProtocol || p == queue.STOMP {
 				add(&s.counts.Queues.Stream, "stream")
 			}
 		}

@@ -1,6 +1,9 @@
 package modeltest
 
 import (
+	"fmt"
+	"net"
+	"strconv"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -10,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/internal/dev/conservation"
+	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -24,7 +28,7 @@ const (
 
 // visit lets a consumer of any protocol come, fail on some messages, and leave or crash.
 func (a *app) visit() {
-	consume := pick(a.run, a.consume091, a.consume091, a.consume1, a.consume010)
+	consume := pick(a.run, a.consume091, a.consume091, a.consume1, a.consume010, a.consumeSTOMP)
 	switch {
 	case a.isStream():
 		consume = a.consume091
@@ -187,6 +191,36 @@ func (a *app) consume010() {
 			}
 		}
 	})
+}
+
+// consumeSTOMP also publishes a message, whose receipt is its confirm.
+func (a *app) consumeSTOMP() {
+	socket, err := net.DialTimeout("tcp", a.entry().broker.STOMPAddress(a.test), a.timeout)
+	a.must(err)
+	defer socket.Close()
+	c := stomptest.New(socket, a.timeout)
+	a.must(c.LogIn(model.Admin, model.Admin, nearHost))
+	a.must(c.Call("SUBSCRIBE", "", "id", a.id, "destination", "/amq/queue/"+a.queue, "ack", "client-individual", "prefetch-count", "4"))
+	for range visitTurns {
+		a.must(c.Ask(stomptest.Ping()))
+		a.think()
+		got := c.Messages
+		c.Messages = nil
+		for _, m := range got {
+			if verdict := a.verdict(m.Body); verdict == model.Ack {
+				a.must(c.Call("ACK", "", "id", m.Headers["ack"]))
+			} else if verdict != noVerdict {
+				a.must(c.Call("NACK", "", "id", m.Headers["ack"], "requeue", strconv.FormatBool(verdict != model.Reject)))
+			}
+		}
+	}
+	if len(a.awaits) == 0 && !a.has(limited) { // otherwise the host or the queue may be full
+		a.messages++
+		name := fmt.Sprint(a.id, "-", a.messages)
+		a.sent, a.due = append(a.sent, name), append(a.due, name)
+		a.must(c.Call("SEND", name, "destination", "/amq/queue/"+a.queue, "persistent", "true", "color", "red", "x-deduplication-header", name))
+		a.ledger.Confirm(name)
+	}
 }
 
 // consumeMQTT resumes the session, and acks all messages or none.

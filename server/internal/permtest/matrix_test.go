@@ -51,7 +51,7 @@ func shows(text string) effect { return effect{shows: text, silent: true} }
 
 func allRows() []row {
 	return slices.Concat(routeRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
-		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), streamRows(), streamRouteRows(), shovelRows(), listenerRows())
+		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), stompRows(), streamRows(), streamRouteRows(), shovelRows(), listenerRows())
 }
 
 func TestMatrix(t *testing.T) {

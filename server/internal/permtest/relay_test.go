@@ -74,7 +74,8 @@ func (b *broker) useAddressesOf(s *server.Server) {
 	for protocol, addresses := range map[string][]net.Addr{
 		"amqp": s.Addrs(false), "amqp/ssl": s.Addrs(true), "http/web-amqp": s.WebSocketAddrs(false), "https/web-amqp": s.WebSocketAddrs(true),
 		"mqtt": plain, "mqtt/ssl": secure, "http/web-mqtt": web, "https/web-mqtt": s.MQTTSecureWebAddrs(), "http": {s.HTTPAddr()},
-		"stream": s.StreamAddrs(false), "stream/ssl": s.StreamAddrs(true),
+		"stream": s.StreamAddrs(false), "stream/ssl": s.StreamAddrs(true), "stomp": s.STOMPAddrs(false), "stomp/ssl": s.STOMPAddrs(true),
+		"http/web-stomp": s.STOMPWebSocketAddrs(false), "https/web-stomp": s.STOMPWebSocketAddrs(true),
 	} {
 		b.addresses[protocol] = addresses[0].String()
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/wal"
@@ -196,7 +197,7 @@ func (b *broker) asRoot(t *testing.T, line, body string) []byte {
 	return answer
 }
 
-// dial connects to a listener for AMQP or MQTT. The listener's name says which layers it has.
+// dial connects to a listener for messages. The listener's name says which layers it has.
 func (b *broker) dial(t *testing.T, listener string) net.Conn {
 	t.Helper()
 	address := b.addresses[listener]
@@ -204,6 +205,9 @@ func (b *broker) dial(t *testing.T, listener string) net.Conn {
 		options := &websocket.DialOptions{HTTPClient: b.client, Subprotocols: []string{protocol}}
 		socket, _, err := websocket.Dial(context.Background(), scheme+"://"+address, options)
 		check(t, err)
+		if protocol == "stomp" {
+			return stomptest.OverWebSocket(socket)
+		}
 		return websocket.NetConn(context.Background(), socket, websocket.MessageBinary)
 	}
 	conn, err := net.Dial("tcp", address)

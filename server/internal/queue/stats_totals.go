@@ -24,6 +24,7 @@ const (
 	AMQP10
 	AMQP010
 	StreamProtocol
+	STOMP
 	Protocols
 )
 

@@ -24,6 +24,8 @@ func (c *Settings) reception(at Endpoint) *reception.Settings {
 	switch at.Protocol {
 	case Stream:
 		return &reception.Settings{Listener: at.Security, Streams: &c.Streams}
+	case STOMP:
+		return &reception.Settings{STOMP: &c.STOMP}
 	case MQTT:
 		return &reception.Settings{MQTT: new(c.MQTT.WithDefaults())}
 	}

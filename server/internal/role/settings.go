@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster/peer"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/stomp"
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/role/relay"
@@ -29,6 +30,7 @@ type Settings struct {
 	AMQP         *amqpmux.Config
 	MQTT         mqtt.Config
 	Streams      streams.Config
+	STOMP        stomp.Config
 	StallTimeout time.Duration
 	BridgeHosts  bridge.Hosts
 
@@ -76,4 +78,5 @@ type Endpoint struct {
 const (
 	MQTT   = relay.MQTT
 	Stream = relay.Stream
+	STOMP  = relay.STOMP
 )

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/stomp"
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -199,6 +200,8 @@ func (t *term) serve(at Endpoint, conn net.Conn) {
 	switch at.Protocol {
 	case MQTT:
 		t.mqtt.Serve(front, conn)
+	case STOMP:
+		stomp.Serve(front, &t.node.settings.Load().STOMP, conn)
 	case Stream:
 		t.streams.Serve(front, &t.node.settings.Load().Streams, streams.Port{Security: at.Security, RelayedBy: at.relayedBy}, conn)
 	default:

@@ -33,7 +33,7 @@ type Endpoints struct{ AMQP, HTTP string }
 // Open starts a server that the caller must stop. The data folder must be set; the ports are chosen, and segments are small by default.
 func Open(cfg server.Config) (*Server, error) {
 	const anyPort = "127.0.0.1:0"
-	cfg.Listen, cfg.HTTPListen, cfg.MQTT.Listen, cfg.Stream.Listen = anyPort, anyPort, anyPort, anyPort
+	cfg.Listen, cfg.HTTPListen, cfg.MQTT.Listen, cfg.Stream.Listen, cfg.STOMP.Listen = anyPort, anyPort, anyPort, anyPort, anyPort
 	cfg.SegmentSize = cmp.Or(cfg.SegmentSize, 1<<20)
 	s, err := server.Open(cfg)
 	if err != nil {

@@ -62,8 +62,8 @@ func (amqp010Protocol) publish(_ int, body string) []byte {
 	return amqp010test.Persistent(exchange, topic, body).Append(nil, publishing010, true)
 }
 
-func (amqp010Protocol) ack(tag uint64, _ int) []byte {
-	ids := amqp010.SetOf(uint32(tag))
+func (amqp010Protocol) ack(d delivery, _ int) []byte {
+	ids := amqp010.SetOf(uint32(d.tag))
 	return frames010(consuming010, &amqp010.MessageAccept{Transfers: ids}, &amqp010.SessionCompleted{Commands: ids})
 }
 
@@ -89,7 +89,7 @@ func (amqp010Protocol) read(c *client) error {
 			c.replies <- struct{}{}
 		}
 	case *amqp010.MessageTransfer:
-		c.deliveries <- delivery{uint64(s.nextID), string(a.Body)}
+		c.deliveries <- delivery{tag: uint64(s.nextID), body: string(a.Body)}
 		s.nextID++
 	case *amqp010.ConnectionClose:
 		c.reason = fmt.Sprint(m.ReplyCode)

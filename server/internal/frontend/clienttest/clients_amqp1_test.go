@@ -69,9 +69,9 @@ func (amqp1Protocol) publish(n int, body string) (frames []byte) {
 	return frames
 }
 
-func (amqp1Protocol) ack(tag uint64, prefetch int) []byte {
-	accept := &amqp1.Disposition{Role: amqp1.Receiver, First: uint32(tag), Settled: true, State: amqp1.State{Code: amqp1.CodeAccepted}}
-	return append(frame1(accept), credit1(uint32(tag)+1, prefetch)...)
+func (amqp1Protocol) ack(d delivery, prefetch int) []byte {
+	accept := &amqp1.Disposition{Role: amqp1.Receiver, First: uint32(d.tag), Settled: true, State: amqp1.State{Code: amqp1.CodeAccepted}}
+	return append(frame1(accept), credit1(uint32(d.tag)+1, prefetch)...)
 }
 
 func (amqp1Protocol) read(c *client) error {
@@ -98,7 +98,7 @@ func (amqp1Protocol) read(c *client) error {
 		if err := s.Parse(c.partial); err != nil {
 			return unexpected(err)
 		}
-		c.deliveries <- delivery{uint64(p.DeliveryID.Value), string(amqp1.Value(s.Body).Content().Data())}
+		c.deliveries <- delivery{tag: uint64(p.DeliveryID.Value), body: string(amqp1.Value(s.Body).Content().Data())}
 		c.partial = nil
 	case *amqp1.Close:
 		if p.Error != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/amqp091test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -46,7 +47,7 @@ type protocol interface {
 	subscribe(prefetch int) [][]byte
 	// publish encodes the nth message of a connection, counted from 1. The message is persistent and asks for a confirm.
 	publish(n int, body string) []byte
-	ack(tag uint64, prefetch int) []byte
+	ack(d delivery, prefetch int) []byte
 	// closesWindow reports whether the server blocks a publisher by telling it to stop, instead of reading no more from it.
 	closesWindow() bool
 
@@ -63,6 +64,7 @@ var protocols = map[string]protocol{
 	"AMQP 1.0":   amqp1Protocol{},
 	"MQTT 3.1.1": mqttProtocol{mqtt.V311},
 	"MQTT 5.0":   mqttProtocol{mqtt.V5},
+	"STOMP":      stompProtocol{},
 }
 
 type transport string
@@ -114,11 +116,15 @@ func upgrade(socket net.Conn, subprotocol string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if subprotocol == (stompProtocol{}).subprotocol() {
+		return stomptest.OverWebSocket(ws), nil
+	}
 	return websocket.NetConn(context.Background(), ws, websocket.MessageBinary), nil
 }
 
 type delivery struct {
 	tag  uint64
+	id   string // in STOMP
 	body string
 }
 
@@ -130,6 +136,7 @@ type client struct {
 	in         *bufio.Reader     // reads conn for AMQP 0-10 and 1.0
 	frames     *amqp091test.Conn // for AMQP 0-9-1
 	packets    *mqtttest.Conn    // for MQTT
+	stomp      *stomptest.Conn
 	published  int
 	prefetch   int
 	partial    []byte // of a delivery that has several frames
@@ -178,6 +185,8 @@ func (f *fixture) login(id string, stream, socket net.Conn) *client {
 		c.frames.FrameMax = frameMax
 	case mqttProtocol:
 		c.packets = mqtttest.New(stream, p.version, 0)
+	case stompProtocol:
+		c.stomp = stomptest.New(stream, 0)
 	case amqp1Protocol:
 		c.window.closed = true // a link begins without credit
 	}
@@ -312,7 +321,7 @@ func (c *client) receive(bodies ...string) {
 		if got.body != want {
 			c.t.Fatalf("received %.20q (%d bytes), want %.20q (%d bytes)", got.body, len(got.body), want, len(want))
 		}
-		c.write(c.protocol.ack(got.tag, c.prefetch))
+		c.write(c.protocol.ack(got, c.prefetch))
 	}
 }
 
@@ -397,7 +406,9 @@ func (amqpProtocol) publish(_ int, body string) []byte {
 
 func (amqpProtocol) closesWindow() bool { return false }
 
-func (amqpProtocol) ack(tag uint64, _ int) []byte { return method(1, &amqp.BasicAck{DeliveryTag: tag}) }
+func (amqpProtocol) ack(d delivery, _ int) []byte {
+	return method(1, &amqp.BasicAck{DeliveryTag: d.tag})
+}
 
 func (amqpProtocol) read(c *client) error {
 	f, err := c.frames.ReadFrame()
@@ -416,7 +427,7 @@ func (amqpProtocol) read(c *client) error {
 		if err != nil {
 			return readError(err)
 		}
-		c.deliveries <- delivery{m.DeliveryTag, string(content.Body)}
+		c.deliveries <- delivery{tag: m.DeliveryTag, body: string(content.Body)}
 	case *amqp.ConnectionClose:
 		c.reason = m.ReplyCode.String()
 		c.conn.Write(method(0, &amqp.ConnectionCloseOk{})) // the server need not wait for it
@@ -463,8 +474,8 @@ func (p mqttProtocol) publish(n int, body string) []byte {
 
 func (mqttProtocol) closesWindow() bool { return false }
 
-func (p mqttProtocol) ack(tag uint64, _ int) []byte {
-	return mqtt.AppendAck(nil, p.version, mqtt.Ack{Type: mqtt.PUBACK, ID: uint16(tag)})
+func (p mqttProtocol) ack(d delivery, _ int) []byte {
+	return mqtt.AppendAck(nil, p.version, mqtt.Ack{Type: mqtt.PUBACK, ID: uint16(d.tag)})
 }
 
 func (p mqttProtocol) read(c *client) error {
@@ -494,7 +505,7 @@ func (p mqttProtocol) read(c *client) error {
 		if err != nil || m.QoS != 1 {
 			return unexpected(packet.Type, m.QoS, err)
 		}
-		c.deliveries <- delivery{uint64(m.ID), string(m.Payload)}
+		c.deliveries <- delivery{tag: uint64(m.ID), body: string(m.Payload)}
 	case mqtt.DISCONNECT:
 		d, err := mqtt.ParseDisconnect(packet, p.version)
 		if err != nil {

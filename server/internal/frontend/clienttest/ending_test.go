@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/stomp"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -70,9 +71,12 @@ func sendOnFailedDisk(t *testing.T, p protocol, id string, request []byte) {
 	}
 	connect := func(id string) *client {
 		ours, theirs := net.Pipe()
-		if _, ok := p.(mqttProtocol); ok {
+		switch p.(type) {
+		case mqttProtocol:
 			go devices.Serve(&front, theirs)
-		} else {
+		case stompProtocol:
+			go stomp.Serve(&front, &stomp.Config{TopicExchange: exchange, MaxMessageSize: 1 << 20}, theirs)
+		default:
 			go mux.Serve(&front, cfg, access.ListenerTCP, theirs)
 		}
 		return (&fixture{t: t, protocol: p}).login(id, &recordedConn{Conn: ours}, ours)

@@ -69,6 +69,22 @@ func TestEveryProtocol(t *testing.T) {
 	}
 }
 
+func TestEveryProtocolReachesEveryOther(t *testing.T) {
+	t.Parallel()
+	for name, p := range protocols {
+		t.Run(name, func(t *testing.T) {
+			f := start(t, server.Config{}, p, overTCP)
+			consumer := f.subscribe()
+			for from, p := range protocols {
+				f.protocol = p
+				f.connect(from).publish("\x00\xff from " + from)
+				consumer.receive("\x00\xff from " + from)
+			}
+			f.awaitQueue(0)
+		})
+	}
+}
+
 // A client that stops in the middle of a message is closed. A client that is idle between messages stays.
 func stalledPublisher(t *testing.T, f *fixture) {
 	idle := f.connect("idle")
@@ -280,17 +296,17 @@ func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 	const anyPort = "127.0.0.1:0"
 	cfg.Data, cfg.SegmentSize = t.TempDir(), segmentSize
 	cfg.NoHeartbeat = true // the clients send none, and those of AMQP 1.0 cannot decline them
-	cfg.Listen, cfg.MQTT.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort
+	cfg.Listen, cfg.MQTT.Listen, cfg.STOMP.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort, anyPort
 	if tr == overTLS || tr == overProxyTLS {
-		cfg.TLSListen, cfg.MQTT.TLSListen = anyPort, anyPort
+		cfg.TLSListen, cfg.MQTT.TLSListen, cfg.STOMP.TLSListen = anyPort, anyPort, anyPort
 		cfg.TLS.CertificateFile, cfg.TLS.KeyFile = brokertest.NewAuthority(t).ServerFiles(t)
 	}
 	switch tr {
 	case overProxy, overProxyTLS:
-		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol = true, true
+		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol, cfg.STOMP.ProxyProtocol = true, true, true
 		cfg.LoopbackUsers = []string{} // a client behind a proxy is not local
 	case overWebSocket:
-		cfg.WebSocketListen, cfg.MQTT.WebSocketListen = anyPort, anyPort
+		cfg.WebSocketListen, cfg.MQTT.WebSocketListen, cfg.STOMP.WebSocketListen = anyPort, anyPort, anyPort
 	}
 	s, err := server.Open(cfg)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqpmux"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/stomp"
 	"github.com/millrace-mq/millrace/server/internal/frontend/streams"
 )
 
@@ -31,6 +32,7 @@ type Settings struct {
 	MQTT     *mqtt.Config
 	AMQP     *amqpmux.Config
 	Streams  *streams.Config
+	STOMP    *stomp.Config
 	Listener access.Listener
 }
 
@@ -57,6 +59,8 @@ func (d *Desk) Receive(directory *access.Control, s *Settings, conn net.Conn) *f
 	switch {
 	case s.MQTT != nil:
 		mqtt.Receive(front, s.MQTT, arrival)
+	case s.STOMP != nil:
+		stomp.Serve(front, s.STOMP, arrival)
 	case s.Streams != nil:
 		new(streams.Server).Serve(front, s.Streams, streams.Port{Security: s.Listener}, arrival)
 	default:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -22,6 +23,7 @@ const (
 	AMQP   Protocol = "amqp"
 	MQTT   Protocol = "mqtt"
 	Stream Protocol = "stream"
+	STOMP  Protocol = "stomp"
 	API    Protocol = "api"
 	// Operator is the API for the owner of the data folder, who does not log in.
 	Operator Protocol = "operator"
@@ -148,7 +150,7 @@ func ReadPreamble(r io.Reader) (Client, error) {
 		return Client{}, err
 	}
 	c, err := decode(text)
-	if err == nil && c.Protocol != AMQP && c.Protocol != MQTT && c.Protocol != Stream {
+	if err == nil && !slices.Contains([]Protocol{AMQP, MQTT, Stream, STOMP}, c.Protocol) {
 		return Client{}, fmt.Errorf("a client speaks the unknown protocol %.20q", c.Protocol)
 	}
 	return c, err

@@ -1,0 +1,79 @@
+package e2e_test
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"syscall"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/stomptest"
+)
+
+var withSTOMP = []string{"--stomp", "127.0.0.1:0"}
+
+func dialSTOMP(t *testing.T, b *brokertest.Broker, vhost string) *stomptest.Conn {
+	socket, err := net.Dial("tcp", b.STOMPAddress(t))
+	check(t, err)
+	t.Cleanup(func() { socket.Close() })
+	c := stomptest.New(socket, brokertest.Timeout)
+	check(t, c.LogIn("guest", "guest", vhost))
+	return c
+}
+
+func TestSTOMPMessageWithAReceiptSurvivesAKill(t *testing.T) {
+	t.Parallel()
+	b := brokertest.New(t, withSTOMP...)
+	check(t, dialSTOMP(t, b, "/").Call("SEND", "kept", "destination", "/queue/q", "persistent", "true"))
+	b.Kill()
+	brokertest.Start(t, b.Dir).Connect(t).WantBodies("q", "kept")
+}
+
+func TestSTOMPReachesEachGroupThroughEveryNode(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartGroups(t, 3, 2, append([]string{"--cluster-election-timeout", "2s"}, withSTOMP...)...)
+	untilAnswered(t, c.Nodes[0], http.MethodPut, "/api/vhosts/shop", map[string]int{"group": 1}, nil)
+	untilAnswered(t, c.Nodes[0], http.MethodPut, "/api/permissions/shop/guest", fullAccess, nil)
+	for _, vhost := range []string{"/", "shop"} {
+		for i, n := range c.Nodes {
+			subscriber := dialSTOMP(t, c.Nodes[(i+1)%3].Broker, vhost)
+			check(t, subscriber.Call("SUBSCRIBE", "", "destination", "/topic/news", "id", "s"))
+			check(t, dialSTOMP(t, n.Broker, vhost).Call("SEND", n.Name, "destination", "/topic/news"))
+			if m, err := subscriber.Receive(); err != nil || m.Body != n.Name {
+				t.Errorf("in %s through node %s: got %v, %v", vhost, n.Name, m, err)
+			}
+		}
+	}
+}
+
+// stompPage sends what it receives from the queue "in" to the queue "out".
+const stompPage = `<script>
+const socket = new WebSocket("ws://%s/ws", ["v12.stomp"]);
+socket.onopen = () => socket.send("CONNECT\naccept-version:1.2\nlogin:guest\npasscode:guest\n\n\0");
+socket.onmessage = ({ data }) => socket.send(data.startsWith("CONNECTED")
+  ? "SUBSCRIBE\nid:0\ndestination:/queue/in\n\n\0"
+  : "SEND\ndestination:/queue/out\n\npage got " + data.split("\n\n")[1]);
+</script>`
+
+func TestBrowserReceivesOverSTOMP(t *testing.T) {
+	if _, err := exec.LookPath("chromium"); err != nil {
+		t.Skip("chromium is not installed")
+	}
+	web := brokertest.FreeAddress(t, "127.0.0.1")
+	c := dialSTOMP(t, brokertest.New(t, append([]string{"--stomp-ws", web}, withSTOMP...)...), "/")
+	check(t, c.Call("SEND", "grüße", "destination", "/queue/in"))
+	check(t, c.Call("SUBSCRIBE", "", "destination", "/queue/out", "id", "s"))
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, stompPage, web) }))
+	t.Cleanup(site.Close)
+	browser := exec.Command("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking",
+		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir="+t.TempDir(), site.URL)
+	p := brokertest.StartProcess(t, browser)
+	defer p.Wait(brokertest.Timeout)
+	defer p.Signal(syscall.SIGTERM) // a kill would leave its children writing to the folder
+	if m, err := c.Receive(); err != nil || m.Body != "page got grüße" {
+		t.Errorf("got %v, %v", m, err)
+	}
+}

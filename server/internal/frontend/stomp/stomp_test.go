@@ -1,0 +1,174 @@
+package stomp_test
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/dev/stomptest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/servertest"
+)
+
+type client struct {
+	*stomptest.Conn
+	t *testing.T
+}
+
+func start(t *testing.T) *servertest.Server {
+	t.Parallel()
+	return servertest.Start(t, server.Config{})
+}
+
+func dial(t *testing.T, s *servertest.Server) client {
+	socket, err := net.Dial("tcp", s.STOMPAddrs(false)[0].String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+	c := client{stomptest.New(socket, time.Minute), t}
+	c.must(c.LogIn("guest", "guest", "/"))
+	return c
+}
+
+func (c client) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// do sends a frame that is written as "COMMAND name=value…", and waits for its receipt.
+func (c client) do(line string) {
+	c.t.Helper()
+	c.must(c.Ask(encode(line+" receipt=r", "")))
+}
+
+func encode(line, body string) []byte {
+	words := strings.Fields(strings.ReplaceAll(line, "=", " "))
+	return stomptest.Encode(words[0], body, words[1:]...)
+}
+
+func (c client) send(to string, bodies ...string) {
+	c.t.Helper()
+	for _, body := range bodies {
+		c.must(c.Call("SEND", body, "destination", to, "persistent", "true"))
+	}
+}
+
+// want expects these messages, and returns the headers of the last.
+func (c client) want(bodies ...string) (headers map[string]string) {
+	c.t.Helper()
+	for _, body := range bodies {
+		f, err := c.Receive()
+		if c.must(err); f.Body != body {
+			c.t.Fatalf("got %q, want %q", f.Body, body)
+		}
+		headers = f.Headers
+	}
+	return headers
+}
+
+func TestHeadersAndBodiesStayAsTheyWereSent(t *testing.T) {
+	c := dial(t, start(t))
+	const body, name, value = "a\x00\xffb", "na:me", "line\nreceipt:x\\c\r é"
+	c.must(c.Call("SEND", body, "destination", "/queue/a%2Fb", name, value, "subscription", "forged", "priority", "3", "correlation-id", "17"))
+	c.do("SUBSCRIBE id=s destination=/amq/queue/a%2Fb")
+	got := c.want(body)
+	for name, want := range map[string]string{name: value, "subscription": "s", "priority": "3", "correlation-id": "17", "destination": "/queue/a%2Fb", "receipt": ""} {
+		if got[name] != want {
+			t.Errorf("%s is %q, want %q", name, got[name], want)
+		}
+	}
+}
+
+func TestCumulativeAckCoversOnlyItsSubscription(t *testing.T) {
+	s := start(t)
+	c := dial(t, s)
+	c.do("SUBSCRIBE id=a destination=/queue/a ack=client")
+	c.do("SUBSCRIBE id=b destination=/queue/b ack=client")
+	c.send("/queue/a", "a1")
+	c.send("/queue/b", "b1", "b2", "b3")
+	c.do("ACK id=" + c.want("a1", "b1", "b2")["ack"])
+	c.do("DISCONNECT")
+	c = dial(t, s.Restart(t))
+	c.do("SUBSCRIBE id=a destination=/queue/a")
+	c.want("a1")
+	c.do("SUBSCRIBE id=b destination=/queue/b")
+	c.want("b3")
+}
+
+func TestDurableSubscriptionKeepsMessagesUntilItIsDeleted(t *testing.T) {
+	s := start(t)
+	const subscribe = "SUBSCRIBE id=s destination=/topic/news.* durable=true auto-delete=false"
+	dial(t, s).do(subscribe)
+	c := dial(t, s.Restart(t))
+	c.send("/topic/news.sport", "kept")
+	c.do(subscribe)
+	c.want("kept")
+	c.do("UN" + subscribe)
+	c.send("/topic/news.sport", "unwanted")
+	c.do(subscribe)
+	c.send("/topic/news.sport", "new")
+	c.want("new")
+}
+
+func TestReplyComesThroughATemporaryQueue(t *testing.T) {
+	s := start(t)
+	asker, service := dial(t, s), dial(t, s)
+	service.do("SUBSCRIBE id=s destination=/queue/requests")
+	asker.do("SEND destination=/queue/requests reply-to=/temp-queue/answers")
+	service.send(service.want("")["reply-to"], "answer")
+	asker.want("answer")
+}
+
+func TestTransactionTakesEffectOnlyWhenCommitted(t *testing.T) {
+	s := start(t)
+	c := dial(t, s)
+	c.send("/queue/in", "ABORT", "COMMIT", "last")
+	c.do("SUBSCRIBE id=s destination=/queue/in ack=client-individual")
+	for _, end := range []string{"ABORT", "COMMIT"} {
+		c.do("BEGIN transaction=t")
+		c.do("ACK transaction=t id=" + c.want(end)["ack"])
+		c.must(c.Ask(slices.Concat(encode("SEND transaction=t destination=/queue/out", end), encode(end+" transaction=t receipt=r", ""))))
+	}
+	c.do("DISCONNECT")
+	c = dial(t, s)
+	c.do("SUBSCRIBE id=in destination=/queue/in")
+	c.want("ABORT", "last")
+	c.do("SUBSCRIBE id=out destination=/queue/out")
+	c.want("COMMIT")
+}
+
+func TestRefusedMessageGetsAnErrorAfterTheEarlierReceipts(t *testing.T) {
+	s := start(t)
+	s.API(t, "PUT", "queues/%2F/q", map[string]any{"durable": true, "arguments": map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"}}, nil)
+	c := dial(t, s)
+	const send = "SEND destination=/queue/q persistent=true receipt="
+	c.must(c.Ask(slices.Concat(encode(send+"1", ""), encode(send+"2", ""), encode(send+"3", ""))))
+	if f, ok := errors.AsType[*stomptest.Frame](c.Ask(nil)); !ok || f.Headers["receipt-id"] != "2" || !strings.Contains(f.Body, "full") {
+		t.Errorf("got %v, want a refusal of the second message", f)
+	}
+}
+
+func TestBadFrameGetsAClearError(t *testing.T) {
+	s := start(t)
+	for frame, want := range map[string]string{
+		"SEND\nx:" + strings.Repeat("x", 70<<10):                    "65536",
+		"SEND\n" + strings.Repeat("x:y\n", 300) + "\n\x00":          "256",
+		"SEND\ndestination:q\ncontent-length:9999999999\n\n":        "Malformed",
+		"SEND\ndestination:/nowhere/q\n\n\x00":                      "Unknown destination",
+		"SEND\ndestination:/exchange/missing\n\n\x00":               "not_found",
+		"SEND\ndestination:q\npriority:high\n\n\x00":                "priority",
+		"SUBSCRIBE\ndestination:/queue/n\nx-max-length:few\n\n\x00": "x-max-length",
+		"ACK\nid:session-other@@1\n\n\x00":                          "no message of this connection",
+		"DANCE\n\n\x00":                                             "Bad command",
+	} {
+		if err := dial(t, s).Ask([]byte(frame)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.50q: got %v, want %q", frame, err, want)
+		}
+	}
+}
