@@ -67,3 +67,6 @@ func ReplayCommand() *cobra.Command { return acrossGroups(transfer.ReplayCommand
 
 // MoveCommand is 'millrace move'.
 func MoveCommand() *cobra.Command { return transfer.MoveCommand() }
+
+// FileCommand is 'millrace file'.
+func FileCommand() *cobra.Command { return transfer.FileCommand() }

@@ -45,7 +45,7 @@ func main() {
 func rootCommand() *cobra.Command {
 	return command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
 		tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
-		tools.ReplayCommand(), tools.MoveCommand(), tools.AuditCommand(), versionCommand())...)
+		tools.ReplayCommand(), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
 }
 
 // offline gives the maintenance commands the server's operations on a data folder.

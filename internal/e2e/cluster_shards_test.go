@@ -336,7 +336,7 @@ func TestKillLeavesAShardedHostOrSuperStreamWholeOrAbsent(t *testing.T) {
 			via, answer := c.Others(paused)[0], make(chan error, 1)
 			paused.Signal(syscall.SIGSTOP)
 			go func() { answer <- via.Request(change.method, change.path, change.body, nil) }()
-			time.Sleep([]time.Duration{300, 3, 10}[round/(shardCount+1)] * time.Millisecond)
+			time.Sleep([]time.Duration{300, 3, 10}[round/(shardCount+1)] * time.Millisecond) // pause: the kill must come at different steps
 			c.Kill()
 			err := <-answer
 			for _, n := range c.Nodes {
@@ -362,9 +362,9 @@ func TestConsumersSkipNothingAfterAllShardsAreRestoredToATime(t *testing.T) {
 	}
 	c := startShardedCluster(t, "--backup-to", bucket)
 	publishToAll(c.dial(t, 0), 0, 10)
-	time.Sleep(time.Second) // each group has its own clock
+	brokertest.LetRealTimePass(time.Second) // each group has its own clock
 	until := time.Now().Format(time.RFC3339Nano)
-	time.Sleep(time.Second)
+	brokertest.LetRealTimePass(time.Second)
 	publishToAll(c.dial(t, 0), 10, 20)
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the backup", func() bool {
 		return strings.Contains(brokertest.Run(t, "status", "--data", c.Nodes[0].Dir).Stdout, "up to date")

@@ -151,3 +151,11 @@ func TestGuideFormsRecoversAndShardsACluster(t *testing.T) {
 	b.await(status, "orders-3")
 	c.await(browseOrders, "order-4711")
 }
+
+func TestGuideSendsAFile(t *testing.T) {
+	t.Parallel()
+	m, next := newReaderMachine(t), guideExamples(t, "files.md")
+	m.serve("millrace serve")
+	m.run(next(), "received report.txt")
+	m.run(next(), "")
+}

@@ -295,20 +295,22 @@ func (r resident) String() string {
 	return fmt.Sprintf("%v anonymous and %v of files resident", r.anon, r.files)
 }
 
-func (s *scale) memory() resident {
-	s.t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.broker.PID()))
+func (s *scale) memory() resident { return residentOf(s.t, s.broker.PID()) }
+
+func residentOf(t testing.TB, pid int) resident {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		s.t.Fatal(err)
+		t.Fatal(err)
 	}
 	read := func(name string) mebibytes {
 		match := regexp.MustCompile(`(?m)^` + name + `:\s+(\d+) kB`).FindSubmatch(status)
 		if match == nil {
-			s.t.Fatalf("no %s in\n%s", name, status)
+			t.Fatalf("no %s in\n%s", name, status)
 		}
 		kib, err := strconv.ParseInt(string(match[1]), 10, 64)
 		if err != nil {
-			s.t.Fatal(err)
+			t.Fatal(err)
 		}
 		return mebibytes(float64(kib) / 1024)
 	}

@@ -14,6 +14,7 @@ type incoming struct {
 	conn      *client.Conn
 	cancelled int  // consumers whose cancellation the broker has confirmed
 	ended     int  // consumers that the broker has cancelled
+	empty     bool // basic.get has found no message
 	closed    bool // the broker has closed the channel, and answers nothing on it
 }
 
@@ -51,6 +52,8 @@ func (in *incoming) next(m *forward.Message) (bool, error) {
 // other handles a method without content.
 func (in *incoming) other(f amqp.Frame) error {
 	switch amqp.PeekMethod(f.Payload) {
+	case amqp.BasicGetEmptyID:
+		in.empty = true
 	case amqp.BasicCancelOkID:
 		in.cancelled++
 	case amqp.BasicCancelID: // a queue was deleted, or browsed to its end; the others go on

@@ -1,0 +1,190 @@
+package transfer
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+)
+
+const (
+	fileConsumer   = "millrace-file"
+	fileRetryPause = 200 * time.Millisecond
+	fileStall      = 10 * time.Second // without progress, until a sender warns
+	fileRetryLimit = 2 * time.Minute
+	fileHeartbeat  = 10 * time.Second // the broker releases the lock of a lost client after twice this time
+)
+
+// fileBroker is the broker and the queue of a file command.
+type fileBroker struct {
+	destination
+	command *cobra.Command
+	queue   string
+
+	reached bool      // a connection has been open, so the address and the login are right
+	failing time.Time // of the first failure since the last progress, or zero
+}
+
+// withFileBroker gives a command the flags that choose a broker. run gets the arguments after the queue.
+func withFileBroker(c *cobra.Command, run func(*fileBroker, []string) error) *cobra.Command {
+	b := &fileBroker{command: c, destination: destination{flag: "url"}}
+	var trust client.TLS
+	c.Flags().StringVar(&b.url, "url", "", "use this broker: amqp://user:password@host:port/vhost, amqps:// for TLS, or its management `URL`")
+	command.DataFlag(c, "use the broker that runs in this data `folder`")
+	vhost := c.Flags().String("vhost", "", "`name` of the virtual host (default: that of --url, or /)")
+	tlsFlags(c, &trust)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if b.queue = args[0]; b.queue == "" || len(b.queue) > maxFileQueue {
+			return command.Usagef("the queue's name must have 1 to %d bytes", maxFileQueue)
+		}
+		if err := b.find(c, trust); err != nil || b.absent != nil {
+			return cmp.Or(err, b.absent)
+		}
+		b.address.VHost = cmp.Or(*vhost, b.address.VHost)
+		return b.explain(run(b, args[1:]))
+	}
+	return c
+}
+
+// permanentError is a failure that a new connection would not cure.
+type permanentError struct{ error }
+
+func permanentf(format string, args ...any) error { return permanentError{fmt.Errorf(format, args...)} }
+
+func isPermanent(err error) bool {
+	if closed, ok := errors.AsType[*client.Closed](err); ok {
+		return closed.Code != 0 && closed.Code != amqp.ConnectionForced && closed.Code != amqp.InternalError
+	}
+	return errors.As(err, new(permanentError)) || errors.As(err, new(*fs.PathError))
+}
+
+// retry calls work with a new connection until it succeeds, or has made no progress for fileRetryLimit.
+func (b *fileBroker) retry(work func(fileConn) error) error {
+	for {
+		err := b.connected(work)
+		switch stopped := b.command.Context().Err(); {
+		case err == nil:
+			return nil
+		case stopped != nil, !b.reached, isPermanent(err):
+			return cmp.Or(stopped, err)
+		case b.failing.IsZero():
+			b.failing = time.Now()
+			display.Warn(b.command, "the transfer was interrupted (%v); trying again", err)
+		case time.Since(b.failing) > fileRetryLimit:
+			return err
+		}
+		time.Sleep(fileRetryPause)
+	}
+}
+
+func (b *fileBroker) madeProgress() { b.failing = time.Time{} }
+
+func (b *fileBroker) connected(work func(fileConn) error) error {
+	conn, err := client.DialWith(b.command.Context(), b.address, client.Config{Product: "millrace file", Heartbeat: fileHeartbeat}, b.connect)
+	if err != nil {
+		return err
+	}
+	defer conn.HangUp()
+	if b.reached = true; !conn.Transfers() {
+		return permanentf("files need a Millrace broker, and this is %s", conn.Identity())
+	}
+	if err = work(fileConn{conn}); err == nil {
+		_ = conn.Close() // the work is confirmed; this only releases the lock sooner
+	}
+	return err
+}
+
+// lock waits for the lock of a file's stream, which lasts as long as the connection.
+func (b *fileBroker) lock(conn fileConn, a *announcement) error {
+	for attempt := 0; ; attempt++ {
+		if err := conn.tryLock(a.Stream); !client.ClosedWith(err, amqp.ResourceLocked) {
+			return err
+		}
+		if time.Sleep(fileRetryPause); attempt == 10 {
+			display.Warn(b.command, "waiting for another command that sends or receives %s", display.Name(a.Name))
+		}
+	}
+}
+
+func (b *fileBroker) printf(format string, args ...any) error {
+	return display.Printf(b.command.OutOrStdout(), format, args...)
+}
+
+// fileConn adds the queue methods that the file commands need to a connection.
+type fileConn struct{ *client.Conn }
+
+func (c fileConn) do(m amqp.Method, answer amqp.MethodID) error {
+	_, err := c.Ask(m, answer)
+	return err
+}
+
+func (c fileConn) tryLock(stream string) error {
+	return c.do(&amqp.QueueDeclare{Queue: stream + lockSuffix, Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic"}}, amqp.QueueDeclareOkID)
+}
+
+// count returns the number of a queue's ready messages, or -1 if the queue is missing.
+func (c fileConn) count(queue string) (int64, error) {
+	answer, err := c.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
+	if client.ClosedWith(err, amqp.NotFound) {
+		return -1, nil
+	} else if err != nil {
+		return 0, err
+	}
+	return int64(answer.(*amqp.QueueDeclareOk).MessageCount), nil
+}
+
+// ensure creates a missing queue. It is classic, so that no default delivery limit drops a file whose receivers fail.
+func (c fileConn) ensure(queue string) error {
+	if count, err := c.count(queue); err != nil || count >= 0 {
+		return err
+	}
+	return c.do(&amqp.QueueDeclare{Queue: queue, Durable: true, Arguments: amqp.Table{"x-queue-type": "classic"}}, amqp.QueueDeclareOkID)
+}
+
+func (c fileConn) delete(queue string) error {
+	return c.do(&amqp.QueueDelete{Queue: queue}, amqp.QueueDeleteOkID)
+}
+
+func (c fileConn) consume(queue string, prefetch uint16, arguments amqp.Table) error {
+	if err := c.do(&amqp.BasicQos{PrefetchCount: prefetch}, amqp.BasicQosOkID); err != nil {
+		return err
+	}
+	return c.do(&amqp.BasicConsume{Queue: queue, ConsumerTag: fileConsumer, Arguments: arguments}, amqp.BasicConsumeOkID)
+}
+
+func (c fileConn) appendMessage(dst []byte, queue string, properties amqp.Properties, body []byte) []byte {
+	properties.DeliveryMode = amqp.Persistent
+	dst = amqp.AppendMethod(dst, client.FirstChannel, &amqp.BasicPublish{Keys: amqp.MakeKeys("", queue), Mandatory: true})
+	return amqp.AppendContent(dst, client.FirstChannel, amqp.AppendHeader(nil, uint64(len(body)), &properties), body, c.FrameMax())
+}
+
+func (c fileConn) announce(queue string, a *announcement) error {
+	return c.Write(c.appendMessage(nil, queue, amqp.Properties{ContentType: "application/json", Type: "millrace.file"}, []byte(a.encode())))
+}
+
+var errRefused = permanentf("the broker has refused the file")
+
+// commit returns errRefused if a message of the transaction has not reached its queue.
+func (c fileConn) commit() error {
+	if err := c.Send(client.FirstChannel, &amqp.TxCommit{}); err != nil {
+		return err
+	}
+	_, err := c.Await(amqp.TxCommitOkID, func(f amqp.Frame) error {
+		if f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.BasicReturnID {
+			return fmt.Errorf("%w: its queue or its pieces were deleted", errRefused)
+		}
+		return client.CloseOf(f)
+	})
+	if client.ClosedWith(err, amqp.PreconditionFailed) {
+		return fmt.Errorf("%w, perhaps because the queue is full: %w", errRefused, err)
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package transfer
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+
+	"github.com/millrace-mq/millrace/internal/units"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/tools/internal/display"
+)
+
+func (b *fileBroker) clean(requeue bool) error {
+	files, waiting, err := b.listFiles()
+	if err != nil {
+		return err
+	} else if len(files) == 0 {
+		return b.printf("%s has no pieces\n", display.Name(b.queue))
+	}
+	for _, a := range files {
+		var result string
+		err := b.retry(func(conn fileConn) (err error) {
+			result, err = b.cleanFile(conn, &a, waiting, requeue)
+			return err
+		})
+		if err == nil {
+			err = b.printf("%s (%s): %s\n", display.Name(a.Name), units.RoundSize(a.Size), result)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// listFiles returns the files that have pieces, and whether the queue has messages.
+func (b *fileBroker) listFiles() (files []announcement, waiting bool, err error) {
+	api := b.via
+	if api == nil {
+		if api, err = b.chosen.Connect(); err != nil {
+			return nil, false, err
+		}
+	}
+	var queues []struct {
+		Name      string
+		Messages  int
+		Arguments map[string]any
+	}
+	err = api.Do(b.command.Context(), http.MethodGet, "/api/queues/"+url.PathEscape(b.address.VHost)+"?columns=name,messages,arguments", nil, &queues)
+	for _, q := range queues {
+		text, _ := q.Arguments[announcementArgument].(string)
+		if a, ok := parseAnnouncement([]byte(text)); ok && a.Stream == q.Name && piecesName.FindStringSubmatch(q.Name)[1] == b.queue {
+			files = append(files, a)
+		}
+		waiting = waiting || q.Name == b.queue && q.Messages > 0
+	}
+	return files, waiting, err
+}
+
+// cleanFile returns what has become of a file.
+func (b *fileBroker) cleanFile(conn fileConn, a *announcement, waiting, requeue bool) (string, error) {
+	if err := conn.tryLock(a.Stream); client.ClosedWith(err, amqp.ResourceLocked) {
+		return "in use by a connection", nil
+	} else if err != nil {
+		return "", err
+	}
+	switch stored, err := conn.count(a.Stream); {
+	case err != nil, stored < 0:
+		return "received", err
+	case stored < a.pieces():
+		return "incomplete, and deleted", conn.delete(a.Stream)
+	case waiting:
+		return "complete", nil
+	case !requeue:
+		return "complete, but not in the queue; use --requeue, or delete the stream " + display.Name(a.Stream), nil
+	}
+	if err := cmp.Or(conn.ensure(b.queue), conn.do(&amqp.TxSelect{}, amqp.TxSelectOkID), conn.announce(b.queue, a)); err != nil {
+		return "", err
+	}
+	return "requeued", conn.commit()
+}
