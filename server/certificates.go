@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
 // certificates holds the server's certificate and the trusted authorities. They can be reloaded while the server runs.
@@ -67,7 +68,10 @@ func (c *certificates) name(files TLSConfig) {
 
 // config returns the TLS configuration for a listener. Each handshake uses the most recently loaded certificates.
 func (c *certificates) config() *tls.Config {
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.current.Load(), nil }}
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		transport.NoteHello(hello)
+		return c.current.Load(), nil
+	}}
 }
 
 // allCertificates returns the sets of certificates that are in use.

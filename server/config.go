@@ -165,7 +165,8 @@ func (c Config) Validate() error {
 	if c.Heartbeat < 0 || c.Heartbeat > maxHeartbeat || c.Heartbeat%time.Second != 0 {
 		faults = append(faults, fmt.Errorf("heartbeat %v must be whole seconds, at most %v", c.Heartbeat, maxHeartbeat))
 	}
-	faults = append(faults, c.validatePortLimits())
+	_, gatewayErr := c.MQTT.SN.gateway()
+	faults = append(faults, c.validatePortLimits(), gatewayErr)
 	if c.CheckpointEvery < 0 {
 		faults = append(faults, fmt.Errorf("checkpoint interval %v is negative", c.CheckpointEvery))
 	}

@@ -64,6 +64,7 @@ func (c *Config) listeners() []listener {
 		{address: m.WebSocketListen, protocol: "http/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
 		{address: m.TLSListen, protocol: "mqtt/ssl", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true},
 		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
+		{address: m.SN.Addresses, protocol: protocolMQTTSN, service: serviceMQTT},
 		{address: c.Stream.Listen, protocol: "stream", service: serviceStream},
 		{address: c.Stream.TLSListen, protocol: "stream/ssl", service: serviceStream, secure: true},
 		{address: st.Listen, protocol: "stomp", service: serviceSTOMP, proxy: st.ProxyProtocol},
@@ -116,7 +117,12 @@ func (s *Server) bind(l listener) (err error) {
 	if l.service == serviceStream {
 		socket.Control = limitSegments
 	}
-	if l.Listener, err = listenOn(socket, l.address, s.logger); err != nil {
+	if l.protocol == protocolMQTTSN {
+		l.Listener, err = s.config.MQTT.SN.listen(l.address)
+	} else {
+		l.Listener, err = listenOn(socket, l.address, s.logger)
+	}
+	if err != nil {
 		return err
 	}
 	if len(l.proxies) > 0 {

@@ -23,6 +23,14 @@ type MQTTConfig struct {
 	// default to guest.
 	NoAnonymous                      bool
 	AnonymousUser, AnonymousPassword string
+	// AdmitUnknownUsers treats a client whose user does not exist as anonymous.
+	AdmitUnknownUsers bool
+	// OpenSubscriptions accepts any filter that is not shared, even for $SYS. Topic permissions still decide about each message.
+	OpenSubscriptions bool
+	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.
+	SkipOfflineQoS0 bool
+	// SN configures MQTT-SN.
+	SN MQTTSNConfig
 	// PlainUserNames treats a colon as part of the user name, not as the separator in vhost:user.
 	PlainUserNames bool
 	// ClientIDFrom is the certificate field that the client identifier must equal, with the values of Config.CertificateName. Empty
@@ -63,6 +71,7 @@ func (c *Config) mqtt() mqtt.Config {
 		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained, MaxSubscriptions: c.MQTT.MaxSubscriptions,
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
 		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace, MaxConnections: c.MQTT.MaxConnections,
+		AdmitUnknownUsers: c.MQTT.AdmitUnknownUsers, OpenSubscriptions: c.MQTT.OpenSubscriptions, SkipOfflineQoS0: c.MQTT.SkipOfflineQoS0,
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)

@@ -187,6 +187,7 @@ func startLine(s *server.Server, cfg server.Config) string {
 		describe(s.Addrs(false), "on %s", "%s"), describe(s.Addrs(true), "with TLS on %s", "%s"),
 		describe(s.WebSocketAddrs(false), "on ws://%s", "ws://%s"), describe(s.WebSocketAddrs(true), "on wss://%s", "wss://%s"),
 		describe(s.StreamAddrs(false), "for streams on %s", "%s"), describe(s.StreamAddrs(true), "for streams with TLS on %s", "%s"),
+		describe(s.MQTTSNAddrs(), "for MQTT-SN on udp://%s", "udp://%s"),
 		describe(s.STOMPAddrs(false), "for STOMP on %s", "%s"), describe(s.STOMPAddrs(true), "for STOMP with TLS on %s", "%s"),
 		describe(s.STOMPWebSocketAddrs(false), "for STOMP on ws://%s", "ws://%s"), describe(s.STOMPWebSocketAddrs(true), "for STOMP on wss://%s", "wss://%s"),
 	)

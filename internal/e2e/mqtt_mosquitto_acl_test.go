@@ -155,11 +155,10 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	program := findMosquitto(t)
 	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
-	b := brokertest.Start(t, t.TempDir(), "--mqtt", address, "--sync", "os", "--log-level", "error")
-	rounds, played, refused := testsize.Pick[uint64](8, 12, 1000), 0, 0
+	b := brokertest.Start(t, t.TempDir(), "--mqtt", address, "--sync", "os", "--log-level", "error", "--mqtt-open-subscriptions")
+	rounds := testsize.Pick[uint64](8, 12, 1000)
 	original, converted := make(map[string]int), make(map[string]int)
 	for seed := *aclSeed; seed < *aclSeed+rounds && !t.Failed(); seed++ {
-		played++
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			c, vhost := acltest.New(seed), fmt.Sprint("v", seed)
 			passwords, acl := passwordFile(append(slices.Clone(c.Users), observer)...), withObserver(c)
@@ -169,13 +168,7 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 				}
 			}()
 			data, err := converter.Convert(converter.Source{Passwords: []byte(passwords), ACL: []byte(acl), VHost: vhost})
-			if (err == nil) != c.Convertible {
-				t.Fatalf("convertible is %v, but the error is %v", c.Convertible, err)
-			}
-			if err != nil {
-				refused++
-				return
-			}
+			check(t, err)
 			b.Operate(t, "definitions", "import", writeTestFile(t, "users.json", string(data)))
 			want := playACL(t, c, startMosquittoWith(t, program, passwords, acl), "")
 			checkACLModel(t, c, want)
@@ -194,11 +187,10 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d ACL files, of which the converter refused %d", played, refused)
 	for _, kind := range aclEventKinds {
 		t.Logf("%s: %d in Mosquitto, %d fewer in Millrace", kind, original[kind], original[kind]-converted[kind])
-		// Millrace refuses a subscription that asks for more than is allowed, where Mosquitto delivers the allowed part.
-		if converted[kind] <= original[kind]/2 {
+		// Millrace refuses a shared subscription that asks for more than is allowed, where Mosquitto delivers the allowed part.
+		if converted[kind] <= original[kind]*3/4 {
 			t.Errorf("%s: Millrace allows too little", kind)
 		}
 	}

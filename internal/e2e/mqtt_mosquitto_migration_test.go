@@ -131,7 +131,7 @@ func TestMigratingFromMosquitto(t *testing.T) {
 	there = dialPeer(t, old, "service", "there", nil)
 	there.subscribe("up/#")
 	anonymous := dialPeer(t, address, "", "display", nil)
-	if !anonymous.subscribe("public/#") || anonymous.subscribe("meters/#") || anonymous.publish("up/anonymous", "x", false) {
+	if !anonymous.subscribe("public/#") || anonymous.subscribe("$share/g/meters/#") || anonymous.publish("up/anonymous", "x", false) {
 		t.Error("an anonymous client does not have the ACL's permissions")
 	}
 	conn, err := tls.Dial("tcp", secure, authority.ClientConfig(t, &pkix.Name{CommonName: "gate"}))

@@ -162,6 +162,24 @@ func shovelAdd() *cobra.Command {
 	})
 }
 
+func mqttBridgeAdd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "mqtt NAME URI TOPIC…", Short: "share MQTT topics with another broker", Args: command.Args("NAME", "URI", "TOPIC…"),
+		Long: "Add a shovel that carries MQTT topics to and from another broker. Each TOPIC is like a topic line of mosquitto.conf:\n" +
+			"'PATTERN [in|out|both [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]'. NAME is also the client ID at the other broker.",
+		Example: "\n  millrace bridge add mqtt home-17 mqtts://home@cloud.example.com 'sensors/# out 1' 'lamps/# in 2' --password-file cloud.txt",
+	}
+	file := c.Flags().String("password-file", "", "read the password for the URI from this `file`; - is stdin or a prompt")
+	flags := addBridgeFlags(c, "mqtt-client-id= mqtt-version=3.1.1 reconnect-delay=")
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		uri, err := withPassword(c, args[1], *file)
+		if err != nil {
+			return err
+		}
+		return flags.put(ctx, a, api.Shovel, args[0], object{"uri": uri, "mqtt-topics": args[2:], "mqtt-client-id": args[0]})
+	})
+}
+
 // federated are the targets of an upstream's policies, and the flags that give their patterns.
 var federated = []string{"exchanges", "queues"}
 

@@ -26,7 +26,7 @@ func bridgePath(kind, vhost, name string) string {
 
 func bridgeCommands() []*cobra.Command {
 	return []*cobra.Command{
-		bridgeList(), noun("add", "add a shovel or a federation upstream", shovelAdd(), upstreamAdd()), bridgeRestart(), bridgeResume(), bridgeDelete(),
+		bridgeList(), noun("add", "add a shovel, an MQTT bridge or a federation upstream", shovelAdd(), mqttBridgeAdd(), upstreamAdd()), bridgeRestart(), bridgeResume(), bridgeDelete(),
 	}
 }
 

@@ -127,6 +127,12 @@ func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
 	return b.addressAfter(t, `^`+regexp.QuoteMeta(prefix))
 }
 
+// MQTTSNAddress returns the address of the UDP port.
+func (b *Broker) MQTTSNAddress(t testing.TB) string {
+	t.Helper()
+	return b.addressAfter(t, "for MQTT-SN on ")
+}
+
 // STOMPAddress returns the address of the plain STOMP listener.
 func (b *Broker) STOMPAddress(t testing.TB) string {
 	t.Helper()

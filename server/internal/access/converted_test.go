@@ -44,11 +44,8 @@ func TestConvertedACLAgreesWithAModelOfMosquitto(t *testing.T) {
 	for seed := range testsize.Pick[uint64](100, 400, 100_000) {
 		c := acltest.New(seed)
 		control, err := convert(t, c.ACL+"user "+strings.Join(c.Users, "\nuser "))
-		if (err == nil) != c.Convertible {
-			t.Fatalf("seed %d: convertible is %v, but the error is %v\n%s", seed, c.Convertible, err, c.ACL)
-		}
 		if err != nil {
-			continue
+			t.Fatalf("seed %d: %v\n%s", seed, err, c.ACL)
 		}
 		for _, client := range c.Clients {
 			check := func(id string, o access.Operation, key string) bool {

@@ -10,21 +10,22 @@ import (
 //
 //	(?mosquitto) topic:plant/+/temperature pattern:devices/%c/#
 //
-// In a filter, %20 is a space and %25 a percent sign. No regular expression starts with the prefix. A regular expression cannot express
+// The first entry that matches decides, and one that begins with "deny-" refuses. In a filter, %20 is a space and %25 a percent sign. No regular expression starts with the prefix. A regular expression cannot express
 // all of Mosquitto's rules, and would have to be compiled for each client.
 const filtersPrefix = "(?mosquitto)"
 
-// topicFilters permits the topics that any of its filters matches. It is immutable, and all clients of a user share it.
+// topicFilters is such a list. It is immutable, and all clients of a user share it.
 type topicFilters []topicFilter
 
 type topicFilter struct {
 	levels  []filterLevel
 	pattern bool // from a pattern line
+	deny    bool
 }
 
 type filterLevel struct {
 	kind levelKind
-	text string // of a literalLevel
+	text string // of a literalLevel, or of a mixedLevel with its escapes
 }
 
 type levelKind uint8
@@ -35,6 +36,7 @@ const (
 	allLevels              // #
 	userLevel              // %u
 	clientLevel            // %c
+	mixedLevel             // text with %u or %c in it
 )
 
 var unescapeLevel = strings.NewReplacer("%20", " ", "%25", "%")
@@ -47,13 +49,16 @@ func parseFilters(list string) (topicFilters, error) {
 			continue
 		}
 		kind, text, _ := strings.Cut(entry, ":")
+		kind, deny := strings.CutPrefix(kind, "deny-")
 		if kind != "topic" && kind != "pattern" || text == "" {
 			return nil, fmt.Errorf("%q is not topic:FILTER or pattern:FILTER", entry)
 		}
-		f := topicFilter{pattern: kind == "pattern"}
+		f := topicFilter{pattern: kind == "pattern", deny: deny}
 		levels := strings.Split(text, "/")
 		for i, text := range levels {
 			var level filterLevel
+			variables := strings.Count(text, "%u") + strings.Count(text, "%c")
+			unescaped := strings.Count(text, "%") - strings.Count(text, "%20") - strings.Count(text, "%25")
 			switch {
 			case text == "+":
 				level.kind = anyLevel
@@ -63,7 +68,9 @@ func parseFilters(list string) (topicFilters, error) {
 				level.kind = userLevel
 			case text == "%c" && f.pattern:
 				level.kind = clientLevel
-			case strings.ContainsAny(text, "+#") || strings.Count(text, "%") != strings.Count(text, "%20")+strings.Count(text, "%25"):
+			case f.pattern && variables > 0 && variables == unescaped && !strings.ContainsAny(text, "+#"):
+				level = filterLevel{mixedLevel, text}
+			case strings.ContainsAny(text, "+#") || unescaped > 0:
 				return nil, fmt.Errorf("%q has an invalid level %q", entry, text)
 			default:
 				level.text = unescapeLevel.Replace(text)
@@ -81,7 +88,24 @@ func (filters topicFilters) matches(who Subject, o Operation, key string) (bool,
 	}
 	// Mosquitto ignores all pattern lines, even those without a variable, if either name contains a wildcard.
 	patterns := !strings.ContainsAny(who.User, "+#") && !strings.ContainsAny(who.ClientID, "+#")
-	return slices.ContainsFunc(filters, func(f topicFilter) bool { return (patterns || !f.pattern) && f.covers(who, o, key) }), nil
+	for _, f := range filters {
+		if (patterns || !f.pattern) && f.applies(who, o, key) {
+			return !f.deny, nil
+		}
+	}
+	return false, nil
+}
+
+// HasNewFilters reports whether a change has deny entries or mixed levels, which release c7c9e271 cannot read.
+func HasNewFilters(c Change) bool {
+	set, _ := c.(SetTopicPermission)
+	return slices.ContainsFunc([]string{set.Permission.Write, set.Permission.Read}, func(source string) bool {
+		list, ok := strings.CutPrefix(source, filtersPrefix)
+		filters, _ := parseFilters(list) // an invalid list is refused later
+		return ok && slices.ContainsFunc(filters, func(f topicFilter) bool {
+			return f.deny || slices.ContainsFunc(f.levels, func(l filterLevel) bool { return l.kind == mixedLevel })
+		})
+	})
 }
 
 // isTopicKey reports whether an exact key stands for an MQTT topic or, if it is read, a filter. AMQP allows other keys too.
@@ -99,13 +123,13 @@ var bridgeState = topicFilter{levels: []filterLevel{{text: "$SYS"}, {text: "brok
 // passes on the bare topic $CONTROL but never retains it, so that is refused too.
 func reservedByMosquitto(o Operation, key string) bool {
 	if o == Write && strings.HasPrefix(key, "$SYS") {
-		return !bridgeState.covers(Subject{}, o, key)
+		return !bridgeState.applies(Subject{}, o, key)
 	}
 	return strings.HasPrefix(key, "$share") || o == Write && strings.HasPrefix(key, "$CONTROL")
 }
 
-// covers reports whether the filter matches every topic that an exact key stands for.
-func (f topicFilter) covers(who Subject, o Operation, key string) bool {
+// applies reports whether the filter matches every topic that an exact key stands for or, if it denies, may match any of them.
+func (f topicFilter) applies(who Subject, o Operation, key string) bool {
 	if first := f.levels[0].kind; key[0] == '$' && (first == anyLevel || first == allLevels) {
 		return false
 	}
@@ -119,11 +143,14 @@ func (f topicFilter) covers(who Subject, o Operation, key string) bool {
 		}
 		var word string
 		word, key, more = strings.Cut(key, ".")
-		if !level.covers(who, o, word) {
+		if f.deny && (word == "#" || strings.Contains(level.expand(who), "/")) {
+			return true
+		}
+		if !level.covers(who, o, word) && !(f.deny && word == "*" && o == Read) {
 			return false
 		}
 	}
-	return !more
+	return !more || f.deny && key == "#"
 }
 
 func (l filterLevel) covers(who Subject, o Operation, word string) bool {
@@ -132,12 +159,23 @@ func (l filterLevel) covers(who Subject, o Operation, word string) bool {
 		return word != "#"
 	case word == "#", word == "*" && o == Read:
 		return false
-	case l.kind == userLevel:
-		return isLevel(word, who.User)
-	case l.kind == clientLevel:
-		return who.ClientID != "" && isLevel(word, who.ClientID)
+	case who.ClientID == "" && (l.kind == clientLevel || l.kind == mixedLevel && strings.Contains(l.text, "%c")):
+		return false
 	}
-	return isLevel(word, l.text)
+	return isLevel(word, l.expand(who))
+}
+
+// expand returns the text of a level for a subject.
+func (l filterLevel) expand(who Subject) string {
+	switch l.kind {
+	case userLevel:
+		return who.User
+	case clientLevel:
+		return who.ClientID
+	case mixedLevel:
+		return strings.NewReplacer("%u", who.User, "%c", who.ClientID, "%20", " ", "%25", "%").Replace(l.text)
+	}
+	return l.text
 }
 
 // isLevel reports whether PlainKey(word) equals text, without allocating.

@@ -152,7 +152,7 @@ func TestFiltersAreNotCompiledForEachClient(t *testing.T) {
 
 func TestInvalidFiltersAreRejected(t *testing.T) {
 	state := build(t, vhost("/"), user("ann")).State()
-	for _, entry := range []string{"a/b", "deny:a", "topic:", "topic:#/a", "topic:a+", "topic:%u", "pattern:x%c", "topic:100%"} {
+	for _, entry := range []string{"a/b", "deny:a", "topic:", "topic:#/a", "topic:a+", "topic:%u", "pattern:+%c", "topic:100%"} {
 		if err := valid(state, permitTopic("ann", "/", "x", "(?mosquitto) "+entry, "")); err == nil || !strings.Contains(err.Error(), entry) {
 			t.Errorf("%s: %v", entry, err)
 		}

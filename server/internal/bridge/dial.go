@@ -125,6 +125,9 @@ func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHo
 		Loopback: a.mayUseLoopback(u),
 		Remote:   remote,
 	}
+	if u.MQTT {
+		inside.MQTTHost = u.VHost
+	}
 	if !u.HasCredentials {
 		place, _ := s.cfg.Broker.Access().Locate(u.VHost)
 		login, err := s.cfg.Broker.Control().OwnerLogin(a.job.Owner, place.Host.Name, time.Now())

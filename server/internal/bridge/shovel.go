@@ -19,6 +19,9 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 		plan := Plan{Key: Key{Kind: Shovel, VHost: p.VHost, Name: p.Name}, Version: fmt.Sprint(p.ID, " ", p.Value), Owner: p.Owner}
 		if settings, err := spec.ParseShovel(p.Value); err != nil {
 			plan.Link = Failing{err} // another version has accepted it
+		} else if settings.MQTT != nil {
+			plan.Source, plan.Destination = End{Protocol: string(spec.MQTTProtocol)}.At(spec.LocalMQTT(p.VHost)), describeEnd(&settings.Destination.End)
+			plan.ReconnectDelay, plan.Link = settings.ReconnectDelay, &mqttBridge{Shovel: settings, value: p.Value}
 		} else {
 			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay = settings.ReconnectDelay

@@ -24,7 +24,9 @@ func ResumeShovel(b *broker.Broker, vh *broker.VHost, _ Key, saved Saved) (Leave
 	s := &shovel{broker: b, host: vh}
 	s.parameter.Value = string(saved.Value)
 	var err error
-	s.Shovel, err = spec.ParseShovel(s.parameter.Value)
+	if s.Shovel, err = spec.ParseShovel(s.parameter.Value); s.MQTT != nil {
+		return &mqttBridge{Shovel: s.Shovel, value: s.parameter.Value}, err
+	}
 	return s, err
 }
 
@@ -64,6 +66,9 @@ func (s *shovel) deleteSourceQueues(ctx context.Context, a *Attempt) (err error)
 
 // Leaves implements [Leaver].
 func (s *shovel) Leaves(next Link) []spec.URI {
+	if _, ok := next.(*mqttBridge); ok {
+		return s.Sources()
+	}
 	switch successor, ok := next.(*shovel); {
 	case !ok || s.Source.Queue != "":
 		return nil
@@ -79,7 +84,7 @@ func (s *shovel) Leave(ctx context.Context, a *Attempt, source spec.URI, next *A
 		return err
 	}
 	for _, q := range a.job.queues.all() {
-		if q.Broker == brokerOf(source) && (next == nil || !next.Link().(*shovel).needs(q)) {
+		if q.Broker == brokerOf(source) && (next == nil || !needs(next.Link(), q)) {
 			err = errors.Join(err, q.remove(ctx, a, source, true))
 		}
 	}
@@ -183,4 +188,10 @@ func (s *Supervisor) abandonUnwanted(vh *broker.VHost, resumed map[Key]*runner) 
 			s.abandon(queues, pending[key], s.cfg.Logger.With("vhost", vh.Name))
 		}
 	}
+}
+
+// needs reports whether a link is a shovel that needs the queue.
+func needs(link Link, q sourceQueue) bool {
+	s, ok := link.(*shovel)
+	return ok && s.needs(q)
 }

@@ -159,6 +159,9 @@ func (s *Session) admit(p *message.Message, route *state.Route, fate intake.Fate
 	if c.noLocal != nil {
 		route = c.withoutLocal(route)
 	}
+	if s.SkipsOffline {
+		route = route.Without(c.host, c.vhost.isOffline)
+	}
 	if c.settlements.hasStaged() && s.tx == nil {
 		c.settlements.freeKeys()
 	}
@@ -221,6 +224,16 @@ func (c *Connection) withoutLocal(r *state.Route) *state.Route {
 	})
 }
 
+// isOffline reports whether a queue belongs to an MQTT session or group that has no connection.
+func (vh *VHost) isOffline(q *queue.Queue) bool {
+	if !q.Durable || !vh.broker.state.Control.IsTopicQueue(q.Name) {
+		return false
+	}
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	return q.Consumers() == 0
+}
+
 // stage adds a message to the batch of the next flush or commit.
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
@@ -229,7 +242,8 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 		s.shown.uncommitted.Add(1)
 		return
 	}
-	if !c.batch.Publish(c.host, p, r) && s.Confirms.isEnabled() {
+	unacked := p.StateKey != "" && p.Header.DeliveryMode != amqp.Persistent // retained with QoS 0; the next checkpoint syncs it
+	if !c.batch.Publish(c.host, p, r) && s.Confirms.isEnabled() && !unacked {
 		s.Confirms.awaitSync(c.batch.Messages())
 	}
 }

@@ -35,6 +35,9 @@ type Session struct {
 	lender             *lender      // nil unless a consumer has asked for origins
 	settling           sessionSettlements
 	droppedAnnotations bool // Annotate has logged a warning
+
+	// SkipsOffline keeps the next publishes out of the queues of MQTT clients that are away. The reader owns it.
+	SkipsOffline bool
 }
 
 // OpenSession adds a channel to the connection. Errors are *refusal.Error.

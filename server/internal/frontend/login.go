@@ -41,7 +41,9 @@ func WithoutOwnIdentity(mechanism string, response []byte) []byte {
 // (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait. A reception refers a client that it would refuse.
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
 	if inside, ok := c.net.(*Inside); ok && inside.Login != nil {
-		return *inside.Login, nil
+		login := *inside.Login
+		login.ClientID = c.facts.ClientID
+		return login, nil
 	}
 	if c.Config.Reception != nil {
 		return c.receiveLogin(with, invalid)

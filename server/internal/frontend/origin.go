@@ -43,6 +43,16 @@ type Inside struct {
 	Login *access.Login
 	// Remote is nil unless the bridge wants a virtual host of another raft group.
 	Remote *RemoteHost
+	// MQTTHost is the virtual host of a bridge that speaks MQTT, or empty.
+	MQTTHost string
+}
+
+// BridgeHost returns [Inside.MQTTHost], or "" for a client that is not inside.
+func (c *Conn) BridgeHost() string {
+	if inside, ok := c.net.(*Inside); ok {
+		return inside.MQTTHost
+	}
+	return ""
 }
 
 // RemoteHost is a virtual host of another raft group, with what its leader needs to make the same [Inside.Login].

@@ -29,6 +29,9 @@ const LevelBundles = 7
 // LevelShards is the feature level that adds virtual hosts with shards in several groups.
 const LevelShards = 7
 
+// LevelDenials is the feature level at which topic permissions can have deny entries, and variables within a level.
+const LevelDenials = 7
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

@@ -20,7 +20,10 @@ func (t *term) newBridges(cfg *Settings) *bridge.Supervisor {
 
 // serveBridge serves a bridge's connection to this broker in a new goroutine, or closes it if the term is closing.
 func (t *term) serveBridge(conn net.Conn) {
-	if inside, ok := conn.(*frontend.Inside); ok && inside.Remote != nil && t.cluster != nil {
+	var at Endpoint
+	if inside, ok := conn.(*frontend.Inside); ok && inside.MQTTHost != "" {
+		at.Protocol = MQTT
+	} else if ok && inside.Remote != nil && t.cluster != nil {
 		t.cluster.passBridge(inside)
 		return
 	}
@@ -30,7 +33,7 @@ func (t *term) serveBridge(conn net.Conn) {
 	}
 	go func() {
 		defer t.clients.Done()
-		t.serve(Endpoint{}, conn)
+		t.serve(at, conn)
 	}()
 }
 

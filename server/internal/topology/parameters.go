@@ -55,6 +55,9 @@ func (r *Registry) checkLevel(changes []access.Change) error {
 	if slices.ContainsFunc(changes, isSharded) && !r.HasLevel(group.LevelShards) {
 		return refusal.Errorf(refusal.Precondition, "shards need the cluster's feature level %d; upgrade and start all nodes", group.LevelShards)
 	}
+	if slices.ContainsFunc(changes, access.HasNewFilters) && !r.HasLevel(group.LevelDenials) {
+		return refusal.Errorf(refusal.Precondition, "these topic filters need the cluster's feature level %d; upgrade and start all nodes", group.LevelDenials)
+	}
 	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
 	if sets && !r.HasLevel(group.LevelBridges) {
 		return refusal.Errorf(refusal.Precondition,

@@ -127,7 +127,7 @@ func (c *Caller) MayReadFrom(exchange, key string) error {
 			return err
 		}
 	}
-	if !c.RestrictsTopics(exchange) {
+	if c.ChecksDeliveries || !c.RestrictsTopics(exchange) {
 		return nil
 	}
 	return c.Permits.CheckTopic(access.Read, exchange, key)

@@ -98,6 +98,8 @@ type Caller struct {
 
 	putsOff bool        // see PutOffSyncs
 	owed    segment.LSN // the last record whose sync was put off
+	// ChecksDeliveries says that the topic of each delivery is checked, so a binding may ask for more than is permitted.
+	ChecksDeliveries bool
 }
 
 // PutOffSyncs lets bindings be made and removed without a wait for the disk, until AwaitSyncs is called. It is for a request with many

@@ -3,6 +3,7 @@ package transport
 import (
 	"crypto/tls"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 )
@@ -42,6 +43,27 @@ func Client(nc net.Conn, raw syscall.RawConn, config *tls.Config) *TLS {
 	c := &TLS{records: records{Conn: nc, raw: raw}}
 	c.Conn = tls.Client(&c.records, config)
 	return c
+}
+
+// NoteHello keeps the records small for a client of [Server] that asks for a maximum fragment length (RFC 6066). crypto/tls neither shows the
+// length nor agrees to it, so the smallest applies, and not to the handshake.
+func NoteHello(hello *tls.ClientHelloInfo) {
+	const maxFragmentLength = 1
+	if r, ok := hello.Conn.(*records); ok {
+		r.small = slices.Contains(hello.Extensions, maxFragmentLength)
+	}
+}
+
+// Write implements net.Conn.
+func (c *TLS) Write(p []byte) (n int, err error) {
+	const smallRecord = 512
+	if !c.records.small {
+		return c.Conn.Write(p)
+	}
+	for more := 0; n < len(p) && err == nil; n += more {
+		more, err = c.Conn.Write(p[n:min(len(p), n+smallRecord)])
+	}
+	return n, err
 }
 
 // NetConn returns the next layer down, the tls.Conn.
@@ -106,7 +128,7 @@ func (c *TLS) TryWrite(p []byte) (n, unsent int) {
 	defer c.reading.Unlock()
 	out := &c.records.out // without its lock, because neither the reader nor another writer can use it now
 	out.trying = true
-	n, _ = c.Conn.Write(p)
+	n, _ = c.Write(p)
 	out.trying = false
 	return n, len(out.unsent)
 }
@@ -123,9 +145,10 @@ func (c *TLS) Close() error {
 // records is the layer below TLS.
 type records struct {
 	net.Conn
-	raw syscall.RawConn
-	in  input
-	out output
+	raw   syscall.RawConn
+	in    input
+	out   output
+	small bool // see NoteHello; immutable after the handshake
 }
 
 // input is the state of one call of ReadReady. The reader owns it.

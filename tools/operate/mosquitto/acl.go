@@ -72,15 +72,18 @@ func (g *grants) add(kind, rest string) error {
 		access, topic = "readwrite", access
 	}
 	switch access {
-	case "read", "write", "readwrite":
-	case "deny":
-		return errors.New("deny rules are not supported; list the allowed topics instead")
+	case "read", "write", "readwrite", "deny":
 	default:
-		return fmt.Errorf("expected read, write or readwrite, got %q; a topic with spaces must follow one of these", access)
+		return fmt.Errorf("expected read, write, readwrite or deny, got %q; a topic with spaces must follow one of these", access)
 	}
 	filter, err := convertFilter(topic, kind == "pattern")
 	if err != nil {
 		return err
+	}
+	if access == "deny" { // Mosquitto tries these first among the lines of their kind
+		entry := "deny-" + kind + ":" + filter
+		g.write, g.read = slices.Insert(g.write, 0, entry), slices.Insert(g.read, 0, entry)
+		return nil
 	}
 	if access != "read" {
 		g.write = append(g.write, kind+":"+filter)
@@ -91,7 +94,10 @@ func (g *grants) add(kind, rest string) error {
 	return nil
 }
 
-var escapeLevel = strings.NewReplacer("%", "%25", " ", "%20")
+var (
+	escapeLevel   = strings.NewReplacer("%", "%25", " ", "%20")
+	escapePattern = strings.NewReplacer("%u", "%u", "%c", "%c", "%", "%25", " ", "%20")
+)
 
 // convertFilter checks a topic filter and escapes its literal levels.
 func convertFilter(filter string, variables bool) (string, error) {
@@ -101,11 +107,11 @@ func convertFilter(filter string, variables bool) (string, error) {
 	levels := strings.Split(filter, "/")
 	for i, level := range levels {
 		switch {
-		case level == "+", level == "#" && i == len(levels)-1, variables && (level == "%u" || level == "%c"):
+		case level == "+", level == "#" && i == len(levels)-1:
 		case strings.ContainsAny(level, "+#"):
 			return "", fmt.Errorf("invalid topic filter %q: a wildcard must fill a whole level, and # must be last", filter)
-		case variables && (strings.Contains(level, "%u") || strings.Contains(level, "%c")):
-			return "", fmt.Errorf("pattern %q is not supported: %%u and %%c must fill a whole level", filter)
+		case variables:
+			levels[i] = escapePattern.Replace(level)
 		default:
 			levels[i] = escapeLevel.Replace(level)
 		}

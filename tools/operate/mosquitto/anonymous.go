@@ -54,6 +54,6 @@ func (c *conversion) addAnonymousUser() error {
 // withoutUserVariable returns the pattern lines that apply to a client without a user name.
 func withoutUserVariable(filters []string) []string {
 	return slices.DeleteFunc(slices.Clone(filters), func(filter string) bool {
-		return slices.Contains(strings.Split(strings.TrimPrefix(filter, "pattern:"), "/"), "%u")
+		return strings.Contains(filter, "%u")
 	})
 }

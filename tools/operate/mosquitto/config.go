@@ -18,7 +18,7 @@ type Config struct {
 
 	global    options
 	listeners []*listener // the first is the default listener, which has the options before any listener line
-	bridges   []string    // their names
+	bridges   []*bridge
 	faults    []error
 }
 
@@ -92,9 +92,15 @@ func (c *Config) read(path string, within []string) error {
 }
 
 func (c *Config) set(key string, o option) {
+	ofBridge := slices.Contains(bridgeKeys, key) || strings.HasPrefix(key, "bridge_")
 	first, last := c.listeners[0], c.listeners[len(c.listeners)-1]
 	switch {
-	case key[0] == '#' || slices.Contains(bridgeKeys, key) || strings.HasPrefix(key, "bridge_"):
+	case key[0] == '#', ofBridge && len(c.bridges) == 0:
+	case key == "topic":
+		b := c.bridges[len(c.bridges)-1]
+		b.topics = append(b.topics, o.value)
+	case ofBridge:
+		c.bridges[len(c.bridges)-1].options[key] = o
 	case key == "listener":
 		port, host, _ := strings.Cut(o.value, " ")
 		c.listeners = append(c.listeners, &listener{port, strings.Trim(host, blanks), options{key: o}})
@@ -103,7 +109,7 @@ func (c *Config) set(key string, o option) {
 	case key == "bind_address":
 		first.port, first.host, first.options["listener"] = cmp.Or(first.port, "1883"), o.value, o
 	case key == "connection":
-		c.bridges = append(c.bridges, o.value)
+		c.bridges = append(c.bridges, &bridge{name: o.value, options: options{}})
 	case key == "mount_point":
 		c.faults = append(c.faults, fmt.Errorf("%s: mount_point is not supported; use a virtual host for each group of clients", o.where))
 	case key == "plugin" || key == "auth_plugin" || key == "global_plugin":

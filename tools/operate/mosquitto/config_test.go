@@ -54,11 +54,15 @@ address cloud.example:1883
 topic # out
 `)
 	result, err := mosquitto.Migrate(mosquitto.Source{Config: config, VHost: "plant"})
-	const want = `mqtt = [::1]:1883,0.0.0.0:1884
+	const want = `checkpoint-every = 1m
+mqtt = [::1]:1883,0.0.0.0:1884
 mqtt-cert-login = true
 mqtt-no-anonymous = true
+mqtt-open-subscriptions = true
+mqtt-plain-user-names = true
 mqtt-prefetch = 65535
 mqtt-session-expiry = 336h
+mqtt-skip-offline-qos0 = true
 mqtt-tls = 0.0.0.0:8883
 mqtt-unauthorized = drop
 mqtt-vhost = plant
@@ -72,7 +76,7 @@ tls-verify = require
 	if _, got, _ := strings.Cut(string(result.Settings), "\n"); err != nil || got != want || config.PasswordFile != "/etc/mosquitto/pass words" {
 		t.Errorf("%v, password file %s, settings:\n%s", err, config.PasswordFile, got)
 	}
-	notes := []string{"line 7: the listener is not converted", "each client certificate needs a user", `line 2: "max_queued_messages" is not`, `bridge "cloud"`}
+	notes := []string{"line 7: the listener is not converted", "each client certificate needs a user", `line 2: "max_queued_messages" is not`, "by default", `bridge "cloud"`}
 	for i, want := range notes {
 		if len(result.Notes) != len(notes) || !strings.Contains(result.Notes[i], want) {
 			t.Fatalf("note %d is not %q: %q", i, want, result.Notes)

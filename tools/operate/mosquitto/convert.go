@@ -39,6 +39,7 @@ type definitions struct {
 	Users       []user            `json:"users"`
 	Permissions []permission      `json:"permissions"`
 	Topics      []topicPermission `json:"topic_permissions"`
+	Parameters  []parameter       `json:"parameters,omitempty"`
 }
 
 type vhost struct {
@@ -140,7 +141,7 @@ func (c *conversion) addUsersOfACL() {
 	if _, listed := c.hashes[guest]; listed && c.anonymous != guest {
 		c.notef(`user "guest" can only connect from localhost, unless you set loopback-users = none`)
 	}
-	if len(monitors) > 0 {
+	if len(monitors) > 0 && c.Config == nil {
 		c.notef("reading $SYS also needs the tag monitoring; set it with 'millrace user tags' for %s", listNames(monitors))
 	}
 }
@@ -166,6 +167,9 @@ func (c *conversion) definitions() definitions {
 			write, read := c.rules.topicsOf(name, name == c.anonymous)
 			all.Topics = append(all.Topics, topicPermission{name, c.VHost, topicExchange, write, read})
 		}
+	}
+	if c.Config != nil {
+		all.Parameters = c.bridges()
 	}
 	return all
 }

@@ -79,7 +79,7 @@ func TestLinesThatCannotBeConvertedAreNamed(t *testing.T) {
 	for _, want := range []string{
 		`password file, line 1: the password of "ann" is not hashed`, "password file, line 2:", `line 3: the password hash of "bob" is damaged`,
 		`line 4: user "bob" is listed twice`, `line 5: "\xff" contains`, `line 6: the password hash of "carl" must have`, `line 7: the password of "dora" is an Argon2`,
-		"ACL file, line 3: deny rules", `line 4: invalid topic filter "a#"`, `line 5: pattern "x%u"`, `got "topics c"`, `got "user"`,
+		`line 4: invalid topic filter "a#"`, `got "topics c"`, `got "user"`,
 		`line 8: expected read`, `line 9: "a\xff" contains`, `line 10: "a\x00b" contains`, "the name of the virtual host",
 	} {
 		if !strings.Contains(err.Error(), want) {

@@ -22,6 +22,19 @@ type settings struct {
 	faults []error
 }
 
+// defaults are the settings for Mosquitto's defaults. Rare checkpoints spare an SD card; Mosquitto saves every 30 minutes.
+var defaults = map[string]string{
+	"mqtt": "none", "mqtt-unauthorized": "drop", "mqtt-open-subscriptions": "true", "mqtt-skip-offline-qos0": "true",
+	"mqtt-plain-user-names": "true", "mqtt-prefetch": "20", "checkpoint-every": "1m",
+}
+
+// alike has the values of other options with which Mosquitto behaves like the broker.
+var alike = map[string]string{
+	"allow_zero_length_clientid": "true", "auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "retain_available": "true", "max_qos": "2",
+	"upgrade_outgoing_qos": "false", "use_username_as_clientid": "false", "check_retain_source": "false", "tls_version": "tlsv1.2",
+	"max_queued_messages": "0", "max_queued_bytes": "0", "max_inflight_bytes": "0", "max_connections": "-1", "memory_limit": "0",
+}
+
 // limits are the numeric options that have a setting. A value is clamped to the range of the setting.
 var limits = []struct {
 	key, setting, unit string
@@ -40,20 +53,23 @@ var limits = []struct {
 var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile capath require_certificate use_identity_as_username
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
 	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay socket_domain
-	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level`)
+	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages`)
 
 // advice explains options that have no setting.
 var advice = map[string]string{
 	"max_queued_messages": "set a policy with max-length for the queues ^mqtt-",
 	"max_queued_bytes":    "set a policy with max-length-bytes for the queues ^mqtt-",
-	"max_connections":     "max-connections limits all ports and protocols together",
+	"max_connections":     "mqtt-max-connections limits all MQTT ports together",
 	"crlfile":             "revoked certificates are accepted; delete their users",
 	"psk_file":            "TLS with pre-shared keys is not supported",
 }
 
 // settingsFile returns a configuration file that makes the broker behave like Mosquitto.
 func (c *conversion) settingsFile() ([]byte, error) {
-	s := &settings{conversion: c, values: map[string]string{"mqtt": "none", "mqtt-unauthorized": "drop"}}
+	s := &settings{conversion: c, values: maps.Clone(defaults)}
+	if c.Config.global.isTrue("queue_qos0_messages") {
+		delete(s.values, "mqtt-skip-offline-qos0")
+	}
 	s.addListeners()
 	s.addLogins()
 	s.addLimits()
@@ -167,7 +183,9 @@ func (s *settings) addLogins() {
 	if allowed && s.anonymous == "" {
 		s.notef("only some listeners allow anonymous clients, so none are admitted; --anonymous-user anonymous admits them on all ports")
 	}
-	if allowed && s.Config.PasswordFile == "" {
+	if open := allowed && s.Config.PasswordFile == ""; open && s.anonymous != "" && s.ACL == nil {
+		s.values["mqtt-admit-unknown-users"] = "true"
+	} else if open {
 		s.notef("without a password_file, Mosquitto accepts any user name; a client that sends one now needs a user with that name and password")
 	}
 	if s.values["mqtt-cert-login"] != "" {
@@ -234,12 +252,11 @@ func (s *settings) noteTheRest() {
 	}
 	for _, scope := range s.scopes() {
 		for _, key := range slices.Sorted(maps.Keys(scope)) {
-			if !slices.Contains(converted, key) {
+			if !slices.Contains(converted, key) && (alike[key] == "" || alike[key] != scope[key].value) {
 				s.notef("%s: %.100q is not converted: %s", scope[key].where, key, cmp.Or(advice[key], "there is no such setting"))
 			}
 		}
 	}
-	for _, name := range s.Config.bridges {
-		s.notef("bridge %.100q is not converted: Millrace accepts bridges but does not open them; configure it on the other broker", name)
-	}
+	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client, keeps sessions and retained " +
+		"messages through a restart, and sends a retained message even if its publisher has lost access")
 }

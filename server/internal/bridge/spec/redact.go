@@ -16,11 +16,11 @@ func Redact(value string) string {
 	for _, key := range []string{"src-uri", "dest-uri", "uri"} {
 		switch uris := values[key].(type) {
 		case string:
-			values[key] = redactURI(uris)
+			values[key] = redactURI(uris, schemeIn(values))
 		case []any:
 			for i := range uris {
 				text, _ := uris[i].(string)
-				uris[i] = redactURI(text)
+				uris[i] = redactURI(text, schemeIn(values))
 			}
 		}
 	}
@@ -32,8 +32,8 @@ func Redact(value string) string {
 }
 
 // redactURI hides the user's password and the password of the key. It hides all of a malformed URI.
-func redactURI(text string) string {
-	if _, err := ParseURI(text, ""); err != nil {
+func redactURI(text, scheme string) string {
+	if _, err := parseURI(text, "", scheme); err != nil {
 		return Hidden
 	}
 	text, query, hasQuery := strings.Cut(text, "?")

@@ -41,6 +41,8 @@ type Shovel struct {
 	Source      Source
 	Destination Destination
 	AckMode     AckMode
+	// MQTT, unless nil, takes the place of Source and AckMode.
+	MQTT *MQTT
 	// ReconnectDelay is the time between attempts. As in RabbitMQ, 0 means that the shovel does not reconnect.
 	ReconnectDelay time.Duration
 }
@@ -106,6 +108,10 @@ func ParseShovel(value string) (Shovel, error) {
 	f, err := parseFields(value)
 	if err != nil {
 		return Shovel{}, err
+	}
+	if f.has(mqttTopicsKey) {
+		s := f.mqttShovel()
+		return s, f.finish()
 	}
 	s := Shovel{
 		Source: f.source(), Destination: f.destination(),

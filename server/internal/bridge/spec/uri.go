@@ -51,6 +51,9 @@ type URI struct {
 	// TLS is nil unless the scheme is amqps.
 	TLS *TLS
 
+	// MQTT is set for the schemes mqtt and mqtts, which have their own ports and no default login.
+	MQTT bool
+
 	shown      string
 	namesVHost bool
 }
@@ -106,10 +109,12 @@ func (u URI) MarshalText() ([]byte, error) { return []byte(u.shown), nil }
 
 // ParseURI reads amqp[s]://[user[:password]@][host[:port]][/vhost][?options]. A URI that names no virtual host gets defaultVHost. An
 // error quotes nothing of the text: in a malformed URI, any part may be a piece of the password.
-func ParseURI(text, defaultVHost string) (URI, error) {
+func ParseURI(text, defaultVHost string) (URI, error) { return parseURI(text, defaultVHost, "amqp") }
+
+func parseURI(text, defaultVHost, protocol string) (URI, error) {
 	scheme, rest, found := strings.Cut(text, "://")
-	if scheme = strings.ToLower(scheme); !found || scheme != "amqp" && scheme != "amqps" {
-		return URI{}, errors.New("it must begin with amqp:// or amqps://")
+	if scheme = strings.ToLower(scheme); !found || scheme != protocol && scheme != protocol+"s" {
+		return URI{}, fmt.Errorf("it must begin with %s:// or %[1]ss://", protocol)
 	}
 	if strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
 		return URI{}, errors.New("spaces and control characters must be percent-encoded")
@@ -121,10 +126,10 @@ func ParseURI(text, defaultVHost string) (URI, error) {
 	}
 	at := strings.LastIndexByte(authority, '@')
 	u := URI{Heartbeat: DefaultHeartbeat, ConnectionTimeout: DefaultConnectionTimeout, shown: scheme + "://" + authority[at+1:]}
-	if hasPath {
+	if u.MQTT = protocol == "mqtt"; hasPath {
 		u.shown += "/" + path
 	}
-	if err := u.readHost(authority[at+1:], scheme == "amqps"); err != nil {
+	if err := u.readHost(authority[at+1:], scheme != protocol); err != nil {
 		return URI{}, err
 	}
 	if err := u.readCredentials(authority[:max(at, 0)]); err != nil {
@@ -141,6 +146,9 @@ func ParseURI(text, defaultVHost string) (URI, error) {
 
 func (u *URI) readHost(text string, secure bool) error {
 	if text == "" {
+		if u.MQTT {
+			return errors.New("it needs a host")
+		}
 		if secure {
 			return errors.New("amqps needs a host; amqp:// stands for this broker")
 		}
@@ -149,6 +157,9 @@ func (u *URI) readHost(text string, secure bool) error {
 	u.Host, u.Port = text, 5672
 	if secure {
 		u.Port = 5671
+	}
+	if u.MQTT {
+		u.Port = map[bool]int{false: 1883, true: 8883}[secure]
 	}
 	if colon := strings.LastIndexByte(text, ':'); colon > strings.LastIndexByte(text, ']') {
 		port, err := strconv.ParseUint(text[colon+1:], 10, 16)
@@ -187,7 +198,7 @@ func (u *URI) readCredentials(text string) error {
 	if u.HasCredentials {
 		u.User = user
 	}
-	if hasSecret {
+	if hasSecret || u.MQTT {
 		u.Password = password
 	}
 	return nil
@@ -302,6 +313,11 @@ func LocalURI(vhost string) URI {
 		u.shown += "/" + url.PathEscape(vhost)
 	}
 	return u
+}
+
+// LocalMQTT is LocalURI for an MQTT bridge.
+func LocalMQTT(vhost string) URI {
+	return URI{VHost: vhost, MQTT: true, ConnectionTimeout: DefaultConnectionTimeout, shown: "this broker"}
 }
 
 // samePlace reports whether two URIs name the same virtual host of the same broker.

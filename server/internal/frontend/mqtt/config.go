@@ -24,6 +24,12 @@ type Config struct {
 	Certificate      access.CertificateName
 	// ClientIDFrom is the certificate field that the client identifier must equal; empty disables the check.
 	ClientIDFrom access.CertificateSource
+	// AdmitUnknownUsers treats a client whose user does not exist as anonymous.
+	AdmitUnknownUsers bool
+	// OpenSubscriptions accepts any filter that is not shared, even for $SYS. Topic permissions still decide about each message.
+	OpenSubscriptions bool
+	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.
+	SkipOfflineQoS0 bool
 	// PlainUserNames disables the vhost:user syntax in user names.
 	PlainUserNames bool
 	Unauthorized   Unauthorized

@@ -251,6 +251,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		return err
 	}
 	lastWill.noteArrival()
+	if cfg.SkipOfflineQoS0 && present {
+		c.missedTo = c.server.broker.Synced() // the wait above has covered all earlier records
+	}
 	c.delayAfterTakeovers()
 	c.server.connections.Add(1)
 	answer := mqtt.Connack{SessionPresent: present}
@@ -273,6 +276,9 @@ func (c *conn) expiry(p *mqtt.Connect) (asked, granted uint32) {
 		asked, _ = p.Properties.Number(mqtt.SessionExpiry)
 	} else if !p.Clean {
 		asked = NeverExpires
+	}
+	if c.BridgeHost() != "" { // its messages wait however long the link is down
+		return asked, asked
 	}
 	return asked, min(asked, c.server.cfg.MaxSessionExpiry)
 }

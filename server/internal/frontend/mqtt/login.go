@@ -21,8 +21,11 @@ const (
 // credentials returns the client's credentials: a name and password, a certificate, or the anonymous login.
 func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
 	_, port, _ := net.SplitHostPort(client.Facts().Local)
-	vhost = cmp.Or(mappedVHost(client.Config, vhostsByPort, port), c.VHost)
+	vhost = cmp.Or(client.BridgeHost(), mappedVHost(client.Config, vhostsByPort, port), c.VHost)
 	name, password := string(p.User), string(p.Password)
+	if c.AdmitUnknownUsers && !c.knows(client.Config.Access(), name) {
+		name, password = "", ""
+	}
 	switch certificate := client.Facts().VerifiedCertificate(); {
 	case name != "" && password != "":
 		if at := strings.LastIndexByte(name, ':'); at >= 0 && !c.PlainUserNames { // vhost:user
@@ -39,6 +42,14 @@ func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with acces
 		return with, vhost, errors.New("anonymous clients are not allowed")
 	}
 	return c.Anonymous, vhost, nil
+}
+
+func (c *Config) knows(users *access.State, name string) bool {
+	if !c.PlainUserNames {
+		name = name[strings.LastIndexByte(name, ':')+1:]
+	}
+	_, ok := users.User(name)
+	return ok
 }
 
 // mappedVHost returns the virtual host that a global parameter maps key to, or "" if there is none.

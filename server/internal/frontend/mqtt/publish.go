@@ -195,6 +195,7 @@ func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
 	if err := terms.Message(p, c.server.cfg.Exchange, m.Payload, now, kept); err != nil {
 		return false, err
 	}
+	c.channel.SkipsOffline = m.QoS == 0 && c.server.cfg.SkipOfflineQoS0
 	if routed, err = c.channel.Publish(p); err == nil && m.Retain && kept == "" {
 		c.channel.Forget(string(m.Topic)) // after the message, which subscribers still receive
 	}

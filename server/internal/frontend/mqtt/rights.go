@@ -39,3 +39,13 @@ func (o *outbox) halt() {
 	defer o.mu.Unlock()
 	o.mu.stuck = true
 }
+
+func (c *conn) maySeeSys() bool {
+	return c.server.cfg.OpenSubscriptions || c.Client.Rights.MayMonitor()
+}
+
+// openFilters applies [Config.OpenSubscriptions] until end is called. It is not for groups, whose forbidden messages would pile up.
+func (c *conn) openFilters() (end func()) {
+	c.Client.ChecksDeliveries = c.server.cfg.OpenSubscriptions
+	return func() { c.Client.ChecksDeliveries = false }
+}

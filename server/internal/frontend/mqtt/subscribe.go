@@ -115,7 +115,7 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "No Local is not allowed on a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
-	case isSys(sub.filter) && !c.Client.Rights.MayMonitor():
+	case isSys(sub.filter) && !c.maySeeSys():
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "$SYS topics require the tag monitoring or administrator")
 	}
 	s := c.session
@@ -204,6 +204,7 @@ func (c *conn) declare(d topology.QueueDeclaration) error {
 
 // bind binds the session's queue, and declares it first if necessary. before is the subscription being replaced, or nil.
 func (c *conn) bind(sub, before *subscription) error {
+	defer c.openFilters()()
 	s := c.session
 	if s.queue == "" {
 		d := topology.QueueDeclaration{Name: queueName(s.key.name, storedSuffix), Durable: s.expiry > 0, Exclusive: s.expiry == 0}
@@ -224,6 +225,7 @@ func (c *conn) bind(sub, before *subscription) error {
 }
 
 func (c *conn) unbind(bindings []router.Binding) error {
+	defer c.openFilters()()
 	for _, b := range bindings {
 		if err := c.Client.UnbindQueue(b.Source, b.Destination, b.Key, b.Arguments); err != nil {
 			return err

@@ -53,7 +53,7 @@ func isSys(filter string) bool {
 // listenToSys registers the connection for $SYS updates. The subscriptions in fresh get the current values.
 func (c *conn) listenToSys(fresh []*subscription) {
 	s := c.server
-	if s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 || !c.Client.Rights.MayMonitor() {
+	if s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 || !c.maySeeSys() {
 		return
 	}
 	s.sys.Lock()
@@ -93,7 +93,7 @@ func (s *Server) updateSys() {
 	listeners := slices.Collect(maps.Keys(s.sys.listeners))
 	s.sys.Unlock()
 	for _, c := range listeners {
-		if !c.out.backedUp(c) && c.Client.Rights.MayMonitor() {
+		if !c.out.backedUp(c) && c.maySeeSys() {
 			c.sendSys(changed, false, func(topic []byte) []*subscription { return c.appendSubscribed(nil, "", topic) })
 		}
 	}

@@ -9,7 +9,9 @@ import (
 // Case is an ACL file and what to try on it.
 type Case struct {
 	ACL string
-	// Convertible is false if the file has a deny line.
+	// Convertible is always true.
+	//
+	// Deprecated: the converter takes every file.
 	Convertible bool
 	Users       []string
 	Clients     []Client // each has a different identifier
@@ -101,7 +103,7 @@ func (c *Case) addRule(user string, pattern bool) {
 		case c.oneIn(5):
 			parts = append(parts, "+")
 		case pattern && c.oneIn(2), c.oneIn(20):
-			parts = append(parts, c.pick("%u", "%c"))
+			parts = append(parts, c.pick("%u", "%c", "%u", "%c", "a%c", "%u.%c"))
 		default:
 			parts = append(parts, c.pick(levels...))
 		}
@@ -118,10 +120,9 @@ func (c *Case) addRule(user string, pattern bool) {
 	if r.filter == "" {
 		r.filter = "/"
 	}
-	if c.oneIn(60) {
+	if c.oneIn(8) {
 		r.access = "deny"
 	}
-	c.Convertible = c.Convertible && r.access != "deny"
 	c.rules = append(c.rules, r)
 	kind := map[bool]string{false: "topic", true: "pattern"}[pattern]
 	if r.access == "readwrite" && !strings.Contains(r.filter, " ") && c.oneIn(2) {
@@ -153,7 +154,7 @@ func (c *Case) nearRule(client Client, wildcards bool) string {
 		case level == "%c":
 			parts = append(parts, client.ID+c.pick("", "", "", ".b"))
 		default:
-			parts = append(parts, level)
+			parts = append(parts, strings.NewReplacer("%u", client.User, "%c", client.ID).Replace(level))
 		}
 	}
 	text := strings.Join(parts, "/")

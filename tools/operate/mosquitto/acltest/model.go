@@ -2,12 +2,12 @@ package acltest
 
 import "strings"
 
-// MayWrite reports whether Mosquitto 2.0 passes on a message that the client publishes. The case must be convertible.
+// MayWrite reports whether Mosquitto 2.0 passes on a message that the client publishes.
 func (c *Case) MayWrite(client Client, topic string) bool {
 	return !strings.HasPrefix(topic, "$SYS") && !strings.HasPrefix(topic, "$CONTROL/") && c.allows(client, "write", topic)
 }
 
-// MayRead reports whether Mosquitto 2.0 delivers a topic to the client. The case must be convertible.
+// MayRead reports whether Mosquitto 2.0 delivers a topic to the client.
 func (c *Case) MayRead(client Client, topic string) bool { return c.allows(client, "read", topic) }
 
 func (c *Case) allows(client Client, access, topic string) bool {
@@ -17,17 +17,19 @@ func (c *Case) allows(client Client, access, topic string) bool {
 	if client.ID == "" {
 		client.ID = "assigned-by-the-broker"
 	}
+	allowed, denied := map[bool]bool{}, map[bool]bool{} // by whether a pattern line says so
 	for _, r := range c.rules {
 		filter, applies := r.filter, r.user == client.User
 		if r.pattern {
 			filter = strings.NewReplacer("%u", client.User, "%c", client.ID).Replace(filter)
 			applies = !strings.ContainsAny(client.User+client.ID, "+#")
 		}
-		if applies && strings.Contains(r.access, access) && Matches(filter, topic) {
-			return true
+		if applies && Matches(filter, topic) {
+			allowed[r.pattern] = allowed[r.pattern] || strings.Contains(r.access, access)
+			denied[r.pattern] = denied[r.pattern] || r.access == "deny"
 		}
 	}
-	return false
+	return !denied[false] && (allowed[false] || !denied[true] && allowed[true])
 }
 
 // Matches reports whether an MQTT filter matches a topic.

@@ -1,0 +1,116 @@
+package e2e_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+func awaitBridge(t *testing.T, b *brokertest.Broker, command, text string) {
+	t.Helper()
+	var out string
+	defer func() { t.Log(out) }()
+	brokertest.Eventually(t, text, func() bool {
+		out = brokertest.Run(t, append(strings.Fields(command), "--data", b.Dir)...).Stdout
+		return strings.Contains(out, text)
+	})
+}
+
+// tally resumes the session "watcher", and counts its messages by topic and payload until it has the last ones.
+func tally(t *testing.T, address string, last ...string) map[string]int {
+	c, session, counts := mqtttest.DialClient(t, address, mqtt.V5, brokertest.Timeout), mqtttest.NewSession(mqtt.V5), map[string]int{}
+	c.Connect("watcher", mqtttest.Stored)
+	for slices.ContainsFunc(last, func(m string) bool { return counts[m] == 0 }) {
+		p, err := c.Read()
+		check(t, err)
+		result, err := session.Handle(p)
+		check(t, err)
+		if m := result.Message; m != nil {
+			counts[fmt.Sprintf("%s %s", m.Topic, m.Payload)]++
+		}
+		c.Send(result.Reply)
+	}
+	return counts
+}
+
+func TestMQTTBridgeCarriesBothWaysThroughKills(t *testing.T) {
+	t.Parallel()
+	const messages = 100
+	program, port := findMosquitto(t), brokertest.FreePort(t)
+	far := fmt.Sprint("127.0.0.1:", port)
+	conf := writeTestFile(t, "far.conf", fmt.Sprintf("listener %d 127.0.0.1\nuser root\nallow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\n"+
+		"persistence true\npersistence_location %s/\n", port, t.TempDir()))
+	stop, proxy := runMosquitto(t, program, conf), brokertest.StartProxy(t, far)
+	flags, near := convertedFlags(t, "connection far\naddress "+proxy.Address+"\ntopic # both 2 near/ far/\n")
+	b, sides := brokertest.New(t, flags...), map[string]string{"near": near, "far": far}
+	for side, other := range map[string]string{"near": "far", "far": "near"} {
+		dialPeer(t, sides[side], "", "", nil).publish(side+"/state/"+side, "retained", true)
+		p := dialPeer(t, sides[other], "", "", nil)
+		p.subscribe(other + "/state/" + side)
+		p.awaitAll(mqttMessage{other + "/state/" + side, "retained"})
+		resumePeer(t, sides[other], "watcher", mqtttest.Filter(other+"/from/#", 2)).Disconnect()
+	}
+	proxy.StallAfter(0)
+	for side, address := range sides {
+		p := dialPeer(t, address, "", "", nil)
+		for n := range 2 * messages {
+			p.Publish(mqtt.Publish{QoS: uint8(1 + n%2), ID: 1, Topic: fmt.Appendf(nil, "%s/from/%[1]s/%d", side, 1+n%2), Payload: fmt.Append(nil, n/2)})
+		}
+	}
+	for round := range 4 {
+		proxy.StallAfter(2500)
+		brokertest.Eventually(t, "messages in flight", proxy.Stalled)
+		if round%2 == 0 {
+			b.Kill()
+			proxy.Cut()
+			b = brokertest.Start(t, b.Dir, flags...)
+		} else {
+			stop(syscall.SIGTERM) // Mosquitto acks before it saves, so after SIGKILL it loses messages by itself
+			proxy.Cut()
+			stop = runMosquitto(t, program, conf)
+		}
+	}
+	proxy.Resume()
+	for side, address := range sides {
+		name := func(from string, qos, n int) string { return fmt.Sprintf("%s/from/%s/%d %d", side, from, qos, n) }
+		got := tally(t, address, name("near", 1, messages-1), name("near", 2, messages-1), name("far", 1, messages-1), name("far", 2, messages-1))
+		for n := range messages {
+			for from := range sides {
+				if once, least := got[name(from, 2, n)], got[name(from, 1, n)]; once != 1 || least == 0 || from == side && least > 1 {
+					t.Errorf("%s has message %d from %s %d times with QoS 1, and %d times with QoS 2", side, n, from, least, once)
+				}
+			}
+		}
+	}
+}
+
+func TestRefusedMQTTBridgeIsNamedAndLosesNothing(t *testing.T) {
+	t.Parallel()
+	far := startMosquittoWith(t, findMosquitto(t), passwordFile("narrow", "wide"), "user narrow\ntopic up/open\nuser wide\ntopic #\n")
+	near := brokertest.FreeAddress(t, "127.0.0.1")
+	b, watcher := brokertest.New(t, "--mqtt", near), dialPeer(t, far, "wide", "watcher", nil)
+	watcher.subscribe("#")
+	add := func(uri string) {
+		b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://"+uri, "up/# out 1", "--replace")
+	}
+	add("narrow:wrong@" + far)
+	awaitBridge(t, b, "attention", "login was refused")
+	sensor := dialPeer(t, near, "", "sensor", nil)
+	sensor.publish("up/closed", "first", false)
+	sensor.publish("up/open", "second", false)
+	add(near)
+	awaitBridge(t, b, "bridge ls --json", "would circle")
+	add("narrow:" + peerPassword + "@" + far)
+	watcher.awaitAll(mqttMessage{"up/open", "second"})
+	awaitBridge(t, b, "attention", `refuses the topic "up/closed"`)
+	add("wide:" + peerPassword + "@" + far)
+	watcher.awaitAll(mqttMessage{"up/closed", "first"})
+	b.Operate(t, "bridge", "delete", "home")
+	brokertest.Eventually(t, "the end of the session", func() bool { return !strings.Contains(b.Operate(t, "queue", "ls"), "bridge-home") })
+}

@@ -1,0 +1,106 @@
+package spec
+
+import (
+	"slices"
+	"strings"
+)
+
+// MQTTProtocol is that of both ends of an MQTT bridge.
+const MQTTProtocol Protocol = "mqtt"
+
+const mqttTopicsKey, maxMQTTTopics = "mqtt-topics", 1000
+
+// MQTT describes a shovel that joins the MQTT topics of its virtual host with those of another broker, its destination.
+type MQTT struct {
+	ClientID string // at the other broker
+	Legacy   bool   // do not try MQTT 5.0
+	In, Out  []TopicRule
+}
+
+// TopicRule selects the topics that match Filter, and replaces their prefix From with To.
+type TopicRule struct {
+	Filter, From, To string
+	QoS              uint8
+}
+
+// Map returns the name of a topic at the other end.
+func (r TopicRule) Map(topic string) (mapped string, matches bool) {
+	if topic+"/" == r.From { // a/# also matches a
+		return strings.TrimSuffix(r.To, "/"), r.Filter == r.From+"#" && len(r.To) > 1
+	}
+	return r.To + strings.TrimPrefix(topic, r.From), overlap(r.Filter, topic)
+}
+
+// MayEcho reports whether the bridge subscribes at the other broker to a topic that it publishes there.
+func (m *MQTT) MayEcho() bool {
+	return slices.ContainsFunc(m.Out, func(out TopicRule) bool {
+		return slices.ContainsFunc(m.In, func(in TopicRule) bool { return overlap(in.Filter, out.To+strings.TrimPrefix(out.Filter, out.From)) })
+	})
+}
+
+// overlap reports whether some topic matches both filters.
+func overlap(first, second string) bool {
+	if strings.HasPrefix(first, "$") != strings.HasPrefix(second, "$") {
+		return false
+	}
+	a, b := strings.Split(first, "/"), strings.Split(second, "/")
+	for ; len(a) > 0 && len(b) > 0 && a[0] != "#" && b[0] != "#"; a, b = a[1:], b[1:] {
+		if a[0] != b[0] && a[0] != "+" && b[0] != "+" {
+			return false
+		}
+	}
+	return len(a)+len(b) == 0 || slices.Index(a, "#") == 0 || slices.Index(b, "#") == 0
+}
+
+func (f *fields) mqttShovel() Shovel {
+	m := &MQTT{ClientID: f.name("mqtt-client-id", ""), Legacy: choice(f, "mqtt-version", "5", "5", "3.1.1") != "5"}
+	s := Shovel{MQTT: m, ReconnectDelay: f.reconnectDelay(DefaultReconnectDelay)}
+	s.Destination.End = End{Protocol: MQTTProtocol, URIs: f.uris("uri", "")}
+	if m.ClientID == "" {
+		f.fault("mqtt-client-id is required; it names the session at the other broker")
+	}
+	_, value := f.find(mqttTopicsKey)
+	lines, _ := value.([]any)
+	if len(lines) == 0 || len(lines) > maxMQTTTopics {
+		f.fault("%s must be a list of 1 to %d texts", mqttTopicsKey, maxMQTTTopics)
+	}
+	for i, line := range lines {
+		if text, _ := line.(string); !m.add(text) {
+			f.fault("item %d of %s is not PATTERN [in|out|both [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]", i+1, mqttTopicsKey)
+			break
+		}
+	}
+	return s
+}
+
+// add reads the value of a topic line of mosquitto.conf.
+func (m *MQTT) add(line string) bool {
+	words, given := []string{"", "out", "0", "", ""}, strings.Fields(line)
+	for i := range copy(words, given) {
+		if words[i] == `""` {
+			words[i] = ""
+		}
+	}
+	pattern, direction, qos, local, remote := words[0], strings.ToLower(words[1]), slices.Index([]string{"0", "1", "2"}, words[2]), words[3], words[4]
+	if direction != "in" {
+		m.Out = append(m.Out, TopicRule{local + pattern, local, remote, uint8(qos)})
+	}
+	if direction != "out" {
+		m.In = append(m.In, TopicRule{remote + pattern, remote, local, uint8(qos)})
+	}
+	return len(given) <= len(words) && qos >= 0 && slices.Contains([]string{"in", "out", "both"}, direction) &&
+		!strings.ContainsAny(local+remote, "+#") && isFilter(local+pattern) && isFilter(remote+pattern)
+}
+
+func isFilter(text string) bool {
+	levels := strings.Split(strings.TrimSuffix("/"+text, "/#"), "/")
+	return text != "" && len(text) <= maxName && !slices.ContainsFunc(levels, func(l string) bool { return l != "+" && strings.ContainsAny(l, "+#\x00") })
+}
+
+// schemeIn returns the scheme that the URIs of a parameter must have.
+func schemeIn(values map[string]any) string {
+	if values[mqttTopicsKey] != nil {
+		return "mqtt"
+	}
+	return "amqp"
+}

@@ -1,0 +1,238 @@
+package mqttsn
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/snwire"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+type state int
+
+const (
+	gone       state = iota
+	askingWill       // for the will of a CONNECT
+	joining          // the broker's CONNACK is due
+	active
+	asleep
+	awake // it fetches its messages, and then sleeps again
+)
+
+// cleanExpiry, in seconds, lets a clean session outlast a restart of the broker during the longest sleep.
+const cleanExpiry = 2 * math.MaxUint16
+
+// client is the state of one client ID. The gateway's lock guards it.
+type client struct {
+	gateway *Gateway
+	address netip.AddrPort
+	state   state
+	link    *link
+
+	request     wire.Packet // the last CONNECT
+	requestedAt time.Time
+	will        mqtt.Will
+	joined      wire.Type // tells the client the broker's CONNACK
+
+	silence time.Duration // after which the client is lost
+	heardAt time.Time
+	timer   *time.Timer
+
+	topics   topics
+	requests requests
+	outbox   outbox
+}
+
+func newClient(g *Gateway) *client {
+	c := &client{gateway: g}
+	c.timer = time.AfterFunc(lifetime, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		c.proceed()
+	})
+	return c
+}
+
+func (c *client) send(p wire.Packet) {
+	if c.gateway.byAddress[c.address] == c {
+		c.gateway.send(p, c.address)
+	}
+}
+
+// allowSilence takes a keep-alive or a sleep in seconds. UDP has no other way to notice a lost client, so 0 is only the longest.
+func (c *client) allowSilence(seconds uint16) {
+	c.silence = time.Duration(cmp.Or(seconds, math.MaxUint16)) * time.Second * 3 / 2
+}
+
+func (c *client) connect(p wire.Packet, from netip.AddrPort) {
+	defer c.proceed()
+	repeated := c.state == active && p == c.request && from == c.address && time.Since(c.requestedAt) < lifetime
+	c.address, c.heardAt = from, time.Now()
+	c.topics.doubtAll()
+	switch {
+	case c.state == joining:
+	case repeated && p.Flags&wire.Will == 0: // a late copy must not clean the session
+		c.send(wire.Packet{Type: wire.ConnAck})
+	case repeated:
+		c.send(wire.Packet{Type: wire.WillTopicReq})
+	default:
+		c.request, c.requestedAt, c.state, c.silence = p, c.heardAt, askingWill, 3*lifetime
+		if p.Flags&wire.Clean != 0 {
+			c.link.disconnect(mqtt.Disconnect{})
+			c.will, c.topics, c.requests, c.outbox = mqtt.Will{}, topics{}, requests{}, outbox{}
+		}
+		if p.Flags&wire.Will != 0 {
+			c.send(wire.Packet{Type: wire.WillTopicReq})
+		} else {
+			c.join(wire.ConnAck)
+		}
+	}
+}
+
+// join connects to the broker, which also is the only way to give it a new will.
+func (c *client) join(answer wire.Type) {
+	clean, expiry := c.request.Flags&wire.Clean != 0, uint32(math.MaxUint32)
+	if clean {
+		expiry = cleanExpiry
+	}
+	connect := mqtt.Connect{ClientID: []byte(c.request.Data), Clean: clean && answer == wire.ConnAck}
+	connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, expiry).
+		AppendNumber(mqtt.ReceiveMaximum, prefetch).AppendNumber(mqtt.MaximumPacketSize, maxPacket)
+	if len(c.will.Topic) > 0 {
+		connect.Will = &c.will
+	}
+	c.link.disconnect(mqtt.Disconnect{})
+	c.outbox.dropUnacked()
+	clear(c.requests.topics)
+	c.state, c.joined, c.link = joining, answer, c.gateway.dial(c.address, connect, c.link, c.receive)
+}
+
+// handle handles a packet from the client.
+func (c *client) handle(p wire.Packet) {
+	defer c.proceed()
+	switch c.heardAt = time.Now(); {
+	case c.state == joining, c.state == askingWill && p.Type != wire.WillTopic && p.Type != wire.WillMsg:
+	case p.Type == wire.WillTopic, p.Type == wire.WillMsg, p.Type == wire.WillTopicUpd, p.Type == wire.WillMsgUpd:
+		c.setWill(p)
+	case p.Type == wire.Disconnect && p.Duration == 0:
+		c.leave(mqtt.Success)
+	case p.Type == wire.Disconnect:
+		c.state = asleep
+		c.allowSilence(p.Duration)
+		c.send(wire.Packet{Type: wire.Disconnect})
+	case p.Type == wire.PingReq && c.state == active:
+		c.send(wire.Packet{Type: wire.PingResp})
+	case p.Type == wire.PingReq:
+		c.state = awake
+		c.outbox.restart()
+	case p.Type == wire.RegAck, p.Type == wire.PubAck, p.Type == wire.PubRec, p.Type == wire.PubComp:
+		c.acknowledged(p)
+	case c.link.hasRoom():
+		c.forward(p)
+	}
+}
+
+func (c *client) setWill(p wire.Packet) {
+	answer := cmp.Or(map[wire.Type]wire.Type{wire.WillTopicUpd: wire.WillTopicResp, wire.WillMsgUpd: wire.WillMsgResp}[p.Type], wire.ConnAck)
+	repeated := answer == wire.ConnAck && c.state != askingWill
+	switch {
+	case len(p.Data) > maxWill || p.Flags.QoS() == wire.Unconnected:
+		c.send(wire.Packet{Type: answer, Code: wire.NotSupported})
+		return
+	case repeated:
+	case p.Type == wire.WillTopic || p.Type == wire.WillTopicUpd:
+		c.will.Topic, c.will.QoS, c.will.Retain = []byte(p.Data), p.Flags.QoS(), p.Flags&wire.Retain != 0
+	default:
+		c.will.Payload = []byte(p.Data)
+	}
+	switch {
+	case p.Type == wire.WillTopic && p.Data != "":
+		c.send(wire.Packet{Type: wire.WillMsgReq})
+	case repeated:
+		c.send(wire.Packet{Type: answer})
+	default:
+		c.join(answer)
+	}
+}
+
+// receive handles a packet from the broker, or with nil the end of a link.
+func (c *client) receive(l *link, p *mqtt.Packet) {
+	for p != nil && p.Type == mqtt.PUBLISH && !l.closing && c.outbox.full() && (c.state == active || c.state == awake) {
+		l.changed.Wait()
+	}
+	switch {
+	case l != c.link:
+	case p == nil:
+		if c.link = nil; c.state != askingWill {
+			c.leave(mqtt.Success)
+		}
+	case l.closing, c.state == gone:
+	case p.Type == mqtt.CONNACK:
+		a, _ := mqtt.ParseConnack(*p, mqtt.V5) // the broker's packets are valid
+		if c.send(wire.Packet{Type: c.joined, Code: codeOf(a.Code)}); a.Code.Failed() {
+			l.disconnect(mqtt.Disconnect{})
+			c.forget()
+			return
+		}
+		c.state, c.heardAt = active, time.Now()
+		c.allowSilence(c.request.Duration)
+	case p.Type == mqtt.PUBLISH, p.Type == mqtt.PUBREL:
+		c.outbox.add(p)
+	default:
+		c.answer(p)
+	}
+	c.proceed()
+}
+
+// proceed does what is due after any event, and sets the timer for the next.
+func (c *client) proceed() {
+	if c.link != nil {
+		defer c.link.changed.Broadcast()
+	}
+	if c.state != gone && time.Since(c.heardAt) >= c.silence {
+		c.leave(mqtt.DisconnectWithWill)
+	}
+	next := c.silence - time.Since(c.heardAt)
+	if c.state == active || c.state == awake {
+		next = min(next, c.deliver())
+	}
+	if c.state != gone {
+		c.timer.Reset(next)
+	}
+}
+
+func (c *client) leave(code mqtt.ReasonCode) {
+	d := mqtt.Disconnect{Code: code}
+	if c.request.Flags&wire.Clean != 0 {
+		d.Properties = d.Properties.AppendNumber(mqtt.SessionExpiry, 0)
+	}
+	c.link.disconnect(d)
+	c.send(wire.Packet{Type: wire.Disconnect})
+	c.forget()
+}
+
+// forget ends the client. Its ID stays until its link has ended, so that the next link waits for that.
+func (c *client) forget() {
+	g := c.gateway
+	if c.will, c.outbox = (mqtt.Will{}), (outbox{}); g.byAddress[c.address] == c {
+		delete(g.byAddress, c.address)
+	}
+	if c.state = gone; c.link != nil {
+		c.link.changed.Broadcast()
+	} else {
+		delete(g.byID, c.request.Data)
+	}
+	c.timer.Stop()
+}
+
+func codeOf(code mqtt.ReasonCode) byte {
+	switch {
+	case !code.Failed():
+		return wire.Accepted
+	case code == mqtt.QuotaExceeded, code == mqtt.ServerUnavailable:
+		return wire.Congestion
+	}
+	return wire.NotSupported
+}
