@@ -23,7 +23,7 @@ var commandUses = map[use][]string{
 	changes: {
 		"binding add: amq.direct q", "binding delete: amq.direct q",
 		"bridge add shovel: new --from-queue q --to-queue sink", "bridge add upstream: new amqp://upstream.invalid",
-		"bridge delete: b", "bridge restart: b", "bridge resume",
+		"bridge add mqtt: new mqtt://far.invalid t", "bridge delete: b", "bridge restart: b", "bridge resume",
 		"cluster remove: n", "cluster transfer", "connection close: --user guest", "definitions import: $DEFINITIONS",
 		"exchange declare: x", "exchange delete: x", "limits clear: max-queues --vhost old", "limits set: max-queues 1 --vhost old",
 		"mqtt delete-retained: t", "mqtt delete-session: s", "permission clear: guest", "permission set: guest",
@@ -85,6 +85,7 @@ var commandUses = map[use][]string{
 		"rabbitmqctl force_reset",
 	},
 	sends: {
+		"file send: files $DEFINITIONS", "file receive: files received", "file clean: kept",
 		"log import: $ARCHIVE --to-queue sink", "replay: --archive $ARCHIVE --to-queue sink --flat-out",
 		"replay: --from-url $AMQP --from-queue q --to-queue sink", "move: sink --from-url $AMQPold --declare",
 	},

@@ -36,6 +36,7 @@ var plausibleValues = map[string]plausible{
 	"stall-timeout":       {least: "1s"},
 	"login-wait":          {most: "10m"},
 	"auth-http-timeout":   {least: "100ms", most: "10m", zeroIsDefault: true},
+	"auth-ldap-timeout":   {least: "100ms", most: "10m", zeroIsDefault: true},
 	"auth-http-cache-ttl": {zeroIsDefault: true},
 	"tls-cert-san-index":  {},
 

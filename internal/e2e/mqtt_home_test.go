@@ -3,15 +3,18 @@ package e2e_test
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -70,5 +73,34 @@ func TestSmallDeviceGetsSmallTLSRecords(t *testing.T) {
 	const largest = "17 03 03 02 18" // 512 bytes, and 24 of the cipher
 	if headers := regexp.MustCompile(`17 03 03 .. ..`).FindAllString(p.Output.String(), -1); len(headers) < 10 || slices.Max(headers) > largest {
 		t.Errorf("the records have the headers %q", headers)
+	}
+}
+
+// A soak run takes an hour, and its log gives the writes per day.
+func TestHomeWithAHundredDevicesFitsIn64MiB(t *testing.T) {
+	t.Parallel()
+	const perSecond = 5
+	seconds := testsize.Pick(2, 4, 3600)
+	flags, address := convertedFlags(t, "")
+	b := brokertest.StartConfined(t, 64<<20, t.TempDir(), flags...)
+	hub, devices := resumePeer(t, address, "hub", mqtttest.Filter("state/#", 0)), make([]*mqttPeer, 100)
+	for i := range devices {
+		devices[i] = resumePeer(t, address, fmt.Sprint("device", i), mqtttest.Filter(fmt.Sprint("command/", i), 1))
+	}
+	written := func() (bytes int) {
+		counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", b.PID())) // the figure is only logged
+		_, rest, _ := strings.Cut(string(counters), "\nwrite_bytes:")
+		_, _ = fmt.Sscan(rest, &bytes)
+		return bytes
+	}
+	before, start := written(), time.Now()
+	for n := range seconds * perSecond {
+		time.Sleep(time.Until(start.Add(time.Duration(n) * time.Second / perSecond))) // pause: the sensors' rate
+		device, m := devices[n%len(devices)], mqttMessage{fmt.Sprint("state/", n%len(devices)), fmt.Sprintf("%100d", n)}
+		device.Send(device.PublishPacket(mqtt.Publish{Retain: true, Topic: []byte(m.topic), Payload: []byte(m.payload)}))
+		hub.awaitAll(m)
+	}
+	if t.Logf("%v; %d MB written per day", residentOf(t, b.PID()), (written()-before)/seconds*86400/1e6); strings.Contains(b.Stderr.String(), "alarm") {
+		t.Error("the broker has raised an alarm")
 	}
 }

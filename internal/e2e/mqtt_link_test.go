@@ -114,3 +114,25 @@ func TestRefusedMQTTBridgeIsNamedAndLosesNothing(t *testing.T) {
 	b.Operate(t, "bridge", "delete", "home")
 	brokertest.Eventually(t, "the end of the session", func() bool { return !strings.Contains(b.Operate(t, "queue", "ls"), "bridge-home") })
 }
+
+func TestMQTTBridgeSettlesRetainedConflictsAndSendsOneCopy(t *testing.T) {
+	t.Parallel()
+	far, near := startMosquittoWith(t, findMosquitto(t), passwordFile("wide"), "user wide\ntopic #\n"), brokertest.FreeAddress(t, "127.0.0.1")
+	b := brokertest.New(t, "--mqtt", near)
+	here, there := dialPeer(t, near, "", "here", nil), dialPeer(t, far, "wide", "there", nil)
+	here.subscribe("new/#", "ready")
+	there.publish("ready", "yes", true)
+	there.publish("state", "theirs", true)
+	here.publish("state", "ours", true)
+	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://wide:"+peerPassword+"@"+far, "new/a in 2", "# both 1", "--set", "mqtt-version=3.1.1")
+	here.receivedBefore("ready")
+	there.publish("new/a", "once", false)
+	there.publish("new/end", "", false)
+	if got := here.receivedBefore("new/end"); len(got) != 1 {
+		t.Errorf("got %q", got)
+	}
+	for _, p := range []*mqttPeer{here, there} {
+		p.subscribe("state")
+		p.awaitAll(mqttMessage{"state", "ours"})
+	}
+}

@@ -20,7 +20,8 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 		if settings, err := spec.ParseShovel(p.Value); err != nil {
 			plan.Link = Failing{err} // another version has accepted it
 		} else if settings.MQTT != nil {
-			plan.Source, plan.Destination = End{Protocol: string(spec.MQTTProtocol)}.At(spec.LocalMQTT(p.VHost)), describeEnd(&settings.Destination.End)
+			session := End{Protocol: string(spec.MQTTProtocol), Queue: "mqtt-subscription-" + plan.clientID() + "qos1"}
+			plan.Source, plan.Destination = session.At(spec.LocalMQTT(p.VHost)), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay, plan.Link = settings.ReconnectDelay, &mqttBridge{Shovel: settings, value: p.Value}
 		} else {
 			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)

@@ -136,6 +136,9 @@ func (r *runner) replaceShovel(old, next *job) {
 	if old == nil || old.resumed { // next may already have used the queues
 		return
 	}
+	if b, ok := old.Link.(*mqttBridge); ok {
+		b.handOver(next.Link)
+	}
 	s, _ := old.Link.(*shovel)
 	successor, _ := next.Link.(*shovel)
 	if s == nil || successor == nil || len(r.queues.all()) == 0 || s.parameter.ID == successor.parameter.ID && s.host == successor.host {
@@ -150,6 +153,9 @@ func (r *runner) replaceShovel(old, next *job) {
 
 // finishShovel abandons the queues that a deleted shovel could not delete.
 func (r *runner) finishShovel(j *job) {
+	if b, ok := j.Link.(*mqttBridge); ok {
+		b.finish(r, *j.Plan)
+	}
 	if j.Kind == Shovel && r.queues.load(j.host, sourceQueuesKey(j.Key)) == nil { // without its owner's rights, the shovel has never read them
 		r.supervisor.abandon(&r.queues, false, j.log.logger)
 	}

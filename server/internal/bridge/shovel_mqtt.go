@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/mqttlink"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
@@ -14,10 +16,14 @@ import (
 // mqttBridge is the [Link] of a shovel with MQTT topics. Its messages wait in a session at each broker.
 type mqttBridge struct {
 	spec.Shovel
-	value      string // of its parameter
-	subscribed bool   // the local session has its subscriptions
-	isNew      bool   // this link has created that session, and has not run yet
+	value      string    // of its parameter
+	subscribed bool      // the local session has its subscriptions
+	isNew      bool      // this link has created that session, and has not run yet
+	former     spec.MQTT // the rules of earlier settings, whose subscriptions may remain
 }
+
+// clientID names the local session of an MQTT bridge.
+func (k Key) clientID() string { return fmt.Sprintf("bridge-%.40s-%s", k.Name, k.ID()) }
 
 // Run implements [Link].
 func (b *mqttBridge) Run(ctx context.Context, a *Attempt) error {
@@ -40,6 +46,9 @@ func (b *mqttBridge) Run(ctx context.Context, a *Attempt) error {
 	if b.isNew {
 		remote.Resumed, b.isNew = false, false // it has never had our retained messages
 	}
+	if err := cmp.Or(local.Unsubscribe(b.former.Out, b.MQTT.Out), remote.Unsubscribe(b.former.In, b.MQTT.In)); err != nil {
+		return err
+	}
 	return mqttlink.Run(ctx, local, remote, b.MQTT, a.Meter())
 }
 
@@ -57,7 +66,7 @@ func (b *mqttBridge) keepMessages(ctx context.Context, a *Attempt) error {
 }
 
 func (b *mqttBridge) openLocal(ctx context.Context, a *Attempt, o mqttlink.Options) (*mqttlink.End, error) {
-	o.URI, o.ClientID = spec.LocalMQTT(a.job.VHost), fmt.Sprintf("bridge-%.40s-%s", a.job.Name, a.job.ID())
+	o.URI, o.ClientID = spec.LocalMQTT(a.job.VHost), a.job.clientID()
 	end, err := mqttlink.Open(ctx, o, func() (net.Conn, error) { return a.Connect(ctx, Source, o.URI) })
 	return end, at(o.URI, err)
 }
@@ -71,12 +80,36 @@ func (b *mqttBridge) openRemote(ctx context.Context, a *Attempt, discard bool) (
 }
 
 // Retire implements [Retirer]. It ends both sessions.
-func (b *mqttBridge) Retire(ctx context.Context, a *Attempt) (err error) {
+func (b *mqttBridge) Retire(ctx context.Context, a *Attempt) error {
+	_ = b.endLocalSession(ctx, a) // finish tries again, with all rights
+	_, err := b.openRemote(ctx, a, true)
+	return err
+}
+
+func (b *mqttBridge) endLocalSession(ctx context.Context, a *Attempt) (err error) {
 	if a.supervisor.cfg.Broker.VHost(a.job.VHost) != nil {
 		_, err = b.openLocal(ctx, a, mqttlink.Options{Discard: true})
 	}
-	_, remoteErr := b.openRemote(ctx, a, true)
-	return cmp.Or(err, remoteErr)
+	return err
+}
+
+// finish ends the local session of a deleted bridge as the operator, because the owner may be gone.
+func (b *mqttBridge) finish(r *runner, plan Plan) {
+	plan.Owner = access.SavedLogin{}
+	j := r.newJob(&plan)
+	if err := r.cleanUp(r.supervisor.serving, j, b.endLocalSession); err != nil {
+		j.log.logger.Warn("cannot end the session of a deleted bridge", "client", plan.clientID(), "error", err)
+	}
+}
+
+// handOver tells the next link, if it is an MQTT bridge too, which subscriptions the sessions may have.
+func (b *mqttBridge) handOver(next Link) {
+	recent := func(now, before []spec.TopicRule) []spec.TopicRule {
+		return slices.Concat(now, before[:min(len(before), maxFormerSources)])
+	}
+	if next, ok := next.(*mqttBridge); ok && next != b {
+		next.isNew, next.former = b.isNew, spec.MQTT{In: recent(b.MQTT.In, b.former.In), Out: recent(b.MQTT.Out, b.former.Out)}
+	}
 }
 
 // Sources implements [Leaver].

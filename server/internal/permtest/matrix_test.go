@@ -51,7 +51,8 @@ func shows(text string) effect { return effect{shows: text, silent: true} }
 
 func allRows() []row {
 	return slices.Concat(routeRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
-		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), stompRows(), streamRows(), streamRouteRows(), shovelRows(), listenerRows())
+		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), mqttGatewayRows(), stompRows(),
+		streamRows(), streamRouteRows(), shovelRows(), listenerRows())
 }
 
 func TestMatrix(t *testing.T) {

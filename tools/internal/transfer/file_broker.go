@@ -49,7 +49,11 @@ func withFileBroker(c *cobra.Command, run func(*fileBroker, []string) error) *co
 			return cmp.Or(err, b.absent)
 		}
 		b.address.VHost = cmp.Or(*vhost, b.address.VHost)
-		return b.explain(run(b, args[1:]))
+		err := run(b, args[1:])
+		if b.reached {
+			b.chosen.SayChanged(c.ErrOrStderr())
+		}
+		return b.explain(err)
 	}
 	return c
 }

@@ -31,7 +31,7 @@ var defaults = map[string]string{
 // alike has the values of other options with which Mosquitto behaves like the broker.
 var alike = map[string]string{
 	"allow_zero_length_clientid": "true", "auto_id_prefix": "auto-", "allow_duplicate_messages": "false", "retain_available": "true", "max_qos": "2",
-	"upgrade_outgoing_qos": "false", "use_username_as_clientid": "false", "check_retain_source": "false", "tls_version": "tlsv1.2",
+	"upgrade_outgoing_qos": "false", "use_username_as_clientid": "false", "check_retain_source": "false",
 	"max_queued_messages": "0", "max_queued_bytes": "0", "max_inflight_bytes": "0", "max_connections": "-1", "memory_limit": "0",
 }
 
@@ -53,13 +53,14 @@ var limits = []struct {
 var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile capath require_certificate use_identity_as_username
 	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
 	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay socket_domain
-	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages`)
+	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level queue_qos0_messages tls_version`)
 
 // advice explains options that have no setting.
 var advice = map[string]string{
 	"max_queued_messages": "set a policy with max-length for the queues ^mqtt-",
 	"max_queued_bytes":    "set a policy with max-length-bytes for the queues ^mqtt-",
 	"max_connections":     "mqtt-max-connections limits all MQTT ports together",
+	"memory_limit":        "memory-limit is similar, but Millrace needs at least 64 MiB",
 	"crlfile":             "revoked certificates are accepted; delete their users",
 	"psk_file":            "TLS with pre-shared keys is not supported",
 }
@@ -69,6 +70,9 @@ func (c *conversion) settingsFile() ([]byte, error) {
 	s := &settings{conversion: c, values: maps.Clone(defaults)}
 	if c.Config.global.isTrue("queue_qos0_messages") {
 		delete(s.values, "mqtt-skip-offline-qos0")
+	}
+	if c.Config.global["tls_version"].value == "tlsv1.3" {
+		s.values["tls-min-version"] = "1.3"
 	}
 	s.addListeners()
 	s.addLogins()
@@ -189,7 +193,8 @@ func (s *settings) addLogins() {
 		s.notef("without a password_file, Mosquitto accepts any user name; a client that sends one now needs a user with that name and password")
 	}
 	if s.values["mqtt-cert-login"] != "" {
-		s.notef("each client certificate needs a user: add a line 'user NAME' to the ACL for those that it does not name, and convert again")
+		s.notef("each client certificate needs a user: add a line 'user NAME' to the ACL for those that it does not name, and convert again; " +
+			"a client that also sends a user name needs that user's password")
 	}
 }
 
@@ -258,5 +263,5 @@ func (s *settings) noteTheRest() {
 		}
 	}
 	s.notef("unlike Mosquitto by default, Millrace keeps any number of QoS 1 and 2 messages for an offline client, keeps sessions and retained " +
-		"messages through a restart, and sends a retained message even if its publisher has lost access")
+		"messages through a restart, sends a retained message whose publisher has lost access, needs TLS 1.2, and refuses a login with code 4, not 5")
 }

@@ -9,6 +9,8 @@ import (
 	"io"
 	"math"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
@@ -158,9 +160,54 @@ func (e *End) subscription(id uint16, r spec.TopicRule, retained uint8) []byte {
 	return mqtt.AppendSubscribe(nil, e.version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: id, Filters: []mqtt.Filter{f}})
 }
 
+// widest leaves out the filters that another covers, which takes the higher QoS. Some brokers send a copy for each filter.
+func widest(rules []spec.TopicRule) (kept []spec.TopicRule) {
+	for _, r := range rules {
+		kept = slices.DeleteFunc(kept, func(other spec.TopicRule) bool {
+			if covers(other.Filter, r.Filter) {
+				r.Filter = other.Filter
+			} else if !covers(r.Filter, other.Filter) {
+				return false
+			}
+			r.QoS = max(r.QoS, other.QoS)
+			return true
+		})
+		kept = append(kept, r)
+	}
+	return kept
+}
+
+func covers(wide, narrow string) bool {
+	a, b := strings.Split(wide, "/"), strings.Split(narrow, "/")
+	for len(a) > 0 && len(b) > 0 && (a[0] == b[0] || a[0] == "+" && b[0] != "#") {
+		a, b = a[1:], b[1:]
+	}
+	return (len(a)+len(b) == 0 || slices.Index(a, "#") == 0) && (wide[0] == '$') == (narrow[0] == '$')
+}
+
+// Unsubscribe ends the subscriptions that only former rules need. It subscribes to the new filters first, so that there is no gap.
+func (e *End) Unsubscribe(former, rules []spec.TopicRule) error {
+	var packets []byte
+	request := mqtt.Subscribe{ID: 1}
+	rules = widest(rules)
+	for _, r := range rules {
+		packets = append(packets, e.subscription(1, r, retainedIfNew)...)
+	}
+	for _, r := range former {
+		if !slices.ContainsFunc(rules, func(other spec.TopicRule) bool { return other.Filter == r.Filter }) {
+			request.Filters = append(request.Filters, mqtt.Filter{Name: []byte(r.Filter)})
+		}
+	}
+	if request.Filters == nil {
+		return nil
+	}
+	return e.write(mqtt.AppendSubscribe(packets, e.version, mqtt.UNSUBSCRIBE, &request))
+}
+
 // SubscribeAndClose leaves a session that collects messages. [Run] reports the filters that are refused.
 func (e *End) SubscribeAndClose(rules []spec.TopicRule) (err error) {
 	defer e.conn.Close()
+	rules = widest(rules)
 	for i := 0; i < len(rules) && err == nil; i++ {
 		err = e.write(e.subscription(1, rules[i], retainedNever))
 		for p := (mqtt.Packet{}); err == nil && p.Type != mqtt.SUBACK; {

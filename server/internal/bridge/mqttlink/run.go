@@ -52,7 +52,11 @@ func Run(ctx context.Context, local, remote *End, rules *spec.MQTT, meter *forwa
 	meter.Report(forward.Running, nil)
 	readers.Go(func() { fail(forward.Contain(func() error { return l.serve(local, remote, rules.Out) })) })
 	readers.Go(func() { fail(forward.Contain(func() error { return l.serve(remote, local, rules.In) })) })
-	err := cmp.Or(l.subscribe(local, remote, rules.Out), l.subscribe(remote, local, rules.In))
+	err := l.subscribe(local, remote, rules.Out)
+	if rules.MayEcho() {
+		l.awaitLull(ctx, map[bool]time.Duration{false: time.Second, true: 10 * time.Second}[remote.Resumed])
+	}
+	err = cmp.Or(err, l.subscribe(remote, local, rules.In))
 	for pings := time.Tick(remote.uri.Heartbeat); err == nil && ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
@@ -65,9 +69,22 @@ func Run(ctx context.Context, local, remote *End, rules *spec.MQTT, meter *forwa
 	return cmp.Or(context.Cause(ctx), err)
 }
 
+// awaitLull lets our retained messages arrive before the link asks for the other broker's. Two values of one topic would otherwise
+// change places.
+func (l *link) awaitLull(ctx context.Context, limit time.Duration) {
+	const interval = 50 * time.Millisecond
+	for before, busy := int64(-1), true; busy && limit > 0 && ctx.Err() == nil; limit -= interval {
+		time.Sleep(interval)
+		now := l.meter.Status().Forwarded
+		l.mu.Lock()
+		busy, before = now != before || len(l.open) > l.refused, now
+		l.mu.Unlock()
+	}
+}
+
 // subscribe asks for retained messages only if a change may have been missed. An old one could replace a newer at the other end.
 func (l *link) subscribe(from, to *End, rules []spec.TopicRule) (err error) {
-	for i, r := range rules {
+	for i, r := range widest(rules) {
 		id, retained := uint16(math.MaxUint16-i), uint8(retainedIfNew)
 		if r.QoS = min(r.QoS, to.maxQoS); r.QoS == 0 || !to.Resumed {
 			retained = retainedAlways

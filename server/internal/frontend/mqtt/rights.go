@@ -1,6 +1,8 @@
 package mqtt
 
 import (
+	"fmt"
+
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -13,6 +15,9 @@ func (c *conn) mayReceive(d *queue.Delivery, topic []byte) (bool, error) {
 		from = d.Consumer.QueueName()
 	}
 	allowed, err := c.Client.Rights.MayReceive(from, topic)
+	if err == nil && !allowed && d != nil && c.BridgeHost() != "" { // a bridge loses nothing, and its failure is reported
+		err = fmt.Errorf("the bridge's owner may not read the topic %q", topic)
+	}
 	if err != nil {
 		c.Interrupt(&ending{code: mqtt.NotAuthorized, text: err.Error()})
 	}
