@@ -80,7 +80,9 @@ func (l *load) startPartitions(ctx context.Context, rate float64) {
 	ctx, l.cancel = context.WithCancel(ctx)
 	l.perTick = rate * tick.Seconds() / float64(len(l.flows))
 	for i, f := range l.flows {
-		l.clients.Go(func() { l.reconnect(ctx, f.name, streamAddress, l.nodes[i:i+1], l.namedPublisher(f, shardedHost, f.name)) })
+		l.clients.Go(func() {
+			l.reconnect(ctx, f.name, streamAddress, l.nodes[i:i+1], l.namedPublisher(f, shardedHost, f.name))
+		})
 		l.clients.Go(func() { l.reconnect(ctx, "consumer of "+f.name, streamAddress, l.nodes, l.partitionReader(f.name)) })
 	}
 }
