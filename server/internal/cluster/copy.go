@@ -227,7 +227,7 @@ func (r *replica) install(a *arrival) error {
 	if level := a.head.Membership.Level; level > r.cfg.level {
 		return errLevel(level, r.cfg.level)
 	}
-	r.lowerMark(position{a.head.LogTerm, a.head.Index})
+	r.lowerMark(position{Term: a.head.LogTerm, Index: a.head.Index})
 	if err := r.save(func(s *memberState) {
 		s.Origin, s.Membership, s.Copied, s.Installing = a.head.Origin, a.head.Membership, a.head.Index, true
 	}); err != nil {
