@@ -60,6 +60,8 @@ func needs(method, path string) string {
 		return "policymaker"
 	case path == "/api/cluster", strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
 		return "monitoring"
+	case path == "/api/users/{user}/queues": // it only filters the queues that the caller may list
+		return "management"
 	case strings.HasPrefix(path, "/api/users"), strings.HasPrefix(path, "/api/permissions"), strings.HasPrefix(path, "/api/topic-permissions"),
 		strings.HasPrefix(path, "/api/user-limits"), strings.HasPrefix(path, "/api/definitions"), strings.HasPrefix(path, "/api/all-configuration"),
 		strings.HasPrefix(path, "/api/feature-flags"), strings.HasPrefix(path, "/api/reset"), strings.HasPrefix(path, "/api/rebalance"),

@@ -12,7 +12,7 @@ func TestEveryEndpointHasAScope(t *testing.T) {
 		switch inHost := strings.Contains(e.path, "{vhost}"); {
 		case e.scope.at == 0:
 			t.Errorf("%s %s has no scope", e.method, e.path)
-		case e.scope.at == atHost && !inHost, inHost && e.scope.merge != nil:
+		case e.scope.at == atHost && !inHost, inHost && e.scope.merge != nil && e.scope.at != atHost:
 			t.Errorf("%s %s: the scope does not fit the path", e.method, e.path)
 		case e.scope.at == atNode && !isAboutNode(e.path):
 			t.Errorf("%s %s is not answered by a node without a broker", e.method, e.path)

@@ -33,6 +33,9 @@ var operationCases = []operationCase{
 	accessCase(access.ClearVHostParameter{VHost: "v", Component: "shovel", Name: "s"}),
 	accessCase(access.DeleteUser{Name: "ann"}),
 	accessCase(access.DeleteVHost{Name: "v"}),
+	accessCase(access.PutVHost{VHost: access.VHost{Name: "sharded", Group: access.AnyGroup, Shards: make([]int, 2)}}),
+	accessCase(access.PutShared{Shared: superStream}),
+	accessCase(access.DeleteShared{SharedID: superStream.SharedID}),
 	accessCase(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: `"value"`}}),
 	accessCase(access.ClearParameter{Name: "p"}),
 
@@ -91,6 +94,20 @@ var operationCases = []operationCase{
 	}},
 }
 
+var superStream = &access.Shared{
+	SharedID:   access.SharedID{VHost: "sharded", Kind: access.SuperStream, Name: "orders", Number: 1},
+	Settings:   amqp.Table{"x-queue-type": "stream"},
+	Partitions: []access.Partition{{Stream: "orders-0", Key: "0"}},
+}
+
+// threeGroups makes a broker the directory of a cluster that has room for two shards.
+type threeGroups struct{ topology.Groups }
+
+func (threeGroups) Own() int                                { return 0 }
+func (threeGroups) Count() int                              { return 3 }
+func (threeGroups) Cluster() string                         { return "c" }
+func (threeGroups) Spread(*access.State, segment.LSN) error { return nil }
+
 type operationCase struct {
 	op string
 	do func(*client) error
@@ -117,7 +134,7 @@ func TestEveryTopologyOperationSurvives(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := openWith(t, broker.Config{KeepUnroutable: true, RetainBytes: 1 << 30})
+			f := openWith(t, broker.Config{KeepUnroutable: true, RetainBytes: 1 << 30, Groups: threeGroups{}})
 			for _, test := range operationCases {
 				// The first checkpoint leaves only this operation to be replayed or stored.
 				before, from := f.broker.Topology(), f.broker.LastInLog()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/refusal"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -36,7 +35,6 @@ type conn struct {
 	inSysListeners bool            // registered for $SYS updates
 	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
 	keepAlive      time.Duration
-	missedTo       segment.LSN   // QoS 0 messages up to this record are not sent; immutable after CONNACK
 	lastInput      int64         // time of the latest input, in ms
 	named          *topicAliases // topic aliases that we assigned; nil if the client accepts none; owned by the writer
 	aliases        []string      // topic aliases that the client assigned

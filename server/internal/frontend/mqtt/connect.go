@@ -252,7 +252,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	}
 	lastWill.noteArrival()
 	if cfg.SkipOfflineQoS0 && present {
-		c.missedTo = c.server.broker.Synced() // the wait above has covered all earlier records
+		one.missedTo = c.server.broker.Synced() // the wait above has covered all earlier records
 	}
 	c.delayAfterTakeovers()
 	c.server.connections.Add(1)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -49,6 +50,8 @@ type session struct {
 	stored    bool // the log has a record of the session
 	dirty     bool // that record is out of date
 	suspended bool // its queue is gone, and it counts as a member of no group
+
+	missedTo segment.LSN // QoS 0 messages up to this record are not sent; set before CONNACK
 }
 
 // will is a client's Will Message.

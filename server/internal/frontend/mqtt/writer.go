@@ -197,7 +197,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		return true
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
-	if missed := d != nil && d.LSN <= c.missedTo && d.Consumer.Tag == ""; !wanted || missed && min(w.terms.QoS, qos) == 0 {
+	if missed := d != nil && d.LSN <= c.session.missedTo && d.Consumer.Tag == ""; !wanted || missed && min(w.terms.QoS, qos) == 0 {
 		w.filtered = appendUnsettled(w.filtered, d)
 		return true
 	}
