@@ -15,7 +15,7 @@ import (
 func mqttGatewayRows() []row {
 	return []row{
 		{name: "MQTT-SN: publish", needs: write | topics, effect: changes, play: publishOverUDP},
-		{name: "shovel: reads MQTT topics", needs: makePolicies | subscribe, effect: shows(secretBody), play: bridgeOut},
+		{name: "shovel: reads MQTT topics", needs: makePolicies | subscribe, effect: shows(secretBody), readOnly: true, play: bridgeOut},
 	}
 }
 
@@ -54,7 +54,7 @@ func publishOverUDP(c *cell) {
 	ask(sn.Packet{Type: sn.Publish, Flags: sn.QoS1 | sn.Predefined, Topic: 1, ID: 1, Data: "forged"})
 }
 
-// bridgeOut sets a bridge to a stand-in for a broker, which gets the tenant's retained message.
+// bridgeOut sets a bridge to a stand-in for a broker, which gets the tenant's retained message. As with other shovels, any policymaker may set it.
 func bridgeOut(c *cell) {
 	defer c.changed()
 	far, err := net.Listen("tcp", "127.0.0.1:0")
