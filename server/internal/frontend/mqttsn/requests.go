@@ -28,7 +28,7 @@ type recent struct {
 	released bool
 }
 
-// admit reports whether a request goes to the broker. A copy of one that is there already does not.
+// admit reports whether to forward a request. It drops a retransmission while the broker's answer is pending.
 func (r *requests) admit(p wire.Packet) bool {
 	if r.topics == nil {
 		r.topics, r.recent = map[uint16]uint16{}, map[uint16]recent{}

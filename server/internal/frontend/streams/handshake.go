@@ -28,7 +28,7 @@ const (
 	connBytes = 40 << 10
 )
 
-// What a connection to a shard and its switchboard agree on.
+// Package switchboard shares these constants with the connections that it opens to shards.
 const (
 	// SwitchBuffer is the size of the switchboard's buffer for each direction. The connection counts both as its memory.
 	SwitchBuffer = 64 << 10
