@@ -25,6 +25,8 @@ type MQTTConfig struct {
 	AnonymousUser, AnonymousPassword string
 	// AdmitUnknownUsers treats a client whose user does not exist as anonymous.
 	AdmitUnknownUsers bool
+	// MosquittoLogins prefers a certificate to a user name, and answers a wrong password with "not authorized".
+	MosquittoLogins bool
 	// OpenSubscriptions accepts any filter that is not shared, even for $SYS. Topic permissions still decide about each message.
 	OpenSubscriptions bool
 	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.
@@ -72,6 +74,7 @@ func (c *Config) mqtt() mqtt.Config {
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
 		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace, MaxConnections: c.MQTT.MaxConnections,
 		AdmitUnknownUsers: c.MQTT.AdmitUnknownUsers, OpenSubscriptions: c.MQTT.OpenSubscriptions, SkipOfflineQoS0: c.MQTT.SkipOfflineQoS0,
+		MosquittoLogins: c.MQTT.MosquittoLogins, GatewayUser: c.MQTT.SN.User,
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)

@@ -29,6 +29,7 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	flags.StringVar(&m.ClientIDFrom, "mqtt-cert-client-id", "", "certificate `field` that the MQTT client ID must match: distinguished_name, common_name or subject_alternative_name")
 	flags.StringVar(&m.Unauthorized, "mqtt-unauthorized", "auto", "`action` on an unauthorized MQTT request: auto (send an error code if possible, otherwise disconnect), close or drop")
 	flags.BoolVar(&m.AdmitUnknownUsers, "mqtt-admit-unknown-users", false, "treat an MQTT client whose user does not exist as anonymous")
+	flags.BoolVar(&m.MosquittoLogins, "mqtt-mosquitto-logins", false, "prefer an MQTT client's certificate to its user name, and answer a failed login with 'not authorized'")
 	flags.BoolVar(&m.OpenSubscriptions, "mqtt-open-subscriptions", false, "accept any MQTT filter, even for $SYS, and deliver the topics that the user may read")
 	flags.BoolVar(&m.SkipOfflineQoS0, "mqtt-skip-offline-qos0", false, "do not keep QoS 0 messages for offline MQTT clients")
 	flags.StringVar(&m.SN.Addresses, "mqtt-sn", "", "UDP `addresses` for MQTT-SN, which has no login or encryption")

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/internal/dev/smalldisk"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -76,22 +76,21 @@ func TestSmallDeviceGetsSmallTLSRecords(t *testing.T) {
 	}
 }
 
-// A soak run takes an hour, and its log gives the writes per day.
+// A soak run takes an hour, needs root, and also counts the writes to the device.
 func TestHomeWithAHundredDevicesFitsIn64MiB(t *testing.T) {
 	t.Parallel()
 	const perSecond = 5
 	seconds := testsize.Pick(2, 4, 3600)
 	flags, address := convertedFlags(t, "")
-	b := brokertest.StartConfined(t, 64<<20, t.TempDir(), flags...)
+	dir, written := t.TempDir(), func() int64 { return 0 }
+	if seconds == 3600 {
+		card := smalldisk.New(t, smalldisk.Ext4.Sized(4096))
+		dir, written = filepath.Join(card.Folder, "data"), card.Written
+	}
+	b := brokertest.StartConfined(t, 64<<20, dir, flags...)
 	hub, devices := resumePeer(t, address, "hub", mqtttest.Filter("state/#", 0)), make([]*mqttPeer, 100)
 	for i := range devices {
 		devices[i] = resumePeer(t, address, fmt.Sprint("device", i), mqtttest.Filter(fmt.Sprint("command/", i), 1))
-	}
-	written := func() (bytes int) {
-		counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", b.PID())) // the figure is only logged
-		_, rest, _ := strings.Cut(string(counters), "\nwrite_bytes:")
-		_, _ = fmt.Sscan(rest, &bytes)
-		return bytes
 	}
 	before, start := written(), time.Now()
 	for n := range seconds * perSecond {
@@ -100,7 +99,11 @@ func TestHomeWithAHundredDevicesFitsIn64MiB(t *testing.T) {
 		device.Send(device.PublishPacket(mqtt.Publish{Retain: true, Topic: []byte(m.topic), Payload: []byte(m.payload)}))
 		hub.awaitAll(m)
 	}
-	if t.Logf("%v; %d MB written per day", residentOf(t, b.PID()), (written()-before)/seconds*86400/1e6); strings.Contains(b.Stderr.String(), "alarm") {
+	perDay := (written() - before) * 86400 / int64(seconds) / 1e6
+	if t.Logf("%v; %d MB written per day", residentOf(t, b.PID()), perDay); perDay > 500 {
+		t.Error("the broker wears out the card")
+	}
+	if strings.Contains(b.Stderr.String(), "alarm") {
 		t.Error("the broker has raised an alarm")
 	}
 }

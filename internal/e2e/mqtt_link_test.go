@@ -136,3 +136,26 @@ func TestMQTTBridgeSettlesRetainedConflictsAndSendsOneCopy(t *testing.T) {
 		p.awaitAll(mqttMessage{"state", "ours"})
 	}
 }
+
+func TestMovedMQTTBridgeSendsOneCopyAndLeavesNoSubscription(t *testing.T) {
+	t.Parallel()
+	far := startMosquittoWith(t, findMosquitto(t), passwordFile("wide"), "user wide\ntopic #\n")
+	near, first := brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1")
+	b, former := brokertest.New(t, "--mqtt", near), brokertest.New(t, "--mqtt", first)
+	subscribed := func() bool { return strings.Contains(former.Operate(t, "binding", "ls"), "amq.topic") }
+	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://guest:guest@"+first, "a/+ in 2", "+/b in 1")
+	brokertest.Eventually(t, "the subscription", subscribed)
+
+	here, there := dialPeer(t, near, "", "here", nil), dialPeer(t, far, "wide", "there", nil)
+	here.subscribe("#")
+	there.publish("a/ready", "yes", true)
+	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://wide:"+peerPassword+"@"+far, "a/+ in 2", "+/b in 1", "--replace")
+	here.receivedBefore("a/ready")
+	for _, topic := range []string{"a/b", "c/d", "a/end"} {
+		there.publish(topic, "x", false)
+	}
+	if got := here.receivedBefore("a/end"); !slices.Equal(got, []mqttMessage{{"a/b", "x"}}) {
+		t.Errorf("got %q", got)
+	}
+	brokertest.Eventually(t, "the end of the subscription", func() bool { return !subscribed() })
+}

@@ -100,3 +100,11 @@ func (d *Disk) LoseWrite(data []byte) {
 	}
 	clear(device[at : at+len(data)])
 }
+
+// Written returns the bytes that the device has been asked to write.
+func (d *Disk) Written() int64 {
+	d.t.Helper()
+	bytes, err := d.volume.Written()
+	d.check(err)
+	return bytes
+}

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -228,4 +229,20 @@ func (v *Volume) control(verb string, do func(fd int) error) error {
 		return fmt.Errorf("%s the small %s: %w", verb, v.Name, err)
 	}
 	return nil
+}
+
+// Written returns the bytes that the device has been asked to write, the file system's journal included. A process's write_bytes is no
+// substitute: it counts a whole folio of the page cache, up to 2 MiB, whenever one block of it becomes dirty.
+func (v *Volume) Written() (int64, error) {
+	var info unix.Stat_t
+	if err := unix.Stat(v.Folder, &info); err != nil {
+		return 0, err
+	}
+	device := uint64(info.Dev) //nolint:unconvert // its type depends on the platform
+	counters, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)))
+	if err != nil {
+		return 0, err
+	}
+	sectors, err := strconv.ParseInt(strings.Fields(string(counters))[6], 10, 64)
+	return sectors * 512, err
 }

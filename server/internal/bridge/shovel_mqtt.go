@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/mqttlink"
@@ -20,6 +21,8 @@ type mqttBridge struct {
 	subscribed bool      // the local session has its subscriptions
 	isNew      bool      // this link has created that session, and has not run yet
 	former     spec.MQTT // the rules of earlier settings, whose subscriptions may remain
+
+	madeRemote atomic.Bool // this link has created the remote session, so no earlier link had that one
 }
 
 // clientID names the local session of an MQTT bridge.
@@ -34,6 +37,7 @@ func (b *mqttBridge) Run(ctx context.Context, a *Attempt) error {
 	if err != nil {
 		return err
 	}
+	b.madeRemote.CompareAndSwap(false, !remote.Resumed)
 	for _, c := range a.supervisor.cfg.Broker.Connections() {
 		if c.VHost() == a.job.host && c.User().Peer == remote.Address() {
 			return errors.New("the URI leads to this very virtual host, so messages would circle")
@@ -118,15 +122,35 @@ func (b *mqttBridge) Sources() []spec.URI { return b.Destination.URIs[:1] }
 // Save implements [Leaver].
 func (b *mqttBridge) Save() Saved { return Saved{Value: []byte(b.value)} }
 
-// Leaves implements [Leaver]. Another address may be that of the same broker, whose session must then stay.
+// Leaves implements [Leaver].
 func (b *mqttBridge) Leaves(next Link) []spec.URI {
-	if _, ok := next.(*shovel); ok {
+	switch next := next.(type) {
+	case *shovel:
 		return b.Sources()
+	case *mqttBridge:
+		if next.MQTT.ClientID != b.MQTT.ClientID {
+			return b.Sources()
+		}
+		return spec.Without(b.Sources(), next.Destination.URIs)
 	}
 	return nil
 }
 
 // Leave implements [Leaver].
-func (b *mqttBridge) Leave(ctx context.Context, a *Attempt, _ spec.URI, _ *Attempt) error {
-	return b.Retire(ctx, a)
+func (b *mqttBridge) Leave(ctx context.Context, a *Attempt, _ spec.URI, next *Attempt) error {
+	var successor *mqttBridge
+	if next != nil {
+		successor, _ = next.Link().(*mqttBridge)
+	}
+	if successor == nil {
+		return b.Retire(ctx, a)
+	}
+	if successor.MQTT.ClientID == b.MQTT.ClientID && !successor.madeRemote.Load() {
+		return nil // both addresses may lead to one broker
+	}
+	remote, err := b.openRemote(ctx, a, false)
+	if err != nil {
+		return err
+	}
+	return remote.Abandon(b.MQTT.In)
 }

@@ -1,6 +1,8 @@
 package modeltest
 
 import (
+	"net/url"
+
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -17,13 +19,15 @@ type bridge struct {
 	inbox    *inbox
 }
 
-func (o *outside) newBridge(id string) *bridge {
+var amqpBridges = []string{"queue", "queue", "queue over AMQP 1.0", "stream", "exchange", "federated exchange", "federated queue"}
+
+func (o *outside) newBridge(id string, kinds ...string) *bridge {
 	b := &bridge{outside: o, id: id, from: o.near, to: o.far, inbox: o.newInbox("the consumer of " + id)}
 	if o.oneIn(2) {
 		b.from, b.to = b.to, b.from
 	}
 	owner := pick(o.run, b.from, b.to)
-	kind := pick(o.run, "queue", "queue", "queue over AMQP 1.0", "stream", "exchange", "federated exchange", "federated queue")
+	kind := pick(o.run, kinds...)
 	o.plan("%s: %s, from %s to %s; a shovel would run at %s", id, kind, b.from.Name, b.to.Name, owner.Name)
 	b.to.declare(id, model.Classic)
 	switch kind {
@@ -51,11 +55,35 @@ func (o *outside) newBridge(id string) *bridge {
 		o.must(b.to.channel(b.to.Host).QueueBind(id, "", id, false, nil))
 		b.federate("exchanges")
 		b.from.awaitBindingFrom(b.from.Name, id)
+	case "MQTT":
+		b.joinTopics()
 	case "federated queue":
 		b.from.declare(id, model.Classic)
 		b.federate("queues")
 	}
 	return b
+}
+
+// joinTopics starts an MQTT bridge at the near broker.
+func (b *bridge) joinTopics() {
+	b.exchange = model.TopicExchange
+	b.must(b.to.channel(b.to.Host).QueueBind(b.id, b.id, b.exchange, false, nil))
+	direction := map[site]string{b.near: " out 2", b.far: " in 2"}[b.from]
+	far := url.URL{Scheme: "mqtt", User: url.UserPassword(b.far.Name+":"+model.Admin, model.Admin), Host: b.far.entry().mqtt}
+	value := object{"uri": far.String(), "mqtt-client-id": b.id, "mqtt-topics": []string{b.id + direction}, "reconnect-delay": 1}
+	b.near.call("PUT", path("parameters", "shovel", b.near.Name, b.id), object{"value": value}, nil)
+	b.within(b.timeout, func() string {
+		var bindings []struct {
+			Key string `json:"routing_key"`
+		}
+		b.from.call("GET", path("bindings", b.from.Name), nil, &bindings)
+		for _, binding := range bindings {
+			if binding.Key == b.id {
+				return ""
+			}
+		}
+		return "the MQTT bridge has not subscribed"
+	})
 }
 
 // shovel starts a shovel at one of its two ends.

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
+	sn "github.com/millrace-mq/millrace/internal/snwire"
 	"github.com/millrace-mq/millrace/internal/streamclient"
 	"github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -133,19 +134,22 @@ func (s *streamReader) work() {
 	}
 }
 
-var streamPort = regexp.MustCompile(`for streams on .*?(127\.0\.0\.\d+:\d+).*\n`)
-
-// sendBundle publishes the same frame twice over the stream protocol, and returns the names of its messages.
-func (s *streamReader) sendBundle() (names []string) {
+// announced returns the address of a port, as the broker has printed it.
+func (o *outside) announced(protocol string) string {
 	var found []string
-	broker := s.entry().broker
-	s.within(brokertest.Timeout, func() string {
-		if found = streamPort.FindStringSubmatch(broker.Stdout.String()); found == nil {
-			return "the broker has not announced its stream port"
+	line, broker := regexp.MustCompile(`for `+protocol+` on .*?(127\.0\.0\.\d+:\d+).*\n`), o.entry().broker
+	o.within(brokertest.Timeout, func() string {
+		if found = line.FindStringSubmatch(broker.Stdout.String()); found == nil {
+			return "the broker has announced no port for " + protocol
 		}
 		return ""
 	})
-	socket, err := net.Dial("tcp", found[1])
+	return found[1]
+}
+
+// sendBundle publishes the same frame twice over the stream protocol, and returns the names of its messages.
+func (s *streamReader) sendBundle() (names []string) {
+	socket, err := net.Dial("tcp", s.announced("streams"))
 	s.must(err)
 	defer socket.Close()
 	c := streamclient.New(socket, 4096, s.timeout)
@@ -177,6 +181,51 @@ func (s *streamReader) catchUp() {
 		s.expect("an earlier copy of "+string(d.Body), s.read[string(d.Body)], false)
 		s.next, s.read[string(d.Body)] = offset+1, true
 	})
+}
+
+// sensor publishes over MQTT-SN with QoS 2, and completes each exchange only when it next connects.
+type sensor struct {
+	*outside
+	levels *inbox
+	lastID uint16
+}
+
+const sensorQueue = "levels"
+
+func (o *outside) newSensor() *sensor {
+	o.near.declare(sensorQueue, model.Classic)
+	o.must(o.channel(o.near.Host).QueueBind(sensorQueue, sensorQueue, model.TopicExchange, false, nil))
+	return &sensor{o, o.newInbox("the consumer of the sensor"), 1}
+}
+
+func (s *sensor) work() {
+	socket, err := net.Dial("udp", s.announced("MQTT-SN"))
+	s.must(err)
+	defer socket.Close()
+	ask := func(p sn.Packet, want sn.Type) {
+		s.within(s.timeout, func() string {
+			buffer := make([]byte, 100)
+			socket.SetDeadline(time.Now().Add(time.Second))
+			socket.Write(p.Append(nil))
+			n, err := socket.Read(buffer)
+			if answer, _ := sn.Parse(buffer[:n]); answer.Type != want || answer.Code != sn.Accepted {
+				return fmt.Sprintf("the sensor sent %+v, and got %+v, %v", p, answer, err)
+			}
+			return ""
+		})
+	}
+	name := s.name("level")
+	ask(sn.Packet{Type: sn.Connect, Code: sn.ProtocolID, Data: "tank"}, sn.ConnAck)
+	ask(sn.Packet{Type: sn.PubRel, ID: s.lastID}, sn.PubComp)
+	s.lastID++
+	ask(sn.Packet{Type: sn.Publish, Flags: sn.QoS2 | sn.Predefined, Topic: 1, ID: s.lastID, Data: name}, sn.PubRec)
+	s.ledger.Confirm(name)
+	s.levels.expect(len(s.log)-1, name)
+	ask(sn.Packet{Type: sn.Disconnect}, sn.Disconnect)
+}
+
+func (s *sensor) catchUp() {
+	s.near.consume(sensorQueue, nil, s.levels, func(d amqp.Delivery) { s.ledger.Consume(string(d.Body)) })
 }
 
 // plant is a meter that publishes with QoS 2, and two subscribers. One is at the far broker, behind a shovel, so its messages cross

@@ -26,7 +26,9 @@ func TestClientsAndBridgesCarryOnAfterARestoreOfACluster(t *testing.T) {
 	playSeeds(t, testsize.Pick[uint64](1, 1, 50), config{script: playOutside, flags: outsideFlags, clusterTest: t})
 }
 
-var outsideFlags = append([]string{"--stream", "127.0.0.1:0"}, wholeHistory...)
+var outsideFlags = append([]string{
+	"--stream", "127.0.0.1:0", "--mqtt-sn", "127.0.0.1:0", "--mqtt-sn-user", nearHost + ":" + model.Admin, "--mqtt-sn-pass", model.Admin, "--mqtt-sn-topics", "1=" + sensorQueue,
+}, wholeHistory...)
 
 // outside is all that a restore does not take back. Its run has the broker that is restored.
 type outside struct {
@@ -104,7 +106,10 @@ func playOutside(r *run) {
 	o.proxy.Redirect(r.entry().amqp)
 	o.near = site{r, &model.Host{Name: nearHost}, uri(o.proxy.Address, nearHost)}
 	o.far = site{far, &model.Host{Name: farHost}, uri(far.entry().amqp, farHost)}
-	o.parties = []party{o.newWorker(), o.newStreamReader(), o.newPlant(), o.newBridge("bridge0"), o.newBridge("bridge1")}
+	o.parties = []party{
+		o.newWorker(), o.newStreamReader(), o.newPlant(), o.newSensor(),
+		o.newBridge("bridge0", amqpBridges...), o.newBridge("bridge1", amqpBridges...), o.newBridge("topics", "MQTT"),
+	}
 
 	var b backup
 	for round := range pick(r, 1, 1, 2) {

@@ -57,6 +57,7 @@ topic # out
 	const want = `checkpoint-every = 1m
 mqtt = [::1]:1883,0.0.0.0:1884
 mqtt-cert-login = true
+mqtt-mosquitto-logins = true
 mqtt-no-anonymous = true
 mqtt-open-subscriptions = true
 mqtt-plain-user-names = true

@@ -175,6 +175,7 @@ func (s *settings) addTLS(l *listener) {
 }
 
 func (s *settings) addLogins() {
+	s.values["mqtt-mosquitto-logins"] = "true"
 	if s.VHost != "/" {
 		s.values["mqtt-vhost"] = s.VHost
 	}
@@ -193,8 +194,7 @@ func (s *settings) addLogins() {
 		s.notef("without a password_file, Mosquitto accepts any user name; a client that sends one now needs a user with that name and password")
 	}
 	if s.values["mqtt-cert-login"] != "" {
-		s.notef("each client certificate needs a user: add a line 'user NAME' to the ACL for those that it does not name, and convert again; " +
-			"a client that also sends a user name needs that user's password")
+		s.notef("each client certificate needs a user: add a line 'user NAME' to the ACL for those that it does not name, and convert again")
 	}
 }
 

@@ -10,10 +10,10 @@ import (
 	"math"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -160,29 +160,29 @@ func (e *End) subscription(id uint16, r spec.TopicRule, retained uint8) []byte {
 	return mqtt.AppendSubscribe(nil, e.version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: id, Filters: []mqtt.Filter{f}})
 }
 
-// widest leaves out the filters that another covers, which takes the higher QoS. Some brokers send a copy for each filter.
+// widest joins each filter with one that covers it, at the higher QoS, because some brokers send a copy for each filter. Filters that only
+// overlap are joined if one has QoS 2: the result also fetches unwanted topics, which only exactly-once delivery is worth.
 func widest(rules []spec.TopicRule) (kept []spec.TopicRule) {
 	for _, r := range rules {
-		kept = slices.DeleteFunc(kept, func(other spec.TopicRule) bool {
-			if covers(other.Filter, r.Filter) {
-				r.Filter = other.Filter
-			} else if !covers(r.Filter, other.Filter) {
-				return false
-			}
-			r.QoS = max(r.QoS, other.QoS)
-			return true
-		})
+		for before := -1; before != len(kept); {
+			before = len(kept)
+			kept = slices.DeleteFunc(kept, func(other spec.TopicRule) bool { return absorb(&r, other) })
+		}
 		kept = append(kept, r)
 	}
 	return kept
 }
 
-func covers(wide, narrow string) bool {
-	a, b := strings.Split(wide, "/"), strings.Split(narrow, "/")
-	for len(a) > 0 && len(b) > 0 && (a[0] == b[0] || a[0] == "+" && b[0] != "#") {
-		a, b = a[1:], b[1:]
+func absorb(r *spec.TopicRule, other spec.TopicRule) bool {
+	if !topicfilter.Overlap(r.Filter, other.Filter) {
+		return false
 	}
-	return (len(a)+len(b) == 0 || slices.Index(a, "#") == 0) && (wide[0] == '$') == (narrow[0] == '$')
+	joined, qos := topicfilter.Join(r.Filter, other.Filter), max(r.QoS, other.QoS)
+	if qos < 2 && joined != r.Filter && joined != other.Filter {
+		return false
+	}
+	r.Filter, r.QoS = joined, qos
+	return true
 }
 
 // Unsubscribe ends the subscriptions that only former rules need. It subscribes to the new filters first, so that there is no gap.
@@ -193,7 +193,7 @@ func (e *End) Unsubscribe(former, rules []spec.TopicRule) error {
 	for _, r := range rules {
 		packets = append(packets, e.subscription(1, r, retainedIfNew)...)
 	}
-	for _, r := range former {
+	for _, r := range slices.Concat(former, widest(former)) {
 		if !slices.ContainsFunc(rules, func(other spec.TopicRule) bool { return other.Filter == r.Filter }) {
 			request.Filters = append(request.Filters, mqtt.Filter{Name: []byte(r.Filter)})
 		}
@@ -209,10 +209,26 @@ func (e *End) SubscribeAndClose(rules []spec.TopicRule) (err error) {
 	defer e.conn.Close()
 	rules = widest(rules)
 	for i := 0; i < len(rules) && err == nil; i++ {
-		err = e.write(e.subscription(1, rules[i], retainedNever))
-		for p := (mqtt.Packet{}); err == nil && p.Type != mqtt.SUBACK; {
-			p, err = e.read(timeout)
+		if err = e.write(e.subscription(1, rules[i], retainedNever)); err == nil {
+			err = e.await(mqtt.SUBACK)
 		}
 	}
 	return err
+}
+
+// Abandon leaves a session that keeps its messages, but collects no more.
+func (e *End) Abandon(rules []spec.TopicRule) error {
+	if err := e.Unsubscribe(rules, nil); err != nil || len(rules) == 0 {
+		return err
+	}
+	return e.await(mqtt.UNSUBACK)
+}
+
+// await skips packets until one has the given type. The broker keeps the messages among them, which get no ack.
+func (e *End) await(kind mqtt.Type) error {
+	for {
+		if p, err := e.read(timeout); err != nil || p.Type == kind {
+			return err
+		}
+	}
 }

@@ -203,7 +203,7 @@ func (l *link) publish(p mqtt.Packet, from, to *End, rules []spec.TopicRule) err
 		}
 		return cmp.Or(l.releaseStale(&m, to), l.send(requestID{to, answer, m.ID}, topic, packet))
 	}
-	if l.meter.Count(0, 1); m.QoS == 0 { // a rule was removed, and its subscription is still in the session
+	if l.meter.Count(0, 1); m.QoS == 0 { // the filter is a joined one, or that of a removed rule
 		return nil
 	}
 	return from.ack(answer, m.ID)

@@ -3,6 +3,8 @@ package spec
 import (
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 )
 
 // MQTTProtocol is that of both ends of an MQTT bridge.
@@ -28,28 +30,16 @@ func (r TopicRule) Map(topic string) (mapped string, matches bool) {
 	if topic+"/" == r.From { // a/# also matches a
 		return strings.TrimSuffix(r.To, "/"), r.Filter == r.From+"#" && len(r.To) > 1
 	}
-	return r.To + strings.TrimPrefix(topic, r.From), overlap(r.Filter, topic)
+	return r.To + strings.TrimPrefix(topic, r.From), topicfilter.Overlap(r.Filter, topic)
 }
 
 // MayEcho reports whether the bridge subscribes at the other broker to a topic that it publishes there.
 func (m *MQTT) MayEcho() bool {
 	return slices.ContainsFunc(m.Out, func(out TopicRule) bool {
-		return slices.ContainsFunc(m.In, func(in TopicRule) bool { return overlap(in.Filter, out.To+strings.TrimPrefix(out.Filter, out.From)) })
+		return slices.ContainsFunc(m.In, func(in TopicRule) bool {
+			return topicfilter.Overlap(in.Filter, out.To+strings.TrimPrefix(out.Filter, out.From))
+		})
 	})
-}
-
-// overlap reports whether some topic matches both filters.
-func overlap(first, second string) bool {
-	if strings.HasPrefix(first, "$") != strings.HasPrefix(second, "$") {
-		return false
-	}
-	a, b := strings.Split(first, "/"), strings.Split(second, "/")
-	for ; len(a) > 0 && len(b) > 0 && a[0] != "#" && b[0] != "#"; a, b = a[1:], b[1:] {
-		if a[0] != b[0] && a[0] != "+" && b[0] != "+" {
-			return false
-		}
-	}
-	return len(a)+len(b) == 0 || slices.Index(a, "#") == 0 || slices.Index(b, "#") == 0
 }
 
 func (f *fields) mqttShovel() Shovel {
@@ -89,12 +79,7 @@ func (m *MQTT) add(line string) bool {
 		m.In = append(m.In, TopicRule{remote + pattern, remote, local, uint8(qos)})
 	}
 	return len(given) <= len(words) && qos >= 0 && slices.Contains([]string{"in", "out", "both"}, direction) &&
-		!strings.ContainsAny(local+remote, "+#") && isFilter(local+pattern) && isFilter(remote+pattern)
-}
-
-func isFilter(text string) bool {
-	levels := strings.Split(strings.TrimSuffix("/"+text, "/#"), "/")
-	return text != "" && len(text) <= maxName && !slices.ContainsFunc(levels, func(l string) bool { return l != "+" && strings.ContainsAny(l, "+#\x00") })
+		!strings.ContainsAny(local+remote, "+#") && !strings.ContainsRune(line, 0) && topicfilter.Valid(local+pattern) && topicfilter.Valid(remote+pattern)
 }
 
 // schemeIn returns the scheme that the URIs of a parameter must have.

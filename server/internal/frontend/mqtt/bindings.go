@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -101,7 +102,7 @@ func subscriptionOf(b *router.Binding) (s *subscription, ok bool) {
 		s.QoS = 1
 	}
 	_, isShared, _ := parseShared(s.filter)
-	return s, validFilter(s.filter) && !isShared && s.key() == b.Key
+	return s, topicfilter.Valid(s.filter) && !isShared && s.key() == b.Key
 }
 
 // subscriptionsOf converts the bindings of a session's queues to one subscription for each filter. Several bindings can have one filter:

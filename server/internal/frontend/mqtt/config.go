@@ -26,6 +26,10 @@ type Config struct {
 	ClientIDFrom access.CertificateSource
 	// AdmitUnknownUsers treats a client whose user does not exist as anonymous.
 	AdmitUnknownUsers bool
+	// GatewayUser is the user of MQTT-SN. It is never taken for anonymous, so deleting it locks the sensors out.
+	GatewayUser string
+	// MosquittoLogins prefers a certificate to a user name, and answers a wrong password with "not authorized".
+	MosquittoLogins bool
 	// OpenSubscriptions accepts any filter that is not shared, even for $SYS. Topic permissions still decide about each message.
 	OpenSubscriptions bool
 	// SkipOfflineQoS0 keeps QoS 0 messages from a client that was offline when they were published.

@@ -194,7 +194,7 @@ func (c *conn) handleReadError(err error) error {
 	if c.keepAlive > 0 && idle >= c.keepAlive {
 		return keepAliveExpired
 	}
-	if idle >= parkAfter && c.rest() {
+	if idle >= c.patience() && c.rest() {
 		return errParked
 	}
 	c.SetReadDeadline(c.nextCheck())
@@ -204,9 +204,9 @@ func (c *conn) handleReadError(err error) error {
 // nextCheck returns when the reader should next check for a keep-alive timeout or an idle connection.
 func (c *conn) nextCheck() time.Time {
 	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
-	wait := parkAfter - idle
+	wait := c.patience() - idle
 	if wait <= 0 { // it could not be parked
-		wait = time.Minute
+		wait = min(max(idle, parkAfter), time.Minute)
 	}
 	if c.keepAlive > 0 {
 		wait = min(wait, c.keepAlive-idle)

@@ -120,6 +120,9 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	with.Protocol, with.VHost, with.ClientID = "mqtt", vhost, id
 	login, err := c.Login(with, err)
 	if errors.Is(err, frontend.ErrLoginRefused) {
+		if c.server.cfg.MosquittoLogins {
+			return c.refuse(mqtt.NotAuthorized, err.Error())
+		}
 		return c.refuse(mqtt.BadUserNameOrPassword, err.Error())
 	} else if err != nil {
 		return c.refuseFor(mqtt.ServerUnavailable, err)

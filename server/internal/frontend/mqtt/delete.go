@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -50,7 +51,7 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 	}
 	vh, filter, from := h.Leader().(*broker.VHost), "", d.Name
 	if !d.Prefix && strings.ContainsAny(d.Name, "+#") {
-		if filter, from = d.Name, ""; !validFilter(filter) {
+		if filter, from = d.Name, ""; !topicfilter.Valid(filter) {
 			return result, refusal.Errorf(refusal.Precondition, "%.64q is not a valid topic filter", filter)
 		}
 	}

@@ -6,60 +6,11 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// Limits on topics and filters, in bytes and levels. The length of a routing key must fit in one byte.
-const (
-	maxTopic  = 255
-	maxLevels = 128
-)
-
-// validFilter reports whether a topic filter is valid: a wildcard must fill its level, and '#' must be last.
-func validFilter(filter string) bool {
-	if filter == "" || len(filter) > maxTopic || strings.Count(filter, "/") >= maxLevels {
-		return false
-	}
-	for rest, more := filter, true; more; {
-		var level string
-		level, rest, more = strings.Cut(rest, "/")
-		switch {
-		case level == "#":
-			return !more
-		case level != "+" && strings.ContainsAny(level, "+#"):
-			return false
-		}
-	}
-	return true
-}
-
-// matches reports whether a valid filter matches a topic.
-func matches(filter string, topic []byte) bool {
-	if len(topic) > 0 && topic[0] == '$' && (filter[0] == '+' || filter[0] == '#') {
-		return false // a leading wildcard does not match '$' topics
-	}
-	for at := 0; ; {
-		level, rest, more := strings.Cut(filter, "/")
-		if level == "#" {
-			return true
-		}
-		if at > len(topic) { // the topic has ended
-			return false
-		}
-		end := at
-		for end < len(topic) && topic[end] != '/' {
-			end++
-		}
-		if level != "+" && level != string(topic[at:end]) {
-			return false
-		}
-		at = end + 1
-		if !more {
-			return end == len(topic)
-		}
-		filter = rest
-	}
-}
+const maxTopic = topicfilter.MaxLength
 
 // shared is the parsed filter of a shared subscription.
 type shared struct{ group, filter string }
@@ -73,7 +24,7 @@ func parseShared(name string) (s shared, is, valid bool) {
 		return s, name == strings.TrimSuffix(sharedPrefix, "/"), false
 	}
 	s.group, s.filter, valid = strings.Cut(rest, "/")
-	return s, true, valid && s.group != "" && !strings.ContainsAny(s.group, "+#") && validFilter(s.filter)
+	return s, true, valid && s.group != "" && !strings.ContainsAny(s.group, "+#") && topicfilter.Valid(s.filter)
 }
 
 // maxGroup limits the combined length of group and filter, so that they fit in a queue name.

@@ -23,10 +23,12 @@ func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with acces
 	_, port, _ := net.SplitHostPort(client.Facts().Local)
 	vhost = cmp.Or(client.BridgeHost(), mappedVHost(client.Config, vhostsByPort, port), c.VHost)
 	name, password := string(p.User), string(p.Password)
-	if c.AdmitUnknownUsers && !c.knows(client.Config.Access(), name) {
+	certificate := client.Facts().VerifiedCertificate()
+	certified := certificate != nil && c.CertificateLogin
+	if c.MosquittoLogins && certified || c.AdmitUnknownUsers && !c.knows(client.Config.Access(), name) {
 		name, password = "", ""
 	}
-	switch certificate := client.Facts().VerifiedCertificate(); {
+	switch {
 	case name != "" && password != "":
 		if at := strings.LastIndexByte(name, ':'); at >= 0 && !c.PlainUserNames { // vhost:user
 			vhost, name = name[:at], name[at+1:]
@@ -34,7 +36,7 @@ func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with acces
 		return access.Credentials{Name: name, Password: password}, vhost, nil
 	case name != "" || password != "":
 		return access.Credentials{Name: name}, vhost, errors.New("user name or password is missing")
-	case certificate != nil && c.CertificateLogin:
+	case certified:
 		subject, _ := access.CertificateName{From: access.FromDistinguishedName}.Of(certificate)
 		name, err = c.Certificate.Of(certificate)
 		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(mappedVHost(client.Config, vhostsBySubject, subject), vhost), err
@@ -45,6 +47,9 @@ func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with acces
 }
 
 func (c *Config) knows(users *access.State, name string) bool {
+	if name != "" && name == c.GatewayUser {
+		return true
+	}
 	if !c.PlainUserNames {
 		name = name[strings.LastIndexByte(name, ':')+1:]
 	}

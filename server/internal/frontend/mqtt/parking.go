@@ -32,6 +32,15 @@ type parking struct {
 // parkAfter is how long a client must be silent before its connection is parked. Parking and waking take a few microseconds.
 const parkAfter = 2 * time.Second
 
+// patience returns how long the connection may be silent before it is parked. A client that has only connected and subscribed is parked
+// sooner, because Go never frees the descriptors of the goroutines that a rush of connections would need at once.
+func (c *conn) patience() time.Duration {
+	if c.Facts().Reads.Load() <= 2 {
+		return parkAfter / 100
+	}
+	return parkAfter
+}
+
 // errParked ends the goroutine of a connection that has been parked.
 var errParked = errors.New("connection rests")
 

@@ -165,3 +165,13 @@ func TestThePortChoosesAVHostAndItsNameNoCode(t *testing.T) {
 		}
 	}
 }
+
+func TestMosquittoLoginsRefuseWrongPasswordsAndADeletedGatewayUser(t *testing.T) {
+	address := withDevices(t, server.MQTTConfig{MosquittoLogins: true, AdmitUnknownUsers: true, SN: server.MQTTSNConfig{User: "sensors"}})
+	client(t, address, mqtt.V5, "plug", login("placeholder", "wrong"))
+	for _, user := range []string{"plant:device", "sensors"} {
+		c := dial(t, address, mqtt.V5)
+		c.Send(hello(mqtt.V5, "a", login(user, "wrong")))
+		c.ExpectClose(mqtt.NotAuthorized)
+	}
+}

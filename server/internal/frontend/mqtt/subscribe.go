@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -106,7 +107,7 @@ func (c *conn) storeSubscriptions(before []byte) error {
 func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err error) {
 	group, isShared, valid := parseShared(sub.filter)
 	if !isShared {
-		valid = validFilter(sub.filter)
+		valid = topicfilter.Valid(sub.filter)
 	}
 	switch {
 	case !valid || isShared && len(group.group)+len(group.filter) > maxGroup:

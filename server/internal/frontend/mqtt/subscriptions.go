@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sync"
+
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 )
 
 // subscriptions is the set of a session's subscriptions. Most sessions have a few, which are searched linearly. A
@@ -151,7 +153,7 @@ func (s *subscriptions) appendMatching(dst []*subscription, topic []byte) []*sub
 // appendMatching appends the non-shared subscriptions in list that match a topic.
 func appendMatching(dst, list []*subscription, topic []byte) []*subscription {
 	for _, sub := range list {
-		if sub.group == "" && matches(sub.filter, topic) {
+		if sub.group == "" && topicfilter.Matches(sub.filter, topic) {
 			dst = append(dst, sub)
 		}
 	}

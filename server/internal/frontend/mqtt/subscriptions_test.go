@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -30,7 +31,7 @@ func TestSubscriptionsAreFoundAsByASearchOfAll(t *testing.T) {
 				sub.group = "g"
 			}
 			switch name := sub.name(); {
-			case !validFilter(sub.filter):
+			case !topicfilter.Valid(sub.filter):
 			case r.IntN(3) == 0:
 				set.remove(name)
 				delete(model, name)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 )
 
 // scanAll returns the topics that a filter matches, and the number of scans that it took.
@@ -47,10 +48,10 @@ func TestScanFindsTheTopicsThatAFilterMatches(t *testing.T) {
 		}
 		for range 300 {
 			filter := path("+", "+", "+", "#")
-			if !validFilter(filter) {
+			if !topicfilter.Valid(filter) {
 				continue
 			}
-			want := slices.DeleteFunc(slices.Clone(all), func(topic string) bool { return !matches(filter, []byte(topic)) })
+			want := slices.DeleteFunc(slices.Clone(all), func(topic string) bool { return !topicfilter.Matches(filter, []byte(topic)) })
 			if got, _ := scanAll(set, filter); !slices.Equal(got, want) {
 				t.Fatalf("seed %d, filter %q: got %q, want %q", seed, filter, got, want)
 			}

@@ -5,6 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topicfilter"
 )
 
 // subscribed matches the message in w.terms against the client's subscriptions. It returns the QoS and retain flag to
@@ -29,7 +30,7 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 	own, member := false, d.Consumer.Tag != ""
 	if member {
 		// The exchange also routes topics that the filter does not match, such as a.b for a/b.
-		if group, _, _ := parseShared(d.Consumer.Tag); !matches(group.filter, m.Topic) {
+		if group, _, _ := parseShared(d.Consumer.Tag); !topicfilter.Matches(group.filter, m.Topic) {
 			return 1, false, onlyByBinding(m)
 		}
 	}
@@ -51,7 +52,7 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 func (w *writer) filtersMatch(shared string, topic []byte) bool {
 	if shared != "" {
 		group, _, _ := parseShared(shared)
-		return matches(group.filter, topic)
+		return topicfilter.Matches(group.filter, topic)
 	}
 	w.matched = w.conn.appendSubscribed(w.matched[:0], "", topic)
 	return len(w.matched) > 0
