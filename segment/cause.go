@@ -22,7 +22,7 @@ const (
 	RemovedCycle                             // its dead letter would have gone round in a cycle
 	RemovedTargetFull                        // it should have gone on, but its destinations were full
 	RemovedPurged                            // by a purge
-	RemovedCancelled                         // an operator cancelled it while it waited
+	RemovedCancelled                         // an operator cancelled it while it waited, or discarded it
 	RemovedSeek                              // by a seek
 	RemovedUndo                              // it is a dead letter, and an undo has restored its original
 	RemovedDamaged                           // its record cannot be read

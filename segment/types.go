@@ -13,7 +13,7 @@ type Range struct{ From, To LSN }
 // Kind says what a record's payload is.
 type Kind uint8
 
-// The kinds of records. Older versions must refuse a log with a new kind (see docs/spec/format.md).
+// The kinds of records. Older versions must refuse a log with a new kind that changes state (see docs/spec/format.md).
 const (
 	KindPublish          Kind = 1
 	KindSettle           Kind = 2
@@ -25,6 +25,7 @@ const (
 	KindStart            Kind = 8
 	KindRestore          Kind = 9
 	KindMembers          Kind = 10
+	KindPublishers       Kind = 11
 )
 
 // KindCatalogue is the kind of topology snapshots.
@@ -55,6 +56,8 @@ func (k Kind) String() string {
 		return "restore"
 	case KindMembers:
 		return "members"
+	case KindPublishers:
+		return "publishers"
 	}
 	return "unknown"
 }
@@ -110,7 +113,7 @@ const (
 	SettleWait SettleReason = 10
 	// SettleReplace: a newer message with the same last-value key has replaced the entries.
 	SettleReplace SettleReason = 11
-	// SettleCancel: an operator has dropped entries that were waiting.
+	// SettleCancel: an operator has dropped entries that were waiting, or ready ones if the settle names a consumer.
 	SettleCancel SettleReason = 12
 	// SettleSeek: an operator has moved the queue past the entries, or has undone a seek that brought them back.
 	SettleSeek SettleReason = 13

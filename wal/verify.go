@@ -239,6 +239,9 @@ func checkRecord(r segment.Record, sets map[uint64]bool, queues []segment.QueueI
 	case segment.KindHorizon:
 		_, err := r.Horizon()
 		return queues, err
+	case segment.KindPublishers:
+		_, err := r.Publishers()
+		return queues, err
 	case segment.KindRouteSet:
 		id, err := r.RouteSetID()
 		if err != nil {

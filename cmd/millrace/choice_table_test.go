@@ -28,7 +28,8 @@ var commandUses = map[use][]string{
 		"exchange declare: x", "exchange delete: x", "limits clear: max-queues --vhost old", "limits set: max-queues 1 --vhost old",
 		"mqtt delete-retained: t", "mqtt delete-session: s", "permission clear: guest", "permission set: guest",
 		"policy delete: p", "policy set: p ^q max-length=1",
-		"queue cancel: q --all", "queue declare: q", "queue delete: q", "queue get: q", "queue move: q sink", "queue pause: q",
+		"queue cancel: q --all", "queue declare: q", "queue delete: q", "queue get: q", "queue move: q sink", "queue retry: q --yes --to sink", "queue discard: q --yes",
+		"queue pause: q",
 		"queue publish: q body", "queue purge: q", "queue release: q --all", "queue resume: q", "queue seek: q --to 1m --yes",
 		"rescue: --yes", "undo: --queue q --yes", "topic-permission clear: guest", "topic-permission set: guest amq.topic a b",
 		"transaction commit: --record 1", "transaction rollback: --record 1",
@@ -59,7 +60,8 @@ var commandUses = map[use][]string{
 	queries: {
 		"attention", "binding ls", "bridge ls", "cluster status", "connection ls", "connection show: c", "consumer ls", "definitions export",
 		"exchange ls", "health", "limits ls", "mqtt get-retained: t", "mqtt retained", "mqtt sessions", "mqtt subscriptions",
-		"permission ls", "policy ls", "queue browse: q", "queue ls", "queue show: q", "queue waiting: q", "status", "topic-permission ls",
+		"permission ls", "policy ls", "queue browse: q", "queue messages: q", "queue groups: q", "queue download: q",
+		"queue ls", "queue show: q", "queue waiting: q", "status", "topic-permission ls",
 		"transaction ls", "transaction show: --record 1", "user ls", "vhost ls",
 
 		"rabbitmq-plugins disable: p", "rabbitmq-plugins list", "rabbitmqadmin list: users", "rabbitmqadmin export", "rabbitmqctl list_deprecated_features",

@@ -22,7 +22,7 @@ var logFormats = []string{"json", "output", "decode", "max-body", "separator"}
 // LogCommands are the commands that a broker runs for a remote caller, with the flags that the caller may set as parameters. None of
 // these flags may name a file or an address. The other parameters are group, argument, and caller: a [LogCaller].
 var LogCommands = map[string][]string{
-	"search":  slices.Concat(LogFilters, []string{"limit", "partial", "json", "progress"}),
+	"search":  slices.Concat(LogFilters, []string{"limit", "partial", "publisher", "json", "progress"}),
 	"cat":     slices.Concat(LogFilters, logFormats, []string{"limit"}),
 	"tail":    slices.Concat(LogFilters, logFormats, []string{"limit", "lines", "follow"}),
 	"export":  slices.Concat(LogFilters, []string{"limit", "held", "at"}),

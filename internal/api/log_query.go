@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -29,6 +30,9 @@ func (q LogQuery) Argv() []string {
 	for _, list := range q.Scope.lists() {
 		argv = append(argv, "--"+LogScopeFlag+"="+list)
 	}
+	if q.Scope.Viewer != 0 {
+		argv = append(argv, fmt.Sprintf("--%s=%d", LogViewerFlag, q.Scope.Viewer))
+	}
 	if len(q.Args) == 0 {
 		return argv
 	}
@@ -40,7 +44,15 @@ func (q LogQuery) Argv() []string {
 type LogScope struct {
 	All    bool
 	Queues []uint64 // ids, in any order
+	// Viewer says whose connections are named as publishers, unless All is set: AnyLogin, or the hash of one login.
+	Viewer uint64
 }
+
+// AnyLogin is the [LogScope.Viewer] of a user who may see all connections.
+const AnyLogin = math.MaxUint64
+
+// LogViewerFlag passes [LogScope.Viewer] to a command.
+const LogViewerFlag = "viewer"
 
 // LogScopeFlag passes a [LogScope] to a command. A command without this flag reads all queues.
 const LogScopeFlag = "queue-ids"

@@ -44,6 +44,18 @@ type Undo struct {
 	OtherLosses        []Loss `json:"other_losses"`
 }
 
+// UndoneRoutes is the answer to POST /api/undo/{vhost} for the kinds delete-exchange and unbind.
+type UndoneRoutes struct {
+	Loss
+	DryRun           bool     `json:"dry_run"`
+	Exchange         string   `json:"exchange"`
+	Declares         []string `json:"declares_exchanges,omitzero"`
+	Bindings         int      `json:"bindings"`
+	Shown            []string `json:"first_bindings,omitzero"` // described for people
+	BindingsLeftOut  int      `json:"bindings_left_out"`
+	BindingsWithheld int      `json:"bindings_withheld"`
+}
+
 // UndoneSeek counts the messages that a seek had restored, and that its undo removes or leaves.
 type UndoneSeek struct {
 	To              string `json:"to"`

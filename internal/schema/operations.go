@@ -84,6 +84,9 @@ type Removal string
 const (
 	Moved           Removal = "queue.move"
 	MovedAway       Removal = "queue.move-away" // to another broker or virtual host; it is noted when it begins, without a count
+	Retried         Removal = "queue.retry"
+	Discarded       Removal = "queue.discard"
+	Downloaded      Removal = "queue.download" // the messages stay
 	Taken           Removal = "queue.get"
 	Rejected        Removal = "queue.reject"
 	DeletedSessions Removal = "mqtt.delete-session" // it counts sessions, not their messages

@@ -37,6 +37,7 @@ var Kinds = []Kind{
 	{"consumer", segment.KindConsumer, nil},
 	{"start", segment.KindStart, nil},
 	{"members", segment.KindMembers, nil},
+	{"publishers", segment.KindPublishers, nil},
 }
 
 // KindOf returns the name of a record's kind. For a malformed record, or one from a newer version, it returns the log's own name.

@@ -82,6 +82,7 @@ func queueCommands() []*cobra.Command {
 	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort messages -n 10"
 	return []*cobra.Command{
 		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(), queueSeek(),
+		queueMessages(), queueGroups(), queueRetry(), queueDiscard(), queueDownload(),
 		queueWaiting(), queueRelease(), queueCancel(),
 		queuePause("pause", "pause deliveries until the queue is resumed"), queuePause("resume", "resume deliveries from a paused queue"),
 	}
@@ -193,14 +194,18 @@ func printMessages(ctx context.Context, c *cobra.Command, a *client, at, ackMode
 		fmt.Fprintln(c.ErrOrStderr(), "The queue has no ready messages.")
 	}
 	for _, m := range all {
-		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %s%s\n", m.text("exchange"), m.text("routing_key"), units.Count(int(m.number("payload_bytes")), "byte"),
-			onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")+onlyIf(m.flag("redelivered"), ", redelivered"))
-		if p := compact(m.at("properties")); p != "" {
-			fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
-		}
-		fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(m.text("payload")))
+		printMessage(c, m)
 	}
 	return nil
+}
+
+func printMessage(c *cobra.Command, m object) {
+	fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %s%s\n", m.text("exchange"), m.text("routing_key"), units.Count(int(m.number("payload_bytes")), "byte"),
+		onlyIf(m.text("payload_encoding") == "base64", ", shown as base64")+onlyIf(m.flag("redelivered"), ", redelivered"))
+	if p := compact(m.at("properties")); p != "" {
+		fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
+	}
+	fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(m.text("payload")))
 }
 
 func queuePublish() *cobra.Command {

@@ -22,28 +22,38 @@ import (
 var lossTitles = map[string]string{
 	"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of", "cancel": "Cancellation in",
 	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in", "move": "Move from",
-	"dead-letter": "Dropped dead letters of",
+	"dead-letter": "Dropped dead letters of", "discard": "Discard from",
 }
 
-const lossKinds = "purge, delete, reject, seek, cancel, move, expire, drop, replace or dead-letter"
+const lossKinds = "purge, delete, reject, seek, cancel, discard, move, expire, drop, replace or dead-letter"
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion or another loss of messages", Args: command.Args("[RECORD]"),
+		Use: "undo [RECORD]", Short: "undo a purge, a deletion or another loss", Args: command.Args("[RECORD]"),
 		Long: "Undo a purge, a queue deletion, a seek, a cancellation, a move, or a series of rejections, expiries, length-limit\n" +
 			"drops or last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages\n" +
-			"return to their original positions. Without --yes, this is a dry run.",
+			"return to their original positions. A retry, a discard, and the deletion of an exchange or a binding can be undone too.\n" +
+			"Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
 	}
 	queue := c.Flags().String("queue", "", "undo the latest loss of the queue with this `name`")
 	kind := c.Flags().String("kind", "", "undo only this `kind`: "+lossKinds)
-	return restoring(c, "undo", describeUndo, func(args []string) (object, error) {
-		ask := object{"queue": *queue, "kind": *kind}
+	exchange := c.Flags().String("exchange", "", "undo the latest deletion of the exchange with this `name`, or of a binding from it")
+	describe := func(answer object) []string {
+		if answer["exchange"] != nil {
+			return describeUndoneRoutes(c, api.As[api.UndoneRoutes](answer))
+		}
+		return describeUndo(api.As[api.Undo](answer))
+	}
+	return restoring(c, "undo", describe, func(args []string) (object, error) {
+		ask := object{"queue": *queue, "kind": *kind, "exchange": *exchange}
 		switch {
+		case *exchange != "" && *queue+*kind != "":
+			return nil, command.Usagef("--exchange cannot be used with --queue or --kind")
 		case *kind != "" && lossTitles[*kind] == "":
 			return nil, command.Usagef("--kind must be %s, not %q", lossKinds, *kind)
-		case len(args) == 0 && *queue == "":
-			return nil, command.Usagef("specify what to undo: a RECORD or --queue")
+		case len(args) == 0 && *queue+*exchange == "":
+			return nil, command.Usagef("specify what to undo: a RECORD or --queue or --exchange")
 		case len(args) == 0:
 			return ask, nil
 		}
@@ -54,6 +64,25 @@ func undoCommand() *cobra.Command {
 		ask["record"] = record
 		return ask, nil
 	})
+}
+
+func describeUndoneRoutes(c *cobra.Command, u api.UndoneRoutes) []string {
+	lines := []string{fmt.Sprintf("Deletion of %sexchange %s, record %d, %s", onlyIf(u.Kind == "unbind", "a binding from "), u.Exchange, u.Record, u.Time)}
+	for _, name := range u.Declares {
+		lines = append(lines, "  to redeclare: exchange "+name)
+	}
+	lines = append(lines, fmt.Sprint("  bindings to restore: ", u.Bindings))
+	for _, text := range u.Shown {
+		lines = append(lines, "    "+text)
+	}
+	lines = appendCounts(lines, []tally{
+		{u.BindingsLeftOut, "bindings skipped because one end no longer exists"},
+		{u.BindingsWithheld, "bindings skipped because another user has redeclared one end (--force restores them)"},
+	})
+	if u.DryRun {
+		return lines
+	}
+	return append(lines, "To deliver the messages that were unroutable meanwhile: "+command.Suggest(c, "rescue", "--from", fmt.Sprint(u.Record)))
 }
 
 func describeUndo(u api.Undo) []string {
@@ -138,8 +167,9 @@ func rescueCommand() *cobra.Command {
 	}
 	c.Flags().String("exchange", "", "only messages published to the exchange with this `name`")
 	c.Flags().String("key", "", "only messages with this routing `key`")
+	from := c.Flags().Uint64("from", 0, "only messages from this `record` on")
 	return restoring(c, "rescue", describeRescue, func([]string) (object, error) {
-		ask := object{}
+		ask := object{"from": max(*from, 1)}
 		for name, field := range map[string]string{"exchange": "exchange", "key": "routing_key"} {
 			if flag := c.Flags().Lookup(name); flag.Changed {
 				ask[field] = flag.Value.String()
@@ -177,11 +207,21 @@ func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []stri
 		}
 		ask["dry_run"], ask["force"] = !*yes, *force
 		var answer object
-		if err := a.send(ctx, *yes, http.MethodPost, path(endpoint, *vhost), ask, &answer); err != nil {
+		at := path(endpoint, *vhost)
+		if queue := ask.text("queue"); queue != "" && ask["record"] != nil && !a.administers(ctx) {
+			at = path("queues", *vhost, queue, "messages", endpoint)
+		}
+		if err := a.send(ctx, *yes, http.MethodPost, at, ask, &answer); err != nil {
 			return err
 		}
 		return printEffects(c, answer, describe, *asJSON, *yes)
 	})
+}
+
+// administers reports whether the user is an administrator, or may be one.
+func (a *client) administers(ctx context.Context) bool {
+	var user struct{ Tags []string }
+	return a.do(ctx, http.MethodGet, path("whoami"), nil, &user) != nil || slices.Contains(user.Tags, "administrator")
 }
 
 func applyFlag(c *cobra.Command) *bool {

@@ -83,6 +83,11 @@ func (r *Renderer) human(e *Entry) {
 				r.change(entry.(amqp.Table))
 			}
 		}
+	case segment.KindPublishers:
+		var all []segment.Publisher
+		if all, err = e.Record.Publishers(); err == nil {
+			r.printf("  %s\n", units.Count(len(all), "connection"))
+		}
 	case segment.KindRouteSet:
 		err = r.humanSet(e)
 	default:

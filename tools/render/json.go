@@ -295,6 +295,8 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		}
 		o.key("entries")
 		o.buffer = appendValue(o.buffer, entries)
+	case segment.KindPublishers:
+		return o.publishers(record)
 	case segment.KindRouteSet:
 		id, err := record.RouteSetID()
 		if err != nil {
@@ -433,4 +435,19 @@ func decodeCatalogue(payload []byte) ([]any, error) {
 		entries = append(entries, entry)
 	}
 	return entries, nil
+}
+
+func (o *object) publishers(record segment.Record) error {
+	all, err := record.Publishers()
+	var list []any
+	for _, p := range all {
+		var ranges []any
+		for _, r := range p.Records {
+			ranges = append(ranges, []any{int64(r.From), int64(r.To)})
+		}
+		list = append(list, amqp.Table{"user": p.User, "connection": p.Connection, "peer": p.Peer, "ranges": ranges})
+	}
+	o.key("publishers")
+	o.buffer = appendValue(o.buffer, list)
+	return err
 }

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"math"
 	"time"
 )
@@ -12,6 +14,12 @@ type Identity struct {
 	Backend string
 	// ID is the [User.ID] of one of the broker's own users.
 	ID uint64
+}
+
+// Hash stands for the identity in the log. It is never 0.
+func (id Identity) Hash() uint64 {
+	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(nil, id.ID), id.Backend+"/"+id.Name...))
+	return binary.BigEndian.Uint64(sum[:])>>8 | 1
 }
 
 // Identity returns who has logged in.

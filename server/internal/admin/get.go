@@ -55,6 +55,7 @@ type fetch struct {
 	count    int
 	base64   bool  // for text too
 	truncate int64 // negative keeps whole payloads
+	inLines  bool  // the caller separates the messages
 
 	r       *request
 	out     *bufio.Writer
@@ -169,7 +170,7 @@ func (f *fetch) take(c *connection) error {
 		})
 		out.Count(&d)
 		if err != nil {
-			err = f.readError(d.LSN, err)
+			err = f.r.readError(d.LSN, err)
 		}
 		stays := d.StillQueued && errors.Is(err, broker.ErrNotLeader) && c.Unreadable(&d, false)
 		if !stays {
@@ -186,7 +187,7 @@ func (f *fetch) take(c *connection) error {
 
 // browseQueue writes the first messages of the queue without taking them.
 func (f *fetch) browseQueue(c *connection) error {
-	next, err := c.Browse(f.r.names["queue"])
+	next, err := c.Browse(f.r.names["queue"], new(queue.Browsing))
 	if err != nil {
 		return err
 	}
@@ -230,15 +231,15 @@ func (f *fetch) show(c *connection, lsn segment.LSN, o object) (more bool, err e
 		return cmp.Or(err, unpacking)
 	})
 	if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
-		return false, f.readError(lsn, err)
+		return false, f.r.readError(lsn, err)
 	}
 	return more, nil
 }
 
 // readError returns the error for a message that could not be read or written. If only this node's copy is damaged, a retry will reach
 // another leader.
-func (f *fetch) readError(lsn segment.LSN, err error) error {
-	if f.r.api.Broker.AwaitsRepair(lsn) {
+func (r *request) readError(lsn segment.LSN, err error) error {
+	if r.api.Broker.AwaitsRepair(lsn) {
 		return broker.ErrNotLeader
 	}
 	return err
@@ -279,7 +280,7 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 		f.r.memory.hold(int64(len(fields) - f.held))
 		f.held = len(fields)
 	}
-	if f.written > 0 {
+	if f.written > 0 && !f.inLines {
 		_ = f.out.WriteByte(',') // the writer keeps its first error
 	}
 	f.written++

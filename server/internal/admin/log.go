@@ -65,6 +65,9 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, q api.LogQuery) err
 }
 
 func (a *API) runLogToolNow(ctx context.Context, out io.Writer, q api.LogQuery) error {
+	if q.Command == "explain" || q.Flags.Has("publisher") {
+		a.Broker.LogPublishers()
+	}
 	args := q.Argv()
 	if a.hasGroups() {
 		args = slices.Insert(args, 1, "--group="+strconv.Itoa(a.Group))

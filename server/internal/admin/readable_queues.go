@@ -14,6 +14,7 @@ import (
 type readableQueues struct {
 	queues  map[segment.QueueID]readableQueue
 	checked map[*access.Cache]uint64 // the generation of each virtual host's permissions at the last check
+	viewer  uint64
 }
 
 type readableQueue struct {
@@ -29,6 +30,9 @@ func (q readableQueue) stillReadable() bool {
 // names narrow the list unless they are empty.
 func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []string) error {
 	s.queues, s.checked = make(map[segment.QueueID]readableQueue), make(map[*access.Cache]uint64)
+	if s.viewer = r.user.Identity().Hash(); r.user.MayMonitor() {
+		s.viewer = api.AnyLogin
+	}
 	for _, h := range r.api.Broker.Hosts() {
 		if len(vhosts) > 0 && !slices.Contains(vhosts, h.Name) || !r.mayEnter(h.Name) {
 			continue
@@ -56,6 +60,7 @@ func (s *readableQueues) find(ctx context.Context, r *request, vhosts, names []s
 
 // scope limits a command to the queues.
 func (s *readableQueues) scope() (scope api.LogScope) {
+	scope.Viewer = s.viewer
 	for id := range s.queues {
 		scope.Queues = append(scope.Queues, uint64(id))
 	}

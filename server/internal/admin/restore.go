@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -24,18 +25,74 @@ func undo(r *request) (any, error) {
 		undo = c.ForceUndo
 	}
 	query := past.Query{Record: segment.LSN(record), Queue: b.text("queue"), Kind: past.Kind(b.text("kind"))}
+	exchange := b.text("exchange")
+	if record > 0 && exchange == "" && query.Queue == "" && query.Kind == "" {
+		exchange, err = c.ExchangeOf(query.Record)
+	}
 	switch {
-	case b.fault != nil:
-		return nil, b.fault
+	case b.fault != nil || err != nil:
+		return nil, cmp.Or[error](b.fault, err)
+	case exchange != "" && record >= 0 && query.Queue == "":
+		return undoRoutes(c, exchange, query.Record, dryRun, b.flag("force", false))
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
 	case query.Kind != "" && !query.Kind.Valid():
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, move, expire, drop, replace or dead-letter, not %.100q", query.Kind))
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, discard, move, expire, drop, replace or dead-letter, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {
 		return nil, err
 	}
+	return undoAnswer(&u, dryRun), nil
+}
+
+// undoTriage reverses a retry, a move or a discard.
+func undoTriage(r *request) (any, error) {
+	if err := r.mayReadQueue(); err != nil {
+		return nil, err
+	}
+	c, b, err := r.callerAndBody()
+	if err != nil {
+		return nil, err
+	}
+	b.need("record")
+	record, dryRun := b.record("record", 1), b.flag("dry_run", false)
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	u, err := c.UndoTriage(r.names["queue"], record, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	return undoAnswer(&u, dryRun), nil
+}
+
+// record reads a record number.
+func (b *body) record(name string, otherwise segment.LSN) segment.LSN {
+	n := b.number(name, int64(otherwise))
+	if n < 1 {
+		b.wrong(name, "a record number")
+	}
+	return segment.LSN(n)
+}
+
+func undoRoutes(c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
+	const shown = 20
+	u, err := c.UndoRoutes(exchange, record, dryRun, force)
+	if err != nil {
+		return nil, err
+	}
+	answer := api.UndoneRoutes{
+		Loss:   api.Loss{Kind: string(u.Kind), Record: uint64(u.Record), Time: timeText(u.Time)},
+		DryRun: dryRun, Exchange: exchange, Declares: u.Declared, Bindings: len(u.Bound), BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
+	}
+	for _, b := range u.Bound[:min(len(u.Bound), shown)] {
+		answer.Shown = append(answer.Shown, fmt.Sprintf("%s to %s %s with key %q", b.Source, b.DestinationKind, b.Destination, b.Key))
+	}
+	return objectOf(answer), nil
+}
+
+func undoAnswer(u *topology.Undone, dryRun bool) object {
 	f := u.Forecast
 	answer := api.Undo{
 		Loss: api.Loss{Kind: string(u.Kind), Record: uint64(u.Records.From), Time: timeText(u.Time)},
@@ -54,7 +111,7 @@ func undo(r *request) (any, error) {
 		consumed := u.Sought - u.Removed.Count - u.Removed.Unacked
 		answer.UndoneSeek = &api.UndoneSeek{To: u.Seek.To, Removed: u.Removed.Count, UnackedLeftOut: u.Removed.Unacked, ConsumedLeftOut: consumed}
 	}
-	return objectOf(answer), nil
+	return objectOf(answer)
 }
 
 // rescue gives unroutable messages to the queues that they reach now.
@@ -74,6 +131,8 @@ func rescue(r *request) (any, error) {
 		}
 	}
 	ofExchange, ofKey := matcher("exchange"), matcher("routing_key")
+	asked.From = b.record("from", 1)
+	asked.Filters += fmt.Sprint(asked.From)
 	asked.Force, asked.DryRun = b.flag("force", false), b.flag("dry_run", false)
 	if b.fault != nil {
 		return nil, b.fault

@@ -25,7 +25,7 @@ const (
 )
 
 // searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators.
-var searchFlags = []string{"since", "from", "to", "partial", "selector"}
+var searchFlags = []string{"since", "from", "to", "partial", "selector", "publisher"}
 
 // searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
 func searchMessages(r *request) (any, error) {
@@ -37,7 +37,7 @@ func searchMessages(r *request) (any, error) {
 		return nil, err
 	}
 	text, admin := query.Get("text"), r.user.Has(access.TagAdministrator)
-	if strings.TrimSpace(text) == "" && query.Get("selector") == "" {
+	if strings.TrimSpace(text) == "" && query.Get("selector")+query.Get("publisher") == "" {
 		return nil, badRequest("text is required")
 	}
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit)))

@@ -411,6 +411,7 @@ func (b *Broker) Close() error {
 		}
 		vh.UnlockAndDispatch()
 	}
+	b.journal.notePublishers()
 	b.journal.writeAll()
 	var err error
 	if b.Err() == nil {

@@ -77,7 +77,7 @@ var leaderPromises = map[string]promise{
 		return c.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout"})
 	}),
 	"browse by API": ask(func(c *client) error {
-		next, err := c.Browse("q")
+		next, err := c.Browse("q", new(queue.Browsing))
 		if err = errors.Join(err, publishToQ(c)); err == nil {
 			_, err = next(nil)
 		}

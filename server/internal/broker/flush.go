@@ -48,6 +48,7 @@ func (c *Connection) Flush() error {
 		return err
 	}
 	c.appended = stored.Last
+	c.notePublisherLocked(&c.batch, stored)
 	c.routeCounts.flushSourcesLocked()
 	// Even a transient duplicate is confirmed only once its original is safe.
 	if c.confirming.pending() && (c.batch.HasDuplicates() || c.batch.KeptLate()) {

@@ -153,6 +153,7 @@ func (b *Broker) commitJournal() {
 		}
 		vh.UnlockAndDispatch()
 	}
+	b.journal.notePublishers()
 	b.journal.writeAll()
 	_ = b.term.AwaitSafe(b.log.Barrier()) // it fails only if the term has ended
 }

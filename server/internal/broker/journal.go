@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,9 @@ type journalWriter struct {
 
 	blocked atomic.Bool // in an append, which a full disk may hold up
 	full    atomic.Bool // that append was refused for lack of space, and is being repeated
+
+	publishersTimer *time.Timer
+	publishersWait  atomic.Bool // that timer is running
 
 	mu struct {
 		sync.Mutex
@@ -70,6 +74,8 @@ func newJournalWriter(b *Broker) *journalWriter {
 	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), urge: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.written = make(chan struct{})
 	w.names.State = b.state
+	w.publishersTimer = time.NewTimer(time.Hour)
+	w.publishersTimer.Stop()
 	return w
 }
 
@@ -144,6 +150,8 @@ func (w *journalWriter) run(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-w.kick:
+		case <-w.publishersTimer.C:
+			w.notePublishers()
 		}
 		urge := w.urge
 		if w.writeAll() {
@@ -241,7 +249,13 @@ func (w *journalWriter) gather(vh *VHost) {
 			w.places = append(w.places, places{q, change})
 		}
 	}
+	publishers := vh.publishers.takeLocked()
 	vh.UnlockQuiet()
+	if len(publishers) > 0 && w.broker.registry.HasLevel(group.LevelAudit) {
+		for some := range slices.Chunk(publishers, maxNotedRanges) {
+			w.batch.AppendPublishers(now, vh.ID, some)
+		}
+	}
 	clear(some)
 	clear(w.starts)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -85,10 +86,12 @@ func (r *MoveResult) noteOverflow(q *queue.Queue) {
 // owns it.
 type mover struct {
 	session *Session
-	source  *queue.Queue // nil in a replay
-	address Addresser
+	source  *queue.Queue  // nil in a replay
+	address Addresser     // nil discards the messages
+	edit    *message.Edit // usually nil
 	audit   *state.Change // nil in a replay, and while the cluster cannot log it
 	result  MoveResult
+	first   segment.LSN // the first record that removed messages from the source
 	// full are the queues that have refused a message. They get no later ones, which would overtake it.
 	full    []*queue.Queue
 	staying stayingGroups
@@ -113,16 +116,11 @@ var errDestinationChanged = errors.New("destination has changed")
 // so does the rest of its group. proceed is called before each batch and ends the move with an error. The result is valid with an error
 // too.
 func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
-	vh := s.connection.vhost
-	source, err := s.connection.findReadable(router.CleanName(name))
-	if err == nil && source.Stream {
-		err = vh.streamStays(source)
-	}
+	m, err := s.newMover(name, to, schema.Moved)
 	if err != nil {
 		return MoveResult{}, err
 	}
-	m := mover{session: s, source: source, address: to}
-	m.audit = s.connection.RemovalChange(state.RemovalNote{How: schema.Moved, Name: source.Name})
+	vh, source := s.connection.vhost, m.source
 	if err := m.findHeldGroups(); err != nil {
 		return m.result, err
 	}
@@ -155,6 +153,19 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		rest = rest[done:]
 	}
 	return m.result, nil
+}
+
+// newMover returns a mover that takes messages out of a queue.
+func (s *Session) newMover(name string, to Addresser, how schema.Removal) (*mover, error) {
+	c := s.connection
+	source, err := c.findReadable(router.CleanName(name))
+	if err != nil {
+		return nil, err
+	}
+	if source.Stream {
+		return nil, c.vhost.streamStays(source)
+	}
+	return &mover{session: s, source: source, address: to, audit: c.RemovalChange(state.RemovalNote{How: how, Name: source.Name})}, nil
 }
 
 // streamStays refuses a stream as the source of a move.
@@ -214,6 +225,10 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 // stage adds a message to the batch if it can move, and counts it in r. place is its place in the step.
 func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult) error {
 	c := m.session.connection
+	if m.address == nil {
+		m.stageDiscard(lsn, r)
+		return nil
+	}
 	p, found, err := m.read(view, lsn, place)
 	if err != nil {
 		return err
@@ -231,6 +246,9 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		r.Unrouted++
 		m.staying.add(m.record)
 		return nil
+	}
+	if err := m.applyEdit(&p); err != nil {
+		return err
 	}
 	p.Time = c.vhost.broker.Now()
 	if err := p.ForgetFailures(); err != nil {
@@ -337,19 +355,26 @@ func (m *mover) claim(lsn segment.LSN, now int64) bool {
 // commit appends the batch and returns its last record, or 0 if it is empty. It notes overflowing queues in r.
 func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	c := m.session.connection
-	if err := c.Flush(); err != nil || m.batch.Messages() == 0 { // counts and traces
+	if err := c.Flush(); err != nil || m.batch.Messages()+len(m.claims) == 0 { // counts and traces
 		return 0, err
 	}
 	now := c.vhost.broker.Now()
 	m.batch.Stamp(now)
+	m.noteMove(now) // first, so that an undo knows where a command begins
 	m.logClaims(now)
-	m.noteMove(now)
 	stored, err := m.batch.Commit(m, c.host)
 	if err != nil {
 		return 0, err
 	}
 	for i := range m.claims {
-		m.claims[i].Finish()
+		if m.address == nil {
+			m.claims[i].Discard()
+		} else {
+			m.claims[i].Finish()
+		}
+	}
+	if m.first = cmp.Or(m.first, stored.Last); m.edit != nil {
+		c.notePublisherLocked(&m.batch, stored)
 	}
 	m.claims = m.claims[:0]
 	for q := range m.batch.Queues {
@@ -377,6 +402,10 @@ func (m *mover) logClaims(now int64) {
 	h.LockQueues()
 	defer h.UnlockQuiet()
 	head := segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck, Mark: segment.RemovedMoved.Mark()}
+	if m.address == nil {
+		head.Reason, head.Mark = segment.SettleCancel, 0
+		m.batch.Durable = true
+	}
 	m.batch.Settled(h, head, m.claims[0].By(), left)
 }
 

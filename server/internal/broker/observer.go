@@ -226,17 +226,19 @@ func (b *browser) refill() (err error) {
 }
 
 // Browse returns a function that appends the next messages of a queue, as [queue.Queue.Browse] does. Errors are *refusal.Error.
-func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
+func (c *Connection) Browse(name string, far *queue.Browsing) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
 	q, err := c.findReadable(name)
 	if err != nil {
 		return nil, err
 	}
-	far := &queue.Browsing{}
 	return func(dst []segment.LSN) ([]segment.LSN, error) {
 		vh.LockQueues()
-		found, err := q.Browse(dst, far)
+		found, err := dst, error(nil)
+		if !q.Deleted() {
+			found, err = q.Browse(dst, far)
+		}
 		vh.UnlockQuiet()
 		if added := found[len(dst):]; len(added) > 0 && slices.Max(added) > vh.broker.readableTo() {
 			if err := vh.broker.term.AwaitSafe(slices.Max(added)); err != nil {

@@ -68,7 +68,7 @@ func TestBrowsingEndsWithThePermission(t *testing.T) {
 	t.Parallel()
 	f := open(t)
 	ann := f.as("ann", ".*", ".*", ".*")
-	next, err := ann.Browse(ann.durable("q"))
+	next, err := ann.Browse(ann.durable("q"), new(queue.Browsing))
 	want(t, "error", err, nil)
 	f.change(permitAnn("", ""))
 	f.client().send("q", "secret")

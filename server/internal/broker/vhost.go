@@ -27,6 +27,7 @@ type VHost struct {
 
 		trafficSamples queue.Samples[TrafficCounts]
 	}
+	publishers   publishers
 	unroutables  unroutables
 	exchanges    exchanges
 	destinations destinations

@@ -155,7 +155,7 @@ func (m *machine) churn(segments int) error {
 func (s *sim) contents() (bodies []string) {
 	s.Helper()
 	s.must(s.leader().connect(func(c *client) error {
-		next, err := c.Browse("kept")
+		next, err := c.Browse("kept", new(queue.Browsing))
 		view := c.server.NewView()
 		defer view.Release()
 		for lsns := []segment.LSN{0}; err == nil && len(lsns) > 0; {

@@ -124,6 +124,14 @@ func (r *run) rescue(h *model.Host, exchange, key string) {
 	r.expect("rescued messages that leave at once", reply.Expired+reply.Replaced+reply.OverLimit, leaving)
 }
 
+func discard(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Ready()) > 0 })
+	q.Discard()
+	r.plan("%s: discard the messages of %s", h.Name, q.Name)
+	r.ledger.Ask(h.Name, q.Name, conservation.Cancellation)
+	r.call("POST", path("queues", h.Name, q.Name, "messages", "discard"), object{}, nil)
+}
+
 func move(r *run) {
 	r.move(r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Ready()) > 0 }))
 }

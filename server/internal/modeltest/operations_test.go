@@ -110,6 +110,7 @@ func operations() []operation {
 		{"history", "backfill", 14, backfill},
 		{"history", "rescue", 14, rescue},
 		{"history", "move", 16, move},
+		{"history", "discard", 10, discard},
 		{"history", "note the time", 8, noteTime},
 		{"history", "seek", 20, seek},
 		{"history", "take the name of a queue", 6, takeQueueName},

@@ -29,6 +29,9 @@ type chronicle struct {
 	autoDelete map[string]router.Exchange
 	series     map[seriesKey]*Loss // those that may go on
 	deletions  map[segment.QueueID]*Loss
+
+	note   *state.RemovalNote // of the batch being read, until its settle
+	noteAt segment.LSN
 }
 
 type seriesKey struct {
@@ -79,9 +82,18 @@ func (c *chronicle) extend(key seriesKey, r segment.Record) {
 		return
 	}
 	l := c.series[key]
-	if l == nil || r.Time()-l.until > seriesPause && key.kind != DroppedLetters {
+	ended := l == nil || r.Time()-l.until > seriesPause && key.kind != DroppedLetters
+	note := c.note
+	c.note = nil
+	chosen := note != nil && note.How != schema.Moved
+	if note != nil && l != nil && (chosen || l.chosen) {
+		ended = !note.Resumes
+	}
+	if ended {
 		l = c.add(key.kind, r)
-		c.series[key], l.series = l, roaring64.New()
+		if c.series[key], l.series, l.chosen = l, roaring64.New(), chosen; note != nil {
+			l.notedBy = c.noteAt
+		}
 	}
 	if d := c.deletions[key.queue]; d != nil {
 		l.Queue, l.restored, l.predecessors, l.before = d.Queue, d.restored, d.predecessors, d.Records.From
@@ -108,6 +120,10 @@ func (c *chronicle) apply(change *state.Change, r segment.Record) {
 		if delete(c.bindings, key); change.Op == schema.Bind {
 			c.bindings[key] = *b
 		}
+	case schema.NoteRemoval:
+		if n := change.Note; n.Name == c.queue.Name && notedKinds[n.How] != "" {
+			c.note, c.noteAt = n, r.LSN()
+		}
 	case schema.NoteStream:
 		if change.Queue.ID == c.queue.ID {
 			c.stream = *c.stream.With(change.Stream)
@@ -130,7 +146,7 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 	case schema.CancelWaiting:
 		key := seriesKey{change.Queue.ID, Cancellation}
 		if l := c.series[key]; l != nil && r.Time()-l.until <= seriesPause {
-			l.endedBy = r.LSN()
+			l.notedBy = r.LSN()
 		}
 		delete(c.series, key)
 	case schema.DeleteQueue:
@@ -189,7 +205,7 @@ func (c *chronicle) undo(restore *state.Restore, by segment.LSN) {
 // at returns the loss that a record belongs to, or nil.
 func (c *chronicle) at(record segment.LSN) *Loss {
 	for _, l := range c.losses {
-		if record != 0 && (l.Records.From == record || l.endedBy == record || l.series != nil && l.series.Contains(uint64(record))) {
+		if record != 0 && (l.Records.From == record || l.notedBy == record || l.series != nil && l.series.Contains(uint64(record))) {
 			return l
 		}
 	}

@@ -24,6 +24,7 @@ const (
 	Rejection    Kind = "reject"
 	Seek         Kind = "seek"
 	Cancellation Kind = "cancel"
+	Discard      Kind = "discard"
 	Expiry       Kind = "expire"
 	Overflow     Kind = "drop"
 	Replacement  Kind = "replace"
@@ -35,7 +36,7 @@ const (
 
 var nouns = map[Kind]string{
 	Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", Cancellation: "cancellation", Expiry: "TTL expiry",
-	Overflow: "length-limit drop", Replacement: "replacement", Move: "move", DroppedLetters: "dead-letter drop",
+	Overflow: "length-limit drop", Replacement: "replacement", Move: "move", Discard: "discard", DroppedLetters: "dead-letter drop",
 }
 
 // Valid reports whether k is one of the kinds.
@@ -68,7 +69,8 @@ type Loss struct {
 
 	series   *roaring64.Bitmap // the settle records of a series; nil for other losses
 	before   segment.LSN       // the queue's deletion, if the series was logged after it
-	endedBy  segment.LSN       // the record that names who cancelled
+	notedBy  segment.LSN       // the record that names who cancelled, retried or discarded
+	chosen   bool              // the series is one retry or discard
 	removal  []byte
 	restored segment.LSN // the queue's last restore before it
 	until    int64       // the time of its last record
@@ -142,7 +144,9 @@ func (h History) identify(q *Query) error {
 	err := h.walk(q.Record, q.Record, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindTopology {
 			return h.changes(r, func(c *state.Change) {
-				told.Queue, told.Kind, delayed = c.Queue.Name, kindOf(c), c.Exchange.Name
+				if told.Queue, told.Kind, delayed = c.Queue.Name, kindOf(c), c.Exchange.Name; c.Note != nil {
+					told.Queue = c.Note.Name
+				}
 			}, "queue.", schema.CancelWaiting)
 		}
 		s, err := r.Settle()
@@ -178,12 +182,16 @@ func (h History) identify(q *Query) error {
 	return nil
 }
 
+var notedKinds = map[schema.Removal]Kind{schema.Moved: Move, schema.Retried: Move, schema.Discarded: Discard}
+
 func kindOf(c *state.Change) Kind {
 	switch c.Op {
 	case schema.PurgeQueue:
 		return Purge
 	case schema.CancelWaiting:
 		return Cancellation
+	case schema.NoteRemoval:
+		return notedKinds[c.Note.How]
 	case schema.DeleteQueue:
 		return Deletion
 	case schema.RestoreQueue:

@@ -14,7 +14,7 @@ import (
 )
 
 // Messages that leave a queue one by one make a series, of one kind each. It ends with a pause or a restore. A cancellation
-// also ends with the record that names its operator.
+// also ends with the record that names its operator. Each retry or discard of chosen messages is a series of its own.
 
 // seriesPause is the time without a removal, in ms, that ends a series.
 const seriesPause = 60_000
@@ -34,6 +34,9 @@ func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
 	case segment.SettleReplace:
 		return Replacement
 	case segment.SettleCancel:
+		if s.Consumer != 0 {
+			return Discard
+		}
 		return Cancellation
 	case segment.SettleAck:
 		if s.Mark == segment.RemovedMoved.Mark() {

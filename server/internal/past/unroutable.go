@@ -19,6 +19,7 @@ import (
 type Rescue struct {
 	Wanted  func(exchange, key []byte) bool
 	Named   bool          // the user has named an exchange or a key, so MQTT clients get messages from before their subscriptions too
+	From    segment.LSN   // older unroutable messages are left alone
 	Permits *access.Cache // of the user, who must be allowed to read the messages
 	// Inherits reports whether a queue may have a message that was sent to its name before it was declared.
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
@@ -111,7 +112,7 @@ func (s *rescuer) queuesFor(p *published, l *ledger) (reached []*queue.Queue, ne
 		reached, err = s.resume(p, delays, l)
 		return reached, true, err
 	}
-	if p.LSN < l.from {
+	if p.LSN < max(l.from, s.From) {
 		return nil, false, nil
 	}
 	missed := l.missedQueues(p)

@@ -82,6 +82,7 @@ func routeRows() []row {
 			after(asRoot("POST /api/queues/{vhost}/scheduled/waiting/cancel", `{"all": true}`)),
 		route("POST /api/undo/{vhost}?of=move", administer|own|read, changes, `{"queue": "mine", "kind": "move"}`).
 			after(asRoot("POST /api/queues/{vhost}/mine/move", `{"to_queue": "orders"}`)),
+		route("POST /api/undo/{vhost}?of=exchange", administer|configure|read|write, changes, `{"exchange": "lost"}`).after(loseExchange),
 		route("POST /api/rescue/{vhost}?of=commit", administer|own|read|topics, changesSilently, `{}`).after(strandCommit),
 		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost"}`)).after(sendUnroutable),
@@ -155,6 +156,12 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/move", use|own|read, changes, `{"to_exchange": "mine"}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write, changes, `{"to_queue": "orders"}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write|topics, changes, `{"to_exchange": "events"}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/list", use|read, shows(secretBody), `{}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/download", use|read, shows(secretBody), `{}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/groups", use|read, answers, `{}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/discard", use|read, changes, `{}`),
+		route("POST /api/queues/{vhost}/{queue=mine}/messages/retry", use|own|write, changes, `{"to_queue": "orders"}`),
+		undoDiscardRow(),
 		route("POST /api/queue-matches/{vhost}", use, answers, `{"match": "^none$"}`),
 		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
 		route("GET /api/queues/quorum/{vhost}/{queue=replicated}/status", seeHost, answers).
@@ -413,4 +420,20 @@ func live(path string, needs rights, change func(*tenant)) row {
 			again.next()
 		}
 	}}
+}
+
+func loseExchange(v *tenant) {
+	v.admin("PUT /api/exchanges/{vhost}/lost", `{"type": "fanout"}`)
+	v.admin("POST /api/bindings/{vhost}/e/lost/q/orders", `{}`)
+	v.admin("DELETE /api/exchanges/{vhost}/lost", "")
+}
+
+func undoDiscardRow() row {
+	r := route("POST /api/queues/{vhost}/{queue}/messages/undo", manage|enter|read|write, changes)
+	r.play = func(c *cell) {
+		var loss struct{ Record int }
+		check(c.t, json.Unmarshal(c.admin("POST /api/undo/{vhost}", `{"queue": "orders", "dry_run": true}`), &loss))
+		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"record": %d}`, loss.Record)).play(c)
+	}
+	return r.after(asRoot("POST /api/queues/{vhost}/orders/messages/discard", `{}`))
 }

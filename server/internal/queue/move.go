@@ -84,5 +84,8 @@ func (c *Claim) Finish() {
 	c.queue.removeLogged(c.entry, segment.RemovedMoved)
 }
 
+// Discard removes the message, after the log has taken its cancellation.
+func (c *Claim) Discard() { c.queue.removeLogged(c.entry, segment.RemovedCancelled) }
+
 // Release returns the message as it was.
 func (c *Claim) Release() { c.queue.putBack(c.entry, false) }

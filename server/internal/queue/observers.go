@@ -93,12 +93,19 @@ type Browsing struct {
 	lanes  []browsedLane
 	merged bool     // groups ignore priorities, so lanes has one element for all
 	due    deferred // passed, but not appended yet
+
+	inLogOrder bool
 }
 
 type browsedLane struct {
 	level byte
 	next  segment.LSN
 	last  segment.LSN
+}
+
+// BrowsingIn returns a pass through a range of records that ignores priorities and due times, so a later pass can resume at any record.
+func BrowsingIn(r segment.Range) *Browsing {
+	return &Browsing{begun: true, merged: true, inLogOrder: true, lanes: []browsedLane{{next: r.From, last: r.To}}}
 }
 
 // nextInLogOrder is Browse without regard to due times.
@@ -216,7 +223,7 @@ func (c *Consumer) Follow(dst []segment.LSN, limit int) (_ []segment.LSN, caught
 // Browse appends the next messages of those that were in the queue at its first call, and none at the end. They come in the order of
 // delivery, with unsettled and waiting ones in between. The state lock is held.
 func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
-	if !q.waits.inUse() {
+	if !q.waits.inUse() || b.inLogOrder {
 		return b.nextInLogOrder(dst, q)
 	}
 	for before := len(dst); len(dst) == before; {

@@ -41,7 +41,7 @@ type Change struct {
 	Removal []byte
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
-	// Note is set for [schema.NoteRemoval], but not decoded.
+	// Note is set for [schema.NoteRemoval]. A decoded one has no count and no destinations.
 	Note *RemovalNote
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
@@ -100,6 +100,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendOperation(dst)
 	case schema.Bind, schema.Unbind:
 		dst = amqp.AppendTableField(dst, "arguments", c.Binding.Arguments)
+		if c.Op == schema.Unbind && !schema.IsMQTTQueue(c.Binding.Destination) { // devices unsubscribe all day
+			dst = c.By.AppendTo(dst)
+		}
 		dst = amqp.AppendTextField(dst, "destination", c.Binding.Destination)
 		dst = amqp.AppendTextField(dst, "destination_type", c.Binding.DestinationKind.String())
 		dst = c.appendOperation(dst)
@@ -197,6 +200,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	case schema.RestoreQueue:
 		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
 	case schema.NoteRemoval:
+		c.Note = &RemovalNote{How: schema.Removal(f.Text("how")), Name: f.Text("name"), Resumes: schema.Optional[bool](f, "resumes")}
 	case schema.NoteStream, schema.NoteBundles:
 		c.Op, c.Queue.ID, c.Stream = schema.NoteStream, segment.QueueID(f.Int("id")), readStream(f)
 	case schema.DeclareHolding:

@@ -6,7 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// RemovalNote tells the audit trail how an operator has removed messages. Only the log tools read it.
+// RemovalNote tells the audit trail how an operator has removed messages. It changes no state.
 type RemovalNote struct {
 	How   schema.Removal
 	Name  string   // of the queue, or of what was selected

@@ -182,6 +182,9 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 	case segment.KindConsumer:
 		// Each segment names its consumers again, and this segment's settled messages are being dropped.
 		return nil, false
+	case segment.KindPublishers:
+		// Only the history has them.
+		return nil, false
 	case segment.KindMembers:
 		// The file member has every committed change.
 		return nil, false

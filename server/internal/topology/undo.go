@@ -2,12 +2,14 @@ package topology
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -43,6 +45,33 @@ func (c *Caller) Undo(query past.Query, dryRun bool) (Undone, error) {
 // ForceUndo is like Undo, but finds the queue and the exchanges by name, even if another user declared them.
 func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, true)
+}
+
+// UndoTriage is Undo for a user who need not be an administrator. It takes only a move, a retry or a discard of a queue that the user may
+// read, and does not say what any other record is.
+func (c *Caller) UndoTriage(name string, record segment.LSN, dryRun bool) (u Undone, err error) {
+	h := c.Host
+	if err := cmp.Or(c.MayUse(access.Read, access.Queue(name)), c.MayUse(access.Write, access.Queue(name))); err != nil {
+		return u, err
+	}
+	end, err := h.awaitTurn()
+	if err != nil {
+		return u, err
+	}
+	defer end()
+	defer h.of.cfg.KeepHistory()()
+	if err := h.of.cfg.AwaitJournal(); err != nil {
+		return u, err
+	}
+	u.Loss, err = h.history().Loss(past.Query{Queue: name, Record: record})
+	if _, refused := errors.AsType[*refusal.Error](err); u.Loss == nil && refused || u.Loss != nil && u.Kind != past.Move && u.Kind != past.Discard {
+		return u, refusal.Errorf(refusal.Precondition, "the history has no such retry, move or discard of queue '%s'; other losses need an administrator", name)
+	} else if err != nil {
+		return u, err
+	}
+	u.Others = nil
+	err = c.reverse(&u, dryRun, false)
+	return u, err
 }
 
 func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
@@ -117,7 +146,7 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		}
 	}
 	h.Topology.Lock()
-	changes := c.bindAgainLocked(u)
+	changes := c.bindQueueAgainLocked(u)
 	if err = h.checkUndoFitsLocked(u, changes); err == nil && !dryRun {
 		err = c.undoLocked(u, q, changes)
 	}
@@ -189,31 +218,43 @@ func (c *Caller) withholdBindings(u *Undone) {
 	u.Withheld = all - len(u.Bindings)
 }
 
-// bindAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.
-func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
-	h := c.Host
-	// Bindings are tried on exchanges of their own: the queue may not be there yet, and an exchange may be of another type by now.
+// bindQueueAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.
+func (c *Caller) bindQueueAgainLocked(u *Undone) (changes []*state.Change) {
 	trial := router.New[bool]()
 	_ = trial.AddQueue(u.Queue.Name, true)
-	for _, x := range u.Exchanges {
-		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
-			x = h.WithPolicies(x)
-			_, _ = trial.Declare(x)
-			changes = append(append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, Undone: true, By: c.author()}), state.HoldingChanges(&x)...)
-		}
-	}
-	for _, b := range u.Bindings {
-		if x, ok := h.Topology.Router.Exchange(b.Source); ok {
-			_, _ = trial.Declare(x)
-		}
-		if _, err := trial.CheckBind(b); err != nil {
-			u.Unbound++
-		} else if !h.Topology.Router.HasBinding(b) {
+	changes, u.Unbound = c.bindAgainLocked(trial, u.Exchanges, u.Bindings)
+	for _, change := range changes {
+		if change.Undone = change.Op == schema.DeclareExchange; change.Op == schema.Bind {
 			u.Bound++
-			changes = append(changes, &state.Change{Op: schema.Bind, Binding: b, By: c.author()})
 		}
 	}
 	return changes
+}
+
+// bindAgainLocked returns the changes that make the missing exchanges and bindings, and counts the bindings that cannot be made. It tries
+// them on trial, which has their queues: an end may not be there yet, and an exchange may be of another type by now.
+func (c *Caller) bindAgainLocked(trial *router.Router[bool], exchanges []router.Exchange, bindings []router.Binding) (changes []*state.Change, unbound int) {
+	h := c.Host
+	for _, x := range exchanges {
+		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
+			x = h.WithPolicies(x)
+			_, _ = trial.Declare(x)
+			changes = append(append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author()}), state.HoldingChanges(&x)...)
+		}
+	}
+	for _, b := range bindings {
+		for _, name := range []string{b.Source, b.Destination} {
+			if x, ok := h.Topology.Router.Exchange(name); ok {
+				_, _ = trial.Declare(x)
+			}
+		}
+		if _, err := trial.CheckBind(b); err != nil {
+			unbound++
+		} else if !h.Topology.Router.HasBinding(b) {
+			changes = append(changes, &state.Change{Op: schema.Bind, Binding: b, By: c.author()})
+		}
+	}
+	return changes, unbound
 }
 
 // checkUndoFitsLocked checks the memory for both batches of an undo, so that a refusal leaves no empty queue behind.

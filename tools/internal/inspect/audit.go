@@ -246,6 +246,8 @@ func entryOf(t amqp.Table) auditEntry {
 		if removed, ok := amqp.Int(t["messages_removed"]); ok {
 			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), units.Count(n, "message"), removed)
 		}
+	case schema.Unbind:
+		d.Object, d.Detail = text("source"), fmt.Sprintf("to %s %s with key %q", text("destination_type"), text("destination"), text("routing_key"))
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
 	case schema.SetVHostParameter, schema.ClearVHostParameter, schema.PutShared, schema.DeleteShared:

@@ -142,6 +142,7 @@ type explanation struct {
 	fault         error // why there is no route
 	story         *history.Story
 	origin        origin
+	publisher     *explainPublisher // nil if unknown
 	duplicates    duplicates
 	deaths        map[segment.LSN]string // why it died, by successor
 	last          segment.LSN            // how far the log was read
@@ -223,6 +224,9 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted", lsn)
 	}
 	e.names = reader.Topology
+	if p, in := reader.PublisherOf(lsn); p != nil {
+		e.publisher = &explainPublisher{p.User, p.Connection, p.Peer, in}
+	}
 	e.findDeathReasons(reader)
 	e.findHoldUps(reader)
 	if reader.Restricted() {

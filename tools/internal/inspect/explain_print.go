@@ -37,6 +37,14 @@ type (
 		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // the original message
 		FromQueue  string      `json:"from_queue,omitempty"`
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
+
+		Publisher *explainPublisher `json:"publisher,omitempty"`
+	}
+	explainPublisher struct {
+		User       string      `json:"user"`
+		Connection string      `json:"connection,omitempty"`
+		Peer       string      `json:"peer"`
+		LSN        segment.LSN `json:"lsn"` // of the message or its original
 	}
 	explainStep struct {
 		Kind      string           `json:"kind"` // step
@@ -125,7 +133,7 @@ func (e *explanation) message() explainMessage {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held,
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher,
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -165,6 +173,9 @@ func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal)
 		fmt.Fprintf(b, ", group %q", m.Group)
 	}
 	b.WriteByte('\n')
+	if p := m.Publisher; p != nil {
+		fmt.Fprintf(b, "Published by user %s, connection %s\n", display.Name(p.User), display.Name(strings.TrimSpace(p.Connection+" "+p.Peer)))
+	}
 	if m.FromLSN != 0 {
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, display.Name(m.FromQueue))
 	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
@@ -318,6 +329,9 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	case history.AckRolledBack:
 		return out.Paint(terminal.Yellow, "requeued") + " by the rollback of transaction " + event.Transaction
 	case history.Cancelled:
+		if event.Consumer != nil {
+			return out.Paint(terminal.Red, "discarded") + " by user " + display.Name(event.Consumer.User)
+		}
 		return out.Paint(terminal.Red, "cancelled") + " by an operator"
 	case history.Replaced:
 		return out.Paint(terminal.Red, "replaced") + " by a newer message with the same last-value key"

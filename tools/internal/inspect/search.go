@@ -19,6 +19,7 @@ const defaultHits = 20
 
 type searchFlags struct {
 	partial, asJSON, progress bool
+	publisher                 string
 }
 
 // SearchCommand is 'millrace log search'.
@@ -31,7 +32,7 @@ including consumed messages, shows the newest first, and says where each one mat
 
 A message must contain every word, in upper or lower case. For an exact phrase, put double quotes inside the shell's
 quotes. Numbers match whole: 4711 finds order-4711 but not 14711. Compressed bodies, nested headers and MQTT 5
-properties are searched too. The filters of log cat narrow the search. With --selector, TEXT is optional.`,
+properties are searched too. The filters of log cat narrow the search. With --selector or --publisher, TEXT is optional.`,
 		Example: `
   millrace log search 4711 --url http://ann:secret@broker:15672
   millrace log search --selector "body.customer.country = 'DE'" --data /var/lib/millrace
@@ -44,6 +45,7 @@ properties are searched too. The filters of log cat narrow the search. With --se
 	selected, f := logscan.SelectionFlags(c), searchFlags{}
 	flags := c.Flags()
 	flags.BoolVar(&f.partial, "partial", false, "also match inside longer numbers")
+	flags.StringVar(&f.publisher, "publisher", "", "only messages published by the user, connection or address with this `name`")
 	flags.BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
 	flags.BoolVar(&f.progress, "progress", false, "with --json, also print progress lines")
 	flags.Lookup("kind").Hidden = true
@@ -57,7 +59,7 @@ properties are searched too. The filters of log cat narrow the search. With --se
 
 func runSearch(c *cobra.Command, words []string, selected selection.Selection, f searchFlags) error {
 	switch {
-	case len(words) == 0 && !hasCondition(&selected):
+	case len(words) == 0 && !f.hasCondition(&selected):
 		return command.Usagef("TEXT is missing; give the text to find, or --selector")
 	case f.progress && !f.asJSON:
 		return command.Usagef("--progress needs --json; a terminal always shows progress")
@@ -67,7 +69,7 @@ func runSearch(c *cobra.Command, words []string, selected selection.Selection, f
 		return err
 	}
 	run := func(group int, emit func(searchEvent) error) error {
-		return searchFolder(c, logs.Folder(group), strings.Join(words, " "), selected, f.partial, emit)
+		return searchFolder(c, logs.Folder(group), strings.Join(words, " "), selected, f, emit)
 	}
 	if logs.Broker != nil {
 		run = searchAtBroker(c, logs.Broker, words)
@@ -76,16 +78,18 @@ func runSearch(c *cobra.Command, words []string, selected selection.Selection, f
 }
 
 // hasCondition reports whether a selection can take the place of a search text.
-func hasCondition(s *selection.Selection) bool { return s.Selector != "" || s.Where != "" }
+func (f searchFlags) hasCondition(s *selection.Selection) bool {
+	return s.Selector+s.Where+f.publisher != ""
+}
 
-func searchFolder(c *cobra.Command, data, text string, selected selection.Selection, partial bool, emit func(searchEvent) error) (err error) {
+func searchFolder(c *cobra.Command, data, text string, selected selection.Selection, f searchFlags, emit func(searchEvent) error) (err error) {
 	s := &searcher{limit: selected.Limit, term: new(search.Term), emit: emit}
 	if s.log, err = logscan.Open(c, data); err != nil {
 		return err
 	}
 	defer s.log.Close()
-	if text != "" || !hasCondition(&selected) {
-		if s.term, err = search.Compile(text, search.Options{Partial: partial, SkipBlindCopies: s.log.Restricted()}); err != nil {
+	if text != "" || !f.hasCondition(&selected) {
+		if s.term, err = search.Compile(text, search.Options{Partial: f.partial, SkipBlindCopies: s.log.Restricted()}); err != nil {
 			return command.Usage(err)
 		}
 	}
@@ -97,6 +101,12 @@ func searchFolder(c *cobra.Command, data, text string, selected selection.Select
 		return err
 	}
 	s.log.IncludeRestored(s.filter.Start(s.log.Log.Find), selected.Queues)
+	if f.publisher != "" {
+		s.next, s.reached = s.log.Log.Last(), time.Now()
+		if s.published, err = s.log.PublishedBy(f.publisher, s.filter.Start(s.log.Log.Find), s.report); err != nil {
+			return err
+		}
+	}
 	if err := s.run(); err != nil {
 		return err
 	}

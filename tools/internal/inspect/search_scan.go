@@ -23,12 +23,13 @@ import (
 //   - choose reads a file with matches again, with the topology, to apply the filter and find names.
 //   - show reads the chosen messages, newest first. Until then only their record numbers and names are held in memory.
 type searcher struct {
-	log     *logscan.Reader
-	term    *search.Term
-	filter  *selection.Filter
-	limit   uint64 // 0 is none. A search resumes at a record, so it shows all matches in its last one.
-	bundles message.Unbundler
-	emit    func(searchEvent) error
+	log       *logscan.Reader
+	term      *search.Term
+	filter    *selection.Filter
+	limit     uint64 // 0 is none. A search resumes at a record, so it shows all matches in its last one.
+	bundles   message.Unbundler
+	published *roaring64.Bitmap // the records of the wanted publisher; nil is any
+	emit      func(searchEvent) error
 
 	found, searched uint64
 	next            segment.LSN // all newer records are done; 0 if the search is complete
@@ -114,7 +115,7 @@ func (s *searcher) scan(from, to segment.LSN, doneAfter int64) (*roaring64.Bitma
 				return nil, err
 			}
 		}
-		if r.Kind() != segment.KindPublish {
+		if r.Kind() != segment.KindPublish || s.published != nil && !s.published.Contains(uint64(r.LSN())) {
 			continue
 		}
 		if s.log.Restricted() { // before the term, so that the duration of a search reveals nothing about other messages' content

@@ -29,7 +29,8 @@ func SourceFlags(c *cobra.Command) *string {
 	data := DataFlag(c)
 	c.Flags().String("url", "", "`URL` of a remote broker, as in http://user:password@host:15672; without a data folder, MILLRACE_URL or the current context")
 	c.Flags().StringArray(api.LogScopeFlag, nil, "read only the records of these queues")
-	c.Flag(api.LogScopeFlag).Hidden = true
+	c.Flags().Uint64(api.LogViewerFlag, 0, "name only the publishers with this login")
+	c.Flag(api.LogScopeFlag).Hidden, c.Flag(api.LogViewerFlag).Hidden = true, true
 	return data
 }
 

@@ -18,6 +18,7 @@ import (
 // contents of queues, but filters match none of the hidden ones.
 type restriction struct {
 	queues map[segment.QueueID]bool // nil is no restriction
+	viewer uint64                   // see [api.LogScope.Viewer]
 
 	// Of the current record:
 	hidden  bool
@@ -107,5 +108,6 @@ func restrictionOf(c *cobra.Command) (restriction, error) {
 	for _, id := range scope.Queues {
 		queues[segment.QueueID(id)] = true
 	}
-	return restriction{queues: queues}, nil
+	viewer, err := c.Flags().GetUint64(api.LogViewerFlag)
+	return restriction{queues: queues, viewer: viewer}, err
 }

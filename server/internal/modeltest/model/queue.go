@@ -105,6 +105,16 @@ func (q *Queue) Delete() *Loss {
 	return loss
 }
 
+// Discard removes the ready messages, as one loss.
+func (q *Queue) Discard() {
+	for _, e := range q.Ready() {
+		q.noteRemoval(Discard, e)
+	}
+	delete(q.series, Discard)
+	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return !e.held })
+	q.touch()
+}
+
 // Purge removes the ready and waiting messages and returns their number.
 func (q *Queue) Purge() int {
 	purged := append(q.Ready(), q.Waiting...)

@@ -14,6 +14,7 @@ const (
 	Deletion     LossKind = "delete"
 	Rejection    LossKind = "reject"
 	Seek         LossKind = "seek"
+	Discard      LossKind = "discard"
 	Cancellation LossKind = "cancel"
 	Expiry       LossKind = "expire"
 	Overflow     LossKind = "drop"

@@ -1,0 +1,223 @@
+package admin
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const defaultPage = 20
+
+func listMessages(r *request) (any, error) {
+	s, b, err := r.newScan("from", "count", "truncate")
+	if err != nil {
+		return nil, err
+	}
+	count, truncate := b.number("count", defaultPage), b.size("truncate", -1)
+	if count < 1 || count > maxGot {
+		b.wrong("count", fmt.Sprintf("a number from 1 to %d", maxGot))
+	}
+	var from match
+	if _, err := fmt.Sscanf(cmp.Or(b.text("from"), "1")+".0", "%d.%d", &from.lsn, &from.place); err != nil {
+		b.wrong("from", "a record number as text, or the field next of the page before")
+	}
+	s.within.From = max(s.within.From, from.lsn)
+	s.work = func() error { return s.send(from, int(count), truncate) }
+	return s, b.fault
+}
+
+func downloadMessages(r *request) (any, error) {
+	s, b, err := r.newScan()
+	if err != nil {
+		return nil, err
+	}
+	s.work = func() error {
+		s.quiet = true
+		err := s.send(match{}, math.MaxInt, -1)
+		if s.line.Gone = max(len(s.records)-s.line.Scanned, 0); s.line.Matched > 0 {
+			s.client.LogRemoval(state.RemovalNote{How: schema.Downloaded, Name: s.queue.Name, Count: s.line.Matched})
+		}
+		return err
+	}
+	return s, b.fault
+}
+
+// send writes up to count messages, one to a line.
+func (s *queueScan) send(from match, count int, truncate int64) error {
+	f := &fetch{r: s.r, truncate: truncate, inLines: true, out: bufio.NewWriterSize(s.out, 32<<10)}
+	return s.each(func(found []match) error {
+		for _, m := range found {
+			if m.lsn == from.lsn && m.place < from.place {
+				continue
+			}
+			if f.written == count {
+				s.line.Next = strings.TrimSuffix(fmt.Sprintf("%d.%d", m.lsn, m.place), ".0")
+				break
+			}
+			err := s.sendOne(f, m)
+			if s.line.Matched = f.written; err != nil && !errors.Is(err, wal.ErrGone) {
+				return cmp.Or(s.r.readError(m.lsn, err), f.out.Flush())
+			}
+		}
+		return f.out.Flush()
+	})
+}
+
+func (s *queueScan) sendOne(f *fetch, m match) error {
+	if err := s.client.MayUse(access.Read, access.Queue(s.queue.Name)); err != nil {
+		return err
+	}
+	o := object{"kind": "message", "record": m.lsn, "time": timeText(m.time), "cause": m.Cause, "source": m.Source}
+	o["ready"] = s.client.VHost().IsReady(s.queue, m.lsn)
+	view := s.r.api.Broker.NewView()
+	defer view.Release()
+	return view.Read(m.lsn, func(record segment.Record) (err error) {
+		if record.IsBundle() {
+			if record, o["offset"], err = s.unbundle(record, m.place); err != nil {
+				return err
+			}
+		}
+		return cmp.Or(f.writeMessage(record, &queue.Delivery{}, o), f.out.WriteByte('\n'))
+	})
+}
+
+func (s *queueScan) unbundle(bundle segment.Record, place int) (one segment.Record, offset uint64, err error) {
+	if !s.bundles.Has(bundle.LSN()) {
+		if err := s.bundles.Load(bundle); err != nil {
+			return nil, 0, err
+		}
+	}
+	first, _ := s.bundles.Offsets()
+	offset = first + uint64(place)
+	one, err = s.bundles.At(offset)
+	return one, offset, err
+}
+
+func groupMessages(r *request) (any, error) {
+	s, b, err := r.newScan()
+	if err != nil {
+		return nil, err
+	}
+	s.work = s.group
+	return s, b.fault
+}
+
+// group counts the chosen messages. For a dry run it leaves out those that an action could not take.
+func (s *queueScan) group() error {
+	var groups triage.Groups
+	err := s.each(func(found []match) error {
+		for _, m := range found {
+			if s.line.DryRun && !s.client.VHost().IsReady(s.queue, m.lsn) {
+				s.line.Gone++
+				continue
+			}
+			s.line.Matched++
+			groups.Add(m.Key, m.time)
+		}
+		return nil
+	})
+	s.line.Gone += max(len(s.records)-s.line.Scanned, 0)
+	s.line.Ungrouped = groups.Ungrouped
+	for _, g := range groups.Sorted() {
+		s.line.Groups = append(s.line.Groups, api.MessageGroup{
+			Cause: g.Cause, Source: g.Source, Value: g.Value, Messages: g.Messages, First: timeText(g.First), Last: timeText(g.Last),
+		})
+	}
+	return err
+}
+
+func discardMessages(r *request) (any, error) {
+	s, b, err := r.newScan("dry_run")
+	if err != nil {
+		return nil, err
+	}
+	s.line.DryRun = b.flag("dry_run", false)
+	s.work = func() error {
+		t, err := s.client.session.Discarding(s.queue.Name)
+		if err != nil {
+			return err
+		}
+		return s.take(t, t.Take)
+	}
+	return s, b.fault
+}
+
+func retryMessages(r *request) (any, error) {
+	s, b, err := r.newScan("dry_run", "to_queue", "edit")
+	if err != nil {
+		return nil, err
+	}
+	s.line.DryRun = b.flag("dry_run", false)
+	var edit *message.Edit
+	if changes := b.nested("edit"); b.has("edit") {
+		edit = new(changes.edit())
+		if b.fail(changes.fault); len(s.records) != 1 {
+			b.fail(badRequest("an edit needs exactly one record"))
+		}
+	}
+	to := destination{origin: true}
+	if b.has("to_queue") {
+		to, err = r.destination(b)
+	}
+	s.work = func() error { return s.retry(&to, edit) }
+	return s, cmp.Or(b.fault, err)
+}
+
+func (s *queueScan) retry(to *destination, edit *message.Edit) error {
+	address, err := s.r.addresser(s.client, to)
+	defer address.close()
+	if err = cmp.Or(err, s.client.MayUse(access.Write, access.Exchange(""))); err != nil {
+		return err
+	}
+	t, err := s.client.session.Retrying(s.queue.Name, address.of, edit)
+	if err != nil {
+		return err
+	}
+	return s.take(t, func(lsns []segment.LSN) error {
+		if active := s.r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a retry writes each message again
+			return blocked(active)
+		}
+		if err := t.Take(lsns); err != nil {
+			return err
+		}
+		return address.err
+	})
+}
+
+// take gives the chosen messages to act, which passes them to t. A dry run only counts them.
+func (s *queueScan) take(t broker.Triage, act func([]segment.LSN) error) error {
+	l := &s.line
+	if l.DryRun {
+		return s.group()
+	}
+	err := s.each(func(found []match) error {
+		lsns := make([]segment.LSN, len(found))
+		for i := range found {
+			lsns[i] = found[i].lsn
+		}
+		err := act(lsns)
+		result, undo := t.Result() // these counts rely on the sync for which Take has waited
+		l.Matched, l.Done, l.Gone, l.Left = l.Matched+len(found), result.Moved, result.Gone, result.Unrouted+result.Refused+result.HeldBack
+		l.Full, l.Overflowed, l.Undo = result.Full, result.Overflowed, uint64(undo)
+		return err
+	})
+	if err == nil {
+		l.Gone += max(len(s.records)-l.Scanned, 0)
+	}
+	return err
+}

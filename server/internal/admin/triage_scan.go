@@ -1,0 +1,199 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"runtime"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/triage"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const (
+	maxChosenRecords = 10_000
+	scanMemory       = 2 << 20 // mostly for the groups
+	scannedAtOnce    = 1 << 20 // bytes of records, before other requests get their turn
+	scanReportEvery  = 200 * time.Millisecond
+)
+
+// filterFields are the fields of a body that choose messages.
+var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "up_to"}
+
+// queueScan is an answer that reads a queue's messages in log order, and reports in lines of [api.TriageLine]. It runs in the broker,
+// unlike a search of the log, because it reads only what the queue's index names, and an action must claim what it finds.
+type queueScan struct {
+	filter  triage.Filter
+	within  segment.Range
+	records []segment.LSN // ascending; nil is all
+	work    func() error
+	quiet   bool // send no progress, so that all lines but the last are messages
+
+	r        *request
+	ctx      context.Context
+	client   *connection
+	queue    *queue.Queue
+	out      *lines
+	line     api.TriageLine
+	reported time.Time
+	bundles  message.Unbundler
+}
+
+// match is a message that the filter has chosen.
+type match struct {
+	triage.Key
+	lsn   segment.LSN
+	place int // in a bundle
+	time  int64
+}
+
+// newScan reads the filter of a request. It refuses fields other than those and more: with a misspelt filter, an action would take all.
+func (r *request) newScan(more ...string) (*queueScan, *body, error) {
+	if err := r.mayReadQueue(); err != nil {
+		return nil, nil, err
+	}
+	b, err := r.body()
+	if err != nil {
+		return nil, nil, err
+	}
+	for name := range b.fields {
+		if !slices.Contains(filterFields, name) && !slices.Contains(more, name) {
+			b.fail(badRequest(fmt.Sprintf("unknown field %.100q", name)))
+		}
+	}
+	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords()}
+	s.within = segment.Range{From: 1, To: min(b.record("up_to", math.MaxInt64), r.api.Broker.Log().Barrier())}
+	if n := len(s.records); n > 0 {
+		s.within = segment.Range{From: s.records[0], To: min(s.within.To, s.records[n-1])}
+	}
+	return s, b, r.memory.reserve(scanMemory)
+}
+
+func (b *body) filter() triage.Filter {
+	given := func(name string) *string {
+		if !b.has(name) {
+			return nil
+		}
+		return new(b.text(name))
+	}
+	f := triage.Filter{Text: []byte(b.text("text")), Header: b.text("header"), Cause: given("cause"), Source: given("source"), Value: given("value")}
+	if f.Value != nil && *f.Value != "" && f.Header == "" {
+		b.need("header")
+	}
+	if text := b.text("selector"); text != "" {
+		var err error
+		if f.Selector, err = selector.Parse(text); err != nil {
+			b.fail(badRequest("selector: " + err.Error()))
+		}
+	}
+	return f
+}
+
+func (b *body) chosenRecords() (records []segment.LSN) {
+	list := b.list("records")
+	for _, text := range list {
+		if n, err := strconv.ParseUint(text, 10, 63); err == nil && n > 0 {
+			records = append(records, segment.LSN(n))
+		}
+	}
+	if _, given := b.fields["records"]; given && (len(records) != len(list) || len(list) == 0 || len(list) > maxChosenRecords) {
+		b.wrong("records", fmt.Sprintf("a list of 1 to %d record numbers", maxChosenRecords))
+	}
+	slices.Sort(records)
+	return slices.Compact(records)
+}
+
+// write implements list. An error after the first change is a line, because the caller needs the record for an undo.
+func (s *queueScan) write(w http.ResponseWriter, r *request) error {
+	ctx, out, end := r.streamLines(w)
+	defer end()
+	s.ctx, s.out, s.reported, s.line.UpTo, out.timeout = ctx, out, time.Now(), uint64(s.within.To), commandWrites
+	err := r.connected(func(c *connection) error {
+		s.client, s.queue = c, c.VHost().QueueNamed(router.CleanName(r.names["queue"]))
+		shown, exists := r.api.Monitor.Queue(r.names["vhost"], r.names["queue"])
+		if !exists || s.queue == nil {
+			return notFound
+		}
+		s.line.Total = shown.Messages()
+		return s.work()
+	})
+	if s.line.Kind = "end"; err != nil {
+		if !out.begun && s.line.Done == 0 || ctx.Err() != nil {
+			return err
+		}
+		s.line.Kind, s.line.Reason = "error", fmt.Sprint(r.api.failureOf(r, err).reason)
+	}
+	return out.send(s.line)
+}
+
+// each calls visit with the chosen messages, some at a time, until it fails or has set the next page.
+func (s *queueScan) each(visit func([]match) error) error {
+	next, err := s.client.Browse(s.queue.Name, queue.BrowsingIn(s.within))
+	var lsns []segment.LSN
+	var found []match
+	for err == nil && s.line.Next == "" {
+		if len(lsns) == 0 {
+			if lsns, err = next(nil); err != nil || len(lsns) == 0 {
+				break
+			}
+		}
+		err = s.r.memory.inTurn(func() (err error) {
+			found, lsns, err = s.appendMatches(found[:0], lsns)
+			return err
+		})
+		if err == nil {
+			err = cmp.Or(visit(found), s.report())
+		}
+		runtime.Gosched() // otherwise a client may wait 10 ms for this processor
+	}
+	if err == nil && s.client.VHost().QueueNamed(s.queue.Name) != s.queue {
+		return s.client.VHost().NoQueue(s.queue.Name)
+	}
+	return err
+}
+
+// appendMatches applies the filter to the first of lsns, and returns the rest of them.
+func (s *queueScan) appendMatches(found []match, lsns []segment.LSN) (_ []match, rest []segment.LSN, err error) {
+	view, now := s.r.api.Broker.NewView(), s.r.api.Broker.Now()
+	defer view.Release()
+	for size := 0; len(lsns) > 0 && size < scannedAtOnce; lsns = lsns[1:] {
+		lsn, place := lsns[0], 0
+		if _, named := slices.BinarySearch(s.records, lsn); !named && s.records != nil {
+			continue
+		}
+		err := view.Read(lsn, func(record segment.Record) error {
+			return s.bundles.Each(record, func(one segment.Record) bool {
+				if key, ok := s.filter.Match(one, now); ok {
+					found = append(found, match{key, lsn, place, one.Time()})
+				}
+				size, place = size+len(one), place+1
+				return true
+			})
+		})
+		if s.line.Scanned += place; err != nil && !errors.Is(err, wal.ErrGone) {
+			return nil, nil, s.r.readError(lsn, err)
+		}
+	}
+	return found, lsns, nil
+}
+
+// report sends the progress now and then, and returns an error if the request has ended.
+func (s *queueScan) report() error {
+	if s.ctx.Err() != nil || s.quiet || time.Since(s.reported) < scanReportEvery {
+		return context.Cause(s.ctx)
+	}
+	s.reported, s.line.Kind = time.Now(), "progress"
+	return s.out.send(s.line)
+}

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"cmp"
+
+	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Triage retries or discards chosen messages of one queue. All its calls make one entry of the audit trail, and one loss for an undo.
+type Triage struct{ mover *mover }
+
+// Retrying returns a Triage that moves messages as [Session.Move] does. edit may be nil.
+func (s *Session) Retrying(name string, to Addresser, edit *message.Edit) (Triage, error) {
+	m, err := s.newMover(name, to, schema.Retried)
+	if err == nil {
+		m.edit, err = edit, m.findHeldGroups()
+	}
+	return Triage{m}, err
+}
+
+// Discarding returns a Triage that removes messages without dead-lettering them.
+func (s *Session) Discarding(name string) (Triage, error) {
+	m, err := s.newMover(name, nil, schema.Discarded)
+	return Triage{m}, err
+}
+
+// Take handles those of the messages that are ready, and returns when that is safe.
+func (t Triage) Take(lsns []segment.LSN) error {
+	for m := t.mover; len(lsns) > 0; {
+		if _, err := m.session.connection.Rights.mayRead(m.source.Name); err != nil {
+			return err
+		}
+		done, err := m.step(lsns)
+		if err != nil {
+			return err
+		}
+		lsns = lsns[done:]
+	}
+	return nil
+}
+
+// Result counts the messages so far. undo is the record that names the loss, or 0.
+func (t Triage) Result() (_ MoveResult, undo segment.LSN) { return t.mover.result, t.mover.first }
+
+// IsReady reports whether a [Triage] could take a message now.
+func (vh *VHost) IsReady(q *queue.Queue, lsn segment.LSN) bool {
+	now := vh.broker.Now()
+	vh.LockQueues()
+	defer vh.UnlockQuiet()
+	return !q.Stream && q.Movable(lsn, now)
+}
+
+func (m *mover) stageDiscard(lsn segment.LSN, r *MoveResult) {
+	if m.claim(lsn, m.session.connection.vhost.broker.Now()) {
+		r.Moved++
+	} else {
+		r.Gone++
+	}
+}
+
+// applyEdit edits a message. The result must pass the checks of a publish, but stays linked to its original, so that an undo finds it.
+func (m *mover) applyEdit(p *message.Message) error {
+	if m.edit == nil {
+		return nil
+	}
+	edited, err := m.edit.Apply(p, p.Keys)
+	if err != nil {
+		return err
+	}
+	c := m.session.connection
+	edited.Adopt()
+	edited.Link, edited.KeyMayBeTopic = p.Link, p.KeyMayBeTopic
+	*p = edited
+	_, err = c.routes.carbonCopies(p) // they are not followed, but BCC must stay hidden
+	return cmp.Or(err, message.CheckHeaderSize(&p.Header), p.CheckExpiration(), c.Rights.checkUser(p))
+}

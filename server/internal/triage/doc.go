@@ -1,0 +1,9 @@
+// Package triage chooses and groups the messages of a queue for an operator. It works on one record at a time, and does no I/O.
+//
+//	filter := triage.Filter{Header: "error", Cause: new("rejected")}
+//	if key, ok := filter.Match(record, now); ok {
+//		groups.Add(key, record.Time())
+//	}
+//
+// A filter and a group compare the same [Key], so an action on a group takes exactly the messages that were counted in it.
+package triage

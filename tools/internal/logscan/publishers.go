@@ -1,0 +1,111 @@
+package logscan
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// maxCopies limits how far a chain of dead letters and retries is followed back.
+const maxCopies = 1000
+
+// maySee reports whether the user may see a publisher's connection.
+func (r *Reader) maySee(p *segment.Publisher) bool {
+	return !r.Restricted() || r.only.viewer == api.AnyLogin || r.only.viewer == p.Login
+}
+
+// PublisherOf returns who published a message or, if the broker has copied it, its original. in is the record that was published. The
+// publisher is nil if the log does not say, or the user may not see it.
+func (r *Reader) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.LSN) {
+	for i := 0; i < maxCopies && lsn != 0; i++ {
+		p, original := r.ownPublisher(lsn)
+		if p != nil && !r.maySee(p) {
+			break
+		} else if p != nil {
+			return p, lsn
+		}
+		lsn = original
+	}
+	return nil, 0
+}
+
+// ownPublisher finds the publisher of one record. Of the copies, only a moved one can have a publisher: the user who has edited it.
+func (r *Reader) ownPublisher(lsn segment.LSN) (_ *segment.Publisher, original segment.LSN) {
+	cursor := r.Log.Cursor(lsn)
+	defer cursor.Close()
+	if !cursor.Next() || cursor.LSN() != lsn {
+		return nil, 0
+	}
+	vhost, original := cursor.Record().VHost(), originalOf(cursor.Record())
+	if original != 0 && cursor.Record().Flags()&segment.FlagMoved == 0 {
+		return nil, original
+	}
+	passed := false // a list has named a later message, so only the other lists of its batch remain
+	for cursor.Next() && r.Interrupted() == nil {
+		record := cursor.Record()
+		if kind := record.Kind(); kind == segment.KindStart || kind != segment.KindPublishers && passed {
+			break
+		} else if kind != segment.KindPublishers || record.VHost() != vhost {
+			continue
+		}
+		all, _ := record.Publishers() // a malformed one names none
+		for i := range all {
+			for _, span := range all[i].Records {
+				if span.From <= lsn && lsn <= span.To {
+					return &all[i], 0
+				} else if span.From > lsn {
+					passed = true
+				}
+			}
+		}
+	}
+	return nil, original
+}
+
+// originalOf returns the record that a message is a copy of, or 0.
+func originalOf(r segment.Record) segment.LSN {
+	p, err := r.Publish()
+	if err != nil {
+		return 0
+	}
+	link, _ := p.Link() // a malformed one is none
+	return link.Original
+}
+
+// PublishedBy returns the records, from one on, that a user, a connection or an address has published. An address may lack its port.
+// progress is called now and then, and ends the search with an error.
+func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() error) (*roaring64.Bitmap, error) {
+	const recordsPerCall = 4096
+	found, cursor := roaring64.New(), r.Log.Cursor(from)
+	defer cursor.Close()
+	for n := 0; cursor.Next(); n++ {
+		if n%recordsPerCall == 0 {
+			if err := progress(); err != nil {
+				return nil, err
+			}
+		}
+		if cursor.Record().Kind() != segment.KindPublishers {
+			continue
+		}
+		all, err := cursor.Record().Publishers()
+		if err != nil {
+			r.Fault(err)
+		}
+		for _, p := range all {
+			if r.maySee(&p) && slices.Contains([]string{p.User, p.Connection, p.Peer, hostOf(p.Peer)}, name) {
+				for _, span := range p.Records {
+					found.AddRange(uint64(span.From), uint64(span.To)+1)
+				}
+			}
+		}
+	}
+	return found, cursor.Err()
+}
+
+func hostOf(address string) string {
+	return strings.Trim(address[:max(strings.LastIndexByte(address, ':'), 0)], "[]")
+}

@@ -1,0 +1,273 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// messageFilter has the flags that choose messages of a queue.
+type messageFilter struct {
+	c       *cobra.Command
+	vhost   *string
+	records *[]int64
+	upTo    *uint64
+}
+
+// textFilters are the flags that go to the broker as they are, with their usage.
+var textFilters = [][2]string{
+	{"cause", "only dead letters with this `cause`: rejected, expired, maxlen or delivery_limit"},
+	{"source", "only dead letters from this `queue`"},
+	{"header", "the `header` to group by, or to compare with --value"},
+	{"value", "only messages whose --header has this `value`"},
+	{"text", "only messages whose key, properties or body contain exactly this `text`"},
+	{"selector", "only messages for which this SQL `condition` is true"},
+}
+
+func filterFlags(c *cobra.Command) *messageFilter {
+	c.Args = command.Args("NAME")
+	for _, flag := range textFilters {
+		c.Flags().String(flag[0], "", flag[1])
+	}
+	return &messageFilter{
+		c: c, vhost: vhostFlag(c),
+		records: c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
+		upTo:    c.Flags().Uint64("up-to", 0, "leave out the messages after this `record`"),
+	}
+}
+
+// request returns the filter as the body of a request.
+func (f *messageFilter) request() object {
+	ask := object{}
+	for _, name := range textFilters {
+		if flag := f.c.Flag(name[0]); flag.Changed {
+			ask[flag.Name] = flag.Value.String()
+		}
+	}
+	if f.c.Flag("record").Changed {
+		ask["records"] = *f.records
+	}
+	if f.c.Flag("up-to").Changed {
+		ask["up_to"] = *f.upTo
+	}
+	return ask
+}
+
+// scan calls a route, and passes on the lines that are messages. It returns the last report, with an error too.
+func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string, ask object, each func(json.RawMessage) error) (last api.TriageLine, err error) {
+	at := path("queues", *f.vhost, queue, "messages", route)
+	body, err := a.broker.Stream(ctx, http.MethodPost, at, ask)
+	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
+		return last, refusalOf(refusal, at)
+	} else if err != nil {
+		return last, err
+	}
+	defer body.Close()
+	progress := new(terminal.Progress)
+	defer func() { progress.Close() }()
+	for lines := json.NewDecoder(body); err == nil && last.Kind != "end"; {
+		var raw json.RawMessage
+		var line api.TriageLine
+		if err = lines.Decode(&raw); err == nil {
+			err = json.Unmarshal(raw, &line)
+		}
+		switch {
+		case err != nil:
+			err = cmp.Or(ctx.Err(), fmt.Errorf("the broker stopped answering before it was done: %w", err))
+		case line.Kind == "message" && each != nil:
+			err = each(raw)
+		case line.Kind == "error":
+			last, err = line, errors.New(line.Reason)
+		default:
+			if last.Kind == "" && line.Kind == "progress" && each == nil {
+				progress = terminal.NewProgress(f.c.ErrOrStderr(), route, int64(line.Total), terminal.Messages)
+			}
+			progress.Add(int64(line.Scanned - last.Scanned))
+			last = line
+		}
+	}
+	return last, err
+}
+
+func (f *messageFilter) printLine(line json.RawMessage) error {
+	_, err := fmt.Fprintf(f.c.OutOrStdout(), "%s\n", line)
+	return err
+}
+
+func queueMessages() *cobra.Command {
+	c := &cobra.Command{
+		Use: "messages NAME", Short: "page through a queue's messages with a filter, oldest first",
+		Example: "\n  millrace queue messages dead --cause rejected -n 5",
+	}
+	f, asJSON := filterFlags(c), jsonFlag(c)
+	limit, from := c.Flags().IntP("limit", "n", 10, "maximum number of messages"), c.Flags().String("from", "", "start at this `record`")
+	command.OnlyLooks(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		const shownBytes = 4 << 10
+		ask, each := f.request(), f.printLine
+		if ask["count"], ask["from"] = *limit, *from; !*asJSON {
+			ask["truncate"], each = shownBytes, func(line json.RawMessage) error {
+				var m object
+				err := json.Unmarshal(line, &m)
+				fmt.Fprintf(c.OutOrStdout(), "record %.0f, %s, ", m.number("record"), m.text("time"))
+				printMessage(c, m)
+				return err
+			}
+		}
+		end, err := f.scan(ctx, a, args[0], "list", ask, each)
+		if end.Next != "" {
+			note(c, "There are more; add --from "+end.Next)
+		} else if err == nil && end.Matched == 0 {
+			note(c, "No message matches.")
+		}
+		return err
+	})
+}
+
+func queueDownload() *cobra.Command {
+	c := &cobra.Command{
+		Use: "download NAME", Short: "print whole messages as lines of JSON, without consuming them",
+		Example: "\n  millrace queue download dead --source billing > billing.jsonl",
+	}
+	f := filterFlags(c)
+	jsonFlag(c)
+	command.OnlyLooks(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		end, err := f.scan(ctx, a, args[0], "download", f.request(), f.printLine)
+		if err == nil {
+			note(c, messages(end.Matched)+" downloaded")
+		}
+		return err
+	})
+}
+
+func queueGroups() *cobra.Command {
+	c := &cobra.Command{
+		Use: "groups NAME", Short: "count dead letters by cause, source queue and a header",
+		Example: "\n  millrace queue groups dead --header error",
+	}
+	f, asJSON := filterFlags(c), jsonFlag(c)
+	command.OnlyLooks(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		end, err := f.scan(ctx, a, args[0], "groups", f.request(), nil)
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return json.NewEncoder(c.OutOrStdout()).Encode(end)
+		}
+		return printGroups(c, &end)
+	})
+}
+
+func printGroups(c *cobra.Command, end *api.TriageLine) error {
+	type group = api.MessageGroup
+	if end.Matched == 0 {
+		note(c, "No message matches.")
+		return nil
+	} else if end.Ungrouped > 0 {
+		note(c, fmt.Sprintf("There are too many groups; not counted below: %s", messages(end.Ungrouped)))
+	}
+	return printTable(c.OutOrStdout(), end.Groups,
+		left("source", func(g group) string { return g.Source }), left("cause", func(g group) string { return g.Cause }),
+		optional(left("value", func(g group) string { return g.Value })), right("messages", func(g group) int { return g.Messages }),
+		left("first", func(g group) string { return g.First }), left("last", func(g group) string { return g.Last }))
+}
+
+func queueRetry() *cobra.Command {
+	c := &cobra.Command{
+		Use: "retry NAME", Short: "return dead letters to the queues that they came from",
+		Long:    "Return all dead letters, or those that the flags choose, to the queues that they came from.\nWithout --yes, this is a dry run.",
+		Example: "\n  millrace queue retry dead --cause rejected --yes\n  millrace queue retry dead --record 4711 --body-file fixed.json --yes",
+	}
+	to := c.Flags().String("to", "", "send them to this `queue` instead")
+	file := c.Flags().String("body-file", "", "with one --record: take the new body from this `file`")
+	edit := c.Flags().String("edit", "", "with one --record: `JSON` with properties, remove_properties or remove_headers")
+	return triaging(c, "retried", func(ask object) (err error) {
+		changes := map[string]json.RawMessage{}
+		if *edit != "" && (json.Unmarshal([]byte(*edit), &changes) != nil || changes == nil) {
+			return command.Usagef(`--edit must be a JSON object, such as {"properties": {"headers": {"tenant": "north"}}}`)
+		}
+		if *file != "" {
+			var body []byte
+			body, err = os.ReadFile(*file)
+			changes["payload"], _ = json.Marshal(body) // bytes always encode
+			changes["payload_encoding"] = []byte(`"base64"`)
+		}
+		if len(changes) > 0 {
+			ask["edit"] = changes
+		}
+		if *to != "" {
+			ask["to_queue"] = *to
+		}
+		return err
+	})
+}
+
+func queueDiscard() *cobra.Command {
+	return triaging(&cobra.Command{
+		Use: "discard NAME", Short: "delete chosen messages; 'millrace undo' reverses it",
+		Long:    "Delete all ready messages, or those that the flags choose. They are not dead-lettered.\nWithout --yes, this is a dry run.",
+		Example: "\n  millrace queue discard dead --header error --value timeout --yes",
+	}, "discarded", func(object) error { return nil })
+}
+
+// triaging makes c act on the chosen messages. complete adds the command's own flags to the request.
+func triaging(c *cobra.Command, participle string, complete func(ask object) error) *cobra.Command {
+	f, asJSON, yes := filterFlags(c), jsonFlag(c), applyFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		ask, out := f.request(), c.OutOrStdout()
+		if ask["header"] != nil && ask["value"] == nil {
+			return command.Usagef("--header needs --value")
+		}
+		if err := complete(ask); err != nil {
+			return err
+		}
+		ask["dry_run"] = !*yes
+		end, err := f.scan(ctx, a, args[0], c.Name(), ask, nil)
+		if err != nil && end.Done == 0 {
+			return err
+		}
+		skipped := onlyIf(end.Gone > 0, fmt.Sprintf("; %d skipped: already consumed, unacked or waiting", end.Gone))
+		switch {
+		case *asJSON:
+			err = cmp.Or(err, json.NewEncoder(out).Encode(end))
+		case !*yes:
+			err = printGroups(c, &end)
+			fmt.Fprintf(out, "Dry run: %s would be %s%s. Add --up-to %d --yes to apply.\n", messages(end.Matched), participle, skipped, end.UpTo)
+		default:
+			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), participle, skipped)
+		}
+		return cmp.Or(err, noteTriage(c, a, args[0], &end))
+	})
+}
+
+// noteTriage says how to undo an action, and returns an error if messages had to stay.
+func noteTriage(c *cobra.Command, a *client, queue string, end *api.TriageLine) error {
+	if end.Undo != 0 {
+		a.changed.Store(true)
+		fmt.Fprintln(c.ErrOrStderr(), "To undo:", command.Suggest(c, "undo", fmt.Sprint(end.Undo), "--queue", queue))
+	}
+	if len(end.Overflowed) > 0 {
+		note(c, terminal.Safe("Now over the length limit: "+strings.Join(end.Overflowed, ", ")))
+	}
+	switch {
+	case len(end.Full) > 0:
+		return fmt.Errorf("%s stayed; no room in %s", messages(end.Left), strings.Join(end.Full, ", "))
+	case end.Left > 0:
+		return fmt.Errorf("%s stayed, for lack of a source queue or behind a message of the same group; see --to", messages(end.Left))
+	}
+	return nil
+}
