@@ -96,6 +96,15 @@ func (s *Server) WebSocketAddrs(secure bool) []net.Addr {
 	return s.addrs("http/web-amqp")
 }
 
+// Listeners returns the addresses of all ports but the cluster's, by RabbitMQ's name for their protocol, such as "amqp/ssl".
+func (s *Server) Listeners() map[string][]net.Addr {
+	all := make(map[string][]net.Addr)
+	for _, l := range s.listeners {
+		all[l.protocol] = s.addrs(l.protocol)
+	}
+	return all
+}
+
 // ClusterNode returns the name of this node and the address of its cluster port, or "" and nil for a single node.
 func (s *Server) ClusterNode() (name string, address net.Addr) { return s.node.Identity() }
 

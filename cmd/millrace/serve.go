@@ -157,8 +157,14 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 // announce prints the addresses of a broker that has started.
 func announce(out io.Writer, s *server.Server, cfg server.Config) {
 	fmt.Fprintln(out, startLine(s, cfg))
-	if api := s.HTTPAddr(); api != nil {
-		fmt.Fprintln(out, "management API on", apiURL(api, cfg))
+	listeners := s.Listeners()
+	for _, scheme := range []string{"http", "https"} {
+		for _, address := range listeners[scheme] {
+			fmt.Fprintln(out, "management API on", apiURL(scheme, address, cfg))
+		}
+	}
+	for _, address := range listeners["http/prometheus"] {
+		fmt.Fprintf(out, "metrics on http://%s/metrics\n", listenAddress(address))
 	}
 	if line := mqttLine(s); line != "" {
 		fmt.Fprintln(out, line)
@@ -220,13 +226,9 @@ func mqttLine(s *server.Server) string {
 	return "MQTT " + strings.Join(where, ", ")
 }
 
-// apiURL returns the URL of the management API at its first address.
-func apiURL(address net.Addr, cfg server.Config) string {
-	scheme := "http://"
-	if cfg.HTTPListen == "" {
-		scheme = "https://"
-	}
-	return strings.TrimSuffix(scheme+listenAddress(address)+"/"+strings.Trim(cfg.HTTPPathPrefix, "/"), "/")
+// apiURL returns the URL of the management API at an address.
+func apiURL(scheme string, address net.Addr, cfg server.Config) string {
+	return strings.TrimSuffix(scheme+"://"+listenAddress(address)+"/"+strings.Trim(cfg.HTTPPathPrefix, "/"), "/")
 }
 
 func listenAddress(a net.Addr) string {

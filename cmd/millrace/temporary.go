@@ -51,7 +51,12 @@ func announceJSON(out io.Writer, s *server.Server, cfg server.Config) {
 		MQTT string `json:"mqtt,omitempty"`
 		Data string `json:"data"`
 		PID  int    `json:"pid"`
-	}{Kind: "broker", Data: cfg.Data, PID: os.Getpid()}
+
+		Listeners map[string][]string `json:"listeners"`
+	}{Kind: "broker", Data: cfg.Data, PID: os.Getpid(), Listeners: map[string][]string{}}
+	for protocol, addresses := range s.Listeners() {
+		line.Listeners[protocol] = describe(addresses, "%s", "%s")
+	}
 	line.AMQP, line.HTTP, line.MQTT = s.URLs(cfg.First.Password == "") // a chosen password is never printed
 	_ = json.NewEncoder(out).Encode(line)                              // package output drops what it cannot write
 }

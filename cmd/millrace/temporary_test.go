@@ -16,6 +16,7 @@ import (
 // temporaryBroker is a process of 'millrace serve --temporary --json', with the line that it has printed.
 type temporaryBroker struct {
 	AMQP, HTTP, MQTT, Data string
+	Listeners              map[string][]string
 	process                *proc.Process
 	log                    proc.Buffer
 }
