@@ -54,7 +54,7 @@ const measureExample = `
   millrace bench --url amqp://host --publish-only --messages 1000000 && millrace bench --url amqp://host --consume-only
   millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
-  millrace bench --workload W3,W9                    named ones; all for every one; flags change them`
+  millrace bench --workload W3,W9                    named workloads, or all; flags change them`
 
 // declareOptions declares the flags, and returns what reads them once they are parsed, and the folder of --data.
 func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data *string) {

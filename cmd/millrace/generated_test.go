@@ -131,7 +131,9 @@ func commandRows(c *cobra.Command) (rows string) {
 	}
 	var names []string
 	for _, f := range documented(c.Flags()) {
-		names = append(names, "`--"+f.Name+"`")
+		if c.Flag("url") == nil || !strings.HasPrefix(f.Name, "tls-") { // the page says that --url implies them
+			names = append(names, "`--"+f.Name+"`")
+		}
 	}
 	if c.Name() == "serve" {
 		names = []string{"see [configuration](configuration.md)"}

@@ -12,7 +12,7 @@ func TestServeHelpBeginsWithADozenFlagsAndListsEachOnce(t *testing.T) {
 	var help strings.Builder
 	command.Run(t.Context(), main.RootCommand(), command.Streams{Out: &help}, []string{"help", "serve"})
 	const flagLine = "\n      --"
-	if first, _, _ := strings.Cut(help.String(), "\nExamples:"); strings.Count(first, flagLine) != 12 || strings.Count(first, "\n") > 24 {
+	if first, _, _ := strings.Cut(help.String(), "\nExamples:"); strings.Count(first, flagLine) != 12 || strings.Count(first, "\n") > 34 {
 		t.Errorf("the help begins with\n%s", first)
 	}
 	for _, f := range documented(main.NewSettings()) {

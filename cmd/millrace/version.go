@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"regexp"
 	"runtime/debug"
 	"strings"
@@ -44,12 +45,18 @@ func versionOf(built string) string {
 
 // versionCommand is 'millrace version', the same as --version.
 func versionCommand() *cobra.Command {
-	return &cobra.Command{
+	var asJSON bool
+	c := &cobra.Command{
 		Use:   "version",
 		Short: "print the version",
 		RunE: func(c *cobra.Command, _ []string) error {
+			if asJSON {
+				return json.NewEncoder(c.OutOrStdout()).Encode(map[string]string{"version": version})
+			}
 			_, err := c.OutOrStdout().Write([]byte("millrace " + version + "\n"))
 			return err
 		},
 	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
 }

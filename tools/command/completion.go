@@ -9,10 +9,10 @@ import (
 )
 
 const completionExample = `
-  source <(millrace completion bash)                                        bash, current shell
-  millrace completion bash > /etc/bash_completion.d/millrace                bash, new shells (needs bash-completion)
-  millrace completion zsh > "${fpath[1]}/_millrace"                         zsh
-  millrace completion fish > ~/.config/fish/completions/millrace.fish       fish`
+  source <(millrace completion bash)                                  # bash, current shell
+  millrace completion bash > /etc/bash_completion.d/millrace          # needs bash-completion
+  millrace completion zsh > "${fpath[1]}/_millrace"
+  millrace completion fish > ~/.config/fish/completions/millrace.fish`
 
 // completionCommand is 'millrace completion'.
 func completionCommand() *cobra.Command {

@@ -10,7 +10,8 @@
 //   - ErrFaults: 1, with no message, because the command has already reported the faults.
 //   - any other error: 1, with one line such as "millrace log ls: …".
 //
-// A command without RunE requires a subcommand. A command without Args takes no arguments.
+// A command without RunE requires a subcommand. A command without Args takes no arguments. A command with --url gets
+// --tls-ca and --tls-insecure. [Suggest] formats a command line that the user can paste.
 //
 //	root := command.Root("0.1.0", tools.LogCommand(offline), benchmarks.Command())
 //	os.Exit(command.Run(ctx, root, command.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}, os.Args[1:]))

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,11 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// help formats a command's description, usage line, subcommands, examples and flags. On a
-// terminal the flags are wrapped to its width. The first group of flags comes before the examples.
+// helpWidth is the width of help in a pipe or on a wide terminal.
+const helpWidth = 100
+
+// help formats a command's description, usage line, subcommands, examples and flags. The first group of flags comes before the examples.
 func help(c *cobra.Command, groups ...FlagGroup) string {
 	var b strings.Builder
-	width := terminal.Of(c.OutOrStdout()).Width()
+	width := min(cmp.Or(terminal.Of(c.OutOrStdout()).Width(), helpWidth), helpWidth)
 	text := cmp.Or(c.Long, sentence(c.Short))
 	fmt.Fprintf(&b, "%s\n\nUsage: %s\n", filled(strings.TrimSpace(text), width), usageLine(c))
 	children(&b, c, width)
@@ -41,11 +44,11 @@ func help(c *cobra.Command, groups ...FlagGroup) string {
 	return b.String()
 }
 
+// listItem matches an indented line up to its last column.
+var listItem = regexp.MustCompile(`^ +(.*  )?`)
+
 // filled rewraps the paragraphs of text to width.
 func filled(text string, width int) string {
-	if width <= 0 {
-		return text
-	}
 	var b strings.Builder
 	for i, line := range strings.Split(text, "\n") {
 		switch {
@@ -59,24 +62,24 @@ func filled(text string, width int) string {
 	}
 	var paragraphs []string
 	for paragraph := range strings.SplitSeq(b.String(), "\n") {
-		paragraphs = append(paragraphs, strings.TrimSuffix(terminal.FoldTable(paragraph+"\n", width, 0), "\n"))
+		indent := len(listItem.FindString(paragraph))
+		paragraphs = append(paragraphs, strings.TrimSuffix(terminal.FoldTable(paragraph+"\n", width, indent), "\n"))
 	}
 	return strings.Join(paragraphs, "\n")
 }
 
 // continued wraps examples to width with backslashes, breaking before a flag or a pipe.
 func continued(examples string, width int) string {
-	if width <= 0 {
-		return examples
-	}
 	const indent, more = "      ", " \\"
 	var b strings.Builder
 	for line := range strings.Lines(examples + "\n") {
 		line = strings.TrimSuffix(line, "\n")
 		for len(line) > width {
-			room := line[:width-len(more)]
-			cut := max(strings.LastIndex(room, " --"), strings.LastIndex(room, " | "))
-			if cut <= len(indent) || strings.Count(line[:cut], "'")%2 == 1 {
+			cut := width - len(more)
+			for cut > len(indent) && !breaksAt(line, cut) {
+				cut--
+			}
+			if cut <= len(indent) {
 				break
 			}
 			b.WriteString(line[:cut] + more + "\n")
@@ -85,6 +88,11 @@ func continued(examples string, width int) string {
 		b.WriteString(line + "\n")
 	}
 	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// breaksAt reports whether a flag or a pipe follows a position that is outside single quotes.
+func breaksAt(line string, i int) bool {
+	return (strings.HasPrefix(line[i:], " --") || strings.HasPrefix(line[i:], " | ")) && strings.Count(line[:i], "'")%2 == 0
 }
 
 // sentence capitalizes a short description and adds a full stop.

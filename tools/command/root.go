@@ -116,12 +116,16 @@ func OnlyLooks(c *cobra.Command) { c.Annotations = map[string]string{readOnly: "
 // IsReadOnly reports whether [OnlyLooks] has marked a command.
 func IsReadOnly(c *cobra.Command) bool { return c.Annotations[readOnly] != "" }
 
-// applyDefaults adds --help and argument checks to a command and its subcommands.
+// applyDefaults adds --help, the TLS flags of --url, and argument checks to a command and its subcommands.
 func applyDefaults(c *cobra.Command) {
 	UseUnits(c.Flags())
 	UseUnits(c.PersistentFlags())
 	c.Flags().SortFlags = false
 	c.PersistentFlags().SortFlags = false
+	if c.Flags().Lookup("url") != nil && c.Flags().Lookup("tls-ca") == nil { // package choice reads them
+		c.Flags().String("tls-ca", "", "trust the certificates in this `file` for https://; can also be set with MILLRACE_CA_FILE")
+		c.Flags().Bool("tls-insecure", false, "accept any certificate for https://")
+	}
 	if c.Flags().Lookup("help") == nil {
 		c.Flags().BoolP("help", "h", false, "show this help")
 	}

@@ -84,14 +84,16 @@ func bridgeResume() *cobra.Command {
 }
 
 func bridgeDelete() *cobra.Command {
-	return onBridge(&cobra.Command{
+	c := &cobra.Command{
 		Use: "delete NAME", Short: "delete a shovel or an upstream",
 		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
 			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange are deleted.",
 		Example: "\n  millrace bridge delete orders-to-cloud",
-	}, func(ctx context.Context, a *client, kind, vhost, name string) error {
+	}
+	dryRunFlag(c)
+	return onBridge(c, func(ctx context.Context, a *client, kind, vhost, name string) error {
 		// The upstream goes first: a link that loses only its policy leaves its backlog at the other broker.
-		err := a.do(ctx, http.MethodDelete, bridgePath(kind, vhost, name), nil, nil)
+		err := deleteObject(ctx, c, a, bridgePath(kind, vhost, name), kind, name)
 		for _, target := range federated {
 			if err == nil && kind == api.Upstream {
 				err = a.dropFederationPolicy(ctx, vhost, name, target)

@@ -31,6 +31,7 @@ type client struct {
 	broker  *remote.Broker
 	chosen  choice.Choice
 	changed atomic.Bool
+	dryRun  bool // requests that would change the broker are not sent
 }
 
 // connect returns a client for the broker that the user has selected. Warnings go to stderr.
@@ -87,6 +88,9 @@ func (a *client) do(ctx context.Context, method, path string, in, out any) error
 
 // send is do for a request that may be a dry run, or a query with a body.
 func (a *client) send(ctx context.Context, changes bool, method, path string, in, out any) error {
+	if changes && a.dryRun {
+		return nil
+	}
 	err := a.broker.Do(ctx, method, path, in, out)
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
 		return refusalOf(refusal, path)

@@ -55,14 +55,23 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// run gives c the flags that select a broker, and makes it call do with that broker's API.
+// run gives c the flags that select a broker, and makes it call do with that broker's API. A command with --yes also gets
+// --dry-run, which turns --yes off.
 func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *client, args []string) error) *cobra.Command {
+	yes := c.Flags().Lookup("yes")
+	if yes != nil {
+		dryRunFlag(c)
+	}
 	targetFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if yes != nil && isDryRun(c) {
+			_ = yes.Value.Set("false") // a valid boolean
+		}
 		a, err := connect(c.Flags(), command.IsReadOnly(c), c.ErrOrStderr())
 		if err != nil {
 			return err
 		}
+		a.dryRun = isDryRun(c)
 		defer a.sayIfChanged(c.ErrOrStderr())
 		return a.explain(c.Context(), do(c.Context(), c, a, args))
 	}

@@ -33,7 +33,7 @@ var connectionClient = left("CLIENT", func(o object) string {
 
 func connectionCommands() []*cobra.Command {
 	return []*cobra.Command{
-		listerOf("ls", "list connections", listConnections, text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
+		listerOf("ls", "list connections", listConnections, whole(text("NAME", "name")), text("VHOST", "vhost"), text("USER", "user"), connectionState,
 			connectionClient, protocolColumn, keepAliveColumn, wide(number("CHANNELS", "channels")), wide(rate("B/S IN", "recv_oct_details.rate")),
 			wide(rate("B/S OUT", "send_oct_details.rate")), wide(text("PRODUCT", "client_properties.product"))),
 		connectionShow(),
@@ -63,28 +63,42 @@ const rateSample = 500 * time.Millisecond
 func connectionClose() *cobra.Command {
 	c := &cobra.Command{
 		Use: "close [NAME…]", Short: "close connections by name, or all connections of a user", Args: command.Args("[NAME…]"),
-		Long:    "Close connections by the names that 'millrace connection ls' shows, or all connections of a user. Unacked messages are\nrequeued.",
+		Long:    "Close connections by the NAME or the CLIENT that 'millrace connection ls' shows, or all connections of a user.\nUnacked messages are requeued.",
 		Example: "\n  millrace connection close '10.0.0.7:52114 -> 10.0.0.1:5672'\n  millrace connection close --user billing",
 	}
 	user := c.Flags().String("user", "", "close all connections of this `user`")
+	asJSON := jsonFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if (len(args) == 0) == (*user == "") {
 			return command.Usagef("specify either connection names or --user")
 		}
+		closed := len(args)
 		if *user != "" {
-			closed, err := closeConnectionsOf(ctx, a, *user)
-			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), "%s closed\n", units.Count(closed, "connection"))
-			}
-			return err
-		}
-		for _, name := range args {
-			if err := a.do(ctx, http.MethodDelete, path("connections", name), nil, nil); err != nil {
+			var err error
+			if closed, err = closeConnectionsOf(ctx, a, *user); err != nil {
 				return err
 			}
 		}
-		return nil
+		for _, name := range args {
+			if err := closeNamedConnection(ctx, a, name); err != nil {
+				return err
+			}
+		}
+		return printAnswer(c.OutOrStdout(), *asJSON, object{"closed": closed, "dry_run": isDryRun(c)}, outcomeLine(c, units.Count(closed, "connection"), "closed"))
 	})
+}
+
+// closeNamedConnection accepts the same names as [findConnection].
+func closeNamedConnection(ctx context.Context, a *client, name string) error {
+	if err := a.do(ctx, http.MethodDelete, path("connections", name), nil, nil); !isMissing(err) && !a.dryRun {
+		return err
+	}
+	conn, err := findConnection(ctx, a, name)
+	if err != nil {
+		return err
+	}
+	return a.do(ctx, http.MethodDelete, path("connections", conn.text("name")), nil, nil)
 }
 
 // closeConnectionsOf closes a user's connections, and returns how many there were just before.

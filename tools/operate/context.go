@@ -46,17 +46,7 @@ func contextCommands() []*cobra.Command {
 			}
 			return switchTo(c, all)
 		}),
-		local("ls", "list saved brokers, with passwords hidden", nil, func(c *cobra.Command, all *contexts.Saved, _ []string) error {
-			var shown []object
-			for _, name := range slices.Sorted(maps.Keys(all.URLs)) {
-				o := object{"name": name, "current": name == all.Current}
-				if u, err := url.Parse(all.URLs[name]); err == nil {
-					o["url"] = u.Redacted()
-				}
-				shown = append(shown, o)
-			}
-			return printTable(c.OutOrStdout(), shown, text("NAME", "name"), text("CURRENT", "current"), text("URL", "url"))
-		}),
+		contextList(),
 		local("delete NAME", "delete a saved broker URL", []string{"NAME"}, func(_ *cobra.Command, all *contexts.Saved, args []string) error {
 			delete(all.URLs, args[0])
 			if all.Current == args[0] {
@@ -65,6 +55,28 @@ func contextCommands() []*cobra.Command {
 			return all.Write()
 		}),
 	}
+}
+
+func contextList() *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "list saved brokers, with passwords hidden"}
+	asJSON, limit := jsonFlag(c), limitFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		all, err := contexts.Read()
+		if err != nil {
+			return err
+		}
+		var shown []object
+		for _, name := range slices.Sorted(maps.Keys(all.URLs)) {
+			o := object{"name": name, "current": name == all.Current}
+			if u, err := url.Parse(all.URLs[name]); err == nil {
+				o["url"] = u.Redacted()
+			}
+			shown = append(shown, o)
+		}
+		columns := []column[object]{text("NAME", "name"), text("CURRENT", "current"), text("URL", "url")}
+		return printList(c.OutOrStdout(), *asJSON, firstRows(shown, *limit), columns)
+	}
+	return c
 }
 
 // switchTo saves a new current context, and warns if the environment overrides it.

@@ -28,6 +28,7 @@ var limitNames = []struct{ name, about string }{
 func limitCommands() []*cobra.Command {
 	ls := &cobra.Command{Use: "ls", Short: "list the limits of virtual hosts and users"}
 	asJSON := jsonFlag(ls)
+	limit := limitFlag(ls)
 	command.OnlyLooks(ls)
 	run(ls, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		var hosts, users []object
@@ -37,10 +38,11 @@ func limitCommands() []*cobra.Command {
 		if err := a.do(ctx, http.MethodGet, path("user-limits"), nil, &users); err != nil {
 			return err
 		}
+		all := firstRows(append(hosts, users...), *limit)
 		if *asJSON {
-			return printJSON(c.OutOrStdout(), append(hosts, users...)...)
+			return printJSON(c.OutOrStdout(), all...)
 		}
-		return printTable(c.OutOrStdout(), append(hosts, users...), text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
+		return printTable(c.OutOrStdout(), all, text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
 	})
 	set := limitChange("set LIMIT NUMBER", "set a limit for a virtual host or a user", "LIMIT", "NUMBER")
 	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited. Bytes may have a unit, as in 10MB.\n"

@@ -74,11 +74,20 @@ func listerOf[T any](use, short string, fetch func(context.Context, *client, lis
 		if err != nil {
 			return err
 		}
-		if l.limit > 0 {
-			all = all[:min(l.limit, len(all))]
-		}
-		return printList(c.OutOrStdout(), l.asJSON, all, columns)
+		return printList(c.OutOrStdout(), l.asJSON, firstRows(all, l.limit), columns)
 	})
+}
+
+func limitFlag(c *cobra.Command) *int {
+	return c.Flags().IntP("limit", "n", 0, "maximum number of rows; 0 lists all")
+}
+
+// firstRows applies --limit to a list.
+func firstRows(all []object, limit int) []object {
+	if limit > 0 {
+		return all[:min(limit, len(all))]
+	}
+	return all
 }
 
 // printList prints a list as JSON or as a table. The table omits unused optional columns, and VHOST if all rows have the same.

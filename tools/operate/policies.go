@@ -120,8 +120,9 @@ func policyDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a policy", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
 	operator := c.Flags().Bool("operator", false, "delete an operator policy")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		err := a.do(ctx, http.MethodDelete, path(policyKind(*operator), *vhost, args[0]), nil, nil)
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		err := deleteObject(ctx, c, a, path(policyKind(*operator), *vhost, args[0]), "policy", args[0])
 		if isMissing(err) && !*operator && a.do(ctx, http.MethodGet, path(policyKind(true), *vhost, args[0]), nil, nil) == nil {
 			return fmt.Errorf("%q is an operator policy; add --operator to delete it", args[0])
 		}

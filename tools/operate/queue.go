@@ -118,7 +118,8 @@ func queueDeclare() *cobra.Command {
 
 func queuePurge() *cobra.Command {
 	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready and waiting messages; 'millrace undo' restores them", Args: command.Args("NAME")}
-	vhost := vhostFlag(c)
+	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		var q object
 		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
@@ -127,10 +128,18 @@ func queuePurge() *cobra.Command {
 		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents"), nil, nil); err != nil {
 			return err
 		}
-		w := api.As[api.WaitingCounts](q)
-		fmt.Fprintf(c.OutOrStdout(), "%s purged\n", messages(int(q.number("messages_ready"))+w.Scheduled+w.Retrying+w.Parked))
-		return nil
+		n := readyAndWaiting(q)
+		if n > 0 {
+			defer noteUndo(c, args[0], "purge")
+		}
+		return printAnswer(c.OutOrStdout(), *asJSON, object{"purged": n, "dry_run": isDryRun(c)}, outcomeLine(c, messages(n), "purged"))
 	})
+}
+
+// readyAndWaiting counts the messages of a queue that no consumer holds.
+func readyAndWaiting(q object) int {
+	w := api.As[api.WaitingCounts](q)
+	return int(q.number("messages_ready")) + w.Scheduled + w.Retrying + w.Parked
 }
 
 func queuePause(verb, about string) *cobra.Command {
@@ -263,7 +272,7 @@ func queueMove() *cobra.Command {
 			"queue rejects, stays where it is, and the exit code is 1.",
 		Example: "\n  millrace queue move dead --to-origin\n  millrace queue move billing billing.old -n 1000\n  millrace queue move billing --to-exchange shop",
 	}
-	vhost := vhostFlag(c)
+	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	origin := c.Flags().Bool("to-origin", false, "return dead letters to the queue that dead-lettered them")
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
 	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
@@ -288,14 +297,17 @@ func queueMove() *cobra.Command {
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
-		var done api.Move
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &done); err != nil {
+		var answer object
+		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &answer); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
+		done := api.As[api.Move](answer)
+		if err := printAnswer(c.OutOrStdout(), *asJSON, answer, messages(done.Moved)+" moved\n"); err != nil {
+			return err
+		}
 		for _, name := range done.Overflowed {
 			note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
-				"To restore dropped messages, make room and run 'millrace undo --kind drop' for that queue.", name)
+				"To restore dropped messages, make room and run: %s", name, command.Suggest(c, "undo", "--queue", name, "--kind", "drop"))
 		}
 		if done.Left > 0 {
 			if refused := done.Left - done.HeldBack; refused > 0 {

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 // queueDeletion holds the flags of 'queue delete'.
 type queueDeletion struct {
 	vhost                  *string
+	asJSON                 *bool
 	match                  string
 	ifEmpty, ifUnused, yes bool
 }
@@ -29,7 +31,7 @@ func queueDelete() *cobra.Command {
 			"'millrace undo' restores a deleted queue.",
 		Example: "\n  millrace queue delete billing.old\n  millrace queue delete --match '^test\\.' --if-unused --yes",
 	}
-	d := &queueDeletion{vhost: vhostFlag(c)}
+	d := &queueDeletion{vhost: vhostFlag(c), asJSON: jsonFlag(c)}
 	c.Flags().StringVar(&d.match, "match", "", "select all queues whose name matches this regular `expression`")
 	c.Flags().BoolVarP(&d.yes, "yes", "y", false, "delete the queues that --match selects")
 	c.Flags().BoolVar(&d.ifEmpty, "if-empty", false, "delete a queue only if it has no messages")
@@ -41,9 +43,7 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *client, na
 	switch {
 	case (len(names) == 0) == (d.match == ""):
 		return command.Usagef("specify either queue names or --match")
-	case len(names) == 1:
-		return d.deleteOne(ctx, a, names[0])
-	case len(names) > 1:
+	case len(names) > 0:
 		return d.deleteAll(ctx, c, a, names)
 	}
 	queues, err := d.matching(ctx, a)
@@ -55,6 +55,9 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *client, na
 	}
 	if d.yes {
 		return d.deleteAll(ctx, c, a, names)
+	}
+	if *d.asJSON {
+		return d.report(c, queues, true)
 	}
 	if len(queues) == 0 {
 		note(c, "No queue in vhost %q matches.", *d.vhost)
@@ -110,15 +113,29 @@ func noteSkipped(c *cobra.Command, n int, item string) {
 	}
 }
 
-func (d *queueDeletion) deleteOne(ctx context.Context, a *client, name string) error {
-	return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", path("queues", *d.vhost, name), d.ifEmpty, d.ifUnused), nil, nil)
+// deleteOne returns the queue as it was just before its deletion. A queue that cannot be read is still deleted.
+func (d *queueDeletion) deleteOne(ctx context.Context, a *client, name string) (object, error) {
+	q, at := object{"name": name}, path("queues", *d.vhost, name)
+	err := a.do(ctx, http.MethodGet, at, nil, &q)
+	switch {
+	case !a.dryRun:
+		err = a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", at, d.ifEmpty, d.ifUnused), nil, nil)
+	case d.ifUnused && q.number("consumers") > 0:
+		err = &refused{reason: "the queue is in use", names: []string{"queues"}}
+	case d.ifEmpty && readyAndWaiting(q) > 0:
+		err = &refused{reason: "the queue is not empty", names: []string{"queues"}}
+	}
+	return q, err
 }
 
 // deleteAll continues after a queue that the broker refuses to delete, and stops if the broker cannot be reached.
 func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *client, names []string) (result error) {
-	deleted := 0
+	var deleted []object
 	for _, name := range names {
-		err := d.deleteOne(ctx, a, name)
+		q, err := d.deleteOne(ctx, a, name)
+		if err != nil && len(names) == 1 && d.match == "" {
+			return err
+		}
 		if _, isRefusal := errors.AsType[*refused](err); isRefusal {
 			note(c, "Queue %q was not deleted: %v", name, a.explain(ctx, err))
 			result = command.ErrFaults
@@ -128,8 +145,29 @@ func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *clie
 			result = err
 			break
 		}
-		deleted++
+		deleted = append(deleted, q)
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s deleted\n", units.Count(deleted, "queue"))
-	return result
+	err := d.report(c, deleted, a.dryRun)
+	for _, q := range deleted {
+		if !q.flag("exclusive") {
+			noteUndo(c, q.text("name"), "delete")
+		}
+	}
+	return cmp.Or(result, err)
+}
+
+// report prints the totals, or a line of JSON for each queue.
+func (d *queueDeletion) report(c *cobra.Command, queues []object, dryRun bool) error {
+	var lines []object
+	total := 0
+	for _, q := range queues {
+		total += int(q.number("messages"))
+		lines = append(lines, object{"name": q["name"], "vhost": *d.vhost, "messages": q["messages"], "dry_run": dryRun})
+	}
+	if *d.asJSON {
+		return printJSON(c.OutOrStdout(), lines...)
+	}
+	atLeast := onlyIf(slices.ContainsFunc(queues, func(q object) bool { return q["messages"] == nil }), "at least ")
+	_, err := fmt.Fprint(c.OutOrStdout(), outcomeLine(c, units.Count(len(queues), "queue"), "deleted"), outcomeLine(c, atLeast+messages(total), "deleted"))
+	return err
 }

@@ -87,7 +87,7 @@ var waitingTable = []column[waitingRow]{
 	optional(left("DUE", func(m waitingRow) string { return m.Due })),
 	optional(left("PARKED AT", func(m waitingRow) string { return m.ParkedAt })),
 	optional(right("RETRIES", func(m waitingRow) int { return m.Retries })),
-	left("MESSAGE ID", func(m waitingRow) string { return m.property("message_id") }),
+	whole(left("MESSAGE ID", func(m waitingRow) string { return m.property("message_id") })),
 	optional(left("GROUP", func(m waitingRow) string { return m.property("headers.x-group-id") })),
 	wide(left("BODY", bodyPreview)),
 }
@@ -176,6 +176,7 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 	c.Args = command.Args("NAME")
 	s := waitingFlags(c)
 	all := c.Flags().Bool("all", false, "select all waiting messages, or all in --state")
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
 			return err
@@ -186,11 +187,19 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 		ask := object{"state": strings.Join(s.states, ","), "message_ids": s.ids, "records": s.records, "all": *all}
 		var answer object
 		err := a.do(ctx, http.MethodPost, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask, &answer)
+		if isDryRun(c) { // nothing was sent
+			n := 0
+			_, err = s.list(ctx, a, args[0], 0, func(page []object) error { n += len(page); return nil })
+			answer = object{outcome: float64(n), "dry_run": true}
+		}
 		if err != nil {
 			return err
 		}
 		n := int(answer.number(outcome))
-		err = printAnswer(c.OutOrStdout(), *s.asJSON, answer, messages(n)+" "+outcome+"\n")
+		err = printAnswer(c.OutOrStdout(), *s.asJSON, answer, outcomeLine(c, messages(n), outcome))
+		if n > 0 && outcome == api.Cancelled {
+			noteUndo(c, args[0], "cancel")
+		}
 		if err == nil && n == 0 && !*all {
 			return command.ErrFaults
 		}

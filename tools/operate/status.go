@@ -33,7 +33,7 @@ func statusCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		text := statusText(overview, node) + findingsText(api.As[[]api.Finding](findings), terminal.Of(c.OutOrStdout()))
+		text := statusText(overview, node) + findingsText(c, api.As[[]api.Finding](findings))
 		return printAnswer(c.OutOrStdout(), *asJSON, object{"overview": overview, "node": node, "attention": findings}, text)
 	})
 }
@@ -100,11 +100,12 @@ func clusterSummary(overview object) string {
 	return fmt.Sprintf("%s; %d of %d nodes are up, %d may fail", lead, s.Running, s.Nodes, max(0, s.MayFail))
 }
 
-func findingsText(findings []api.Finding, t terminal.Terminal) string {
+func findingsText(c *cobra.Command, findings []api.Finding) string {
 	if len(findings) == 0 {
 		return "Nothing needs attention.\n"
 	}
 	var b strings.Builder
+	t := terminal.Of(c.OutOrStdout())
 	b.WriteString("Needs attention:\n")
 	for i, f := range findings {
 		where := ""
@@ -117,12 +118,17 @@ func findingsText(findings []api.Finding, t terminal.Terminal) string {
 		if f.Urgent {
 			text = t.Paint(terminal.Red, text)
 		}
-		fmt.Fprintf(&b, "  %s\n", text)
-		if i == len(findings)-1 || findings[i+1].Advice != f.Advice { // shared advice is printed once
-			fmt.Fprintf(&b, "    %s\n", terminal.Safe(f.Advice))
+		b.WriteString(t.Fold("  " + text + "\n"))
+		advice := completeAdvice(c, f)
+		switch line := "    " + terminal.Safe(advice) + "\n"; {
+		case i < len(findings)-1 && completeAdvice(c, findings[i+1]) == advice: // shared advice is printed once
+		case strings.Contains(advice, "'millrace "): // a line break would split the command when it is pasted
+			b.WriteString(line)
+		default:
+			b.WriteString(t.Fold(line))
 		}
 	}
-	return t.Fold(b.String())
+	return b.String()
 }
 
 func attentionCommand() *cobra.Command {
@@ -142,7 +148,7 @@ func attentionCommand() *cobra.Command {
 		if *asJSON {
 			err = printJSON(c.OutOrStdout(), answer...)
 		} else {
-			_, err = io.WriteString(c.OutOrStdout(), findingsText(findings, terminal.Of(c.OutOrStdout())))
+			_, err = io.WriteString(c.OutOrStdout(), findingsText(c, findings))
 		}
 		if err == nil && slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Urgent }) {
 			return command.ErrFaults
@@ -157,6 +163,7 @@ func healthCommand() *cobra.Command {
 		Long: "Check that the broker is serving clients and has no alarms. The exit code is 0 if it is healthy, and 1 otherwise.\n" +
 			"In a cluster, this checks only the node that you connect to, whether or not it is the leader.",
 	}
+	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, _ []string) error {
 		for _, check := range []string{"is-in-service", "local-alarms"} {
@@ -164,7 +171,6 @@ func healthCommand() *cobra.Command {
 				return err
 			}
 		}
-		fmt.Fprintln(c.OutOrStdout(), "ok")
-		return nil
+		return printAnswer(c.OutOrStdout(), *asJSON, object{"status": "ok"}, "ok\n")
 	})
 }

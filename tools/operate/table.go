@@ -23,6 +23,7 @@ type column[T any] struct {
 	of       func(T) string
 	right    bool // right-aligned, and never truncated
 	extra    bool // omitted if the terminal is too narrow
+	whole    bool // not truncated, unless it takes most of the line
 	optional bool // omitted if it is empty or 0 in all rows
 }
 
@@ -122,6 +123,12 @@ func printAnswer(out io.Writer, asJSON bool, answer object, text string) error {
 	return err
 }
 
+// whole marks a column of ids that users paste into other commands.
+func whole[T any](c column[T]) column[T] {
+	c.whole = true
+	return c
+}
+
 // printTable prints a table that fits the terminal.
 func printTable[T any](out io.Writer, all []T, columns ...column[T]) error {
 	text := tabulate(all, columns, terminal.Of(out).Width())
@@ -172,7 +179,7 @@ func narrow[T any](widths []int, columns []column[T], width int) {
 	}
 	least := slices.Clone(widths)
 	for i, c := range columns {
-		if !c.right {
+		if !c.right && (!c.whole || widths[i] > width*2/3) {
 			least[i] = min(widths[i], 6)
 		}
 	}

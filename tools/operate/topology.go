@@ -34,8 +34,14 @@ func exchangeCommands() []*cobra.Command {
 	remove := &cobra.Command{Use: "delete NAME", Short: "delete an exchange and its bindings", Args: command.Args("NAME")}
 	removeHost := vhostFlag(remove)
 	unused := remove.Flags().Bool("if-unused", false, "delete the exchange only if it has no bindings")
-	run(remove, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-unused=%t", path("exchanges", *removeHost, args[0]), *unused), nil, nil)
+	dryRunFlag(remove)
+	run(remove, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		at := path("exchanges", *removeHost, args[0])
+		var bindings []object
+		if *unused && isDryRun(c) && a.do(ctx, http.MethodGet, at+"/bindings/source", nil, &bindings) == nil && len(bindings) > 0 {
+			return fmt.Errorf("exchange %q in vhost %q is in use", args[0], *removeHost)
+		}
+		return deleteObject(ctx, c, a, fmt.Sprintf("%s?if-unused=%t", at, *unused), "exchange", args[0])
 	})
 	return []*cobra.Command{
 		lister("ls", "list exchanges", "exchanges", text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), text("DURABLE", "durable"),
@@ -53,6 +59,9 @@ func bindingCommands() []*cobra.Command {
 		vhost := vhostFlag(c)
 		given := argumentFlag(c)
 		toExchange := c.Flags().Bool("to-exchange", false, "the destination is an exchange, not a queue")
+		if method == http.MethodDelete {
+			dryRunFlag(c)
+		}
 		return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
 			with, err := arguments(*given)
 			if err != nil {
@@ -75,7 +84,7 @@ func bindingCommands() []*cobra.Command {
 			}
 			for _, b := range all {
 				if b.text("routing_key") == key && compact(b.at("arguments")) == compact(with) {
-					return a.do(ctx, method, at+"/"+url.PathEscape(b.text("properties_key")), nil, nil)
+					return deleteObject(ctx, c, a, at+"/"+url.PathEscape(b.text("properties_key")), "binding with routing key", key)
 				}
 			}
 			return fmt.Errorf("binding from %q to %q with routing key %q not found", args[0], args[1], key)

@@ -31,7 +31,7 @@ func transactionCommands() []*cobra.Command {
 var transactionTable = []column[api.Transaction]{
 	right("RECORD", func(t api.Transaction) uint64 { return t.Record }),
 	left("VHOST", func(t api.Transaction) string { return t.VHost }),
-	left("ID", func(t api.Transaction) string { return t.ID }),
+	whole(left("ID", func(t api.Transaction) string { return t.ID })),
 	left("KIND", func(t api.Transaction) string { return t.Kind }),
 	left("USER", func(t api.Transaction) string { return t.User }),
 	left("STATE", func(t api.Transaction) string { return t.State }),
@@ -182,7 +182,9 @@ func (a *client) findTransaction(ctx context.Context, vhost, id string, query ur
 	case err != nil:
 		return 0, err
 	case len(page.Items) == 0:
-		return 0, fmt.Errorf("transaction '%s' not found in vhost %q", terminal.Safe(id), vhost)
+		// An id may be a number too. Taking it for a record could decide another transaction.
+		_, err := strconv.ParseUint(id, 10, 64)
+		return 0, fmt.Errorf("transaction '%s' not found in vhost %q%s", terminal.Safe(id), vhost, onlyIf(err == nil, "; for a record number, use --record "+id))
 	case len(page.Items) == 1:
 		return page.Items[0].Record, nil
 	}

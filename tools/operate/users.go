@@ -119,8 +119,9 @@ func userTags() *cobra.Command {
 
 func userDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a user and close the user's connections", Args: command.Args("NAME")}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return a.do(ctx, http.MethodDelete, path("users", args[0]), nil, nil)
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return deleteObject(ctx, c, a, path("users", args[0]), "user", args[0])
 	})
 }
 

@@ -127,7 +127,8 @@ func vhostIgnoreHeader() *cobra.Command {
 
 func vhostDelete() *cobra.Command {
 	c := &cobra.Command{Use: "delete NAME", Short: "delete a virtual host and everything in it", Args: command.Args("NAME")}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *client, args []string) error {
-		return a.do(ctx, http.MethodDelete, path("vhosts", args[0]), nil, nil)
+	dryRunFlag(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
+		return deleteObject(ctx, c, a, path("vhosts", args[0]), "virtual host", args[0])
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/contexts"
@@ -25,6 +26,7 @@ type Choice struct {
 	Origin  string // a flag, a variable or a context; empty for a local default
 
 	warning string
+	trust   client.TLS
 }
 
 const (
@@ -49,6 +51,10 @@ func selected(flags *pflag.FlagSet) (all []Choice, err error) {
 	saved, err := contexts.Read()
 	if address := saved.URLs[saved.Current]; address != "" {
 		all = append(all, Choice{Remote: true, Address: address, Origin: fmt.Sprintf("context %q", saved.Current)})
+	}
+	for i := range all { // a command without these flags gets zero values
+		all[i].trust.CA, _ = flags.GetString("tls-ca")
+		all[i].trust.Insecure, _ = flags.GetBool("tls-insecure")
 	}
 	return all, err
 }
@@ -131,6 +137,10 @@ func (c Choice) Connect() (*remote.Broker, error) {
 		broker, err := remote.At(c.Address)
 		if err != nil && c.Origin != urlFlag {
 			err = fmt.Errorf("%s: %w", c.Origin, err)
+		}
+		if err == nil && c.trust != (client.TLS{}) {
+			_, err = broker.AMQP(c.trust) // it sets the trust for all requests
+			err = command.Usage(err)
 		}
 		return broker, err
 	}

@@ -48,11 +48,11 @@ bindings. --retain-bytes and --retain-time of millrace serve decide how far back
 	data, asJSON, a := logscan.DataFlag(c), logscan.JSONFlag(c), bindingsQuery{}
 	f := c.Flags()
 	at := f.String("at", "", "list the bindings as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
-	f.StringVar(&a.host, "vhost", "", "only bindings in this virtual host")
+	f.StringVarP(&a.host, "vhost", "p", "", "only bindings in this virtual host")
 	f.StringVar(&a.exchange, "exchange", "", "only bindings from this exchange")
 	f.StringVar(&a.queue, "queue", "", "only bindings to this queue")
 	f.StringVar(&a.key, "key", "", "only bindings that match this routing `key`; needs --exchange")
-	f.IntVar(&a.limit, "limit", 0, "show at most this many bindings; 0 shows all")
+	f.IntVarP(&a.limit, "limit", "n", 0, "show at most this many bindings; 0 shows all")
 	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
 	command.Values(c, "exchange", func() []string { return logscan.ExchangeNames(c) })
 	command.Values(c, "queue", func() []string { return logscan.QueueNames(c, a.host) })

@@ -46,11 +46,11 @@ and --retain-time of millrace serve decide how far back --at can go.`,
 		return logscan.QueueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
 	data, o := logscan.DataFlag(c), outputFlags(c)
-	host := c.Flags().String("vhost", "", "virtual host of the queue; needed only if the name exists in several")
+	host := c.Flags().StringP("vhost", "p", "", "virtual host of the queue; needed only if the name exists in several")
 	command.Values(c, "vhost", func() []string { return logscan.VHostNames(c) })
 	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
 	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
-	limit := c.Flags().Int("limit", 10, "show at most this many messages, oldest first; 0 shows all")
+	limit := c.Flags().IntP("limit", "n", 10, "show at most this many messages, oldest first; 0 shows all")
 	over := c.Flags().Duration("depth", 0, "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		m, err := logscan.ParsePosition(*at, time.Now())

@@ -1,11 +1,9 @@
 package inspect
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
@@ -29,22 +27,22 @@ func groupOption(c *cobra.Command) string {
 
 // placeOption returns the --url or --data that a suggested command needs to find the same logs as c.
 func placeOption(c *cobra.Command, logs *logscan.Logs) string {
-	switch folder := logs.Folder(0); {
-	case logs.Broker != nil:
-		return " --url " + logs.Broker.String()
-	case !c.Flags().Changed("data"), remote.CallerOf(c) != nil:
+	switch {
+	case logs.Broker != nil && remote.IsURL(logs.Broker.String()):
+		return " --url " + command.Quote(logs.Broker.String()) + command.Given(c, "tls-ca", "tls-insecure")
+	case remote.CallerOf(c) != nil:
 		return ""
-	case strings.ContainsAny(folder, ` '"\&;()`):
-		return " --data " + strconv.Quote(folder)
-	default:
-		return " --data " + folder
 	}
+	return command.Given(c, "data")
 }
 
-// sourceOptions is groupOption, followed by the --url of a remote caller.
+// sourceOptions is groupOption, followed by --data or the --url of a remote caller.
 func sourceOptions(c *cobra.Command) string {
-	if caller := remote.CallerOf(c); caller != nil && remote.IsURL(caller.URL) {
-		return groupOption(c) + " --url " + caller.URL
+	switch caller := remote.CallerOf(c); {
+	case caller == nil:
+		return groupOption(c) + command.Given(c, "data")
+	case remote.IsURL(caller.URL):
+		return groupOption(c) + " --url " + command.Quote(caller.URL)
 	}
 	return groupOption(c)
 }

@@ -43,11 +43,12 @@ those of log cat.`,
   millrace log stat --data /var/lib/millrace --since 1h --by key,time --words 2 --bucket 1m
   millrace log stat --data /var/lib/millrace --json | jq 'select(.kind == "queue") | [.name, .messages]'`,
 	}
-	data, selected, f := logscan.DataFlag(c), logscan.SelectionFlags(c), statFlags{}
+	var f statFlags
+	c.Flags().IntVarP(&f.top, "top", "n", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
+	data, selected := logscan.DataFlag(c), logscan.SelectionFlags(c)
 	c.Flags().StringSliceVar(&f.by, "by", groupings, "count by these `groups`")
 	command.List(c, "by", groupings...)
 	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
-	c.Flags().IntVar(&f.top, "top", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
 	c.Flags().DurationVar(&f.bucket, "bucket", 0, "`time` covered by one line of the chart (default: about twenty lines in total)")
 	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, selected, f) }

@@ -30,9 +30,9 @@ filters are those of log cat. With --url, --follow continues after a restart or 
   millrace log tail --url http://ann:secret@broker:15672 -f --queue orders --kind publish
   millrace log tail --data /var/lib/millrace -n 0 -f --json | jq -c 'select(.size > 100000) | .lsn'`,
 	}
+	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
 	data, selected, o := logscan.SourceFlags(c), logscan.SelectionFlags(c), outputFlags(c)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
-	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
 	c.Flag("limit").Hidden = true
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if selected.Limit > 0 {

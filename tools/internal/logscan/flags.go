@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/units"
@@ -29,9 +30,22 @@ func ForceFlag(c *cobra.Command, what string) *bool {
 	return c.Flags().BoolP("force", "f", false, what)
 }
 
-// SelectionFlags gives a command the flags that select records. Shell completion takes names from the log in --data.
+// FilterFlags gives a command the flags that select records. -n is short for --limit, unless the command has already taken it.
+func FilterFlags(c *cobra.Command) *selection.Selection {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.SortFlags = false
+	s := selection.Flags(flags)
+	flags.Lookup("vhost").Shorthand = "p"
+	if c.Flags().ShorthandLookup("n") == nil {
+		flags.Lookup("limit").Shorthand = "n"
+	}
+	c.Flags().AddFlagSet(flags)
+	return s
+}
+
+// SelectionFlags is [FilterFlags] with shell completion of the names in the log in --data.
 func SelectionFlags(c *cobra.Command) *selection.Selection {
-	s := selection.Flags(c.Flags())
+	s := FilterFlags(c)
 	command.List(c, "kind", selection.Kinds()...)
 	command.Values(c, "queue", func() []string { return QueueNames(c, "") })
 	command.Values(c, "exchange", func() []string { return ExchangeNames(c) })

@@ -10,8 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/remote"
 )
 
 // Groups describes the raft groups of a data folder.
@@ -58,7 +60,7 @@ func (g *Groups) Several() bool { return len(g.Present)+len(g.Missing) > 1 }
 // WarnMissing warns of the groups that are not in the folder.
 func (g *Groups) WarnMissing(c *cobra.Command) {
 	if len(g.Missing) > 0 {
-		display.Warn(c, "not in this data folder, and left out: %s; see 'millrace cluster status'", display.Groups(g.Missing))
+		display.Warn(c, "not in this data folder, and left out: %s; see '%s'", display.Groups(g.Missing), clusterStatus(c))
 	}
 }
 
@@ -85,4 +87,12 @@ func LastTopology(c *cobra.Command, data string) *history.Topology {
 	defer reader.Close()
 	reader.GoToEnd()
 	return reader.Topology
+}
+
+// clusterStatus suggests the command that shows where the groups are.
+func clusterStatus(c *cobra.Command) string {
+	if remote.CallerOf(c) != nil { // --data is the broker's, not the user's
+		return "millrace cluster status"
+	}
+	return command.Suggest(c, "cluster", "status")
 }

@@ -91,7 +91,7 @@ func Locate(c *cobra.Command, broker *remote.Broker, args []string) (_ *Logs, er
 	if c.Flags().Changed("group") {
 		chosen, err := c.Flags().GetInt("group")
 		if l.Groups[0] = chosen; broker == nil && chosen != 0 && !HasLog(l.Folder(chosen)) {
-			return nil, fmt.Errorf("group %d is not in %s; see 'millrace cluster status'", chosen, l.data)
+			return nil, fmt.Errorf("group %d is not in %s; see '%s'", chosen, l.data, clusterStatus(l.command))
 		}
 		return l, err
 	}
@@ -196,7 +196,7 @@ func (l *Logs) groupsOf(g *Groups, hosts []string) (groups []int, _ error) {
 			continue
 		}
 		if !slices.ContainsFunc(of, func(n int) bool { return !slices.Contains(g.Missing, n) }) {
-			return nil, fmt.Errorf("virtual host %s is in %s, which is not in %s; see 'millrace cluster status'", display.Name(host), display.Groups(of), l.data)
+			return nil, fmt.Errorf("virtual host %s is in %s, which is not in %s; see '%s'", display.Name(host), display.Groups(of), l.data, clusterStatus(l.command))
 		}
 		for _, n := range of {
 			if !slices.Contains(groups, n) {

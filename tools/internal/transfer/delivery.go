@@ -72,9 +72,9 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 
 // tlsFlags gives a command the flags for verifying certificates.
 func tlsFlags(c *cobra.Command, trust *client.TLS) {
-	c.Flags().StringVar(&trust.CA, "tls-ca", os.Getenv(remote.CAVariable), "trust the certificates in this `file` for amqps://; can also be set with "+remote.CAVariable)
+	c.Flags().StringVar(&trust.CA, "tls-ca", os.Getenv(remote.CAVariable), "trust the certificates in this `file` for amqps:// and https://; can also be set with "+remote.CAVariable)
 	c.Flags().Lookup("tls-ca").DefValue = ""
-	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps://")
+	c.Flags().BoolVar(&trust.Insecure, "tls-insecure", false, "accept any certificate for amqps:// and https://")
 }
 
 // check validates the flags and completes the configuration. find sets the destination.

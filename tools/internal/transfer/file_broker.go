@@ -28,6 +28,7 @@ type fileBroker struct {
 	destination
 	command *cobra.Command
 	queue   string
+	asJSON  bool
 
 	reached bool      // a connection has been open, so the address and the login are right
 	failing time.Time // of the first failure since the last progress, or zero
@@ -39,7 +40,8 @@ func withFileBroker(c *cobra.Command, run func(*fileBroker, []string) error) *co
 	var trust client.TLS
 	c.Flags().StringVar(&b.url, "url", "", "use this broker: amqp://user:password@host:port/vhost, amqps:// for TLS, or its management `URL`")
 	command.DataFlag(c, "use the broker that runs in this data `folder`")
-	vhost := c.Flags().String("vhost", "", "`name` of the virtual host (default: that of --url, or /)")
+	vhost := c.Flags().StringP("vhost", "p", "", "`name` of the virtual host (default: that of --url, or /)")
+	c.Flags().BoolVar(&b.asJSON, "json", false, "print JSON, one object per line")
 	tlsFlags(c, &trust)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if b.queue = args[0]; b.queue == "" || len(b.queue) > maxFileQueue {
@@ -116,6 +118,17 @@ func (b *fileBroker) lock(conn fileConn, a *announcement) error {
 			display.Warn(b.command, "waiting for another command that sends or receives %s", display.Name(a.Name))
 		}
 	}
+}
+
+// report prints what has become of a file: the result as JSON, or else the formatted text.
+func (b *fileBroker) report(a announcement, result, format string, args ...any) error {
+	if !b.asJSON {
+		return b.printf(format, args...)
+	}
+	return display.JSON(b.command.OutOrStdout(), struct {
+		announcement
+		Result string `json:"result"`
+	}{a, result})
 }
 
 func (b *fileBroker) printf(format string, args ...any) error {

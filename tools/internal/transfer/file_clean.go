@@ -15,7 +15,7 @@ func (b *fileBroker) clean(requeue bool) error {
 	files, waiting, err := b.listFiles()
 	if err != nil {
 		return err
-	} else if len(files) == 0 {
+	} else if len(files) == 0 && !b.asJSON {
 		return b.printf("%s has no pieces\n", display.Name(b.queue))
 	}
 	for _, a := range files {
@@ -25,7 +25,7 @@ func (b *fileBroker) clean(requeue bool) error {
 			return err
 		})
 		if err == nil {
-			err = b.printf("%s (%s): %s\n", display.Name(a.Name), units.RoundSize(a.Size), result)
+			err = b.report(a, result, "%s (%s): %s\n", display.Name(a.Name), units.RoundSize(a.Size), result)
 		}
 		if err != nil {
 			return err

@@ -75,7 +75,7 @@ func (r *fileReceiver) receive(conn fileConn, m *forward.Message) error {
 	} else if err != nil {
 		return err
 	}
-	return cmp.Or(r.printf("received %s (%s, SHA-256 %s)\n", display.Name(a.Name), units.RoundSize(a.Size), a.SHA256),
+	return cmp.Or(r.report(a, "received", "received %s (%s, SHA-256 %s)\n", display.Name(a.Name), units.RoundSize(a.Size), a.SHA256),
 		conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: m.Tag}))
 }
 

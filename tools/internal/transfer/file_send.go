@@ -49,7 +49,7 @@ func (b *fileBroker) send(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.printf("sent %s (%s, SHA-256 %s)\n", display.Name(s.Name), units.RoundSize(s.Size), s.SHA256)
+	return b.report(s.announcement, "sent", "sent %s (%s, SHA-256 %s)\n", display.Name(s.Name), units.RoundSize(s.Size), s.SHA256)
 }
 
 // checksum returns the SHA-256 of a whole file, and shows its progress.

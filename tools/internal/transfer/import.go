@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 )
 
 // ImportCommand is 'millrace log import'.
@@ -37,7 +37,7 @@ The exit code is 1 if any message was unroutable.`,
 	s := &archiveSource{command: c}
 	d := deliveryFlags(c, "url")
 	command.DataFlag(c, "send messages to the broker that runs in this data `folder`")
-	selected := selection.Flags(c.Flags())
+	selected := logscan.FilterFlags(c)
 	c.Flags().BoolVar(&s.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		s.path, s.selected, s.now = args[0], *selected, time.Now()

@@ -88,7 +88,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.BoolVar(&r.flatOut, "flat-out", false, "send at full speed")
 	f.BoolVar(&r.noHeaders, "no-headers", false, "do not add the headers x-millrace-lsn and x-millrace-time")
 	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
-	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation at a terminal")
+	f.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation at a terminal")
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.skipDamaged, "skip-damaged", false, "skip damaged parts of the archive")
 	r.selected = logscan.SelectionFlags(c)
@@ -156,9 +156,6 @@ func (r *replay) fromLog(c *cobra.Command) error {
 	broker, err := logscan.Broker(c)
 	if d.source = &r.log; err != nil || broker == nil {
 		return err
-	}
-	if _, err := broker.AMQP(d.trust); err != nil { // --tls-ca applies to the source too
-		return command.Usage(err)
 	}
 	r.remote, err = newRemoteSource(&r.log, broker)
 	d.source = r.remote
