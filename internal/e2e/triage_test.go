@@ -20,7 +20,7 @@ type incident struct {
 	c *brokertest.Client
 }
 
-var incidentFlags = []string{"--http", "127.0.0.1:0"}
+var incidentFlags = []string{"--http", "127.0.0.1:0", "--retain-bytes", "2MiB"}
 
 func newIncident(t *testing.T) *incident {
 	t.Parallel()
@@ -61,7 +61,7 @@ func (in *incident) user(name, tag string) string {
 	in.run("rabbitmqctl add_user "+name+" secret", "")
 	in.run("rabbitmqctl set_user_tags "+name+" "+tag, "")
 	in.run("rabbitmqctl set_permissions "+name+" .* .* .*", "")
-	return " --url http://" + name + ":secret@" + in.Announced(in.t, "http://")
+	return " --url http://" + name + ":secret@" + strings.TrimPrefix(in.Announced(in.t, "management API"), "http://")
 }
 
 func (in *incident) killAndLoseIndex() {
@@ -81,10 +81,10 @@ func TestEachRetryAndDiscardIsUndoneByItself(t *testing.T) {
 	record := in.run("queue messages dead --text b0"+as, `record (\d+)`)
 	in.run("queue retry dead --record "+record+` --edit {"properties":{"user_id":"guest"}} --yes`+as, "user_id property")
 	in.run("queue retry dead --record "+record+" --body-file "+writeTestFile(t, "body", "fixed")+" --yes"+as, `1 message retried`)
-	first := in.run("queue discard dead --source a --yes"+as, `2 messages discarded`+undoRecord)
+	in.run("queue discard dead --source a --yes"+as, `2 messages discarded`)
 	in.run("queue discard dead --selector odd --yes"+as, `2 messages discarded`)
 	in.run("queue download dead"+as, `"payload":"b2"}\n1 message downloaded`)
-	in.run("audit", `ops.*queue.retry.*2 messages to a.*queue.retry.*queue.discard.*queue.discard.*queue.download`)
+	first := in.run("audit", `ops.*queue.retry.*2 messages to a.*queue.retry.*queue.discard.*?record (\d+).*queue.discard.*queue.download`)
 
 	in.killAndLoseIndex()
 	as = in.user("next", "management")
@@ -158,4 +158,15 @@ func TestDeletedExchangeAndBindingComeBackWithTheirMessages(t *testing.T) {
 	undoAndRescue("undo --exchange shop", "redeclare: exchange shop.*bindings to restore: 2.*another user.*: 1", "deleted")
 	in.c.Send("shop", "k", "after")
 	in.c.WantBodies("a", "unbound", "deleted", "after")
+}
+
+func TestRetryOfLettersThatAreOlderThanTheHistoryCanBeUndone(t *testing.T) {
+	in := newIncident(t)
+	for range 30 {
+		in.c.SendConfirmed("amq.direct", "none", brokertest.Persistent(strings.Repeat("x", 200_000)))
+	}
+	in.Broker = in.Restart(t, incidentFlags...)
+	retry := in.run("queue retry dead --yes", "8 messages retried"+undoRecord)
+	in.Broker = in.Restart(t, incidentFlags...)
+	in.run("undo --yes "+retry, "to restore: 8 messages")
 }

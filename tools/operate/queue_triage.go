@@ -128,7 +128,7 @@ func queueMessages() *cobra.Command {
 		}
 		end, err := f.scan(ctx, a, args[0], "list", ask, each)
 		if end.Next != "" {
-			note(c, "There are more; add --from "+end.Next)
+			note(c, "There are more; add --from %s", end.Next)
 		} else if err == nil && end.Matched == 0 {
 			note(c, "No message matches.")
 		}
@@ -147,7 +147,7 @@ func queueDownload() *cobra.Command {
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		end, err := f.scan(ctx, a, args[0], "download", f.request(), f.printLine)
 		if err == nil {
-			note(c, messages(end.Matched)+" downloaded")
+			note(c, "%s downloaded", messages(end.Matched))
 		}
 		return err
 	})
@@ -178,7 +178,7 @@ func printGroups(c *cobra.Command, end *api.TriageLine) error {
 		note(c, "No message matches.")
 		return nil
 	} else if end.Ungrouped > 0 {
-		note(c, fmt.Sprintf("There are too many groups; not counted below: %s", messages(end.Ungrouped)))
+		note(c, "There are too many groups; not counted below: %s", messages(end.Ungrouped))
 	}
 	return printTable(c.OutOrStdout(), end.Groups,
 		left("source", func(g group) string { return g.Source }), left("cause", func(g group) string { return g.Cause }),
@@ -258,10 +258,10 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 func noteTriage(c *cobra.Command, a *client, queue string, end *api.TriageLine) error {
 	if end.Undo != 0 {
 		a.changed.Store(true)
-		fmt.Fprintln(c.ErrOrStderr(), "To undo:", command.Suggest(c, "undo", fmt.Sprint(end.Undo), "--queue", queue))
+		note(c, "To undo: %s", command.Suggest(c, "undo", fmt.Sprint(end.Undo), "--queue", queue))
 	}
 	if len(end.Overflowed) > 0 {
-		note(c, terminal.Safe("Now over the length limit: "+strings.Join(end.Overflowed, ", ")))
+		note(c, "Now over the length limit: %s", strings.Join(end.Overflowed, ", "))
 	}
 	switch {
 	case len(end.Full) > 0:

@@ -405,6 +405,8 @@ func (m *mover) logClaims(now int64) {
 	if m.address == nil {
 		head.Reason, head.Mark = segment.SettleCancel, 0
 		m.batch.Durable = true
+	} else if m.audit != nil && m.audit.Note.How == schema.Retried {
+		head.Reason = segment.SettleCancel // unlike an ack, it keeps messages that are older than the history for an undo
 	}
 	m.batch.Settled(h, head, m.claims[0].By(), left)
 }

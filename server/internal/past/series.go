@@ -26,6 +26,9 @@ func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
 	if dropped && q.Kind == DroppedLetters {
 		return DroppedLetters
 	}
+	if isMove(s) {
+		return Move
+	}
 	switch s.Reason {
 	case segment.SettleReject:
 		return Rejection
@@ -38,10 +41,6 @@ func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
 			return Discard
 		}
 		return Cancellation
-	case segment.SettleAck:
-		if s.Mark == segment.RemovedMoved.Mark() {
-			return Move
-		}
 	case segment.SettleDrop:
 		if dropped || s.Cause() == segment.RemovedMaxLength {
 			return Overflow
@@ -55,6 +54,10 @@ func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
 		})
 	}
 	return kind
+}
+
+func isMove(s *segment.Settle) bool {
+	return s.Reason.Removes() && s.Mark == segment.RemovedMoved.Mark()
 }
 
 var droppedCauses = []segment.RemovalCause{segment.RemovedUnroutable, segment.RemovedCycle, segment.RemovedTargetFull}

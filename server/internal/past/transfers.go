@@ -35,7 +35,7 @@ func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
 			for span := range s.Ranges() {
 				visit(transfer{link{s.Successor, span.From}, s.Queue, r.LSN()})
 			}
-		case s.Reason == segment.SettleAck && s.Mark == segment.RemovedMoved.Mark():
+		case isMove(&s):
 			moved := 0
 			for span := range s.Ranges() {
 				moved += int(span.To-span.From) + 1

@@ -42,8 +42,9 @@ needs the administrator tag.`,
 	logscan.GroupFlag(c)
 	asJSON := logscan.JSONFlag(c)
 	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
+	limit := c.Flags().UintP("limit", "n", 0, "stop after this `number` of changes; 0 lists all")
 	command.OnlyLooks(c)
-	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *asJSON) }
+	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *limit, *asJSON) }
 	return c
 }
 
@@ -63,7 +64,7 @@ type auditEntry struct {
 }
 
 // audit prints the entries of all groups by time, including those that a group has listed before a failure.
-func audit(c *cobra.Command, since string, asJSON bool) (failure error) {
+func audit(c *cobra.Command, since string, limit uint, asJSON bool) (failure error) {
 	logs, err := locate(c)
 	if err != nil {
 		return err
@@ -90,7 +91,7 @@ func audit(c *cobra.Command, since string, asJSON bool) (failure error) {
 	out := c.OutOrStdout()
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	for {
+	for n := uint(1); ; n++ {
 		if cursors = slices.DeleteFunc(cursors, func(at *cursor) bool { return at.head.By == "" }); len(cursors) == 0 {
 			return failure
 		}
@@ -100,7 +101,7 @@ func audit(c *cobra.Command, since string, asJSON bool) (failure error) {
 		} else {
 			_, err = fmt.Fprintln(out, oldest.head.line())
 		}
-		if err != nil {
+		if err != nil || n == limit {
 			return display.IgnoreClosedPipe(err)
 		}
 		oldest.head, _ = oldest.next()
@@ -271,6 +272,9 @@ func (d *auditEntry) line() string {
 	}
 	if d.Detail != "" {
 		text += ", " + d.Detail
+	}
+	if slices.Contains([]string{string(schema.Retried), string(schema.Discarded), schema.Unbind}, d.Operation) { // for an undo
+		text += fmt.Sprint(", record ", d.LSN)
 	}
 	return terminal.Safe(text)
 }

@@ -250,6 +250,8 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	if o.newestOffset != nil {
 		options += fmt.Sprintf(" --offset %d", *o.newestOffset)
 	}
-	return display.Printf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
+	// The line is not folded, so that the command can be pasted.
+	_, err := fmt.Fprintf(o.command.OutOrStdout(), "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n",
 		units.Count(o.found, "message"), more, o.newest, options+placeOption(o.command, o.logs))
+	return err
 }
