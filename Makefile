@@ -223,6 +223,7 @@ soak: ## the tests at their largest sizes: more seeds, rounds and cut points
 console-test: plain-build ## use the console in Chromium; PICTURES=docs/images also takes the screenshots, in 12 minutes
 	server/internal/console/ui/verify
 	node server/internal/console/ui/test/browser.mjs bin/millrace
+	node server/internal/console/ui/test/incident.mjs bin/millrace $(PICTURES)
 	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
 
 ### Other clients and brokers

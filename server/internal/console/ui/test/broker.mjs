@@ -1,13 +1,42 @@
 // A private broker on free ports, and access to it from outside the browser.
 import { spawn } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 /** pathPrefix makes every step fail if the console uses an absolute URL. */
 const pathPrefix = '/mq';
 
-export async function startBroker(program) {
+/** startCluster starts three nodes, and returns one that does not lead. Its stop ends them all. */
+export async function startCluster(program) {
+  const folder = mkdtempSync(join(tmpdir(), 'millrace-cluster-'));
+  const secret = join(folder, 'secret');
+  writeFileSync(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
+  const probe = createServer().listen(0, '127.0.0.1');
+  await once(probe, 'listening');
+  const hosts = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
+  const peers = hosts.map((host) => `${host}:${probe.address().port}`).join();
+  await once(probe.close(), 'close');
+  const nodes = await Promise.all(
+    hosts.map((host) => startBroker(program, ['--cluster-peers', peers, '--node-name', host, '--cluster-secret-file', secret, '--max-message-size', '128MiB'])),
+  );
+  const stop = async () => {
+    const times = await Promise.all(nodes.map((node) => node.stop()));
+    rmSync(folder, { recursive: true });
+    return Math.max(...times);
+  };
+  const is = async (node, what) => (await fetch(`${node.url}/health/${what}`)).ok;
+  for (let tries = 0; tries < 600; tries++, await pause(100))
+    for (const node of nodes) if ((await is(node, 'ready')) && !(await is(node, 'leader'))) return { ...node, stop };
+  await stop();
+  throw new Error('the cluster has no leader');
+}
+
+export async function startBroker(program, flags = []) {
   const folder = mkdtempSync(join(tmpdir(), 'millrace-console-'));
   const data = join(folder, 'data');
   /** start runs the broker and returns where it listens. */
@@ -27,7 +56,8 @@ export async function startBroker(program) {
         '--http-path-prefix',
         pathPrefix,
         '--log-level',
-        'warn',
+        flags.length ? 'error' : 'warn',
+        ...flags,
       ],
       {
         stdio: ['ignore', 'pipe', 'inherit'],

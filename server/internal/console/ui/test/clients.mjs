@@ -20,7 +20,8 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
   const unacked = [];
   let acker;
   let ackAll = false;
-  const ack = (tag) => socket.write(method(basic, 80, tag, [0]));
+  let rejectAll = false;
+  const ack = (tag) => socket.write(method(basic, rejectAll ? 90 : 80, tag, [0]));
 
   let received = Buffer.alloc(0);
   socket.on('data', (data) => {
@@ -67,12 +68,15 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
         messageID && shortString(messageID),
       );
       const publish = method(basic, 40, u16(0), shortString(exchange), shortString(key), [0]);
-      socket.write(join(publish, frame(2, 1, header), frame(3, 1, body)));
+      const [bytes, most] = [Buffer.from(body), 131_064];
+      const parts = Array.from({ length: Math.ceil(bytes.length / most) }, (_, i) => frame(3, 1, bytes.subarray(i * most, (i + 1) * most)));
+      socket.write(join(publish, frame(2, 1, header), ...parts));
     },
     /** declareTemporaryQueue declares an exclusive queue that the broker names. */
     declareTemporaryQueue: () => call(method(queueClass, 10, u16(0), shortString(''), [4], u32(0))),
-    /** consume acks each message at once, or perSecond messages per second. */
-    async consume(queue, { tag = '', prefetch = 100, perSecond } = {}) {
+    /** consume acks or rejects each message at once, or perSecond messages per second. */
+    async consume(queue, { tag = '', prefetch = 100, perSecond, rejects = false } = {}) {
+      rejectAll = rejects;
       ackAll = perSecond === undefined;
       if (perSecond) acker = setInterval(() => unacked.splice(0, perSecond / 10).forEach(ack), 100);
       await call(method(basic, 10, u32(0), u16(prefetch), [0]));

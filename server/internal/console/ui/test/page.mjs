@@ -34,8 +34,8 @@ async function eventually(check) {
   throw new Error(`timed out waiting for ${check}`);
 }
 
-export async function openConsole(program) {
-  const broker = await startBroker(resolve(program));
+export async function openConsole(program, start = startBroker) {
+  const broker = await start(resolve(program));
   const { url, api } = broker;
   const browser = await launch();
   const context = await browser.newContext({ viewport: { width: 1440, height: 1000 }, locale: 'en-GB' });
@@ -102,8 +102,8 @@ export async function openConsole(program) {
     open: (address) => page.goto(`${url}/#/${address}`),
     heading: (name) => page.getByRole('heading', { level: 1, name }).waitFor(),
     seen: (text, within = page) => within.getByText(text).filter({ visible: true }).first().waitFor(),
-    async logIn() {
-      await field('Username').fill('guest');
+    async logIn(user = 'guest') {
+      await field('Username').fill(user);
       await field('Password').fill('guest');
       await button('Log in').click();
       await button('Log out').waitFor();

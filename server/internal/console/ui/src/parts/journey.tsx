@@ -1,6 +1,8 @@
 import type { ComponentChildren } from 'preact';
 import { count } from '../format';
-import { timeOf, useLog } from '../log';
+import { request } from '../api';
+import { linesOf, timeOf, useAnswer } from '../log';
+import { href } from '../route';
 import { Empty } from './panel';
 import { Name, visible } from './text';
 
@@ -28,6 +30,7 @@ type Line =
       queues: string[];
       from_queue?: string;
       held?: boolean;
+      publisher?: Omit<Consumer, 'tag'>;
     }
   | { kind: 'transaction'; lsn: number; transaction: string; step: string; time: string; by?: string }
   | { kind: 'step'; lsn: number; exchange: string; matched?: Matched[] }
@@ -39,6 +42,7 @@ type Line =
       time: string;
       successor?: number;
       reason?: string;
+      cause?: string;
       until?: string;
       retries?: number;
       consumer?: Consumer;
@@ -81,6 +85,26 @@ const steps: typeof happenings = {
   rollback: ['rolled back', 'bad'],
 };
 
+/** explain uses the route of remote commands, which is open to every user and shows only what that user may read. */
+async function explain(query: string, signal: AbortSignal): Promise<Line[]> {
+  let output = '';
+  const response = await request('GET', `/api/log-commands/explain?${query}`, { signal });
+  for await (const { out = '', end, reason } of linesOf<{ out?: string; end?: string; reason?: string }>(response)) {
+    output += atob(out);
+    if (reason) throw new Error(reason);
+    if (!end) continue;
+    const text = new TextDecoder().decode(Uint8Array.from(output, (byte) => byte.charCodeAt(0)));
+    return text.split('\n').flatMap((line) => (line ? [JSON.parse(line) as Line] : []));
+  }
+  throw new Error('The journey is incomplete.');
+}
+
+const Publisher = ({ name = '' }: { name: string | undefined }) => (
+  <a href={`${href('search')}?${new URLSearchParams({ publisher: name })}`} class="underlined">
+    <Name of={name} />
+  </a>
+);
+
 /** Journey shows what happened to a message, including its dead letters. log selects the raft group. */
 export function Journey({
   of,
@@ -91,15 +115,17 @@ export function Journey({
   of: number;
   offset?: number | undefined;
   log: Record<string, string>;
-  onRecord: (record: number) => void;
+  onRecord?: (record: number) => void;
 }) {
-  const { body: lines, fault } = useLog<Line>('explain', { ...log, record: `${of}`, offset: `${offset ?? ''}`, follow: 'true' });
+  const flags = { ...log, argument: `${of}`, offset: `${offset ?? ''}`, follow: 'true', json: 'true' };
+  const query = `${new URLSearchParams(Object.entries(flags).filter(([, value]) => value))}`;
+  const { body: lines, fault } = useAnswer(query, (signal) => explain(query, signal));
   if (fault) return <p class="fault">{fault}</p>;
   if (!lines) return <Empty>Reading the log…</Empty>;
   return <ol class="journey">{lines.map((line, i) => stopOf(line, i, onRecord))}</ol>;
 }
 
-function stopOf(line: Line, i: number, onRecord: (record: number) => void): ComponentChildren {
+function stopOf(line: Line, i: number, onRecord?: (record: number) => void): ComponentChildren {
   switch (line.kind) {
     case 'message':
       return (
@@ -107,8 +133,17 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
           <b>{line.from_queue ? 'Dead letter' : line.held ? 'Sent in a transaction' : 'Published'}</b> to{' '}
           {line.exchange ? <Name of={line.exchange} /> : 'the default exchange'}
           <p>
-            record {count(line.lsn)}, key <Name of={line.routing_key} mono />
+            record {line.lsn}, key <Name of={line.routing_key} mono />
           </p>
+          {line.publisher && (
+            <p>
+              published by user <Publisher name={line.publisher.user} />
+              {line.publisher.connection && (
+                <>, connection <Publisher name={line.publisher.connection} /></>
+              )}
+              , from <Publisher name={line.publisher.peer} />
+            </p>
+          )}
         </Stop>
       );
     case 'step':
@@ -133,7 +168,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
           <b>
             <Name of={line.queue} />
           </b>
-          : {text}
+          : {line.cause === 'moved' ? 'moved' : line.event === 'cancel' && line.consumer ? 'discarded' : text}
           {line.until && ` until ${timeOf(line.until)}`}
           {!!line.retries && ` (retry ${line.retries})`}
           {line.reason && `, ${line.reason}`}
@@ -143,7 +178,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
             </p>
           )}
           {line.consumer && <p>{who(line.consumer)}</p>}
-          {next && (
+          {next && onRecord && (
             <p>
               as record{' '}
               <button type="button" class="link" onClick={() => onRecord(next)}>

@@ -1,5 +1,7 @@
 import { type LogRecord, messageOf } from '../log';
 import { Dialog, Field } from './dialog';
+import type { Message } from '../types';
+import { maxBodyBytes } from './messages';
 import { exactTable, publishTo } from './publish';
 
 type Table = Record<string, unknown>;
@@ -13,45 +15,50 @@ function changes(before: Table, after: Table): [Table, string[]] {
 /** asTyped has the line breaks that a text area returns. */
 const asTyped = (text: string) => text.replace(/\r\n?/g, '\n');
 
-/** RepublishDialog sends only what the user has edited. The broker takes the rest from the log, byte for byte. */
-export function RepublishDialog({ of, group, onClose }: { of: LogRecord; group: string; onClose: () => void }) {
-  const { exchange, routing_key, payload, payload_encoding, properties: all } = messageOf(of);
-  const { headers: shown, ...properties } = all;
+function editable({ properties: { headers: shown, ...properties } }: Message) {
   // These two only describe what other protocols have stored.
   const { 'x-amqp-1.0': _sections, 'x-native': _native, ...headers } = (shown ?? {}) as Table;
-  const publish = async ({ key, body = '', ...fields }: Record<string, string>) => {
-    const [setProperties, remove_properties] = changes(properties, exactTable(fields.properties, 'Properties'));
-    const [setHeaders, remove_headers] = changes(headers, exactTable(fields.headers, 'Headers'));
-    if (Object.keys(setHeaders).length > 0) setProperties.headers = setHeaders;
-    return publishTo(
-      of.vhost ?? '/',
-      exchange,
-      'republish',
-      {
-        record: of.lsn,
-        offset: of.offset,
-        properties: setProperties,
-        remove_properties,
-        remove_headers,
-        ...(key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key }),
-        ...(asTyped(body) !== asTyped(payload) && { payload: body, payload_encoding }),
-      },
-      { group },
-    );
+  return { properties, headers };
+}
+
+/** editOf returns only what the user has changed in EditFields. The broker takes the rest from the log, byte for byte. */
+export function editOf(message: Message, { body, ...fields }: Record<string, string>) {
+  const before = editable(message);
+  const [properties, remove_properties] = changes(before.properties, exactTable(fields.properties, 'Properties'));
+  const [headers, remove_headers] = changes(before.headers, exactTable(fields.headers, 'Headers'));
+  if (Object.keys(headers).length > 0) properties.headers = headers;
+  const edited = body !== undefined && asTyped(body) !== asTyped(message.payload);
+  return { properties, remove_properties, remove_headers, ...(edited && { payload: body, payload_encoding: message.payload_encoding }) };
+}
+
+/** EditFields are the parts of a message that a user can change. Unless whole is set, a large body has been truncated. */
+export function EditFields({ of, whole }: { of: Message; whole?: boolean }) {
+  const { properties, headers } = editable(of);
+  return (
+    <>
+      {whole || of.payload_bytes <= maxBodyBytes ? (
+        <Field label={of.payload_encoding === 'base64' ? 'Body (base64)' : 'Body'} name="body" rows={6} mono value={of.payload} />
+      ) : (
+        <p class="hint">The body is too large to edit here. The command 'millrace queue retry --body-file' can replace it.</p>
+      )}
+      <Field label="Properties" name="properties" rows={3} mono value={JSON.stringify(properties)} />
+      <Field label="Headers" name="headers" rows={3} mono value={JSON.stringify(headers)} hint="Whatever you do not edit stays exactly as it was." />
+    </>
+  );
+}
+
+export function RepublishDialog({ of, group, onClose }: { of: LogRecord; group: string; onClose: () => void }) {
+  const message = messageOf(of);
+  const { exchange, routing_key } = message;
+  const publish = async ({ key, ...fields }: Record<string, string>) => {
+    const keyed = key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key };
+    return publishTo(of.vhost ?? '/', exchange, 'republish', { record: of.lsn, offset: of.offset, ...editOf(message, fields), ...keyed }, { group });
   };
   return (
     <Dialog title="Publish again" submit="Publish" act={publish} onClose={onClose}>
       <Field label={exchange ? 'Routing key' : 'Queue'} name="key" value={routing_key} mono />
-      <Field label={payload_encoding === 'base64' ? 'Body (base64)' : 'Body'} name="body" rows={6} mono value={payload} />
-      <Field label="Properties" name="properties" rows={3} mono value={JSON.stringify(properties)} />
-      <Field
-        label="Headers"
-        name="headers"
-        rows={3}
-        mono
-        value={JSON.stringify(headers)}
-        hint="Whatever you do not edit stays exactly as it was. An edited message is deduplicated like any new one."
-      />
+      <EditFields of={message} whole />
+      <p class="hint">An edited message is deduplicated like any new one.</p>
     </Dialog>
   );
 }

@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { counted, size } from '../format';
 import { timeOf, useAnswer } from '../log';
+import { setQuery, useRoute } from '../route';
 import { Checkbox, Dialog } from './dialog';
 import { visible } from './text';
 
@@ -40,6 +41,7 @@ const losses = {
   reject: 'The rejections',
   seek: 'The seek',
   cancel: 'The cancellation',
+  discard: 'The discard',
   move: 'The move',
   expire: 'The TTL',
   drop: 'The length limit',
@@ -65,16 +67,26 @@ const Force = ({ onChange }: { onChange: (force: boolean) => void }) => (
   </Checkbox>
 );
 
-/** UndoDialog shows the last loss of a queue, and reverses it. */
-export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; queue: string; kind: string; onClose: () => void }) {
-  const address = `/api/undo${path(vhost)}`;
+interface UndoProps {
+  vhost: string;
+  queue: string;
+  kind?: string;
+  record?: number; // of a retry or a discard, whose undo needs no administrator
+  onUndone?: () => void; // nothing of the loss is left
+  onClose: () => void;
+}
+
+/** UndoDialog shows a loss of a queue, by default the last one, and reverses it. */
+export function UndoDialog({ vhost, queue, kind, record, onUndone, onClose }: UndoProps) {
+  const address = record ? `/api/queues${path(vhost, queue)}/messages/undo` : `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
-  const { plan, fault, pending } = useDryRun<Undone>(address, { queue, kind: kind === lastLoss ? '' : kind, force });
+  const { plan, fault, pending } = useDryRun<Undone>(address, { queue, record, kind: kind === lastLoss ? '' : kind, force });
   const [forceOffered, offerForce] = useState(false);
   if (!forceOffered && (fault.includes('--force') || plan?.bindings_withheld)) offerForce(true);
   const undo = async () => {
     if (!plan) throw new Error('Nothing to undo.');
     const done = await send<Undone>('POST', address, { queue, record: plan.record, force });
+    if (!done?.messages_over_limit) onUndone?.();
     const removed = done?.messages_removed ? `, ${counted(done.messages_removed, 'message')} removed` : '';
     return `${counted(done?.messages ?? 0, 'message')} restored${removed}.`;
   };
@@ -130,15 +142,15 @@ const total = (of: Rescued | undefined) =>
   );
 
 /** RescueDialog shows which queues the unroutable messages of a virtual host reach now, and delivers them. */
-export function RescueDialog({ vhost, onClose }: { vhost: string; onClose: () => void }) {
+export function RescueDialog({ vhost, from, onClose }: { vhost: string; from?: number; onClose: () => void }) {
   const address = `/api/rescue${path(vhost)}`;
   const [force, setForce] = useState(false);
-  const { plan, pending } = useDryRun<Rescued>(address, { force });
+  const { plan, pending } = useDryRun<Rescued>(address, { force, from });
   const [forceOffered, offerForce] = useState(false);
   if (!forceOffered && plan?.withheld) offerForce(true);
   const rescue = async () => {
     if (!plan) throw new Error('Nothing to rescue.');
-    return `${total(await send<Rescued>('POST', address, { force }))} rescued.`;
+    return `${total(await send<Rescued>('POST', address, { force, from }))} rescued.`;
   };
   return (
     <Dialog
@@ -162,5 +174,54 @@ function rescueEffects({ queues, left, forbidden, withheld, ...plan }: Rescued):
     `Still unroutable: ${counted(left, 'message')}.`,
     forbidden && `You lack read permission for the exchange or topic of ${counted(forbidden, 'message')}.`,
     withheld && `${counted(withheld, 'message')} will be skipped: another user has declared the queue again.`,
+  ].filter((text) => typeof text === 'string');
+}
+
+interface UndoneRoutes {
+  kind: 'delete-exchange' | 'unbind';
+  record: number;
+  time: string;
+  declares_exchanges?: string[];
+  bindings: number;
+  first_bindings?: string[];
+  bindings_left_out: number;
+  bindings_withheld: number;
+}
+
+/** UndoRoutes opens the undo of an exchange's last deletion or unbinding when the URL asks for it, and then the rescue. */
+export function UndoRoutes({ vhost, exchange }: { vhost: string; exchange: string }) {
+  const asked = useRoute().query.has('undo');
+  const [from, setFrom] = useState(0);
+  if (asked) return <UndoRoutesDialog vhost={vhost} exchange={exchange} onUnroutable={setFrom} />;
+  return from ? <RescueDialog vhost={vhost} from={from} onClose={() => setFrom(0)} /> : null;
+}
+
+function UndoRoutesDialog({ vhost, exchange, onUnroutable }: { vhost: string; exchange: string; onUnroutable: (from: number) => void }) {
+  const address = `/api/undo${path(vhost)}`;
+  const [force, setForce] = useState(false);
+  const { plan, pending } = useDryRun<UndoneRoutes>(address, { exchange, force });
+  const undo = async () => {
+    if (!plan) throw new Error('Nothing to undo.');
+    const done = await send<UndoneRoutes>('POST', address, { exchange, record: plan.record, force });
+    const missed = await send<Rescued>('POST', `/api/rescue${path(vhost)}`, { from: plan.record, dry_run: true });
+    if (Object.keys(missed?.queues ?? {}).length > 0) onUnroutable(plan.record);
+    return `${done?.declares_exchanges ? 'The exchange and ' : ''}${counted(done?.bindings ?? 0, 'binding')} restored.`;
+  };
+  return (
+    <Dialog title={`Undo in ${visible(exchange)}`} submit="Restore" act={undo} onClose={() => setQuery({ undo: '' })}>
+      <div class="effects">{plan ? routeEffects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
+      {(force || !!plan?.bindings_withheld) && <Force onChange={setForce} />}
+    </Dialog>
+  );
+}
+
+function routeEffects({ declares_exchanges = [], first_bindings = [], ...plan }: UndoneRoutes): string[] {
+  return [
+    `${plan.kind === 'unbind' ? 'A binding' : 'The exchange'} was deleted at ${timeOf(plan.time)}.`,
+    ...declares_exchanges.map((name) => `${visible(name)} will be declared again.`),
+    `${counted(plan.bindings, 'binding')} will be restored.`,
+    ...first_bindings.map(visible),
+    plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: one end was deleted.`,
+    plan.bindings_withheld && `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared one end again.`,
   ].filter((text) => typeof text === 'string');
 }
