@@ -44,6 +44,8 @@ type Message struct {
 
 	// Mandatory says that the sender gets the message back if it reaches no queue.
 	Mandatory bool
+	// Broadcast says that it is normal for the message to have no subscriber, as in MQTT. It is not logged.
+	Broadcast bool
 	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
 	// MQTT topic would reach, not only those of MQTT subscribers.
 	KeyMayBeTopic bool

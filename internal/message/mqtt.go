@@ -108,7 +108,7 @@ func (m *MQTT) Message(p *Message, exchange string, payload []byte, now int64, s
 	if m.QoS > 0 {
 		mode = amqp.Persistent
 	}
-	*p = Message{Body: append(p.Body[:0], payload), Keys: p.Keys[:0], Time: now, StateKey: stateKey}
+	*p = Message{Body: append(p.Body[:0], payload), Keys: p.Keys[:0], Time: now, StateKey: stateKey, Broadcast: true}
 	p.Keys = append(append(p.Keys, byte(len(exchange))), exchange...)
 	p.Keys = RoutingKey(append(p.Keys, byte(len(m.Topic))), m.Topic)
 	native := m.QoS

@@ -114,7 +114,7 @@ func (u *unroutables) subtract(counts map[string]uint64) {
 func needsNoQueue(p *message.Message) bool {
 	exchange, key := p.Keys.Split()
 	switch {
-	case p.StateKey != "": // retained for later subscribers
+	case p.Broadcast, p.StateKey != "": // the latter is retained for later subscribers
 		return true
 	case len(exchange) == 0:
 		return isLateReply(&p.Header, key)

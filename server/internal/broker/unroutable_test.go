@@ -30,3 +30,16 @@ func TestUnroutableRetainedMessageCanBeRescued(t *testing.T) {
 	c.rescueAll()
 	want(t, "rescued", c.inOrder("q"), "late")
 }
+
+func TestMQTTMessageWithoutSubscribersNeedsNoAttention(t *testing.T) {
+	c := withHistory(t)
+	for qos := range byte(3) {
+		var m message.Message
+		terms := message.MQTT{QoS: qos, Topic: []byte("plant/7")}
+		want(t, "message", terms.Message(&m, "amq.topic", nil, c.f.broker.Now(), ""), nil)
+		_, err := c.ch.Publish(&m)
+		want(t, "publish", err, nil)
+	}
+	c.flush()
+	want(t, "reported keys", len(c.VHost().Unroutable()), 0)
+}
