@@ -10,7 +10,6 @@ import { ConnectionPage } from './pages/connection';
 import { Connections } from './pages/connections';
 import { ExchangePage } from './pages/exchange';
 import { Exchanges } from './pages/exchanges';
-import { LogPage } from './pages/log';
 import { MQTTPage } from './pages/mqtt';
 import { NodePage } from './pages/node';
 import { OverviewPage } from './pages/overview';
@@ -20,11 +19,12 @@ import { Queues } from './pages/queues';
 import { SearchPage } from './pages/search';
 import { Transactions } from './pages/transactions';
 import { Users } from './pages/users';
+import { ClusterPanel } from './parts/cluster';
 import { notify, stopAll } from './parts/notice';
-import { Empty } from './parts/panel';
-import { visible } from './parts/text';
+import { Empty, Head } from './parts/panel';
+import { shortened, visible } from './parts/text';
 import { href, type Route, useRoute } from './route';
-import { mayAdminister, mayMonitor, mayReadLog, maySeeBridges, maySetPolicies, type Scope, ScopeContext } from './scope';
+import { mayAdminister, mayMonitor, maySeeBridges, maySetPolicies, type Scope, ScopeContext } from './scope';
 import { Search } from './search';
 import { applyTheme, next, type Theme } from './theme';
 import type { Overview, VHost } from './types';
@@ -68,7 +68,6 @@ const places: Place[] = [
   { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
   { name: 'transactions', title: 'Transactions', page: () => <Transactions /> },
   { name: 'search', title: 'Search', page: () => <SearchPage /> },
-  { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
   { name: 'policies', title: 'Policies', may: maySetPolicies, page: () => <Policies /> },
   { name: 'bridges', title: 'Bridges', may: maySeeBridges, page: () => <Bridges /> },
@@ -126,7 +125,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
               class={p.apart ? 'apart' : ''}
               aria-current={place === p ? 'page' : undefined}
             >
-              {titleOf(p)} {p.count && overview && <span>{brief(p.count(overview))}</span>}
+              {titleOf(p)} {p.count && overview && <span>{fault || missing ? '?' : brief(p.count(overview))}</span>}
             </a>
           ))}
       </nav>
@@ -147,43 +146,63 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
               <option value="">All virtual hosts</option>
               {hosts.map((name) => (
                 <option key={name} value={name}>
-                  {visible(name)}
+                  {name === vhost ? shortened(name) : visible(name)}
                 </option>
               ))}
             </select>
           )}
           <div class="state">
             <span class="live" role="status">
-              <i class={fault ? 'dot bad' : 'dot'} />
-              {fault || 'live'}
+              <i class={fault || missing ? 'dot bad' : 'dot'} />
+              {fault ? 'unavailable' : missing ? 'incomplete' : 'live'}
             </span>
             <ThemeButton />
-            <span class="user wide">{visible(user)}</span>
+            <span class="user wide">
+              <bdi>{visible(user)}</bdi>
+            </span>
             <button type="button" class="link" onClick={leave}>
               Log out
             </button>
           </div>
         </header>
-        {missing && (
-          <p class="fault" role="alert">
-            No answer from {missing.length > 1 ? 'groups' : 'group'} {missing.join(', ')}. Lists and totals are incomplete.
-          </p>
-        )}
         <main id="content" tabIndex={-1}>
-          {!place && <Empty>Page not found.</Empty>}
-          {place &&
-            (place.may?.(scope) === false ? (
-              <Empty>You do not have permission to view this page.</Empty>
-            ) : (
-              place.page(route.parts.slice(1))
-            ))}
+          {fault && (
+            <>
+              <p class="fault" role="alert">
+                <b>Outage: {fault[0]?.toLowerCase() + fault.slice(1)}.</b> The console keeps trying.
+              </p>
+              <Head title={title || 'Millrace'} />
+              <p class="dim">
+                The contents of this page are unknown until the broker answers. This does not mean that messages are lost.
+              </p>
+              {mayMonitor(scope) && <ClusterPanel />}
+            </>
+          )}
+          {!fault && missing && (
+            <p class="fault" role="alert">
+              <b>
+                Outage: no answer from {missing.length > 1 ? 'groups' : 'group'} {missing.join(', ')}.
+              </b>{' '}
+              Lists are incomplete, and totals are unknown.
+            </p>
+          )}
+          <div class={fault ? 'page outdated' : 'page'}>
+            {!place && <Empty>Page not found.</Empty>}
+            {place &&
+              (place.may?.(scope) === false ? (
+                <Empty>You do not have permission to view this page.</Empty>
+              ) : (
+                place.page(route.parts.slice(1))
+              ))}
+          </div>
         </main>
       </div>
     </ScopeContext.Provider>
   );
 }
 
-const placeOf = ({ parts }: Route) => places.find(({ name }) => name === (parts[0] ?? ''));
+/** placeOf also accepts #/log, to which released versions link. */
+const placeOf = ({ parts }: Route) => places.find(({ name }) => name === (parts[0] === 'log' ? 'search' : (parts[0] ?? '')));
 
 function ThemeButton() {
   const [theme, change] = useState<Theme>(() => applyTheme());

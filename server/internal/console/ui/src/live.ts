@@ -13,6 +13,8 @@ interface Answer {
 const answers = new Map<string, Answer>();
 const maxCached = 200; // responses kept for a return to their page
 const gathering = 30; // ms to collect a page's requests before the stream opens
+const openTimeout = 15_000; // ms
+const streamTimeout = 75_000; // ms; the broker ends a stream after a minute
 
 let stream: AbortController | undefined;
 let timer: ReturnType<typeof setTimeout> | undefined;
@@ -23,12 +25,13 @@ export const connection = { fault: '', signedOut: false, changed: () => {} };
 
 function report(fault: string, signedOut: boolean): void {
   if (connection.fault === fault && connection.signedOut === signedOut) return;
+  if (connection.fault && !fault && !signedOut) dispatchEvent(new Event(refreshEvent));
   connection.fault = fault;
   connection.signedOut = signedOut;
   connection.changed();
 }
 
-/** refreshEvent is dispatched on the window by refresh. */
+/** refreshEvent is dispatched on the window by refresh, and at the end of an outage. */
 export const refreshEvent = 'millrace-refresh';
 
 /** refresh reloads all data at once, after a change or a login. */
@@ -53,17 +56,25 @@ async function open(): Promise<void> {
   if (!asked) return;
   const mine = new AbortController();
   stream = mine;
-  let again = 0; // the broker ends a stream after a minute
+  let again = 0;
+  // A frozen broker or a broken network causes no error.
+  const silence = new AbortController();
+  const giveUp = () => silence.abort(new Error('The broker does not answer'));
+  let deadline = setTimeout(giveUp, openTimeout);
   try {
-    const response = await request('GET', `/api/live?${asked}`, { signal: mine.signal });
+    const response = await request('GET', `/api/live?${asked}`, { signal: AbortSignal.any([mine.signal, silence.signal]) });
+    clearTimeout(deadline);
+    deadline = setTimeout(giveUp, streamTimeout);
     report('', false);
     for await (const event of pieces(response, '\n\n')) take(event.slice('data: '.length), gets);
   } catch (fault) {
     if (mine.signal.aborted) return;
     const signedOut = fault instanceof Failure && fault.status === 401;
-    report(signedOut ? '' : reason(fault), signedOut);
+    report(signedOut ? '' : reason(silence.signal.reason ?? fault), signedOut);
     if (signedOut) return;
     again = 2000;
+  } finally {
+    clearTimeout(deadline);
   }
   if (stream !== mine) return;
   stream = undefined;
@@ -79,6 +90,7 @@ function take(data: string, gets: string[]): void {
     answer.body = event.body;
     delete answer.failure;
   } else {
+    if (event.status >= 500) delete answer.body;
     answer.failure = new Failure(event.status, String((event.body as { reason?: unknown } | null)?.reason ?? event.status));
   }
   for (const changed of answer.readers) changed();

@@ -2,6 +2,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import { pieces, reason, request } from './api';
 import { parseAnswer } from './exact';
+import { refreshEvent } from './live';
 import type { Message } from './types';
 
 /** LogRecord is a line of 'millrace log tail'. Its fields depend on the kind. */
@@ -58,16 +59,22 @@ interface Answer<T> {
   fault: string;
 }
 
-/** useAnswer calls ask whenever the question changes, unless it is empty, and drops the previous answer. */
+/** useAnswer calls ask whenever the question changes, unless it is empty, and drops the previous answer. A refresh retries a failure. */
 export function useAnswer<T>(question: string, ask: (signal: AbortSignal) => Promise<T>): Answer<T> {
   const [answer, setAnswer] = useState<Answer<T> & { to: string }>();
   useEffect(() => {
     if (!question) return;
     const mine = new AbortController();
-    ask(mine.signal).then(
-      (body) => mine.signal.aborted || setAnswer({ to: question, body, fault: '' }),
-      (failed) => mine.signal.aborted || setAnswer({ to: question, body: undefined, fault: reason(failed) }),
-    );
+    const run = () =>
+      ask(mine.signal).then(
+        (body) => mine.signal.aborted || setAnswer({ to: question, body, fault: '' }),
+        (failed) => {
+          if (mine.signal.aborted) return;
+          setAnswer({ to: question, body: undefined, fault: reason(failed) });
+          addEventListener(refreshEvent, run, { once: true, signal: mine.signal });
+        },
+      );
+    void run();
     return () => mine.abort();
   }, [question]);
   return question && answer?.to === question ? answer : { body: undefined, fault: '' };

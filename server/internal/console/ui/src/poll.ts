@@ -8,7 +8,7 @@ const retryDelay = 2000; // ms
 
 /**
  * usePolled repeats a GET request while the page is visible. delayAfter returns the pause in ms, or undefined to stop.
- * The last response is kept after a failure, but not after the address changes.
+ * A failure drops the last response, which may no longer be true.
  */
 export function usePolled<T>(address: string, delayAfter: (body: T) => number | undefined): Live<T> {
   const [last, setLast] = useState<Live<T> & { address: string }>();
@@ -26,13 +26,15 @@ export function usePolled<T>(address: string, delayAfter: (body: T) => number | 
       const { signal } = running;
       let delay: number | undefined = retryDelay;
       try {
-        const body = parseAnswer(await (await request('GET', address, { signal })).text()) as T;
-        setLast({ address, body, failure: undefined });
+        const response = await request('GET', address, { signal });
+        const body = parseAnswer(await response.text()) as T;
+        const missing = response.headers.get('X-Millrace-Missing-Groups')?.split(',').map(Number);
+        setLast({ address, body, failure: undefined, missing });
         delay = delayAfter(body);
       } catch (error) {
         if (signal.aborted) return;
         const failure = error instanceof Failure ? error : new Failure(0, reason(error));
-        setLast((old) => ({ address, body: old?.address === address ? old.body : undefined, failure }));
+        setLast({ address, body: undefined, failure });
       }
       if (delay !== undefined && !signal.aborted) timer = setTimeout(poll, delay);
     };

@@ -56,3 +56,10 @@ export function setQuery(changes: Record<string, string>): void {
 export function go(to: string): void {
   location.hash = to;
 }
+
+/** queryOf encodes the values that are not empty. */
+export const queryOf = (values: Record<string, string>): string =>
+  `${new URLSearchParams(Object.entries(values).filter(([, value]) => value))}`;
+
+/** searchFor is the address of a search. q is the text of the search box. */
+export const searchFor = (query: Record<string, string>): string => `${href('search')}?${queryOf(query)}`;

@@ -1,8 +1,8 @@
 import { useEffect, useId, useRef, useState } from 'preact/hooks';
 import { send } from './api';
-import { searchFor } from './pages/search';
 import { Name } from './parts/text';
-import { go, href } from './route';
+import { readings, readingsOf } from './reading';
+import { go, href, searchFor } from './route';
 import { listOf, type Scope, useScope } from './scope';
 import type { Page } from './types';
 
@@ -15,7 +15,11 @@ interface Suggestion {
 /** longestName is the length limit of queue and exchange names. */
 const longestName = 255;
 
-const inMessages = (text: string): Suggestion => ({ kind: 'search messages', name: text, to: searchFor({ text: text.trim() }) });
+const inMessages = (text: string): Suggestion => ({
+  kind: `search as ${readings[readingsOf(text.trim())[0]]}`,
+  name: text,
+  to: searchFor({ q: text.trim() }),
+});
 
 /** named returns the first objects of a kind whose name contains the text. */
 async function named(kind: string, text: string, scope: Scope): Promise<Suggestion[]> {
@@ -82,7 +86,7 @@ export function Search() {
     if (!item) return;
     go(item.to);
     close();
-    input.current?.blur();
+    document.getElementById('content')?.focus({ preventScroll: true });
   };
   const keys = async (event: KeyboardEvent) => {
     const steps: Record<string, number> = { ArrowDown: 1, ArrowUp: -1 };

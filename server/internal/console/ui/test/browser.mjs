@@ -6,6 +6,7 @@ import accessibility from './steps/accessibility.mjs';
 import admin from './steps/admin.mjs';
 import amqp1 from './steps/amqp1.mjs';
 import bridges from './steps/bridges.mjs';
+import forms from './steps/forms.mjs';
 import history, { beginGrowth, continueGrowth } from './steps/history.mjs';
 import layout from './steps/layout.mjs';
 import login from './steps/login.mjs';
@@ -52,6 +53,7 @@ try {
 const fresh = await openConsole(program); // without the extreme names of the steps above
 try {
   await names(fresh);
+  await forms(fresh);
 } finally {
   await fresh.close();
 }

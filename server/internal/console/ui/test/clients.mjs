@@ -129,6 +129,7 @@ export async function mqttClient(port, clientID, keepAlive) {
   await once(socket, 'data');
   return {
     subscribe: (filter) => send(0x82, u16(1), text(filter), [1]),
+    publish: (topic, payload) => send(0x30, text(topic), payload),
     retain: (topic, payload) => send(0x31, text(topic), payload),
     close: () => socket.end(Buffer.from([0xe0, 0])),
   };

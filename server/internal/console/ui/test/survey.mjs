@@ -16,6 +16,7 @@ export function overflows() {
 /** cutNames runs in the page. It finds names of which a part is hidden, by their own box or by one around them. */
 export function cutNames() {
   const isCut = (name) => {
+    if (name.hasAttribute('data-cut')) return true;
     const text = new Range();
     text.selectNodeContents(name);
     const { right, bottom } = text.getBoundingClientRect();
@@ -27,6 +28,29 @@ export function cutNames() {
   };
   const names = document.querySelectorAll(':is(td:first-child, td.wraps, h1, .routes, .attention, .facts, .hits) bdi, dialog h2');
   return [...names].filter(isCut).map((name) => `${name.textContent} is cut`);
+}
+
+/** hiddenEnds runs in the page. It finds names whose last character is hidden. */
+export async function hiddenEnds() {
+  // A column that a resize adds is rendered, observed and fitted in separate frames.
+  for (let frame = 0; frame < 6; frame++) await new Promise(requestAnimationFrame);
+  const isHidden = (name) => {
+    const texts = document.createTreeWalker(name, NodeFilter.SHOW_TEXT);
+    const last = texts.lastChild();
+    if (!last?.length || !name.checkVisibility()) return false;
+    const end = new Range();
+    end.setStart(last, last.length - 1);
+    end.setEnd(last, last.length);
+    const { right, bottom } = end.getBoundingClientRect();
+    for (let box = last.parentElement; box && !box.matches('dialog'); box = box.parentElement) {
+      const edge = box.getBoundingClientRect();
+      if (getComputedStyle(box).overflow === 'hidden' && (right > edge.right + 1 || bottom > edge.bottom + 2)) return true;
+    }
+    return false;
+  };
+  return [...document.querySelectorAll('bdi.text')]
+    .filter(isHidden)
+    .map((name) => `the end of ${name.textContent.slice(0, 20)} is hidden`);
 }
 
 /** resize returns once the page has adapted to a width. */

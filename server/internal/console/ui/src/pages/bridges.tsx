@@ -5,7 +5,7 @@ import { refresh, useLive } from '../live';
 import { deleteBridge, ShovelDialog, UpstreamDialog } from '../parts/bridge_dialogs';
 import { DeleteDialog } from '../parts/dialog';
 import { notify } from '../parts/notice';
-import { Chip, Empty, Head, Panel } from '../parts/panel';
+import { Chip, Head, None, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { listOf, maySetPolicies, useScope } from '../scope';
@@ -15,7 +15,7 @@ const moods = { running: 'ok', starting: '', unused: '', stalled: 'warn', paused
 
 export function Bridges() {
   const scope = useScope();
-  const { body: bridges, failure } = useLive<Bridge[]>(listOf('bridges', scope));
+  const { body: bridges, failure, missing } = useLive<Bridge[]>(listOf('bridges', scope));
   const [creating, setCreating] = useState<Bridge['kind']>();
   const close = () => setCreating(undefined);
   return (
@@ -35,11 +35,13 @@ export function Bridges() {
       {failure && <p class="fault">{failure.message}</p>}
       <BridgeList
         title="Shovels"
+        missing={missing}
         of={bridges?.filter(({ kind }) => kind === 'shovel')}
         empty="No shovels. A shovel moves messages from a queue to a queue or exchange, on this broker or another."
       />
       <BridgeList
         title="Federation"
+        missing={missing}
         of={bridges?.filter(({ kind }) => kind === 'upstream')}
         empty="No upstreams. A federated exchange or queue also gets messages from its counterpart on another broker."
       />
@@ -59,7 +61,17 @@ async function restart({ vhost, kind, name }: Bridge) {
   }
 }
 
-function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefined; empty: string }) {
+function BridgeList({
+  title,
+  of,
+  empty,
+  missing,
+}: {
+  title: string;
+  of: Bridge[] | undefined;
+  empty: string;
+  missing: number[] | undefined;
+}) {
   const scope = useScope();
   const [deleting, setDeleting] = useState<Bridge>();
   const actions = (bridge: Bridge) => (
@@ -75,8 +87,8 @@ function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefi
     </>
   );
   return (
-    <Panel title={title} note={of?.length}>
-      {of?.length === 0 && <Empty>{empty}</Empty>}
+    <Panel title={title} note={!missing && of?.length}>
+      {of?.length === 0 && <None missing={missing}>{empty}</None>}
       {!!of?.length && (
         <Rows
           stacks

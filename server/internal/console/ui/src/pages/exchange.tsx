@@ -3,15 +3,14 @@ import { path, send } from '../api';
 import { count, counted } from '../format';
 import { useLive } from '../live';
 import { AsOf, useMoment } from '../parts/as_of';
-import { Bindings, useBoundThen } from '../parts/bindings';
-import { DeleteDialog, Dialog, Field, table } from '../parts/dialog';
+import { BindDialog, Bindings, useBoundThen } from '../parts/bindings';
+import { DeleteDialog } from '../parts/dialog';
 import { Input } from '../parts/input';
 import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
 import { Routes } from '../parts/routes';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
-import { topicHint } from '../topic';
 import type { Binding, Destinations, Exchange, Page, Route } from '../types';
 
 const maxDrawn = 60;
@@ -107,7 +106,7 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
         </div>
       )}
       {asked === 'publish' && <PublishDialog vhost={vhost} exchange={shown} routingKey={key} onClose={close} />}
-      {asked === 'bind' && <Bind vhost={vhost} exchange={name} onClose={close} />}
+      {asked === 'bind' && <BindDialog vhost={vhost} exchange={name} onClose={close} />}
       {asked === 'delete' && (
         <DeleteDialog
           name={name}
@@ -192,43 +191,5 @@ function Result({ of, past }: { of: Route; past: boolean }) {
       ))}
       {of.queues.length > 12 && ' …'}.{chance}
     </p>
-  );
-}
-
-function Bind({ vhost, exchange, onClose }: { vhost: string; exchange: string; onClose: () => void }) {
-  const bind = async ({ kind = 'q', to = '', key = '', more }: Record<string, string>) => {
-    await send('POST', `/api/bindings${path(vhost, 'e', exchange, kind, to)}`, {
-      routing_key: key,
-      arguments: table(more, 'Arguments'),
-    });
-    return 'Binding added.';
-  };
-  return (
-    <Dialog title="Add a binding" submit="Bind" act={bind} onClose={onClose}>
-      <div class="fields">
-        <Field
-          label="Destination type"
-          name="kind"
-          options={[
-            ['q', 'queue'],
-            ['e', 'exchange'],
-          ]}
-        />
-        <Field label="Name" name="to" required />
-      </div>
-      <Field
-        label="Routing key"
-        name="key"
-        mono
-        hint={topicHint(exchange) || 'In a topic exchange, * matches one word and # matches zero or more.'}
-      />
-      <Field
-        label="Arguments"
-        name="more"
-        rows={2}
-        mono
-        hint={'JSON. For a headers exchange, for example {"x-match": "all", "tenant": "north"}'}
-      />
-    </Dialog>
   );
 }

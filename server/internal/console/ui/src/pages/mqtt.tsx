@@ -167,7 +167,7 @@ function PayloadDialog({ of: { vhost, topic }, onClose }: { of: Row; onClose: ()
 function RecordLink({ of, vhost }: { of: number; vhost: string }) {
   const scope = useScope();
   const inGroup = scope.groups > 1 ? `&vhost=${encodeURIComponent(vhost)}` : '';
-  return mayReadLog(scope) ? <a href={`${href('log')}?record=${of}${inGroup}`}>{count(of)}</a> : count(of);
+  return mayReadLog(scope) ? <a href={`${href('search')}?record=${of}${inGroup}`}>{count(of)}</a> : count(of);
 }
 
 /** remove deletes the rows of a list that a query selects, and returns the notice to show. */

@@ -11,7 +11,7 @@ import { mayAdminister, useScope } from '../scope';
 import type { Node, Overview, VHost } from '../types';
 
 export function NodePage() {
-  const { body: overview } = useLive<Overview>('/api/overview');
+  const { body: overview, missing } = useLive<Overview>('/api/overview');
   const node = useLive<Node[]>('/api/nodes').body?.[0];
   return (
     <>
@@ -26,14 +26,14 @@ export function NodePage() {
       />
       <div class="grid">
         <ClusterPanel />
-        {node && overview ? <Broker node={node} overview={overview} /> : <p class="empty">Loading…</p>}
+        {node && overview ? <Broker node={node} overview={overview} partial={!!missing} /> : <p class="empty">Loading…</p>}
       </div>
     </>
   );
 }
 
 /** Broker describes the single node, or the leader of a cluster. */
-function Broker({ node, overview }: { node: Node; overview: Overview }) {
+function Broker({ node, overview, partial }: { node: Node; overview: Overview; partial: boolean }) {
   const scope = useScope();
   return (
     <div class="grid two">
@@ -49,7 +49,7 @@ function Broker({ node, overview }: { node: Node; overview: Overview }) {
               ['Memory', `${size(node.mem_used)} used; limit ${size(node.mem_limit)}`],
               ['File descriptors', `${count(node.fd_used)} of ${count(node.fd_total)}`],
               ['Connections', count(node.sockets_used)],
-              ['Channels', count(overview.object_totals.channels)],
+              ['Channels', partial ? 'unknown' : count(overview.object_totals.channels)],
             ]}
           />
         </Panel>
@@ -79,7 +79,7 @@ function VirtualHosts() {
   const scope = useScope();
   const may = mayAdminister(scope);
   const groups = Array.from({ length: scope.groups }, (_, group) => `${group}`);
-  const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages,group,shards');
+  const { body: hosts, missing } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages,group,shards');
   const [creating, setCreating] = useState(false);
   const [deleting, setDeleting] = useState('');
   return (
@@ -113,7 +113,8 @@ function VirtualHosts() {
           {
             title: 'Messages',
             num: true,
-            cell: ({ messages }) => (messages === undefined ? 'unavailable' : counted(messages, 'message')),
+            cell: ({ messages, shards }) =>
+              messages === undefined || (shards && missing) ? 'unknown' : counted(messages, 'message'),
           },
           {
             title: 'Actions',

@@ -2,13 +2,13 @@ import type { ComponentChildren } from 'preact';
 import { path, send } from '../api';
 import { brief, count, counted, dateTime, duration, perSecond, size } from '../format';
 import { chartsOf, useHistory } from '../history';
-import { connection, useLive } from '../live';
+import { useLive } from '../live';
 import { useAnswer } from '../log';
 import { openMoment, timeOfMoment, useMoment } from '../parts/as_of';
 import { HistoryPanel } from '../parts/chart';
 import { MayFail } from '../parts/cluster';
 import { LogFiles } from '../parts/log_files';
-import { Empty, Head, Panel } from '../parts/panel';
+import { Empty, Head, None, Panel } from '../parts/panel';
 import { Rows } from '../parts/rows';
 import { Spark } from '../parts/spark';
 import { Name, visible } from '../parts/text';
@@ -22,35 +22,44 @@ export function OverviewPage() {
   const { vhost } = scope;
   const history = useHistory(chartsOf(vhost));
   const moment = timeOfMoment(useMoment());
-  const overview = useLive<Overview>('/api/overview').body;
-  const host = useLive<VHost>(vhost && `/api/vhosts${path(vhost)}`).body;
+  const all = useLive<Overview>('/api/overview');
+  const host = useLive<VHost>(vhost && `/api/vhosts${path(vhost)}`);
+  const overview = all.body;
   const node = useLive<Node[]>(mayMonitor(scope) ? '/api/nodes' : '').body?.[0];
-  const findings = useLive<Finding[]>('/api/attention').body; // last in the stream, because the first check takes a second
-  const stats = vhost ? host?.message_stats : overview?.message_stats;
-  const totals = vhost ? host : overview?.queue_totals;
+  const { body: findings, failure, missing } = useLive<Finding[]>('/api/attention'); // last in the stream, because the first check takes a second
+  const source = vhost ? host : all;
+  const stats = source.body?.message_stats;
+  const totals = vhost ? host.body : overview?.queue_totals;
+  const known = !source.missing && totals?.messages_ready !== undefined;
   const objects = vhost ? undefined : overview?.object_totals;
   const spark = (series: 'in' | 'out' | 'ready' | 'unacked', color: string) =>
-    history.body && <Spark times={history.body.times} values={history.body[series]} from={history.body.from} color={color} />;
+    history.body &&
+    !history.missing && <Spark times={history.body.times} values={history.body[series]} from={history.body.from} color={color} />;
   return (
     <>
-      <Head
-        title="Overview"
-        chips={!connection.fault && overview?.millrace_cluster && <MayFail nodes={overview.millrace_cluster.may_fail} />}
-      />
+      <Head title="Overview" chips={overview?.millrace_cluster && <MayFail nodes={overview.millrace_cluster.may_fail} />} />
       <div class="grid tiles">
-        <Tile label="Publish rate" value={perSecond(stats?.publish_details?.rate)} unit="/s" spark={spark('in', 'in')}>
-          {brief(stats?.publish ?? 0)} since startup
-        </Tile>
-        <Tile label="Delivery rate" value={perSecond(stats?.deliver_get_details?.rate)} unit="/s" spark={spark('out', 'out')}>
-          {objects && `to ${counted(objects.consumers, 'consumer')}`}
-        </Tile>
-        <Tile label="Ready" value={brief(totals?.messages_ready ?? 0)} spark={spark('ready', 'in')}>
-          {objects && `in ${counted(objects.queues, 'queue')}`}
-          {totals && waitingIn(totals) > 0 && `; ${brief(waitingIn(totals))} more waiting`}
-        </Tile>
-        <Tile label="Unacked" value={brief(totals?.messages_unacknowledged ?? 0)} spark={spark('unacked', 'out')}>
-          held by consumers
-        </Tile>
+        {known ? (
+          <>
+            <Tile label="Publish rate" value={perSecond(stats?.publish_details?.rate)} unit="/s" spark={spark('in', 'in')}>
+              {brief(stats?.publish ?? 0)} since startup
+            </Tile>
+            <Tile label="Delivery rate" value={perSecond(stats?.deliver_get_details?.rate)} unit="/s" spark={spark('out', 'out')}>
+              {objects && `to ${counted(objects.consumers, 'consumer')}`}
+            </Tile>
+            <Tile label="Ready" value={brief(totals.messages_ready)} spark={spark('ready', 'in')}>
+              {objects && `in ${counted(objects.queues, 'queue')}`}
+              {waitingIn(totals) > 0 && `; ${brief(waitingIn(totals))} more waiting`}
+            </Tile>
+            <Tile label="Unacked" value={brief(totals.messages_unacknowledged)} spark={spark('unacked', 'out')}>
+              held by consumers
+            </Tile>
+          </>
+        ) : (
+          ['Publish rate', 'Delivery rate', 'Ready', 'Unacked'].map((label) => (
+            <Tile key={label} label={label} value={source.body || source.failure ? 'unknown' : '…'} />
+          ))
+        )}
         {node && (
           <Tile label="Free disk space" value={size(node.disk_free)}>
             {node.millrace_disk_full_in_seconds
@@ -68,9 +77,10 @@ export function OverviewPage() {
           pick={{ hint: 'Click the chart to see the queues at that time.', open: openMoment }}
         />
         <div class="grid">
-          {moment !== undefined && <DeepestQueues at={moment} />}
-          <Panel title="Needs attention" note={findings?.length}>
-            {findings?.length === 0 && <Empty>Nothing needs attention.</Empty>}
+          {moment !== undefined && <DeepestQueues at={moment} missing={source.missing} />}
+          <Panel title="Needs attention" note={missing ? undefined : findings?.length}>
+            {!findings && <Empty>{failure?.message ?? 'Checking…'}</Empty>}
+            {findings?.length === 0 && <None missing={missing}>Nothing needs attention.</None>}
             <ul class="attention">
               {findings?.map((finding) => (
                 <Attention key={`${finding.kind} ${finding.vhost} ${finding.queue} ${finding.text}`} of={finding} />
@@ -125,7 +135,7 @@ function BackupTile({ of }: { of: Backup }) {
 }
 
 /** DeepestQueues lists the queues that held the most messages at a time, and links to each as of that time. */
-function DeepestQueues({ at }: { at: number }) {
+function DeepestQueues({ at, missing }: { at: number; missing: number[] | undefined }) {
   const scope = useScope();
   const address = `${chartsOf(scope.vhost)}?at=${at}`;
   const { body, fault } = useAnswer(address, () => send<{ queues: QueueDepth[] }>('GET', address));
@@ -140,7 +150,7 @@ function DeepestQueues({ at }: { at: number }) {
       }
     >
       {fault && <p class="fault">{fault}</p>}
-      {body?.queues.length === 0 && <Empty>All queues were empty.</Empty>}
+      {body?.queues.length === 0 && <None missing={missing}>All queues were empty.</None>}
       {!!body?.queues.length && (
         <Rows
           of={body.queues}

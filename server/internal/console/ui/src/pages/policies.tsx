@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks';
 import { create, path, send } from '../api';
 import { useLive } from '../live';
 import { DeleteDialog, Dialog, Field, HostField, table } from '../parts/dialog';
-import { Empty, Head, Panel } from '../parts/panel';
+import { Head, None, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { listOf, mayAdminister, useScope } from '../scope';
@@ -58,7 +58,7 @@ export function Policies() {
 }
 
 function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
-  const { body: policies, failure } = useLive<Policy[]>(listOf(kind.list, useScope()));
+  const { body: policies, failure, missing } = useLive<Policy[]>(listOf(kind.list, useScope()));
   const [editing, setEditing] = useState<Policy>();
   const [deleting, setDeleting] = useState<Policy>();
   const actions = (policy: Policy) => (
@@ -72,9 +72,9 @@ function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
     </>
   );
   return (
-    <Panel title={kind.title} note={policies?.length}>
+    <Panel title={kind.title} note={!missing && policies?.length}>
       {failure && <p class="fault">{failure.message}</p>}
-      {policies?.length === 0 && <Empty>{kind.explanation}</Empty>}
+      {policies?.length === 0 && <None missing={missing}>{kind.explanation}</None>}
       {!!policies?.length && (
         <Rows
           stacks

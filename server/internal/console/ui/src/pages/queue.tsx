@@ -4,7 +4,7 @@ import { count, counted, duration, outRate, perSecond, size } from '../format';
 import { chartsOf, type History, useHistory } from '../history';
 import { useLive } from '../live';
 import { AsOf, openMoment, useMoment } from '../parts/as_of';
-import { Bindings } from '../parts/bindings';
+import { BindDialog, Bindings } from '../parts/bindings';
 import { HistoryPanel } from '../parts/chart';
 import { Consumers } from '../parts/consumers';
 import { Destination, destinationOf, type Way } from '../parts/destination';
@@ -93,7 +93,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
             note={
               readsLog && (
                 <a
-                  href={`${href('log')}?queue=${encodeURIComponent(name)}&vhost=${encodeURIComponent(vhost)}${queue?.group ? `&group=${queue.group}` : ''}`}
+                  href={`${href('search')}?queue=${encodeURIComponent(name)}&vhost=${encodeURIComponent(vhost)}${queue?.group ? `&group=${queue.group}` : ''}`}
                 >
                   Show in the log
                 </a>
@@ -150,7 +150,7 @@ const UndoButton = () => (
   </button>
 );
 
-type Action = 'publish' | 'move' | 'replay' | 'seek' | 'purge' | 'delete';
+type Action = 'publish' | 'bind' | 'move' | 'replay' | 'seek' | 'purge' | 'delete';
 
 /** Actions has the buttons of a queue and their dialogs. Messages cannot be moved or purged from a stream. */
 function Actions({ queue, address }: { queue: Queue; address: string }) {
@@ -184,6 +184,7 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
   return (
     <>
       {button('publish', 'Publish')}
+      {button('bind', 'Bind…')}
       {!isStream && button('move', 'Move…')}
       <button type="button" class="btn" onClick={togglePause}>
         {paused ? 'Resume' : 'Pause'}
@@ -194,6 +195,7 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       {!isStream && button('purge', 'Purge…', 'btn danger')}
       {button('delete', 'Delete…', 'btn danger')}
       {action === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
+      {action === 'bind' && <BindDialog vhost={vhost} queue={name} onClose={close} />}
       {action === 'move' && <Move address={address} ready={queue.messages_ready} onClose={close} />}
       {action === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
       {action === 'seek' && <SeekDialog vhost={vhost} queue={name} at={Date.now() - 600_000} onClose={close} />}

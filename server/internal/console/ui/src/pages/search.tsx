@@ -1,304 +1,207 @@
-import { useEffect, useRef, useState } from 'preact/hooks';
-import { reason, request } from '../api';
-import { count, counted } from '../format';
-import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
+import { useState } from 'preact/hooks';
 import { Input } from '../parts/input';
-import { Journey } from '../parts/journey';
-import { Content } from '../parts/messages';
-import { Chip, Empty, Head, Panel } from '../parts/panel';
-import { Rows } from '../parts/rows';
-import { Name, Names, visible } from '../parts/text';
-import { go, href, setQuery, useRoute } from '../route';
-import { mayReadLog, useScope } from '../scope';
+import { Head } from '../parts/panel';
+import { shortened, visible } from '../parts/text';
+import { readings, readingsOf, recordIn } from '../reading';
+import { go, queryOf, type Route, searchFor, useRoute } from '../route';
+import { mayReadLog, type Scope, useScope } from '../scope';
+import { LogRecords } from './search_records';
+import { Results } from './search_results';
 import '../search.css';
 
-interface Match {
-  field: string;
-  name?: string;
-  before: string;
-  text: string;
-  after: string;
+type Values = Record<string, string>;
+
+const spans: [since: string, text: string][] = [
+  ['10m', 'Last 10 minutes'],
+  ['1h', 'Last hour'],
+  ['1d', 'Last day'],
+  ['all', 'All history'],
+];
+
+const kinds: [kind: string, text: string][] = [
+  ['publish', 'Messages'],
+  ['unroutable', 'Unroutable messages'],
+  ['ack,requeue,reject,expire,drop,replace,cancel,seek,dead-letter', 'Acks, rejects and drops'],
+  ['wait', 'Retries and releases'],
+  ['transaction', 'Prepared transactions'],
+  ['purge', 'Purges'],
+  ['topology', 'Definition changes'],
+  ['all', 'All records'],
+];
+
+const messageKinds = kinds.slice(0, 2);
+
+/** valuesOf returns the parameters of a route. A link may fill the search box with text or selector instead of q. */
+function valuesOf({ query }: Route): Values {
+  const { text, ...values } = Object.fromEntries(query);
+  if (text) return { ...values, q: text, as: 'words' };
+  return values.selector && !values.q ? { ...values, q: values.selector, as: 'selector', selector: '' } : values;
 }
 
-interface Result extends LogRecord {
-  kind: 'publish';
-  more?: boolean; // its record has further matches
-  matches?: Match[]; // of the text; a selector has none
-  dead_lettered?: boolean;
-  retained?: boolean;
-  body_truncated?: boolean;
-}
+/** planOf decides whether a route searches messages or lists the log's records, and with which parameters. */
+function planOf(route: Route, scope: Scope) {
+  const values = valuesOf(route);
+  const { q = '', publisher = '', partial = '', queue = '', exchange = '', key = '', body = '', where = '' } = values;
+  const possible = readingsOf(q);
+  const reading = possible.find((one) => one === values.as) ?? possible[0];
+  const record = reading === 'record' ? recordIn(q) : undefined;
+  const text = reading === 'words' ? q : '';
+  const condition = q && { selector: q, id: `message_id = '${q.replaceAll("'", "''")}'`, words: '', record: '' }[reading];
+  const selector = condition && values.selector ? `(${condition}) AND (${values.selector})` : condition || values.selector || '';
 
-/** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
-type Line = { resume?: string } & (
-  | Result
-  | { kind: 'progress'; percent: number; searched?: number; next?: number }
-  | { kind: 'end'; searched?: number; next?: number }
-);
+  // Only the search takes words and publishers, and only the list has records other than messages.
+  const mayList = mayReadLog(scope) && (!!record || !(text || publisher));
+  const kind = (mayList || values.kind === 'unroutable' ? values.kind : '') || 'publish';
+  const lists = mayList && (!!record || !selector || kind !== 'publish' || route.parts[0] === 'log');
+  const since = values.since || (lists && (!q || route.parts[0] === 'log') ? '10m' : 'all');
 
-interface State {
-  status: 'running' | 'stopped' | 'limited' | 'complete' | 'failed';
-  results: Result[];
-  percent?: number | undefined; // undefined until the broker has started the search
-  searched?: number | undefined;
-  next?: number | undefined; // the record to resume from
-  cursor?: string | undefined; // takes the place of next in a search of several raft groups
-  resumed?: boolean;
-  fault?: string;
-}
-
-const fieldNames: Record<string, string> = {
-  message_id: 'Message id',
-  correlation_id: 'Correlation id',
-  reply_to: 'Reply to',
-  type: 'Type',
-  user_id: 'User id',
-  app_id: 'App id',
-  header: 'Header',
-  routing_key: 'Routing key',
-  body: 'Body',
-};
-
-export const selectorExample = "Selector: tenant = 'north' AND body.total > 100";
-
-/** searchFor is the address of the page that searches messages. Empty values are left out. */
-export const searchFor = (query: Record<string, string>): string =>
-  `${href('search')}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`;
-
-function advance(earlier: State, line: Line): State {
-  const state = { ...earlier, cursor: line.resume };
-  const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
-  switch (line.kind) {
-    case 'publish':
-      return {
-        ...state,
-        results: [...state.results, line],
-        next: line.group === undefined ? before(line.more ? line.lsn : line.lsn - 1) : undefined,
-      };
-    case 'progress':
-      return { ...state, percent: line.percent, searched: line.searched, next: before(line.next) };
-    case 'end':
-      return { ...state, status: line.next || line.resume ? 'limited' : 'complete', searched: line.searched, next: line.next };
+  // Each raft group has a log. A link names its group, or a virtual host in it.
+  const group = scope.groups > 1 ? (record?.group ?? values.group ?? '') : '';
+  const vhost = group ? '' : (scope.groups > 1 && values.vhost) || scope.vhost;
+  const asked: Values = { vhost, group };
+  if (record) {
+    Object.assign(asked, { from: record.number, to: record.number, selector: lists ? '' : 'TRUE' }); // a search needs a term
+  } else {
+    Object.assign(asked, { selector, queue, exchange, key, body, where, since: since === 'all' ? '' : since });
+    if (kind === 'unroutable') asked.unroutable = 'true';
+    if (!lists) Object.assign(asked, { text, publisher, partial });
+    else if (kind !== 'all') asked.kind = asked.unroutable ? 'publish' : kind;
   }
+  return { values, possible, reading, record, mayList, lists, kind, since, asked };
 }
 
-/** useSearch runs a search until it ends, is stopped, or the component unmounts. `resume` continues with older messages. */
-function useSearch(query: string) {
-  const [state, setState] = useState<State>({ status: 'running', results: [] });
-  const running = useRef<AbortController>(null);
-  const run = async (from: State) => {
-    const mine = new AbortController();
-    running.current = mine;
-    let now: State = {
-      status: 'running',
-      results: from.results,
-      next: from.next,
-      cursor: from.cursor,
-      resumed: (from.cursor ?? from.next) !== undefined,
-    };
-    setState(now);
-    try {
-      const rest = now.cursor ? `&resume=${now.cursor}` : now.next ? `&to=${now.next}` : '';
-      const response = await request('GET', `/api/search?${query}${rest}`, { signal: mine.signal });
-      for await (const line of linesOf<Line>(response)) {
-        now = advance(now, line);
-        setState(now);
-      }
-      if (now.status === 'running') setState({ ...now, status: 'failed', fault: 'The search was interrupted.' });
-    } catch (failed) {
-      if (mine.signal.aborted) setState({ ...now, status: now.status === 'running' ? 'stopped' : now.status });
-      else setState({ ...now, status: now.status === 'running' ? 'failed' : now.status, fault: reason(failed) });
-    }
-  };
-  const stop = () => running.current?.abort();
-  useEffect(() => {
-    run(state);
-    return stop;
-  }, []);
-  return { ...state, stop, resume: () => run(state) };
-}
+type Plan = ReturnType<typeof planOf>;
 
-/** SearchPage finds messages in all history by a text, a selector or both. */
+/** SearchPage finds messages. Without a search term, it shows administrators the newest records. */
 export function SearchPage() {
-  const { query } = useRoute();
   const scope = useScope();
+  const plan = planOf(useRoute(), scope);
+  const { values, record, lists, asked } = plan;
   const [round, setRound] = useState(0); // the same search again finds newer messages
-  const value = (name: string) => query.get(name) ?? '';
-  const filters = {
-    text: value('text'),
-    selector: value('selector'),
-    queue: value('queue'),
-    partial: value('partial'),
-    vhost: scope.vhost,
+  const search = (changes: Values) => {
+    const next = { ...values, record: '', offset: '', ...changes };
+    go(searchFor(next));
+    if (queryOf(planOf({ parts: [], query: new URLSearchParams(next) }, scope).asked) === queryOf(asked)) setRound(round + 1);
   };
-  const asked = new URLSearchParams(Object.entries(filters).filter(([, text]) => text)).toString();
-  const submit = (event: SubmitEvent) => {
-    event.preventDefault();
-    const fields = Object.fromEntries([...new FormData(event.target as HTMLFormElement)].map(([k, v]) => [k, `${v}`.trim()]));
-    setQuery({ record: '', partial: '', ...fields });
-    setRound(round + 1);
-  };
+  const key = `${round} ${queryOf(asked)}`;
   return (
     <>
       <Head title="Search" />
-      <form class="panel search-log" onSubmit={submit}>
-        <div class="query">
-          <Input
-            class="term"
-            name="text"
-            label="Search text"
-            placeholder="Message id, correlation id, header value or body text"
-            value={filters.text}
-          />
-          <Input name="queue" label="Queue" placeholder="Any queue" value={filters.queue} />
-          <label class="option">
-            <input
-              key={filters.partial}
-              type="checkbox"
-              name="partial"
-              value="true"
-              defaultChecked={filters.partial === 'true'}
-            />
-            Match inside longer numbers
-          </label>
-          <button type="submit" class="btn primary">
-            Search
-          </button>
-        </div>
-        <div class="query">
-          <Input class="mono" name="selector" label="Selector" placeholder={selectorExample} value={filters.selector} />
-        </div>
-        <p class="hint">
-          Searches all history{scope.vhost && ` of virtual host ${visible(scope.vhost)}`}
-          {!mayReadLog(scope) && ', in the queues that you may read'}, including consumed messages. A message must contain every
-          word; use "double quotes" for a phrase.
-        </p>
-      </form>
-      {(filters.text || filters.selector) && <Results key={`${round} ${asked}`} query={asked} chosen={value('record')} />}
+      <Form plan={plan} onSearch={search} />
+      {lists ? (
+        <LogRecords
+          key={key}
+          asked={asked}
+          chosen={Number(values.record ?? record?.number)}
+          offset={values.offset ?? (values.record ? '' : record?.offset) ?? ''}
+        />
+      ) : (
+        (values.q || values.publisher) && <Results key={key} asked={asked} chosen={values.record ?? ''} />
+      )}
     </>
   );
 }
 
-function summary({ status, results, percent, searched, resumed }: State): string {
-  const found = `${counted(results.length, 'message')} found`;
-  if (status === 'running') return percent === undefined ? 'Starting the search…' : `Searching… ${percent}%, ${found}`;
-  if (status === 'stopped') return `Stopped at ${percent ?? 0}%, ${found}`;
-  if (status === 'limited') return `Showing the newest ${count(results.length)}`;
-  return status === 'complete' && searched !== undefined && !resumed ? `${found}, ${count(searched)} searched` : found;
-}
-
-/** idOf includes the raft group, since each numbers its own records. */
-const idOf = ({ group, lsn, offset }: Result) =>
-  `${group === undefined ? '' : `${group}:`}${lsn}${offset === undefined ? '' : `@${offset}`}`;
-
-function Results({ query, chosen }: { query: string; chosen: string }) {
-  const search = useSearch(query);
-  const { status, results } = search;
-  const shown =
-    results.find((result) => idOf(result) === chosen) ?? (status === 'complete' && results.length === 1 ? results[0] : undefined);
-  return (
-    <div class={shown ? 'grid two' : 'grid'}>
-      <Panel
-        title="Results"
-        note={
-          <span class="chips">
-            {status === 'running' && <progress aria-label="Search progress" max={100} value={search.percent ?? 0} />}
-            <span role="status">{summary(search)}</span>
-            {status !== 'complete' && (
-              <button type="button" class="btn small" onClick={status === 'running' ? search.stop : search.resume}>
-                {{ running: 'Stop', stopped: 'Continue', limited: 'Show older', failed: 'Retry' }[status]}
-              </button>
-            )}
-          </span>
-        }
-      >
-        {search.fault && <p class="fault">{search.fault}</p>}
-        {status === 'complete' && results.length === 0 && (
-          <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
-        )}
-        {results.length > 0 && <ResultRows of={results} chosen={shown ? idOf(shown) : ''} />}
-      </Panel>
-      {shown && <Details of={shown} />}
-    </div>
-  );
-}
-
-function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
-  return (
-    <Rows
-      stacks
-      label="Results"
-      of={of}
-      id={idOf}
-      chosen={(result) => idOf(result) === chosen}
-      columns={[
-        {
-          title: 'Published',
-          cell: (result) => (
-            <button
-              type="button"
-              class="link"
-              aria-current={idOf(result) === chosen}
-              onClick={() => setQuery({ record: idOf(result) })}
-            >
-              {timeOf(result.time)}
-            </button>
-          ),
-        },
-        {
-          title: 'Match',
-          class: 'matches',
-          wraps: true,
-          cell: ({ matches, body = '' }) =>
-            !matches?.length ? (
-              <bdi class="mono">{visible(body.slice(0, 80))}</bdi>
-            ) : (
-              matches.map(({ field, name, before, text, after }, i) => (
-                <div key={i}>
-                  <span class="dim">{visible(`${fieldNames[field] ?? field}${name ? ` ${name}` : ''}:`)}</span>{' '}
-                  <bdi class="mono">
-                    {visible(before)}
-                    <mark>{visible(text)}</mark>
-                    {visible(after)}
-                  </bdi>
-                </div>
-              ))
-            ),
-        },
-        {
-          title: 'Queues',
-          wraps: true,
-          cell: ({ queues, dead_lettered: dead, retained }) => (
-            <>
-              {dead && <Chip kind="warn">dead letter</Chip>} {retained && <Chip>retained</Chip>}{' '}
-              {queues?.length ? <Names of={queues} /> : <span class="dim">none</span>}
-            </>
-          ),
-        },
-      ]}
-    />
-  );
-}
-
-/** Details shows a message, and to administrators what happened to it. */
-function Details({ of }: { of: Result }) {
+function Form({ plan, onSearch }: { plan: Plan; onSearch: (changes: Values) => void }) {
   const scope = useScope();
-  const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '', group: `${of.group ?? ''}` } : {};
-  const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ ...log, record: `${record}` })}`;
-  return (
-    <Panel
-      title="Message"
-      detailOf={idOf(of)}
-      note={
-        mayReadLog(scope) && <a href={inLog(of.lsn) + (of.offset === undefined ? '' : `&offset=${of.offset}`)}>Open in the log</a>
-      }
+  const { values, possible, reading, record, asked } = plan;
+  const readsLog = mayReadLog(scope);
+  const submit = (form: HTMLFormElement | null, changes?: Values) => {
+    const fields = Object.fromEntries([...new FormData(form ?? undefined)].map(([name, value]) => [name, `${value}`.trim()]));
+    onSearch({ partial: '', ...fields, ...(fields.q !== values.q && { as: '' }), ...changes });
+  };
+  const input = (name: string, label: string, placeholder = label) => (
+    <Input name={name} label={label} placeholder={placeholder} value={values[name] ?? ''} />
+  );
+  // A select is not a field of the form, so that its default can follow the kind of search.
+  const choice = (name: string, label: string, chosen: string, options: [string, string][]) => (
+    <select
+      class="pick"
+      aria-label={label}
+      value={chosen}
+      onChange={({ currentTarget: { form, value } }) => submit(form, { [name]: value, ...(name === 'group' && { vhost: '' }) })}
     >
-      <p class="hint">
-        Virtual host <Name of={of.vhost ?? ''} />
+      {options.map(([value, text]) => (
+        <option key={value} value={value}>
+          {text}
+        </option>
+      ))}
+      {!options.some(([value]) => value === chosen) && <option>{chosen}</option>}
+    </select>
+  );
+  const groups = Array.from({ length: scope.groups }, (_, n): [string, string] => [`${n}`, `Group ${n}`]);
+  if (asked.vhost || !plan.lists) groups.unshift(['', asked.vhost ? `Group of ${shortened(asked.vhost)}` : 'All groups']);
+  return (
+    <form
+      class="panel search-log"
+      onSubmit={(event) => {
+        event.preventDefault();
+        submit(event.currentTarget);
+      }}
+    >
+      <div class="query">
+        {input('q', 'Search for', 'Words, selector, message id or #record')}
+        {readsLog && scope.groups > 1 && choice('group', 'Group', asked.group || (groups[0]?.[0] ?? ''), groups)}
+        <button type="submit" class="btn primary">
+          Search
+        </button>
+      </div>
+      <p class="hint chips">
+        <span role="status">
+          {values.q ? (
+            <>
+              Read as <b>{readings[reading]}</b>
+              {reading === 'words' && ', to find in ids, headers and bodies'}.
+            </>
+          ) : (
+            `For example order-4711, "payment declined", tenant = 'north' or #16.`
+          )}
+          {asked.vhost && ` Searches virtual host ${visible(asked.vhost)}.`}
+          {!readsLog && ' Covers the queues that you may read.'}
+        </span>
+        {values.q && (
+          <span class="switch" role="group" aria-label="Read as">
+            {possible.map((one) => (
+              <button
+                key={one}
+                type="button"
+                aria-pressed={one === reading}
+                onClick={(event) => submit(event.currentTarget.form, { as: one })}
+              >
+                {readings[one].replace(/^a /, '')}
+              </button>
+            ))}
+          </span>
+        )}
       </p>
-      {mayReadLog(scope) && <Journey of={of.lsn} offset={of.offset} log={log} onRecord={(record) => go(inLog(record))} />}
-      <Content of={messageOf(of)} />
-      {of.body_truncated && <p class="hint">Search results show the first 4KiB of a body.</p>}
-    </Panel>
+      <div hidden={!!record}>
+        <div class="query">
+          {input('queue', 'Queue')}
+          {input('publisher', 'Publisher', 'Publisher: user, connection name or address')}
+          {readsLog && choice('kind', 'Kind', plan.kind, plan.mayList ? kinds : messageKinds)}
+          {choice('since', 'Period', plan.since, spans)}
+        </div>
+        <details class="more" open={['selector', 'exchange', 'key', 'body', 'where', 'partial'].some((name) => values[name])}>
+          <summary>More filters</summary>
+          <div class="query">
+            {input('selector', 'Additional selector')}
+            {readsLog && input('exchange', 'Exchange')}
+            {readsLog && input('key', 'Routing key', 'Routing key: order.*.eu')}
+            {readsLog && input('body', 'Body contains')}
+            {values.where && input('where', 'Expression')}
+            <label class="option">
+              <input
+                key={values.partial}
+                type="checkbox"
+                name="partial"
+                value="true"
+                defaultChecked={values.partial === 'true'}
+              />
+              Match inside longer numbers
+            </label>
+          </div>
+        </details>
+      </div>
+    </form>
   );
 }

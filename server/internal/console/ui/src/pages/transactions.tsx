@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count, counted, dateTime, size } from '../format';
 import { Dialog } from '../parts/dialog';
-import { Chip, Empty, Facts, Head, Panel } from '../parts/panel';
+import { Chip, Facts, Head, None, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Filter } from '../parts/table';
 import { Name, visible } from '../parts/text';
@@ -48,7 +48,7 @@ export function Transactions() {
   return (
     <>
       <Head title="Transactions">
-        <Filter label="Filter transactions" placeholder="ID begins with" />
+        <Filter label="Filter transactions" placeholder="ID begins with" plain />
         <select
           class="pick"
           aria-label="State"
@@ -70,7 +70,7 @@ function List({ address }: { address: string }) {
   const scope = useScope();
   const [starts, setStarts] = useState<number[]>([]); // the record before each page but the first
   const [open, setOpen] = useState<{ of: Transaction; verb?: Verb }>();
-  const { body: page, failure } = usePolled<Page>(`${address}&after=${starts.at(-1) ?? 0}`, () => pollDelay);
+  const { body: page, failure, missing } = usePolled<Page>(`${address}&after=${starts.at(-1) ?? 0}`, () => pollDelay);
   const next = page?.next;
   const actions = (of: Transaction) =>
     mayAdminister(scope) &&
@@ -85,9 +85,9 @@ function List({ address }: { address: string }) {
       </>
     );
   return (
-    <Panel title="Prepared transactions" note={page && count(page.total)}>
+    <Panel title="Prepared transactions" note={page && !missing && count(page.total)}>
       {failure && <p class="fault">{failure.message}</p>}
-      {page?.items.length === 0 && <Empty>No transactions found.</Empty>}
+      {page?.items.length === 0 && <None missing={missing}>No transactions found.</None>}
       {!!page?.items.length && (
         <Rows
           stacks

@@ -1,10 +1,12 @@
+import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count } from '../format';
 import { useLive } from '../live';
 import { useLog } from '../log';
 import { href } from '../route';
-import { bindingKeyOf } from '../topic';
+import { bindingKeyOf, topicHint } from '../topic';
 import type { Binding, Page } from '../types';
+import { Dialog, Field, table } from './dialog';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
 import { Action, Rows } from './rows';
@@ -20,8 +22,10 @@ interface Props {
 
 /** Bindings lists the bindings to or from a queue or an exchange. */
 export function Bindings({ title, from, shows }: Props) {
-  const { body: page } = useLive<Page<Binding>>(`${from}?page=1&page_size=${maxShown}`);
-  return <BindingList title={title} of={page?.items} total={page?.total_count ?? 0} shows={shows} now />;
+  const { body: page, failure } = useLive<Page<Binding>>(`${from}?page=1&page_size=${maxShown}`);
+  return (
+    <BindingList title={title} of={page?.items} total={page?.total_count ?? 0} shows={shows} fault={failure?.message ?? ''} now />
+  );
 }
 
 /** BoundThen lists bindings as of a moment, read from the log. */
@@ -107,5 +111,56 @@ function Unbind({ of }: { of: Binding }) {
     <Action label={`Unbind ${of.destination} from ${of.source}, key ${of.routing_key}`} does={remove}>
       Unbind
     </Action>
+  );
+}
+
+interface BindProps {
+  vhost: string;
+  exchange?: string;
+  queue?: string;
+  onClose: () => void;
+}
+
+/** BindDialog adds a binding from an exchange or to a queue, and asks for the other end. */
+export function BindDialog({ vhost, exchange: given = '', queue = '', onClose }: BindProps) {
+  const [exchange, setExchange] = useState(given);
+  const bind = async ({ kind = 'q', to = queue, key = '', more }: Record<string, string>) => {
+    await send('POST', `/api/bindings${path(vhost, 'e', exchange, kind, to)}`, {
+      routing_key: key,
+      arguments: table(more, 'Arguments'),
+    });
+    return 'Binding added.';
+  };
+  return (
+    <Dialog title="Add a binding" submit="Bind" act={bind} onClose={onClose}>
+      {queue ? (
+        <Field label="From exchange" name="from" required onInput={setExchange} />
+      ) : (
+        <div class="fields">
+          <Field
+            label="Destination type"
+            name="kind"
+            options={[
+              ['q', 'queue'],
+              ['e', 'exchange'],
+            ]}
+          />
+          <Field label="Name" name="to" required />
+        </div>
+      )}
+      <Field
+        label="Routing key"
+        name="key"
+        mono
+        hint={topicHint(exchange) || 'In a topic exchange, * matches one word and # matches zero or more.'}
+      />
+      <Field
+        label="Arguments"
+        name="more"
+        rows={2}
+        mono
+        hint={'JSON. For a headers exchange, for example {"x-match": "all", "tenant": "north"}'}
+      />
+    </Dialog>
   );
 }

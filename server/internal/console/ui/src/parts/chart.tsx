@@ -5,7 +5,7 @@ import { type History, nearestSample, type Range, ranges } from '../history';
 import type { Mark, Samples } from '../types';
 import { useWidth } from '../width';
 import { markLabels, mostImportant, rare, spaced } from './marks';
-import { Empty, Panel } from './panel';
+import { None, Panel } from './panel';
 import { Plot, type Series } from './plot';
 import { visible } from './text';
 
@@ -22,7 +22,8 @@ interface Props {
 }
 
 export function HistoryPanel({ history, ...props }: Props) {
-  const { body: samples, failure, range, setRange } = history;
+  const { failure, missing, range, setRange } = history;
+  const samples = missing ? undefined : history.body;
   const switcher = (
     <span class="switch" role="group" aria-label="Time range">
       {ranges.map((one) => (
@@ -35,7 +36,11 @@ export function HistoryPanel({ history, ...props }: Props) {
   return (
     <Panel title="History" note={switcher}>
       <div class="history">
-        {samples ? <Chart samples={samples} range={range} {...props} /> : <Empty>{failure?.message ?? 'Loading…'}</Empty>}
+        {samples ? (
+          <Chart samples={samples} range={range} {...props} />
+        ) : (
+          <None missing={missing}>{failure?.message ?? 'Loading…'}</None>
+        )}
         {samples && (
           <div class="legend marks">
             {Object.entries(markLabels).map(([kind, label]) => (

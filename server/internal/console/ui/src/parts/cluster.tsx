@@ -38,12 +38,11 @@ function causes({ node, members, groups = [] }: ClusterStatus): string[] {
 /** ClusterPanel lists the nodes of a cluster. It shows nothing on a single node. */
 export function ClusterPanel() {
   // The node that serves the page is polled, because the live stream comes from the leader and ends with it.
-  const { body: status, failure } = usePolled<ClusterStatus>('/api/cluster', (s) => (isSingle(s) ? undefined : pollInterval));
+  const { body: status } = usePolled<ClusterStatus>('/api/cluster', (s) => (isSingle(s) ? undefined : pollInterval));
   if (!status || isSingle(status)) return null;
-  const fault = failure?.message;
   const hasLeader = status.leader !== '';
   return (
-    <Panel title="Nodes" note={fault ? <Chip kind="warn">out of date</Chip> : <Health of={status.groups ?? [status]} />}>
+    <Panel title="Nodes" note={<Health of={status.groups ?? [status]} />}>
       <Rows
         stacks
         label="Nodes"
@@ -71,7 +70,7 @@ export function ClusterPanel() {
         </p>
       ))}
       <p class="text">
-        Reported by node {visible(status.node)}, term {count(status.term)}. {visible(fault || (status.waiting ?? ''))}
+        Reported by node {visible(status.node)}, term {count(status.term)}. {visible(status.waiting ?? '')}
       </p>
     </Panel>
   );

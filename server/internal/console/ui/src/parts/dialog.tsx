@@ -4,7 +4,7 @@ import { reason } from '../api';
 import { refresh } from '../live';
 import { useScope } from '../scope';
 import { type Notice, notify } from './notice';
-import { visible } from './text';
+import { Name, visible } from './text';
 
 /** Action gets the fields by name and returns the notice to show. Its errors are shown in the dialog. */
 type Action = (fields: Record<string, string>) => Promise<string | Notice>;
@@ -44,7 +44,7 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
       <form onSubmit={send}>
-        <h2 id={heading}>{title}</h2>
+        <h2 id={heading}>{typeof title === 'string' ? <Name of={title} /> : title}</h2>
         {children}
         {fault && (
           <p class="fault" role="alert">

@@ -38,8 +38,10 @@ export function StateChip({ of }: { of: QueueRow }) {
 const PolicyChip = ({ name, operator }: { name: string | null | undefined; operator?: boolean }) =>
   name ? (
     <Chip kind="accent" title={`${operator ? 'Operator policy' : 'Policy'}: ${visible(name)}`}>
-      {operator && 'op: '}
-      {visible(name)}
+      <span dir="auto">
+        {operator && 'op: '}
+        {visible(name)}
+      </span>
     </Chip>
   ) : null;
 

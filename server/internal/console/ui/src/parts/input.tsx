@@ -10,11 +10,11 @@ interface Props {
   onInput?: (value: string) => void;
 }
 
-/** Input shows a value from the URL. It follows changes of the URL, except while it has the focus. */
+/** Input shows a value from the URL. It follows changes of the URL, except while the user's typing causes them. */
 export function Input({ label, value, name, search, onInput, ...others }: Props) {
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => {
-    if (input.current && input.current !== document.activeElement) input.current.value = value;
+    if (input.current && !(onInput && input.current === document.activeElement)) input.current.value = value;
   }, [value]);
   return (
     <input

@@ -79,7 +79,12 @@ export function Missing({
   children?: ComponentChildren;
 }) {
   if (!failure) return <p class="empty">Loading…</p>;
-  if (failure.status !== 404) return <p class="empty">{failure.message}</p>;
+  if (failure.status !== 404)
+    return (
+      <p class="fault">
+        {what} unavailable: {failure.message}
+      </p>
+    );
   return (
     <div class="empty chips">
       {what} not found. {children}
@@ -88,6 +93,11 @@ export function Missing({
 }
 
 export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>;
+
+/** None says that a list is empty, unless raft groups are missing from it. */
+export const None = ({ missing, children }: { missing: number[] | undefined; children: ComponentChildren }) => (
+  <Empty>{missing ? 'Unknown until every group answers.' : children}</Empty>
+);
 
 export type Fact = [name: string, value: ComponentChildren];
 

@@ -30,15 +30,31 @@ export async function publishTo(
   return 'Message published.';
 }
 
+/** moreProperties are the fields under "More properties", by their names in the API. */
+const moreProperties: { name: string; label: string; hint?: string; type?: 'number' }[] = [
+  { name: 'message_id', label: 'Message id' },
+  { name: 'correlation_id', label: 'Correlation id' },
+  { name: 'reply_to', label: 'Reply to' },
+  { name: 'type', label: 'Type' },
+  { name: 'priority', label: 'Priority', hint: 'From 0 to 255.', type: 'number' },
+  { name: 'expiration', label: 'Expiration', hint: 'In milliseconds.' },
+  { name: 'timestamp', label: 'Timestamp', hint: 'In seconds since 1970.', type: 'number' },
+  { name: 'content_encoding', label: 'Content encoding' },
+  { name: 'user_id', label: 'User id', hint: 'The broker checks it against your login.' },
+  { name: 'app_id', label: 'App id' },
+  { name: 'cluster_id', label: 'Cluster id' },
+];
+
 export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
-  const publish = async ({ key = '', body, type, headers, mode }: Record<string, string>) => {
+  const publish = async ({ key = '', body, encoding, content_type, headers, mode, ...more }: Record<string, string>) => {
     const properties: Record<string, unknown> = { delivery_mode: Number(mode), headers: exactTable(headers, 'Headers') };
-    if (type) properties.content_type = type;
+    if (content_type) properties.content_type = content_type;
+    for (const { name, type } of moreProperties) if (more[name]) properties[name] = type ? Number(more[name]) : more[name];
     return publishTo(
       vhost,
       exchange,
       'publish',
-      { properties, routing_key: key, payload: body, payload_encoding: 'string' },
+      { properties, routing_key: key, payload: body, payload_encoding: encoding },
       { queue: exchange ? '' : key },
     );
   };
@@ -56,7 +72,7 @@ export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
       )}
       <Field label="Body" name="body" rows={6} mono />
       <div class="fields">
-        <Field label="Content type" name="type" value="application/json" />
+        <Field label="Content type" name="content_type" value="application/json" />
         <Field
           label="Delivery mode"
           name="mode"
@@ -68,6 +84,15 @@ export function PublishDialog({ vhost, exchange, routingKey, onClose }: Props) {
         />
       </div>
       <Field label="Headers" name="headers" rows={2} mono hint={'JSON, for example {"tenant": "north"}'} />
+      <details class="more">
+        <summary>More properties</summary>
+        <div class="fields">
+          {moreProperties.map((field) => (
+            <Field key={field.name} {...field} />
+          ))}
+          <Field label="Body is" name="encoding" value="string" options={[['string', 'text'], 'base64']} />
+        </div>
+      </details>
     </Dialog>
   );
 }

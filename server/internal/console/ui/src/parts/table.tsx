@@ -9,7 +9,7 @@ import type { Page } from '../types';
 import { useWidth } from '../width';
 import { type Column, fitting, tracks, vhostColumn } from './columns';
 import { Input } from './input';
-import { Empty } from './panel';
+import { Empty, None } from './panel';
 
 interface Props<T> {
   from: string; // the address of the list
@@ -40,7 +40,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
   const { query } = useRoute();
   const [name, sort, reverse] = ['name', 'sort', 'reverse'].map((part) => query.get(part) ?? '');
   const asked = new URLSearchParams({ ...parameters, columns: fields, page_size: `${pageSize}` });
-  const expression = name && expressionOf?.(name);
+  const expression = name && (query.get('regex') ? name : expressionOf?.(name));
   if (name) asked.set('name', expression || name);
   if (expression) asked.set('use_regex', 'true');
   if (sort) asked.set('sort', sort);
@@ -121,7 +121,7 @@ export function LiveTable<T extends object>(props: Props<T>) {
     if (behind) scrollTo({ top: 0 });
   }, [behind]);
   if (failure && !behind) return <Empty>{failure.message}</Empty>;
-  if (arrived && length === 0) return <Empty>{name ? `No matches for “${name}”.` : empty}</Empty>;
+  if (arrived && length === 0) return <None missing={answers[0]?.missing}>{name ? `No matches for “${name}”.` : empty}</None>;
 
   const order = (column: Column<T>) => {
     if (column.sort !== sort) return setQuery({ sort: column.sort ?? '', reverse: column.num ? 'true' : '' });
@@ -199,21 +199,41 @@ function Gap({ height }: { height: number }) {
   );
 }
 
-/** Filter is the input that filters a LiveTable. */
-export function Filter({ label, placeholder = 'Filter by name' }: { label: string; placeholder?: string }) {
+/** Filter is the input that filters a LiveTable. A plain one offers no regular expressions. */
+export function Filter({
+  label,
+  placeholder = 'Filter by name',
+  plain,
+}: {
+  label: string;
+  placeholder?: string;
+  plain?: boolean;
+}) {
   const { query } = useRoute();
   const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
   return (
-    <Input
-      class="pick"
-      search
-      label={label}
-      placeholder={placeholder}
-      value={query.get('name') ?? ''}
-      onInput={(value) => {
-        clearTimeout(timer.current);
-        timer.current = setTimeout(() => setQuery({ name: value }), 150);
-      }}
-    />
+    <>
+      <Input
+        class="pick"
+        search
+        label={label}
+        placeholder={placeholder}
+        value={query.get('name') ?? ''}
+        onInput={(value) => {
+          clearTimeout(timer.current);
+          timer.current = setTimeout(() => setQuery({ name: value }), 150);
+        }}
+      />
+      {!plain && (
+        <label class="option">
+          <input
+            type="checkbox"
+            checked={!!query.get('regex')}
+            onChange={(event) => setQuery({ regex: event.currentTarget.checked ? 'true' : '' })}
+          />
+          Regex
+        </label>
+      )}
+    </>
   );
 }

@@ -1,4 +1,6 @@
 // Names, keys and messages come from clients. They are always rendered as text, with invisible characters made visible.
+import { useEffect, useRef } from 'preact/hooks';
+import './text.css';
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the expression exists to find them
 const invisible = /[\u0000-\u001f\u007f-\u009f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060\u2066-\u2069\ufeff]/g;
@@ -19,15 +21,47 @@ export const visibleLines = (text: string): string =>
 const shortName = 24; // characters
 
 /** breakable lets a name wrap after its separators. */
-const breakable = (text: string) => text.split(/(?<=[.:_/])/).map((part) => [part, <wbr />]);
+const breakable = (text: string) => text.split(/(?<=[.:_/])/).map((part) => [part, /[.:_/]$/.test(part) && <wbr />]);
 
-/** Name isolates a name's text direction, and shows a placeholder for an empty name. */
+/** shortened drops the middle of a long name, for places that cannot hold a Name. */
+export const shortened = (name: string): string => visible(name).replace(/^(.{6}).{2,}(.{11})$/u, '$1…$2');
+
+/** fitter marks the names that need more lines than they have. It measures all before it marks any, to lay the page out only once. */
+const fitter = new ResizeObserver((entries) =>
+  requestAnimationFrame(() => {
+    const names = entries.map(({ target }) => target);
+    for (const name of names) name.removeAttribute('data-cut');
+    for (const name of names.filter((one) => one.scrollHeight > one.clientHeight + 4)) name.setAttribute('data-cut', '');
+  }),
+);
+
+/** Name isolates a name's text direction, and shows a placeholder for an empty name. A name that does not fit loses its middle. */
 export function Name({ of, empty = '(empty)', mono }: { of: string; empty?: string; mono?: boolean }) {
-  if (!of) return <span class="dim">{empty}</span>;
+  const box = useRef<HTMLElement>(null);
   const text = visible(of);
+  const mayBeCut = text.length > 16;
+  useEffect(() => {
+    const name = box.current;
+    if (!name || !mayBeCut) return;
+    fitter.observe(name);
+    return () => fitter.unobserve(name);
+  }, [text]);
+  if (!of) return <span class="dim">{empty}</span>;
+  const end = [...text];
+  const start = end.splice(0, end.length / 2);
+  const half = (characters: string[]) => (text.length > shortName ? breakable(characters.join('')) : characters.join(''));
   return (
-    <bdi class={mono ? 'text mono' : 'text'} title={text.length > 10 ? text : undefined}>
-      {text.length > shortName ? breakable(text) : text}
+    <bdi ref={box} class={mono ? 'text mono' : 'text'} title={mayBeCut ? text : undefined}>
+      {mayBeCut ? (
+        <>
+          <span>{half(start)}</span>
+          <span>
+            <span>{half(end)}</span>
+          </span>
+        </>
+      ) : (
+        text
+      )}
     </bdi>
   );
 }

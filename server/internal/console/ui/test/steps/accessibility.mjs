@@ -45,7 +45,7 @@ export default async function ({ step, page, api, dialog, button, field, open, h
       ['exchanges', 'Exchanges'],
       ['exchanges/%2F/shop?try=key&key=order.x', 'shop'],
       ['connections', 'Connections'],
-      ['log', 'Log'],
+      ['log', 'Search'],
       ['users', 'Users'],
       ['policies', 'Policies'],
       ['nodes', 'millrace'],

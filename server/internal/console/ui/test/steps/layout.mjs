@@ -1,7 +1,7 @@
 // Long names must not push anything out of view.
 import assert from 'node:assert/strict';
 import { amqpClient, mqttClient } from '../clients.mjs';
-import { overflows, survey } from '../survey.mjs';
+import { hiddenEnds, overflows, survey } from '../survey.mjs';
 
 export default async function (test) {
   const { step, page, broker, api, button, region, eventually } = test;
@@ -53,7 +53,7 @@ export default async function (test) {
       ['nodes', 'vhostWWW', /^Delete vhostWWW/],
     ];
     try {
-      assert.deepEqual(await survey(test, views, [390, 1000], [overflows]), []);
+      assert.deepEqual(await survey(test, views, [390, 1000], [overflows, hiddenEnds]), []);
     } finally {
       client.close();
       device.close();

@@ -3,15 +3,51 @@ import assert from 'node:assert/strict';
 import { cutNames, overflows, survey } from '../survey.mjs';
 
 export default async function (test) {
-  const { step, page, broker, api, open, heading, seen, accessible, logIn, faults } = test;
+  const { step, page, broker, api, open, heading, seen, accessible, logIn, faults, button, field, dialog, region } = test;
   await step('reports a stopped broker, and resumes when it is back', async () => {
     await open('queues/%2F/orders');
     await heading('orders');
-    await broker.restart(() => seen('Cannot reach the broker'));
+    await button('Publish').click();
+    await broker.restart(async () => {
+      await seen('Outage: cannot reach the broker');
+      await field('Body', dialog).fill('an open dialog stays usable');
+      assert.doesNotMatch(await page.getByRole('main').innerText(), /\d ready/);
+    });
     await logIn(); // a restart ends the session
     await heading('orders');
     await seen(/^[1-9]\d* ready, 0 unacked$/);
     faults.length = 0; // the browser logs each failed request
+  });
+
+  await step('shows no numbers without a leader', async () => {
+    await page.route('**/api/live?*', (route) => route.fulfill({ status: 503, json: { reason: 'this node has no leader' } }));
+    await open('');
+    await seen('Outage: this node has no leader');
+    for (const address of ['', 'queues', 'exchanges', 'connections', 'mqtt', 'transactions', 'search', 'policies', 'nodes']) {
+      await open(address);
+      assert.match(await page.getByRole('main').innerText(), /^Outage\D+unknown\D+$/);
+    }
+    await accessible('an outage');
+    await page.unroute('**/api/live?*');
+    await seen('Uptime');
+    faults.length = 0;
+  });
+
+  await step('shows totals and empty lists as unknown while a group is missing', async () => {
+    await page.route('**/api/live?*', async (route) => {
+      const gets = new URL(route.request().url()).searchParams.getAll('get');
+      const bodies = await Promise.all(gets.map((get) => (get === '/api/attention' ? [] : api('GET', get))));
+      const events = bodies.map((body, get) => `data: ${JSON.stringify({ get, status: 200, body, missing_groups: [1] })}\n\n`);
+      await route.fulfill({ body: events.join('') });
+    });
+    await open('');
+    await seen('Outage: no answer from group 1');
+    await seen('unknown', region('Ready'));
+    await seen('Unknown until', region('Needs attention'));
+    await open('queues?name=elsewhere');
+    await heading('Queues');
+    await seen('Unknown until');
+    await page.unrouteAll({ behavior: 'wait' });
   });
 
   await step('shows the nodes of a cluster, and that it has lost its leader', async () => {

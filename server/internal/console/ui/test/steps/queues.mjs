@@ -32,21 +32,21 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await open(`log?${new URLSearchParams({ where: 'headers["tenant"] == "north"' })}`);
     await seen('3 records');
     await field('Expression').fill('');
-    await field('Selector').fill(selector);
+    await field('Search for').fill(selector);
     await field('Queue').fill('orders');
     await button('Search').click();
-    await seen('2 records');
+    await seen('2 messages found');
     await button('Replay…').click();
     await button('Replay 2 messages', dialog).waitFor();
     await button('Cancel', dialog).click();
-    await page.getByRole('table', { name: 'Records' }).getByRole('button').first().click();
+    await page.getByRole('table', { name: 'Results' }).getByRole('button').first().click();
     await seen('still in the queue');
   });
 
   await step('searches by a selector alone', async () => {
     await open('search');
     await heading('Search');
-    await field('Selector').fill(selector);
+    await field('Search for').fill(selector);
     await button('Search').click();
     await seen('2 messages found');
     await seen('{"order":3}', region('Results'));

@@ -122,6 +122,9 @@ export default async function ({ page, step, accessible, button, field }, progra
       await logIn('clerk');
       await find('4711');
       await seen(/^2 messages found$/);
+      await page.getByRole('table', { name: 'Results' }).getByRole('button').first().click();
+      await find(`#${page.url().match(/record=(\d+)/)[1]}`);
+      await seen(/^1 message found$/);
     });
   } finally {
     await page.goto('about:blank');
