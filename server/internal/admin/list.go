@@ -329,14 +329,10 @@ func (l listing[T]) named(text string, isExpression bool) ([]T, error) {
 	}
 	var found []T
 	for i := range l.all {
-		name := l.name(&l.all[i])
-		if !isExpression {
-			name += "\x00"
-			if c, ok := any(&l.all[i]).(*monitor.Connection); ok { // also search the name that its client chose
-				name += clientName(c)
-			}
+		ok, err := matches(l.name(&l.all[i]))
+		if c, is := any(&l.all[i]).(*monitor.Connection); is && !ok && err == nil && clientName(c) != "" {
+			ok, err = matches(clientName(c))
 		}
-		ok, err := matches(name)
 		if err != nil {
 			return nil, err
 		}

@@ -15,6 +15,7 @@ import { NodePage } from './pages/node';
 import { OverviewPage } from './pages/overview';
 import { Policies } from './pages/policies';
 import { QueuePage } from './pages/queue';
+import { QueueMessages } from './pages/queue_messages';
 import { Queues } from './pages/queues';
 import { SearchPage } from './pages/search';
 import { Transactions } from './pages/transactions';
@@ -44,7 +45,10 @@ const places: Place[] = [
     name: 'queues',
     title: 'Queues',
     count: (o) => o.object_totals.queues,
-    page: ([vhost, name]) => (vhost && name ? <QueuePage key={`${vhost}/${name}`} vhost={vhost} name={name} /> : <Queues />),
+    page: ([vhost, name, part]) => {
+      const Page = part === 'messages' ? QueueMessages : QueuePage;
+      return vhost && name ? <Page key={`${vhost}/${name}`} vhost={vhost} name={name} /> : <Queues />;
+    },
   },
   {
     name: 'exchanges',

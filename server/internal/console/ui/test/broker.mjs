@@ -1,12 +1,12 @@
 // A private broker on free ports, and access to it from outside the browser.
 import { spawn } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { setTimeout as pause } from 'node:timers/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 
 /** pathPrefix makes every step fail if the console uses an absolute URL. */
 const pathPrefix = '/mq';
@@ -22,7 +22,18 @@ export async function startCluster(program) {
   const peers = hosts.map((host) => `${host}:${probe.address().port}`).join();
   await once(probe.close(), 'close');
   const nodes = await Promise.all(
-    hosts.map((host) => startBroker(program, ['--cluster-peers', peers, '--node-name', host, '--cluster-secret-file', secret, '--max-message-size', '128MiB'])),
+    hosts.map((host) =>
+      startBroker(program, [
+        '--cluster-peers',
+        peers,
+        '--node-name',
+        host,
+        '--cluster-secret-file',
+        secret,
+        '--max-message-size',
+        '128MiB',
+      ]),
+    ),
   );
   const stop = async () => {
     const times = await Promise.all(nodes.map((node) => node.stop()));

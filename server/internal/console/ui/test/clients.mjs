@@ -69,7 +69,9 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
       );
       const publish = method(basic, 40, u16(0), shortString(exchange), shortString(key), [0]);
       const [bytes, most] = [Buffer.from(body), 131_064];
-      const parts = Array.from({ length: Math.ceil(bytes.length / most) }, (_, i) => frame(3, 1, bytes.subarray(i * most, (i + 1) * most)));
+      const parts = Array.from({ length: Math.ceil(bytes.length / most) }, (_, i) =>
+        frame(3, 1, bytes.subarray(i * most, (i + 1) * most)),
+      );
       socket.write(join(publish, frame(2, 1, header), ...parts));
     },
     /** declareTemporaryQueue declares an exclusive queue that the broker names. */

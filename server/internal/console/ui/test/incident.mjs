@@ -23,11 +23,13 @@ const press = (name, within) => button(name, within).press('Enter');
 async function fill() {
   await api('PUT', '/api/users/on-call', { password: 'guest', tags: 'monitoring' });
   await api('PUT', '/api/users/shop', { password: 'guest', tags: '' });
-  for (const user of ['on-call', 'shop']) await api('PUT', `/api/permissions/%2F/${user}`, { configure: '', write: '.*', read: '.*' });
+  for (const user of ['on-call', 'shop'])
+    await api('PUT', `/api/permissions/%2F/${user}`, { configure: '', write: '.*', read: '.*' });
   await api('PUT', '/api/queues/%2F/orders.dead', { durable: true });
   const dead = { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'orders.dead' };
   const causes = { billing: {}, mail: { 'x-message-ttl': 0 }, shipping: { 'x-max-length': 0 } };
-  for (const [queue, rule] of Object.entries(causes)) await api('PUT', `/api/queues/%2F/${queue}`, { durable: true, arguments: { ...dead, ...rule } });
+  for (const [queue, rule] of Object.entries(causes))
+    await api('PUT', `/api/queues/%2F/${queue}`, { durable: true, arguments: { ...dead, ...rule } });
   const checkout = await amqpClient(broker.amqp, 'checkout v7', { user: 'shop' });
   const broken = await amqpClient(broker.amqp, 'billing v42');
   await broken.consume('billing', { prefetch: 1000, rejects: true });
@@ -47,7 +49,9 @@ async function downloadAll(queue) {
   await press('Download all…');
   const saved = page.waitForEvent('download');
   await press(/^Download [\d,]+ message/, dialog);
-  const lines = readFileSync(await (await saved).path(), 'utf8').trimEnd().split('\n');
+  const lines = readFileSync(await (await saved).path(), 'utf8')
+    .trimEnd()
+    .split('\n');
   return lines.map((line) => JSON.parse(line).payload);
 }
 
@@ -57,7 +61,7 @@ try {
   await test.logIn('on-call');
 
   await step('dead letters are grouped by cause, and come in pages', async () => {
-    await page.getByRole('link', { name: 'Browse messages' }).press('Enter');
+    await page.getByRole('link', { name: 'All messages' }).press('Enter');
     for (const group of [/rejected billing 60,000/, /expired mail 30,000/, /maxlen shipping 10,000/]) await row(group).waitFor();
     await seen(order('billing', 19));
     await press('Next');
@@ -119,7 +123,8 @@ try {
   });
 
   await step('every message is accounted for', async () => {
-    const same = (got, want) => assert.ok(got.join('\n') === want.join('\n'), `${got.length} messages differ from the ${want.length} expected`);
+    const same = (got, want) =>
+      assert.ok(got.join('\n') === want.join('\n'), `${got.length} messages differ from the ${want.length} expected`);
     same(await downloadAll('orders.dead'), [...orders('mail').filter((_, n) => n !== 0 && n !== 7), ...orders('shipping')]);
     same(await downloadAll('billing'), [...orders('billing'), '<img src=x onerror=alert(1)>']);
     for (const queue of ['mail', 'shipping']) await hasLength(queue, 0);

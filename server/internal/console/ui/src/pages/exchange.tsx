@@ -8,6 +8,7 @@ import { DeleteDialog } from '../parts/dialog';
 import { Input } from '../parts/input';
 import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
+import { UndoRoutes, UndoRoutesButton, useUndoOffer } from '../parts/restore';
 import { Routes } from '../parts/routes';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
@@ -18,7 +19,14 @@ const maxDrawn = 60;
 type Asked = 'publish' | 'bind' | 'delete';
 
 /** ExchangePage is an exchange now, or as of a moment. */
-export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
+export const ExchangePage = ({ vhost, name }: { vhost: string; name: string }) => (
+  <>
+    <Details vhost={vhost} name={name} />
+    <UndoRoutes vhost={vhost} exchange={name} />
+  </>
+);
+
+function Details({ vhost, name }: { vhost: string; name: string }) {
   const address = `/api/exchanges${path(vhost, name)}`;
   const { query } = useRoute();
   const at = useMoment();
@@ -28,10 +36,12 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
   const then = useThen({ vhost, exchange: name, at }, query.has('try') ? key : undefined);
   const { bindings, total, route, fault } = at ? then : now;
   const [asked, ask] = useState<Asked>();
+  const withUndo = useUndoOffer(vhost, name);
   if (!at && (!exchange || failure))
     return (
       <Missing what="Exchange" failure={failure}>
         <AsOf />
+        <UndoRoutesButton />
       </Missing>
     );
   const close = () => ask(undefined);
@@ -60,6 +70,7 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
             Publish
           </button>
         )}
+        {shown && !at && <UndoRoutesButton />}
         {shown && !at && (
           <button type="button" class="btn danger" onClick={() => ask('delete')}>
             Delete…
@@ -114,7 +125,7 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
           remove={async () => {
             await send('DELETE', address);
             go(href('exchanges'));
-            return 'Exchange deleted.';
+            return withUndo('Exchange deleted.');
           }}
         >
           <p>This deletes the exchange and {counted(total, 'binding')}. Clients that still publish to it get a channel error.</p>

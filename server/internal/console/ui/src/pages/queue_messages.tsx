@@ -140,7 +140,15 @@ const Pending = ({ fault, progress }: { fault: string; progress: string }) => (
 
 const fewGroups = 10;
 
-function Groups({ address, choice, version, verbs, intend, chosen, onChoose }: PartProps & { chosen: Group | undefined; onChoose: (group?: Group) => void }) {
+function Groups({
+  address,
+  choice,
+  version,
+  verbs,
+  intend,
+  chosen,
+  onChoose,
+}: PartProps & { chosen: Group | undefined; onChoose: (group?: Group) => void }) {
   const { body, ...pending } = useScan(`${address}/groups`, choice, version);
   const [all, showAll] = useState(false);
   const groups = body?.groups ?? [];
@@ -152,11 +160,19 @@ function Groups({ address, choice, version, verbs, intend, chosen, onChoose }: P
   });
   const actions = (group: Group) => (
     <span class="verbs">
-      <Action label={isChosen(group) ? 'List all' : `List ${titleOf(group)}`} does={() => onChoose(isChosen(group) ? undefined : group)}>
+      <Action
+        label={isChosen(group) ? 'List all' : `List ${titleOf(group)}`}
+        does={() => onChoose(isChosen(group) ? undefined : group)}
+      >
         {isChosen(group) ? 'List all' : 'List'}
       </Action>
       {verbs.map((verb) => (
-        <Action key={verb} label={`${verb} ${titleOf(group)}`} bad={verb === 'Discard'} does={() => intend({ verb, choice: { ...choice, ...keyOf(group) } })}>
+        <Action
+          key={verb}
+          label={`${verb} ${titleOf(group)}`}
+          bad={verb === 'Discard'}
+          does={() => intend({ verb, choice: { ...choice, ...keyOf(group) } })}
+        >
           {verb}…
         </Action>
       ))}
@@ -197,7 +213,12 @@ function Groups({ address, choice, version, verbs, intend, chosen, onChoose }: P
 function List({ address, choice, verbs, intend, log }: PartProps & { log: Record<string, string> }) {
   const [starts, setStarts] = useState<string[]>([]); // of the pages after the first
   const [records, select] = useState<number[]>([]);
-  const { body, ...pending } = useScan(`${address}/list`, { ...choice, from: starts.at(-1), count: atOnce, truncate: maxBodyBytes });
+  const { body, ...pending } = useScan(`${address}/list`, {
+    ...choice,
+    from: starts.at(-1),
+    count: atOnce,
+    truncate: maxBodyBytes,
+  });
   const scope = records.length ? `${count(records.length)} selected` : 'all';
   return (
     <Panel
@@ -205,7 +226,12 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
       note={
         <span class="verbs">
           {verbs.map((verb) => (
-            <button key={verb} type="button" class="btn small" onClick={() => intend({ verb, choice: records.length ? { records } : choice })}>
+            <button
+              key={verb}
+              type="button"
+              class="btn small"
+              onClick={() => intend({ verb, choice: records.length ? { records } : choice })}
+            >
               {verb} {scope}…
             </button>
           ))}
@@ -221,7 +247,9 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
               type="checkbox"
               aria-label={`Select record ${message.record}`}
               checked={records.includes(message.record)}
-              onChange={({ currentTarget: { checked } }) => select(checked ? [...records, message.record] : records.filter((r) => r !== message.record))}
+              onChange={({ currentTarget: { checked } }) =>
+                select(checked ? [...records, message.record] : records.filter((r) => r !== message.record))
+              }
             />
             <Row of={message} verbs={verbs} intend={intend} log={log} />
           </div>
@@ -233,7 +261,12 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
           Previous
         </button>
         <span class="dim">Page {count(starts.length + 1)}</span>
-        <button type="button" class="btn small" aria-disabled={!body?.next} onClick={() => body?.next && setStarts([...starts, body.next])}>
+        <button
+          type="button"
+          class="btn small"
+          aria-disabled={!body?.next}
+          onClick={() => body?.next && setStarts([...starts, body.next])}
+        >
           Next
         </button>
       </p>

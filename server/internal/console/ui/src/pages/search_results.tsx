@@ -241,7 +241,12 @@ function Details({ of }: { of: Result }) {
       <p class="hint">
         Virtual host <Name of={of.vhost ?? ''} />
       </p>
-      {mayReadLog(scope) && <Journey of={of.lsn} offset={of.offset} log={log} onRecord={(record) => go(inLog(record))} />}
+      <Journey
+        of={of.lsn}
+        offset={of.offset}
+        log={log}
+        {...(mayReadLog(scope) && { onRecord: (record: number) => go(inLog(record)) })}
+      />
       <Content of={messageOf(of)} />
       {of.body_truncated && <p class="hint">Search results show the first 4KiB of a body.</p>}
     </Panel>

@@ -9,6 +9,7 @@ import type { Binding, Page } from '../types';
 import { Dialog, Field, table } from './dialog';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
+import { useUndoOffer } from './restore';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
@@ -101,11 +102,12 @@ function End({ of, shows }: { of: Binding; shows: 'source' | 'destination' }) {
 }
 
 function Unbind({ of }: { of: Binding }) {
+  const withUndo = useUndoOffer(of.vhost, of.source);
   const remove = () =>
     act(async () => {
       const kind = of.destination_type === 'queue' ? 'q' : 'e';
       await send('DELETE', `/api/bindings${path(of.vhost, 'e', of.source, kind, of.destination, of.properties_key)}`);
-      return 'Binding removed.';
+      return withUndo('Binding removed.');
     });
   return (
     <Action label={`Unbind ${of.destination} from ${of.source}, key ${of.routing_key}`} does={remove}>

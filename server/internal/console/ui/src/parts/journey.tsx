@@ -1,8 +1,8 @@
 import type { ComponentChildren } from 'preact';
-import { count } from '../format';
 import { request } from '../api';
+import { count } from '../format';
 import { linesOf, timeOf, useAnswer } from '../log';
-import { href } from '../route';
+import { searchFor } from '../route';
 import { Empty } from './panel';
 import { Name, visible } from './text';
 
@@ -100,7 +100,7 @@ async function explain(query: string, signal: AbortSignal): Promise<Line[]> {
 }
 
 const Publisher = ({ name = '' }: { name: string | undefined }) => (
-  <a href={`${href('search')}?${new URLSearchParams({ publisher: name })}`} class="underlined">
+  <a href={searchFor({ publisher: name })} class="underlined">
     <Name of={name} />
   </a>
 );
@@ -139,7 +139,9 @@ function stopOf(line: Line, i: number, onRecord?: (record: number) => void): Com
             <p>
               published by user <Publisher name={line.publisher.user} />
               {line.publisher.connection && (
-                <>, connection <Publisher name={line.publisher.connection} /></>
+                <>
+                  , connection <Publisher name={line.publisher.connection} />
+                </>
               )}
               , from <Publisher name={line.publisher.peer} />
             </p>

@@ -1,4 +1,7 @@
+import { useState } from 'preact/hooks';
+import { path, reason, send } from '../api';
 import { count, size } from '../format';
+import { refresh } from '../live';
 import { href } from '../route';
 import type { Message } from '../types';
 import { Empty, Facts, Panel } from './panel';
@@ -9,14 +12,45 @@ export const atOnce = 20;
 /** maxBodyBytes is where the display of a body is truncated. */
 export const maxBodyBytes = 64 << 10;
 
-/** Messages leads from a queue's page to its messages. */
-export const Messages = ({ vhost, name }: { vhost: string; name: string }) => (
-  <Panel title="Messages" note={<a href={href('queues', vhost, name, 'messages')}>Browse messages</a>}>
-    <Empty>Read and group messages without consuming them. Then retry, edit, download or discard them.</Empty>
-  </Panel>
-);
+/** Messages browses the first messages of a queue without consuming them. */
+export function Messages({ vhost, name, ready }: { vhost: string; name: string; ready: number }) {
+  const [found, setFound] = useState<Message[]>();
+  const [fault, setFault] = useState('');
+  const browse = async () => {
+    const asked = { count: atOnce, ackmode: 'browse', encoding: 'auto', truncate: maxBodyBytes };
+    try {
+      setFound(await send<Message[]>('POST', `/api/queues${path(vhost, name)}/get`, asked));
+      setFault('');
+    } catch (failed) {
+      setFault(reason(failed));
+    }
+    refresh();
+  };
+  return (
+    <Panel
+      title="Messages"
+      note={
+        <button type="button" class="btn small" onClick={browse} disabled={ready === 0 && !found?.length}>
+          {found ? 'Refresh' : `Browse the first ${atOnce}`}
+        </button>
+      }
+    >
+      {fault && <p class="fault">{fault}</p>}
+      {!found && !fault && <Empty>{ready ? 'Browsing does not consume messages.' : 'No messages are ready.'}</Empty>}
+      {found?.length === 0 && <Empty>No messages are ready.</Empty>}
+      <MessageList of={found ?? []} />
+      <Empty>
+        <a class="underlined" href={href('queues', vhost, name, 'messages')}>
+          All messages
+        </a>
+        : filter, group, retry, edit, download or discard them.
+      </Empty>
+    </Panel>
+  );
+}
 
-export const previewOf = ({ payload, payload_encoding }: Message) => (payload_encoding === 'string' ? visible(payload.slice(0, 200)) : '(binary)');
+export const previewOf = ({ payload, payload_encoding }: Message) =>
+  payload_encoding === 'string' ? visible(payload.slice(0, 200)) : '(binary)';
 
 export const MessageList = ({ of }: { of: Message[] }) => (
   <div class="messages">
@@ -25,9 +59,7 @@ export const MessageList = ({ of }: { of: Message[] }) => (
         <summary>
           <span class="dim">{count(i + 1)}</span>
           <Name of={message.routing_key} empty="(no key)" mono />
-          <span class="preview mono">
-            {previewOf(message)}
-          </span>
+          <span class="preview mono">{previewOf(message)}</span>
           <span class="dim">{size(message.payload_bytes)}</span>
         </summary>
         <Content of={message} />

@@ -1,6 +1,6 @@
 import { type LogRecord, messageOf } from '../log';
-import { Dialog, Field } from './dialog';
 import type { Message } from '../types';
+import { Dialog, Field } from './dialog';
 import { maxBodyBytes } from './messages';
 import { exactTable, publishTo } from './publish';
 
@@ -28,7 +28,12 @@ export function editOf(message: Message, { body, ...fields }: Record<string, str
   const [headers, remove_headers] = changes(before.headers, exactTable(fields.headers, 'Headers'));
   if (Object.keys(headers).length > 0) properties.headers = headers;
   const edited = body !== undefined && asTyped(body) !== asTyped(message.payload);
-  return { properties, remove_properties, remove_headers, ...(edited && { payload: body, payload_encoding: message.payload_encoding }) };
+  return {
+    properties,
+    remove_properties,
+    remove_headers,
+    ...(edited && { payload: body, payload_encoding: message.payload_encoding }),
+  };
 }
 
 /** EditFields are the parts of a message that a user can change. Unless whole is set, a large body has been truncated. */
@@ -42,7 +47,14 @@ export function EditFields({ of, whole }: { of: Message; whole?: boolean }) {
         <p class="hint">The body is too large to edit here. The command 'millrace queue retry --body-file' can replace it.</p>
       )}
       <Field label="Properties" name="properties" rows={3} mono value={JSON.stringify(properties)} />
-      <Field label="Headers" name="headers" rows={3} mono value={JSON.stringify(headers)} hint="Whatever you do not edit stays exactly as it was." />
+      <Field
+        label="Headers"
+        name="headers"
+        rows={3}
+        mono
+        value={JSON.stringify(headers)}
+        hint="Whatever you do not edit stays exactly as it was."
+      />
     </>
   );
 }
@@ -52,7 +64,13 @@ export function RepublishDialog({ of, group, onClose }: { of: LogRecord; group: 
   const { exchange, routing_key } = message;
   const publish = async ({ key, ...fields }: Record<string, string>) => {
     const keyed = key !== routing_key.replace(/[\r\n]/g, '') && { routing_key: key };
-    return publishTo(of.vhost ?? '/', exchange, 'republish', { record: of.lsn, offset: of.offset, ...editOf(message, fields), ...keyed }, { group });
+    return publishTo(
+      of.vhost ?? '/',
+      exchange,
+      'republish',
+      { record: of.lsn, offset: of.offset, ...editOf(message, fields), ...keyed },
+      { group },
+    );
   };
   return (
     <Dialog title="Publish again" submit="Publish" act={publish} onClose={onClose}>

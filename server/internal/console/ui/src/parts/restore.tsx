@@ -2,8 +2,10 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { counted, size } from '../format';
 import { timeOf, useAnswer } from '../log';
-import { setQuery, useRoute } from '../route';
+import { go, href, setQuery, useRoute } from '../route';
+import { mayAdminister, useScope } from '../scope';
 import { Checkbox, Dialog } from './dialog';
+import type { Notice } from './notice';
 import { visible } from './text';
 
 /** Forecast counts the messages of a restore that the queue's rules would remove at once. */
@@ -188,6 +190,20 @@ interface UndoneRoutes {
   bindings_withheld: number;
 }
 
+/** useUndoOffer returns a function that makes the notice for a deleted exchange or binding. */
+export function useUndoOffer(vhost: string, exchange: string): (text: string) => Notice {
+  const undo = () => go(`${href('exchanges', vhost, exchange)}?undo=${lastLoss}`);
+  const may = mayAdminister(useScope());
+  return (text) => (may ? { text, action: ['Undo…', undo] } : { text });
+}
+
+export const UndoRoutesButton = () =>
+  mayAdminister(useScope()) && (
+    <button type="button" class="btn" onClick={() => setQuery({ undo: lastLoss })}>
+      Undo last deletion…
+    </button>
+  );
+
 /** UndoRoutes opens the undo of an exchange's last deletion or unbinding when the URL asks for it, and then the rescue. */
 export function UndoRoutes({ vhost, exchange }: { vhost: string; exchange: string }) {
   const asked = useRoute().query.has('undo');
@@ -196,7 +212,15 @@ export function UndoRoutes({ vhost, exchange }: { vhost: string; exchange: strin
   return from ? <RescueDialog vhost={vhost} from={from} onClose={() => setFrom(0)} /> : null;
 }
 
-function UndoRoutesDialog({ vhost, exchange, onUnroutable }: { vhost: string; exchange: string; onUnroutable: (from: number) => void }) {
+function UndoRoutesDialog({
+  vhost,
+  exchange,
+  onUnroutable,
+}: {
+  vhost: string;
+  exchange: string;
+  onUnroutable: (from: number) => void;
+}) {
   const address = `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
   const { plan, pending } = useDryRun<UndoneRoutes>(address, { exchange, force });
@@ -222,6 +246,7 @@ function routeEffects({ declares_exchanges = [], first_bindings = [], ...plan }:
     `${counted(plan.bindings, 'binding')} will be restored.`,
     ...first_bindings.map(visible),
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: one end was deleted.`,
-    plan.bindings_withheld && `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared one end again.`,
+    plan.bindings_withheld &&
+      `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared one end again.`,
   ].filter((text) => typeof text === 'string');
 }

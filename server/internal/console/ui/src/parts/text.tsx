@@ -86,7 +86,7 @@ export function indented(text: string): string {
     return text;
   }
   let depth = 0;
-  const line = () => `\n${'  '.repeat(depth)}`;
+  const line = () => `\n${'  '.repeat(Math.min(depth, 16))}`; // the text would otherwise grow with the square of the depth
   return text.replace(/"(?:[^"\\]|\\.)*"|\s+|[{[]\s*[}\]]|[{}[\],:]/g, (token) => {
     if (token[0] === '"') return token;
     if (/^\s/.test(token)) return '';

@@ -3,7 +3,7 @@ import { count, counted } from '../format';
 import { type Choice, cutShort, type Queued, type Report, scan, useScan } from '../triage';
 import { Dialog, Field } from './dialog';
 import { type Notice, run } from './notice';
-import { editOf, EditFields } from './republish';
+import { EditFields, editOf } from './republish';
 import { visible } from './text';
 
 export interface Intent {
@@ -31,7 +31,11 @@ const shownGroups = 8;
 export function TriageDialog({ address, queue, verb, choice, edits, onOutcome, onClose }: Props) {
   const to = `${address}/${verb.toLowerCase()}`;
   const changes = verb !== 'Download';
-  const { body: plan, fault, progress } = useScan(changes ? to : `${address}/groups`, changes ? { ...choice, dry_run: true } : choice);
+  const {
+    body: plan,
+    fault,
+    progress,
+  } = useScan(changes ? to : `${address}/groups`, changes ? { ...choice, dry_run: true } : choice);
   const act = async ({ to_queue, ...fields }: Record<string, string>) => {
     const asked = { ...choice, up_to: plan?.up_to, ...(to_queue && { to_queue }), ...(edits && { edit: editOf(edits, fields) }) };
     return run((signal, tell) =>
@@ -47,7 +51,11 @@ export function TriageDialog({ address, queue, verb, choice, edits, onOutcome, o
       onClose={onClose}
     >
       <div class="effects" role="status">
-        {plan ? effects(verb, plan).map((text) => <p key={text}>{text}</p>) : <p class={fault ? 'fault' : 'dim'}>{fault || progress}</p>}
+        {plan ? (
+          effects(verb, plan).map((text) => <p key={text}>{text}</p>)
+        ) : (
+          <p class={fault ? 'fault' : 'dim'}>{fault || progress}</p>
+        )}
       </div>
       {edits && <EditFields of={edits} />}
       {verb === 'Retry' && <Field label="To another queue instead" name="to_queue" hint="Optional." mono />}
@@ -63,12 +71,17 @@ function effects(verb: Intent['verb'], { groups = [], matched, gone }: Report): 
       const why = [cause, value].filter(Boolean).join(', ');
       const what = counted(messages, 'message') + (why && ` (${visible(why)})`);
       if (verb !== 'Retry') return source ? `${what} from ${visible(source)}` : what;
-      return source ? `${what} will return to ${visible(source)}.` : `${what} with no source queue will stay, unless you name a queue.`;
+      return source
+        ? `${what} will return to ${visible(source)}.`
+        : `${what} with no source queue will stay, unless you name a queue.`;
     }),
     others > 0 && `And ${counted(others, 'more message')}.`,
     gone && goneText(gone),
     !matched && 'Nothing to do.',
-    matched && (verb === 'Download' ? 'The file has a line of JSON for each message. The messages stay in the queue.' : 'You can undo this.'),
+    matched &&
+      (verb === 'Download'
+        ? 'The file has a line of JSON for each message. The messages stay in the queue.'
+        : 'You can undo this.'),
   ].filter((text) => typeof text === 'string');
 }
 
@@ -111,7 +124,13 @@ async function change(
 }
 
 /** download saves the lines without parsing them, so large messages do not block the page. The last line is the report. */
-async function download(to: string, asked: object, queue: string, signal: AbortSignal, tell: (text: string) => void): Promise<Notice> {
+async function download(
+  to: string,
+  asked: object,
+  queue: string,
+  signal: AbortSignal,
+  tell: (text: string) => void,
+): Promise<Notice> {
   const { body } = await request('POST', to, { body: JSON.stringify(asked), signal });
   let bytes = 0;
   const counter = new TransformStream<Uint8Array, Uint8Array>({
