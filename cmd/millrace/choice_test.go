@@ -217,6 +217,9 @@ func (f front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	}
 	switch {
+	case strings.Contains(r.URL.Path, "/messages/"):
+		io.WriteString(w, `{"kind": "end", "done": 1, "undo": 1}`)
+		return
 	case r.Method != http.MethodGet:
 		io.WriteString(w, "null")
 		return

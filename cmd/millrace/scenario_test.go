@@ -46,7 +46,7 @@ func makeScenario(t *testing.T, dir, name string) {
 		// Nobody accepts at the port, so nothing waits for the network and time can pass.
 		s, err := server.Open(server.Config{
 			First: server.FirstStart{ClusterName: "millrace"}, // a random name would differ in each run
-			Data:  dir, Listen: "127.0.0.1:0", SegmentSize: 64 << 10, RetainBytes: 1 << 30, CheckpointEvery: time.Hour,
+			Data:  dir, Listen: "127.0.0.1:0", SegmentSize: 64 << 10, RetainBytes: 1 << 30, CheckpointEvery: 100 * time.Hour,
 			Definitions: scenarioDefinitions[name],
 		})
 		if err != nil {

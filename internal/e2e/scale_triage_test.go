@@ -21,7 +21,7 @@ func TestScaleOfTriage(t *testing.T) {
 	for i := range n {
 		m := brokertest.Persistent(strings.Repeat("x", 200))
 		m.Headers = amqp.Table{"error": int32(i % 4), "x-death": []any{amqp.Table{"queue": "work", "reason": "rejected"}}}
-		c.SendMessage("", "dead", m)
+		c.Must(c.Publish("", "dead", false, false, m))
 	}
 	c.WantReady("dead", n)
 	c.ConfirmMode()
