@@ -113,7 +113,7 @@ const (
 	SettleWait SettleReason = 10
 	// SettleReplace: a newer message with the same last-value key has replaced the entries.
 	SettleReplace SettleReason = 11
-	// SettleCancel: an operator has dropped entries that were waiting, or ready ones if the settle names a consumer.
+	// SettleCancel: an operator has dropped entries that were waiting, or ready ones if the settle has a mark.
 	SettleCancel SettleReason = 12
 	// SettleSeek: an operator has moved the queue past the entries, or has undone a seek that brought them back.
 	SettleSeek SettleReason = 13

@@ -9,6 +9,7 @@ type MessageGroup struct {
 	Messages int    `json:"messages"`
 	First    string `json:"first"` // when the oldest entered the queue
 	Last     string `json:"last"`
+	Stays    string `json:"stays,omitzero"` // in the dry run of a retry: why these messages cannot return
 }
 
 // TriageLine is a line in the answer of a route below /api/queues/{vhost}/{queue}/messages. An answer without a line of the kind end or

@@ -123,12 +123,12 @@ func TestPublisherIsShownToThoseWhoMaySeeItsConnection(t *testing.T) {
 	explain := "log explain " + in.run("queue messages dead", `record (\d+)`)
 	watcher, tenant := in.user("watcher", "monitoring"), in.user("tenant", "management")
 	in.run(explain+watcher, published)
-	in.run(explain+tenant, `bytes\nRepublished`)
+	in.run(explain+tenant, `bytes\nRepublished.*tag monitoring`)
 	in.run("queue publish a own"+tenant, "")
 	for _, name := range []string{"guest", "shop"} {
-		in.run("log search --publisher "+name+watcher, "Found 8 ")
+		in.run("log search --publisher "+name+watcher, "Found 16 ")
 	}
-	in.run("log search --publisher 127.0.0.1"+watcher, "Found 9 ")
+	in.run("log search --publisher 127.0.0.1"+watcher, "Found 17 ")
 	in.run("log search --publisher 127.0.0.1"+tenant, "Found 1 ")
 	in.killAndLoseIndex()
 	in.run(explain, published)
@@ -169,4 +169,21 @@ func TestRetryOfLettersThatAreOlderThanTheHistoryCanBeUndone(t *testing.T) {
 	retry := in.run("queue retry dead --yes", "8 messages retried"+undoRecord)
 	in.Broker = in.Restart(t, incidentFlags...)
 	in.run("undo --yes "+retry, "to restore: 8 messages")
+}
+
+func TestTriageOfTransientAndLastValueQueues(t *testing.T) {
+	in := newIncident(t)
+	as := in.user("ops", "management")
+	_, err := in.c.QueueDeclare("transient", false, false, false, false, nil)
+	check(t, err)
+	in.c.SendConfirmed("", "transient", amqp.Publishing{Body: []byte("kept")})
+	in.run("queue discard transient --yes"+as, "1 message discarded")
+	in.run("undo --queue transient --yes"+as, "Discard from")
+	in.c.WantBodies("transient", "kept")
+
+	in.run("queue delete a", "")
+	in.run("queue delete b", "")
+	in.run("queue declare a --argument x-last-value-key=odd", "")
+	in.run("queue retry dead"+as, "newer last values.*no source queue.*0 messages would be retried")
+	in.run("queue retry dead --yes"+as, "8 messages stayed")
 }

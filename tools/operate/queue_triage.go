@@ -182,8 +182,9 @@ func printGroups(c *cobra.Command, end *api.TriageLine) error {
 	}
 	return printTable(c.OutOrStdout(), end.Groups,
 		left("source", func(g group) string { return g.Source }), left("cause", func(g group) string { return g.Cause }),
-		optional(left("value", func(g group) string { return g.Value })), right("messages", func(g group) int { return g.Messages }),
-		left("first", func(g group) string { return g.First }), left("last", func(g group) string { return g.Last }))
+		optional(left("value", func(g group) string { return shortened(g.Value, 80) })), right("messages", func(g group) int { return g.Messages }),
+		left("first", func(g group) string { return g.First }), left("last", func(g group) string { return g.Last }),
+		optional(left("stays because", func(g group) string { return g.Stays })))
 }
 
 func queueRetry() *cobra.Command {
@@ -232,6 +233,9 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 		if ask["header"] != nil && ask["value"] == nil {
 			return command.Usagef("--header needs --value")
 		}
+		if ask["text"] == "" || ask["selector"] == "" { // as from an unset variable
+			return command.Usagef("an empty --text or --selector would choose all messages")
+		}
 		if err := complete(ask); err != nil {
 			return err
 		}
@@ -246,7 +250,7 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 			err = cmp.Or(err, json.NewEncoder(out).Encode(end))
 		case !*yes:
 			err = printGroups(c, &end)
-			fmt.Fprintf(out, "Dry run: %s would be %s%s. Add --up-to %d --yes to apply.\n", messages(end.Matched), participle, skipped, end.UpTo)
+			fmt.Fprintf(out, "Dry run: %s would be %s%s. Add --up-to %d --yes to apply.\n", messages(end.Matched-end.Left), participle, skipped, end.UpTo)
 		default:
 			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), participle, skipped)
 		}
@@ -266,8 +270,8 @@ func noteTriage(c *cobra.Command, a *client, queue string, end *api.TriageLine) 
 	switch {
 	case len(end.Full) > 0:
 		return fmt.Errorf("%s stayed; no room in %s", messages(end.Left), strings.Join(end.Full, ", "))
-	case end.Left > 0:
-		return fmt.Errorf("%s stayed, for lack of a source queue or behind a message of the same group; see --to", messages(end.Left))
+	case end.Left > 0 && !end.DryRun:
+		return fmt.Errorf("%s stayed; a dry run shows which cannot return, and --to names a queue for them", messages(end.Left))
 	}
 	return nil
 }

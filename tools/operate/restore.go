@@ -119,7 +119,7 @@ func describeUndo(u api.Undo) []string {
 		{u.ExpiredLeftOut, "messages skipped because their TTL has ended (their " + copies + " stay)"},
 		{u.OverLimit, "messages skipped because of the length limit (undo again when there is room)"},
 		{u.Replaced, "messages skipped because newer last values replace them"},
-		{u.RepeatsLeftOut, "messages skipped because they are already back in this queue or the one that they came from"},
+		{u.RepeatsLeftOut, "messages skipped because they have since come back to this queue or the one that they came from"},
 		{u.Bindings, "bindings to restore"},
 		{u.BindingsLeftOut, "bindings skipped because their exchange no longer exists"},
 		{u.BindingsWithheld, "bindings skipped because another user has redeclared their exchange (--force restores them)"},
@@ -208,7 +208,7 @@ func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []stri
 		ask["dry_run"], ask["force"] = !*yes, *force
 		var answer object
 		at := path(endpoint, *vhost)
-		if queue := ask.text("queue"); queue != "" && ask["record"] != nil && !a.administers(ctx) {
+		if queue := ask.text("queue"); queue != "" && !a.administers(ctx) {
 			at = path("queues", *vhost, queue, "messages", endpoint)
 		}
 		if err := a.send(ctx, *yes, http.MethodPost, at, ask, &answer); err != nil {

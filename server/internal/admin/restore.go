@@ -55,12 +55,15 @@ func undoTriage(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.need("record")
-	record, dryRun := b.record("record", 1), b.flag("dry_run", false)
+	query := past.Query{Queue: r.names["queue"], Kind: past.Kind(b.text("kind"))}
+	if b.has("record") {
+		query.Record = b.record("record", 0)
+	}
+	dryRun := b.flag("dry_run", false)
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	u, err := c.UndoTriage(r.names["queue"], record, dryRun)
+	u, err := c.UndoTriage(query, dryRun)
 	if err != nil {
 		return nil, err
 	}

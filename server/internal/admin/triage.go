@@ -184,11 +184,14 @@ func (s *queueScan) retry(to *destination, edit *message.Edit) error {
 	if err = cmp.Or(err, s.client.MayUse(access.Write, access.Exchange(""))); err != nil {
 		return err
 	}
-	t, err := s.client.session.Retrying(s.queue.Name, address.of, edit)
+	t, err := s.client.session.Retrying(s.queue.Name, func(m *message.Message) (broker.Address, bool) {
+		at, ok := address.of(m)
+		return at, ok && (!to.origin || s.whyStays(at.Queue) == "")
+	}, edit)
 	if err != nil {
 		return err
 	}
-	return s.take(t, func(lsns []segment.LSN) error {
+	err = s.take(t, func(lsns []segment.LSN) error {
 		if active := s.r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a retry writes each message again
 			return blocked(active)
 		}
@@ -197,6 +200,27 @@ func (s *queueScan) retry(to *destination, edit *message.Edit) error {
 		}
 		return address.err
 	})
+	for i := range s.line.Groups {
+		if g := &s.line.Groups[i]; to.origin {
+			if g.Stays = s.whyStays(g.Source); g.Stays != "" {
+				s.line.Left += g.Messages
+			}
+		}
+	}
+	return err
+}
+
+// whyStays says why a dead letter does not return to its source queue, or returns "".
+func (s *queueScan) whyStays(source string) string {
+	vh := s.client.VHost()
+	q := vh.QueueNamed(source)
+	if q == nil {
+		return "there is no source queue"
+	}
+	if rules := vh.QueueRules(q); rules.KeyHeader != "" && !rules.Groups {
+		return "a retry could replace newer last values"
+	}
+	return ""
 }
 
 // take gives the chosen messages to act, which passes them to t. A dry run only counts them.

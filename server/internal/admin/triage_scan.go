@@ -90,7 +90,7 @@ func (b *body) filter() triage.Filter {
 	}
 	f := triage.Filter{Text: []byte(b.text("text")), Header: b.text("header"), Cause: given("cause"), Source: given("source"), Value: given("value")}
 	if f.Value != nil && *f.Value != "" && f.Header == "" {
-		b.need("header")
+		b.fail(badRequest("value needs a header"))
 	}
 	if text := b.text("selector"); text != "" {
 		var err error

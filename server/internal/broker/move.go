@@ -403,7 +403,7 @@ func (m *mover) logClaims(now int64) {
 	defer h.UnlockQuiet()
 	head := segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck, Mark: segment.RemovedMoved.Mark()}
 	if m.address == nil {
-		head.Reason, head.Mark = segment.SettleCancel, 0
+		head.Reason, head.Mark = segment.SettleCancel, uint32(segment.RemovedCancelled)
 		m.batch.Durable = true
 	} else if m.audit != nil && m.audit.Note.How == schema.Retried {
 		head.Reason = segment.SettleCancel // unlike an ack, it keeps messages that are older than the history for an undo

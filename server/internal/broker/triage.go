@@ -6,6 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -21,10 +22,10 @@ func (s *Session) Retrying(name string, to Addresser, edit *message.Edit) (Triag
 	return Triage{m}, err
 }
 
-// Discarding returns a Triage that removes messages without dead-lettering them.
+// Discarding returns a Triage that removes messages without dead-lettering them. The user must be allowed to undo that.
 func (s *Session) Discarding(name string) (Triage, error) {
 	m, err := s.newMover(name, nil, schema.Discarded)
-	return Triage{m}, err
+	return Triage{m}, cmp.Or(err, s.connection.MayUse(access.Write, access.Queue(name)))
 }
 
 // Take handles those of the messages that are ready, and returns when that is safe.

@@ -37,7 +37,7 @@ func seriesKind(view *wal.View, s *segment.Settle, q Query) (kind Kind) {
 	case segment.SettleReplace:
 		return Replacement
 	case segment.SettleCancel:
-		if s.Consumer != 0 {
+		if s.Mark != 0 {
 			return Discard
 		}
 		return Cancellation

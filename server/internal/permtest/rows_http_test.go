@@ -159,9 +159,10 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/messages/list", use|read, shows(secretBody), `{}`),
 		route("POST /api/queues/{vhost}/{queue}/messages/download", use|read, shows(secretBody), `{}`),
 		route("POST /api/queues/{vhost}/{queue}/messages/groups", use|read, answers, `{}`),
-		route("POST /api/queues/{vhost}/{queue}/messages/discard", use|read, changes, `{}`),
+		route("POST /api/queues/{vhost}/{queue}/messages/discard", use|read|write, changes, `{}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/messages/retry", use|own|write, changes, `{"to_queue": "orders"}`),
-		undoDiscardRow(),
+		route("POST /api/queues/{vhost}/{queue}/messages/undo", use|read|write, changes, `{}`).
+			after(asRoot("POST /api/queues/{vhost}/orders/messages/discard", `{}`)),
 		route("POST /api/queue-matches/{vhost}", use, answers, `{"match": "^none$"}`),
 		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
 		route("GET /api/queues/quorum/{vhost}/{queue=replicated}/status", seeHost, answers).
@@ -426,14 +427,4 @@ func loseExchange(v *tenant) {
 	v.admin("PUT /api/exchanges/{vhost}/lost", `{"type": "fanout"}`)
 	v.admin("POST /api/bindings/{vhost}/e/lost/q/orders", `{}`)
 	v.admin("DELETE /api/exchanges/{vhost}/lost", "")
-}
-
-func undoDiscardRow() row {
-	r := route("POST /api/queues/{vhost}/{queue}/messages/undo", manage|enter|read|write, changes)
-	r.play = func(c *cell) {
-		var loss struct{ Record int }
-		check(c.t, json.Unmarshal(c.admin("POST /api/undo/{vhost}", `{"queue": "orders", "dry_run": true}`), &loss))
-		route(r.name, r.needs, r.effect, fmt.Sprintf(`{"record": %d}`, loss.Record)).play(c)
-	}
-	return r.after(asRoot("POST /api/queues/{vhost}/orders/messages/discard", `{}`))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -49,8 +48,8 @@ func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
 
 // UndoTriage is Undo for a user who need not be an administrator. It takes only a move, a retry or a discard of a queue that the user may
 // read, and does not say what any other record is.
-func (c *Caller) UndoTriage(name string, record segment.LSN, dryRun bool) (u Undone, err error) {
-	h := c.Host
+func (c *Caller) UndoTriage(query past.Query, dryRun bool) (u Undone, err error) {
+	h, name := c.Host, query.Queue
 	if err := cmp.Or(c.MayUse(access.Read, access.Queue(name)), c.MayUse(access.Write, access.Queue(name))); err != nil {
 		return u, err
 	}
@@ -63,15 +62,14 @@ func (c *Caller) UndoTriage(name string, record segment.LSN, dryRun bool) (u Und
 	if err := h.of.cfg.AwaitJournal(); err != nil {
 		return u, err
 	}
-	u.Loss, err = h.history().Loss(past.Query{Queue: name, Record: record})
+	u.Loss, err = h.history().Loss(query)
 	if _, refused := errors.AsType[*refusal.Error](err); u.Loss == nil && refused || u.Loss != nil && u.Kind != past.Move && u.Kind != past.Discard {
 		return u, refusal.Errorf(refusal.Precondition, "the history has no such retry, move or discard of queue '%s'; other losses need an administrator", name)
 	} else if err != nil {
 		return u, err
 	}
 	u.Others = nil
-	err = c.reverse(&u, dryRun, false)
-	return u, err
+	return c.undoAsShown(u, query, dryRun, false)
 }
 
 func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
@@ -83,6 +81,11 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 	if u.Loss, err = h.history().Loss(query); err != nil {
 		return u, err
 	}
+	return c.undoAsShown(u, query, dryRun, force)
+}
+
+// undoAsShown undoes u.Loss, unless the query's dry run has shown another.
+func (c *Caller) undoAsShown(u Undone, query past.Query, dryRun, force bool) (_ Undone, err error) {
 	if !dryRun {
 		shown, ok := c.lastDryRun(state.Undo, u.Queue.Name)
 		u.NoDryRun = query.Record == 0 && (!ok || query != shown.query)

@@ -410,6 +410,9 @@ func (e *explanation) notes() (notes []string) {
 		return notes
 	}
 	notes = append(notes, e.holdUps...)
+	if e.publisher == nil && !e.log.SeesAllPublishers() {
+		notes = append(notes, "to see who published another user's message, you need the tag monitoring.")
+	}
 	if e.compacted {
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
 	}

@@ -15,8 +15,11 @@ const maxCopies = 1000
 
 // maySee reports whether the user may see a publisher's connection.
 func (r *Reader) maySee(p *segment.Publisher) bool {
-	return !r.Restricted() || r.only.viewer == api.AnyLogin || r.only.viewer == p.Login
+	return r.SeesAllPublishers() || r.only.viewer == p.Login
 }
+
+// SeesAllPublishers reports whether the user may see the connections of other users.
+func (r *Reader) SeesAllPublishers() bool { return !r.Restricted() || r.only.viewer == api.AnyLogin }
 
 // PublisherOf returns who published a message or, if the broker has copied it, its original. in is the record that was published. The
 // publisher is nil if the log does not say, or the user may not see it.
@@ -68,6 +71,9 @@ func (r *Reader) ownPublisher(lsn segment.LSN) (_ *segment.Publisher, original s
 
 // originalOf returns the record that a message is a copy of, or 0.
 func originalOf(r segment.Record) segment.LSN {
+	if r.Kind() != segment.KindPublish {
+		return 0
+	}
 	p, err := r.Publish()
 	if err != nil {
 		return 0
@@ -76,17 +82,21 @@ func originalOf(r segment.Record) segment.LSN {
 	return link.Original
 }
 
-// PublishedBy returns the records, from one on, that a user, a connection or an address has published. An address may lack its port.
+// PublishedBy returns the records, from one on, that a user, a connection or an address has published, and their copies. An address may lack its port.
 // progress is called now and then, and ends the search with an error.
 func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() error) (*roaring64.Bitmap, error) {
 	const recordsPerCall = 4096
 	found, cursor := roaring64.New(), r.Log.Cursor(from)
 	defer cursor.Close()
+	var copies [][2]segment.LSN // with their originals, whose publishers may be named later
 	for n := 0; cursor.Next(); n++ {
 		if n%recordsPerCall == 0 {
 			if err := progress(); err != nil {
 				return nil, err
 			}
+		}
+		if original := originalOf(cursor.Record()); original != 0 {
+			copies = append(copies, [2]segment.LSN{cursor.LSN(), original})
 		}
 		if cursor.Record().Kind() != segment.KindPublishers {
 			continue
@@ -101,6 +111,11 @@ func (r *Reader) PublishedBy(name string, from segment.LSN, progress func() erro
 					found.AddRange(uint64(span.From), uint64(span.To)+1)
 				}
 			}
+		}
+	}
+	for _, c := range copies {
+		if found.Contains(uint64(c[1])) {
+			found.Add(uint64(c[0]))
 		}
 	}
 	return found, cursor.Err()

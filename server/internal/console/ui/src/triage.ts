@@ -34,6 +34,7 @@ export interface Group {
   messages: number;
   first: string;
   last: string;
+  stays?: string;
 }
 
 export interface Report {

@@ -74,6 +74,7 @@ try {
     await summaries.nth(1).press('Enter');
     await seen(/published by user shop, connection checkout v7, from 127\.0\.0\.1:\d+/);
     await accessible('the messages of a queue');
+    await summaries.nth(1).blur();
     if (pictures) await page.screenshot({ path: join(pictures, 'console-dead-letters.png') });
     for (const width of [390, 1920, 1280]) {
       await page.setViewportSize({ width, height: 1000 });

@@ -81,7 +81,9 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
             ))}
           </Panel>
         )}
-        {queue.type !== 'stream' && <Groups {...common} choice={filter} chosen={group} onChoose={setGroup} />}
+        {queue.messages > 0 && (queue.type !== 'stream' || filter.header) && (
+          <Groups {...common} choice={filter} chosen={group} onChoose={setGroup} />
+        )}
         <List key={JSON.stringify([choice, version])} {...common} choice={choice} log={{ group: `${queue.group || ''}` }} />
       </div>
       {intent && (
@@ -155,7 +157,7 @@ function Groups({
   const isChosen = (group: Group) => idOf(group) === idOf(chosen);
   const name = (title: string, field: keyof ReturnType<typeof keyOf>) => ({
     title,
-    wraps: true,
+    wraps: field !== 'cause',
     cell: (group: Group) => <Name of={group[field]} empty="(none)" />,
   });
   const actions = (group: Group) => (
@@ -224,18 +226,20 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
     <Panel
       title={choice.cause === undefined ? 'Messages' : 'Messages of the group'}
       note={
-        <span class="verbs">
-          {verbs.map((verb) => (
-            <button
-              key={verb}
-              type="button"
-              class="btn small"
-              onClick={() => intend({ verb, choice: records.length ? { records } : choice })}
-            >
-              {verb} {scope}…
-            </button>
-          ))}
-        </span>
+        body?.total !== 0 && (
+          <span class="verbs">
+            {verbs.map((verb) => (
+              <button
+                key={verb}
+                type="button"
+                class="btn small"
+                onClick={() => intend({ verb, choice: records.length ? { records } : choice })}
+              >
+                {verb} {scope}…
+              </button>
+            ))}
+          </span>
+        )
       }
     >
       {!body && <Pending {...pending} />}
@@ -282,7 +286,7 @@ function Row({ of, verbs, intend, log }: Pick<PartProps, 'verbs' | 'intend'> & {
       <summary>
         <span class="dim">{secondOf(of.time)}</span>
         {of.cause && <Chip>{visible(of.cause.slice(0, 20))}</Chip>}
-        <Name of={of.routing_key} empty="(no key)" mono />
+        <Name of={`${of.properties.message_id ?? ''}` || of.source || of.routing_key} empty="(no key)" mono />
         <span class="preview mono">{previewOf(of)}</span>
         {!of.ready && verbs.includes('Retry') && <Chip kind="warn">not ready</Chip>}
         <span class="dim">{size(of.payload_bytes)}</span>

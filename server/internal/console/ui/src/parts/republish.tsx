@@ -15,6 +15,14 @@ function changes(before: Table, after: Table): [Table, string[]] {
 /** asTyped has the line breaks that a text area returns. */
 const asTyped = (text: string) => text.replace(/\r\n?/g, '\n');
 
+/** withBreaksOf restores the line breaks of a text that had only CRLF. */
+const withBreaksOf = (before: string, text: string) =>
+  before.includes('\r\n') && !/(?<!\r)\n/.test(before) ? asTyped(text).replaceAll('\n', '\r\n') : text;
+
+/** escaped is JSON without invisible characters. */
+const escaped = (table: Table) =>
+  JSON.stringify(table).replace(/[\u200b-\u200f\u2028-\u202e\u2060-\u2069]/g, (c) => `\\u${c.charCodeAt(0).toString(16)}`);
+
 function editable({ properties: { headers: shown, ...properties } }: Message) {
   // These two only describe what other protocols have stored.
   const { 'x-amqp-1.0': _sections, 'x-native': _native, ...headers } = (shown ?? {}) as Table;
@@ -32,7 +40,7 @@ export function editOf(message: Message, { body, ...fields }: Record<string, str
     properties,
     remove_properties,
     remove_headers,
-    ...(edited && { payload: body, payload_encoding: message.payload_encoding }),
+    ...(edited && { payload: withBreaksOf(message.payload, body), payload_encoding: message.payload_encoding }),
   };
 }
 
@@ -46,13 +54,13 @@ export function EditFields({ of, whole }: { of: Message; whole?: boolean }) {
       ) : (
         <p class="hint">The body is too large to edit here. The command 'millrace queue retry --body-file' can replace it.</p>
       )}
-      <Field label="Properties" name="properties" rows={3} mono value={JSON.stringify(properties)} />
+      <Field label="Properties" name="properties" rows={3} mono value={escaped(properties)} />
       <Field
         label="Headers"
         name="headers"
         rows={3}
         mono
-        value={JSON.stringify(headers)}
+        value={escaped(headers)}
         hint="Whatever you do not edit stays exactly as it was."
       />
     </>

@@ -44,7 +44,7 @@ const losses = {
   seek: 'The seek',
   cancel: 'The cancellation',
   discard: 'The discard',
-  move: 'The move',
+  move: 'The move or retry',
   expire: 'The TTL',
   drop: 'The length limit',
   replace: 'Newer last values',
@@ -124,7 +124,7 @@ function effects(plan: Undone): string[] {
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: the exchange was deleted.`,
     plan.bindings_withheld &&
       `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared the exchange again.`,
-    plan.dead_letters && `${counted(plan.dead_letters, copy)} will be removed.`,
+    plan.dead_letters && `${counted(plan.dead_letters, copy)} will be removed, so that none is doubled.`,
     plan.dead_letters_left_out &&
       `${counted(plan.dead_letters_left_out, copy)} cannot be removed: already consumed, or in a stream.`,
   ].filter((text) => typeof text === 'string');

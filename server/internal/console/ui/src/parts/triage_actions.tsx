@@ -25,7 +25,7 @@ interface Props extends Intent {
   onClose: () => void;
 }
 
-const shownGroups = 8;
+const shownGroups = 4;
 
 /** TriageDialog shows what an action will do. The action then takes only messages that were in the queue at that time. */
 export function TriageDialog({ address, queue, verb, choice, edits, onOutcome, onClose }: Props) {
@@ -67,13 +67,11 @@ function effects(verb: Intent['verb'], { groups = [], matched, gone }: Report): 
   const shown = groups.slice(0, shownGroups);
   const others = shown.reduce((left, { messages }) => left - messages, matched);
   return [
-    ...shown.map(({ messages, cause, source, value }) => {
+    ...shown.map(({ messages, cause, source, value, stays }) => {
       const why = [cause, value].filter(Boolean).join(', ');
       const what = counted(messages, 'message') + (why && ` (${visible(why)})`);
       if (verb !== 'Retry') return source ? `${what} from ${visible(source)}` : what;
-      return source
-        ? `${what} will return to ${visible(source)}.`
-        : `${what} with no source queue will stay, unless you name a queue.`;
+      return stays ? `${what} will stay, unless you name a queue: ${stays}.` : `${what} will return to ${visible(source)}.`;
     }),
     others > 0 && `And ${counted(others, 'more message')}.`,
     gone && goneText(gone),
