@@ -39,7 +39,7 @@ func (l *Log) Adopt(e Entry) error {
 	if err != nil {
 		return fmt.Errorf("adopt record %d: %w", batch.First, err)
 	}
-	wake(l.wakeSyncer)
+	l.SyncSoon()
 	return nil
 }
 
@@ -75,33 +75,21 @@ func (l *Log) adoptingLocked() error {
 	return l.mu.stopped
 }
 
-// spareToAdoptLocked takes a spare, and waits for one if necessary. It leaves the reserve, for the day when the folder's owner leads.
-func (l *Log) spareToAdoptLocked(size int64) (*spare, error) {
-	for {
-		if ready := l.takeSpareLocked(size, readyReserve); ready != nil {
-			return ready, nil
-		}
-		if err := l.awaitSpareLocked(size, readyReserve); err != nil {
-			return nil, err
-		}
-	}
-}
-
 // beginAdoptedLocked begins a segment where the leader did.
 func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error {
-	ready, err := l.spareToAdoptLocked(size)
+	ready, err := l.spares.takeToAdoptLocked(size)
 	if err != nil {
 		return err
 	}
-	if err := l.finishRunLocked(); err != nil {
-		l.mu.spares = append(l.mu.spares, ready)
+	if err := l.direct.finishRunLocked(); err != nil {
+		l.spares.putBackLocked(ready)
 		return err
 	}
 	before := l.mu.active
 	l.mu.timeMs = max(l.mu.timeMs, timeMs)
 	if err := l.activateLocked(ready, continues); noRoom(err) {
-		l.mu.spares = append(l.mu.spares, ready)
-		return errors.Join(full(err), l.closeWindowsLocked(before)) // they would overlap those of the segment's next run
+		l.spares.putBackLocked(ready)
+		return errors.Join(full(err), l.direct.closeWindowsLocked(before)) // they would overlap those of the segment's next run
 	} else if err != nil {
 		ready.discard()
 		return l.stopLocked(err)
@@ -122,9 +110,9 @@ func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error
 // has another, or belongs to another term: so the leader may have crashed before the first was complete. Open does the same on the leader.
 func (l *Log) distrustSnapshot(s *segmentFile) error {
 	l.mu.Lock()
-	err := l.finishRunLocked()
+	err := l.direct.finishRunLocked()
 	if err == nil {
-		err = l.closeWindowsLocked(s) // the write buffer must not refer to a file that leaves the list
+		err = l.direct.closeWindowsLocked(s) // the write buffer must not refer to a file that leaves the list
 	}
 	l.mu.Unlock()
 	if err != nil {

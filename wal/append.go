@@ -56,7 +56,7 @@ func (l *Log) AppendIf(b *segment.Batch, may func() error, applied func(first se
 		return err
 	}
 	if durable {
-		wake(l.wakeSyncer)
+		l.SyncSoon()
 	}
 	if timed {
 		l.stats.appendTime.add(took, timedOf)
@@ -96,17 +96,12 @@ func (l *Log) makeRoomLocked(b *segment.Batch) error {
 		case l.mu.closed || l.mu.active == nil:
 			return ErrClosed
 		}
-		if l.mu.reserveInUse && !b.Vital {
-			// The active segment is the reserve for vital batches. This one must wait until there is a reserve again.
-			if !l.hasSpareLocked(l.cfg.SegmentSize, readyReserve-1) {
-				if err := l.awaitSpareLocked(l.cfg.SegmentSize, readyReserve-1); err != nil {
-					return err
-				}
-				continue // the lock was open
-			}
-			l.mu.reserveInUse = false
+		if admitted, err := l.spares.admitsLocked(b.Vital); err != nil {
+			return err
+		} else if !admitted {
+			continue
 		}
-		if err := l.writeSnapshotLocked(b.Vital); err != nil {
+		if err := l.snapshots.writeLocked(b.Vital); err != nil {
 			return err
 		}
 		l.collectDefinitionsLocked(b, l.mu.sets)
@@ -120,9 +115,7 @@ func (l *Log) makeRoomLocked(b *segment.Batch) error {
 		if err := l.rotateLocked(b); err != nil {
 			return err
 		}
-		if b.Vital && l.mu.spareErr != nil && len(l.mu.spares) < readyReserve {
-			l.mu.reserveInUse = true // the reserve is the active segment now, or was deleted
-		}
+		l.spares.rotatedLocked(b.Vital)
 	}
 }
 
@@ -189,7 +182,7 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 		l.numberLocked(b)
 	}
 	at := active.end.Load()
-	bytes := b.Seal(first, active.epoch, l.mu.timeMs, segment.LSN(l.durable.Load()))
+	bytes := b.Seal(first, active.epoch, l.mu.timeMs, l.Durable())
 	end := at + int64(len(bytes))
 	if err := l.storeLocked(b, bytes, at, vital); err != nil {
 		return 0, err
@@ -204,9 +197,7 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	active.maxTime.Store(l.mu.timeMs)
 	active.last.Store(last)
 	l.last.Store(last)
-	if l.cfg.Sync == SyncOS {
-		l.synced.Store(last)
-	}
+	l.syncer.wrote(last)
 	if l.cfg.Member != nil {
 		l.announceLocked(bytes)
 	}
@@ -215,26 +206,13 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 
 // storeLocked puts the bytes of a sealed batch into the write buffer or the page cache.
 func (l *Log) storeLocked(b *segment.Batch, bytes []byte, at int64, vital bool) error {
-	if b == l.mu.prewritten {
-		return l.writeNumbersLocked(b, at, vital)
+	if l.snapshots.isPrewrittenLocked(b) {
+		return l.snapshots.writeNumbersLocked(b, at, vital)
 	}
-	if buffered, err := l.bufferLocked(bytes); buffered || err != nil {
+	if buffered, err := l.direct.bufferLocked(bytes); buffered || err != nil {
 		return err
 	}
-	end := at + int64(len(bytes))
-	if err := l.zeroAheadLocked(at, end); err != nil {
-		return err
-	}
-	if end <= l.mu.wholeBlocks {
-		return l.writeBatchLocked(bytes, at, vital)
-	}
-	// Zeros complete the last block. Otherwise the kernel would first read it from the disk, unless it is cached.
-	padding := -end & (blockSize - 1)
-	err := l.writeBatchLocked(b.Padded(int(padding)), at, vital)
-	if err == nil {
-		l.mu.wholeBlocks = end + padding
-	}
-	return err
+	return l.tail.writePaddedLocked(b, bytes, at, vital)
 }
 
 // tickLocked sets the time for the next batch or file. A follower keeps its leader's times.
@@ -249,7 +227,7 @@ func (l *Log) stopLocked(cause error) error {
 	l.broken.Store(true)
 	if l.mu.stopped == nil {
 		l.mu.stopped = fmt.Errorf("%w: %w", ErrStopped, cause)
-		l.signalRoomLocked()
+		l.spares.signalRoomLocked()
 	}
 	return l.mu.stopped
 }
@@ -262,14 +240,5 @@ func (l *Log) fail(cause error) {
 		err = l.stopLocked(cause)
 	}
 	l.mu.Unlock()
-	l.syncing.Lock()
-	if l.syncing.err == nil {
-		l.syncing.err = err
-	}
-	l.notifyLocked()
-	l.syncing.Unlock()
-	l.failure.Do(func() {
-		l.logger.Error("log stopped", "cause", err)
-		l.failed <- err
-	})
+	l.syncer.fail(err)
 }

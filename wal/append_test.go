@@ -279,7 +279,7 @@ func TestDurableBatchesAreSyncedUnasked(t *testing.T) {
 				}
 				last = next
 			}
-			if level == SyncOS && l.durable.Load() != 0 {
+			if level == SyncOS && l.Durable() != 0 {
 				t.Fatal("fdatasync at level os")
 			}
 			closeLog(t, l)
@@ -300,7 +300,7 @@ func TestSyncToEndsWithItsContext(t *testing.T) {
 	await(t, "spares", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.mu.spares) == readySpares
+		return len(l.spares.ready) == readySpares
 	})
 	appendBodies(t, l, "x")
 	armed.Store(true)

@@ -53,7 +53,7 @@ func (l *Log) readDir() ([]*candidate, error) {
 			l.found.temporary = append(l.found.temporary, path)
 		case spareFile:
 			l.found.spares = append(l.found.spares, path)
-			l.mu.spareNext = max(l.mu.spareNext, n.spare+1)
+			l.spares.skipName(n.spare)
 		case droppedFile:
 			l.logger.Info("segment set aside by an earlier recovery", "file", entry.Name())
 		case startFile: // a start without room looks for it

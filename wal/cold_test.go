@@ -77,7 +77,7 @@ func TestADrainFromDiskReadsAheadAndDropsWhatIsConsumed(t *testing.T) {
 	if n := cachedPages(t, first); n < pages || !farAhead {
 		t.Errorf("a file whose records are needed has %d of %d pages in memory; read far ahead: %v", n, pages, farAhead)
 	}
-	l.uncacheDrained(0) // as if the page releaser had run between the last read and its acknowledgement
+	l.pages.uncacheDrained(0) // as if the page releaser had run between the last read and its acknowledgement
 	read(second.base, second.lastLSN(), true)
 	// The kernel keeps pages that are locked at that moment.
 	await(t, "the consumed file to leave memory", func() bool { return cachedPages(t, first) < pages/2 })

@@ -77,7 +77,7 @@ func (l *Log) compact(ctx context.Context, from, to segment.LSN, filter Compacti
 	if from < snapshot && snapshot <= to { // this snapshot must stay at the beginning of a file
 		return Compacted{}, fmt.Errorf("%w: record %d", ErrSnapshotInside, snapshot)
 	}
-	file, err := l.createOld(temporary)
+	file, err := l.spares.createOld(temporary)
 	if err != nil {
 		return Compacted{}, err
 	}
@@ -122,7 +122,7 @@ func (l *Log) leaseInputs(from, to segment.LSN) (inputs []*segmentFile, err erro
 		switch {
 		case s.base != next:
 			return inputs, fmt.Errorf("%s does not begin with record %d", s.path, next)
-		case !s.sealed() || s.lastLSN() > to || segment.LSN(l.durable.Load()) < s.lastLSN():
+		case !s.sealed() || s.lastLSN() > to || l.Durable() < s.lastLSN():
 			return inputs, fmt.Errorf("%s is not sealed, or continues after record %d", s.path, to)
 		case !s.mapping.Acquire():
 			return inputs, fmt.Errorf("%s: %w", s.path, ErrGone)
@@ -359,7 +359,7 @@ func (r *compaction) write() error {
 		return nil
 	}
 	r.done.WrittenBytes += int64(len(bytes))
-	return r.log.writeOld(r.file, bytes, at)
+	return r.log.spares.writeOld(r.file, bytes, at)
 }
 
 // replaceFiles gives the new file its name and replaces the inputs by it in the list. Then release gives our leases on the inputs
@@ -374,7 +374,7 @@ func (l *Log) replaceFiles(inputs []*segmentFile, fresh *segmentFile, temporary 
 	if first < 0 { // Retire removes the oldest first, so the first one is gone if any is
 		return fmt.Errorf("%s: %w", inputs[0].path, ErrGone)
 	}
-	if err := l.rename(temporary, fresh.path); err != nil {
+	if err := l.spares.rename(temporary, fresh.path); err != nil {
 		return err
 	}
 	if err := l.disk.sync(l.dir); err != nil {

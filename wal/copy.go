@@ -50,7 +50,7 @@ func (l *Log) HoldWanted() bool { return l.holds.Load() > 0 }
 // also works on a log that was not started.
 //
 // Sharing a file with the copy is safe: old-generation files and segments with a footer are never written to, and a file with a
-// second name is not reused (see makeSpare).
+// second name is not reused (see sparePool.create).
 func (l *Log) CopyTo(ctx context.Context, dir string) (Copied, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -58,7 +58,7 @@ func (l *Log) CopyTo(ctx context.Context, dir string) (Copied, error) {
 	done := Copied{First: l.First()}
 	parts, last := l.parts()
 	done.Last = last
-	if err := l.flush(l.deleteSpare); err != nil { // the copy is read from the files
+	if err := l.direct.flush(l.spares.deleteOne); err != nil { // the copy is read from the files
 		l.fail(err)
 		return done, fmt.Errorf("copy of the log: %w", err)
 	}

@@ -49,7 +49,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 		if err := os.Mkdir(to, 0o750); err != nil {
 			return err
 		}
-		cuts = append(cuts, cut{to, segment.LSN(l.durable.Load()), footers[file].footer, footers[file].at})
+		cuts = append(cuts, cut{to, l.Durable(), footers[file].footer, footers[file].at})
 		delete(footers, file)
 		cloneInto(t, dir, to)
 		return nil
@@ -160,7 +160,7 @@ func TestCloseEndsAnAppendThatWaitsForASpare(t *testing.T) {
 	await(t, "an append that waits", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.mu.wanted > 0
+		return l.spares.wanted > 0
 	})
 	closed := make(chan error, 1)
 	go func() { closed <- l.Close() }()

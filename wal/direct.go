@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"io/fs"
 	"sync/atomic"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal/internal/aio"
 )
 
 // DirectWrites says when appends bypass the page cache. See the package's description.
@@ -35,6 +37,7 @@ const (
 
 // direct is a log's state for direct writes and reads.
 type direct struct {
+	log     *Log                        // immutable
 	buffer  atomic.Pointer[writeBuffer] // nil = appends use the page cache; changes under the log's mu
 	written atomic.Int64                // bytes flushed since Start
 	timed   atomic.Bool                 // timer is running
@@ -44,121 +47,127 @@ type direct struct {
 	rule    bypassRule                  // guarded by the log's mu
 }
 
-// startDirect starts the flusher if the log may write directly.
-func (l *Log) startDirect() {
-	if l.cfg.Direct == DirectNever {
+// sectorSize returns the alignment of direct reads, or 0 if there are none.
+func (d *direct) sectorSize() int64 { return d.sector.Load() }
+
+func (d *direct) flushedBytes() int64 { return d.written.Load() }
+func (d *direct) countSync()          { d.rule.syncs.Add(1) }
+
+// start starts the flusher if the log may write directly.
+func (d *direct) start() {
+	if d.log.cfg.Direct == DirectNever {
 		return
 	}
-	inPlace := platform.OverwritesInPlace(l.dir) // a direct write happens after Append has returned, when it is too late for ErrFull
+	inPlace := platform.OverwritesInPlace(d.log.dir) // a direct write happens after Append has returned, when it is too late for ErrFull
 	if inPlace {
-		l.direct.sector.Store(minSector)
+		d.sector.Store(minSector)
 	}
-	if l.cfg.Sync == SyncOS || !inPlace { // at SyncOS a confirm promises that the kernel has the record
-		if l.cfg.Direct == DirectAlways {
-			l.logger.Info("direct writes need sync level disk, and ext4 or XFS; the log uses the page cache")
+	if d.log.cfg.Sync == SyncOS || !inPlace { // at SyncOS a confirm promises that the kernel has the record
+		if d.log.cfg.Direct == DirectAlways {
+			d.log.logger.Info("direct writes need sync level disk, and ext4 or XFS; the log uses the page cache")
 		}
 		return
 	}
-	l.direct.wake, l.direct.timer = make(chan struct{}, 1), time.NewTimer(flushDelay)
-	l.direct.timer.Stop()
-	if l.cfg.Direct == DirectAlways {
-		l.addWriteBuffer()
+	d.wake, d.timer = make(chan struct{}, 1), time.NewTimer(flushDelay)
+	d.timer.Stop()
+	if d.log.cfg.Direct == DirectAlways {
+		d.addWriteBuffer()
 	}
-	l.background.Go(l.runFlusher)
+	d.log.background.Go(d.runFlusher)
 }
 
 // runFlusher is the flusher's goroutine. It creates and frees the write buffer, and flushes batches that no sync waits for.
-func (l *Log) runFlusher() {
+func (d *direct) runFlusher() {
 	var review <-chan time.Time
 	for {
 		reviewDue := false
 		select {
-		case <-l.direct.wake:
-		case <-l.direct.timer.C:
-			l.direct.timed.Store(false)
+		case <-d.wake:
+		case <-d.timer.C:
+			d.timed.Store(false)
 		case <-review:
 			review, reviewDue = nil, true
-		case <-l.backgroundCtx.Done():
+		case <-d.log.backgroundCtx.Done():
 			return
 		}
-		err := l.flush(l.deleteSpare)
-		if b := l.direct.buffer.Load(); b == nil {
-			l.addWriteBuffer()
+		err := d.flush(d.log.spares.deleteOne)
+		if b := d.buffer.Load(); b == nil {
+			d.addWriteBuffer()
 		} else if err == nil && (reviewDue || b.refused.Load()) {
-			err = l.reviewWriteBuffer(b)
+			err = d.reviewWriteBuffer(b)
 		}
 		if err != nil {
-			l.fail(err)
+			d.log.fail(err)
 			return
 		}
-		if review == nil && l.cfg.Direct == DirectAuto && l.direct.buffer.Load() != nil {
+		if review == nil && d.log.cfg.Direct == DirectAuto && d.buffer.Load() != nil {
 			review = time.After(reviewEvery)
 		}
 	}
 }
 
 // addWriteBuffer makes appends bypass the page cache, if they should.
-func (l *Log) addWriteBuffer() {
-	l.mu.Lock()
-	wanted := l.direct.rule.wanted(l.cfg.Direct)
-	l.mu.Unlock()
+func (d *direct) addWriteBuffer() {
+	d.log.mu.Lock()
+	wanted := d.rule.wanted(d.log.cfg.Direct)
+	d.log.mu.Unlock()
 	if !wanted {
 		return
 	}
-	b, err := newWriteBuffer(l.cfg.WriteBuffer, l.disk)
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	b, err := newWriteBuffer(d.log.cfg.WriteBuffer, d.log.disk)
+	d.log.mu.Lock()
+	defer d.log.mu.Unlock()
 	if err != nil {
-		l.refuseDirectLocked(err)
+		d.refuseLocked(err)
 		return
 	}
-	l.direct.rule.begin(l.mu.timeMs, l.Written())
-	l.direct.buffer.Store(b)
+	d.rule.begin(d.log.mu.timeMs, d.log.Written())
+	d.buffer.Store(b)
 }
 
 // reviewWriteBuffer returns to the page cache if direct writes no longer pay.
-func (l *Log) reviewWriteBuffer(b *writeBuffer) error {
+func (d *direct) reviewWriteBuffer(b *writeBuffer) error {
 	throughput := b.throughput()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	d.log.mu.Lock()
+	defer d.log.mu.Unlock()
 	if b.refused.Load() {
-		l.refuseDirectLocked(unix.EINVAL)
-	} else if l.direct.rule.review(l.cfg.Now(), l.Written(), throughput, b.lagging) {
+		d.refuseLocked(unix.EINVAL)
+	} else if d.rule.review(d.log.cfg.Now(), d.log.Written(), throughput, b.lagging) {
 		b.lagging = false
 		return nil
 	}
-	return l.removeWriteBufferLocked()
+	return d.removeWriteBufferLocked()
 }
 
-// refuseDirectLocked records why the log could not write directly. Only a shortage is worth another try.
-func (l *Log) refuseDirectLocked(cause error) {
+// refuseLocked records why the log could not write directly. Only a shortage is worth another try.
+func (d *direct) refuseLocked(cause error) {
 	if noRoom(cause) {
-		l.direct.rule.pause(l.mu.timeMs)
+		d.rule.pause(d.log.mu.timeMs)
 		return
 	}
-	l.direct.rule.refused = true
-	l.logger.Info("direct writes are not supported here; the log uses the page cache", "cause", cause)
+	d.rule.refused = true
+	d.log.logger.Info("direct writes are not supported here; the log uses the page cache", "cause", cause)
 }
 
 // removeWriteBufferLocked makes appends use the page cache again.
-func (l *Log) removeWriteBufferLocked() error {
-	b := l.direct.buffer.Load()
+func (d *direct) removeWriteBufferLocked() error {
+	b := d.buffer.Load()
 	if b == nil {
 		return nil
 	}
-	if err := l.finishRunLocked(); err != nil {
+	if err := d.finishRunLocked(); err != nil {
 		return err
 	}
 	if err := b.closeWindows(len(b.windows)); err != nil {
-		return l.stopLocked(err)
+		return d.log.stopLocked(err)
 	}
-	l.freeWriteBuffer()
+	d.freeWriteBuffer()
 	return nil
 }
 
 // closeWindowsLocked makes the write buffer give up s, in which no run may be in progress, and all older segments.
-func (l *Log) closeWindowsLocked(s *segmentFile) error {
-	b := l.direct.buffer.Load()
+func (d *direct) closeWindowsLocked(s *segmentFile) error {
+	b := d.buffer.Load()
 	if b == nil {
 		return nil
 	}
@@ -167,88 +176,88 @@ func (l *Log) closeWindowsLocked(s *segmentFile) error {
 		n--
 	}
 	if err := b.closeWindows(n); err != nil {
-		return l.stopLocked(err)
+		return d.log.stopLocked(err)
 	}
 	return nil
 }
 
-func (l *Log) freeWriteBuffer() {
-	if b := l.direct.buffer.Swap(nil); b != nil {
+func (d *direct) freeWriteBuffer() {
+	if b := d.buffer.Swap(nil); b != nil {
 		b.free()
 	}
 }
 
 // finishRunLocked flushes the write buffer and ends its run in the active segment. So a file is complete before the next one begins,
 // and no write through the page cache overlaps a direct one.
-func (l *Log) finishRunLocked() error {
-	b := l.direct.buffer.Load()
+func (d *direct) finishRunLocked() error {
+	b := d.buffer.Load()
 	if b == nil || b.run == nil {
 		return nil
 	}
-	if err := l.flushLocked(); err != nil {
+	if err := d.flushLocked(); err != nil {
 		return err
 	}
-	l.mu.wholeBlocks = max(l.mu.wholeBlocks, roundUp(l.mu.active.end.Load(), blockSize))
-	if err := b.finish(l.mu.active.footerAt()); err != nil {
-		return l.stopLocked(err)
+	d.log.tail.flushedLocked()
+	if err := b.finish(d.log.mu.active.footerAt()); err != nil {
+		return d.log.stopLocked(err)
 	}
 	return nil
 }
 
 // bufferLocked adds a batch to the write buffer. It returns false if the batch must go through the page cache instead.
-func (l *Log) bufferLocked(batch []byte) (buffered bool, err error) {
-	b := l.direct.buffer.Load()
+func (d *direct) bufferLocked(batch []byte) (buffered bool, err error) {
+	b := d.buffer.Load()
 	switch {
 	case b == nil:
-		if l.direct.wake != nil && l.direct.rule.appended(l.mu.timeMs, l.Written()) {
-			wake(l.direct.wake)
+		if d.wake != nil && d.rule.appended(d.log.mu.timeMs, d.log.Written()) {
+			wake(d.wake)
 		}
 		return false, nil
 	case b.run != nil:
-	case l.mu.failedEnd > l.mu.active.end.Load():
+	case d.log.tail.hasFailedBytesLocked():
 		return false, nil
 	default:
-		if err := b.begin(l.mu.active); err != nil {
-			l.refuseDirectLocked(err)
-			return false, l.removeWriteBufferLocked()
+		if err := b.begin(d.log.mu.active); err != nil {
+			d.refuseLocked(err)
+			return false, d.removeWriteBufferLocked()
 		}
 	}
-	l.direct.rule.buffered()
+	d.rule.buffered()
 	for len(batch) > 0 {
 		n, err := b.append(batch)
 		if batch = batch[n:]; errors.Is(err, errBufferFull) {
-			err = l.flushLocked()
+			err = d.flushLocked()
 		}
 		if err != nil {
-			return false, l.stopLocked(err)
+			return false, d.log.stopLocked(err)
 		}
 	}
 	if b.unflushed() >= flushSize {
-		wake(l.direct.wake)
-	} else if !l.direct.timed.Swap(true) {
-		l.direct.timer.Reset(flushDelay)
+		wake(d.wake)
+	} else if !d.timed.Swap(true) {
+		d.timer.Reset(flushDelay)
 	}
 	return true, nil
 }
 
 // flush writes the write buffer to the active segment. If blocks of the segment are shared with a copy, that can need disk space after
 // all. It then calls deleteSpare, which frees more than the buffer holds.
-func (l *Log) flush(deleteSpare func() bool) error {
-	b := l.direct.buffer.Load()
+func (d *direct) flush(deleteSpare func() bool) error {
+	b := d.buffer.Load()
 	if b == nil {
 		return nil
 	}
 	for {
 		n, err := b.flush()
-		if l.direct.written.Add(n); !noSpace(err) || !deleteSpare() {
+		if d.written.Add(n); !noSpace(err) || !deleteSpare() {
 			return err
 		}
 	}
 }
 
-func (l *Log) flushLocked() error {
-	if err := l.flush(func() bool { return l.deleteSpareLocked(0) }); err != nil {
-		return l.stopLocked(err)
+func (d *direct) flushLocked() error {
+	if err := d.flush(func() bool { return d.log.spares.deleteOneLocked(0) }); err != nil {
+		return d.log.stopLocked(err)
 	}
 	return nil
 }
@@ -264,4 +273,16 @@ func (r *bufferedRange) has(from, to int64) bool { return to <= r.to.Load() && f
 // footerAt returns where the footer of a full segment begins.
 func (s *segmentFile) footerAt() int64 {
 	return s.size - segment.FooterSize(s.places.Load().offsets.Len(), s.setCount())
+}
+
+// readParts reports whether it has read the parts. It learns from a refusal that sectors are larger, or that the system cannot fetch.
+func (d *direct) readParts(parts []aio.Part, sector int64) bool {
+	err := aio.Read(parts)
+	switch {
+	case errors.Is(err, unix.EINVAL) && sector < blockSize:
+		d.sector.CompareAndSwap(sector, blockSize)
+	case errors.Is(err, unix.EINVAL), errors.Is(err, errors.ErrUnsupported), errors.Is(err, fs.ErrPermission):
+		d.sector.Store(0)
+	}
+	return err == nil
 }

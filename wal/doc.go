@@ -95,7 +95,7 @@
 // If there is no room for the next segment, Append writes nothing and returns ErrFull. The caller may retry the same
 // batch later. One spare is reserved for vital batches: those that free space, such as acknowledgements, and those that
 // cannot be refused. Consumers free space, so they must never wait for it. Compaction may use the last free blocks,
-// because it frees more than it takes. Two 1 MiB files are reserved for the next start: see start_reserve.go.
+// because it frees more than it takes. Two 1 MiB files are reserved for the next start: see spares_start.go.
 //
 // A write into an existing segment can also run out of space, if the file system copies on write (btrfs), compresses or
 // overcommits. The log then deletes spares to make room, the reserved one only for a vital batch. A footer that does not

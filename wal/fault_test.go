@@ -142,7 +142,7 @@ func TestFailedSyncStopsTheLogForGood(t *testing.T) {
 			if err := l.SyncTo(t.Context(), 1); err != nil {
 				t.Fatalf("sync of what is synced: %v", err)
 			}
-			if durable := l.durable.Load(); durable != 1 || level == SyncDisk && (l.Synced() != 1 || announced.Load() > 1) {
+			if durable := l.Durable(); durable != 1 || level == SyncDisk && (l.Synced() != 1 || announced.Load() > 1) {
 				t.Fatalf("durable %d, synced %d, announced %d", durable, l.Synced(), announced.Load())
 			}
 			if err := l.Close(); !errors.Is(err, errDisk) {
@@ -187,7 +187,7 @@ func testFullDisk(t *testing.T, cause error) {
 	await(t, "spares", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.mu.spares) == readySpares
+		return len(l.spares.ready) == readySpares
 	})
 	fail(&f.allocate, cause)
 	var want []string

@@ -1,13 +1,9 @@
 package wal
 
 import (
-	"errors"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal/internal/aio"
@@ -38,14 +34,14 @@ func (v *View) fetch() bool {
 	if v.log == nil || len(v.spaces) == maxSpaces {
 		return false
 	}
-	sector := v.log.direct.sector.Load()
+	sector := v.log.direct.sectorSize()
 	if sector == 0 {
 		return false
 	}
 	space := fetchSpaces.Get().(*[fetchSpace]byte)
 	_ = v.use(nil, func(segment.Record) error { v.planFetch(space[:], sector); return nil })
 	defer func() { v.parts = slices.Delete(v.parts, 0, len(v.parts)) }()
-	if len(v.parts) == 0 || !v.log.readParts(v.parts, sector) {
+	if len(v.parts) == 0 || !v.log.direct.readParts(v.parts, sector) {
 		v.forgetFetched()
 		fetchSpaces.Put(space)
 		return false
@@ -84,18 +80,6 @@ func (v *View) planFetch(space []byte, sector int64) {
 		v.fetched = append(v.fetched, part.Into[at-partFrom:end-partFrom])
 		file, used, partTo, wantedTo = s, used+to-partTo, to, pages.to
 	}
-}
-
-// readParts reports whether it has read the parts. It learns from a refusal that sectors are larger, or that the system cannot fetch.
-func (l *Log) readParts(parts []aio.Part, sector int64) bool {
-	err := aio.Read(parts)
-	switch {
-	case errors.Is(err, unix.EINVAL) && sector < blockSize:
-		l.direct.sector.CompareAndSwap(sector, blockSize)
-	case errors.Is(err, unix.EINVAL), errors.Is(err, errors.ErrUnsupported), errors.Is(err, fs.ErrPermission):
-		l.direct.sector.Store(0)
-	}
-	return err == nil
 }
 
 func (f *fetcher) forgetFetched() { f.fetched = slices.Delete(f.fetched, 0, len(f.fetched)) }

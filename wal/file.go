@@ -190,7 +190,7 @@ const recent = 1 << 20
 // dirty reports whether a record was appended by this process and is not synced yet. It is false once the log has stopped: then
 // the file's contents are unknown.
 func (l *Log) dirty(lsn segment.LSN) bool {
-	return lsn > segment.LSN(l.durable.Load()) && lsn > l.recovery.Last && !l.broken.Load()
+	return lsn > l.Durable() && lsn > l.recovery.Last && !l.broken.Load()
 }
 
 func (s *segmentFile) damaged(lsn segment.LSN, at int64, reason string) error {

@@ -15,6 +15,13 @@ import (
 )
 
 // Log is one shard's commit log. See the package's description for its goroutines and guarantees.
+//
+// Log itself numbers and orders batches, and keeps the list of files. Each other job belongs to a part, whose fields only that part's files
+// use. The parts that an append passes share mu: it must find room, rotate and write without another append in between, and further
+// locks would only add to its cost. Readers take no lock. They load the list, which is replaced but never changed, and lease a mapping.
+//
+// An append that fails with ErrFull uses up no record numbers, and may be repeated. Any other failed write or sync stops the log for good,
+// because the contents of the disk are then unknown.
 type Log struct {
 	// Immutable after Open.
 	cfg      Config
@@ -29,94 +36,47 @@ type Log struct {
 
 	cleanClose *CleanClose // set by Close
 
-	fileList                  // list and last record move under mu
-	written     atomic.Int64  // bytes appended since Start; moves under mu
-	covered     atomic.Int64  // how many of them are durable, at least; moved by the syncer
-	lastSync    atomic.Int64  // how many of them the last sync has covered
-	throttledAt atomic.Int64  // when Tight was asked last, in ms
-	durable     atomic.Uint64 // last record that fdatasync covered; moved by the syncer
-	synced      atomic.Uint64 // what Synced returns: durable, or with SyncOS last
-	broken      atomic.Bool   // the log has stopped; moves under mu
-	keepFree    atomic.Uint64 // Config.KeepFree, which may change
-	sealAfter   atomic.Uint64 // the preallocator waits for this record to be durable; 0 = for none
+	fileList              // list and last record move under mu
+	written  atomic.Int64 // bytes appended since Start; moves under mu
+	broken   atomic.Bool  // the log has stopped; moves under mu
 
 	// mu orders appends. It is held across writes and renames, never across a sync.
 	mu struct {
 		locktime.Mutex
-		active          *segmentFile
-		sets            map[uint64]struct{} // route sets that the active segment defines
-		definitions     segment.Batch       // scratch: route sets that it still has to define
-		header          []byte              // scratch
-		prepared        *preparedSegment    // for the next segment; nil = none is ready
-		snapshotOverdue bool                // the active segment should begin with a topology snapshot, but none was ready
-		snapshotAt      int64               // value of written at the last topology snapshot
-		snapshotBytes   int64               // length of the last topology snapshot
-		timeMs          int64               // of the last batch; never decreases
-		appended        Distribution        // records of each append
-		epoch           uint64              // of the active segment; its high half counts
-		wholeBlocks     int64               // up to here all of the active segment's blocks were written whole
-		unwrittenFrom   int64               // where the active segment's file had its first block that was only reserved
-		entries         uint64              // batches that a member has written since Start
-		term            uint64              // of the last of them
-		started         bool
-		closed          bool
-		stopped         error // set once; what every later append returns
-
-		spares      []*spare // ready for use
-		recycled    []string // paths of spare files to be wiped
-		spareNext   uint64   // number of the next spare file
-		needed      int64    // least size that the newest segment needed
-		wanted      int64    // size of the spare that an append waits for; 0 = no append waits
-		spareErr    error    // why the last try for a spare failed; nil = not tried since
-		sealing     []*segmentFile
-		roomChanged chan struct{} // closed when room is broadcast; made on demand
-
-		// What a full disk interrupted; see full.go.
-		failedEnd         int64            // end of what failed writes left behind the last batch of the active segment
-		unwrittenSnapshot []*segment.Batch // parts that the active segment still lacks
-		prewritten        *segment.Batch   // the part that is in the file already, without record numbers
-		reserveInUse      bool             // the disk is full: only vital batches are accepted until there is a reserve again
-		reserveOwed       bool             // a reserve file was deleted; its successor may go below Config.KeepFree
+		active      *segmentFile
+		sets        map[uint64]struct{} // route sets that the active segment defines
+		definitions segment.Batch       // scratch: route sets that it still has to define
+		header      []byte              // scratch
+		timeMs      int64               // of the last batch; never decreases
+		appended    Distribution        // records of each append
+		epoch       uint64              // of the active segment; its high half counts
+		entries     uint64              // batches that a member has written since Start
+		term        uint64              // of the last of them
+		started     bool
+		closed      bool
+		stopped     error // set once; what every later append returns
 	}
-	room sync.Cond // on mu: a spare is ready, or could not be made, or the log stopped
 
-	// syncing passes requests from SyncTo's callers to the syncer.
-	syncing struct {
-		sync.Mutex
-		wanted  segment.LSN   // highest record for which a sync was requested
-		changed chan struct{} // closed when durable moved or the log stopped; made on demand
-		synced  Distribution  // records of each round of syncs
-		due     time.Duration // when syncTimer fires, since Open; 0 = it is stopped
-		err     error
-	}
+	// The parts.
+	spares    sparePool
+	snapshots snapshots
+	tail      tail
+	direct    direct
+	syncer    syncer
+	sealer    sealer
+	pages     pageReleaser
 
 	compacting        longLock     // one Compact or Hold at a time; before retiring
 	held              bool         // nothing is retired; guarded by retiring
 	compactionLimiter rateLimiter  // guarded by compacting
 	holds             atomic.Int32 // see HoldWanted
-	failure           sync.Once    // one send to failed
-	failed            chan error   // to the syncer, which calls OnFailure: its caller may hold any lock then
-	wakeSyncer        chan struct{}
-	syncTimer         *time.Timer // wakes the syncer for SyncWithin; set under syncing
 	wakePreallocator  chan struct{}
 	backgroundCtx     context.Context // ends with Close
 	stopBackground    context.CancelFunc
-	stopSyncer        chan struct{}
 	background        sync.WaitGroup
-	syncer            sync.WaitGroup
 
-	adopted     segment.Batch // scratch, owned by the caller of Adopt
-	syncerState syncerState   // owned by the syncer's goroutine
-	direct      direct
-	drainedTo   segment.LSN // see uncacheDrained; owned by the page releaser
-	stats       stats       // immutable but for its atomics
-
-	// Owned by the preallocator's goroutine.
-	allocated            int             // files since Start
-	wiped                map[string]bool // the found spares that need no wipe, until they are taken
-	preallocationLimiter rateLimiter
-	reportedFull         int64 // when the full disk was logged last, in milliseconds since 1970; 0 = never
-	footerPending        bool  // a footer found no room and is retried
+	adopted segment.Batch // scratch, owned by the caller of Adopt
+	stats   stats         // immutable but for its atomics
 }
 
 // Open finds the segments in cfg.Dir, checks them and finds the end of the log by the tail rule. It
@@ -129,22 +89,18 @@ func Open(cfg Config) (*Log, error) {
 	cfg = cfg.withDefaults()
 	l := &Log{
 		cfg: cfg, disk: cfg.Disk,
-		wakeSyncer:       make(chan struct{}, 1),
 		wakePreallocator: make(chan struct{}, 1),
-		stopSyncer:       make(chan struct{}),
-		failed:           make(chan error, 1),
 		compacting:       make(longLock, 1),
 	}
 	l.mu.Account = &l.stats.lock
-	l.room.L, l.retiring = &l.mu, make(longLock, 1)
-	l.syncTimer = time.NewTimer(time.Hour)
-	l.syncTimer.Stop()
+	l.retiring = make(longLock, 1)
+	l.snapshots.log, l.tail.log, l.direct.log, l.sealer.log, l.pages.log = l, l, l, l, l
+	l.spares.init(l)
+	l.syncer.init(l)
 	l.stats.opened = time.Now()
 	l.logger, l.wakePageReleaser, l.wakeUncacher = cfg.Logger, make(chan struct{}, 1), make(chan struct{}, 1)
 	l.compactionLimiter = rateLimiter{perSecond: cfg.RelocationPace, most: maxCredit, tick: limiterTick, at: time.Now()}
-	l.preallocationLimiter = rateLimiter{perSecond: preallocationRate, at: time.Now()}
 	l.mu.sets = map[uint64]struct{}{}
-	l.keepFree.Store(cfg.KeepFree)
 	l.backgroundCtx, l.stopBackground = context.WithCancel(context.Background())
 	var err error
 	if l.cache, err = newBlockCache(); err != nil {
@@ -173,9 +129,6 @@ func Open(cfg Config) (*Log, error) {
 
 // Recovery says what Open found.
 func (l *Log) Recovery() Recovery { return l.recovery }
-
-// Synced is the number of the last record that is safe at the configured level.
-func (l *Log) Synced() segment.LSN { return segment.LSN(l.synced.Load()) }
 
 // Segments describes the segments, oldest first.
 func (l *Log) Segments() []SegmentInfo { return l.infos() }
@@ -207,12 +160,8 @@ func (l *Log) release() {
 		}
 		l.segments.Store(&[]*segmentFile{})
 	}
-	l.dropPreparedLocked()
-	for _, s := range l.mu.spares {
-		s.mapping.Release()
-		s.file.Close()
-	}
-	l.mu.spares = nil
+	l.snapshots.dropPreparedLocked()
+	l.spares.close()
 	l.descriptors.closeAll(true)
 	l.lock.Close()
 }

@@ -35,7 +35,10 @@ func openOnly(t testing.TB, cfg Config) *Log {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.Close() })
+	t.Cleanup(func() {
+		l.spares.checkInvariants(t)
+		l.Close()
+	})
 	return l
 }
 

@@ -70,7 +70,7 @@ func (l *Log) announceLocked(batch []byte) {
 	stored, _ := (&Entry{Batch: batch}).Peek()
 	l.mu.term = stored.Term
 	l.cfg.Member.Appended(stored)
-	wake(l.wakeSyncer)
+	l.SyncSoon()
 }
 
 // announceRetiring tells the cluster that the n oldest files are about to go. The caller holds l.retiring.

@@ -216,7 +216,7 @@ func (m *machine) losePower(rt *rapid.T) {
 	dir := m.newDir()
 	cloneInto(m.t, m.cfg.Dir, dir)
 	// Read after copying: nothing in the copy can vouch for more.
-	durable := segment.LSN(m.log.durable.Load())
+	durable := m.log.Durable()
 	seed := rapid.Uint64().Draw(rt, "seed")
 	losePower(m.t, dir, durable, rand.New(rand.NewPCG(seed, 0)))
 	m.goOnIn(dir)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // A page that was read through a mapping counts as the process's memory until it is unmapped. A broker that had read a large
@@ -31,26 +33,32 @@ func (f *fileList) markRead(s *segmentFile) {
 	}
 }
 
-// releasePages is the page releaser's goroutine. It sleeps while the log is not being read.
-func (l *Log) releasePages() {
-	read, due := l.wakePageReleaser, (<-chan time.Time)(nil)
-	drained, rested := l.wakeUncacher, (<-chan time.Time)(nil)
+// pageReleaser gives the pages of consumed records back to the kernel.
+type pageReleaser struct {
+	log       *Log
+	drainedTo segment.LSN // see uncacheDrained; owned by the goroutine
+}
+
+// run is the page releaser's goroutine. It sleeps while the log is not being read.
+func (pr *pageReleaser) run() {
+	read, due := pr.log.wakePageReleaser, (<-chan time.Time)(nil)
+	drained, rested := pr.log.wakeUncacher, (<-chan time.Time)(nil)
 	for {
 		select {
 		case <-read:
 			read, due = nil, time.After(releaseEvery)
 		case <-due:
-			read, due = l.wakePageReleaser, nil
-			l.descriptors.closeAll(false)
-			l.releaseRead()
+			read, due = pr.log.wakePageReleaser, nil
+			pr.log.descriptors.closeAll(false)
+			pr.log.releaseRead()
 		case <-drained:
 			start := time.Now()
-			needed := l.neededFrom()
+			needed := pr.neededFrom()
 			drained, rested = nil, time.After(20*time.Since(start)) // the answer takes longer the more queues there are
-			l.uncacheDrained(needed)
+			pr.uncacheDrained(needed)
 		case <-rested:
-			drained, rested = l.wakeUncacher, nil
-		case <-l.backgroundCtx.Done():
+			drained, rested = pr.log.wakeUncacher, nil
+		case <-pr.log.backgroundCtx.Done():
 			return
 		}
 	}

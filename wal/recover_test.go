@@ -609,7 +609,7 @@ func TestSparesOfAnEarlierRunAreUsed(t *testing.T) {
 	await(t, "two spares", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.mu.spares) == readySpares
+		return len(l.spares.ready) == readySpares
 	})
 	closeLog(t, l)
 	made := 0

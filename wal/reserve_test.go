@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 // appendUntilFull appends batches until the log has no room, and returns how many it took.
 func appendUntilFull(t *testing.T, l *Log, body string, vital bool) (n int) {
 	t.Helper()
+	defer l.spares.checkInvariants(t)
 	for {
 		var b segment.Batch
 		b.Vital = vital
@@ -33,7 +35,7 @@ func appendUntilFull(t *testing.T, l *Log, body string, vital bool) (n int) {
 func sparesOf(l *Log) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.mu.spares)
+	return len(l.spares.ready)
 }
 
 func TestVitalBatchesHaveRoomWhenOthersHaveNot(t *testing.T) {
@@ -104,4 +106,27 @@ func TestLogLeavesRoomForOthers(t *testing.T) {
 		t.Errorf("append after the room for others was made less: %v", err)
 	}
 	closeLog(t, l)
+}
+
+// checkInvariants runs whenever a test has filled the disk, and when any test of a log ends.
+func (sp *sparePool) checkInvariants(t testing.TB) {
+	sp.log.mu.Lock()
+	defer sp.log.mu.Unlock()
+	paths := slices.Clone(sp.recycled)
+	for _, s := range sp.ready {
+		paths = append(paths, s.path)
+	}
+	if prepared := sp.log.snapshots.prepared; prepared != nil {
+		paths = append(paths, prepared.spare.path)
+	}
+	if len(paths) < readyReserve && sp.err == errSpareDeleted && sp.reserveOwed && !sp.reserveInUse && !sp.log.mu.closed {
+		t.Error("the reserve was deleted, but the log still admits every batch")
+	}
+	for _, s := range sp.log.list() {
+		paths = append(paths, s.path)
+	}
+	paths = append(paths, sp.log.file(spareName(sp.next)))
+	if slices.Sort(paths); len(slices.Compact(slices.Clone(paths))) != len(paths) {
+		t.Errorf("a file is in two places, or has the next spare's name: %q", paths)
+	}
 }

@@ -24,7 +24,7 @@ func (l *Log) resume(size int64) error {
 	l.mu.Lock()
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	epoch := l.mu.epoch
-	ready, err := l.spareToAdoptLocked(size)
+	ready, err := l.spares.takeToAdoptLocked(size)
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -92,11 +92,11 @@ func (l *Log) install(s *segmentFile, ready *spare, sealed *segmentFile) error {
 	defer l.retiring.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.renameLocked(ready.path, s.path); err != nil {
+	if err := l.spares.renameLocked(ready.path, s.path); err != nil {
 		return err
 	}
 	l.replaceNewestLocked(s)
-	l.mu.failedEnd, l.mu.wholeBlocks, l.mu.unwrittenFrom = 0, segment.HeaderSize, ready.unwrittenFrom
+	l.tail.beginLocked(ready)
 	sealed.mapping.Release()
 	return nil
 }

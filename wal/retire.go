@@ -62,7 +62,7 @@ func (l *Log) retirable(floor segment.LSN) []*segmentFile {
 		return nil
 	}
 	for i, s := range list {
-		if !s.continues && s.snapshotEnd <= segment.LSN(l.durable.Load()) { // else a crash could lose the only snapshot
+		if !s.continues && s.snapshotEnd <= l.Durable() { // else a crash could lose the only snapshot
 			n = i
 		}
 		if s.lastLSN() >= floor || !s.sealed() {
@@ -88,7 +88,7 @@ func (l *Log) retire(s *segmentFile) error {
 func (l *Log) retireTogether(files []*segmentFile) error {
 	first, last := files[0], files[len(files)-1]
 	marker := l.file(retiredName(first.base, last.lastLSN()))
-	if err := l.rename(first.path, marker); err != nil {
+	if err := l.spares.rename(first.path, marker); err != nil {
 		return fmt.Errorf("retire: %w", err)
 	}
 	l.dropOldest(len(files))
@@ -138,12 +138,8 @@ func (l *Log) renameToSpare(s *segmentFile, from string) (path string, err error
 	if s.old != nil {
 		return "", os.Remove(from)
 	}
-	l.mu.Lock()
-	number := l.mu.spareNext
-	l.mu.spareNext++
-	l.mu.Unlock()
-	path = l.file(spareName(number))
-	if err := l.rename(from, path); err != nil {
+	path = l.spares.nextName()
+	if err := l.spares.rename(from, path); err != nil {
 		return "", err
 	}
 	return path, nil
@@ -153,7 +149,7 @@ func (l *Log) renameToSpare(s *segmentFile, from string) (path string, err error
 // deleted.
 func (l *Log) recycle(s *segmentFile, path string) error {
 	l.mu.Lock()
-	err := l.closeWindowsLocked(s) // they hold a lease too
+	err := l.direct.closeWindowsLocked(s) // they hold a lease too
 	l.mu.Unlock()
 	if err != nil {
 		l.fail(err)
@@ -166,28 +162,8 @@ func (l *Log) recycle(s *segmentFile, path string) error {
 	if s.old != nil {
 		l.cache.forget(s)
 	}
-	if path == "" {
+	if path == "" || reuse && s.size == l.cfg.SegmentSize && l.spares.recycle(path) {
 		return nil
 	}
-	l.mu.Lock()
-	reuse = reuse && s.size == l.cfg.SegmentSize && len(l.mu.spares)+len(l.mu.recycled) < l.spareLimit()
-	if reuse {
-		l.mu.recycled = append(l.mu.recycled, path)
-		l.mu.spareErr = nil
-	}
-	l.mu.Unlock()
-	if !reuse {
-		return os.Remove(path)
-	}
-	wake(l.wakePreallocator)
-	return nil
-}
-
-// spareLimit returns how many spares are kept. Deleting a file can stall the disk for tens of milliseconds, so while heavy publishers
-// are throttled for light ones, the log keeps more. Those publishers soon use them.
-func (l *Log) spareLimit() int {
-	if l.throttled() {
-		return maxSpares + gentleSpares
-	}
-	return maxSpares
+	return os.Remove(path)
 }

@@ -33,10 +33,10 @@ func (l *Log) SnapshotLSN() segment.LSN {
 // onDisk reports whether a record is safe from a crash, and in a running member from a cut. Records that Open found count: Start syncs
 // them before it writes.
 func (l *Log) onDisk(lsn segment.LSN) bool {
-	if started := l.durable.Load() > 0; started && l.cfg.Member != nil && lsn > l.cfg.Member.Committed() {
+	if started := l.Durable() > 0; started && l.cfg.Member != nil && lsn > l.cfg.Member.Committed() {
 		return false
 	}
-	return lsn <= max(l.recovery.Last, segment.LSN(l.durable.Load()))
+	return lsn <= max(l.recovery.Last, l.Durable())
 }
 
 // beginsWithSnapshot reports whether a file begins with a whole topology snapshot. safe says that the snapshot is known to be

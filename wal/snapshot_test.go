@@ -275,7 +275,7 @@ func TestCatalogueThatIsNotSyncedLetsNothingGo(t *testing.T) {
 	rotated(t, l, 2)
 	awaitSealed(t, l, 1)
 	second := l.Segments()[1].Base
-	l.durable.Store(uint64(second) - 1)
+	l.syncer.durable.Store(uint64(second) - 1)
 	if err := l.Retire(l.Last()); err != nil || l.First() != 1 {
 		t.Fatalf("before its sync: log begins with %d, %v", l.First(), err)
 	}

@@ -27,7 +27,7 @@ func (l *Log) Start() error {
 		return fmt.Errorf("start log %s: already started or closed", l.cfg.Dir)
 	}
 	l.mu.started = true
-	l.mu.recycled = l.sortFoundSpares()
+	l.spares.addFoundLocked()
 	l.mu.Unlock()
 
 	if err := l.removeSuperseded(); err != nil {
@@ -61,15 +61,12 @@ func (l *Log) Start() error {
 	if l.cfg.Follows { // a leader has had its log open as a follower
 		l.saveInventory()
 	}
-	l.durable.Store(l.last.Load())
-	l.synced.Store(l.last.Load())
-	l.syncerState.named = l.mu.epoch // the new segment's name is not on disk
-	l.startDirect()
+	l.syncer.start()
+	l.direct.start()
 	l.background.Go(l.preallocate)
-	l.syncer.Go(l.runSyncer)
 
 	err := l.beginFirst()
-	if noSpace(err) && l.takeStartReserve() {
+	if noSpace(err) && l.spares.takeStartReserve() {
 		err = l.beginFirst()
 	}
 	if err != nil {
@@ -83,7 +80,7 @@ func (l *Log) Start() error {
 		}
 	}
 	l.found = found{}
-	l.background.Go(l.releasePages)
+	l.background.Go(l.pages.run)
 	return nil
 }
 
@@ -133,7 +130,7 @@ func (l *Log) setAside() error {
 				err = nil // an earlier start crashed before it had a new segment
 			}
 		default:
-			err = l.rename(c.path, aside)
+			err = l.spares.rename(c.path, aside)
 		}
 		if err != nil {
 			return fmt.Errorf("set segment aside: %w", err)

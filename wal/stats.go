@@ -2,7 +2,6 @@ package wal
 
 import (
 	"math/bits"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -86,36 +85,19 @@ func (s *stats) now() time.Duration { return time.Since(s.opened) }
 func (l *Log) Stats() Stats {
 	s := Stats{
 		AppendTime: l.stats.appendTime.read(), SyncTime: l.stats.syncTime.read(),
-		Appended: l.Written(), Direct: l.direct.written.Load(),
+		Appended: l.Written(), Direct: l.direct.flushedBytes(),
 	}
 	s.LockHeld, s.LockWaited = l.stats.lock.Times()
-	l.syncing.Lock()
-	s.SyncRecords = l.syncing.synced
-	l.syncing.Unlock()
+	s.SyncRecords = l.syncer.roundSizes()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s.AppendRecords = l.mu.appended
-	s.Spares = len(l.mu.spares) + len(l.mu.recycled)
-	s.SpareBytes = int64(len(l.mu.recycled)) * l.cfg.SegmentSize
-	for _, spare := range l.mu.spares {
-		s.SpareBytes += spare.size
-	}
+	s.Spares, s.SpareBytes = l.spares.usageLocked()
 	return s
 }
 
 // SyncTimes returns Stats.SyncTime without taking a lock.
 func (l *Log) SyncTimes() Distribution { return l.stats.syncTime.read() }
-
-// timedSync is an fdatasync that confirms wait for.
-func (l *Log) timedSync(file *os.File) error {
-	start := l.stats.now()
-	err := l.disk.sync(file)
-	l.stats.syncTime.add(l.stats.now()-start, 1)
-	return err
-}
-
-// Durable is the number of the last record that an fdatasync has covered, whatever the level.
-func (l *Log) Durable() segment.LSN { return segment.LSN(l.durable.Load()) }
 
 // RecordTime tells when a record was made, or the first one after it that is still there. It looks at the record's head only, without
 // proof that it is sound, so it is quick for large records too, and for watching only. ok is false if there is none, or it cannot be

@@ -28,7 +28,7 @@ func TestNewFilesTakeTheMemoryOfConsumedOnes(t *testing.T) {
 	await(t, "all spares, after which the preallocator rests", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.mu.spares) == readySpares
+		return len(l.spares.ready) == readySpares
 	})
 	cached := func() (all []bool) {
 		for _, s := range l.list()[:5] {
@@ -46,7 +46,7 @@ func TestNewFilesTakeTheMemoryOfConsumedOnes(t *testing.T) {
 		{needed: 3, bytes: 1 << 30, want: []bool{false, false, false, true, true}},
 	} {
 		needed.Store(uint64(l.list()[step.needed].base))
-		l.uncacheConsumed(step.bytes)
+		l.pages.uncacheConsumed(step.bytes)
 		if got := cached(); !slices.Equal(got, step.want) {
 			t.Errorf("needed from segment %d on, new file of %d bytes: segments in memory %v, want %v", step.needed, step.bytes, got, step.want)
 		}

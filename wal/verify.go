@@ -89,7 +89,7 @@ func VerifyWatched(dir string, read func(bytes int64) error) (Report, error) {
 	return v.report, nil
 }
 
-// releasePages keeps resident memory from growing with the log.
+// run keeps resident memory from growing with the log.
 func (c *candidate) releasePages() {
 	if c.mapping != nil {
 		_ = c.mapping.ReleasePages() // the kernel can reclaim them anyway

@@ -65,7 +65,7 @@ func (l *Log) sealAndWriteBack(s *segmentFile) error {
 		return nil
 	}
 	l.mu.Lock()
-	err := l.closeWindowsLocked(s) // they show stale bytes after the last batch
+	err := l.direct.closeWindowsLocked(s) // they show stale bytes after the last batch
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (l *Log) rotateFrom(s *segmentFile) error {
 	case l.mu.active != s:
 		return nil
 	}
-	if err := l.writeSnapshotLocked(true); err != nil {
+	if err := l.snapshots.writeLocked(true); err != nil {
 		return err
 	}
 	defer l.SyncSoon()
@@ -123,23 +123,20 @@ func (l *Log) writeBackAtClose() (err error) {
 // writeCopy writes the first size bytes of a mapping to its file's path. The copy has the name of a spare until it is synced, so a crash
 // leaves no partial file in the log. The caller holds l.retiring.
 func (l *Log) writeCopy(s *segmentFile, size int64) error {
-	l.mu.Lock()
-	temporary := l.file(spareName(l.mu.spareNext))
-	l.mu.spareNext++
-	l.mu.Unlock()
+	temporary := l.spares.nextName()
 	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {
 		return err
 	}
 	defer l.markRead(s)
-	for again := true; again; again = noSpace(err) && l.deleteSpare() {
+	for again := true; again; again = noSpace(err) && l.spares.deleteOne() {
 		err = s.guarded(func() error { return l.disk.writeFull(file, s.mapping.Bytes()[:size], 0) })
 	}
 	if err == nil {
 		err = l.disk.sync(file)
 	}
 	if err = errors.Join(err, file.Close()); err == nil {
-		err = l.rename(temporary, s.path)
+		err = l.spares.rename(temporary, s.path)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(temporary))

@@ -53,19 +53,40 @@ var centralTypes = []struct {
 	maxMethods int
 	parts      map[string]string // by type, the prefix of the files that own its fields
 }{
-	{"server/internal/queue", "Queue", 200, map[string]string{
+	{"server/internal/queue", "Queue", 180, map[string]string{
 		"annotated": "annotations", "consumerSet": "consumer_set", "deadLetters": "dead_letters", "declines": "declines", "demand": "demand",
 		"grace": "grace", "Horizon": "horizon", "journal": "journal", "keys": "keys", "groups": "keys", "line": "line",
 		"Restores": "restores", "retiming": "retime", "Stats": "stats", "Stream": "stream", "Waits": "waits",
 	}},
-	{"server/internal/broker", "Connection", 120, map[string]string{
+	{"server/internal/broker", "Connection", 85, map[string]string{
 		"Confirms": "confirms", "SessionConfirms": "confirms", "Memory": "memory", "Outlet": "outlet", "routeCounts": "published", "Quota": "quota",
 		"Replies": "replies", "replySender": "replies", "Rights": "rights", "routes": "routes", "settlements": "settlements", "borrowed": "stamp",
 		"Throttle": "throttle", "Traces": "traces", "transaction": "transaction", "transactional": "transactional", "XA": "xa", "Work": "xa",
 	}},
 	{"server/internal/cluster", "replica", 100, map[string]string{"writeQueue": "write_queue", "syncMark": "sync_mark"}},
-	{"server/internal/state", "Host", 150, nil},
-	{"wal", "Log", 205, nil},
+	{"server/internal/state", "Host", 100, map[string]string{
+		"Branches": "branch", "ClientKeys": "client_state", "IndexMemory": "index_memory", "Successors": "successors", "Windows": "windows",
+	}},
+	{"wal", "Log", 130, map[string]string{
+		"direct": "direct", "pageReleaser": "page_releaser", "sealer": "seal", "snapshots": "snapshots", "sparePool": "spares", "syncer": "sync", "tail": "tail",
+	}},
+	{"index", "Queue", 145, nil},
+	{"internal/dev/chaos", "run", 80, nil},
+	{"server/internal/admin", "request", 150, nil},
+	{"server/internal/broker", "Broker", 130, nil},
+	{"server/internal/broker", "Session", 75, nil},
+	{"server/internal/broker", "VHost", 70, nil},
+	{"server/internal/frontend", "Conn", 90, nil},
+	{"server/internal/frontend/amqp091", "conn", 80, nil},
+	{"server/internal/frontend/mqtt", "conn", 150, nil},
+	{"server/internal/frontend/stomp", "conn", 75, nil},
+	{"server/internal/frontend/streams", "conn", 70, nil},
+	{"server/internal/modeltest/model", "Queue", 120, nil},
+	{"server/internal/role", "member", 115, nil},
+	{"server/internal/state", "Batch", 90, nil},
+	{"server/internal/topology", "Caller", 95, nil},
+	{"server/internal/topology", "Host", 95, nil},
+	{"tools/internal/logscan", "Reader", 70, nil},
 }
 
 func TestCentralTypesAreMadeOfParts(t *testing.T) {
@@ -79,7 +100,7 @@ func TestCentralTypesAreMadeOfParts(t *testing.T) {
 		partOf := map[types.Object]string{}
 		for part := range central.parts {
 			for field := range pkg.Scope().Lookup(part).Type().Underlying().(*types.Struct).Fields() {
-				if field.Name() != "conn" && field.Name() != "session" { // a constructor sets these pointers to the whole
+				if !slices.Contains([]string{"conn", "session", "log", "host"}, field.Name()) { // a constructor sets these pointers to the whole
 					partOf[field] = part
 				}
 			}
@@ -89,6 +110,28 @@ func TestCentralTypesAreMadeOfParts(t *testing.T) {
 			if part != "" && !strings.HasPrefix(path.Base(at.Filename), central.parts[part]) {
 				t.Errorf("%s uses the field %s.%s; call a method of that part", at, part, use.Sel.Name)
 			}
+		}
+	}
+}
+
+func TestEveryLargeTypeIsWatched(t *testing.T) {
+	const most = 60
+	type name struct{ dir, name string }
+	methods := map[name]int{}
+	for _, f := range goFiles(t) {
+		for _, declaration := range f.syntax.Decls {
+			if fn, ok := declaration.(*ast.FuncDecl); ok && fn.Recv != nil && !f.test {
+				receiver, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*"), "[")
+				methods[name{f.dir, receiver}]++
+			}
+		}
+	}
+	for _, central := range centralTypes {
+		delete(methods, name{central.dir, central.name})
+	}
+	for large, n := range methods {
+		if n > most {
+			t.Errorf("%s.%s has %d methods; split it, or give it a limit in centralTypes", large.dir, large.name, n)
 		}
 	}
 }

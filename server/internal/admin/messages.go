@@ -77,7 +77,7 @@ func (c *connection) send(r *request, m *message.Message) (routed bool, err erro
 	if active := api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
 	}
-	if err := c.Host.AwaitIndex(); err != nil {
+	if err := c.Host.IndexMemory.Await(); err != nil {
 		return false, err
 	}
 	if err := c.session.SelectConfirms(); err != nil {

@@ -111,11 +111,11 @@ func (r *request) transaction() (*state.Host, broker.BranchInfo, error) {
 	if err != nil {
 		return nil, broker.BranchInfo{}, err
 	}
-	for listed := range h.Branches(allBranches) {
+	for listed := range h.Branches.List(allBranches) {
 		if listed.Record != segment.LSN(record) || !r.maySeeTransaction(&listed) {
 			continue
 		}
-		if info, ok := h.Branch(listed.ID); ok && info.Record == listed.Record { // with its queues
+		if info, ok := h.Branches.Find(listed.ID); ok && info.Record == listed.Record { // with its queues
 			return h, info, nil
 		}
 	}

@@ -75,7 +75,7 @@ func (j *job) store(key string, value []byte) {
 
 // stateKeys returns the keys of a virtual host's client state that have a prefix.
 func stateKeys(vh *broker.VHost, prefix schema.KeyPrefix) (keys []string) {
-	for _, k := range vh.StoredKeys(func(p schema.KeyPrefix) bool { return p == prefix }) {
+	for _, k := range vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p == prefix }) {
 		keys = append(keys, k.Key)
 	}
 	return keys

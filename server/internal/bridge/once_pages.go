@@ -63,7 +63,7 @@ func (p *pages) load(plan *Plan, ledger *numbering.Ledger) error {
 	l := p.of(plan.host, plan.ID())
 	records := make(map[string]segment.LSN)
 	for key := range l.keys { // only this link changes them
-		records[key] = l.host.StateRecord(key)
+		records[key] = l.host.ClientKeys.Record(key)
 	}
 	keys := slices.SortedFunc(maps.Keys(l.keys), func(a, b string) int { return cmp.Compare(records[a], records[b]) })
 	var malformed []broker.StateChange

@@ -35,7 +35,7 @@ func TestSequenceNumbersLastAsLongAsTheirLink(t *testing.T) {
 	}
 	wantPages := func(want int) {
 		t.Helper()
-		if n := len(vh.StoredKeys(func(schema.KeyPrefix) bool { return true })); n != want {
+		if n := len(vh.ClientKeys.Stored(func(schema.KeyPrefix) bool { return true })); n != want {
 			t.Errorf("%d pages are stored, want %d", n, want)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 var pauseKey = schema.BridgePause.Key("restored")
 
 // IsPaused reports whether the bridges of a virtual host wait for [Supervisor.EndPause].
-func IsPaused(vh *broker.VHost) bool { return vh.StateRecord(pauseKey) != 0 }
+func IsPaused(vh *broker.VHost) bool { return vh.ClientKeys.Record(pauseKey) != 0 }
 
 // Pause pauses the virtual hosts of a broker that have bridges or pending cleanups. The broker must have no supervisor. The groups of a
 // cluster share bridged, the names of the hosts with bridges, because a group's copy of the parameters may be older than group 0's.

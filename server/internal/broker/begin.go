@@ -13,7 +13,7 @@ import (
 // begin prepares a recovered broker for clients. It logs the start and drops whatever does not survive a restart.
 func (b *Broker) begin() error {
 	for vh := range b.hosts { // first, because any change dispatches the queues
-		if err := vh.readHidden(vh.RecoverBranches); err != nil {
+		if err := vh.readHidden(vh.Branches.Recover); err != nil {
 			return err
 		}
 	}
@@ -40,11 +40,11 @@ func (b *Broker) begin() error {
 			return err
 		}
 		vh.Count()
-		if err := vh.readHidden(vh.RecoverClientState, vh.RecoverWindows); err != nil {
+		if err := vh.readHidden(vh.ClientKeys.Recover, vh.Windows.Recover); err != nil {
 			return err
 		}
 		vh.restartTimers(b.Now())
-		if vh.HoldsBranches() {
+		if vh.Branches.InUse() {
 			vh.checkBackAt(b.Now())
 		}
 		b.recovery.VHosts++
@@ -62,7 +62,7 @@ func (b *Broker) begin() error {
 	return nil
 }
 
-// recoverer rebuilds what a leader keeps in memory about one hidden queue: see [state.Host.RecoverClientState].
+// recoverer rebuilds what a leader keeps in memory about one hidden queue: see [state.ClientKeys.Recover].
 type recoverer func(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error
 
 // readHidden lets recoverers read the log.

@@ -90,7 +90,7 @@ func (c *client) rollBackEach(names ...string) {
 // branchTable describes all branches: name, outcome, messages and acknowledgements.
 func (c *client) branchTable() string {
 	var rows []string
-	for b := range c.VHost().Branches(broker.XABranches | broker.OpenMessages | broker.DecidedMessages) {
+	for b := range c.VHost().Branches.List(broker.XABranches | broker.OpenMessages | broker.DecidedMessages) {
 		_, name := b.ID.Message()
 		if b.ID.IsXA() {
 			_, name, _ = b.ID.XID()

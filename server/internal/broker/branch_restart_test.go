@@ -51,8 +51,8 @@ func leaveBranches(f *fixture, c *client) map[broker.BranchID]broker.BranchInfo 
 	c.flush()
 
 	left := make(map[broker.BranchID]broker.BranchInfo)
-	for b := range c.VHost().Branches(broker.XABranches | broker.OpenMessages | broker.DecidedMessages) {
-		left[b.ID], _ = c.VHost().Branch(b.ID)
+	for b := range c.VHost().Branches.List(broker.XABranches | broker.OpenMessages | broker.DecidedMessages) {
+		left[b.ID], _ = c.VHost().Branches.Find(b.ID)
 	}
 	return left
 }
@@ -62,7 +62,7 @@ func checkBranches(f *fixture, c *client, left map[broker.BranchID]broker.Branch
 	want(f, "branches", c.branchTable(), "no rolled back 1+0, open prepared 2+0, quick committed 1+0, unsent rolled back 0+0, "+
 		"x1 prepared 2+2, x2 prepared 1+1, xforced rolled back 1+0, xtransient prepared 1+0, yes committed 1+0")
 	for id, before := range left {
-		now, _ := c.VHost().Branch(id)
+		now, _ := c.VHost().Branches.Find(id)
 		want(f, id.String(), now, before)
 	}
 	want(f, "check-backs", left[branchID("open")].Checks, 2)
@@ -163,7 +163,7 @@ func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
 	c.commitEach("m")
 	vh := c.VHost()
 	vh.LockQueues()
-	vh.SweepBranches(f.broker.Now() + 25*time.Hour.Milliseconds())
+	vh.Branches.Sweep(f.broker.Now() + 25*time.Hour.Milliseconds())
 	vh.UnlockUnchecked() // no dispatch: the log must not learn of the sweep before the crash
 	c.holdEach("q", "m")
 	f.crash()
@@ -340,5 +340,5 @@ func TestBranchesWaitForTheClustersFeatureLevel(t *testing.T) {
 	const text = "prepared transactions need the cluster's feature level 2; upgrade and start all nodes"
 	wantError(t, c.stageHeldAs("m", "", c.durable("q"), persistent, "m"), refusal.Precondition, text)
 	wantError(t, c.workOf("q", "m").Prepare(branchID("x"), branchOwner), refusal.Precondition, text)
-	want(t, "declared", c.VHost().HoldsBranches(), false)
+	want(t, "declared", c.VHost().Branches.InUse(), false)
 }

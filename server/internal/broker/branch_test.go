@@ -456,8 +456,8 @@ func TestOutcomesTakeOnlyAPartOfTheMemory(t *testing.T) {
 		f.succeeds(c.ch.StageDecision(branchID(fmt.Sprint(i)), false))
 	}
 	c.flush()
-	_, oldest := c.VHost().Branch(branchID("0"))
-	_, newest := c.VHost().Branch(branchID("999"))
+	_, oldest := c.VHost().Branches.Find(branchID("0"))
+	_, newest := c.VHost().Branches.Find(branchID("999"))
 	want(t, "oldest, newest, within a third", []bool{oldest, newest, f.objectMemory()-before < limit/3}, []bool{false, true, true})
 }
 

@@ -53,14 +53,14 @@ var errVHostGone = &refusal.Error{Cause: refusal.NotFound, Text: "the virtual ho
 
 // holdBranches prepares the virtual host to store branches. In a cluster, every node must be able to read their records.
 func (vh *VHost) holdBranches() error {
-	if vh.HoldsBranches() {
+	if vh.Branches.InUse() {
 		return nil
 	}
 	b := vh.broker
 	if b.cfg.Cluster != nil && b.cfg.Cluster.Level() < group.LevelBranches {
 		return refusal.Errorf(refusal.Precondition, "prepared transactions need the cluster's feature level %d; upgrade and start all nodes", group.LevelBranches)
 	}
-	if err := vh.HoldBranches(b.term); err != nil || vh.HoldsBranches() {
+	if err := vh.Branches.Hold(b.term); err != nil || vh.Branches.InUse() {
 		return err
 	}
 	return errVHostGone
@@ -82,8 +82,8 @@ func (s *heldStore) KeepsUnroutable(p *message.Message) bool {
 // stage adds a decision to a batch. A held message that cannot be read leaves its branch open.
 func (s *heldStore) stage(batch *state.Batch, d *state.Decision) error {
 	vh := s.vhost
-	if !vh.HoldsBranches() && (d.Commit || d.ID.IsXA() || d.By.Operator != "") {
-		return vh.UnknownBranch(d.ID)
+	if !vh.Branches.InUse() && (d.Commit || d.ID.IsXA() || d.By.Operator != "") {
+		return vh.Branches.Unknown(d.ID)
 	}
 	if err := vh.holdBranches(); err != nil {
 		return err
@@ -113,9 +113,9 @@ func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, 
 		var batch state.Batch
 		batch.Begin(vh.Host.Host)
 		d := state.Decision{ID: id, Commit: commit, By: by, Now: vh.broker.Now(), Exact: true}
-		before, known := vh.Branch(id)
+		before, known := vh.Branches.Find(id)
 		if err = store.stage(&batch, &d); batch.Count() == 0 {
-			if info, _ = vh.Branch(id); known && info.Record == 0 && err == nil { // the outcome has just been forgotten
+			if info, _ = vh.Branches.Find(id); known && info.Record == 0 && err == nil { // the outcome has just been forgotten
 				info = before
 			}
 			// The answer may rest on another caller's decision, whose batch may not be safe yet.
@@ -135,7 +135,7 @@ func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, 
 
 // decided describes a branch after a decision. The table keeps no entry for an XA branch that its owner has decided.
 func (vh *VHost) decided(before *BranchInfo, d *state.Decision) BranchInfo {
-	info, ok := vh.Branch(d.ID)
+	info, ok := vh.Branches.Find(d.ID)
 	if !ok || info.Outcome == Undecided {
 		info = *before
 		info.CheckQueue, info.CheckedAt, info.Outcome, info.DecidedAt, info.Operator = "", 0, RolledBack, d.Now, d.By.Operator
@@ -191,7 +191,7 @@ func (vh *VHost) commitDecisions(batch *state.Batch) (state.Committed, error) {
 // finishBatch releases the state lock after a batch that ends with record last, and waits until the batch is safe.
 func (vh *VHost) finishBatch(last segment.LSN, now int64) error {
 	vh.UnlockAndDispatchAt(now) // at the batch's time, none of its messages has expired (TTL-04)
-	vh.CheckIndex()
+	vh.IndexMemory.Check()
 	// The caller's answer is a promise. It relies on the sync of the batch.
 	return vh.broker.term.AwaitSafe(last)
 }

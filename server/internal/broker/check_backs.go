@@ -101,7 +101,7 @@ func (r *checkRound) run() (next int64) {
 	r.batch.Begin(r.vhost.Host.Host)
 	now := b.Now()
 	var err error
-	for info := range r.vhost.Branches(OpenMessages) {
+	for info := range r.vhost.Branches.List(OpenMessages) {
 		at := b.NextCheck(info)
 		if at != 0 && at <= now {
 			info.Checks, info.CheckedAt = info.Checks+1, now
@@ -190,7 +190,7 @@ func (r *checkRound) flush() error {
 	stored, err := r.batch.Commit(vh.broker.term, vh.Host.Host)
 	if err == nil {
 		vh.UnlockAndDispatchAt(stored.Time)
-		vh.CheckIndex()
+		vh.IndexMemory.Check()
 	}
 	return err
 }

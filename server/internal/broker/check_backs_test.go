@@ -80,7 +80,7 @@ func (c *client) checkBacks(queue string) (described []string) {
 
 // unanswered counts the transactions that need an operator.
 func (f *fixture) unanswered() (n int) {
-	for info := range f.broker.VHost("/").Branches(broker.OpenMessages) {
+	for info := range f.broker.VHost("/").Branches.List(broker.OpenMessages) {
 		if f.broker.Unanswered(info) {
 			n++
 		}

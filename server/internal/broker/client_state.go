@@ -58,7 +58,7 @@ type StateChange struct {
 // caller must be the only one that changes these keys. A deleted virtual host stores nothing. On a full disk it fails with
 // [wal.ErrFull] once client state has used its share of the log's reserve.
 func (vh *VHost) StoreState(changes ...StateChange) error {
-	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.StateRecord(c.Key) == 0 })
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.ClientKeys.Record(c.Key) == 0 })
 	if len(changes) == 0 {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (vh *VHost) StoreState(changes ...StateChange) error {
 
 // LoadState returns the value under a key, or nil. The caller must be the only one that changes the key.
 func (vh *VHost) LoadState(key string) (value []byte, err error) {
-	record := vh.StateRecord(key)
+	record := vh.ClientKeys.Record(key)
 	if record == 0 {
 		return nil, nil
 	}
@@ -113,11 +113,11 @@ func (vh *VHost) LoadState(key string) (value []byte, err error) {
 	return value, err
 }
 
-// DropState calls [state.Host.DropState] with the state lock held.
+// DropState calls [state.ClientKeys.Drop] with the state lock held.
 func (vh *VHost) DropState(key string, record segment.LSN) {
 	vh.LockQueues()
 	defer vh.UnlockAndDispatch()
-	vh.Host.DropState(key, record)
+	vh.Host.ClientKeys.Drop(key, record)
 }
 
 // Claim removes a delivery from its queue and, unless key is empty, stores a value in the same batch. Any goroutine may call it. The client

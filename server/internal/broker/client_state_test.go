@@ -20,7 +20,7 @@ func (f *fixture) clientState() string {
 	f.Helper()
 	vh := f.broker.VHost("/")
 	records := make(map[string]segment.LSN)
-	for _, k := range vh.StoredKeys(func(schema.KeyPrefix) bool { return true }) {
+	for _, k := range vh.ClientKeys.Stored(func(schema.KeyPrefix) bool { return true }) {
 		records[k.Key] = k.Record
 	}
 	view := f.broker.NewView()

@@ -87,8 +87,8 @@ func (c *clock) tick(now int64) {
 		vh.LockQueues()
 		vh.Queues.Agenda.Tick(now)
 		expired, check := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextTimeoutCheck()
-		sweep := vh.SweepWindows(now)
-		forget := vh.SweepBranches(now)
+		sweep := vh.Windows.Sweep(now)
+		forget := vh.Branches.Sweep(now)
 		vh.UnlockAndDispatchAt(now) // also schedules the queues' next timer
 		if sweep != 0 {
 			c.wakeAt(sweep)

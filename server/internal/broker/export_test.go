@@ -271,7 +271,7 @@ func (c *Connection) UnreadIDs() (n int) {
 }
 
 // RecoverClientStateAgain repeats the step of a start that reads client state.
-func (vh *VHost) RecoverClientStateAgain() error { return vh.readHidden(vh.RecoverClientState) }
+func (vh *VHost) RecoverClientStateAgain() error { return vh.readHidden(vh.ClientKeys.Recover) }
 
 // OldestSegment returns the segment that a stream would drop next.
 func (vh *VHost) OldestSegment(name string) queue.Shed {

@@ -74,7 +74,7 @@ func (c *Connection) Flush() error {
 		c.Confirms.awaitWholeBatch()
 	}
 	c.Confirms.register(stored.First)
-	c.host.CheckIndex()
+	c.host.IndexMemory.Check()
 	if many {
 		c.awaitDeadLetters()
 	}

@@ -190,7 +190,7 @@ func (s *Session) Replay(lsns []segment.LSN, offsets []uint64, to Addresser) (Mo
 // step moves one batch of messages, and returns how many of lsns are done. That is none if the batch must be staged again.
 func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	c := m.session.connection
-	if err := c.host.AwaitIndex(); err != nil {
+	if err := c.host.IndexMemory.Await(); err != nil {
 		return 0, err
 	}
 	c.host.Transfers.RLock()

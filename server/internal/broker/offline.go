@@ -118,7 +118,7 @@ func Amend(cfg Config, amend func(*Broker) error) (err error) {
 		err = errors.Join(err, b.store.Close())
 	}()
 	for vh := range b.hosts {
-		if err := vh.readHidden(vh.RecoverBranches, vh.RecoverClientState); err != nil {
+		if err := vh.readHidden(vh.Branches.Recover, vh.ClientKeys.Recover); err != nil {
 			return err
 		}
 	}

@@ -150,7 +150,7 @@ func (q *Quota) Limited() bool {
 
 // IndexFull reports whether the connection must pause after its next publish, until the virtual host's index has room. Unlike the other
 // limits, that can change between two reads.
-func (q *Quota) IndexFull() bool { return q.conn.host.IndexFull() && !q.conn.operator }
+func (q *Quota) IndexFull() bool { return q.conn.host.IndexMemory.Full() && !q.conn.operator }
 
 func (q *Quota) refresh(generation uint64) {
 	q.generation, q.messages, q.bytes, q.stored = generation, nil, nil, nil
@@ -213,7 +213,7 @@ func (q *Quota) Pay() time.Duration {
 func (q *Quota) StillPaused() bool {
 	l := q.pausedBy.Load()
 	if l != nil && l.name == access.MaxObjectMemory {
-		return q.conn.host.CheckIndex()
+		return q.conn.host.IndexMemory.Check()
 	}
 	return q.Limited() && (slices.Contains(q.messages, l) || slices.Contains(q.bytes, l))
 }

@@ -42,7 +42,7 @@ func (vh *VHost) storedBytes() int64 {
 		var sum, held int64
 		for q := range vh.QueuesInTurn {
 			all, _ := q.Bytes()
-			if sum += all; vh.IsBranchQueue(q) {
+			if sum += all; vh.Branches.IsQueue(q) {
 				held = all
 			}
 		}

@@ -64,7 +64,7 @@ func (b *Broker) setStart(r *queue.Reading, offset *policy.StreamOffset) (err er
 // this sync justifies that. On a full disk the consumer starts without it, and the place is logged once there is room.
 func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 	b := vh.broker
-	if err := vh.CheckStoredOffset(q, c.Tag); err != nil {
+	if err := vh.Memory.CheckStoredOffset(q, c.Tag); err != nil {
 		return err
 	}
 	vh.LockQueues()

@@ -90,7 +90,7 @@ func (s Stream) StoreOffset(name string, offset uint64) error {
 	vh := s.session.connection.vhost
 	_, logged := s.Queue.AsStream().State().Stored[name]
 	if !logged {
-		if err := cmp.Or(vh.CheckStoredOffset(s.Queue, name), s.extend()); err != nil {
+		if err := cmp.Or(vh.Memory.CheckStoredOffset(s.Queue, name), s.extend()); err != nil {
 			return err
 		}
 	}
@@ -150,7 +150,7 @@ const firstEntries = 128
 func (s Stream) NewPublisher(reference string) (*StreamPublisher, error) {
 	c := s.session.connection
 	if _, known := s.Queue.AsStream().State().Sequence(reference); reference != "" && !known {
-		if err := c.vhost.CheckStoredOffset(s.Queue, reference); err != nil {
+		if err := c.vhost.Memory.CheckStoredOffset(s.Queue, reference); err != nil {
 			return nil, err
 		}
 	}

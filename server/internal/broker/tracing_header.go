@@ -25,7 +25,7 @@ func (b *Broker) keepOldHeaders() error {
 	if old, err := predatesTransactions(b.log); !old || err != nil || !b.registry.HasLevel(group.LevelConservation) {
 		return err
 	}
-	if slices.ContainsFunc(b.Hosts(), (*state.Host).HoldsBranches) { // a file with a damaged header looks old too
+	if slices.ContainsFunc(b.Hosts(), func(h *state.Host) bool { return h.Branches.InUse() }) { // a file with a damaged header looks old too
 		return nil
 	}
 	var changes []access.Change
@@ -71,7 +71,7 @@ func (vh *VHost) warnOfTracing() {
 	if now < vh.nextTracingWarning.Load() {
 		return
 	}
-	if messages, next := vh.HeldByTracing(nil, now); messages > 0 {
+	if messages, next := vh.Branches.HeldByTracing(nil, now); messages > 0 {
 		vh.nextTracingWarning.Store(now + pause)
 		vh.broker.logger.Warn("messages with the header x-transaction-id are held, and no client commits them; if it is a tracing header, run '"+
 			vh.IgnoreCommand(message.HeaderTransactionID)+"'", "vhost", vh.Name, "messages", messages)
@@ -83,7 +83,7 @@ func (vh *VHost) warnOfTracing() {
 // ReleaseUnchecked commits the transactional messages that have no check queue, oldest first and with their ids as headers. It returns how many
 // there were, once that is safe. A transaction that cannot be committed does not stop the others. Errors are those of [VHost.Decide].
 func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
-	open := slices.DeleteFunc(slices.Collect(vh.Branches(OpenMessages)), func(info BranchInfo) bool { return info.CheckQueue != "" })
+	open := slices.DeleteFunc(slices.Collect(vh.Branches.List(OpenMessages)), func(info BranchInfo) bool { return info.CheckQueue != "" })
 	slices.SortFunc(open, func(a, b BranchInfo) int { return cmp.Compare(a.Record, b.Record) })
 	store := vh.newHeldStore()
 	var batch state.Batch
@@ -93,7 +93,7 @@ func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
 		by.Record = info.Record
 		d := state.Decision{ID: info.ID, Commit: true, KeepsID: true, By: by, Now: vh.broker.Now()}
 		if refused := store.stage(&batch, &d); refused != nil {
-			if now, ok := vh.Branch(info.ID); ok && now.Outcome == Undecided { // otherwise its producer was faster
+			if now, ok := vh.Branches.Find(info.ID); ok && now.Outcome == Undecided { // otherwise its producer was faster
 				err = cmp.Or(err, refused)
 			}
 			continue
@@ -102,7 +102,7 @@ func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
 			return messages, err
 		}
 		vh.UnlockAndDispatchAt(d.Now)
-		if vh.CheckIndex(); !batch.Lost(0) {
+		if vh.IndexMemory.Check(); !batch.Lost(0) {
 			messages += info.Messages
 		}
 	}

@@ -47,7 +47,7 @@ func TestHostWithDecisionsSuspectsNoTracingHeader(t *testing.T) {
 			f.crash(loseIndex)
 		}
 		f.client().order("decided", "") // the id is free again
-		n, _ := f.host().HeldByTracing(nil, f.broker.Now())
+		n, _ := f.host().Branches.HeldByTracing(nil, f.broker.Now())
 		want(t, "suspected", n, 0)
 	})
 }

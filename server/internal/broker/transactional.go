@@ -186,7 +186,7 @@ func (t *transactional) onlyDecisions() bool {
 func (t *transactional) committed() {
 	if vh := t.conn.vhost; t.firstHeld != 0 {
 		vh.checkBackAt(t.firstHeld + vh.broker.checks.interval(0))
-		if t.unchecked && vh.SuspectsTracing() {
+		if t.unchecked && vh.Branches.SuspectsTracing() {
 			vh.checkBackAt(max(t.firstHeld+state.TracingAfter, vh.nextTracingWarning.Load()))
 		}
 		t.firstHeld, t.unchecked = 0, false

@@ -171,7 +171,7 @@ func (x *XA) InDoubt() ([]BranchID, error) {
 	}
 	c := x.session.connection
 	var all []found
-	for info := range c.vhost.Branches(XABranches) {
+	for info := range c.vhost.Branches.List(XABranches) {
 		if c.Rights.mayUseBranchOf(info.User) {
 			all = append(all, found{info.ID, info.Record})
 		}

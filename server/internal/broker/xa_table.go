@@ -58,7 +58,7 @@ func (vh *VHost) lockXA(id BranchID) (*xaBranch, error) {
 		case br.state.Unprepared():
 			br.apply(br.state.Tick(vh.broker.Now()))
 		default:
-			if info, ok := vh.Branch(id); ok {
+			if info, ok := vh.Branches.Find(id); ok {
 				br.state, br.owner = xaStateOf(&info), info.User
 			}
 		}

@@ -68,7 +68,7 @@ func (w *Worker) publish(batch *state.Batch, h *state.Host) error {
 	if batch.Messages() == 0 {
 		return nil
 	}
-	if err := h.AwaitIndex(); err != nil {
+	if err := h.IndexMemory.Await(); err != nil {
 		return err
 	}
 	stored, err := batch.Commit(w.cfg.Log, h)

@@ -159,7 +159,7 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 }
 
 // begin read-locks a host's transfers. It reports false if they must wait for room in the index, or for an undo.
-func begin(h *state.Host) bool { return !h.CheckIndex() && h.Transfers.TryRLock() }
+func begin(h *state.Host) bool { return !h.IndexMemory.Check() && h.Transfers.TryRLock() }
 
 // take fetches the host's next deaths.
 func (w *Worker) take(h *state.Host, now time.Time) {
@@ -196,7 +196,7 @@ func (w *Worker) carry(h *state.Host, now time.Time) error {
 		if err := w.flush(h, now); err != nil {
 			return err
 		}
-		if rest := w.deaths[i+1:]; len(rest) > 0 && h.CheckIndex() {
+		if rest := w.deaths[i+1:]; len(rest) > 0 && h.IndexMemory.Check() {
 			w.held[h] = slices.Clone(rest)
 			return nil
 		}

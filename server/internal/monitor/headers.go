@@ -27,7 +27,7 @@ func (m *Monitor) HeaderFindings(q *Queue) []Finding {
 }
 
 func (m *Monitor) heldByHeader(h *state.Host, q *queue.Queue) []Finding {
-	n, _ := h.HeldByTracing(q, m.broker.Now())
+	n, _ := h.Branches.HeldByTracing(q, m.broker.Now())
 	if n == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (m *Monitor) heldByHeader(h *state.Host, q *queue.Queue) []Finding {
 }
 
 func (m *Monitor) restartedCounters(h *state.Host) (found []Finding) {
-	for _, r := range h.CounterRestarts(m.broker.Now()) {
+	for _, r := range h.Windows.CounterRestarts(m.broker.Now()) {
 		found = append(found, Finding{
 			Kind: SequenceRestarted, VHost: h.Name, Queue: r.Queue,
 			Text: fmt.Sprintf("the x-sequence of x-producer %q seems to have restarted at %d; its messages up to %d are dropped as duplicates",

@@ -70,7 +70,7 @@ func (m *Monitor) Transactions(q TransactionQuery) (page TransactionPage) {
 		}
 	}
 	for _, h := range m.Hosts(q.VHost) {
-		for info := range h.Branches(q.Sets) {
+		for info := range h.Branches.List(q.Sets) {
 			t := m.Describe(h.Name, info)
 			if !q.Match(t) {
 				continue
@@ -105,7 +105,7 @@ func (m *Monitor) OpenTransactions(pass func(vhost string) bool) (all []HostTran
 	now := m.broker.Now()
 	for _, h := range m.Hosts(pass) {
 		sums := HostTransactions{VHost: h.Name}
-		for info := range h.Branches(broker.XABranches | broker.OpenMessages) {
+		for info := range h.Branches.List(broker.XABranches | broker.OpenMessages) {
 			if info.Outcome != broker.Undecided {
 				continue
 			}

@@ -81,7 +81,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	case l.Kind == Seek:
 		return h.skipped(l)
 	}
-	if id, ok := h.Host.BranchAccepting(l.Queue.ID); ok && l.Kind == Deletion { // its outcome says which messages were lost
+	if id, ok := h.Host.Branches.Accepting(l.Queue.ID); ok && l.Kind == Deletion { // its outcome says which messages were lost
 		return nil, refusal.Errorf(refusal.Precondition,
 			"%s cannot be undone yet: the prepared transaction %s has acknowledged some of its messages; commit it or roll it back first", l, id)
 	}

@@ -80,7 +80,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	if c.prepared.rules == nil {
 		h.prepare(c)
 	}
-	h.charge(router.Footprint{}, queueFootprint(&d))
+	h.Memory.charge(router.Footprint{}, queueFootprint(&d))
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
 	// The time only starts the queue's expiry timer, which restarts with the broker.
@@ -122,15 +122,15 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	}
 	RouterOf(h).UnlinkQueue(d.Name, h.unlinkLimit())
 	h.declarers.remove(q.User)
-	h.releaseQueue(q)
+	h.Memory.releaseQueue(q)
 	delete(h.Topology.rebound, q)
-	h.successors.replace(q, nil)
+	h.Successors.replace(q, nil)
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
 	delete(h.Queues.ByID, q.ID)
 	h.chargeWhileHeld(q)
 	h.leader.Cancelled(q, q.Delete())
-	h.reviewWindowsLocked(q)
+	h.Windows.reviewLocked(q)
 	h.of.drop(q.ID)
 }
 

@@ -201,7 +201,7 @@ func (r *Replayer) noteMissing(id segment.QueueID, record segment.Record) {
 	}
 	// The queue of a message before the snapshot may have been deleted later.
 	if h := r.state.host(record.VHost()); h != nil && (deleted || r.following) && record.LSN() > r.snapshotLSN {
-		h.successors.missed.addReplayed(id, record)
+		h.missed.addReplayed(id, record)
 	}
 }
 

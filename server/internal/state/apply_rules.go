@@ -23,7 +23,7 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	} else if _, err := t.Policies.Put(c.Policy); err != nil {
 		return err
 	}
-	h.charge(before, t.Policies.Footprint(c.Policy.Name, c.Policy.Operator))
+	h.Memory.charge(before, t.Policies.Footprint(c.Policy.Name, c.Policy.Operator))
 	h.policyChanges++
 	if h.of.recovery() != nil {
 		h.ApplyRules(at, func() {})
@@ -106,7 +106,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 		if !q.Deleted() && q.Rules() != rules[i] {
 			q.SetRules(rules[i], at)
 			q.Stats().NotePolicy()
-			h.reviewWindowsLocked(q)
+			h.Windows.reviewLocked(q)
 			if rules[i].Groups {
 				h.leader.Cancelled(q, q.CancelSelecting())
 			}

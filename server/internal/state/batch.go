@@ -211,10 +211,10 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 				b.bundles.advance(h, first)
 			}
 			if b.stagedClaims() > 0 {
-				h.windows.changes++
+				h.Windows.noteChange()
 			}
 			if b.BranchSteps() > 0 {
-				h.branches.changes++
+				h.Branches.noteChange()
 			}
 			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}
@@ -228,7 +228,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		return c, err
 	}
 	b.names.Appended(b.first)
-	h.index.estimate.Add(b.indexBytes)
+	h.IndexMemory.add(b.indexBytes)
 	c.First, c.Last = b.first, b.first+segment.LSN(b.Count()-1)
 	for i := range b.publishes {
 		p := &b.publishes[i]
@@ -243,7 +243,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			}
 		}
 		if p.message.Due != 0 {
-			h.countScheduledLocked(len(p.queues))
+			h.IndexMemory.countScheduledLocked(len(p.queues))
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}
@@ -253,7 +253,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 	}
 	for i := range b.states {
-		h.applyState(&b.states[i], b.first+segment.LSN(b.states[i].place))
+		h.ClientKeys.apply(&b.states[i], b.first+segment.LSN(b.states[i].place))
 	}
 	if b.stagedClaims() > 0 {
 		b.applyClaims(h)

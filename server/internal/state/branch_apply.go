@@ -43,21 +43,20 @@ type branchChange struct {
 	operator               string
 }
 
-func (h *Host) branchQueue() *queue.Queue { return h.branches.route.Load().Queues[0] }
+func (t *Branches) queue() *queue.Queue { return t.route.Load().Queues[0] }
 
-// IsBranchQueue reports whether q is the hidden queue that holds the messages of prepared transactions.
-func (h *Host) IsBranchQueue(q *queue.Queue) bool { return h.HoldsBranches() && q == h.branchQueue() }
+// IsQueue reports whether q is the hidden queue that holds the messages of prepared transactions.
+func (t *Branches) IsQueue(q *queue.Queue) bool { return t.InUse() && q == t.queue() }
 
-// applyBranch applies record lsn of the hidden queue. Its ID is not that of a decided transactional message. The state lock is held.
-func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
-	t := &h.branches
+// apply applies record lsn of the hidden queue. Its ID is not that of a decided transactional message. The state lock is held.
+func (t *Branches) apply(c *branchChange, lsn segment.LSN) {
 	br := t.mapOf(c.id).byID[c.id]
 	if br != nil && br.outcome != Undecided { // an operator's outcome is forgotten
-		h.dropBranch(br)
+		t.drop(br)
 		br = nil
 	}
 	if br == nil && (c.kind == schema.BranchChecked || c.kind == schema.BranchForgotten) {
-		h.branchQueue().Discard(lsn)
+		t.queue().Discard(lsn)
 		return
 	}
 	if br == nil {
@@ -76,23 +75,23 @@ func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 		t.hold(br, c, lsn)
 	case schema.BranchChecked:
 		if br.last != 0 {
-			h.branchQueue().Discard(br.last)
+			t.queue().Discard(br.last)
 		}
 		br.checks, br.last, br.at = c.checks, lsn, c.at
 	case schema.BranchForgotten: // an open branch has nothing to forget
-		h.branchQueue().Discard(lsn)
+		t.queue().Discard(lsn)
 	default:
-		h.endBranch(br, c, lsn)
+		t.end(br, c, lsn)
 	}
 }
 
-func (t *branches) charge(br *branch, bytes int64) {
+func (t *Branches) charge(br *branch, bytes int64) {
 	br.charged += bytes
 	t.uncharged += bytes
 }
 
 // hold adds a message to a branch, and keeps room for it in its queues.
-func (t *branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
+func (t *Branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
 	m := c.held
 	m.lsn = lsn
 	br.held, br.messages, br.bytes = append(br.held, m), br.messages+1, br.bytes+c.bytes
@@ -110,9 +109,9 @@ func (t *branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
 	}
 }
 
-// endBranch applies an outcome. A commit's batch has already brought the copies to their queues.
-func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
-	t, holder, outcome := &h.branches, h.branchQueue(), outcomeOf(c.kind)
+// end applies an outcome. A commit's batch has already brought the copies to their queues.
+func (t *Branches) end(br *branch, c *branchChange, lsn segment.LSN) {
+	holder, outcome := t.queue(), outcomeOf(c.kind)
 	if br.xa != nil {
 		for i := range br.xa.accepted {
 			if a := &br.xa.accepted[i]; outcome == BranchCommitted {
@@ -131,7 +130,7 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 			q.Promise(-1, -int64(m.size))
 		}
 	}
-	h.dropBranch(br)
+	t.drop(br)
 	if br.xa != nil && c.operator == "" { // the coordinator knows the outcome
 		holder.Discard(lsn)
 		return
@@ -155,15 +154,14 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 	}
 }
 
-// dropBranch removes a branch from the table, with the record of its outcome or its last check-back.
-func (h *Host) dropBranch(br *branch) {
-	t := &h.branches
+// drop removes a branch from the table, with the record of its outcome or its last check-back.
+func (t *Branches) drop(br *branch) {
 	switch br.last {
 	case 0:
 	case t.lastDecision:
 		t.lastDecisionForgotten = true
 	default:
-		h.branchQueue().Discard(br.last)
+		t.queue().Discard(br.last)
 	}
 	if br.set() == DecidedMessages {
 		t.decided.bytes -= br.charged
@@ -173,73 +171,72 @@ func (h *Host) dropBranch(br *branch) {
 	t.charge(br, -br.charged)
 }
 
-// SweepBranches forgets a bounded number of the outcomes that are too old. It returns when to call it again, or 0. The state lock is held.
-func (h *Host) SweepBranches(now int64) (next int64) {
+// Sweep forgets a bounded number of the outcomes that are too old. It returns when to call it again, or 0. The state lock is held.
+func (t *Branches) Sweep(now int64) (next int64) {
 	const atOnce = 4096
-	return h.forgetOutcomes(now, atOnce)
+	return t.forgetOutcomes(now, atOnce)
 }
 
 // forgetOutcomes forgets the outcomes that are too many, and up to most that are too old. It returns when the next is too old, or 0.
-func (h *Host) forgetOutcomes(now int64, most int) (next int64) {
-	t := &h.branches
+func (t *Branches) forgetOutcomes(now int64, most int) (next int64) {
 	if len(t.decided.all) > 0 {
-		_, limit := h.Memory.Objects.Usage()
-		next = h.forgetOutcomesBeyond(limit/outcomeDivisor, now, most)
+		_, limit := t.host.Memory.Objects.Usage()
+		next = t.forgetOutcomesBeyond(limit/outcomeDivisor, now, most)
 	}
 	if t.uncharged != 0 {
-		h.Memory.Objects.Add(t.uncharged)
+		t.host.Memory.Objects.Add(t.uncharged)
 		t.uncharged = 0
 	}
 	return next
 }
 
-func (h *Host) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
-	for l := &h.branches.decided; len(l.all) > 0; l.removeOldest() {
+func (t *Branches) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
+	for l := &t.decided; len(l.all) > 0; l.removeOldest() {
 		br := l.all[0]
 		if br.dropped() {
 			continue
 		}
 		if len(l.all) <= maxOutcomes && l.bytes <= bytes {
-			if end := br.at + h.of.cfg.Branches.OutcomeTime; end > now {
+			if end := br.at + t.host.of.cfg.Branches.OutcomeTime; end > now {
 				return max(end, now+sweepDelay)
 			}
 			if most--; most < 0 {
 				return now
 			}
 		}
-		h.dropBranch(br)
+		t.drop(br)
 	}
 	return 0
 }
 
-// settleBranches ends a series of calls to applyBranch.
-func (h *Host) settleBranches(now int64) {
-	if next := h.forgetOutcomes(now, 0); next != 0 {
-		h.leader.WakeAt(next)
+// settle ends a series of calls to apply.
+func (t *Branches) settle(now int64) {
+	if next := t.forgetOutcomes(now, 0); next != 0 {
+		t.host.leader.WakeAt(next)
 	}
 }
 
-// RecoverBranches builds the table from the hidden queue, and takes the accepted entries from their queues. Call it once, before any queue
-// is dispatched: the entries might expire. Its arguments are those of [Host.RecoverClientState].
-func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
-	if !h.HoldsBranches() {
+// Recover builds the table from the hidden queue, and takes the accepted entries from their queues. Call it once, before any queue
+// is dispatched: the entries might expire. Its arguments are those of [ClientKeys.Recover].
+func (t *Branches) Recover(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
+	if !t.InUse() {
 		return nil
 	}
-	h.LockQueues()
-	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
-	r := branchReader{host: h, accepted: make(map[*xaBranch][]schema.AcceptedEntry)}
-	err := eachEntry(h.branchQueue(), func(lsn segment.LSN) error {
+	t.host.LockQueues()
+	defer t.host.UnlockUnchecked() // the broker dispatches when it begins to serve
+	r := branchReader{host: t.host, accepted: make(map[*xaBranch][]schema.AcceptedEntry)}
+	err := eachEntry(t.queue(), func(lsn segment.LSN) error {
 		err := read(lsn, r.decode)
 		if err == nil {
-			if old := h.branches.decided.find(r.change.id); old != nil { // the log does not know yet that it was forgotten
-				h.dropBranch(old)
+			if old := t.decided.find(r.change.id); old != nil { // the log does not know yet that it was forgotten
+				t.drop(old)
 			}
-			h.applyBranch(&r.change, lsn)
+			t.apply(&r.change, lsn)
 		} else if stays := unread(lsn, err); stays != nil {
 			return stays
 		} else {
-			h.of.cfg.Logger.Error("a record of a prepared transaction cannot be read and was discarded", "vhost", h.Name, "record", lsn, "error", err)
-			h.branchQueue().Discard(lsn)
+			t.host.of.cfg.Logger.Error("a record of a prepared transaction cannot be read and was discarded", "vhost", t.host.Name, "record", lsn, "error", err)
+			t.queue().Discard(lsn)
 		}
 		return nil
 	})
@@ -247,11 +244,11 @@ func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error
 		err = r.acceptAgain()
 	}
 	if err != nil {
-		return fmt.Errorf("prepared transactions of virtual host %q: %w", h.Name, err)
+		return fmt.Errorf("prepared transactions of virtual host %q: %w", t.host.Name, err)
 	}
-	now := h.of.cfg.Now()
-	h.SweepBranches(now) // the outcome of lastDecision may have been forgotten long ago
-	h.settleBranches(now)
+	now := t.host.of.cfg.Now()
+	t.Sweep(now) // the outcome of lastDecision may have been forgotten long ago
+	t.settle(now)
 	return nil
 }
 
@@ -343,7 +340,7 @@ func (r *branchReader) deletedQueue(id segment.QueueID) *queue.Queue {
 // acceptAgain takes the entries of the open XA branches. Those that are missing were transient.
 func (r *branchReader) acceptAgain() error {
 	h := r.host
-	for _, br := range h.branches.xa.byID {
+	for _, br := range h.Branches.xa.byID {
 		for _, entry := range r.accepted[br.xa] {
 			q := h.Queues.ByID[segment.QueueID(entry.Queue)]
 			if q == nil {

@@ -125,9 +125,9 @@ func (b *Batch) viewLocked(h *Host, id BranchID) branchView {
 	}
 	s := b.branches
 	if len(s.steps) == 0 {
-		s.changes = h.branches.changes
+		s.changes = h.Branches.changes
 	}
-	return branchView{s.staged[id], h.branches.find(id)}
+	return branchView{s.staged[id], h.Branches.find(id)}
 }
 
 // note adds the effect of step i to the view that preceded it.
@@ -174,7 +174,7 @@ func (b *Batch) addStep(h *Host, c *branchChange, v *branchView, from int, body 
 	*p = message.Message{Keys: branchKeys[c.kind], Body: s.pieces, Time: c.at, Expiration: -1}
 	binary.BigEndian.PutUint64(s.header[bodySizeAt:], uint64(p.Size()))
 	p.Header.DeliveryMode, p.Header.Raw = amqp.Persistent, s.header
-	b.Publish(h, p, h.branches.route.Load())
+	b.Publish(h, p, h.Branches.route.Load())
 	clear(s.pieces)
 	s.record.Keys, s.record.Header, s.record.Body, s.record.Accepted = nil, nil, nil, nil
 	s.steps = append(s.steps, branchStep{branchChange: *c, from: from, place: len(b.publishes) - 1})
@@ -200,12 +200,12 @@ func (b *Batch) addRepeat(h *Host, c *branchChange) {
 }
 
 func voidPublish(h *Host) publish {
-	return publish{h.branches.route.Load().Queues, queue.Message{Transient: true, Expiration: -1}}
+	return publish{h.Branches.route.Load().Queues, queue.Message{Transient: true, Expiration: -1}}
 }
 
 func (b *Batch) writeVoid(h *Host, at int64) {
 	b.BeginPublish(segment.PublishHead{
-		Flags: segment.FlagTransient, Time: at, VHost: h.ID, Queues: h.branches.route.Load().ids, Keys: branchKeys[0], Header: voidHeader,
+		Flags: segment.FlagTransient, Time: at, VHost: h.ID, Queues: h.Branches.route.Load().ids, Keys: branchKeys[0], Header: voidHeader,
 	})
 	b.EndPublish()
 }
@@ -228,20 +228,20 @@ func (b *Batch) Lost(step int) bool { return b.branches.steps[step].lost }
 // checkBranches refuses the batch if one of its steps is no longer valid. The append lock is held.
 func (b *Batch) checkBranches(h *Host) error {
 	s := b.branches
-	if s.changes == h.branches.changes && !h.Topology.Deleted {
+	if s.changes == h.Branches.changes && !h.Topology.Deleted {
 		return nil
 	}
 	h.LockQueues()
 	defer h.UnlockQuiet()
 	clear(s.staged)
-	s.changes, s.opened = h.branches.changes, 0
+	s.changes, s.opened = h.Branches.changes, 0
 	var err error
 	for i := range s.steps {
 		step := &s.steps[i]
 		if step.lost {
 			continue
 		}
-		v := branchView{s.staged[step.id], h.branches.find(step.id)}
+		v := branchView{s.staged[step.id], h.Branches.find(step.id)}
 		if !step.void && !h.Topology.Deleted && step.fits(&v) {
 			s.note(i, &v)
 			continue
@@ -303,19 +303,19 @@ func (b *Batch) dropLosers(h *Host) bool {
 
 // applyBranches applies the steps. The state lock is held, and has been since the append.
 func (b *Batch) applyBranches(h *Host) {
-	if h.branchQueue().Deleted() {
+	if h.Branches.queue().Deleted() {
 		return
 	}
 	steps := b.branches.steps
 	for i := range steps {
 		step := &steps[i]
 		if !step.void {
-			h.applyBranch(&step.branchChange, b.first+segment.LSN(step.place))
+			h.Branches.apply(&step.branchChange, b.first+segment.LSN(step.place))
 			continue
 		}
 		for place := step.from; place <= step.place; place++ {
-			h.branchQueue().Discard(b.first + segment.LSN(place))
+			h.Branches.queue().Discard(b.first + segment.LSN(place))
 		}
 	}
-	h.settleBranches(steps[len(steps)-1].at)
+	h.Branches.settle(steps[len(steps)-1].at)
 }

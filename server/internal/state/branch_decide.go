@@ -55,9 +55,9 @@ func (e *UnreadableError) Error() string {
 // Unwrap returns the error of the log.
 func (e *UnreadableError) Unwrap() error { return e.Err }
 
-// UnknownBranch refuses an ID that names no branch.
-func (h *Host) UnknownBranch(id BranchID) error {
-	return refusal.Errorf(refusal.NotFound, "no transaction %s in vhost '%s'", id, h.Name)
+// Unknown refuses an ID that names no branch.
+func (t *Branches) Unknown(id BranchID) error {
+	return refusal.Errorf(refusal.NotFound, "no transaction %s in vhost '%s'", id, t.host.Name)
 }
 
 // heldCopy is a held message on its way to its queues.
@@ -83,7 +83,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	}
 	if d.Commit {
 		for i := range b.branches.messages {
-			h.warnOfDeletedLocked(b.branches.messages[i].live.Queues)
+			h.Successors.warnOfDeletedLocked(b.branches.messages[i].live.Queues)
 		}
 	}
 	c.record = v.record()
@@ -92,7 +92,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	defer func() { clear(s.messages); s.messages = s.messages[:0] }()
 	switch {
 	case d.By.Record != 0 && d.By.Record != c.record, !v.known() && (d.Commit || d.ID.IsXA() || d.By.Operator != ""):
-		return h.UnknownBranch(d.ID)
+		return h.Branches.Unknown(d.ID)
 	case before == outcomeOf(c.kind):
 		if !d.Exact {
 			b.addRepeat(h, &c)
@@ -106,7 +106,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	case d.Commit:
 		s.record.ID = d.ID // so that decoding does not allocate it
 		if err := b.readHeld(store); err != nil {
-			if now, ok := h.Branch(d.ID); stored != nil && (!ok || now.Outcome != Undecided) { // its records may be gone
+			if now, ok := h.Branches.Find(d.ID); stored != nil && (!ok || now.Outcome != Undecided) { // its records may be gone
 				return b.Decide(h, d, store)
 			}
 			return err
@@ -287,7 +287,7 @@ func (b *Batch) ForgetBranch(h *Host, id BranchID, now int64) error {
 	h.UnlockQuiet()
 	switch {
 	case !v.known() || !id.IsXA():
-		return h.UnknownBranch(id)
+		return h.Branches.Unknown(id)
 	case outcome == Undecided:
 		return refusal.Errorf(refusal.Precondition, "transaction %s has no outcome to forget; commit it or roll it back", id)
 	}

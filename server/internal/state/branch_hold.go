@@ -34,7 +34,7 @@ func (l *BranchLimits) Check(messages int, bytes int64) error {
 
 // mayGrowLocked refuses a step for which the host has no room.
 func (b *Batch) mayGrowLocked(h *Host, v *branchView) error {
-	s, t, most := b.branches, &h.branches, h.of.cfg.Branches.Open
+	s, t, most := b.branches, &h.Branches, h.of.cfg.Branches.Open
 	if !v.known() && len(t.xa.byID)+len(t.open.byID)+s.opened >= most {
 		return refusal.AtLimit(refusal.Precondition, "vhost '%s' has reached its limit of %d open transactions; commit or roll back some", h.Name, most)
 	}

@@ -117,8 +117,10 @@ type heldMessage struct {
 	size  uint32 // of its body
 }
 
-// branches is a host's table.
-type branches struct {
+// Branches is a host's table.
+type Branches struct {
+	host *Host // immutable
+
 	route atomic.Pointer[Route] // to the hidden queue; nil until that is declared
 
 	// sawDecision: a producer has decided a transactional message. A start learns that from lastDecision.
@@ -160,14 +162,14 @@ func (m *branchMap) remove(id BranchID) {
 }
 
 // mapOf returns the map for an ID. It does not have the outcomes of transactional messages.
-func (t *branches) mapOf(id BranchID) *branchMap {
+func (t *Branches) mapOf(id BranchID) *branchMap {
 	if id.IsXA() {
 		return &t.xa
 	}
 	return &t.open
 }
 
-func (t *branches) find(id BranchID) *branch {
+func (t *Branches) find(id BranchID) *branch {
 	if br := t.mapOf(id).byID[id]; br != nil || id.IsXA() {
 		return br
 	}
@@ -175,7 +177,7 @@ func (t *branches) find(id BranchID) *branch {
 }
 
 // close frees the table of a deleted host.
-func (t *branches) close() { t.xa, t.open, t.decided = branchMap{}, branchMap{}, outcomeList{} }
+func (t *Branches) close() { t.xa, t.open, t.decided = branchMap{}, branchMap{}, outcomeList{} }
 
 // dropped reports whether the branch has left the table.
 func (br *branch) dropped() bool { return br.charged == 0 }
@@ -223,7 +225,7 @@ func (br *branch) queueNames(h *Host) (names []string) {
 	for i, m := range br.held {
 		if i == 0 || m.route != br.held[i-1].route {
 			for _, q := range m.route.Clients() {
-				add(h.successorLocked(q))
+				add(h.Successors.ofLocked(q))
 			}
 		}
 	}
@@ -236,24 +238,24 @@ func (br *branch) queueNames(h *Host) (names []string) {
 	return names
 }
 
-// Branch describes a branch that is open, or whose outcome is remembered.
-func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	br := h.branches.find(id)
+// Find describes a branch that is open, or whose outcome is remembered.
+func (t *Branches) Find(id BranchID) (BranchInfo, bool) {
+	t.host.LockQueues()
+	defer t.host.UnlockQuiet()
+	br := t.find(id)
 	if br == nil {
 		return BranchInfo{}, false
 	}
 	info := br.info()
-	info.Queues = br.queueNames(h)
+	info.Queues = br.queueNames(t.host)
 	return info, true
 }
 
-// BranchAccepting returns an undecided branch that has acknowledged a message of a queue, which may have been deleted.
-func (h *Host) BranchAccepting(id segment.QueueID) (BranchID, bool) {
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	for _, br := range h.branches.xa.byID {
+// Accepting returns an undecided branch that has acknowledged a message of a queue, which may have been deleted.
+func (t *Branches) Accepting(id segment.QueueID) (BranchID, bool) {
+	t.host.LockQueues()
+	defer t.host.UnlockQuiet()
+	for _, br := range t.xa.byID {
 		if slices.ContainsFunc(br.xa.accepted, func(a queue.Accepted) bool { return a.Queue.ID == id }) {
 			return br.id, true
 		}
@@ -271,21 +273,21 @@ const (
 	DecidedMessages                       // those whose outcome is remembered
 )
 
-// Branches yields branches in no particular order. It holds no lock while the caller runs, so a branch that begins or ends meanwhile may
+// List yields branches in no particular order. It holds no lock while the caller runs, so a branch that begins or ends meanwhile may
 // be left out.
-func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
+func (t *Branches) List(sets BranchSet) iter.Seq[BranchInfo] {
 	const atOnce = 256
 	return func(yield func(BranchInfo) bool) {
 		var infos []BranchInfo
-		for some := range slices.Chunk(h.listBranches(sets), atOnce) {
+		for some := range slices.Chunk(t.listLocked(sets), atOnce) {
 			infos = infos[:0]
-			h.LockQueues()
+			t.host.LockQueues()
 			for _, br := range some {
 				if !br.dropped() && br.set()&sets != 0 {
 					infos = append(infos, br.info())
 				}
 			}
-			h.UnlockQuiet()
+			t.host.UnlockQuiet()
 			for _, info := range infos {
 				if !yield(info) {
 					return
@@ -295,10 +297,9 @@ func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
 	}
 }
 
-func (h *Host) listBranches(sets BranchSet) (all []*branch) {
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	t := &h.branches
+func (t *Branches) listLocked(sets BranchSet) (all []*branch) {
+	t.host.LockQueues()
+	defer t.host.UnlockQuiet()
 	if sets&DecidedMessages != 0 {
 		all = slices.Clone(t.decided.all)
 	}
@@ -311,10 +312,45 @@ func (h *Host) listBranches(sets BranchSet) (all []*branch) {
 	return all
 }
 
-// HoldsBranches reports whether the queue of branch records has been declared.
-func (h *Host) HoldsBranches() bool { return h.branches.route.Load() != nil }
+// InUse reports whether the queue of branch records has been declared.
+func (t *Branches) InUse() bool { return t.route.Load() != nil }
 
-// HoldBranches declares that queue, unless it exists or the host has been deleted. From then on older versions refuse the data folder.
-func (h *Host) HoldBranches(log Log) error {
-	return h.holdOnce(log, &h.branches.route, queue.ForBranches)
+// Hold declares that queue, unless it exists or the host has been deleted. From then on older versions refuse the data folder.
+func (t *Branches) Hold(log Log) error {
+	return t.host.holdOnce(log, &t.route, queue.ForBranches)
+}
+
+func (t *Branches) setQueue(q *queue.Queue) { t.route.Store(t.host.RouteTo(q)) }
+func (t *Branches) noteChange()             { t.changes++ }
+
+// SuspectsTracing reports whether no client seems to decide transactional messages that have no check queue.
+func (t *Branches) SuspectsTracing() bool {
+	return !t.sawDecision.Load() || t.host.IgnoresTransactionID()
+}
+
+// HeldByTracing counts the messages that seem to be held only because of a tracing header. q, unless nil, selects those for one queue.
+// next is when more will count, or 0.
+func (t *Branches) HeldByTracing(q *queue.Queue, now int64) (messages int, next int64) {
+	const atOnce = 256
+	if !t.SuspectsTracing() {
+		return 0, 0
+	}
+	isQueue := func(to *queue.Queue) bool { return t.host.Successors.ofLocked(to) == q }
+	for some := range slices.Chunk(t.listLocked(OpenMessages), atOnce) {
+		t.host.LockQueues()
+		for _, br := range some {
+			if br.checkQueue != "" {
+				continue
+			}
+			for _, m := range br.held {
+				if at := br.began + TracingAfter; at <= now && (q == nil || slices.ContainsFunc(m.route.Queues, isQueue)) {
+					messages++
+				} else if at > now && (next == 0 || at < next) {
+					next = at
+				}
+			}
+		}
+		t.host.UnlockQuiet()
+	}
+	return messages, next
 }

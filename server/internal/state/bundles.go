@@ -168,7 +168,7 @@ func (r *Replayer) applyBundle(q *queue.Queue, m queue.Message, record segment.R
 		return err
 	}
 	change := ChangeOfBundle(&b, m.LSN)
-	r.state.host(record.VHost()).chargeOffsets(q, change)
+	r.state.host(record.VHost()).Memory.chargeOffsets(q, change)
 	q.AsStream().Change(change)
 	return q.AsStream().ReplayMessage(m, uint16(b.Messages-1), b.First, true)
 }

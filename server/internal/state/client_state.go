@@ -1,9 +1,11 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -23,8 +25,11 @@ import (
 // clientStateKey names the queue.
 var clientStateKey = HoldingKey{Exchange: "", Purpose: queue.ForClientState}
 
-// clientState is a host's client state. Guarded by the state lock.
-type clientState struct {
+// ClientKeys is a host's client state. Guarded by the state lock.
+type ClientKeys struct {
+	host  *Host                 // immutable
+	route atomic.Pointer[Route] // to queue
+
 	queue *queue.Queue // nil until it is declared
 	byKey map[string]segment.LSN
 	peak  int // the most keys that byKey has had
@@ -35,7 +40,7 @@ type clientState struct {
 func KeyBytes(length int) int64 { return 112 + int64(length) }
 
 // remove removes a key. A map never shrinks, so remove replaces one that is mostly empty.
-func (s *clientState) remove(key string) {
+func (s *ClientKeys) remove(key string) {
 	const small = 1024
 	s.peak = max(s.peak, len(s.byKey))
 	if delete(s.byKey, key); s.peak > small && len(s.byKey) < s.peak/4 {
@@ -56,8 +61,8 @@ type stateChange struct {
 	forgotten bool
 }
 
-// HoldsClientState reports whether the queue for client state has been declared.
-func (h *Host) HoldsClientState() bool { return h.stateRoute.Load() != nil }
+// InUse reports whether the queue for client state has been declared.
+func (ck *ClientKeys) InUse() bool { return ck.route.Load() != nil }
 
 // ClientStateChange returns the declaration of that queue.
 func ClientStateChange() *Change {
@@ -79,46 +84,45 @@ func (b *Batch) stateRecord(h *Host, key string, body [2][]byte, now int64) {
 	p := message.Message{Keys: amqp.MakeKeys("", key), Body: body[:], Time: now, Expiration: -1}
 	p.Header.DeliveryMode = amqp.Persistent
 	p.Header.Raw = amqp.AppendHeader(nil, uint64(size), &amqp.Properties{DeliveryMode: amqp.Persistent})
-	b.Publish(h, &p, h.stateRoute.Load())
+	b.Publish(h, &p, h.ClientKeys.route.Load())
 	b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: key, forgotten: body[0][0] == stateForgotten})
 }
 
-// applyState applies a change of client state that record lsn holds. The state lock is held.
-func (h *Host) applyState(c *stateChange, lsn segment.LSN) {
-	if h.Queues.clients.queue == nil {
+// apply applies a change of client state that record lsn holds. The state lock is held.
+func (ck *ClientKeys) apply(c *stateChange, lsn segment.LSN) {
+	if ck.queue == nil {
 		return // the host was deleted after the batch was staged
 	}
 	if !c.forgotten {
-		h.setState(c.key, lsn)
+		ck.set(c.key, lsn)
 		return
 	}
-	h.setState(c.key, 0)
-	h.Queues.clients.queue.Discard(lsn)
+	ck.set(c.key, 0)
+	ck.queue.Discard(lsn)
 }
 
-// setState discards the key's old value and points the key at record lsn, or removes it if lsn is 0.
-func (h *Host) setState(key string, lsn segment.LSN) {
-	s := &h.Queues.clients
-	old, had := s.byKey[key]
+// set discards the key's old value and points the key at record lsn, or removes it if lsn is 0.
+func (ck *ClientKeys) set(key string, lsn segment.LSN) {
+	old, had := ck.byKey[key]
 	if had {
-		s.queue.Discard(old)
+		ck.queue.Discard(old)
 	}
 	if lsn != 0 {
-		if s.byKey[key] = lsn; !had {
-			h.Memory.Objects.Add(KeyBytes(len(key)))
+		if ck.byKey[key] = lsn; !had {
+			ck.host.Memory.Objects.Add(KeyBytes(len(key)))
 		}
 	} else if had {
-		s.remove(key)
-		h.Memory.Objects.Add(-KeyBytes(len(key)))
+		ck.remove(key)
+		ck.host.Memory.Objects.Add(-KeyBytes(len(key)))
 	}
-	h.leader.ClientState(key, lsn)
+	ck.host.leader.ClientState(key, lsn)
 }
 
-// DropState removes a key. The removal reaches the log later, so a crash can undo it. If record is not 0, the key is removed only if
+// Drop removes a key. The removal reaches the log later, so a crash can undo it. If record is not 0, the key is removed only if
 // that record holds its value. The state lock is held.
-func (h *Host) DropState(key string, record segment.LSN) {
-	if found := h.Queues.clients.byKey[key]; found != 0 && (record == 0 || record == found) {
-		h.setState(key, 0)
+func (ck *ClientKeys) Drop(key string, record segment.LSN) {
+	if found := ck.byKey[key]; found != 0 && (record == 0 || record == found) {
+		ck.set(key, 0)
 	}
 }
 
@@ -143,17 +147,16 @@ func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error)
 	return key, p.Body[1:], p.Body[0] == stateForgotten, nil
 }
 
-// RecoverClientState rebuilds the map of keys, using read to fetch records. Call it once, before clients are served. If a record
+// Recover rebuilds the map of keys, using read to fetch records. Call it once, before clients are served. If a record
 // cannot be read, unread returns the error with which the recovery fails, or nil to discard the record.
-func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
-	h.LockQueues()
-	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
-	s := &h.Queues.clients
-	if s.queue == nil {
+func (ck *ClientKeys) Recover(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
+	ck.host.LockQueues()
+	defer ck.host.UnlockUnchecked() // the broker dispatches when it begins to serve
+	if ck.queue == nil {
 		return nil
 	}
 	var lsns []segment.LSN
-	if err := eachEntry(s.queue, func(lsn segment.LSN) error {
+	if err := eachEntry(ck.queue, func(lsn segment.LSN) error {
 		lsns = append(lsns, lsn)
 		return nil
 	}); err != nil {
@@ -168,13 +171,51 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 			return err
 		}); err != nil {
 			if err := unread(lsn, err); err != nil {
-				return fmt.Errorf("client state of virtual host %q: %w", h.Name, err)
+				return fmt.Errorf("client state of virtual host %q: %w", ck.host.Name, err)
 			}
-			h.of.cfg.Logger.Error("a client's stored state cannot be read and was discarded", "vhost", h.Name, "record", lsn, "error", err)
-			s.queue.Discard(lsn)
+			ck.host.of.cfg.Logger.Error("a client's stored state cannot be read and was discarded", "vhost", ck.host.Name, "record", lsn, "error", err)
+			ck.queue.Discard(lsn)
 			continue
 		}
-		h.applyState(&c, lsn)
+		ck.apply(&c, lsn)
 	}
 	return nil
 }
+
+// Record returns the record that holds the value of a key of client state, or 0.
+func (ck *ClientKeys) Record(key string) segment.LSN {
+	ck.host.LockQueues()
+	defer ck.host.UnlockQuiet()
+	return ck.byKey[key]
+}
+
+// Stored returns the keys of client state whose prefix is wanted, in log order. It releases the state lock now and then, because every
+// publish needs it, so it may miss a key that is added meanwhile.
+func (ck *ClientKeys) Stored(wanted func(schema.KeyPrefix) bool) (all []StoredKey) {
+	const atOnce = 1024
+	ck.host.LockQueues()
+	for key, record := range ck.byKey {
+		if !wanted(schema.PrefixOf(key)) {
+			continue
+		}
+		if all = append(all, StoredKey{key, record}); len(all)%atOnce == 0 {
+			ck.host.UnlockQuiet()
+			ck.host.LockQueues()
+		}
+	}
+	ck.host.UnlockQuiet()
+	slices.SortFunc(all, func(a, b StoredKey) int { return cmp.Compare(a.Record, b.Record) })
+	return all
+}
+
+func (ck *ClientKeys) setQueue(q *queue.Queue) {
+	ck.queue, ck.byKey, ck.peak = q, make(map[string]segment.LSN), 0
+	route := ck.host.newRoute([]*queue.Queue{q}, 0, 0)
+	route.keeping = 1
+	ck.route.Store(route)
+}
+
+// holder returns the hidden queue, which must have been declared. It needs no lock.
+func (ck *ClientKeys) holder() *queue.Queue { return ck.route.Load().Queues[0] }
+
+func (ck *ClientKeys) close() { ck.queue, ck.byKey, ck.peak = nil, nil, 0 }

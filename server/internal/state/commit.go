@@ -47,7 +47,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		for _, c := range restores {
 			c.Restore.applyLocked(h.Queues.ByID[c.Queue.ID])
 			h.of.noteRestored(c.Restore.Messages)
-			h.index.estimate.Add(entryBytes * int64(c.Restore.Messages.Records))
+			h.IndexMemory.add(entryBytes * int64(c.Restore.Messages.Records))
 		}
 		h.UnlockAndDispatch()
 		s.batch.Reset()

@@ -66,6 +66,6 @@ func (h *Host) applyToFilter(x *router.Exchange) {
 		h.LockQueues()
 		defer h.UnlockAndDispatch()
 		q.SetRules(exchangeRules(x), 0)
-		h.reviewWindowsLocked(q)
+		h.Windows.reviewLocked(q)
 	}
 }

@@ -30,14 +30,16 @@ const (
 func cost(f router.Footprint) int64 { return f.Heap + dataCopies*f.Data }
 
 // charge records that objects have changed from one footprint to another.
-func (h *Host) charge(from, to router.Footprint) {
+func (m *Memory) charge(from, to router.Footprint) {
 	if from != to {
-		h.Memory.Objects.Add(cost(to.Minus(from)))
+		m.Objects.Add(cost(to.Minus(from)))
 	}
 }
 
 // chargeRouter records the changes of exchanges and bindings since the router had the given footprint.
-func (h *Host) chargeRouter(before router.Footprint) { h.charge(before, RouterOf(h).Footprint()) }
+func (h *Host) chargeRouter(before router.Footprint) {
+	h.Memory.charge(before, RouterOf(h).Footprint())
+}
 
 // CheckGrowth refuses changes that need more memory than the virtual host has left. The caller holds the topology lock. Refusals are
 // *refusal.Error.
@@ -67,7 +69,7 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		default:
 			return fmt.Errorf("operation %q has no estimate of its memory", c.Op)
 		}
-		if f.Data > maxObjectData && h.limited() {
+		if f.Data > maxObjectData && h.Memory.limited() {
 			return refusal.AtLimit(refusal.Precondition, "names and arguments of %d bytes exceed the maximum size of an object (%d bytes)", f.Data, maxObjectData)
 		}
 		declared += cost(f)
@@ -79,18 +81,18 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 }
 
 // limited reports whether the objects of the virtual host have a memory limit.
-func (h *Host) limited() bool {
-	_, limit := h.Memory.Objects.Usage()
+func (m *Memory) limited() bool {
+	_, limit := m.Objects.Usage()
 	return limit < math.MaxInt64
 }
 
 // CheckStoredOffset refuses a consumer tag that a stream has no offset for, if the virtual host has no memory left for one. Errors are
 // *refusal.Error.
-func (h *Host) CheckStoredOffset(stream *queue.Queue, tag string) error {
+func (m *Memory) CheckStoredOffset(stream *queue.Queue, tag string) error {
 	if _, ok := stream.AsStream().State().Places[tag]; ok {
 		return nil
 	}
-	return h.Memory.Objects.Check(cost(offsetFootprint(tag)))
+	return m.Objects.Check(cost(offsetFootprint(tag)))
 }
 
 func queueFootprint(d *queue.Declaration) router.Footprint {
@@ -128,7 +130,7 @@ func sequencesFootprint(s *queue.StreamState) (f router.Footprint) {
 }
 
 // chargeOffsets records the effect that a change is about to have on a stream's stored offsets and sequences.
-func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
+func (m *Memory) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
 	var removed, added router.Footprint
 	before := stream.AsStream().State()
 	if len(change.Sequences) > 0 {
@@ -147,16 +149,16 @@ func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
 			added = added.Plus(offsetFootprint(tag))
 		}
 	}
-	h.charge(removed, added)
+	m.charge(removed, added)
 }
 
 // releaseQueue gives back what a deleted queue was charged.
-func (h *Host) releaseQueue(q *queue.Queue) {
+func (m *Memory) releaseQueue(q *queue.Queue) {
 	f := queueFootprint(&q.Declaration)
 	if q.Stream {
 		f = f.Plus(offsetsFootprint(q.AsStream().State()))
 	}
-	h.charge(f, router.Footprint{})
+	m.charge(f, router.Footprint{})
 }
 
 // chargeWhileHeld counts a queue that is being deleted until it has been collected, if unacked deliveries may keep it in memory. Counting

@@ -93,16 +93,13 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	q.SetRules(rules, 0)
 	h.addQueueLocked(q)
 	h.Topology.Holding[key] = q
-	h.charge(router.Footprint{}, holdingFootprint(key))
+	h.Memory.charge(router.Footprint{}, holdingFootprint(key))
 	if key == clientStateKey {
-		h.Queues.clients = clientState{queue: q, byKey: make(map[string]segment.LSN)}
-		route := h.newRoute([]*queue.Queue{q}, 0, 0)
-		route.keeping = 1
-		h.stateRoute.Store(route)
+		h.ClientKeys.setQueue(q)
 	} else if key == keysKey {
-		h.windows.route.Store(h.RouteTo(q))
+		h.Windows.setQueue(q)
 	} else if key == branchesKey {
-		h.branches.route.Store(h.RouteTo(q))
+		h.Branches.setQueue(q)
 	}
 	return nil
 }
@@ -154,11 +151,11 @@ func (h *Host) dropHolding(exchanges int) {
 
 func (h *Host) deleteHolding(key HoldingKey, q *queue.Queue) {
 	delete(h.Topology.Holding, key)
-	h.charge(holdingFootprint(key), router.Footprint{})
+	h.Memory.charge(holdingFootprint(key), router.Footprint{})
 	h.LockQueues()
 	delete(h.Queues.ByID, q.ID)
 	q.Delete()
-	h.reviewWindowsLocked(q)
+	h.Windows.reviewLocked(q)
 	h.UnlockAndDispatch()
 	h.of.drop(q.ID)
 }

@@ -16,6 +16,14 @@ import (
 )
 
 // Host is a virtual host: a namespace of exchanges and queues with a single order of events.
+//
+// Host itself applies topology records, and routes. Everything else that must survive a restart is a message in a hidden queue, with a
+// part that indexes it in memory: Windows, Branches and ClientKeys. So checkpoints, compaction, replication and backups need no code for
+// them, and each part recovers by reading its queue. Only a part's own files use its fields.
+//
+// All queues and parts share one state lock. A batch takes it while it still holds the append lock, so batches take effect in log order,
+// and each at once, however many queues it reaches. With a lock for each queue, a publish, a transaction or a dead letter would have to
+// take several. The price is that long jobs must release the lock between steps: see [Host.QueuesInTurn].
 type Host struct {
 	// Immutable.
 	ID     uint32
@@ -49,17 +57,18 @@ type Host struct {
 		}
 	}
 
-	index      indexMemory
-	windows    windows
-	branches   branches
-	successors successors
-	declarers  declarers     // of the queues
-	rebinds    atomic.Uint64 // the number of the last Rebind; written with the topology lock held
+	// The parts.
+	IndexMemory IndexMemory
+	Windows     Windows
+	Branches    Branches
+	ClientKeys  ClientKeys
+	Successors  Successors
+	missed      missedQueues
+	declarers   declarers     // of the queues
+	rebinds     atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 
 	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64
-
-	stateRoute atomic.Pointer[Route] // route to the queue of client state; nil until that is declared
 
 	policyChanges uint64        // counts applied policy records; guarded like Topology
 	rulesApplied  atomic.Uint64 // the value of policyChanges whose rules all queues have
@@ -68,10 +77,9 @@ type Host struct {
 
 	stateLock stateLock
 	Queues    struct {
-		ByID    map[segment.QueueID]*queue.Queue
-		Agenda  *queue.Agenda
-		clients clientState
-		pager   index.Pager
+		ByID   map[segment.QueueID]*queue.Queue
+		Agenda *queue.Agenda
+		pager  index.Pager
 	}
 }
 
@@ -85,7 +93,7 @@ type Leader interface {
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
 	ClientState(key string, lsn segment.LSN)
-	// WakeAt asks for a call of [Host.SweepWindows] at the given time. The state lock is held.
+	// WakeAt asks for a call of [Windows.Sweep] at the given time. The state lock is held.
 	WakeAt(ms int64)
 	// SendingFloor returns the oldest record not yet sent to a client. AppendSending appends the parts of a range that may be unsent.
 	SendingFloor() segment.LSN
@@ -118,12 +126,13 @@ func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.R
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
 	h.leader, h.stateLock.Account, h.Dropped.host = noLeader{h}, &of.Locks, h
+	h.IndexMemory.host, h.Windows.host, h.Branches.host, h.ClientKeys.host, h.Successors.host = h, h, h, h, h
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
-	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexLimit, KeepsTransient: h.KeepsTransientIn}
-	h.Queues.pager.Limit = h.IndexLimit
+	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexMemory.Limit, KeepsTransient: h.KeepsTransientIn}
+	h.Queues.pager.Limit = h.IndexMemory.Limit
 	return h
 }
 

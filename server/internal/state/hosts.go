@@ -67,7 +67,7 @@ func (h *Host) Empty() {
 	}
 	clear(h.Queues.ByID)
 	clear(h.Topology.Holding)
-	h.Queues.clients = clientState{}
-	h.closeWindowsLocked()
-	h.branches.close()
+	h.ClientKeys.close()
+	h.Windows.closeLocked()
+	h.Branches.close()
 }

@@ -12,7 +12,7 @@ import (
 
 // A message takes a few bytes of the index in each queue that it reaches, until a checkpoint has stored them. With thousands of queues
 // behind one exchange, a megabyte of input would fill gigabytes. So batches are bounded by their index entries too, and a virtual host
-// whose entries exceed [Host.IndexLimit] takes no more messages until a checkpoint has made room.
+// whose entries exceed [IndexMemory.Limit] takes no more messages until a checkpoint has made room.
 //
 // Measuring visits every queue. Batches therefore add to an estimate, and the host measures only when that reaches the limit.
 
@@ -27,10 +27,12 @@ const (
 	minIndexLimit = 8 << 20
 )
 
-// indexMemory tracks the memory of a virtual host's index entries.
-type indexMemory struct {
+// IndexMemory tracks the memory of a virtual host's index entries.
+type IndexMemory struct {
+	host *Host // immutable
+
 	estimate atomic.Int64 // the last measurement and the batches since
-	checkAt  atomic.Int64 // the estimate at which CheckIndex has work
+	checkAt  atomic.Int64 // the estimate at which Check has work
 	full     atomic.Bool
 
 	scheduled int // entries with due times since the last request for a checkpoint; guarded by the state lock
@@ -48,11 +50,11 @@ func indexBytes(p *message.Message, r *Route) int64 {
 }
 
 // countScheduledLocked asks for an early checkpoint after many scheduled entries. They take twice the memory of others until they are stored.
-func (h *Host) countScheduledLocked(entries int) {
+func (im *IndexMemory) countScheduledLocked(entries int) {
 	const checkpointAfter = 1 << 20
-	if h.index.scheduled += entries; h.index.scheduled >= checkpointAfter {
-		h.index.scheduled = 0
-		h.of.CheckpointWanted.Store(true)
+	if im.scheduled += entries; im.scheduled >= checkpointAfter {
+		im.scheduled = 0
+		im.host.of.CheckpointWanted.Store(true)
 	}
 }
 
@@ -62,69 +64,68 @@ func (b *Batch) IndexBytes() int { return int(b.indexBytes) + b.stagedClaims()*c
 // Wide reports whether the batch's messages reach so many queues that it should be committed now.
 func (b *Batch) Wide() bool { return b.IndexBytes() >= maxBatchIndex }
 
-// IndexLimit returns the bytes that the index entries of the host's queues may take, or 0 if there is no limit.
-func (h *Host) IndexLimit() int64 {
-	_, limit := h.Memory.Objects.Usage()
+// Limit returns the bytes that the index entries of the host's queues may take, or 0 if there is no limit.
+func (im *IndexMemory) Limit() int64 {
+	_, limit := im.host.Memory.Objects.Usage()
 	if limit == math.MaxInt64 {
 		return 0
 	}
 	return max(limit/indexDivisor, minIndexLimit)
 }
 
-// IndexFull returns the result of the last CheckIndex.
-func (h *Host) IndexFull() bool { return h.index.full.Load() }
+// Full returns the result of the last Check.
+func (im *IndexMemory) Full() bool { return im.full.Load() }
 
-// CheckIndex reports whether the host must take no more messages for now. If so, it has asked for a checkpoint, and the caller checks
+// Check reports whether the host must take no more messages for now. If so, it has asked for a checkpoint, and the caller checks
 // again later. Call it after committing a batch, with no lock held.
-func (h *Host) CheckIndex() (full bool) {
+func (im *IndexMemory) Check() (full bool) {
 	const (
 		limitEvery   = 1 << 20 // bytes of the estimate after which a changed limit is noticed
 		measureEvery = 100     // ms, while the index is full
 	)
-	m := &h.index
-	if m.estimate.Load() < m.checkAt.Load() {
+	if im.estimate.Load() < im.checkAt.Load() {
 		return false
 	}
-	m.checking.Lock() // other publishers wait, or they would outrun the measurement
-	defer m.checking.Unlock()
-	limit := h.IndexLimit()
-	if limit > 0 && (m.full.Load() || m.estimate.Load() >= limit) {
-		if since := h.of.cfg.Now() - m.measuredAt; m.full.Load() && since >= 0 && since < measureEvery {
+	im.checking.Lock() // other publishers wait, or they would outrun the measurement
+	defer im.checking.Unlock()
+	limit := im.Limit()
+	if limit > 0 && (im.full.Load() || im.estimate.Load() >= limit) {
+		if since := im.host.of.cfg.Now() - im.measuredAt; im.full.Load() && since >= 0 && since < measureEvery {
 			return true
 		}
 		room := limit / 8 * 7 // so that the next measurement is not due at once
-		full = h.measureIndex(false) > room && h.measureIndex(true) > room
-		m.measuredAt = h.of.cfg.Now()
+		full = im.measure(false) > room && im.measure(true) > room
+		im.measuredAt = im.host.of.cfg.Now()
 	}
-	m.checkAt.Store(m.estimate.Load() + limitEvery)
-	if m.full.Store(full); full {
-		m.checkAt.Store(0)
-		h.of.CheckpointWanted.Store(true)
+	im.checkAt.Store(im.estimate.Load() + limitEvery)
+	if im.full.Store(full); full {
+		im.checkAt.Store(0)
+		im.host.of.CheckpointWanted.Store(true)
 	}
 	return full
 }
 
-// AwaitIndex waits until CheckIndex finds room, and refuses if checkpoints make none. It is for requests that publish, which cannot be
+// Await waits until Check finds room, and refuses if checkpoints make none. It is for requests that publish, which cannot be
 // held indefinitely like a connection. Errors are *refusal.Error, or from Config.Interrupted.
-func (h *Host) AwaitIndex() error {
+func (im *IndexMemory) Await() error {
 	const timeout, interval = 10 * time.Second, 100 * time.Millisecond
-	for waited := time.Duration(0); h.CheckIndex(); waited += interval {
-		if interrupted := h.of.cfg.Interrupted; interrupted != nil && interrupted() != nil {
+	for waited := time.Duration(0); im.Check(); waited += interval {
+		if interrupted := im.host.of.cfg.Interrupted; interrupted != nil && interrupted() != nil {
 			return interrupted()
 		}
 		if waited >= timeout {
 			return refusal.AtLimit(refusal.Precondition,
-				"the messages in the queues of vhost '%s' have reached their share of max-object-memory (%d bytes)", h.Name, h.IndexLimit())
+				"the messages in the queues of vhost '%s' have reached their share of max-object-memory (%d bytes)", im.host.Name, im.Limit())
 		}
 		time.Sleep(interval)
 	}
 	return nil
 }
 
-// measureIndex returns the bytes that the entries of all queues take, and corrects the estimate. It can free stored entries first.
-func (h *Host) measureIndex(pageOut bool) (bytes int64) {
-	estimate := h.index.estimate.Load()
-	for q := range h.QueuesInTurn {
+// measure returns the bytes that the entries of all queues take, and corrects the estimate. It can free stored entries first.
+func (im *IndexMemory) measure(pageOut bool) (bytes int64) {
+	estimate := im.estimate.Load()
+	for q := range im.host.QueuesInTurn {
 		for level := range q.Levels() {
 			if pageOut {
 				level.PageOut()
@@ -133,6 +134,8 @@ func (h *Host) measureIndex(pageOut bool) (bytes int64) {
 		}
 		bytes += q.KeyMemory()
 	}
-	h.index.estimate.Add(bytes - estimate)
+	im.estimate.Add(bytes - estimate)
 	return bytes
 }
+
+func (im *IndexMemory) add(bytes int64) { im.estimate.Add(bytes) }

@@ -28,7 +28,7 @@ type missedQueues struct {
 
 // MissedQueues returns the queues that recent commits have missed, unless an undo or a rescue has followed.
 func (h *Host) MissedQueues(now int64) []MissedQueue {
-	m := &h.successors.missed
+	m := &h.missed
 	m.Lock()
 	defer m.Unlock()
 	return slices.DeleteFunc(slices.Clone(m.list), func(q MissedQueue) bool { return now-q.at > noticeShownFor })

@@ -1,11 +1,9 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/policy"
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -95,34 +93,8 @@ func (h *Host) Explain(i *Inquiry) (found router.Explanation[*queue.Queue], err 
 	return found, err
 }
 
-// StateRecord returns the record that holds the value of a key of client state, or 0.
-func (h *Host) StateRecord(key string) segment.LSN {
-	h.LockQueues()
-	defer h.UnlockQuiet()
-	return h.Queues.clients.byKey[key]
-}
-
 // StoredKey is a key of client state, and the record that holds its value.
 type StoredKey struct {
 	Key    string
 	Record segment.LSN
-}
-
-// StoredKeys returns the keys of client state whose prefix is wanted, in log order. It releases the state lock now and then, because every
-// publish needs it, so it may miss a key that is added meanwhile.
-func (h *Host) StoredKeys(wanted func(schema.KeyPrefix) bool) (all []StoredKey) {
-	const atOnce = 1024
-	h.LockQueues()
-	for key, record := range h.Queues.clients.byKey {
-		if !wanted(schema.PrefixOf(key)) {
-			continue
-		}
-		if all = append(all, StoredKey{key, record}); len(all)%atOnce == 0 {
-			h.UnlockQuiet()
-			h.LockQueues()
-		}
-	}
-	h.UnlockQuiet()
-	slices.SortFunc(all, func(a, b StoredKey) int { return cmp.Compare(a.Record, b.Record) })
-	return all
 }

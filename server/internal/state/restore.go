@@ -131,12 +131,12 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.Restores().SetLogged(cmp.Or(c.Restore.At, lsn))
-		h.successors.missed.restored(q.ID, c.Restore)
+		h.missed.restored(q.ID, c.Restore)
 		if c.Restore.Renewal.Time != 0 {
 			q.Restores().Renew(c.Restore.Renewal)
 		}
 		if len(c.Restore.Predecessors) > 0 {
-			h.successors.replace(q, c.Restore.Predecessors)
+			h.Successors.replace(q, c.Restore.Predecessors)
 			q.Restores().SetPredecessors(c.Restore.Predecessors)
 		}
 	}

@@ -138,7 +138,7 @@ func (r *Route) WithState(h *Host) *Route {
 	if with := r.withState.Load(); with != nil {
 		return with
 	}
-	with := h.newRoute(append(slices.Clip(r.Queues), h.stateRoute.Load().Queues...), r.delaying, r.remembering)
+	with := h.newRoute(append(slices.Clip(r.Queues), h.ClientKeys.holder()), r.delaying, r.remembering)
 	with.keeping = 1
 	r.withState.Store(with)
 	return with

@@ -79,7 +79,7 @@ func (h *Host) RulesOf(d *queue.Declaration) queue.Rules {
 	h.tellOverruns()
 	r := rules(&settings)
 	if r.Deduplication != (queue.Deduplication{}) {
-		h.windows.wanted.Store(true)
+		h.Windows.want()
 	}
 	r.EveryReturnFails = r.CountsReturns && h.of.cfg.EveryReturnFails
 	if h.of.cfg.Clustered && d.Durable {

@@ -23,7 +23,7 @@ func (h *Host) AppendStream(b *segment.Batch, q *queue.Queue, change *queue.Stre
 func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
 	if !h.Topology.Deleted {
 		if known, _ := h.Topology.Router.Queue(q.Name); known == q { // a deleted stream has been released
-			h.chargeOffsets(q, change)
+			h.Memory.chargeOffsets(q, change)
 		}
 	}
 	q.AsStream().Change(change)
@@ -58,7 +58,7 @@ func (h *Host) applyStream(c *Change) {
 	h.LockQueues()
 	defer h.UnlockAndDispatch()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
-		h.chargeOffsets(q, c.Stream)
+		h.Memory.chargeOffsets(q, c.Stream)
 		q.AsStream().Apply(c.Stream)
 	}
 }

@@ -11,18 +11,19 @@ import (
 // A transaction's message is routed when it is published, so its queue may be deleted before the commit. If the deletion has been
 // undone by then, the message goes to the restored queue. Otherwise its record names the deleted queue, where undo and rescue find it.
 
-// successors finds the queues that continue deleted ones.
-type successors struct {
+// Successors finds the queues that continue deleted ones.
+type Successors struct {
+	host *Host // immutable
+
 	byID     sync.Map // segment.QueueID to *queue.Queue
 	warnedAt int64    // guarded by the state lock
-	missed   missedQueues
 }
 
 // warningPause is the least time between two warnings of a kind about one virtual host, in ms.
 const warningPause = 60_000
 
 // replace notes the predecessors that a queue is about to get.
-func (s *successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
+func (s *Successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
 	for _, id := range q.Restores().Predecessors() {
 		s.byID.CompareAndDelete(id, q)
 	}
@@ -31,21 +32,21 @@ func (s *successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
 	}
 }
 
-// successorLocked returns the queue that continues q, or else q. The state lock is held.
-func (h *Host) successorLocked(q *queue.Queue) *queue.Queue {
+// ofLocked returns the queue that continues q, or else q. The state lock is held.
+func (s *Successors) ofLocked(q *queue.Queue) *queue.Queue {
 	if q.Deleted() {
-		if next, ok := h.successors.byID.Load(q.ID); ok {
+		if next, ok := s.byID.Load(q.ID); ok {
 			return next.(*queue.Queue)
 		}
 	}
 	return q
 }
 
-// successorsLocked returns a copy of queues with the successors in place of deleted ones. The state lock is held.
-func (h *Host) successorsLocked(queues []*queue.Queue) []*queue.Queue {
+// ofAllLocked returns a copy of queues with the successors in place of deleted ones. The state lock is held.
+func (s *Successors) ofAllLocked(queues []*queue.Queue) []*queue.Queue {
 	current := make([]*queue.Queue, len(queues))
 	for i, q := range queues {
-		current[i] = h.successorLocked(q)
+		current[i] = s.ofLocked(q)
 	}
 	return current
 }
@@ -55,10 +56,10 @@ func (r *Route) currentLocked(h *Host) *Route {
 	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Deleted) {
 		return r
 	}
-	current := h.routeByPurpose(h.successorsLocked(r.Queues))
+	current := h.routeByPurpose(h.Successors.ofAllLocked(r.Queues))
 	current.filters = slices.Clone(r.filters)
 	for i := range current.filters {
-		current.filters[i].behind = h.successorsLocked(r.filters[i].behind)
+		current.filters[i].behind = h.Successors.ofAllLocked(r.filters[i].behind)
 	}
 	return current
 }
@@ -69,13 +70,13 @@ func (b *Batch) Redirect(h *Host) {
 	redirected := false
 	for i := range b.publishes {
 		if p := &b.publishes[i]; slices.ContainsFunc(p.queues, (*queue.Queue).Deleted) {
-			p.queues, redirected = h.successorsLocked(p.queues), true
-			h.warnOfDeletedLocked(p.queues)
+			p.queues, redirected = h.Successors.ofAllLocked(p.queues), true
+			h.Successors.warnOfDeletedLocked(p.queues)
 		}
 	}
 	for i := 0; redirected && i < b.stagedClaims(); i++ {
 		c := &b.claims.staged[i]
-		c.scope, c.guards = h.successorLocked(c.scope), h.successorsLocked(c.guards)
+		c.scope, c.guards = h.Successors.ofLocked(c.scope), h.Successors.ofAllLocked(c.guards)
 	}
 	h.UnlockQuiet()
 	if redirected {
@@ -94,20 +95,20 @@ func (b *Batch) StrandedLocked(place int) bool {
 }
 
 // warnOfDeletedLocked tells the operator if a committed message misses a durable queue. The state lock is held.
-func (h *Host) warnOfDeletedLocked(queues []*queue.Queue) {
+func (s *Successors) warnOfDeletedLocked(queues []*queue.Queue) {
 	i := slices.IndexFunc(queues, func(q *queue.Queue) bool { return q.Deleted() && q.Durable })
 	if i < 0 {
 		return
 	}
-	now := h.of.cfg.Now()
+	now := s.host.of.cfg.Now()
 	for _, q := range queues[i:] {
 		if q.Deleted() && q.Durable && q.Rules().Holds == queue.ForConsumers {
-			h.successors.missed.add(MissedQueue{q.ID, q.Name, now})
+			s.host.missed.add(MissedQueue{q.ID, q.Name, now})
 		}
 	}
-	if now-h.successors.warnedAt >= warningPause {
-		h.successors.warnedAt = now
-		h.of.cfg.Logger.Warn("a transaction was committed after its queue was deleted; use 'millrace undo', or declare the queue and use 'millrace rescue'",
-			"vhost", h.Name, "queue", queues[i].Name, "queue_id", queues[i].ID)
+	if now-s.warnedAt >= warningPause {
+		s.warnedAt = now
+		s.host.of.cfg.Logger.Warn("a transaction was committed after its queue was deleted; use 'millrace undo', or declare the queue and use 'millrace rescue'",
+			"vhost", s.host.Name, "queue", queues[i].Name, "queue_id", queues[i].ID)
 	}
 }

@@ -21,8 +21,10 @@ import (
 // keysKey names the hidden queue.
 var keysKey = HoldingKey{Exchange: "", Purpose: queue.ForKeys}
 
-// windows are a host's windows.
-type windows struct {
+// Windows are a host's windows.
+type Windows struct {
+	host *Host // immutable
+
 	route  atomic.Pointer[Route] // to the hidden queue; nil until that is declared
 	wanted atomic.Bool           // some queue has had rules for duplicates
 	full   atomic.Bool           // the host had no memory left when keys were last added
@@ -61,7 +63,7 @@ func (o scopeOwner) Contains(lsn segment.LSN) bool { return o.OccupiesKey(lsn) }
 
 func (o scopeOwner) CacheSize() int { return int(o.Deduplication().CacheSize) }
 
-// sweepDelay is the least time between two rounds of SweepWindows, in ms.
+// sweepDelay is the least time between two rounds of Windows.Sweep, in ms.
 const sweepDelay = 1000
 
 // applies reports whether the rule is in force.
@@ -94,8 +96,7 @@ func deduplicationRules(s *policy.Deduplication) queue.Deduplication {
 }
 
 // addKeysLocked adds a record to its window. If the record is logged, the hidden queue has it.
-func (h *Host) addKeysLocked(id windowID, r *dedup.Record, lsn segment.LSN, at int64) {
-	ws := &h.windows
+func (ws *Windows) addKeysLocked(id windowID, r *dedup.Record, lsn segment.LSN, at int64) {
 	holder := ws.route.Load().Queues[0]
 	if !id.applies() {
 		if r.Logged() {
@@ -112,61 +113,59 @@ func (h *Host) addKeysLocked(id windowID, r *dedup.Record, lsn segment.LSN, at i
 		ws.byID[id], ws.all = w, append(ws.all, w)
 	}
 	w.Add(r, lsn, at)
-	h.chargeWindow(w, w.Bytes())
-	h.sweepWindowAt(w, at+sweepDelay)
+	ws.charge(w, w.Bytes())
+	ws.sweepBy(w, at+sweepDelay)
 }
 
-func (h *Host) chargeWindow(w *window, bytes int64) {
+func (ws *Windows) charge(w *window, bytes int64) {
 	if bytes != w.charged {
-		h.Memory.Objects.Add(bytes - w.charged)
+		ws.host.Memory.Objects.Add(bytes - w.charged)
 		w.charged = bytes
 	}
 }
 
-func (h *Host) sweepWindowAt(w *window, at int64) {
+func (ws *Windows) sweepBy(w *window, at int64) {
 	w.sweepAt = min(w.sweepAt, at)
-	if ws := &h.windows; ws.sweepAt == 0 || at < ws.sweepAt {
+	if ws.sweepAt == 0 || at < ws.sweepAt {
 		if ws.sweepAt = at; ws.recovered {
-			h.leader.WakeAt(at)
+			ws.host.leader.WakeAt(at)
 		}
 	}
 }
 
-// reviewWindowsLocked closes the windows of a queue whose rules have ended, or that was deleted.
-func (h *Host) reviewWindowsLocked(scope *queue.Queue) {
-	if len(h.windows.byID) == 0 {
+// reviewLocked closes the windows of a queue whose rules have ended, or that was deleted.
+func (ws *Windows) reviewLocked(scope *queue.Queue) {
+	if len(ws.byID) == 0 {
 		return
 	}
-	now := h.of.cfg.Now()
+	now := ws.host.of.cfg.Now()
 	for _, rule := range dedup.Rules {
-		w := h.windows.byID[windowID{scope, rule}]
+		w := ws.byID[windowID{scope, rule}]
 		if w == nil {
 			continue
 		}
 		if !w.applies() {
-			delete(h.windows.byID, w.windowID)
+			delete(ws.byID, w.windowID)
 			w.Close()
 			w.Sweep(now)
-			h.chargeWindow(w, w.Bytes())
+			ws.charge(w, w.Bytes())
 		}
-		h.sweepWindowAt(w, now)
+		ws.sweepBy(w, now)
 	}
 }
 
-// closeWindowsLocked frees the windows of a deleted host.
-func (h *Host) closeWindowsLocked() {
-	ws := &h.windows
+// closeLocked frees the windows of a deleted host.
+func (ws *Windows) closeLocked() {
 	for _, w := range ws.byID {
 		w.Close()
 	}
 	ws.byID, ws.all, ws.swept, ws.sweepAt = nil, nil, 0, 0
 }
 
-// SweepWindows does a bounded part of the work of freeing keys and records that are no longer needed. It returns when to call it again,
+// Sweep does a bounded part of the work of freeing keys and records that are no longer needed. It returns when to call it again,
 // or 0. The state lock is held.
-func (h *Host) SweepWindows(now int64) (next int64) {
+func (ws *Windows) Sweep(now int64) (next int64) {
 	const visits, sweepCost = 4096, 1024
-	ws := &h.windows
 	if ws.sweepAt == 0 || now < ws.sweepAt {
 		return ws.sweepAt
 	}
@@ -185,10 +184,10 @@ func (h *Host) SweepWindows(now int64) (next int64) {
 			work += sweepCost / 64
 		}
 		if w.sweepAt != 0 {
-			h.chargeWindow(w, w.Bytes())
+			ws.charge(w, w.Bytes())
 			continue
 		}
-		h.chargeWindow(w, 0)
+		ws.charge(w, 0)
 		if ws.byID[w.windowID] == w {
 			delete(ws.byID, w.windowID)
 		}
@@ -203,24 +202,24 @@ func (h *Host) SweepWindows(now int64) (next int64) {
 	return ws.sweepAt
 }
 
-// RecoverWindows builds the windows from the hidden queue. Call it once, before clients are served. Its arguments are those of
-// [Host.RecoverClientState].
-func (h *Host) RecoverWindows(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
-	h.LockQueues()
-	defer h.UnlockUnchecked() // the broker dispatches when it begins to serve
-	if route := h.windows.route.Load(); route != nil {
-		if err := h.readKeysLocked(route.Queues[0], read, unread); err != nil {
-			return fmt.Errorf("deduplication keys of virtual host %q: %w", h.Name, err)
+// Recover builds the windows from the hidden queue. Call it once, before clients are served. Its arguments are those of
+// [ClientKeys.Recover].
+func (ws *Windows) Recover(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
+	ws.host.LockQueues()
+	defer ws.host.UnlockUnchecked() // the broker dispatches when it begins to serve
+	if route := ws.route.Load(); route != nil {
+		if err := ws.readKeysLocked(route.Queues[0], read, unread); err != nil {
+			return fmt.Errorf("deduplication keys of virtual host %q: %w", ws.host.Name, err)
 		}
 	}
-	if h.windows.recovered = true; h.windows.sweepAt != 0 {
-		h.leader.WakeAt(h.windows.sweepAt)
+	if ws.recovered = true; ws.sweepAt != 0 {
+		ws.host.leader.WakeAt(ws.sweepAt)
 	}
-	h.windows.full.Store(len(h.windows.all) > 0) // the next publish checks
+	ws.full.Store(len(ws.all) > 0) // the next publish checks
 	return nil
 }
 
-func (h *Host) readKeysLocked(holder *queue.Queue, read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
+func (ws *Windows) readKeysLocked(holder *queue.Queue, read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
 	var keys dedup.Record
 	var at int64
 	decode := func(record segment.Record) error {
@@ -235,13 +234,17 @@ func (h *Host) readKeysLocked(holder *queue.Queue, read func(segment.LSN, func(s
 			if err := unread(lsn, err); err != nil {
 				return err
 			}
-			h.of.cfg.Logger.Error("deduplication keys cannot be read and were discarded", "vhost", h.Name, "record", lsn, "error", err)
+			ws.host.of.cfg.Logger.Error("deduplication keys cannot be read and were discarded", "vhost", ws.host.Name, "record", lsn, "error", err)
 			holder.Discard(lsn)
-		} else if scope := h.Queues.ByID[keys.Scope]; scope == nil {
+		} else if scope := ws.host.Queues.ByID[keys.Scope]; scope == nil {
 			holder.Discard(lsn)
 		} else {
-			h.addKeysLocked(windowID{scope, keys.Rule}, &keys, lsn, at)
+			ws.addKeysLocked(windowID{scope, keys.Rule}, &keys, lsn, at)
 		}
 		return nil
 	})
 }
+
+func (ws *Windows) setQueue(q *queue.Queue) { ws.route.Store(ws.host.RouteTo(q)) }
+func (ws *Windows) noteChange()             { ws.changes++ }
+func (ws *Windows) want()                   { ws.wanted.Store(true) }

@@ -97,7 +97,7 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 		return err
 	}
 	defer endTurn()
-	if err := h.AwaitIndex(); err != nil { // before KeepHistory, which holds up checkpoints
+	if err := h.IndexMemory.Await(); err != nil { // before KeepHistory, which holds up checkpoints
 		return err
 	}
 	meter := past.Meter{Account: h.Memory.Clients}

@@ -19,12 +19,12 @@ func (h *Host) Start() error {
 
 // HoldClientState makes the virtual host fit to keep state for clients. It need not be called again.
 func (h *Host) HoldClientState() error {
-	if h.HoldsClientState() {
+	if h.ClientKeys.InUse() {
 		return nil
 	}
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	if h.HoldsClientState() { // created concurrently
+	if h.ClientKeys.InUse() { // created concurrently
 		return nil
 	}
 	_, err := h.commit(state.ClientStateChange())

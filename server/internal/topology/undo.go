@@ -223,9 +223,7 @@ func (c *Caller) withholdBindings(u *Undone) {
 
 // bindQueueAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.
 func (c *Caller) bindQueueAgainLocked(u *Undone) (changes []*state.Change) {
-	trial := router.New[bool]()
-	_ = trial.AddQueue(u.Queue.Name, true)
-	changes, u.Unbound = c.bindAgainLocked(trial, u.Exchanges, u.Bindings)
+	changes, u.Unbound = c.bindAgainLocked([]string{u.Queue.Name}, u.Exchanges, u.Bindings)
 	for _, change := range changes {
 		if change.Undone = change.Op == schema.DeclareExchange; change.Op == schema.Bind {
 			u.Bound++
@@ -235,9 +233,12 @@ func (c *Caller) bindQueueAgainLocked(u *Undone) (changes []*state.Change) {
 }
 
 // bindAgainLocked returns the changes that make the missing exchanges and bindings, and counts the bindings that cannot be made. It tries
-// them on trial, which has their queues: an end may not be there yet, and an exchange may be of another type by now.
-func (c *Caller) bindAgainLocked(trial *router.Router[bool], exchanges []router.Exchange, bindings []router.Binding) (changes []*state.Change, unbound int) {
-	h := c.Host
+// them on a router that has only the given queues: an end may not be there yet, and an exchange may be of another type by now.
+func (c *Caller) bindAgainLocked(queues []string, exchanges []router.Exchange, bindings []router.Binding) (changes []*state.Change, unbound int) {
+	h, trial := c.Host, router.New[bool]()
+	for _, name := range queues {
+		_ = trial.AddQueue(name, true)
+	}
 	for _, x := range exchanges {
 		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
 			x = h.WithPolicies(x)

@@ -95,13 +95,13 @@ func (c *Caller) vetRoutes(u *UndoneRoutes, force bool) (ends map[string]*queue.
 
 // routeAgainLocked returns the changes of the undo, and lists them in u.
 func (c *Caller) routeAgainLocked(u *UndoneRoutes, ends map[string]*queue.Queue) []*state.Change {
-	trial := router.New[bool]()
+	var queues []string
 	for name, approved := range ends {
 		if q, _ := c.Host.Topology.Router.Queue(name); q == approved {
-			_ = trial.AddQueue(name, true)
+			queues = append(queues, name)
 		}
 	}
-	changes, unbound := c.bindAgainLocked(trial, u.Exchanges, u.Bindings)
+	changes, unbound := c.bindAgainLocked(queues, u.Exchanges, u.Bindings)
 	u.Unbound = unbound
 	for _, change := range changes {
 		switch change.Op {

@@ -57,7 +57,7 @@ func (c *conn) resendClaimed() error {
 	}
 	records := make(map[uint16]segment.LSN)
 	for _, id := range s.claimed { // only this connection changes the session's keys
-		records[id] = vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id))
+		records[id] = vh.ClientKeys.Record(packetKey(schema.MQTTClaimed, s.key.name, id))
 	}
 	ids := s.claimed
 	slices.SortFunc(ids, func(a, b uint16) int { return cmp.Compare(records[a], records[b]) })

@@ -74,7 +74,7 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 	view := s.broker.NewView()
 	defer view.Release()
 	byID := make(map[string]*session)
-	for _, k := range vh.StoredKeys(func(p schema.KeyPrefix) bool { return p.Owner() == schema.MQTT }) {
+	for _, k := range vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p.Owner() == schema.MQTT }) {
 		if s.halted() {
 			return nil, broker.ErrNotLeader
 		}
@@ -144,7 +144,7 @@ func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
 // will may have set the topic, and neither calls outdateWills.
 func (s *session) unretainReplacedWill() {
 	if w, vh := s.will, s.key.vhost; w != nil && w.Retain && s.leftAt != 0 &&
-		vh.StateRecord(string(w.Topic)) > vh.StateRecord(schema.MQTTSession.Key(s.key.name)) {
+		vh.ClientKeys.Record(string(w.Topic)) > vh.ClientKeys.Record(schema.MQTTSession.Key(s.key.name)) {
 		w.Retain = false
 	}
 }

@@ -62,7 +62,7 @@ func (c *conn) revertUnlogged() {
 		return
 	}
 	revert := func(ids *[]uint16, kind schema.KeyPrefix, id uint16) {
-		logged := vh.StateRecord(packetKey(kind, s.key.name, id)) != 0
+		logged := vh.ClientKeys.Record(packetKey(kind, s.key.name, id)) != 0
 		if at := slices.Index(*ids, id); logged && at < 0 {
 			*ids = append(*ids, id)
 		} else if !logged && at >= 0 {

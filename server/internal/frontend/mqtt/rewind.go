@@ -27,7 +27,7 @@ func Rewind(b *broker.Broker) error {
 func rewindHost(vh *broker.VHost) error {
 	const changesAtOnce = 256
 	var changes []broker.StateChange
-	for _, k := range vh.StoredKeys(func(p schema.KeyPrefix) bool { return p == schema.MQTTSession || p == schema.MQTTReceived }) {
+	for _, k := range vh.ClientKeys.Stored(func(p schema.KeyPrefix) bool { return p == schema.MQTTSession || p == schema.MQTTReceived }) {
 		change := broker.StateChange{Key: k.Key}
 		if kind, id, _ := parseStateKey(k.Key); kind == schema.MQTTSession {
 			one := &session{key: sessionKey{vh, id}}

@@ -229,7 +229,7 @@ func TestLeaderThatHandsOverPublishesNoWillButHeedsDisconnect(t *testing.T) {
 	g.wantReady("q", 0)
 	vh := g.broker.VHost("/")
 	for id, want := range map[string]bool{"lost": true, "polite": false} {
-		if stored := vh.StateRecord(schema.MQTTSession.Key(id)) != 0; stored != want {
+		if stored := vh.ClientKeys.Record(schema.MQTTSession.Key(id)) != 0; stored != want {
 			t.Errorf("%s: a stored will is %v, want %v", id, stored, want)
 		}
 	}

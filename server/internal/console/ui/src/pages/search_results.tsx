@@ -225,7 +225,7 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
   );
 }
 
-/** Details shows a message, and to administrators what happened to it. */
+/** Details shows a message, and what happened to it. */
 function Details({ of }: { of: Result }) {
   const scope = useScope();
   const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '', group: `${of.group ?? ''}` } : {};

@@ -33,20 +33,20 @@ const (
 
 // startReserveSizeLocked is how large each file should be. snapshot is the length of the topology snapshot, with which the
 // segment of a start begins.
-func (l *Log) startReserveSizeLocked(snapshot int64) int64 {
+func (sp *sparePool) startReserveSizeLocked(snapshot int64) int64 {
 	size := max(startReserveSize, 2*snapshot+segment.HeaderSize)
-	return min((size+segment.HeaderSize-1)&^(segment.HeaderSize-1), l.cfg.SegmentSize)
+	return min((size+segment.HeaderSize-1)&^(segment.HeaderSize-1), sp.log.cfg.SegmentSize)
 }
 
 // addStartReserve creates or enlarges one of the files, and reports whether it did. The preallocator calls it. It does nothing
 // while there is no room for a spare: on a file system that copies on write, others may need the blocks.
-func (l *Log) addStartReserve() bool {
-	l.mu.Lock()
-	size := l.startReserveSizeLocked(l.mu.snapshotBytes)
-	ready := l.mu.active != nil && l.mu.spareErr == nil
-	l.mu.Unlock()
+func (sp *sparePool) addStartReserve() bool {
+	sp.log.mu.Lock()
+	size := sp.startReserveSizeLocked(sp.log.snapshots.sizeLocked())
+	ready := sp.log.mu.active != nil && sp.err == nil
+	sp.log.mu.Unlock()
 	for i := 0; ready && i < startFiles; i++ {
-		path := l.file(startName(i))
+		path := sp.log.file(startName(i))
 		if info, err := os.Stat(path); err == nil && info.Size() >= size {
 			continue
 		}
@@ -54,7 +54,7 @@ func (l *Log) addStartReserve() bool {
 		if err != nil {
 			return false // it is tried again when a spare is made
 		}
-		err = l.disk.sync(file)
+		err = sp.log.disk.sync(file)
 		return errors.Join(err, file.Close()) == nil
 	}
 	return false
@@ -102,41 +102,41 @@ func allocatedSize(file *os.File) (size, has int64, err error) {
 
 // takeStartReserve turns the files into spares, for a start that has found no spare and no room for one. It reports whether there
 // is any. If an earlier start has used up the files, it makes them from the unused ends of the segments that Open found.
-func (l *Log) takeStartReserve() bool {
-	l.mu.Lock()
-	need := l.mu.needed
-	size := l.startReserveSizeLocked(need)
-	l.mu.Unlock()
-	if _, err := os.Stat(l.file(startName(0))); err != nil {
-		l.trimUnsealed()
+func (sp *sparePool) takeStartReserve() bool {
+	sp.log.mu.Lock()
+	need := sp.needed
+	size := sp.startReserveSizeLocked(need)
+	sp.log.mu.Unlock()
+	if _, err := os.Stat(sp.log.file(startName(0))); err != nil {
+		sp.log.trimUnsealed()
 	}
 	var taken []*spare
 	for {
 		for i := range startFiles {
-			if s := l.takeStartFile(l.file(startName(i)), size, max(need, minStartReserve)); s != nil {
+			if s := sp.takeStartFile(sp.log.file(startName(i)), size, max(need, minStartReserve)); s != nil {
 				taken = append(taken, s)
 			}
 		}
-		if len(taken) > 0 || l.cfg.GiveRoom == nil || !l.cfg.GiveRoom() {
+		if len(taken) > 0 || sp.log.cfg.GiveRoom == nil || !sp.log.cfg.GiveRoom() {
 			break
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.spares = append(l.mu.spares, taken...)
-	l.mu.reserveInUse = len(taken) > 0
-	return l.mu.reserveInUse
+	sp.log.mu.Lock()
+	defer sp.log.mu.Unlock()
+	sp.ready = append(sp.ready, taken...)
+	sp.reserveInUse = len(taken) > 0
+	return sp.reserveInUse
 }
 
 // takeStartFile opens one of the files as a spare, or creates it as large as the disk allows.
-func (l *Log) takeStartFile(path string, size, least int64) *spare {
+func (sp *sparePool) takeStartFile(path string, size, least int64) *spare {
 	for ; size >= least; size = size / 2 &^ (segment.HeaderSize - 1) {
 		file, err := openStartFile(path, size)
 		if noSpace(err) {
 			continue
 		}
 		if err != nil {
-			l.logger.Warn("could not reserve disk space for the next start", "file", path, "error", err)
+			sp.log.logger.Warn("could not reserve disk space for the next start", "file", path, "error", err)
 			return nil
 		}
 		info, err := file.Stat()
@@ -146,7 +146,7 @@ func (l *Log) takeStartFile(path string, size, least int64) *spare {
 				return &spare{path: path, size: info.Size(), file: file, mapping: mapping}
 			}
 		}
-		l.logger.Warn("could not reserve disk space for the next start", "file", path, "error", errors.Join(err, file.Close()))
+		sp.log.logger.Warn("could not reserve disk space for the next start", "file", path, "error", errors.Join(err, file.Close()))
 		return nil
 	}
 	return nil
@@ -154,16 +154,16 @@ func (l *Log) takeStartFile(path string, size, least int64) *spare {
 
 // restoreStartReserve creates missing files when the log is closed, as large as the disk allows. The unused end of the newest
 // segment has just been freed.
-func (l *Log) restoreStartReserve() {
-	l.mu.Lock()
-	size := l.startReserveSizeLocked(l.mu.snapshotBytes)
-	l.mu.Unlock()
+func (sp *sparePool) restoreStartReserve() {
+	sp.log.mu.Lock()
+	size := sp.startReserveSizeLocked(sp.log.snapshots.sizeLocked())
+	sp.log.mu.Unlock()
 	for i := range startFiles {
-		path := l.file(startName(i))
+		path := sp.log.file(startName(i))
 		if _, err := os.Stat(path); err == nil {
 			continue
 		}
-		if s := l.takeStartFile(path, size, minStartReserve); s != nil {
+		if s := sp.takeStartFile(path, size, minStartReserve); s != nil {
 			s.mapping.Release()
 			s.file.Close()
 		}
@@ -171,31 +171,31 @@ func (l *Log) restoreStartReserve() {
 }
 
 // rename is os.Rename, and frees a block if the directory needs one for the new name.
-func (l *Log) rename(from, to string) error {
+func (sp *sparePool) rename(from, to string) error {
 	err := os.Rename(from, to)
 	if noSpace(err) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		err = l.renameLocked(from, to)
+		sp.log.mu.Lock()
+		defer sp.log.mu.Unlock()
+		err = sp.renameLocked(from, to)
 	}
 	return err
 }
 
-func (l *Log) renameLocked(from, to string) error {
+func (sp *sparePool) renameLocked(from, to string) error {
 	for {
 		err := os.Rename(from, to)
-		if !noSpace(err) || !l.shrinkStartReserveLocked() {
+		if !noSpace(err) || !sp.shrinkStartReserveLocked() {
 			return err
 		}
 	}
 }
 
 // shrinkStartReserveLocked halves one of the files to free blocks, and reports whether it could.
-func (l *Log) shrinkStartReserveLocked() bool {
+func (sp *sparePool) shrinkStartReserveLocked() bool {
 	for i := range startFiles {
-		path := l.file(startName(i))
+		path := sp.log.file(startName(i))
 		info, err := os.Stat(path)
-		if err != nil || slices.ContainsFunc(l.mu.spares, func(s *spare) bool { return s.path == path }) {
+		if err != nil || slices.ContainsFunc(sp.ready, func(s *spare) bool { return s.path == path }) {
 			continue
 		}
 		if size := info.Size() / 2 &^ (segment.HeaderSize - 1); size >= minStartReserve && os.Truncate(path, size) == nil {
@@ -220,17 +220,17 @@ func (c *candidate) footerSize() int64 {
 
 // sizeLocked is the size of the next segment's file, which needs at least need bytes. When there is no room for a full one, a
 // start and the vital batches after it use the small files above.
-func (l *Log) sizeLocked(need int64, vital bool) int64 {
-	l.mu.needed = need
-	if need > l.cfg.SegmentSize {
+func (sp *sparePool) sizeLocked(need int64, vital bool) int64 {
+	sp.needed = need
+	if need > sp.log.cfg.SegmentSize {
 		return (need + segment.HeaderSize - 1) &^ (segment.HeaderSize - 1)
 	}
-	if vital && l.mu.spareErr != nil && !l.hasSpareLocked(l.cfg.SegmentSize, 0) {
-		for _, s := range l.mu.spares {
+	if vital && sp.err != nil && !sp.hasLocked(sp.log.cfg.SegmentSize, 0) {
+		for _, s := range sp.ready {
 			if need <= s.size {
 				return s.size
 			}
 		}
 	}
-	return l.cfg.SegmentSize
+	return sp.log.cfg.SegmentSize
 }

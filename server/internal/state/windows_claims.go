@@ -107,7 +107,7 @@ func (b *Batch) Identify(h *Host, p *message.Message, r *Route) error {
 	if !b.mayHaveKeys(h, p, r) {
 		return nil
 	}
-	if err := b.identify(h, p, r); err != nil || !b.identified(p) || !h.windows.full.Load() {
+	if err := b.identify(h, p, r); err != nil || !b.identified(p) || !h.Windows.full.Load() {
 		return err
 	}
 	return b.checkRoom(h)
@@ -123,7 +123,7 @@ func (b *Batch) Unidentify() {
 // mayHaveKeys forgets the claims of the previous message, and reports whether p may have any.
 func (b *Batch) mayHaveKeys(h *Host, p *message.Message, r *Route) bool {
 	b.Unidentify()
-	return p.Sequenced || r.filters != nil || h.windows.wanted.Load()
+	return p.Sequenced || r.filters != nil || h.Windows.wanted.Load()
 }
 
 // IdentifyDue is Identify for a message that an exchange has held until now. It has been confirmed, so nothing can refuse it.
@@ -151,7 +151,7 @@ func (b *Batch) IdentifyBridged(h *Host, p *message.Message, r *Route, scope amq
 			key.Fingerprint = key.Fingerprint.Within(scope)
 		}
 	}
-	if !h.windows.full.Load() {
+	if !h.Windows.full.Load() {
 		return nil
 	}
 	return b.checkRoom(h)
@@ -173,7 +173,7 @@ func (b *Batch) IdentifyNumbered(h *Host, p *message.Message, r *Route, producer
 		c.next[len(c.next)-1].setTransient(p, r)
 	}
 	p.Numbered, c.nextOf, c.nextRoute = true, p, r
-	if !h.windows.full.Load() {
+	if !h.Windows.full.Load() {
 		return nil
 	}
 	return b.checkRoom(h)
@@ -283,7 +283,7 @@ func (c *claims) claimHeader(table amqp.RawTable, scope *queue.Queue, guards []*
 func (b *Batch) checkRoom(h *Host) error {
 	full := h.Memory.Objects.Check(1)
 	if full == nil {
-		h.windows.full.Store(false)
+		h.Windows.full.Store(false)
 		return nil
 	}
 	now := h.of.cfg.Now()
@@ -291,7 +291,7 @@ func (b *Batch) checkRoom(h *Host) error {
 	defer h.UnlockQuiet()
 	for i := range b.claims.next {
 		c := &b.claims.next[i]
-		if w := h.windows.byID[c.windowID]; w == nil || w.Grows(c.key) && !w.Has(c.key, now, 0) {
+		if w := h.Windows.byID[c.windowID]; w == nil || w.Grows(c.key) && !w.Has(c.key, now, 0) {
 			return refusal.AtLimit(refusal.Precondition, "no memory for another deduplication key: %s; raise the limit, or use shorter windows",
 				full.(*refusal.Error).Text)
 		}
@@ -379,7 +379,7 @@ func (cs *claims) known(h *Host, c *claim, now int64) bool {
 	if ok {
 		return size == 0 || pending-number < size
 	}
-	w := h.windows.byID[c.windowID]
+	w := h.Windows.byID[c.windowID]
 	return w != nil && dedup.Check{Now: now, Pending: pending, HeldSince: c.heldSince, Leaving: cs.leaving[c.scope]}.Duplicate(w.Window, c.key)
 }
 

@@ -19,19 +19,19 @@ import (
 const uncacheStep = 8 << 20
 
 // neededFrom returns the oldest record whose pages should stay cached. The kernel has to keep what is not on disk yet.
-func (l *Log) neededFrom() segment.LSN {
-	if l.cfg.NeededFrom == nil {
+func (pr *pageReleaser) neededFrom() segment.LSN {
+	if pr.log.cfg.NeededFrom == nil {
 		return 0
 	}
-	return min(l.cfg.NeededFrom(), l.Durable()+1)
+	return min(pr.log.cfg.NeededFrom(), pr.log.Durable()+1)
 }
 
 // uncacheConsumed makes room for a new file: it drops the pages of the oldest consumed segments, up to that many bytes.
-func (l *Log) uncacheConsumed(bytes int64) {
-	needed := l.neededFrom()
-	l.retiring.Lock()
-	defer l.retiring.Unlock()
-	for _, s := range l.list() {
+func (pr *pageReleaser) uncacheConsumed(bytes int64) {
+	needed := pr.neededFrom()
+	pr.log.retiring.Lock()
+	defer pr.log.retiring.Unlock()
+	for _, s := range pr.log.list() {
 		if bytes <= 0 || s.lastLSN() >= needed {
 			return
 		}
@@ -44,15 +44,15 @@ func (l *Log) uncacheConsumed(bytes int64) {
 
 // uncacheDrained makes room for a backlog that is read from the disk: it drops the pages of the records that were consumed since its
 // last call. Readers of older history are not affected. Only the page releaser calls it.
-func (l *Log) uncacheDrained(needed segment.LSN) {
-	l.retiring.Lock()
-	defer l.retiring.Unlock()
-	for _, s := range l.list() {
+func (pr *pageReleaser) uncacheDrained(needed segment.LSN) {
+	pr.log.retiring.Lock()
+	defer pr.log.retiring.Unlock()
+	for _, s := range pr.log.list() {
 		read := s.readCold.Swap(0) > 0
 		if read && s.base >= needed {
 			s.readCold.Add(1) // a later call must know that it came from the disk
 		}
-		if s.old != nil || s.base >= needed || s.lastLSN() < l.drainedTo || !read && s.base >= l.drainedTo {
+		if s.old != nil || s.base >= needed || s.lastLSN() < pr.drainedTo || !read && s.base >= pr.drainedTo {
 			continue
 		}
 		if s.lastLSN() < needed && s.sealed() {
@@ -63,7 +63,7 @@ func (l *Log) uncacheDrained(needed segment.LSN) {
 		_ = s.guarded(func() error { at = s.places.Load().at(int(min(needed, s.lastLSN()) - s.base)); return nil })
 		s.uncache(roundDown(min(at, s.size), hugePage))
 	}
-	l.drainedTo = needed
+	pr.drainedTo = needed
 }
 
 // uncache drops the cached pages of the segment before an offset. The caller holds retiring.

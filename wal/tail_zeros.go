@@ -25,20 +25,20 @@ func firstUnwritten(file *os.File, size int64) int64 {
 }
 
 // zeroAheadLocked writes zeros from the place of the next batch on, which ends at end, if that pays.
-func (l *Log) zeroAheadLocked(at, end int64) error {
+func (t *tail) zeroAheadLocked(at, end int64) error {
 	const step = int64(len(zeros))
-	perSync := max(l.written.Load()-l.covered.Load()+end-at, l.lastSync.Load())
-	from, to := max(l.mu.wholeBlocks, at), min(at+syncsAhead*perSync+step-1, l.mu.active.size-1)/step*step
-	if end <= max(from, l.mu.unwrittenFrom) || to < end || perSync > smallSync {
+	perSync := t.log.syncer.expectedBytes(end - at)
+	from, to := max(t.wholeBlocks, at), min(at+syncsAhead*perSync+step-1, t.log.mu.active.size-1)/step*step
+	if end <= max(from, t.unwrittenFrom) || to < end || perSync > smallSync {
 		return nil
 	}
 	for ; from < to; from += step {
-		if err := l.disk.writeFull(l.mu.active.file, zeros[:min(to-from, step)], from); noRoom(err) {
+		if err := t.log.disk.writeFull(t.log.mu.active.file, zeros[:min(to-from, step)], from); noRoom(err) {
 			return nil // the batch itself may still fit
 		} else if err != nil {
-			return l.stopLocked(err)
+			return t.log.stopLocked(err)
 		}
 	}
-	l.mu.wholeBlocks = to
+	t.wholeBlocks = to
 	return nil
 }

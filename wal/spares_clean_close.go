@@ -13,21 +13,21 @@ func (l *Log) CleanClose() *CleanClose { return l.cleanClose }
 
 func (l *Log) noteCleanClose() {
 	l.cleanClose = new(CleanClose)
-	for _, s := range l.mu.spares {
+	for _, s := range l.spares.ready {
 		l.cleanClose.spares = append(l.cleanClose.spares, s.path)
 	}
 }
 
-// sortFoundSpares notes which of the found spares are wiped already. It returns all, with those at the end, where they are taken first.
-func (l *Log) sortFoundSpares() []string {
+// addFoundLocked takes the spares that Open has found. Those that are wiped already go to the end, where they are taken first.
+func (sp *sparePool) addFoundLocked() {
 	var used, wiped []string
-	l.wiped = make(map[string]bool)
-	for _, path := range l.found.spares {
-		if after := l.cfg.After; after != nil && slices.Contains(after.spares, path) {
-			wiped, l.wiped[path] = append(wiped, path), true
+	sp.wiped = make(map[string]bool)
+	for _, path := range sp.log.found.spares {
+		if after := sp.log.cfg.After; after != nil && slices.Contains(after.spares, path) {
+			wiped, sp.wiped[path] = append(wiped, path), true
 		} else {
 			used = append(used, path)
 		}
 	}
-	return append(used, wiped...)
+	sp.recycled = append(used, wiped...)
 }

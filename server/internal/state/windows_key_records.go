@@ -62,10 +62,10 @@ var (
 
 // appendWithKeys appends a batch that has claims.
 func (b *Batch) appendWithKeys(log Log, h *Host) error {
-	if err := cmp.Or(b.Err(), h.holdOnce(log, &h.windows.route, queue.ForKeys)); err != nil {
+	if err := cmp.Or(b.Err(), h.holdOnce(log, &h.Windows.route, queue.ForKeys)); err != nil {
 		return err
 	}
-	if h.windows.route.Load() == nil { // the virtual host has been deleted
+	if h.Windows.route.Load() == nil { // the virtual host has been deleted
 		b.claims.reset()
 		return b.append(log, h)
 	}
@@ -105,11 +105,11 @@ func (b *Batch) decideAll(h *Host) {
 	cs.undecide()
 	h.LockQueues()
 	b.decideLocked(h, cs.at)
-	cs.changes = h.windows.changes
+	cs.changes = h.Windows.changes
 	cs.group()
 	for i := range cs.groups {
 		if g := &cs.groups[i]; g.rule == dedup.ByProducer {
-			if w := h.windows.byID[g.windowID]; w != nil {
+			if w := h.Windows.byID[g.windowID]; w != nil {
 				dedup.Consolidate(w.Window, &g.record, cs.at)
 			}
 		}
@@ -219,7 +219,7 @@ func (b *Batch) writeNote(h *Host, original segment.Record, d *duplicate) {
 // writeHidden adds a publish to the hidden queue, with the header in claims.header.
 func (b *Batch) writeHidden(h *Host, keys amqp.Keys, flags segment.Flags, body []byte) {
 	b.BeginPublish(segment.PublishHead{
-		Flags: flags, Time: b.claims.at, VHost: h.ID, Queues: h.windows.route.Load().ids, Keys: keys, Header: b.claims.header, BodySize: len(body),
+		Flags: flags, Time: b.claims.at, VHost: h.ID, Queues: h.Windows.route.Load().ids, Keys: keys, Header: b.claims.header, BodySize: len(body),
 	})
 	b.AppendBody(body)
 	b.EndPublish()
@@ -248,14 +248,14 @@ func (b *Batch) replaceDuplicate(h *Host, place int, record segment.Record) bool
 // checkClaims refuses the batch if another one has added one of its keys since the decision. The append lock is held.
 func (b *Batch) checkClaims(h *Host) error {
 	cs := b.claims
-	if cs.changes == h.windows.changes {
+	if cs.changes == h.Windows.changes {
 		return nil
 	}
 	h.LockQueues()
 	defer h.UnlockQuiet()
 	for i := range cs.staged {
 		c := &cs.staged[i]
-		if w := h.windows.byID[c.windowID]; w != nil && !c.void && w.Has(c.key, cs.at, 0) {
+		if w := h.Windows.byID[c.windowID]; w != nil && !c.void && w.Has(c.key, cs.at, 0) {
 			if cs.undecide(); b.decideLocked(h, cs.at) { // earlier keys of the batch may have evicted it
 				return errDuplicate
 			}
@@ -268,14 +268,14 @@ func (b *Batch) checkClaims(h *Host) error {
 // applyClaims adds the new keys to their windows and counts the duplicates. The state lock is held, and has been since the append.
 func (b *Batch) applyClaims(h *Host) {
 	cs := b.claims
-	holder := h.windows.route.Load().Queues[0]
+	holder := h.Windows.route.Load().Queues[0]
 	for i := range cs.groups {
 		g := &cs.groups[i]
 		lsn := b.first + segment.LSN(g.place)
 		if g.record.Logged() {
 			holder.Push(queue.Message{LSN: lsn, Size: uint32(g.size), Time: cs.at, Expiration: -1})
 		}
-		h.addKeysLocked(g.windowID, &g.record, lsn, cs.at)
+		h.Windows.addKeysLocked(g.windowID, &g.record, lsn, cs.at)
 		b.noteFirstMessageLocked(h, g)
 	}
 	for _, d := range cs.dropped {
@@ -285,6 +285,6 @@ func (b *Batch) applyClaims(h *Host) {
 		}
 	}
 	if h.Memory.Objects.Check(1) != nil {
-		h.windows.full.Store(true)
+		h.Windows.full.Store(true)
 	}
 }
