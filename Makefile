@@ -93,6 +93,11 @@ fmt: ## format the code
 check: ## what CI runs for each submission: .ci/run
 	.ci/run
 
+# The version is pinned here so that actionlint's dependencies stay out of go.mod.
+.PHONY: lint-workflow
+lint-workflow: ## check the GitHub Actions workflow with actionlint; needs only Go
+	go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 .github/workflows/*.yml
+
 .PHONY: unit
 unit: plain-build ## the packages of 'make test' at their normal sizes, except the rules of 'make lint'; needs only Go
 	$(PREBUILT) go test $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)

@@ -8,6 +8,7 @@
 //	clauses_test.go   each clause of a protocol that code cites is explained and tested
 //	sleep_test.go     tests do not sleep
 //	words_test.go     users read plain English
+//	workflow_test.go  the GitHub workflow runs the lanes of .ci/run
 //	generics_test.go  large generic types are not compiled again in each importer; skipped in quick runs
 //	released_test.go  released Go names still compile; skipped in quick runs
 package checks
