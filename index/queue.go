@@ -15,12 +15,12 @@ type Position uint64
 type Item struct {
 	LSN         segment.LSN
 	Deadline    int64        // milliseconds since 1970; 0 = none
-	Wait        segment.Wait // Push makes the entry wait as it says
+	Wait        segment.Wait // the entry's first wait; 0 = ready at once
 	Size        uint32
-	Transient   bool // it vanishes at recovery
+	Transient   bool // recovery drops the entry
 	Redelivered bool
 
-	more uint16 // from Items to Restore: see bundles.go
+	more uint16 // a bundle's messages after the first; set by Items for Restore
 }
 
 // Entry is what a queue knows of one message.
@@ -28,11 +28,11 @@ type Entry struct {
 	Position    Position
 	LSN         segment.LSN
 	Deadline    int64        // milliseconds since 1970; 0 = none
-	Wait        segment.Wait // the last one, which may be over
+	Wait        segment.Wait // the latest wait, which may be over
 	Size        uint32
-	Returns     uint32 // what CountReturn left there
-	Redelivered bool   // it may have been handed to a client before
-	Transient   bool   // it vanishes at recovery
+	Returns     uint32 // the count that CountReturn last stored
+	Redelivered bool   // a client may have received the message before
+	Transient   bool   // recovery drops the entry
 }
 
 // Queue is the index of one queue, or of one level of a priority queue: its entries
@@ -44,6 +44,20 @@ type Entry struct {
 //   - no entry before the cursor is ready; a nil cursor means that nothing is
 //     ready and no chunk is open
 //   - resident lists every chunk that has a page, once
+//
+// Delivering, requeuing and settling change bits, and move no entry. So acks can come in any order, and requeued entries need no list of
+// their own: a requeue sets the ready bit and moves the cursor back. The price is that a chunk keeps all its slots until its last entry
+// is settled.
+//
+// A checkpoint shares a page's entries instead of copying them, which keeps the time under the owner's lock short. A filled slot must
+// therefore not change while a checkpoint may read it. Insert replaces whole chunks, and restart takes a new page if necessary.
+//
+// Commit runs without the owner's lock, so it cannot mark queues as saved. Instead, queues and chunks remember the generation of the
+// checkpoint that copied them, and count as unsaved until the store has committed that generation. A failed checkpoint thus needs no
+// rollback: the next one copies the same changes again.
+//
+// Next, Settle and Requeue may read a page, but return no error. The first failure is kept for Err and stops all further reads, because
+// a failing disk is slow and the caller holds a lock. So a false result from Next does not prove that the queue is empty.
 type Queue struct {
 	store *source
 	id    segment.QueueID
@@ -55,11 +69,11 @@ type Queue struct {
 
 	cursor *chunk
 
-	// Eight bytes together: queues are many.
+	// These fields fit in eight bytes, because a broker may have very many queues.
 	clock      uint32 // counts searches, new chunks and page-ins
-	cursorWord uint16 // words of the cursor's ready bitmap before it are zero
-	level      byte   // of a priority queue
-	dirty      bool   // something changed since a checkpoint last copied it
+	cursorWord uint16 // the cursor's ready bitmap is zero before this word
+	level      byte   // the priority level; 0 without priorities
+	dirty      bool   // the queue has changed since a checkpoint last copied it
 
 	live, ready, bundled  int
 	liveBytes, readyBytes int64
@@ -68,14 +82,14 @@ type Queue struct {
 	waits    *waits    // nil = no entry had a wait
 	inserted *inserted // nil = chunks are ordered by number, and each entry has one position
 
-	last          segment.LSN // last pushed
+	last          segment.LSN // the last LSN pushed
 	horizon       segment.LSN
 	redeliveredTo segment.LSN // entries up to here are redelivered, whatever their bit says
 
-	recent *chunk // found last
+	recent *chunk // the chunk of the last lookup
 
 	// State of checkpoints.
-	generation      uint64   // of the checkpoint that copied it last; 0 = loaded or never
+	generation      uint64   // the last checkpoint that copied the queue; 0 = none since it was created or loaded
 	deletedChunks   []uint64 // numbers of chunks that are gone, and have keys to delete
 	deletionsCopied int      // how many of deletedChunks were copied in that generation
 

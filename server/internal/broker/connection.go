@@ -56,6 +56,24 @@ type Sender interface {
 
 // Connection is a client's connection to a virtual host. It stages publishes and settlements and applies them to the
 // log and the queues in batches: the connection's reader calls Flush once for each buffer it reads.
+//
+// The input sets the size of a batch, so batching needs no timer. A lone publish is appended at once, and a busy client pays for one
+// append and one state lock per buffer.
+//
+// A Connection runs on its callers' goroutines. The reader owns everything that is staged. Other connections and the log's syncer
+// produce its deliveries and confirms, possibly under a lock. That is why a [Sink] must not block, and why other goroutines ask the
+// reader to close a channel instead of closing it themselves.
+//
+// Invariants:
+//   - A staged publish is in no queue, and its confirm is registered only after the append. So a batch that meets a full disk can be
+//     flushed again or dropped.
+//   - Ordinary acks are staged outside the batch, and the journal logs them later. FlushSettles can therefore apply them while the log
+//     refuses publishes.
+//   - After a publish is dropped, its session confirms no later one, because a confirm covers all earlier numbers.
+//   - Only the reader's goroutine may use the fields of the embedded reader. They look like any other field, but Rest frees them.
+//
+// A connection ends in two steps, because its writer can outlive its reader. Close releases the exclusive queues. Gone follows the last
+// write; until then, deliveries in the outlet still need their records in the log.
 type Connection struct {
 	// Immutable.
 	vhost           *VHost
@@ -63,8 +81,8 @@ type Connection struct {
 	sink            Sink
 	sender          Sender // sink as a Sender, or nil
 	user            *User
-	topology.Caller      // for topology changes
-	operator        bool // no permissions or limits apply
+	topology.Caller      // identifies the connection in topology changes
+	operator        bool // the connection is exempt from permissions and limits
 
 	protocol queue.Protocol // guarded by the virtual host's connections; fixed before the first session
 	sessions []*Session     // the open channels; guarded by the state lock
@@ -81,7 +99,7 @@ type Connection struct {
 
 	// Owned by the connection's reader.
 	*reader                           // nil while idle, see [Connection.Rest]
-	exclusive []*queue.Queue          // to be deleted with the connection (QUEUE-10)
+	exclusive []*queue.Queue          // queues to delete with the connection (QUEUE-10)
 	sweep     int                     // length of exclusive at which deleted queues are pruned
 	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
 
@@ -175,7 +193,7 @@ func (c *Connection) Own(q *queue.Queue) {
 // must already be closed.
 func (c *Connection) Close() {
 	defer c.vhost.broker.connected.leave(c)
-	if c.reader != nil && c.borrowed.pending() { // another connection waits for them
+	if c.reader != nil && c.borrowed.pending() { // another connection waits for the borrowed entries
 		c.Drop()
 	}
 	for _, q := range c.exclusive {

@@ -17,7 +17,27 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// replica is a node under one raft id, from its start until it stops, fails or has to start over.
+// replica is a node under one raft id, from its start until it stops, fails or has to start over. It connects raft to the log
+// and the peers. An error in the writer ends the whole replica, and the [Node] decides whether to start another.
+//
+// A batch is first written, then synced and committed in either order: a majority may sync it before this node does. Raft sees only
+// its term and index, so unsynced and uncommitted translate between indexes and record numbers.
+//
+// Invariants:
+//   - Only respondLocked acknowledges entries, after their fdatasync. The leader counts its own copy in the same way, so it can send
+//     a batch while it syncs.
+//   - The writer saves a new term or vote before it releases the responses that depend on it.
+//   - Disk work finishes in raft's order. A write stays in writes until it is done, so an empty queue means that none is in progress.
+//     Only then may a leader's append bypass the writer.
+//   - The sync mark rises before an acknowledgement, and falls before a cut. So a log that ends below it has lost synced entries.
+//   - safe never passes a change of members that the member file lacks: see commitLocked.
+//   - A deposed leader's broker learns of no further commits, because the same record numbers may now name another leader's records.
+//
+// The role has two fields because raft changes it at once, while reopening the folder takes disk I/O. leading follows raft, and opening
+// follows the folder. This node's broker is the current leader only while both point to the same opening.
+//
+// The broker is not told of commits under mu: it may wait, and its appends take mu under the append lock. Code sets notify or
+// notifyLeased instead, and unlock makes the call. The hub serves all groups, so it does not even wait for mu: see visit.
 type replica struct {
 	// Immutable.
 	node    *Node
@@ -27,12 +47,12 @@ type replica struct {
 	cluster string
 	mark    *syncMark
 	started time.Time
-	ctx     context.Context // its cause is why the replica ends
+	ctx     context.Context // cancelled with the reason why the replica ends
 	cancel  context.CancelCauseFunc
-	workers sync.WaitGroup // see spawnLocked
+	workers sync.WaitGroup // the goroutines of spawnLocked
 
 	hub         *hubRun     // set once, before the replica's goroutines start
-	visits      chan func() // see visit
+	visits      chan func() // the hub's calls that found mu locked
 	wakeVisitor chan struct{}
 	ticking     atomic.Bool // a tick is under way
 	steady      atomic.Bool // neither a heartbeat nor an election is due at the next tick
@@ -50,7 +70,7 @@ type replica struct {
 	// mu guards the remaining fields. Release it with unlock after raft was given anything.
 	mu      sync.Mutex
 	raft    *consensus.Gate // runs once the folder is open
-	input   input           // of the message that raft is being given
+	input   input           // accompanies the message that raft is processing
 	storage storage
 	state   memberState // changed by the writer only
 	ledAt   time.Time   // when a leader was last known
@@ -62,23 +82,23 @@ type replica struct {
 	gaveWayAt time.Time // when this node last failed as a leader
 	readiness readiness
 
-	settings   *map[string]string // those in own
+	settings   *map[string]string // the settings in own; a new pointer marks a change
 	visited    bool               // the hub is visiting
-	nextReport int64              // the number of the tick
+	nextReport int64              // the tick at which the next report is due
 	pauses     pauses
 	beatTime   heartbeatTime
 	steering   steering
 
-	caughtUp   bool      // as of the last leader's view
+	caughtUp   bool      // the last leader reported this node as a caught-up voter, or was this node
 	stalled    bool      // the writer waits for disk space
-	strangerAt time.Time // see noteStranger
+	strangerAt time.Time // when noteStranger last logged a warning
 
 	opening *opening // how the folder is open; changed by the writer only, nil while it is closed
 	leading *opening // set while raft leads, also before the writer has opened it
 	leaving bool     // the node is stopping
 	damage  error    // a damaged record was found
 
-	repairing  bool // see repairLocked
+	repairing  bool // repairLocked has started a repair
 	noIncoming bool // the folder has no interrupted copy
 
 	writes writeQueue
@@ -86,8 +106,8 @@ type replica struct {
 	written      wal.Stored // the last batch in the log
 	unsynced     []unsynced
 	synced       wal.Stored
-	responses    []responses  // that wait for a sync
-	uncommitted  []wal.Stored // see foundLog.tail
+	responses    []responses  // responses that wait for a sync
+	uncommitted  []wal.Stored // the written batches above safe, oldest first
 	backlog      int          // bytes in uncommitted
 	backlogFell  chan struct{}
 	applied      uint64
@@ -177,7 +197,7 @@ func (r *replica) startRaft() error {
 		r.raft.Campaign()
 	}
 	r.node.setReplica(r)
-	if r.raft.Running() { // not after a panic
+	if r.raft.Running() { // false if raft has panicked
 		r.cfg.Hub.attach(r)
 	}
 	r.spawnLocked(r.finishVisits)
@@ -199,10 +219,10 @@ func (r *replica) spawnLocked(fn func()) {
 
 // input is what came with the message that raft is given.
 type input struct {
-	stamp   time.Duration // of a heartbeat
-	frame   *frame        // of a MsgApp
-	arrival *arrival      // of a MsgSnap
-	acked   bool          // it is a MsgAppResp that accepts entries
+	stamp   time.Duration // a heartbeat's send time
+	frame   *frame        // a MsgApp's batches
+	arrival *arrival      // a MsgSnap's files
+	acked   bool          // the message is a MsgAppResp that accepts entries
 }
 
 func (r *replica) stepLocked(m *pb.Message, in input) {
@@ -361,7 +381,7 @@ func (r *replica) respondLocked() {
 	}
 	for i, m := range due {
 		switch {
-		case accepts(m) && i < last && m.GetTerm() == due[last].GetTerm() && m.GetIndex() <= due[last].GetIndex(): // the last one covers it
+		case accepts(m) && i < last && m.GetTerm() == due[last].GetTerm() && m.GetIndex() <= due[last].GetIndex(): // the last acknowledgement includes m
 		case memberID(m.GetTo()) == r.id:
 			r.stepLocked(m, input{acked: accepts(m)})
 		default:

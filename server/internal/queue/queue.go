@@ -66,6 +66,23 @@ func (d *Declaration) Type() string {
 }
 
 // Queue is one queue. It coordinates its parts, which doc.go lists. The state lock of its virtual host guards it, except where noted.
+//
+// A queue has no lock or goroutine of its own. One batch can reach many queues, and queues share prefetch limits and connection
+// buffers, so they change together under one lock. The price is that a queue can delay its neighbours. Scans and drops therefore stop
+// when turnBudget is spent, and continue in a later turn.
+//
+// Push and requeue deliver nothing; they put the queue on the [Agenda]. A whole batch thus needs one dispatch, in which the queues can
+// take turns.
+//
+// Invariants:
+//   - The lanes decide which messages exist. A message keeps its entry while it is unacked, waiting or with the dead-letter worker.
+//     So compaction keeps its record, and a requeue finds its old position.
+//   - Messages leave only through remove.go, which tells the parts that remember them.
+//   - Code that makes a message ready again uses makeReady or rescan. Otherwise selectors and groups that have passed it would miss it.
+//   - Code that gives a consumer room calls wake. While stalled is set, a plain publish does not schedule the queue, so a missing call
+//     stops deliveries.
+//   - A deleted queue ignores pushes and settlements. Routing happens before the state lock is taken, and sessions keep their
+//     deliveries, so both can arrive late.
 type Queue struct {
 	Declaration
 
@@ -98,18 +115,18 @@ type Queue struct {
 	exclusive *Consumer            // nil without an exclusive consumer
 	served    uint64               // Agenda.served at the last delivery
 	lastUsed  int64                // time of the last use, in ms (TTL-06)
-	excused   []segment.LSN        // see excuse
-	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
-	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave if that one is late too
+	excused   []segment.LSN        // messages that were already excused one failed delivery
+	doubtedTo segment.LSN          // the newest message that was recovered, or held by a lost or timed-out consumer
+	ackedLate map[segment.LSN]bool // messages acked after a timeout; removed if their next consumer times out too
 
 	// Publishers and topology snapshots read these without the state lock.
 	holder        atomic.Pointer[Holder]
-	deduplication atomic.Pointer[Deduplication] // from the rules
-	rejects       atomic.Bool                   // from the rules
+	deduplication atomic.Pointer[Deduplication] // points to rules.Deduplication
+	rejects       atomic.Bool                   // a copy of rules.Rejects
 	untimed       atomic.Bool                   // retiming is not nil
 	paused        atomic.Bool
 
-	arrived    uint32 // new messages with a deadline or under a limit that no hand-out has dealt with: see pressed
+	arrived    uint32 // new messages with a deadline or under a limit, not yet offered to consumers: see pressed
 	seeking    SeekPhase
 	replicated bool // a quorum queue or stream: it keeps transient messages, and its consumers share no limit; immutable
 	hasRules   bool // SetRules was called
@@ -119,10 +136,10 @@ type Queue struct {
 	gated      bool // the next message waits for a consumer's gate
 	syncing    bool // a consumer waits for the next message's sync, so nothing expires: see Rules.SyncHoldsExpiry
 	measuring  bool // a consumer may be waiting for the size of a message: see sent_size.go
-	busy       bool // see Busy
+	busy       bool // the turn's budget ran out with work left
 	overLimit  bool // the queue exceeds its length limits
 
-	scheduled, journaled, unsynced bool // on the agenda's lists
+	scheduled, journaled, unsynced bool // the queue is on the agenda's corresponding list
 }
 
 // New returns a queue over entries, the index of its messages of normal priority. AddLevel adds the other priorities. After a recovery,
@@ -188,7 +205,7 @@ func (q *Queue) Deleted() bool { return q.deleted }
 // Message has the properties of a message that a queue needs.
 type Message struct {
 	LSN       segment.LSN
-	Size      uint32 // of the body, in bytes
+	Size      uint32 // body size in bytes
 	Transient bool
 	// Redelivered is set if a consumer may have got the message before it enters the queue.
 	Redelivered bool
@@ -265,7 +282,7 @@ func (q *Queue) Delete() []*Consumer {
 	q.agenda.setTimer(q) // removes the timer
 	consumers := slices.Collect(q.consumers.each)
 	for _, c := range consumers {
-		q.consumers.remove(c) // so that it keeps no neighbour alive
+		q.consumers.remove(c) // unlinks c, so that the other consumers can be garbage collected
 		q.agenda.consumers[c.Session.Protocol]--
 	}
 	consumers = append(consumers, q.observers...)
@@ -369,7 +386,7 @@ func (q *Queue) putBack(e entry, seen bool) {
 	}
 	q.stats.changing()
 	q.makeReady(e, seen)
-	q.agenda.schedule(q) // it may have expired meanwhile
+	q.agenda.schedule(q) // the message may have expired meanwhile
 	q.wake()
 }
 
@@ -422,7 +439,7 @@ func (q *Queue) Use(now int64) {
 func (q *Queue) Remembered() []segment.LSN {
 	var lsns []segment.LSN
 	var taken []index.Position
-	l := &q.lanes.base // without priorities
+	l := &q.lanes.base // such a queue has no priorities
 	for e, ok := l.Next(); ok; e, ok = l.Next() {
 		lsns, taken = append(lsns, e.LSN), append(taken, e.Position)
 	}

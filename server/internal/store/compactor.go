@@ -21,9 +21,24 @@ import (
 // A failed or interrupted compaction is harmless, because one rename installs the new file. Before that rename, the log has synced every
 // acknowledgement made before the live records were chosen. So neither an older index nor a rebuilt one brings an acknowledged message
 // back.
+//
+// Records keep their numbers, and queues hold numbers instead of file offsets. So a compaction changes no queue and no index entry, and
+// runs beside publishers and consumers. The compactor's maps are not stored; losing them at a restart only costs extra work.
+//
+// Estimates choose the files, but never decide which records stay. For each group of files, replace takes these steps in order:
+//
+//  1. Take Store.compacting, so that no undo brings a dead record back. The live set can now only shrink.
+//  2. Collect the live records from the queues and connections.
+//  3. Wait until the journal has logged the settlements of all other messages.
+//  4. Check the history again. A purge since the group was picked may need these files for its undo.
+//  5. Write the new file. Give up if a live record is missing, because replacing the files would hide that damage.
+//  6. Wait until the settlements are synced and safe, and rename. A sync alone is not enough in a cluster, where the next leader may
+//     cut an uncommitted acknowledgement.
+//
+// Only files below compactableBelow are picked. The history, a replay from the last checkpoint and replication need every record.
 type Compactor struct {
 	store *Store
-	kick  chan struct{} // capacity 1
+	kick  chan struct{} // capacity 1; requests a pass
 	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
 
 	pass sync.Mutex // held during a pass
@@ -42,13 +57,13 @@ type Compactor struct {
 
 // compactedFile describes an old-generation file that was made, or found to hold nothing dead, since the start.
 type compactedFile struct {
-	last, asOf segment.LSN // asOf as in cleanRange
-	needed     int64       // live bytes at that time
+	last, asOf segment.LSN // the file's last record, and the record up to which it reflects settlements
+	needed     int64       // live bytes at asOf
 }
 
 // CompactionStats holds the compactor's totals since the start, and the current size of the log.
 type CompactionStats struct {
-	Runs, Files             int   // files replaced
+	Runs, Files             int   // compactions, and the files that they replaced
 	Read, Written, Returned int64 // bytes
 	Records, Survivors      int
 	// Disk is the size of the log's files. Needed is the share that queued messages take, as the last pass estimated it.
@@ -297,7 +312,7 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, u
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 		r.suspect(files, v)
-		if c := s.cfg.Term.Cluster(); c != nil && errors.Is(err, segment.ErrCorrupt) { // a read error may pass
+		if c := s.cfg.Term.Cluster(); c != nil && errors.Is(err, segment.ErrCorrupt) { // a read error may be temporary
 			c.Damaged(err)
 		}
 	}
