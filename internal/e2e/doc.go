@@ -28,6 +28,8 @@
 // TestConvertedACLNeverAllowsMoreThanMosquitto plays random ACL files on both brokers, from -acl.seed; -v prints how often Millrace allowed
 // less. A test that needs a missing program, such as Mosquitto, is skipped. For the crash tests, see internal/dev/crash.
 //
+// TestTenTransfers checks that handovers repeat no job; -transfers.job 5s makes the jobs longer.
+//
 // `make upgrade` builds the last release from the history, and upgrades a running cluster of it. Other runs skip that test.
 //
 // # Comparing with RabbitMQ
