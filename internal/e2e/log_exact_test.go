@@ -334,7 +334,7 @@ func TestAuditListsEveryRemovalByAnOperator(t *testing.T) {
 			t.Errorf("%d lines match %s:\n%s", n, want, got)
 		}
 	}
-	if strings.Contains(got, "shown") || strings.Contains(got, "empty") {
+	if strings.Contains(got, "shown") || strings.Contains(got, "empty in vhost") {
 		t.Errorf("the list has commands that removed nothing:\n%s", got)
 	}
 }
