@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 	"github.com/millrace-mq/millrace/internal/api"
@@ -74,7 +74,7 @@ func (b *bench) withBroker(ctx context.Context, ships bool, use func(*broker) er
 
 // poll waits a moment and returns the backup's status. A fault of the backup is an error.
 func (n *broker) poll(ctx context.Context) (s api.BackupStatus, err error) {
-	if err := driver.Sleep(ctx, pollEvery); err != nil {
+	if err := lab.Sleep(ctx, pollEvery); err != nil {
 		return s, err
 	}
 	answer, err := n.Request(ctx, http.MethodGet, "/api/overview", "")

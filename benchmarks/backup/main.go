@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
@@ -20,7 +20,7 @@ type bench struct {
 	scorecard.Card
 }
 
-func main() { driver.Main(run) }
+func main() { lab.Main(run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}}
@@ -33,15 +33,15 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.IntVar(&b.messages, "messages", 500_000, "cost, cost-json, restore: messages of 1 KiB in each run")
 	flags.IntVar(&b.rate, "rate", 200, "paced: messages per second; at a low rate, no chunk fills before it is due")
 	flags.DurationVar(&b.pacedTime, "paced-time", 12*time.Second, "paced: duration of the load")
-	parts, ok := driver.Parse(flags, args, []driver.Part{
+	parts, ok := lab.Parse(flags, args, []lab.Part{
 		{Name: "paced", Measure: b.paced},
 		{Name: "cost", Measure: func(ctx context.Context) error { return b.cost(ctx, w3(b.messages)) }},
 		{Name: "cost-json", Measure: func(ctx context.Context) error { return b.cost(ctx, w3JSON(b.messages)) }},
 		{Name: "restore", Measure: b.restore},
 	})
 	if !ok {
-		return driver.ExitFailed
+		return lab.ExitFailed
 	}
 	scratch.Clear(b.data)
-	return driver.Run(ctx, "backup", parts, &b.Card, errOut, errOut)
+	return lab.Run(ctx, "backup", parts, &b.Card, errOut, errOut)
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -96,7 +96,7 @@ func sendBursts(ctx context.Context, d time.Duration, rate, senders int, burst f
 	for i := range senders {
 		running.Go(func() {
 			for turn := 0; turn < turns && errs[i] == nil; turn++ {
-				if errs[i] = driver.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*senders+i)))); errs[i] == nil {
+				if errs[i] = lab.Sleep(ctx, time.Until(began.Add(gap*time.Duration(turn*senders+i)))); errs[i] == nil {
 					errs[i] = burst(i, turn)
 				}
 			}

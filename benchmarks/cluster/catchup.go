@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -69,7 +69,7 @@ func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *proc.Node, ra
 		stop(nil)
 		<-loadEnded
 	}()
-	if err := driver.Sleep(ctx, 500*time.Millisecond); err != nil { // for the load to begin
+	if err := lab.Sleep(ctx, 500*time.Millisecond); err != nil { // for the load to begin
 		return result, err
 	}
 	return c.timeReturn(ctx, leader, follower, left.Committed)

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
@@ -61,7 +61,7 @@ func (c *cluster) killLeader(ctx context.Context, p *publisher) (time.Duration, 
 		return 0, err
 	}
 	// A node that has just started does not vote. The random part spreads the kills over the heartbeat interval and the checkpoints.
-	if err := driver.Sleep(ctx, 500*time.Millisecond+rand.N(200*time.Millisecond)); err != nil {
+	if err := lab.Sleep(ctx, 500*time.Millisecond+rand.N(200*time.Millisecond)); err != nil {
 		return 0, err
 	}
 	if err := p.reconnect(ctx); err != nil {
@@ -99,7 +99,7 @@ func (p *publisher) reconnect(ctx context.Context) error {
 		if err == nil || errors.Is(err, errMessages) {
 			return err
 		}
-		if late := driver.Sleep(ctx, reconnectPause); late != nil {
+		if late := lab.Sleep(ctx, reconnectPause); late != nil {
 			return errors.Join(late, err)
 		}
 	}

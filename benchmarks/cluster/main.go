@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
@@ -34,7 +34,7 @@ func main() {
 		spin(d)
 		return
 	}
-	driver.Main(run)
+	lab.Main(run)
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.IntVar(&b.shardsRate, "shards-rate", 36_000, "shards: messages per second, of all publishers together")
 	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups, shards: number of rounds, in which the sizes take turns")
 	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups, shards: duration of each load")
-	parts, ok := driver.Parse(flags, args, []driver.Part{
+	parts, ok := lab.Parse(flags, args, []lab.Part{
 		{Name: "throughput", Measure: b.throughput},
 		{Name: "serial", Measure: b.serial},
 		{Name: "failover", Measure: b.failover},
@@ -70,9 +70,9 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		{Name: "shards", Measure: b.shards},
 	})
 	if !ok {
-		return driver.ExitFailed
+		return lab.ExitFailed
 	}
 	b.serveFlags = strings.Fields(*serve)
 	scratch.Clear(b.data)
-	return driver.Run(ctx, "cluster", parts, &b.Card, errOut, errOut)
+	return lab.Run(ctx, "cluster", parts, &b.Card, errOut, errOut)
 }

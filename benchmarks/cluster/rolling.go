@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
@@ -157,7 +157,7 @@ func (b *bench) roll(ctx context.Context, folder *scratch.Folder, nodes []endpoi
 			if err := answers.Decode(new(string)); err != nil {
 				return fmt.Errorf("wait for the clients: %w", err)
 			}
-			return driver.Sleep(ctx, jobTime/2) // the next stop meets running jobs, and the load balancer has found all nodes
+			return lab.Sleep(ctx, jobTime/2) // the next stop meets running jobs, and the load balancer has found all nodes
 		}
 		if err := awaitClients(); err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -83,14 +83,14 @@ func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *proc.Node, en
 // idle measures the CPU time of a cluster without clients.
 func (b *bench) idle(ctx context.Context) error {
 	return b.withCluster(ctx, nil, func(c *cluster, leader *proc.Node) error {
-		if err := driver.Sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
+		if err := lab.Sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
 			return err
 		}
 		m := newMeters(c.leaderFirst(leader).Processes())
 		if err := m.Begin(); err != nil {
 			return err
 		}
-		interrupted := driver.Sleep(ctx, b.idleTime)
+		interrupted := lab.Sleep(ctx, b.idleTime)
 		if _, err := m.End(); err != nil || interrupted != nil {
 			return errors.Join(interrupted, err)
 		}
@@ -152,14 +152,14 @@ func (b *bench) idleGroups(ctx context.Context) error {
 }
 
 func (b *bench) measureIdle(ctx context.Context, c *cluster) (cost idleCost, err error) {
-	if err := driver.Sleep(ctx, 10*time.Second); err != nil { // for the checkpoints that follow a start
+	if err := lab.Sleep(ctx, 10*time.Second); err != nil { // for the checkpoints that follow a start
 		return cost, err
 	}
 	m := newMeters(c.nodes.Processes())
 	if err := m.Begin(); err != nil {
 		return cost, err
 	}
-	interrupted := driver.Sleep(ctx, b.idleTime)
+	interrupted := lab.Sleep(ctx, b.idleTime)
 	if _, err := m.End(); err != nil || interrupted != nil {
 		return cost, errors.Join(interrupted, err)
 	}

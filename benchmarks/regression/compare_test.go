@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
 
@@ -199,7 +199,7 @@ func TestWrongArgumentsAreNamed(t *testing.T) {
 		{"-base", "/bin/true", "-head", "/bin/true", "-in-turns", "-rounds", "0"},
 	} {
 		var errOut strings.Builder
-		if code := run(t.Context(), args, io.Discard, &errOut); code != driver.ExitFailed || errOut.Len() == 0 {
+		if code := run(t.Context(), args, io.Discard, &errOut); code != lab.ExitFailed || errOut.Len() == 0 {
 			t.Errorf("%q: exit code %d, %q", args, code, &errOut)
 		}
 	}

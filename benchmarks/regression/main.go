@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/limit"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
 
-func main() { driver.Main(run) }
+func main() { lab.Main(run) }
 
 // options are the parsed flags.
 type options struct {
@@ -35,7 +35,7 @@ type options struct {
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	o, ok := parse(args, errOut)
 	if !ok {
-		return driver.ExitFailed
+		return lab.ExitFailed
 	}
 	scratch.Clear(o.brokers.settings.Data)
 	anySlower, err := o.measure(ctx, out, errOut)
@@ -45,9 +45,9 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	switch err = cmp.Or(err, context.Cause(ctx)); {
 	case err != nil:
 		fmt.Fprintln(errOut, "regression:", err)
-		return driver.ExitFailed
+		return lab.ExitFailed
 	case anySlower:
-		return driver.ExitMissed
+		return lab.ExitMissed
 	}
 	return 0
 }

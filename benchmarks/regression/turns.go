@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
 
@@ -135,7 +135,7 @@ func (b *brokers) turn(ctx context.Context, w load.Workload, head bool) (samples
 			err = fmt.Errorf("%s: %w", build.Name, err)
 		}
 	}()
-	if err := driver.Sleep(ctx, b.pause); err != nil {
+	if err := lab.Sleep(ctx, b.pause); err != nil {
 		return nil, err
 	}
 	if b.touch {

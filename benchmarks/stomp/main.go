@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/internal/dev/stomptest"
 )
@@ -22,14 +22,14 @@ const (
 	window = 200 // messages in a batch
 )
 
-func main() { driver.Main(run) }
+func main() { lab.Main(run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags := flag.NewFlagSet("stomp", flag.ContinueOnError)
 	flags.SetOutput(errOut)
 	address, pid := flags.String("address", "127.0.0.1:61613", "of the STOMP port"), flags.Int("pid", 0, "of the broker")
 	batches := flags.Int("batches", 250, "of 200 messages")
-	parts, ok := driver.Parse(flags, args, []driver.Part{{Name: "queue", Measure: func(ctx context.Context) error {
+	parts, ok := lab.Parse(flags, args, []lab.Part{{Name: "queue", Measure: func(ctx context.Context) error {
 		meter := contender.NewMeter(*pid)
 		if err := meter.Begin(); err != nil {
 			return err
@@ -42,9 +42,9 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		return err
 	}}})
 	if !ok {
-		return driver.ExitFailed
+		return lab.ExitFailed
 	}
-	return driver.Run(ctx, "stomp", parts, new(scorecard.Card), errOut, errOut)
+	return lab.Run(ctx, "stomp", parts, new(scorecard.Card), errOut, errOut)
 }
 
 func exchange(ctx context.Context, address string, batches int) (err error) {

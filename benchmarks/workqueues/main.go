@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 	"github.com/millrace-mq/millrace/server/client"
@@ -35,7 +35,7 @@ type bench struct {
 	scorecard.Card
 }
 
-func main() { driver.Main(run) }
+func main() { lab.Main(run) }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	b := &bench{Card: scorecard.Card{Out: out}}
@@ -49,7 +49,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	flags.IntVar(&b.backlog, "backlog", 10_000_000, "memory, due, selector: messages in the queue")
 	flags.IntVar(&b.open, "open", 100_000, "transactions: how many are left open")
 	flags.DurationVar(&b.watch, "watch", 10*time.Second, "due, selector: how long delays are measured")
-	parts, ok := driver.Parse(flags, args, []driver.Part{
+	parts, ok := lab.Parse(flags, args, []lab.Part{
 		{Name: "cpu", Measure: b.cpu},
 		{Name: "memory", Measure: b.memory},
 		{Name: "due", Measure: b.due},
@@ -57,10 +57,10 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		{Name: "transactions", Measure: b.transactions},
 	}, func() error { return b.checkFlags(*millrace) })
 	if !ok {
-		return driver.ExitFailed
+		return lab.ExitFailed
 	}
 	scratch.Clear(b.data)
-	return driver.Run(ctx, "workqueues", parts, &b.Card, errOut, io.Discard)
+	return lab.Run(ctx, "workqueues", parts, &b.Card, errOut, io.Discard)
 }
 
 // checkFlags also sets the executable to measure.

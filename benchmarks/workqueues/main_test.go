@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 )
@@ -21,7 +21,7 @@ func TestPartsRunAtASmallSize(t *testing.T) {
 	args := []string{"-millrace", brokertest.Binary(t), "-data", t.TempDir(), "-rounds", "1", "-messages", "2000", "-backlog", "100000", "-watch", "50ms", "-open", "1000"}
 	only, match := testsize.Pick("cpu,transactions", "cpu,selector,transactions", "cpu,memory,due,selector,transactions"), testsize.Pick("retry", "retry", "")
 	args = append(args, "-only", only, "-match", match)
-	if code := run(t.Context(), args, &out, &errOut); code == driver.ExitFailed {
+	if code := run(t.Context(), args, &out, &errOut); code == lab.ExitFailed {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &errOut)
 	}
 	targets := strings.Count(only, ",") + 2 // transactions have two
@@ -40,7 +40,7 @@ func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 		"cpu":                        `unexpected argument "cpu"`,
 	} {
 		var out, errOut strings.Builder
-		if code := run(t.Context(), strings.Fields(args), &out, &errOut); code != driver.ExitFailed || out.Len() > 0 || !strings.Contains(errOut.String(), want) {
+		if code := run(t.Context(), strings.Fields(args), &out, &errOut); code != lab.ExitFailed || out.Len() > 0 || !strings.Contains(errOut.String(), want) {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q", args, code, &out, &errOut)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
-	"github.com/millrace-mq/millrace/benchmarks/internal/driver"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -41,7 +41,7 @@ func (b *bench) selector(ctx context.Context) error {
 				return err
 			}
 		}
-		alone, err := probeDuring(ctx, broker.Address, func() error { return driver.Sleep(ctx, b.watch) })
+		alone, err := probeDuring(ctx, broker.Address, func() error { return lab.Sleep(ctx, b.watch) })
 		if err != nil {
 			return err
 		}
