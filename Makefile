@@ -248,6 +248,8 @@ bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connec
 
 ### Benchmarks
 
+FIGURES = go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)"
+
 .PHONY: bench
 bench: ## Go benchmarks of PKG; with BASE=ref the same at that commit too, in turns, compared by benchstat
 ifeq ($(BASE),)
@@ -287,39 +289,38 @@ bench-workloads: build ## CPU a message of W1 to W10 and the suite apps beside c
 	"$$work/regression" -base "$$work/base" -head bin/millrace $(ARGS)
 
 .PHONY: bench-compare
-bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/results/SUITE; ARGS are more flags of millrace bench run
-	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
-		--out docs/results/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
+bench-compare: build ## the workloads of SUITE on Millrace, and on RabbitMQ and LavinMQ if installed, in turns; ARGS="-rounds 1 -match W3,W9"
+	$(FIGURES) -only $(SUITE) $(ARGS)
 
 .PHONY: bench-amqp1
-bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/results/amqp1: 2 minutes
-	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
+bench-amqp1: build ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed: 2 minutes
+	$(FIGURES) -only amqp1 $(ARGS)
 
 .PHONY: bench-amqp010
 bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
-	bin/millrace bench run amqp010 --against millrace --rounds 5 --scale 0.6 $(ARGS)
+	$(FIGURES) -only amqp010 $(ARGS)
 
 .PHONY: bench-shovel
-bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-shovels.quorum"
-	go test -count 1 -timeout 1h -v -run '^TestShovelsAreCompared$$' ./internal/e2e -args -shovels -bridges.messages 200000 $(ARGS)
+bench-shovel: build ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-test-flags -shovels.quorum"
+	$(FIGURES) -only shovels $(ARGS)
 
 # Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
 .PHONY: bench-cluster
 bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, a rolling restart, catching up, elections, idle CPU; ARGS="-only failover"
-	go run ./benchmarks/cluster $(ARGS)
+	$(FIGURES) -only throughput,serial,failover,rolling,catchup,elections,idle,idle-groups,groups,shards $(ARGS)
 
 .PHONY: bench-backup
 bench-backup: build ## compression of cold backlogs; a continuous backup's seconds at risk, cost and restore speed; ARGS="-to s3://bucket/prefix"
 	go test -run '^$$' -bench ColdBacklog -benchtime 1x ./server/internal/broker
-	go run ./benchmarks/backup $(ARGS)
+	$(FIGURES) -only backup $(ARGS)
 
 .PHONY: bench-groups
 bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
-	go run ./benchmarks/cluster -only groups $(ARGS)
+	$(FIGURES) -only groups $(ARGS)
 
 .PHONY: bench-work-queues
 bench-work-queues: build ## scheduling, retries, deduplication, groups, selectors and transactional messages: CPU time, memory and delays; ARGS="-only cpu"
-	go run ./benchmarks/workqueues $(ARGS)
+	$(FIGURES) -only cpu,memory,due,selector,transactions $(ARGS)
 
 .PHONY: operators
 operators: ## what an operator who looks at a busy broker costs it, beside 10,000 queues and 1,000 connections: 3 minutes
@@ -329,10 +330,10 @@ operators: ## what an operator who looks at a busy broker costs it, beside 10,00
 scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle one: 6 minutes on a quiet machine
 	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./internal/e2e -args -scrapes $(ARGS)
 
-# What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
+# Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
-figures: build ## measure the marked tables of docs/performance.md and docs/reference/measurements.md: 35 minutes on a quiet machine; ARGS="-only limit,parts"
-	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
+figures: build ## measure, store the results in docs/results, and render the manual's figures: two hours on a quiet machine; ARGS="-only limit,micro"
+	$(FIGURES) -store $(ARGS)
 
 ### Generated files and releases
 

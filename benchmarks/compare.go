@@ -7,18 +7,16 @@ import (
 	"io"
 	"os"
 	"regexp"
-	"runtime"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/suite"
-	"github.com/millrace-mq/millrace/internal/platform"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -122,7 +120,7 @@ func runSuite(ctx context.Context, o suiteOptions, line string, out, errOut io.W
 	}
 	r := suite.Report{
 		Outcome: outcome, Title: "Suite " + outcome.Suite.Name,
-		Notes: append(machine(), append(o.notes, "`millrace bench run "+line+"`")...),
+		Notes: append(lab.Notes(), append(o.notes, "`millrace bench run "+line+"`")...),
 	}
 	if _, err := io.WriteString(out, r.Markdown(false)); err != nil {
 		return err
@@ -216,32 +214,4 @@ func suiteList() string {
 		fmt.Fprintf(&b, "  %-10s %s\n", s.Name, s.Summary)
 	}
 	return b.String()
-}
-
-// machine says when and where it is measured, a line each.
-func machine() []string {
-	var system unix.Utsname
-	kernel := ""
-	if unix.Uname(&system) == nil {
-		kernel = ", " + unix.ByteSliceToString(system.Sysname[:]) + " " + unix.ByteSliceToString(system.Release[:])
-	}
-	memory := ""
-	if total, err := platform.TotalMemory(); err == nil {
-		memory = fmt.Sprintf(", %d GiB of memory", total>>30)
-	}
-	return []string{
-		time.Now().UTC().Format("2 January 2006, 15:04 UTC"),
-		fmt.Sprintf("%d CPUs (%s)%s%s, generator built with %s", runtime.NumCPU(), processor(), memory, kernel, runtime.Version()),
-	}
-}
-
-// processor is its name as the kernel tells it.
-func processor() string {
-	text, _ := os.ReadFile("/proc/cpuinfo")
-	for line := range strings.Lines(string(text)) {
-		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
-		}
-	}
-	return runtime.GOARCH
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// writeCertificate creates a self-signed certificate for 127.0.0.1 and its key in dir, and returns their paths.
-func writeCertificate(dir string) (certFile, keyFile string, err error) {
+// WriteCertificate creates a self-signed certificate for 127.0.0.1 and its key in dir, and returns their paths.
+func WriteCertificate(dir string) (certFile, keyFile string, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return "", "", err

@@ -59,7 +59,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 		"--sync", cmp.Or(s.Sync, "disk"), "--log-level", "warn")
 	scheme, trust := "amqp://", client.TLS{}
 	if s.TLS {
-		cert, key, err := writeCertificate(c.folder.Path)
+		cert, key, err := WriteCertificate(c.folder.Path)
 		if err != nil {
 			return fmt.Errorf("create a certificate: %w", err)
 		}
@@ -70,6 +70,9 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 		c.cmd.Args = append(c.cmd.Args, "--stream-tls", "127.0.0.1:0")
 	} else if s.Stream {
 		c.cmd.Args = append(c.cmd.Args, "--stream", "127.0.0.1:0")
+	}
+	if s.Backup != "" {
+		c.cmd.Args = append(c.cmd.Args, "--backup-to", s.Backup)
 	}
 	c.cmd.ExtraFiles = []*os.File{c.folder.Lease}
 	c.cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none") // not flags: older executables would refuse them

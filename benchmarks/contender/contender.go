@@ -38,6 +38,7 @@ type Settings struct {
 	MQTT   bool   // the address is to be that for MQTT, without a user
 	TLS    bool   // the address is to be that for AMQP over TLS
 	Stream bool   // the stream protocol is needed too
+	Backup string // the target of a continuous backup, if any
 }
 
 // ErrNoTLS is returned by Start if TLS is asked for and the broker's TLS port is not known.

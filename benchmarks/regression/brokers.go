@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -106,17 +107,7 @@ func measure(ctx context.Context, w load.Workload, broker *contender.Running, su
 
 // runChecked gives a broker the load once. Lost or wrong messages are an error.
 func runChecked(ctx context.Context, w load.Workload, broker *contender.Running) ([]load.Result, error) {
-	m := load.Measurement{Workload: w, Address: broker.Address, StreamHost: broker.StreamHost, Meter: &meter{broker: broker}}
-	results, err := m.Run(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range results {
-		if results[i].Failed() {
-			return nil, fmt.Errorf("messages are missing or wrong: %s", results[i].Trouble())
-		}
-	}
-	return results, nil
+	return lab.RunChecked(ctx, load.Measurement{Workload: w, Address: broker.Address, StreamHost: broker.StreamHost, Meter: &meter{broker: broker}})
 }
 
 // meter measures CPU time to the nanosecond: a run takes so little of it that ticks would be seen.

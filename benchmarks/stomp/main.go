@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	if !ok {
 		return lab.ExitFailed
 	}
-	return lab.Run(ctx, "stomp", parts, new(scorecard.Card), errOut, errOut)
+	return lab.Run(ctx, "stomp", parts, new(scorecard.Card), errOut)
 }
 
 func exchange(ctx context.Context, address string, batches int) (err error) {

@@ -37,7 +37,7 @@ func (r *Row) cell(broker int, of metric) string {
 	}
 	values := r.rounds(broker, of)
 	text := thousands(median(values))
-	if len(values) > 1 && !math.IsInf(median(values), 1) {
+	if len(values) > 1 && !r.brief && !math.IsInf(median(values), 1) {
 		text += " (" + thousands(values[0]) + "–" + atMost(values[len(values)-1]) + ")"
 	}
 	return text

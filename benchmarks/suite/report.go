@@ -53,6 +53,21 @@ func (r *Report) Markdown(charts bool) string {
 	return b.String()
 }
 
+// Medians returns the cells of each table by its title, without the spread of the rounds. A table's first row has its headings.
+func (r *Report) Medians() map[string][][]string {
+	o, tables := *r.Outcome, map[string][][]string{}
+	o.Rows = nil
+	for _, row := range r.Rows {
+		brief := *row
+		brief.brief = true
+		o.Rows = append(o.Rows, &brief)
+	}
+	for _, s := range (&Report{Outcome: &o}).sections() {
+		tables[s.title] = s.table.cells
+	}
+	return tables
+}
+
 func (r *Report) medianNote() string {
 	if r.Rounds == 1 {
 		return "one run of each"

@@ -73,6 +73,7 @@ type Row struct {
 
 	NoTLS     []int           // brokers that were not measured because their TLS port is not known
 	Shortened map[int]float64 // by broker: the share of the workload that it ran, if less than all
+	brief     bool            // cells leave out the spread of the rounds
 }
 
 // Run runs the suite. What goes wrong with one measurement is in its row, and the others go on; an error is

@@ -69,7 +69,10 @@ func factor(v float64) string {
 }
 
 // table is one of markdown. Columns are aligned to the right, but for the first ones.
-type table struct{ text strings.Builder }
+type table struct {
+	text  strings.Builder
+	cells [][]string // the headings, then the rows
+}
 
 func newTable(left int, title ...string) *table {
 	t := &table{}
@@ -81,9 +84,11 @@ func newTable(left int, title ...string) *table {
 		}
 	}
 	t.row(marks...)
+	t.cells = t.cells[:1]
 	return t
 }
 
 func (t *table) row(cells ...string) {
+	t.cells = append(t.cells, cells)
 	t.text.WriteString("| " + strings.Join(cells, " | ") + " |\n")
 }

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -50,10 +49,6 @@ func TestShovelsAreCompared(t *testing.T) {
 		products[0][i] = brokertest.StartSite(t, nil, "--segment-size", "64MiB")
 		products[1][i] = brokertest.StartRabbitMQSite(t, home, a)
 	}
-	card := scorecard.Card{Out: os.Stdout}
-	card.Table(fmt.Sprintf("A backlog of %d persistent 1 KiB messages, median of %d rounds", *bridgeMessages, *shovelRounds),
-		"shovel", "Millrace, messages/s", "RabbitMQ, messages/s", "ratio", "Millrace, CPU µs/message", "RabbitMQ, CPU µs/message")
-	var ratios []float64
 	for _, route := range shovelRoutes {
 		var rates, costs [2][]float64
 		for range *shovelRounds {
@@ -64,15 +59,11 @@ func TestShovelsAreCompared(t *testing.T) {
 			}
 		}
 		ours, theirs := scorecard.Percentile(rates[0], 50), scorecard.Percentile(rates[1], 50)
-		ratios = append(ratios, ours/theirs)
-		card.Row(route.name, fmt.Sprintf("%.0f", ours), fmt.Sprintf("%.0f", theirs), fmt.Sprintf("%.1f", ours/theirs),
+		record(t, "row", route.name, fmt.Sprintf("%.0f", ours), fmt.Sprintf("%.0f", theirs), fmt.Sprintf("%.1f", ours/theirs),
 			fmt.Sprintf("%.1f", scorecard.Percentile(costs[0], 50)), fmt.Sprintf("%.1f", scorecard.Percentile(costs[1], 50)))
-	}
-	for i, route := range shovelRoutes {
-		card.Target(ratios[i] >= shovelTarget, "%s: at least %d times RabbitMQ's rate", route.name, shovelTarget)
-	}
-	if card.Missed {
-		t.Fail()
+		if ours < shovelTarget*theirs {
+			missed(t, "%s: at least %d times RabbitMQ's rate", route.name, shovelTarget)
+		}
 	}
 }
 

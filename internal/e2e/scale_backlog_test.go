@@ -24,9 +24,7 @@ import (
 
 // The scale tests measure the resource use and restart time of a broker with a
 // large backlog. Small versions run with the suite and check that nothing is
-// lost. The numbers in docs/reference/measurements.md come from
-//
-//	go test ./internal/e2e -run Scale -v -count 1 -timeout 60m -args -scale.full -scale.dir /some/disk
+// lost. `make figures` runs them at full size.
 var (
 	scaleFull     = flag.Bool("scale.full", false, "run the tests of scale at full size and hold them to their goals")
 	scaleMessages = flag.String("scale.messages", "1000000,4000000,10000000", "sizes of the backlog at full size")
@@ -68,17 +66,17 @@ func scaleOfABacklog(t *testing.T, n, tail int) {
 	s.goal("restart after a crash, s", took.Seconds(), 2)
 	s.wantMessages("confirm-1k", n)
 
-	took = s.stop()
+	stopped := s.stop()
 	clean := s.start("--checkpoint-every", "1h")
-	t.Logf("stopped in %v: serves again after %v, %s; %v, at its peak %v resident", took, clean, s.replayed(), s.memory(), s.memory().peak)
+	t.Logf("stopped in %v: serves again after %v, %s; %v, at its peak %v resident", stopped, clean, s.replayed(), s.memory(), s.memory().peak)
 	s.goal("restart after a clean stop, s", clean.Seconds(), 1)
 	s.goal("resident at its peak, MiB", float64(s.memory().peak), goalFor(n, 200, 512))
 
 	s.stop()
 	s.forget()
-	clean = s.start("--checkpoint-every", "1h")
-	t.Logf("the same, and the kernel's cache of all files dropped: serves again after %v", clean)
-	s.goal("restart after a clean stop, nothing cached, s", clean.Seconds(), 1)
+	cold := s.start("--checkpoint-every", "1h")
+	record(t, "row", fmt.Sprintf("backlog of %d messages of 16 bytes", n), filled.peak.String(), took.String(), clean.String(), cold.String())
+	s.goal("restart after a clean stop, nothing cached, s", cold.Seconds(), 1)
 
 	s.fill("backlog-1k", tail)
 	for _, cached := range []bool{true, false} {
@@ -120,11 +118,12 @@ func TestScaleOfIdleQueues(t *testing.T) {
 	s.broker.Kill()
 	took := s.start()
 	t.Logf("killed: serves again after %v, %s; at its peak %v resident", took, s.replayed(), s.memory().peak)
-	took = s.stop()
+	stopped := s.stop()
 	clean := s.start()
-	t.Logf("stopped in %v: serves again after %v, %s; %v, at its peak %v resident", took, clean, s.replayed(), s.memory(), s.memory().peak)
+	t.Logf("stopped in %v: serves again after %v, %s; %v, at its peak %v resident", stopped, clean, s.replayed(), s.memory(), s.memory().peak)
 	s.goal("restart after a clean stop, s", clean.Seconds(), 1)
 	s.goal("resident at its peak, MiB", float64(s.memory().peak), 100)
+	record(t, "row", fmt.Sprint(n, " queues, durable and idle"), declared.peak.String(), took.String(), clean.String(), "")
 }
 
 func TestScaleOfConnections(t *testing.T) {
@@ -152,6 +151,7 @@ func TestScaleOfConnections(t *testing.T) {
 	}
 	used := s.memory()
 	t.Logf("%d connections, each with a channel and a queue of its own: %v, at its peak %v resident; %v before", n, used, used.peak, before)
+	record(t, "row", fmt.Sprint(n, " connections, each with a channel and a queue"), used.peak.String(), "", "", "")
 	s.goal("resident at its peak, MiB", float64(used.peak), 200)
 }
 
@@ -267,7 +267,7 @@ func (s *scale) replayed() string { return replayedRecords.FindString(s.broker.S
 func (s *scale) goal(what string, got, below float64) {
 	s.t.Helper()
 	if *scaleFull && !brokertest.RaceEnabled && got >= below {
-		s.t.Errorf("%s: %.3f, the goal is less than %.0f", what, got, below)
+		missed(s.t, "%s: %.3f, the goal is less than %.0f", what, got, below)
 	}
 }
 

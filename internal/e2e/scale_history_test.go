@@ -32,9 +32,28 @@ func scaled(n int) int {
 	return n / 1000
 }
 
-// figure prints a row for docs/reference/measurements.md.
+var figuresFile = flag.String("figures", "", "existing file to which the tests append their figures as JSON, for benchmarks/figures")
+
+// record logs a "row" of a table or a "missed" goal, and appends it to the file of -figures.
+func record(t *testing.T, kind string, cells ...string) {
+	t.Log(kind, cells)
+	if *figuresFile != "" {
+		file, err := os.OpenFile(*figuresFile, os.O_WRONLY|os.O_APPEND, 0)
+		check(t, err)
+		check(t, errors.Join(json.NewEncoder(file).Encode(map[string][]string{kind: cells}), file.Close()))
+	}
+}
+
+// missed fails the test, except with -figures: a slow result is still a result.
+func missed(t *testing.T, format string, values ...any) {
+	if record(t, "missed", fmt.Sprintf(format, values...)); *figuresFile == "" {
+		t.Fail()
+	}
+}
+
+// figure records a row with one result.
 func (s *scale) figure(what, format string, values ...any) {
-	s.t.Logf("figure: %s | %s", what, fmt.Sprintf(format, values...))
+	record(s.t, "row", what, fmt.Sprintf(format, values...))
 }
 
 // bench runs a load against the broker.

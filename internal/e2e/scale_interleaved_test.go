@@ -55,7 +55,7 @@ func TestScaleOfInterleavedBacklogs(t *testing.T) {
 			}
 			r := &results[0]
 			read := float64(*r.Broker.DiskRead) / 1024 / float64(r.Delivered)
-			s.figure(name, "%.0f | %.1f | %.1f", r.DeliverRate(), r.PerMessage(r.Broker.CPU), read)
+			record(t, "row", name, fmt.Sprintf("%.0f", r.DeliverRate()), fmt.Sprintf("%.1f", r.PerMessage(r.Broker.CPU)), fmt.Sprintf("%.1f", read))
 			s.goal("KiB read per message", read, 8)
 		})
 	}

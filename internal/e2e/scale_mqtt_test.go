@@ -77,12 +77,13 @@ func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...strin
 		})
 	}
 	for i, row := range rows {
-		for _, all := range values[i] {
+		cells := []string{row, "", ""}
+		for who, all := range values[i] {
 			if slices.Sort(all); len(all) > 0 {
-				row += fmt.Sprintf(" | %.1f", all[len(all)/2])
+				cells[1+who] = fmt.Sprintf("%.1f", all[len(all)/2])
 			}
 		}
-		t.Log("figure:", row)
+		record(t, "row", cells...)
 	}
 }
 

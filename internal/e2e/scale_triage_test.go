@@ -49,7 +49,8 @@ func TestScaleOfTriage(t *testing.T) {
 		}
 		slices.Sort(confirms)
 		p99 := confirms[len(confirms)*99/100]
-		s.figure(step.line, "%v; another client's confirms: p99 %v, slowest %v", time.Since(began), p99, slices.Max(confirms))
+		ms := func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()*1000) }
+		record(t, "row", "`"+step.line+"`", fmt.Sprintf("%.2f", time.Since(began).Seconds()), ms(p99), ms(slices.Max(confirms)))
 		s.goal(step.line+": confirm p99, ms", p99.Seconds()*1000, 15)
 	}
 }

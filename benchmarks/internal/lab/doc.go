@@ -1,3 +1,3 @@
-// Package lab runs the benchmark programs: it handles signals and exit codes, checks flags, and selects the parts to measure.
+// Package lab has what the benchmark programs share: signals, exit codes, the choice of parts, the checked run and the name of the machine.
 // It starts no goroutines.
 package lab

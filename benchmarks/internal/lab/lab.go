@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 )
 
@@ -57,7 +58,7 @@ func Parse(flags *flag.FlagSet, args []string, parts []Part, checks ...func() er
 		}
 	}
 	flags.Visit(func(f *flag.Flag) {
-		if value := reflect.Indirect(reflect.ValueOf(f.Value)); value.CanInt() && value.Int() <= 0 {
+		if value := reflect.Indirect(reflect.ValueOf(f.Value)); value.CanInt() && value.Int() <= 0 || value.CanFloat() && value.Float() <= 0 {
 			err = errors.Join(err, fmt.Errorf("-%s must be positive", f.Name))
 		}
 	})
@@ -73,8 +74,8 @@ func Parse(flags *flag.FlagSet, args []string, parts []Part, checks ...func() er
 	return chosen, err == nil
 }
 
-// Run measures the parts, which report to card, and returns the exit code. It writes errors to errOut, and durations to timings.
-func Run(ctx context.Context, program string, parts []Part, card *scorecard.Card, errOut, timings io.Writer) (code int) {
+// Run measures the parts, which report to card, and returns the exit code. It writes errors and durations to errOut.
+func Run(ctx context.Context, program string, parts []Part, card *scorecard.Card, errOut io.Writer) (code int) {
 	for _, p := range parts {
 		began := time.Now()
 		if err := p.Measure(ctx); err != nil {
@@ -84,7 +85,7 @@ func Run(ctx context.Context, program string, parts []Part, card *scorecard.Card
 		if ctx.Err() != nil {
 			return ExitFailed
 		}
-		fmt.Fprintf(timings, "%s took %v\n", p.Name, time.Since(began).Round(time.Second))
+		fmt.Fprintf(errOut, "%s took %v\n", p.Name, time.Since(began).Round(time.Second))
 	}
 	if code == 0 && card.Missed {
 		return ExitMissed
@@ -100,4 +101,18 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// ErrMessages reports lost, duplicated or reordered messages.
+var ErrMessages = errors.New("messages are missing or wrong")
+
+// RunChecked runs a load, and returns [ErrMessages] if any phase had faults. There may be results even after an error.
+func RunChecked(ctx context.Context, m load.Measurement) ([]load.Result, error) {
+	results, err := m.Run(ctx)
+	for _, r := range results {
+		if err == nil && r.Failed() {
+			err = fmt.Errorf("%w: %s", ErrMessages, r.Trouble())
+		}
+	}
+	return results, err
 }

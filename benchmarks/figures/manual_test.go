@@ -1,0 +1,33 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestPagesShowTheStoredResults(t *testing.T) {
+	if stale, err := manual("../..").stalePages(); err != nil || len(stale) > 0 {
+		t.Errorf("run 'go run ./benchmarks/figures -render' to update %v; error: %v", slices.Sorted(maps.Keys(stale)), err)
+	}
+}
+
+func TestRunsWithoutLavinMQKeepItsFigures(t *testing.T) {
+	m := manual(t.TempDir())
+	err := os.MkdirAll(filepath.Join(string(m), resultsFolder), 0o755)
+	for i, other := range []string{"lavinmq µs", "rabbitmq µs", "rabbitmq µs"} {
+		tables := []*table{{Columns: []string{"millrace µs", other}, Rows: [][]string{{fmt.Sprint("ours", i), fmt.Sprint("theirs", i)}}}}
+		err = errors.Join(err, m.store("apps", result{origin: origin{Commit: fmt.Sprint(i)}, Tables: tables}))
+	}
+	text, renderErr := m.render("apps", "")
+	got := strings.Join(regexp.MustCompile(`(ours|theirs|commit )\d`).FindAllString(text, -1), ",")
+	if err := errors.Join(err, renderErr); err != nil || got != "ours2,theirs2,commit 2,theirs0,commit 0" {
+		t.Errorf("error %v, page:\n%s", err, text)
+	}
+}

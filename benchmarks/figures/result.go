@@ -1,0 +1,101 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const notRecorded = "not recorded"
+
+// result is the stored outcome of one part.
+type result struct {
+	origin
+	Tables []*table `json:"tables"`
+	// WithLavinMQ is the last result beside LavinMQ, if this one was measured without it. Only figures of the same run can be compared.
+	WithLavinMQ *result `json:"with_lavinmq,omitempty"`
+}
+
+// origin says where a result comes from.
+type origin struct {
+	Commit     string   `json:"commit"`
+	Date       string   `json:"date"`
+	Machine    string   `json:"machine"`
+	Build      string   `json:"build"`
+	BuildFlags []string `json:"build_flags,omitempty"`
+	Flags      []string `json:"flags,omitempty"`  // this program's flags that changed the measurement
+	Beside     []string `json:"beside,omitempty"` // the versions of other brokers
+}
+
+func (o origin) caption() string {
+	return strings.Join(slices.Concat([]string{"commit " + o.Commit, "date " + o.Date, "build " + o.Build, "machine " + o.Machine}, o.Beside, o.Flags), "; ")
+}
+
+// table holds figures as they are shown: rounded, and with their units. A suite's report has the raw numbers.
+type table struct {
+	Title   string     `json:"title,omitempty"`
+	Columns []string   `json:"columns"`
+	Rows    [][]string `json:"rows"`
+}
+
+// cell returns "" if the table has no such column.
+func (t *table) cell(row []string, column string) string {
+	if i := slices.Index(t.Columns, column); i >= 0 {
+		return row[i]
+	}
+	return ""
+}
+
+// ratio divides two cells. It returns 0 unless both are numbers.
+func ratio(a, b string) float64 {
+	x, _ := strconv.ParseFloat(strings.ReplaceAll(a, ",", ""), 64)
+	if y, _ := strconv.ParseFloat(strings.ReplaceAll(b, ",", ""), 64); y > 0 {
+		return x / y
+	}
+	return 0
+}
+
+// without deletes the columns whose headings match, and returns t.
+func (t *table) without(pattern string) *table {
+	for i, heading := range slices.Backward(t.Columns) {
+		if regexp.MustCompile(pattern).MatchString(heading) {
+			t.Columns = slices.Delete(t.Columns, i, i+1)
+			for j, row := range t.Rows {
+				t.Rows[j] = slices.Delete(row, i, i+1)
+			}
+		}
+	}
+	return t
+}
+
+// relativeToW3 adds a column's ratios to the first row, which is plain W3, and clears that row's rates and costs. The manual gives those once.
+func (t *table) relativeToW3(column string) {
+	for i, row := range t.Rows {
+		t.Rows[i] = append(row, fmt.Sprintf("%.2f", ratio(t.cell(row, column), t.cell(t.Rows[0], column))))
+	}
+	for i, heading := range t.Columns {
+		if regexp.MustCompile(`/s|µs| : |fastest`).MatchString(heading) {
+			t.Rows[0][i] = ""
+		}
+	}
+	t.Columns = append(t.Columns, column+", relative")
+}
+
+// markdown aligns a column to the right if its last cell is a number.
+func (t *table) markdown() (text string) {
+	if t.Title != "" {
+		text = t.Title + ".\n\n"
+	}
+	marks := slices.Repeat([]string{"---"}, len(t.Columns))
+	for i, cell := range t.Rows[len(t.Rows)-1] {
+		if i > 0 && regexp.MustCompile(`^[0-9][^a-z:]*\S*$`).MatchString(cell) {
+			marks[i] = "---:"
+		}
+	}
+	for _, row := range append([][]string{t.Columns, marks}, t.Rows...) {
+		text += strings.ReplaceAll("| "+strings.Join(row, " | ")+" |\n", "  ", " ")
+	}
+	return text + "\n"
+}

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
+	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/benchmarks/suite"
+	"github.com/millrace-mq/millrace/internal/dev/proc"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// plan says how to run the suite that has the part's name, and beside which brokers if they are installed.
+type plan struct {
+	rounds            int
+	scale             float64
+	rabbitMQ, lavinMQ bool
+}
+
+func (p plan) measure(b *bench, ctx context.Context) (err error) {
+	var ports proc.Ports
+	defer ports.Release()
+	var rabbitTLS, stream string
+	cert, key, err := contender.WriteCertificate(b.folder.Path)
+	if err = errors.Join(err, ports.Assign("127.0.0.1", &rabbitTLS, &stream)); err != nil {
+		return err
+	}
+	var others []string
+	// The protocols that LavinMQ lacks also need version 4 of RabbitMQ.
+	if p.rabbitMQ && b.withRabbitMQ && (proc.RabbitMQ4Home() != "" || p.lavinMQ && proc.RabbitMQHome() != "") {
+		config := proc.RabbitMQ{Settings: fmt.Sprintf("log.file.level = warning\nlisteners.ssl.1 = %s\nssl_options.certfile = %s\n"+
+			"ssl_options.keyfile = %s\nssl_options.verify = verify_none\n", rabbitTLS, cert, key)}
+		if b.part == "streams" {
+			config.Settings, config.Plugins = config.Settings+"stream.listeners.tcp.1 = "+stream+"\n", []string{"rabbitmq_stream"}
+		}
+		r, startErr := startRabbitMQ(ctx, b.data, 1, config)
+		if startErr != nil {
+			return startErr
+		}
+		defer func() { err = errors.Join(err, r.stop()) }()
+		n := r.Nodes[0]
+		err = n.AwaitPort(ctx, rabbitTLS)
+		others = append(others, fmt.Sprintf("rabbitmq=amqp://guest:guest@%s/,tls=%s,stream=%s,pid=%d,pid=%d", n.AMQP, rabbitTLS, stream, r.EPMD.PID(), n.PID()))
+	}
+	if _, missing := exec.LookPath("lavinmq"); p.lavinMQ && missing == nil {
+		lavin, plain, secure, startErr := b.startLavinMQ(&ports, cert, key)
+		if startErr != nil {
+			return startErr
+		}
+		defer lavin.Kill()
+		err = errors.Join(err, lavin.AwaitAMQP(ctx, plain), lavin.AwaitPort(ctx, secure))
+		others = append(others, fmt.Sprintf("lavinmq=amqp://guest:guest@%s/,tls=%s,pid=%d", plain, secure, lavin.PID()))
+	}
+	if err != nil {
+		return err
+	}
+	return b.runSuite(ctx, p, b.part, b.match, client.TLS{CA: cert}, others...)
+}
+
+// startLavinMQ starts LavinMQ on loopback, and returns its addresses without and with TLS.
+func (b *bench) startLavinMQ(ports *proc.Ports, cert, key string) (p *proc.Process, plain, secure string, err error) {
+	config := fmt.Appendf(nil, "[main]\ntcp_nodelay = %t\n", b.part == "apps") // without it, the rates of apps would only show a delayed TCP ack
+	free, err := ports.Reserve("127.0.0.1", 5)
+	if err = errors.Join(err, os.WriteFile(filepath.Join(b.folder.Path, "lavinmq.ini"), config, 0o600)); err != nil {
+		return nil, "", "", err
+	}
+	cmd := exec.Command("lavinmq", "--cert", cert, "--key", key, "--mqtts-port=-1", "--config=lavinmq.ini", "--data-dir=data",
+		"--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1")
+	for i, name := range []string{"amqp", "amqps", "http", "mqtt", "metrics-http"} {
+		cmd.Args = append(cmd.Args, fmt.Sprintf("--%s-port=%d", name, free[i]))
+	}
+	cmd.Dir = b.folder.Path
+	p, err = proc.Start(cmd)
+	return p, fmt.Sprint("127.0.0.1:", free[0]), fmt.Sprint("127.0.0.1:", free[1]), err
+}
+
+// bare compares Millrace with a program that makes only the necessary system calls.
+func (b *bench) bare(ctx context.Context) error {
+	path := filepath.Join(b.folder.Path, "bare")
+	if err := b.goCommand(ctx, "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
+		return err
+	}
+	return b.runSuite(ctx, plan{rounds: 3, scale: 0.5}, "apps", "tasks,rpc,connect", client.TLS{}, path)
+}
+
+// runSuite prints a suite's whole report, and adds its summary to the result. The other brokers are given as to [contender.Parse].
+func (b *bench) runSuite(ctx context.Context, p plan, name, only string, trust client.TLS, others ...string) (err error) {
+	cfg := suite.Config{
+		Contenders: []contender.Contender{b.contender}, Settings: contender.Settings{Data: b.data}, Generator: b.millrace, Patience: load.DefaultPatience,
+		Rounds: p.rounds, Scale: p.scale * b.scale, RunTime: 3 * time.Second, Only: strings.Fields(strings.ReplaceAll(only, ",", " ")),
+		Begin: func(c suite.Case, broker string, round int) {
+			fmt.Fprintf(b.progress, "round %d: %s on %s\n", round+1, c.Workload.Name, broker)
+		},
+	}
+	if b.given["rounds"] {
+		cfg.Rounds = b.rounds
+	}
+	if b.given["run-time"] {
+		cfg.RunTime = b.runTime
+	}
+	cfg.Suite, err = suite.Find(name)
+	for _, other := range others {
+		c, parseErr := contender.Parse(other, trust)
+		cfg.Contenders, err = append(cfg.Contenders, c), errors.Join(err, parseErr)
+	}
+	r := suite.Report{Title: "Suite " + name, Notes: append(lab.Notes(), "commit "+cmp.Or(b.commit, notRecorded), fmt.Sprint("scale ", cfg.Scale))}
+	if err == nil {
+		r.Outcome, err = suite.Run(ctx, cfg)
+	}
+	if err != nil {
+		return err
+	}
+	if fmt.Fprint(b.Out, r.Markdown(false)); r.Failed() {
+		return errors.New("a run failed; see the faults in the report")
+	}
+	if !b.store {
+		return nil
+	}
+	b.result.Beside, b.result.Tables = r.Versions[1:], summarize(r.Medians(), len(r.Brokers))
+	b.result.Tables[0].Title = fmt.Sprintf("Medians; rounds: %d. CPU times include kernel threads", r.Rounds)
+	return r.Write(filepath.Join(resultsFolder, b.part))
+}
+
+// summarize picks the manual's tables from those of a report.
+func summarize(report map[string][][]string, brokers int) (tables []*table) {
+	if costs := report["Broker CPU time"]; costs != nil {
+		t := &table{Columns: []string{"", "workload"}}
+		for _, unit := range []string{" /s", " µs"} {
+			for _, name := range costs[0][2 : 2+brokers] {
+				t.Columns = append(t.Columns, name+unit)
+			}
+		}
+		t.Columns = append(t.Columns, costs[0][2+brokers:]...)
+		for _, cost := range costs[1:] {
+			rates := make([]string, brokers) // a paced workload has none
+			if i := slices.IndexFunc(report["Rate"], func(row []string) bool { return slices.Equal(row[:2], cost[:2]) }); i >= 0 {
+				copy(rates, report["Rate"][i][2:])
+			}
+			t.Rows = append(t.Rows, slices.Concat(cost[:2], rates, cost[2:]))
+		}
+		tables = append(tables, t)
+	}
+	scaling := &table{Columns: []string{"varied", "value: CPU µs"}}
+	for _, title := range slices.Sorted(maps.Keys(report)) {
+		if rows := report[title]; title == "Latency" || title == "Noisy neighbours" {
+			tables = append(tables, (&table{Columns: rows[0], Rows: rows[1:]}).without("^broker$"))
+		} else if axis, ok := strings.CutPrefix(title, "By "); ok {
+			var costs []string
+			for _, row := range rows[1:] {
+				costs = append(costs, row[0]+": "+row[2])
+			}
+			scaling.Rows, tables = append(scaling.Rows, []string{axis, strings.Join(costs, "; ")}), []*table{scaling}
+		}
+	}
+	return tables
+}

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// runAlone runs a workload on a new broker.
+func (b *bench) runAlone(ctx context.Context, w load.Workload) (result load.Result, err error) {
+	err = b.withBroker(ctx, "", func(broker *contender.Running) error {
+		result, err = runLoad(ctx, w, broker.Address, broker.Meter)
+		return err
+	})
+	return result, err
+}
+
+// w3 returns the workload that features are compared with: persistent 1 KiB messages, confirmed and acked.
+func w3(messages int) load.Workload {
+	w, _ := load.Find("W3")
+	w.Messages = messages
+	return w
+}
+
+// backlog returns a workload that leaves persistent messages of 16 bytes in a queue.
+func backlog(queue string, messages int) load.Workload {
+	w := w3(messages)
+	w.Mode, w.QueueName, w.Size, w.Window = load.ModePublish, queue, load.Bytes(16), 10_000
+	return w
+}
+
+// scatter maps consecutive numbers to distinct ones that look random. It is the finalizer of SplitMix64.
+func scatter(n uint64) uint64 {
+	n = (n ^ n>>30) * 0xbf58476d1ce4e5b9
+	n = (n ^ n>>27) * 0x94d049bb133111eb
+	return n ^ n>>31
+}
+
+// cycle returns a label that takes a number of values in turn.
+func cycle(header string, values int) *load.Label {
+	return &load.Label{Header: header, Value: func(n uint64) uint64 { return scatter(n % uint64(values)) }}
+}
+
+// maxDelay is the target for the 99th percentile of a delivery's delay.
+const maxDelay = 20 * time.Millisecond
+
+// consumer reads one message at a time, with its headers. The load generator's consumers see only bodies.
+type consumer struct {
+	*client.Conn
+	tag uint64 // of the last delivery
+}
+
+// consume subscribes to a queue on a connection of its own, which the caller must hang up.
+func consume(ctx context.Context, a client.Address, queue string, prefetch uint16, arguments amqp.Table) (*consumer, error) {
+	conn, err := client.Dial(ctx, a, client.Config{Product: "millrace bench"})
+	if err != nil {
+		return nil, err
+	}
+	conn.SetTimeout(client.CallTimeout)
+	if _, err = conn.Call(client.FirstChannel, &amqp.BasicQos{PrefetchCount: prefetch}, amqp.BasicQosOkID); err == nil {
+		_, err = conn.Call(client.FirstChannel, &amqp.BasicConsume{Queue: queue, Arguments: arguments}, amqp.BasicConsumeOkID)
+	}
+	if err != nil {
+		conn.HangUp()
+		return nil, fmt.Errorf("consume from %s: %w", queue, err)
+	}
+	return &consumer{Conn: conn}, nil
+}
+
+// next waits for the next message, and returns an integer header of it, or 0.
+func (c *consumer) next(header string) (int64, error) {
+	for {
+		f, ok, err := c.Next()
+		switch {
+		case err != nil:
+		case !ok:
+			c.SetTimeout(client.CallTimeout)
+			err = c.Fill()
+		case f.Type == amqp.FrameHeader:
+			return numberIn(f.Payload, header)
+		case f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.BasicDeliverID:
+			var d amqp.BasicDeliver
+			err = d.Decode(f.Payload)
+			c.tag = d.DeliveryTag
+		default:
+			err = client.CloseOf(f)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+func numberIn(payload []byte, name string) (int64, error) {
+	header, err := amqp.ParseHeader(payload)
+	if err != nil {
+		return 0, err
+	}
+	raw, ok := header.Headers()
+	if !ok {
+		return 0, nil
+	}
+	table, err := raw.Decode()
+	n, _ := table[name].(int64)
+	return n, err
+}
+
+// ackEvery acknowledges all deliveries after every nth.
+func (c *consumer) ackEvery(nth uint64) error {
+	if c.tag%nth != 0 {
+		return nil
+	}
+	return c.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: c.tag, Multiple: true})
+}
+
+// delayCells formats p50, p99 and the maximum in milliseconds.
+func delayCells(delays []time.Duration) (cells []string) {
+	for _, percent := range []int{50, 99, 100} {
+		cells = append(cells, fmt.Sprintf("%.1f", scorecard.Percentile(delays, percent).Seconds()*1000))
+	}
+	return cells
+}
