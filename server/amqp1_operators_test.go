@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // sessionsOfBilling has the fields and types that RabbitMQ 4.2.5 returns for these links, and consumer_timeout of later versions.
@@ -33,7 +34,7 @@ const sessionsOfBilling = `[{
 			"delivery_count": 0, "credit": 0, "consumer_timeout": false}]}]`
 
 // connectBilling opens the connection of sessionsOfBilling.
-func connectBilling(t *testing.T, s *running) *amqp1test.Conn {
+func connectBilling(t *testing.T, s *nodetest.Running) *amqp1test.Conn {
 	t.Helper()
 	setup := transport{}.connect(t, s, amqp1test.Options{})
 	queue, stream := setup.DeclareQueue("q", nil), setup.DeclareQueue("s", amqp1test.Strings("x-queue-type", "stream"))
@@ -62,15 +63,15 @@ func connectBilling(t *testing.T, s *running) *amqp1test.Conn {
 
 func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A1-SET-22
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: freePort})
+	s := nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort})
 	c, guest := connectBilling(t, s), basic("guest", "guest")
 	wantJSON := func(path, wanted string) {
 		t.Helper()
 		var expected any
-		must(t, json.Unmarshal([]byte(wanted), &expected))
-		eventually(t, func() error {
+		nodetest.Must(t, json.Unmarshal([]byte(wanted), &expected))
+		nodetest.Eventually(t, func() error {
 			var got any
-			if _, body := s.request("GET", path, guest); json.Unmarshal([]byte(body), &got) != nil || !reflect.DeepEqual(got, expected) {
+			if _, body := requestAPI(s, "GET", path, guest); json.Unmarshal([]byte(body), &got) != nil || !reflect.DeepEqual(got, expected) {
 				return fmt.Errorf("%s:\ngot  %s\nwant %s", path, body, wanted)
 			}
 			return nil
@@ -78,8 +79,8 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	}
 	wantMetrics := func(lines ...string) {
 		t.Helper()
-		eventually(t, func() error {
-			_, page := s.request("GET", "/metrics", guest)
+		nodetest.Eventually(t, func() error {
+			_, page := requestAPI(s, "GET", "/metrics", guest)
 			for _, line := range lines {
 				if !strings.Contains(page, "\n"+line+"\n") {
 					return fmt.Errorf("the metrics lack %s", line)
@@ -90,7 +91,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	}
 	firstConnection := func() string {
 		var all []struct{ Name string }
-		if _, body := s.request("GET", "/api/connections", guest); json.Unmarshal([]byte(body), &all) != nil || len(all) == 0 {
+		if _, body := requestAPI(s, "GET", "/api/connections", guest); json.Unmarshal([]byte(body), &all) != nil || len(all) == 0 {
 			t.Fatalf("the connections are %s", body)
 		}
 		return "/api/connections/" + url.PathEscape(all[0].Name)
@@ -115,7 +116,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 		`rabbitmq_auth_attempts_succeeded_total{protocol="amqp10"} 2`,
 	)
 
-	if status, body := s.request("DELETE", billing, guest); status != http.StatusNoContent {
+	if status, body := requestAPI(s, "DELETE", billing, guest); status != http.StatusNoContent {
 		t.Fatalf("close: %d %s", status, body)
 	}
 	if told := c.ExpectClose(amqp1.ConnectionForced); !strings.Contains(told.Description, "Connection forced: Closed via management plugin") {
@@ -124,24 +125,24 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	wantJSON("/api/connections", `[]`)
 	wantMetrics(`millrace_amqp1_sessions 0`, `millrace_amqp1_links{direction="incoming"} 0`, `rabbitmq_global_consumers{protocol="amqp10"} 0`)
 
-	s.connect()
+	s.Connect()
 	wantJSON(firstConnection()+"/sessions", `{"error": "bad_request", "reason": "connection does not use AMQP 1.0"}`)
 	wantJSON("/api/connections?columns=protocol,container_id", `[{"protocol": "AMQP 0-9-1"}]`)
 }
 
 func TestEventsReportAMQP1Clients(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{})
-	_, ch := s.connect()
+	s := nodetest.Start(t, server.Config{})
+	_, ch := s.Connect()
 	queue, err := ch.QueueDeclare("", false, false, true, false, nil)
 	for _, key := range []string{"user.authentication.*", "connection.*", "consumer.*"} {
 		if err == nil {
 			err = ch.QueueBind(queue.Name, key, "amq.rabbitmq.event", false, nil)
 		}
 	}
-	must(t, err)
+	nodetest.Must(t, err)
 	events, err := ch.Consume(queue.Name, "", true, false, false, false, nil)
-	must(t, err)
+	nodetest.Must(t, err)
 	c := transport{}.connect(t, s, amqp1test.Options{Open: amqp1.Open{ContainerID: "billing"}})
 	c.Begin().Receiver("q")
 	c.Close()

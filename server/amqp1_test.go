@@ -11,18 +11,19 @@ import (
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/dev/amqp1test"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // greet returns an AMQP 1.0 client that has sent nothing yet.
-func (via transport) greet(t *testing.T, s *running) *amqp1test.Conn {
+func (via transport) greet(t *testing.T, s *nodetest.Running) *amqp1test.Conn {
 	t.Helper()
 	conn, err := via.dial(t, s)
-	must(t, err)
+	nodetest.Must(t, err)
 	return amqp1test.New(t, conn)
 }
 
 // connect opens an AMQP 1.0 connection.
-func (via transport) connect(t *testing.T, s *running, o amqp1test.Options) *amqp1test.Conn {
+func (via transport) connect(t *testing.T, s *nodetest.Running, o amqp1test.Options) *amqp1test.Conn {
 	t.Helper()
 	c := via.greet(t, s)
 	c.Handshake(o)
@@ -32,7 +33,7 @@ func (via transport) connect(t *testing.T, s *running, o amqp1test.Options) *amq
 // openWith logs in with a mechanism that needs no response, and opens the connection.
 func openWith(c *amqp1test.Conn, mechanism amqp1.Symbol) (err error) {
 	failure := c.Try(func() {
-		if err = want("the outcome of "+string(mechanism), c.SASL(mechanism, ""), amqp1.SASLOK); err == nil {
+		if err = nodetest.Want("the outcome of "+string(mechanism), c.SASL(mechanism, ""), amqp1.SASLOK); err == nil {
 			c.Greet(amqp1.HeaderAMQP)
 			c.Open(amqp1.Open{ContainerID: "test"})
 		}
@@ -52,7 +53,7 @@ func echoAMQP1(c *amqp1test.Conn) error {
 		s.Sender(r.Attached.Source.Address).Publish(amqp1test.Data(body))
 		got = r.Take().Body()
 	})
-	return errors.Join(err, want("the message came back unchanged", got == body, true))
+	return errors.Join(err, nodetest.Want("the message came back unchanged", got == body, true))
 }
 
 func TestAMQP1WorksOverEveryTransport(t *testing.T) {
@@ -78,11 +79,11 @@ func TestAMQP1WorksOverEveryTransport(t *testing.T) {
 				} else if wanted.Mechanism, offered = "EXTERNAL", "[EXTERNAL PLAIN ANONYMOUS]"; openWith(c, "EXTERNAL") != nil {
 					t.Fatalf("the certificate is refused:\n%s", c.History())
 				}
-				must(t, echoAMQP1(c))
-				eventually(t, func() error { // an earlier connection may still be listed
+				nodetest.Must(t, echoAMQP1(c))
+				nodetest.Eventually(t, func() error { // an earlier connection may still be listed
 					var listed []connection
 					getAsAnn(t, s, "/api/connections", &listed)
-					return want("connections", fmt.Sprint(listed), fmt.Sprint([]connection{wanted}))
+					return nodetest.Want("connections", fmt.Sprint(listed), fmt.Sprint([]connection{wanted}))
 				})
 				c.Close()
 				if got := fmt.Sprint(via.greet(t, s).Mechanisms()); got != offered {
@@ -117,27 +118,27 @@ func wantRefusals(t *testing.T, mechanism amqp1.Symbol, clients ...*amqp1test.Co
 func TestAnonymousLogsInAsTheConfiguredUser(t *testing.T) { // A1-SASL-03
 	t.Parallel()
 	device := server.Config{
-		ProxyProtocol: true, First: server.FirstStart{User: "device", Password: "secret", VHost: "plant"}, HTTPListen: freePort,
+		ProxyProtocol: true, First: server.FirstStart{User: "device", Password: "secret", VHost: "plant"}, HTTPListen: nodetest.FreePort,
 		AMQP1: server.AMQP1Config{AnonymousUser: "device", AnonymousPassword: "secret"},
 	}
-	remote, s := transport{proxy: 2, source: remoteClient}, start(t, device)
+	remote, s := transport{proxy: 2, source: remoteClient}, nodetest.Start(t, device)
 	if c := remote.greet(t, s); errors.Join(openWith(c, "ANONYMOUS"), echoAMQP1(c)) != nil {
 		t.Fatalf("an anonymous client cannot work:\n%s", c.History())
 	}
-	if _, got := s.request("GET", "/api/connections?columns=user,vhost", basic("device", "secret")); got != `[{"user":"device","vhost":"plant"}]` {
+	if _, got := requestAPI(s, "GET", "/api/connections?columns=user,vhost", basic("device", "secret")); got != `[{"user":"device","vhost":"plant"}]` {
 		t.Errorf("the connections are %s", got)
 	}
 
-	device.Data, device.Listen, device.AMQP1.NoAnonymous = t.TempDir(), freePort, true
-	must(t, s.Reconfigure(device))
-	unlisted := start(t, server.Config{Mechanisms: []string{"PLAIN", "AMQPLAIN"}})
-	guestFromAfar := start(t, server.Config{ProxyProtocol: true})
+	device.Data, device.Listen, device.AMQP1.NoAnonymous = t.TempDir(), nodetest.FreePort, true
+	nodetest.Must(t, s.Reconfigure(device))
+	unlisted := nodetest.Start(t, server.Config{Mechanisms: []string{"PLAIN", "AMQPLAIN"}})
+	guestFromAfar := nodetest.Start(t, server.Config{ProxyProtocol: true})
 	wantRefusals(t, "ANONYMOUS", remote.greet(t, s), transport{}.greet(t, unlisted), remote.greet(t, guestFromAfar))
 }
 
 func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A1-SET-12
 	t.Parallel()
-	s := start(t, server.Config{})
+	s := nodetest.Start(t, server.Config{})
 	describe := func() string {
 		c := transport{}.connect(t, s, amqp1test.Options{})
 		session := c.Begin()
@@ -173,8 +174,8 @@ func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A
 			"channel-max 2046, handle-max 1023, credit 1, window 1, frame 131072, message 16777216, idle 0, durable false, prefix <nil>, bare false, created false",
 		},
 	} {
-		test.cfg.Data, test.cfg.Listen = "unchanged", freePort
-		must(t, s.Reconfigure(test.cfg))
+		test.cfg.Data, test.cfg.Listen = "unchanged", nodetest.FreePort
+		nodetest.Must(t, s.Reconfigure(test.cfg))
 		if got := describe(); got != test.want {
 			t.Errorf("got  %s\nwant %s", got, test.want)
 		}
@@ -184,7 +185,7 @@ func TestTheSettingsOfAMQP1ReachNewConnections(t *testing.T) { // A1-SET-01 to A
 func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SASL-06, A1-MGMT-14
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2")
-	s := start(t, p.config)
+	s := nodetest.Start(t, p.config)
 	open := func(lasts time.Duration) *amqp1test.Conn {
 		return transport{}.connect(t, s, amqp1test.Options{User: "ignored", Password: p.token(t, "ann", lasts, "mq.write:*/amq.fanout")})
 	}
@@ -193,7 +194,7 @@ func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SAS
 	}
 
 	var renewed *amqp1test.Conn
-	eventually(t, func() error { // on a busy machine, the first token may expire too early
+	nodetest.Eventually(t, func() error { // on a busy machine, the first token may expire too early
 		renewed = transport{}.greet(t, s)
 		return renewed.Try(func() {
 			renewed.Handshake(amqp1test.Options{User: "ignored", Password: p.token(t, "ann", 2*time.Second, "mq.write:*/amq.fanout")})
@@ -226,34 +227,34 @@ func TestATokenEndsItsAMQP1ConnectionUnlessItIsRenewed(t *testing.T) { // A1-SAS
 }
 
 // changeLeaderUnderAMQP1 checks what a client of a node sees when the leader changes, and after it has reconnected.
-func (all nodes) changeLeaderUnderAMQP1(t *testing.T, onLeader bool) {
+func changeLeaderUnderAMQP1(t *testing.T, all nodetest.Nodes, onLeader bool) {
 	t.Helper()
 	var c *amqp1test.Conn
 	name := fmt.Sprint("failover-", onLeader)
 	attempt := func(steps func(*amqp1test.Session)) func() error {
 		return func() error {
-			leader, at, _ := all.await(t)
+			leader, at, _ := all.Await(t)
 			if onLeader {
 				at = leader
 			}
-			c = transport{}.greet(t, at.running)
+			c = transport{}.greet(t, at.Running)
 			return c.Try(func() {
 				c.Handshake(amqp1test.Options{KeepAlive: true})
 				steps(c.Begin())
 			})
 		}
 	}
-	eventually(t, attempt(func(s *amqp1test.Session) {
+	nodetest.Eventually(t, attempt(func(s *amqp1test.Session) {
 		s.Sender(name).Publish(amqp1test.Data("unsettled"))
 		s.Receiver(name).Take()
 	}))
-	all.transfer(t)
+	all.Transfer(t)
 	// The close is lost if the old leader or the relay is too slow.
 	if err := c.Try(func() { c.ExpectClose(amqp1.ConnectionForced) }); err != nil && !errors.Is(err, amqp1test.ErrHungUp) {
 		t.Fatal(err)
 	}
 	var again *amqp1test.Delivery
-	eventually(t, attempt(func(s *amqp1test.Session) { again = s.Receiver(name).Take() }))
+	nodetest.Eventually(t, attempt(func(s *amqp1test.Session) { again = s.Receiver(name).Take() }))
 	if again.Body() != "unsettled" || again.Header.FirstAcquirer || again.Header.DeliveryCount == 0 { // A1-OUT-21
 		t.Errorf("the new leader delivers %q with the header %+v", again.Body(), again.Header)
 	}

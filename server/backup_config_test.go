@@ -11,13 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 )
 
 func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 	t.Parallel()
 	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	must(t, os.Symlink(data, link))
+	nodetest.Must(t, os.Symlink(data, link))
 	for backup, want := range map[server.BackupConfig]string{
 		{To: data}:                                   "inside the data folder",
 		{To: filepath.Join(link, "not", "yet")}:      "inside the data folder",
@@ -26,7 +27,7 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 		{To: data + "-backup", KeyFile: link + "/k"}: "key file",
 		{KeyFile: "k"}:                               "needs --backup-to",
 	} {
-		if _, err := server.Open(server.Config{Data: data, Listen: freePort, Backup: backup}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := server.Open(server.Config{Data: data, Listen: nodetest.FreePort, Backup: backup}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", backup, err, want)
 		}
 	}
@@ -35,15 +36,15 @@ func TestBadBackupSettingsRefuseTheStart(t *testing.T) {
 // awaitLine waits until the backup has count lines, each of which ends the previous, and the last can restore all groups.
 func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id string) {
 	t.Helper()
-	eventually(t, func() error {
+	nodetest.Eventually(t, func() error {
 		lines, err := catalog.Lines(t.Context())
-		if must(t, err); len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
+		if nodetest.Must(t, err); len(lines) != count || count > 1 && (lines[count-1].Parent != lines[count-2].ID || !lines[count-1].EndsParent) {
 			return fmt.Errorf("the lines are %+v, want a chain of %d", lines, count)
 		}
 		id = lines[count-1].ID
 		for group := range groups {
 			report, err := catalog.Group(id, group).Verify(t.Context(), nil)
-			if must(t, err); len(report.Faults) > 0 || len(report.Spans) != 1 {
+			if nodetest.Must(t, err); len(report.Faults) > 0 || len(report.Spans) != 1 {
 				return fmt.Errorf("group %d: %+v", group, report)
 			}
 		}
@@ -55,32 +56,32 @@ func awaitLine(t *testing.T, catalog *offsite.Catalog, count, groups int) (id st
 func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T) {
 	t.Parallel()
 	backup := server.BackupConfig{To: t.TempDir()}
-	all := newNodes(t, server.Config{Backup: backup})
+	all := nodetest.NewNodes(t, server.Config{Backup: backup})
 	folder, err := bucket.Open(backup.To, bucket.Config{})
-	must(t, err)
+	nodetest.Must(t, err)
 	catalog := offsite.New(folder, nil)
 	for i, repair := range []bool{false, true} {
-		alone := start(t, server.Config{Data: all[0].cfg.Data, Backup: backup, Repair: repair})
+		alone := nodetest.Start(t, server.Config{Data: all[0].Config.Data, Backup: backup, Repair: repair})
 		awaitLine(t, catalog, i+1, 1)
-		alone.stop()
+		alone.Stop()
 	}
 
 	for _, n := range all {
-		n.cfg.Cluster.Groups = 2
+		n.Config.Cluster.Groups = 2
 	}
-	all.start(t)
+	all.Start(t)
 	line := awaitLine(t, catalog, 3, 2)
-	leader, follower, _ := all.await(t)
-	leader.stop()
-	eventually(t, func() error { return follower.ask.Request("PUT", "/api/vhosts/under-the-next-leader", struct{}{}, nil) })
+	leader, follower, _ := all.Await(t)
+	leader.Stop()
+	nodetest.Eventually(t, func() error { return follower.Ask.Request("PUT", "/api/vhosts/under-the-next-leader", struct{}{}, nil) })
 	for group := range 2 {
-		eventually(t, func() error {
+		nodetest.Eventually(t, func() error {
 			chunks, err := catalog.Group(line, group).Chunks(t.Context())
-			must(t, err)
+			nodetest.Must(t, err)
 			next := chunks[0]
 			for range chunks {
 				chunk, err := catalog.Group(line, group).Chunk(t.Context(), next)
-				must(t, err)
+				nodetest.Must(t, err)
 				for entry := range chunk.Entries() {
 					if strings.Contains(string(entry.Batch), "under-the-next-leader") {
 						return nil
@@ -93,19 +94,19 @@ func TestContinuousBackupFollowsRepairGrowthLeaderChangeAndRecovery(t *testing.T
 	}
 
 	for _, n := range all {
-		if n.stop(); n != follower {
-			must(t, os.RemoveAll(groupdir.Path(n.cfg.Data, 1)))
+		if n.Stop(); n != follower {
+			nodetest.Must(t, os.RemoveAll(groupdir.Path(n.Config.Data, 1)))
 		}
 	}
-	must(t, server.RecoverClusterGroup(follower.cfg.Data, 1, false))
-	all.start(t)
+	nodetest.Must(t, server.RecoverClusterGroup(follower.Config.Data, 1, false))
+	all.Start(t)
 	awaitLine(t, catalog, 4, 2)
 
 	for _, n := range all {
-		n.stop()
+		n.Stop()
 	}
-	must(t, server.RecoverCluster(follower.cfg.Data))
-	follower.cfg.Cluster.Peers = follower.cfg.Cluster.NodeName + "=" + brokertest.FreeAddress(t, follower.ask.Name)
-	follower.start(t)
+	nodetest.Must(t, server.RecoverCluster(follower.Config.Data))
+	follower.Config.Cluster.Peers = follower.Config.Cluster.NodeName + "=" + brokertest.FreeAddress(t, follower.Ask.Name)
+	follower.Start(t)
 	awaitLine(t, catalog, 5, 2)
 }

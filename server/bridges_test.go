@@ -11,12 +11,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	all := newNodes(t, server.Config{}).start(t)
-	outside := start(t, server.Config{})
+	all := nodetest.NewNodes(t, server.Config{}).Start(t)
+	outside := nodetest.Start(t, server.Config{})
 	uri := "amqp://guest:guest@" + outside.Addr().String()
 	client := (&brokertest.Broker{URL: uri}).Connect(t)
 	client.Declare("out", brokertest.QueueSpec{Durable: true})
@@ -26,9 +27,9 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 		"in":  {"src-uri": uri, "src-queue": "out", "dest-uri": "amqp://", "dest-queue": "inside", "reconnect-delay": 1},
 		"out": {"src-uri": "amqp://", "src-queue": "inside", "dest-uri": uri, "dest-queue": "back", "reconnect-delay": 1},
 	} {
-		eventually(t, func() error {
-			_, follower, _ := all.await(t)
-			return follower.ask.Request("PUT", "/api/parameters/shovel/%2F/"+name, map[string]any{"value": value}, nil)
+		nodetest.Eventually(t, func() error {
+			_, follower, _ := all.Await(t)
+			return follower.Ask.Request("PUT", "/api/parameters/shovel/%2F/"+name, map[string]any{"value": value}, nil)
 		})
 	}
 
@@ -39,14 +40,14 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 			bodies = append(bodies, strconv.Itoa(round*200+i))
 			client.SendMessage("", "out", brokertest.Persistent(bodies[i]))
 		}
-		switch leader, _, _ := all.await(t); round {
+		switch leader, _, _ := all.Await(t); round {
 		case 1:
-			all.transfer(t)
+			all.Transfer(t)
 		case 2:
-			leader.stop()
+			leader.Stop()
 		}
 		arrivals.WantBodies(bodies...)
-		eventually(t, func() error {
+		nodetest.Eventually(t, func() error {
 			q, err := client.QueueDeclarePassive("out", true, false, false, false, nil)
 			if err == nil && q.Consumers != 1 {
 				return fmt.Errorf("the source has %d consumers", q.Consumers)
@@ -58,8 +59,8 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 
 func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	all := newNodes(t, server.Config{}).start(t)
-	outside := start(t, server.Config{})
+	all := nodetest.NewNodes(t, server.Config{}).Start(t)
+	outside := nodetest.Start(t, server.Config{})
 	uri := "amqp://guest:guest@" + outside.Addr().String()
 	client := (&brokertest.Broker{URL: uri}).Connect(t)
 	client.Declare("back", brokertest.QueueSpec{Durable: true})
@@ -78,14 +79,14 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 			}},
 		},
 	}
-	eventually(t, func() error {
-		_, follower, _ := all.await(t)
-		return follower.ask.Request("POST", "/api/definitions/%2F", definitions, nil)
+	nodetest.Eventually(t, func() error {
+		_, follower, _ := all.Await(t)
+		return follower.Ask.Request("POST", "/api/definitions/%2F", definitions, nil)
 	})
-	eventually(t, func() error {
+	nodetest.Eventually(t, func() error {
 		var links []struct{ Status string }
-		_, follower, _ := all.await(t)
-		err := follower.ask.Request("GET", "/api/federation-links", nil, &links)
+		_, follower, _ := all.Await(t)
+		err := follower.Ask.Request("GET", "/api/federation-links", nil, &links)
 		if err == nil && fmt.Sprint(links) != "[{running} {running}]" {
 			return fmt.Errorf("the links are %v", links)
 		}
@@ -98,11 +99,11 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 			client.SendMessage("amq.fanout", "", brokertest.Persistent(fmt.Sprint("exchange ", round*100+i)))
 			client.SendMessage("", "jobs", brokertest.Persistent(fmt.Sprint("queue ", round*100+i)))
 		}
-		switch leader, _, _ := all.await(t); round {
+		switch leader, _, _ := all.Await(t); round {
 		case 1:
-			all.transfer(t)
+			all.Transfer(t)
 		case 2:
-			leader.stop()
+			leader.Stop()
 		}
 		next := map[string]int{"exchange": round * 100, "queue": round * 100}
 		for range 200 {
@@ -117,29 +118,29 @@ func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
 
 func TestRestoredBridgesStayPausedUnderAnotherLeader(t *testing.T) {
 	t.Parallel()
-	all := newNodes(t, server.Config{})
+	all := nodetest.NewNodes(t, server.Config{})
 	first := all[0]
-	original := start(t, server.Config{Data: first.cfg.Data})
+	original := nodetest.Start(t, server.Config{Data: first.Config.Data})
 	shovel := map[string]any{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
-	eventually(t, func() error {
-		return first.ask.Request("PUT", "/api/parameters/shovel/%2F/s", map[string]any{"value": shovel}, nil)
+	nodetest.Eventually(t, func() error {
+		return first.Ask.Request("PUT", "/api/parameters/shovel/%2F/s", map[string]any{"value": shovel}, nil)
 	})
-	original.stop()
-	if err := os.WriteFile(filepath.Join(first.cfg.Data, groupdir.PauseBridges), nil, 0o600); err != nil {
+	original.Stop()
+	if err := os.WriteFile(filepath.Join(first.Config.Data, groupdir.PauseBridges), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	is := func(state string) func() error {
 		return func() error {
 			var links []struct{ State string }
-			err := first.ask.Request("GET", "/api/bridges", nil, &links)
+			err := first.Ask.Request("GET", "/api/bridges", nil, &links)
 			if err == nil && (len(links) != 1 || links[0].State != state) {
 				return fmt.Errorf("got %v, want a shovel that is %s", links, state)
 			}
 			return err
 		}
 	}
-	all.start(t).transfer(t)
-	eventually(t, is("paused"))
-	eventually(t, func() error { return first.ask.Request("POST", "/api/bridges/resume", nil, nil) })
-	eventually(t, is("running"))
+	all.Start(t).Transfer(t)
+	nodetest.Eventually(t, is("paused"))
+	nodetest.Eventually(t, func() error { return first.Ask.Request("POST", "/api/bridges/resume", nil, nil) })
+	nodetest.Eventually(t, is("running"))
 }

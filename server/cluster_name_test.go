@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 	"github.com/millrace-mq/millrace/server/internal/servertest"
 )
 
@@ -40,7 +41,7 @@ func TestAFolderWithoutANameKeepsTheDefault(t *testing.T) {
 	if err == nil {
 		err = b.Close()
 	}
-	must(t, err)
+	nodetest.Must(t, err)
 	if got := clusterNameOf(t, servertest.Start(t, server.Config{Data: data})); got != "millrace" {
 		t.Errorf("the name is %q", got)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -57,17 +58,10 @@ func roundTrip(conn *amqp091.Connection) error {
 	}
 	select {
 	case got := <-deliveries:
-		return want("the message came back unchanged", string(got.Body) == body, true)
-	case <-time.After(eventTimeout):
+		return nodetest.Want("the message came back unchanged", string(got.Body) == body, true)
+	case <-time.After(nodetest.EventTimeout):
 		return errors.New("no delivery")
 	}
-}
-
-func want[T comparable](what string, got, want T) error {
-	if got != want {
-		return fmt.Errorf("%s: got %v, want %v", what, got, want)
-	}
-	return nil
 }
 
 // listedConnection is a connection as the API shows it.
@@ -78,9 +72,9 @@ type listedConnection struct {
 }
 
 // wantListed checks that the leader knows a connection.
-func wantListed(leader *node, wanted listedConnection) error {
+func wantListed(leader *nodetest.Node, wanted listedConnection) error {
 	var all []listedConnection
-	if err := leader.ask.Request("GET", "/api/connections", nil, &all); err != nil || !slices.Contains(all, wanted) {
+	if err := leader.Ask.Request("GET", "/api/connections", nil, &all); err != nil || !slices.Contains(all, wanted) {
 		return fmt.Errorf("the leader lists %+v, %v; want %+v", all, err, wanted)
 	}
 	return nil
@@ -89,23 +83,23 @@ func wantListed(leader *node, wanted listedConnection) error {
 func TestAFollowerRelaysItsClients(t *testing.T) {
 	t.Parallel()
 	cfg, client := withAllPorts(t, server.Config{
-		Definitions: writeFile(t, "definitions.json", clusterUsers), MetricsListen: freePort,
-		MQTT: server.MQTTConfig{Listen: freePort, ProxyProtocol: true},
+		Definitions: writeFile(t, "definitions.json", clusterUsers), MetricsListen: nodetest.FreePort,
+		MQTT: server.MQTTConfig{Listen: nodetest.FreePort, ProxyProtocol: true},
 	})
-	all := newNodes(t, cfg).start(t)
-	run := func(name string, check func(t *testing.T, leader, follower *node) error) {
+	all := nodetest.NewNodes(t, cfg).Start(t)
+	run := func(name string, check func(t *testing.T, leader, follower *nodetest.Node) error) {
 		t.Run(name, func(t *testing.T) {
-			all.inOneTerm(t, func(leader, follower *node) error { return check(t, leader, follower) })
+			all.InOneTerm(t, func(leader, follower *nodetest.Node) error { return check(t, leader, follower) })
 		})
 	}
 
 	for name, via := range map[string]transport{"tcp": {}, "tls": {tls: client}, "ws": {webSocket: true}, "wss": {tls: client, webSocket: true}} {
-		run("AMQP over "+name, func(t *testing.T, leader, follower *node) error {
+		run("AMQP over "+name, func(t *testing.T, leader, follower *nodetest.Node) error {
 			login, listed := amqp091.Authentication(&amqp091.PlainAuth{Username: "guest", Password: "guest"}), listedConnection{User: "guest"}
 			if via.tls != nil {
 				login, listed = &amqp091.ExternalAuth{}, listedConnection{User: "ann", SSL: true, Subject: "CN=ann"}
 			}
-			conn, err := via.open(t, follower.running, login)
+			conn, err := via.open(t, follower.Running, login)
 			if err != nil {
 				return err
 			}
@@ -117,8 +111,8 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			return errors.Join(roundTrip(conn), wantListed(leader, listed))
 		})
 
-		run("AMQP 1.0 over "+name, func(t *testing.T, _, follower *node) error {
-			c, mechanism := via.greet(t, follower.running), amqp1.Symbol("ANONYMOUS")
+		run("AMQP 1.0 over "+name, func(t *testing.T, _, follower *nodetest.Node) error {
+			c, mechanism := via.greet(t, follower.Running), amqp1.Symbol("ANONYMOUS")
 			defer c.Cut()
 			if via.tls != nil {
 				mechanism = "EXTERNAL"
@@ -131,21 +125,21 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 	}
 
 	t.Run("AMQP 1.0 at a change of leader", func(t *testing.T) {
-		all.changeLeaderUnderAMQP1(t, true)
-		all.changeLeaderUnderAMQP1(t, false)
+		changeLeaderUnderAMQP1(t, all, true)
+		changeLeaderUnderAMQP1(t, all, false)
 	})
 
-	run("the node's certificate logs nobody in", func(t *testing.T, _, follower *node) error {
+	run("the node's certificate logs nobody in", func(t *testing.T, _, follower *nodetest.Node) error {
 		anonymous := client.Clone()
 		anonymous.Certificates = nil
-		_, err := transport{tls: anonymous}.open(t, follower.running, &amqp091.ExternalAuth{})
-		return want("login", reason(err), loginRefused)
+		_, err := transport{tls: anonymous}.open(t, follower.Running, &amqp091.ExternalAuth{})
+		return nodetest.Want("login", reason(err), loginRefused)
 	})
 
-	run("MQTT behind a proxy", func(t *testing.T, leader, follower *node) error {
+	run("MQTT behind a proxy", func(t *testing.T, leader, follower *nodetest.Node) error {
 		plain, _, _ := follower.MQTTAddrs()
 		connect := func(from net.IP, options ...mqtttest.Option) (mqtt.ReasonCode, error) {
-			c, err := mqtttest.Dial(plain[0].String(), mqtt.V311, eventTimeout)
+			c, err := mqtttest.Dial(plain[0].String(), mqtt.V311, nodetest.EventTimeout)
 			if err != nil {
 				return 0, err
 			}
@@ -158,11 +152,11 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 		}
 		ann, annErr := connect(remoteClient, mqtttest.Login("ann", "secret"))
 		guest, guestErr := connect(net.IPv4(127, 0, 0, 1))
-		return errors.Join(annErr, guestErr, want("ann's code", ann, mqtt.Success), want("guest is refused", guest.Failed(), true),
+		return errors.Join(annErr, guestErr, nodetest.Want("ann's code", ann, mqtt.Success), nodetest.Want("guest is refused", guest.Failed(), true),
 			wantListed(leader, listedConnection{Name: fmt.Sprint(remoteClient, ":4711 -> ", plain[0]), User: "ann"}))
 	})
 
-	run("HTTP", func(_ *testing.T, _, follower *node) error {
+	run("HTTP", func(_ *testing.T, _, follower *nodetest.Node) error {
 		forwarded := func(r *http.Request) {
 			r.SetBasicAuth("guest", "guest")
 			r.Header.Set("X-Forwarded-For", remoteClient.String())
@@ -183,19 +177,19 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			{"the route for definitions files", "POST", "/cluster/definitions", basic("ann", "secret"), http.StatusNotFound},
 			{"console", "GET", "/", basic("", ""), http.StatusOK},
 		} {
-			status, _ := follower.request(test.method, test.path, test.how)
-			faults = append(faults, want(test.name, status, test.status))
+			status, _ := requestAPI(follower.Running, test.method, test.path, test.how)
+			faults = append(faults, nodetest.Want(test.name, status, test.status))
 		}
 		return errors.Join(faults...)
 	})
 
-	run("event stream", func(_ *testing.T, leader, follower *node) error {
-		answer, err := (&http.Client{Timeout: eventTimeout}).Get("http://ann:secret@" + follower.HTTPAddr().String() + "/api/live?get=/api/vhosts")
+	run("event stream", func(_ *testing.T, leader, follower *nodetest.Node) error {
+		answer, err := (&http.Client{Timeout: nodetest.EventTimeout}).Get("http://ann:secret@" + follower.HTTPAddr().String() + "/api/live?get=/api/vhosts")
 		if err != nil {
 			return err
 		}
 		defer answer.Body.Close()
-		if err := leader.ask.Request("PUT", "/api/vhosts/later", map[string]string{}, nil); err != nil {
+		if err := leader.Ask.Request("PUT", "/api/vhosts/later", map[string]string{}, nil); err != nil {
 			return err
 		}
 		for lines := bufio.NewScanner(answer.Body); lines.Scan(); {
@@ -206,33 +200,33 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 		return errors.New("the stream has ended without the new virtual host")
 	})
 
-	run("each node answers for itself", func(t *testing.T, leader, follower *node) error {
-		countsQueues := func(n *node) bool {
-			return strings.Contains(answerOf("http://"+n.MetricsAddr().String()+"/metrics"), "\nrabbitmq_queues")
+	run("each node answers for itself", func(t *testing.T, leader, follower *nodetest.Node) error {
+		countsQueues := func(n *nodetest.Node) bool {
+			return strings.Contains(nodetest.AnswerOf("http://"+n.MetricsAddr().String()+"/metrics"), "\nrabbitmq_queues")
 		}
 		return errors.Join(
-			want("status", follower.ask.Status(t).Node, follower.cfg.Cluster.NodeName),
-			want("probe", answerOf(follower.ask.API+"/health/leader"), "503 not the leader"),
-			want("the leader counts queues", countsQueues(leader), true), want("the follower counts queues", countsQueues(follower), false),
+			nodetest.Want("status", follower.Ask.Status(t).Node, follower.Config.Cluster.NodeName),
+			nodetest.Want("probe", nodetest.AnswerOf(follower.Ask.API+"/health/leader"), "503 not the leader"),
+			nodetest.Want("the leader counts queues", countsQueues(leader), true), nodetest.Want("the follower counts queues", countsQueues(follower), false),
 		)
 	})
 
-	run("backup and index in any role", func(t *testing.T, leader, follower *node) error {
+	run("backup and index in any role", func(t *testing.T, leader, follower *nodetest.Node) error {
 		var faults []error
-		for _, n := range []*node{leader, follower} {
-			socket, err := control.Dial(n.cfg.Data)
+		for _, n := range []*nodetest.Node{leader, follower} {
+			socket, err := control.Dial(n.Config.Data)
 			if err != nil {
 				return err
 			}
 			_, err = socket.Backup(t.Context(), t.TempDir())
-			faults = append(faults, err, socket.CopyIndex(t.Context(), "index-copy"), os.RemoveAll(filepath.Join(n.cfg.Data, "index-copy")))
+			faults = append(faults, err, socket.CopyIndex(t.Context(), "index-copy"), os.RemoveAll(filepath.Join(n.Config.Data, "index-copy")))
 		}
 		return errors.Join(faults...)
 	})
 
 	t.Run("a transfer", func(t *testing.T) {
 		jar, _ := cookiejar.New(nil) // fails only with options
-		browser := &http.Client{Jar: jar, Timeout: eventTimeout}
+		browser := &http.Client{Jar: jar, Timeout: nodetest.EventTimeout}
 		status := func(answer *http.Response, err error) int {
 			if err != nil {
 				return 0
@@ -240,22 +234,22 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			answer.Body.Close()
 			return answer.StatusCode
 		}
-		eventually(t, func() error {
-			leader, follower, _ := all.await(t)
+		nodetest.Eventually(t, func() error {
+			leader, follower, _ := all.Await(t)
 			var closings []chan *amqp091.Error
-			for _, n := range []*node{leader, follower} {
-				conn, refused := n.dial("ann", "secret", "/")
+			for _, n := range []*nodetest.Node{leader, follower} {
+				conn, refused := dialServer(n.Running, "ann", "secret", "/")
 				if conn == nil {
 					return errors.New(refused)
 				}
 				closings = append(closings, conn.NotifyClose(make(chan *amqp091.Error, 1)))
-				mute, _ := transport{}.dial(t, n.running) // it neither reads nor answers
+				mute, _ := transport{}.dial(t, n.Running) // it neither reads nor answers
 				io.WriteString(mute, "AMQP\x00\x00\x09\x01")
 			}
-			api := follower.ask.API + "/api/"
+			api := follower.Ask.API + "/api/"
 			err := errors.Join(
-				want("login", status(browser.PostForm(api+"session", url.Values{"username": {"ann"}, "password": {"secret"}})), http.StatusNoContent),
-				want("transfer", status(browser.Post(api+"cluster/transfer", "application/json", strings.NewReader("{}"))), http.StatusOK),
+				nodetest.Want("login", status(browser.PostForm(api+"session", url.Values{"username": {"ann"}, "password": {"secret"}})), http.StatusNoContent),
+				nodetest.Want("transfer", status(browser.Post(api+"cluster/transfer", "application/json", strings.NewReader("{}"))), http.StatusOK),
 			)
 			if err != nil {
 				return err
@@ -265,18 +259,18 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 					return fmt.Errorf("a client was closed with %v", closed)
 				}
 			}
-			return want("the session under the new leader", status(browser.Get(api+"users")), http.StatusOK)
+			return nodetest.Want("the session under the new leader", status(browser.Get(api+"users")), http.StatusOK)
 		})
 	})
 
 	t.Run("a new secret", func(t *testing.T) {
-		must(t, os.Rename(brokertest.NewSecretFile(t), all[0].cfg.Cluster.SecretFile))
+		nodetest.Must(t, os.Rename(brokertest.NewSecretFile(t), all[0].Config.Cluster.SecretFile))
 		for _, n := range all[1:] {
-			must(t, n.ReloadClusterSecret())
+			nodetest.Must(t, n.ReloadClusterSecret())
 		}
-		all[0].stop()
-		all[0].start(t) // it knows only the new secret
-		all.await(t)
+		all[0].Stop()
+		all[0].Start(t) // it knows only the new secret
+		all.Await(t)
 	})
 }
 
@@ -289,52 +283,52 @@ func TestDefinitionsAndTheFirstUserAreNotAppliedAgainByANewLeader(t *testing.T) 
 		return []byte(`{"policies": [` + strings.Join(names, ",") + `]}`)
 	}
 	file := writeFile(t, "definitions.json", string(policies("dropped", "deleted")))
-	all := newNodes(t, server.Config{Definitions: file, First: server.FirstStart{User: "ann", Password: "secret"}}).start(t)
-	all.wantNames(t, "/api/users", "ann")
-	all.wantNames(t, "/api/policies", "deleted", "dropped")
+	all := nodetest.NewNodes(t, server.Config{Definitions: file, First: server.FirstStart{User: "ann", Password: "secret"}}).Start(t)
+	all.WantNames(t, "/api/users", "ann")
+	all.WantNames(t, "/api/policies", "deleted", "dropped")
 
-	must(t, os.WriteFile(file, policies("added", "deleted"), 0o600))
-	_, follower, _ := all.await(t)
-	eventually(t, follower.ReloadDefinitions)
-	all.wantNames(t, "/api/policies", "added", "deleted")
+	nodetest.Must(t, os.WriteFile(file, policies("added", "deleted"), 0o600))
+	_, follower, _ := all.Await(t)
+	nodetest.Eventually(t, follower.ReloadDefinitions)
+	all.WantNames(t, "/api/policies", "added", "deleted")
 
 	for _, path := range []string{"/api/policies/%2F/deleted", "/api/users/ann"} {
-		eventually(t, func() error {
-			if err := follower.ask.Request("DELETE", path, nil, nil); err != nil && !strings.Contains(err.Error(), "404") {
+		nodetest.Eventually(t, func() error {
+			if err := follower.Ask.Request("DELETE", path, nil, nil); err != nil && !strings.Contains(err.Error(), "404") {
 				return err
 			}
 			return nil
 		})
 	}
-	all.transfer(t)
-	all.wantNames(t, "/api/policies", "added")
-	all.wantNames(t, "/api/users")
+	all.Transfer(t)
+	all.WantNames(t, "/api/policies", "added")
+	all.WantNames(t, "/api/users")
 
-	must(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600))
-	all.inOneTerm(t, func(_, follower *node) error {
+	nodetest.Must(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "missing", "name": "q"}]}`), 0o600))
+	all.InOneTerm(t, func(_, follower *nodetest.Node) error {
 		err := follower.ReloadDefinitions()
-		return want(fmt.Sprintf("the error %q names the virtual host", err), err != nil && strings.Contains(err.Error(), "missing"), true)
+		return nodetest.Want(fmt.Sprintf("the error %q names the virtual host", err), err != nil && strings.Contains(err.Error(), "missing"), true)
 	})
 }
 
 func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 	t.Parallel()
-	all := newNodes(t, server.Config{})
+	all := nodetest.NewNodes(t, server.Config{})
 	alone := all[1]
-	alone.start(t)
+	alone.Start(t)
 	for probe, status := range map[string]string{"live": "200", "ready": "503", "leader": "503"} {
-		if err := alone.probe(probe, status)(); err != nil {
+		if err := alone.Probe(probe, status)(); err != nil {
 			t.Error(err)
 		}
 	}
-	if status := alone.ask.Status(t); status.Node != "b" || status.Leader != "" {
+	if status := alone.Ask.Status(t); status.Node != "b" || status.Leader != "" {
 		t.Errorf("the status is %+v", status)
 	}
 	began := time.Now()
-	held, _ := transport{}.dial(t, alone.running)
-	heldAMQP1 := transport{}.greet(t, alone.running)
+	held, _ := transport{}.dial(t, alone.Running)
+	heldAMQP1 := transport{}.greet(t, alone.Running)
 	heldAMQP1.Raw([]byte(amqp1.HeaderSASL))
-	if err := alone.ask.Request("GET", "/api/queues", nil, nil); err == nil || !strings.Contains(err.Error(), "no_leader") {
+	if err := alone.Ask.Request("GET", "/api/queues", nil, nil); err == nil || !strings.Contains(err.Error(), "no_leader") {
 		t.Errorf("a request for the leader: %v", err)
 	}
 	if _, err := held.Read(make([]byte, 1)); err != io.EOF || time.Since(began) < 5*time.Second {
@@ -342,21 +336,21 @@ func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 	}
 	heldAMQP1.ExpectHangUp()
 
-	all[0].start(t)
-	all[2].start(t)
-	eventually(t, func() error {
-		conn, refused := alone.dial("guest", "guest", "/")
+	all[0].Start(t)
+	all[2].Start(t)
+	nodetest.Eventually(t, func() error {
+		conn, refused := dialServer(alone.Running, "guest", "guest", "/")
 		if conn == nil {
 			return errors.New(refused)
 		}
 		return roundTrip(conn)
 	})
 
-	eventually(t, alone.probe("may-stop", "200"))
-	all.await(t)
-	alone.stop()
-	eventually(t, all[0].probe("may-stop", "503"))
-	if s, err := server.Open(server.Config{Data: alone.cfg.Data, Listen: freePort}); err == nil {
+	nodetest.Eventually(t, alone.Probe("may-stop", "200"))
+	all.Await(t)
+	alone.Stop()
+	nodetest.Eventually(t, all[0].Probe("may-stop", "503"))
+	if s, err := server.Open(server.Config{Data: alone.Config.Data, Listen: nodetest.FreePort}); err == nil {
 		s.Shutdown()
 		t.Error("a member's folder runs as a single node")
 	} else if !strings.Contains(err.Error(), "millrace cluster recover") {

@@ -10,15 +10,16 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // Only connections that no user answers for are displaced, so an event stream outlasts a flood of them.
 func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", MemoryLimit: server.MemoryLimit{Bytes: 1}}) // which allows 256
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", MemoryLimit: server.MemoryLimit{Bytes: 1}}) // which allows 256
 	send := func(text string) net.Conn {
 		conn, err := net.Dial("tcp", s.HTTPAddr().String())
-		must(t, err)
+		nodetest.Must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		if _, err := io.WriteString(conn, text); err != nil {
 			t.Fatal(err)
@@ -42,7 +43,7 @@ func TestAnonymousHTTPConnectionsDisplaceOnlyEachOther(t *testing.T) {
 		send("")
 	}
 	ask("PUT /api/vhosts/later", "Content-Length: 0\r\n\r\n")
-	_ = idle.SetReadDeadline(time.Now().Add(eventTimeout))
+	_ = idle.SetReadDeadline(time.Now().Add(nodetest.EventTimeout))
 	if _, err := io.ReadAll(idle); err != nil {
 		t.Errorf("the oldest idle connection is not closed: %v", err)
 	}

@@ -7,16 +7,17 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 func TestTheConsoleStandsBesideTheAPI(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	for path, want := range map[string]string{"/": "text/html; charset=utf-8", "/api/overview": "application/json", "/api": "text/html; charset=utf-8"} {
 		r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+path, nil)
 		r.SetBasicAuth("guest", "guest")
 		response, err := http.DefaultClient.Do(r)
-		must(t, err)
+		nodetest.Must(t, err)
 		body, _ := io.ReadAll(response.Body)
 		response.Body.Close()
 		if got := response.Header.Get("Content-Type"); response.StatusCode != http.StatusOK || got != want {
@@ -31,11 +32,11 @@ func TestTheConsoleStandsBesideTheAPI(t *testing.T) {
 // A page that is open asks for events without end.
 func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+"/api/live?get=/api/whoami", nil)
 	r.SetBasicAuth("guest", "guest")
 	response, err := http.DefaultClient.Do(r)
-	must(t, err)
+	nodetest.Must(t, err)
 	defer response.Body.Close()
 	if _, err := response.Body.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
@@ -45,6 +46,6 @@ func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
 		defer close(ended)
 		_, _ = io.Copy(io.Discard, response.Body)
 	}()
-	go s.stop()
+	go s.Stop()
 	wait(t, ended)
 }

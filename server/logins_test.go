@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -20,25 +19,20 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
-// logged collects the log of servers. It is safe for concurrent use.
-type logged struct{ brokertest.LockedBuffer }
-
-func (l *logged) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
-
-// dial connects; the error is the server's text if it has said one.
-func (r *running) dial(user, password, vhost string) (*amqp091.Connection, string) {
-	r.t.Helper()
+// dialServer connects; the error is the server's text if it has said one.
+func dialServer(r *nodetest.Running, user, password, vhost string) (*amqp091.Connection, string) {
+	r.T.Helper()
 	conn, err := amqp091.DialConfig("amqp://"+r.Addr().String(), amqp091.Config{
 		Vhost: vhost, SASL: []amqp091.Authentication{&amqp091.PlainAuth{Username: user, Password: password}},
 	})
 	if err != nil {
 		return nil, reason(err)
 	}
-	r.t.Cleanup(func() { conn.Close() })
+	r.T.Cleanup(func() { conn.Close() })
 	return conn, ""
 }
 
@@ -56,9 +50,9 @@ func reason(err error) string {
 func try(t *testing.T, conn *amqp091.Connection, what, want string, do func(*amqp091.Channel) error) {
 	t.Helper()
 	ch, err := conn.Channel()
-	must(t, err)
+	nodetest.Must(t, err)
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	must(t, ch.Confirm(false))
+	nodetest.Must(t, ch.Confirm(false))
 	confirms := ch.NotifyPublish(make(chan amqp091.Confirmation, 1))
 	if err = do(ch); err == nil && ch.GetNextPublishSeqNo() > 1 {
 		// Wait for the confirm or the close. If the client closes at the same moment, it may send channel.close after its close-ok.
@@ -133,28 +127,28 @@ func newLoginService(t *testing.T) *loginService {
 
 func (s *loginService) breaks(how http.HandlerFunc) { s.broken.Store(&how) }
 
-func (s *loginService) config(log *logged, backends ...string) server.Config {
-	return server.Config{Logger: log.logger(), Logins: server.LoginConfig{
+func (s *loginService) config(log *nodetest.Logged, backends ...string) server.Config {
+	return server.Config{Logger: log.Logger(), Logins: server.LoginConfig{
 		Backends: backends, HTTP: server.HTTPLogin{UserURL: s.URL + "/auth/user", Method: "post", Timeout: 200 * time.Millisecond},
 	}}
 }
 
 func TestAnHTTPServiceLogsIn(t *testing.T) {
 	t.Parallel()
-	var log logged
+	var log nodetest.Logged
 	service := newLoginService(t)
-	s := start(t, service.config(&log, "internal", "http"))
+	s := nodetest.Start(t, service.config(&log, "internal", "http"))
 	for _, test := range []struct{ user, password, vhost, want string }{
 		{"guest", "guest", "/", ""}, // the broker's own
 		{"ann", "wrong", "/", loginRefused},
 		{"bob", "secret", "/", loginRefused},
 		{"ann", "secret", "none", "NOT_ALLOWED - vhost none not found"},
 	} {
-		if _, got := s.dial(test.user, test.password, test.vhost); got != test.want {
+		if _, got := dialServer(s, test.user, test.password, test.vhost); got != test.want {
 			t.Errorf("login of %s to %s: %q, want %q", test.user, test.vhost, got, test.want)
 		}
 	}
-	conn, refused := s.dial("ann", "secret", "/")
+	conn, refused := dialServer(s, "ann", "secret", "/")
 	if refused != "" {
 		t.Fatal(refused)
 	}
@@ -183,12 +177,12 @@ func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 		asked <- struct{}{}
 		<-r.Context().Done()
 	})
-	cfg := service.config(&logged{}, "http")
+	cfg := service.config(&nodetest.Logged{}, "http")
 	cfg.HTTPListen, cfg.Logins.HTTP.Timeout = "127.0.0.1:0", time.Minute
-	s := start(t, cfg)
+	s := nodetest.Start(t, cfg)
 	var clients sync.WaitGroup
 	clients.Go(func() {
-		if _, refused := s.dial("ann", "secret", "/"); refused == "" {
+		if _, refused := dialServer(s, "ann", "secret", "/"); refused == "" {
 			t.Error("logged in without an answer")
 		}
 	})
@@ -201,26 +195,26 @@ func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 	for range 2 {
 		<-asked
 	}
-	s.stop()
+	s.Stop()
 	clients.Wait()
 }
 
 func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 	t.Parallel()
 	service := newLoginService(t)
-	s := start(t, service.config(&logged{}, "http"))
-	conn, refused := s.dial("ann", "secret", "/")
+	s := nodetest.Start(t, service.config(&nodetest.Logged{}, "http"))
+	conn, refused := dialServer(s, "ann", "secret", "/")
 	if refused != "" {
 		t.Fatal(refused)
 	}
 	ch, err := conn.Channel()
-	must(t, err)
-	must(t, errors.Join(declare("ann-1")(ch), ch.Confirm(false)))
+	nodetest.Must(t, err)
+	nodetest.Must(t, errors.Join(declare("ann-1")(ch), ch.Confirm(false)))
 	before := service.asked.Load()
 	for i := range 1000 {
-		must(t, publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch))
+		nodetest.Must(t, publishTo("amq.topic", fmt.Sprint("ann.", i%3))(ch))
 	}
-	publish(t, ch, "ann-1", "last")
+	nodetest.Publish(t, ch, "ann-1", "last")
 	if asked := service.asked.Load() - before; asked > 5 { // two exchanges, three topics
 		t.Errorf("1,001 messages took %d questions", asked)
 	}
@@ -229,11 +223,11 @@ func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 	t.Parallel()
 	service := newLoginService(t)
-	cfg := service.config(&logged{}, "internal", "http")
+	cfg := service.config(&nodetest.Logged{}, "internal", "http")
 	cfg.HTTPListen = "127.0.0.1:0"
-	s := start(t, cfg)
+	s := nodetest.Start(t, cfg)
 	for _, path := range []string{"/api/vhosts/other", "/api/permissions/other/guest", "/api/queues/other/1", "/api/queues/other/2", "/api/queues/other/3"} {
-		if status, body := s.request("PUT", path, func(r *http.Request) {
+		if status, body := requestAPI(s, "PUT", path, func(r *http.Request) {
 			r.SetBasicAuth("guest", "guest")
 			r.Body = io.NopCloser(strings.NewReader(`{"configure":".*","write":".*","read":".*"}`))
 		}); status >= 300 {
@@ -241,7 +235,7 @@ func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 		}
 	}
 	before := service.asked.Load()
-	if status, body := s.request("GET", "/api/queues", basic("ann", "secret")); status != http.StatusOK || body != "[]" {
+	if status, body := requestAPI(s, "GET", "/api/queues", basic("ann", "secret")); status != http.StatusOK || body != "[]" {
 		t.Errorf("%d %s, want nothing that ann may not see", status, body)
 	}
 	if asked := service.asked.Load() - before; asked != 3 { // who she is, and may she enter the two hosts
@@ -251,9 +245,9 @@ func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 
 func TestALoginServiceMayFailAndComeBack(t *testing.T) {
 	t.Parallel()
-	var log logged
+	var log nodetest.Logged
 	service := newLoginService(t)
-	s := start(t, service.config(&log, "internal", "http"))
+	s := nodetest.Start(t, service.config(&log, "internal", "http"))
 	hung := make(chan struct{})
 	defer close(hung)
 	for _, test := range []struct {
@@ -264,18 +258,18 @@ func TestALoginServiceMayFailAndComeBack(t *testing.T) {
 		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "/auth/user: EOF"},
 	} {
 		service.breaks(test.how)
-		if _, got := s.dial("ann", "secret", "/"); got != loginRefused {
+		if _, got := dialServer(s, "ann", "secret", "/"); got != loginRefused {
 			t.Errorf("login: %q, want %q", got, loginRefused)
 		}
 		if !strings.Contains(log.String(), test.want) {
 			t.Errorf("the log does not say %q:\n%s", test.want, log.String())
 		}
-		if _, got := s.dial("guest", "guest", "/"); got != "" {
+		if _, got := dialServer(s, "guest", "guest", "/"); got != "" {
 			t.Errorf("the broker's own user is refused meanwhile: %s", got)
 		}
 	}
 	service.broken.Store(nil)
-	conn, got := s.dial("ann", "secret", "/")
+	conn, got := dialServer(s, "ann", "secret", "/")
 	if got != "" {
 		t.Fatalf("refused after the service came back: %s", got)
 	}
@@ -290,7 +284,7 @@ type identityProvider struct {
 	key    *ecdsa.PrivateKey
 	signer jose.Signer
 	config server.Config
-	log    logged
+	log    nodetest.Logged
 }
 
 func newIdentityProvider(t *testing.T, backends ...string) *identityProvider {
@@ -301,8 +295,8 @@ func newIdentityProvider(t *testing.T, backends ...string) *identityProvider {
 		t.Fatal(err)
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: "one"}}})
-	must(t, err)
-	p.config = server.Config{Logger: p.log.logger(), HTTPListen: "127.0.0.1:0", Logins: server.LoginConfig{
+	nodetest.Must(t, err)
+	p.config = server.Config{Logger: p.log.Logger(), HTTPListen: "127.0.0.1:0", Logins: server.LoginConfig{
 		Backends: backends, OAuth2: server.OAuth2Login{Resource: "mq", Keys: []string{writeFile(t, "keys.json", string(set))}},
 	}}
 	return p
@@ -313,20 +307,20 @@ func (p *identityProvider) token(t *testing.T, user string, lasts time.Duration,
 	token, err := jwt.Signed(p.signer).Claims(map[string]any{
 		"sub": user, "aud": "mq", "exp": time.Now().Add(lasts).Unix(), "scope": strings.Join(scopes, " "),
 	}).Serialize()
-	must(t, err)
+	nodetest.Must(t, err)
 	return token
 }
 
 func TestTokensLogIn(t *testing.T) {
 	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
-	s := start(t, p.config)
+	s := nodetest.Start(t, p.config)
 	token := p.token(t, "ann", time.Hour, "mq.configure:%2F/ann-*", "mq.write:%2F/*", "mq.write:%2F/amq.topic/ann.*")
-	conn, refused := s.dial("", token, "/")
+	conn, refused := dialServer(s, "", token, "/")
 	if refused != "" {
 		t.Fatalf("%s\n%s", refused, p.log.String())
 	}
-	_, counted := s.request("GET", "/api/auth/attempts/millrace@localhost/source", basic("guest", "guest"))
+	_, counted := requestAPI(s, "GET", "/api/auth/attempts/millrace@localhost/source", basic("guest", "guest"))
 	if want := `"auth_attempts_succeeded":1,"protocol":"amqp091","remote_address":"127.0.0.1","username":"ann"}`; !strings.Contains(counted, want) {
 		t.Errorf("the login is counted as %s, want %s", counted, want)
 	}
@@ -340,11 +334,11 @@ func TestTokensLogIn(t *testing.T) {
 	for name, token := range map[string]string{
 		"expired": p.token(t, "ann", -time.Minute, "mq.read:*/*"), "a password": "guest", "cut off": token[:len(token)-5],
 	} {
-		if _, got := s.dial("ann", token, "/"); got != loginRefused {
+		if _, got := dialServer(s, "ann", token, "/"); got != loginRefused {
 			t.Errorf("%s: %q, want %q", name, got, loginRefused)
 		}
 	}
-	if _, got := s.dial("ann", p.token(t, "ann", time.Hour, "mq.read:shop/*"), "/"); got != "NOT_ALLOWED - access to vhost '/' refused for user 'ann'" {
+	if _, got := dialServer(s, "ann", p.token(t, "ann", time.Hour, "mq.read:shop/*"), "/"); got != "NOT_ALLOWED - access to vhost '/' refused for user 'ann'" {
 		t.Errorf("another virtual host's token: %q", got)
 	}
 	if want := "oauth2: the token has expired"; !strings.Contains(p.log.String(), want) {
@@ -358,9 +352,9 @@ func TestTokensLogIn(t *testing.T) {
 func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2")
-	s := start(t, p.config)
+	s := nodetest.Start(t, p.config)
 	open := func() (*amqp091.Connection, chan *amqp091.Error) {
-		conn, refused := s.dial("", p.token(t, "ann", 3*time.Second, "mq.configure:*/*"), "/")
+		conn, refused := dialServer(s, "", p.token(t, "ann", 3*time.Second, "mq.configure:*/*"), "/")
 		if refused != "" {
 			t.Fatal(refused)
 		}
@@ -371,7 +365,7 @@ func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
 	stolen, refused := open()
 
 	try(t, renewed, "publish", "ACCESS_REFUSED - write access to exchange 'amq.fanout' in vhost '/' refused for user 'ann'", publishTo("amq.fanout", ""))
-	must(t, renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"))
+	nodetest.Must(t, renewed.UpdateSecret(p.token(t, "ann", time.Hour, "mq.write:*/*"), "expires soon"))
 	try(t, renewed, "publish with the new token", "", publishTo("amq.fanout", ""))
 	try(t, renewed, "declare with the new token", "ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'ann'", declare("q"))
 
@@ -392,23 +386,23 @@ func wait[T any](t *testing.T, from <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-from:
-	case <-time.After(eventTimeout):
+	case <-time.After(nodetest.EventTimeout):
 		t.Fatal("nothing comes")
 	}
 	return value
 }
 
-// request asks the management API; how sets who asks.
-func (r *running) request(method, path string, how func(*http.Request)) (status int, body string) {
-	r.t.Helper()
+// requestAPI asks the management API; how sets who asks.
+func requestAPI(r *nodetest.Running, method, path string, how func(*http.Request)) (status int, body string) {
+	r.T.Helper()
 	request, err := http.NewRequest(method, "http://"+r.HTTPAddr().String()+path, nil)
-	must(r.t, err)
+	nodetest.Must(r.T, err)
 	how(request)
 	response, err := http.DefaultClient.Do(request)
-	must(r.t, err)
+	nodetest.Must(r.T, err)
 	defer response.Body.Close()
 	data, err := io.ReadAll(response.Body)
-	must(r.t, err)
+	nodetest.Must(r.T, err)
 	return response.StatusCode, strings.TrimSpace(string(data))
 }
 
@@ -430,7 +424,7 @@ func form(user, password string) func(*http.Request) {
 func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
-	s := start(t, p.config)
+	s := nodetest.Start(t, p.config)
 	manager := p.token(t, "ann", time.Hour, "mq.tag:management", "mq.read:shop/*")
 	const failed = `{"error":"not_authorized","reason":"Login failed"}`
 	for _, test := range []struct {
@@ -451,7 +445,7 @@ func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 		{"form with a wrong password", "POST", "/api/login", form("guest", "wrong"), 401, failed},
 		{"form without anything", "POST", "/api/login", form("", ""), 401, ""},
 	} {
-		if status, body := s.request(test.method, test.path, test.how); status != test.status || body != test.body {
+		if status, body := requestAPI(s, test.method, test.path, test.how); status != test.status || body != test.body {
 			t.Errorf("%s: %d %s, want %d %s", test.name, status, body, test.status, test.body)
 		}
 	}
@@ -459,14 +453,14 @@ func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 
 func TestLoginsAreCounted(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
-	s.dial("guest", "guest", "/")
-	s.dial("guest", "wrong", "/")
-	s.dial("nobody", "guest", "/")
-	s.request("GET", "/api/whoami", basic("guest", "wrong"))
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	dialServer(s, "guest", "guest", "/")
+	dialServer(s, "guest", "wrong", "/")
+	dialServer(s, "nobody", "guest", "/")
+	requestAPI(s, "GET", "/api/whoami", basic("guest", "wrong"))
 	counts := func(path string) string {
 		t.Helper()
-		_, body := s.request("GET", path, basic("guest", "guest"))
+		_, body := requestAPI(s, "GET", path, basic("guest", "guest"))
 		return body
 	}
 	const node = "/api/auth/attempts/millrace@localhost"
@@ -477,7 +471,7 @@ func TestLoginsAreCounted(t *testing.T) {
 	if got, want := counts(node+"/source"), `{"auth_attempts":1,"auth_attempts_failed":1,"auth_attempts_succeeded":0,"protocol":"amqp091","remote_address":"127.0.0.1","username":"nobody"}`; !strings.Contains(got, want) {
 		t.Errorf("counted by source %s, want %s in it", got, want)
 	}
-	if status, _ := s.request("DELETE", node, basic("guest", "guest")); status != http.StatusNoContent {
+	if status, _ := requestAPI(s, "DELETE", node, basic("guest", "guest")); status != http.StatusNoContent {
 		t.Errorf("reset: %d", status)
 	}
 	if got := counts(node); strings.Contains(got, "amqp091") {
@@ -488,16 +482,16 @@ func TestLoginsAreCounted(t *testing.T) {
 func TestOthersMayCheckThePasswordOfTheBrokersOwnUsers(t *testing.T) {
 	t.Parallel()
 	p := newIdentityProvider(t, "oauth2:internal")
-	s := start(t, p.config)
-	conn, refused := s.dial("", p.token(t, "guest", time.Hour), "/") // no scope at all
+	s := nodetest.Start(t, p.config)
+	conn, refused := dialServer(s, "", p.token(t, "guest", time.Hour), "/") // no scope at all
 	if refused != "" {
 		t.Fatal(refused)
 	}
 	try(t, conn, "declare", "", declare("q"))
-	if _, got := s.dial("", p.token(t, "nobody", time.Hour, "mq.configure:*/*"), "/"); got != loginRefused {
+	if _, got := dialServer(s, "", p.token(t, "nobody", time.Hour, "mq.configure:*/*"), "/"); got != loginRefused {
 		t.Errorf("a user whom the broker does not know: %q, want %q", got, loginRefused)
 	}
-	if _, got := s.dial("guest", "guest", "/"); got != loginRefused {
+	if _, got := dialServer(s, "guest", "guest", "/"); got != loginRefused {
 		t.Errorf("a password where tokens are asked for: %q, want %q", got, loginRefused)
 	}
 }

@@ -3,15 +3,14 @@ package server_test
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // pausingLog holds up the goroutine that logs a text.
@@ -37,22 +36,10 @@ func (p *pausingLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// answerOf returns the status and the body, or the error.
-func answerOf(url string) string {
-	client := http.Client{Timeout: eventTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Get(url)
-	if err != nil {
-		return err.Error()
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
-	return fmt.Sprint(response.StatusCode, " ", strings.TrimSpace(string(body)))
-}
-
 func wantProbes(t *testing.T, address any, ready string) {
 	t.Helper()
 	for probe, want := range map[string]string{"live": "200 ok", "ready": ready, "leader": ready, "may-stop": "200 ok"} {
-		if got := answerOf(fmt.Sprintf("http://%s/health/%s", address, probe)); got != want {
+		if got := nodetest.AnswerOf(fmt.Sprintf("http://%s/health/%s", address, probe)); got != want {
 			t.Errorf("%s: got %q, want %q", probe, got, want)
 		}
 	}
@@ -76,13 +63,13 @@ func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 		t.Fatalf("no recovery: %v", err)
 	}
 	early := make(chan string, 1)
-	go func() { early <- answerOf("http://guest:guest@" + address + "/api/whoami") }()
+	go func() { early <- nodetest.AnswerOf("http://guest:guest@" + address + "/api/whoami") }()
 	wantProbes(t, address, "503 starting")
 	recovery.resume()
-	must(t, <-opened)
+	nodetest.Must(t, <-opened)
 	wantProbes(t, s.MetricsAddr(), "503 starting")
 
-	serve(t, s)
+	nodetest.Serve(t, s)
 	if got := <-early; !strings.HasPrefix(got, "200 ") {
 		t.Errorf("a request during the recovery: %s", got)
 	}
@@ -93,23 +80,23 @@ func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
 func TestProbesAreAnsweredWhileTheServerStops(t *testing.T) {
 	t.Parallel()
 	request, logger := pauseAt(t, "HTTP login refused")
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", Logger: logger})
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", Logger: logger})
 	defer request.resume()
 	address := s.HTTPAddr().String()
 	slow := make(chan string, 1)
-	go func() { slow <- answerOf("http://guest:wrong@" + address + "/api/whoami") }()
+	go func() { slow <- nodetest.AnswerOf("http://guest:wrong@" + address + "/api/whoami") }()
 	<-request.reached // Shutdown cannot end before this request
-	go s.stop()
+	go s.Stop()
 	select {
 	case got := <-slow:
 		if strings.HasPrefix(got, "401") {
 			t.Errorf("the request was answered: %s", got)
 		}
-	case <-time.After(eventTimeout / 2):
+	case <-time.After(nodetest.EventTimeout / 2):
 		t.Error("a request that does not end keeps its connection")
 	}
 	wantProbes(t, address, "503 stopping")
-	if got := answerOf("http://guest:guest@" + address + "/api/whoami"); !strings.HasPrefix(got, "503 ") {
+	if got := nodetest.AnswerOf("http://guest:guest@" + address + "/api/whoami"); !strings.HasPrefix(got, "503 ") {
 		t.Errorf("a new request: %s", got)
 	}
 }

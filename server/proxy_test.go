@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -17,7 +18,7 @@ import (
 func admitsGuest(t *testing.T, conn net.Conn) bool {
 	t.Helper()
 	defer conn.Close()
-	ack, err := mqtttest.New(conn, mqtt.V311, eventTimeout).Handshake("")
+	ack, err := mqtttest.New(conn, mqtt.V311, nodetest.EventTimeout).Handshake("")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +80,7 @@ func TestOnlyTrustedPagesAreLocal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, _, web := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: freePort, WebSocketOrigins: strings.Fields(test.list)}}).MQTTAddrs()
+			_, _, web := nodetest.Start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: nodetest.FreePort, WebSocketOrigins: strings.Fields(test.list)}}).MQTTAddrs()
 			header := http.Header{"Origin": strings.Fields(test.origin), "User-Agent": {test.agent}}
 			if test.header != "" {
 				header.Set(test.header, "127.0.0.1")

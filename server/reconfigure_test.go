@@ -8,6 +8,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // Files may get other names while a server runs, and a port for TLS keeps what it asks of clients.
@@ -15,7 +16,7 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	t.Parallel()
 	first, second := newAuthority(t, "first"), newAuthority(t, "second")
 	cfg := server.Config{TLSListen: "127.0.0.1:0", TLS: first.serverFiles(t, "")}
-	s := start(t, cfg)
+	s := nodetest.Start(t, cfg)
 	trusts := func(a *authority) error {
 		conn, err := tls.Dial("tcp", s.TLSAddr().String(), a.client())
 		if err == nil {
@@ -30,16 +31,16 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 	cfg.Data, cfg.Listen = "data", "127.0.0.1:0"
 	cfg.TLS = second.serverFiles(t, "")
 	cfg.Definitions = writeFile(t, "definitions.json", `{"vhosts": [{"name": "/"}], "queues": [{"vhost": "/", "name": "defined"}]}`)
-	must(t, s.Reconfigure(cfg))
+	nodetest.Must(t, s.Reconfigure(cfg))
 	if err := trusts(first); err != nil {
 		t.Errorf("the certificate changed before it was read: %v", err)
 	}
-	must(t, s.ReloadCertificates())
+	nodetest.Must(t, s.ReloadCertificates())
 	if err := trusts(second); err != nil {
 		t.Errorf("the new certificate is not shown: %v", err)
 	}
-	must(t, s.ReloadDefinitions())
-	_, ch := s.connect()
+	nodetest.Must(t, s.ReloadDefinitions())
+	_, ch := s.Connect()
 	if _, err := ch.QueueDeclarePassive("defined", true, false, false, false, nil); err != nil {
 		t.Error(err)
 	}
@@ -47,17 +48,17 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 
 func TestLimitsChangeWhileTheServerRuns(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{Limits: server.Limits{Channels: 1}})
-	conn, _ := s.connect()
+	s := nodetest.Start(t, server.Config{Limits: server.Limits{Channels: 1}})
+	conn, _ := s.Connect()
 	cfg := server.Config{Data: "data", Listen: "127.0.0.1:0", Heartbeat: 3 * time.Second, Limits: server.Limits{Channels: 2, ConsumersPerChannel: 1, Queues: 1, Exchanges: 8}}
 	if err := s.Reconfigure(server.Config{Limits: server.Limits{Channels: -1}}); err == nil {
 		t.Error("a wrong configuration was taken")
 	}
-	must(t, s.Reconfigure(cfg))
+	nodetest.Must(t, s.Reconfigure(cfg))
 	open := func() *amqp091.Channel {
 		t.Helper()
 		ch, err := conn.Channel()
-		must(t, err)
+		nodetest.Must(t, err)
 		return ch
 	}
 	for name, exceed := range map[string]func(ch *amqp091.Channel, name string) error{
@@ -77,7 +78,7 @@ func TestLimitsChangeWhileTheServerRuns(t *testing.T) {
 			t.Errorf("%s: there are more than the new limit allows", name)
 		}
 	}
-	if later, _ := s.connect(); later.Config.Heartbeat != 3*time.Second || later.Properties["broker_version"] != conn.Properties["broker_version"] {
+	if later, _ := s.Connect(); later.Config.Heartbeat != 3*time.Second || later.Properties["broker_version"] != conn.Properties["broker_version"] {
 		t.Errorf("a new connection has a heartbeat of %v, and %v", later.Config.Heartbeat, later.Properties)
 	}
 }

@@ -13,113 +13,36 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
-
-// eventTimeout is how long a test waits for what must come.
-const eventTimeout = 20 * time.Second
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// running is a server that serves until the test ends or stops it.
-type running struct {
-	*server.Server
-	t    testing.TB
-	done chan error // what Serve returned
-	once sync.Once
-}
-
-func start(t testing.TB, cfg server.Config) *running {
-	t.Helper()
-	cfg.Listen = "127.0.0.1:0"
-	if cfg.Data == "" {
-		cfg.Data = t.TempDir()
-	}
-	cfg.SegmentSize = 1 << 20
-	s, err := server.Open(cfg)
-	must(t, err)
-	return serve(t, s)
-}
-
-// serve runs an open server.
-func serve(t testing.TB, s *server.Server) *running {
-	r := &running{Server: s, t: t, done: make(chan error, 1)}
-	go func() { r.done <- s.Serve() }()
-	t.Cleanup(r.stop)
-	return r
-}
-
-// stop shuts the server down, and fails the test if that takes too long.
-func (r *running) stop() {
-	r.t.Helper()
-	r.once.Do(func() {
-		stopped := make(chan error, 1)
-		go func() { stopped <- r.Shutdown() }()
-		for _, wait := range []chan error{stopped, r.done} {
-			select {
-			case err := <-wait:
-				if err != nil {
-					r.t.Error(err)
-				}
-			case <-time.After(eventTimeout):
-				r.t.Fatal("the server does not stop")
-			}
-		}
-	})
-}
-
-func (r *running) connect() (*amqp091.Connection, *amqp091.Channel) {
-	r.t.Helper()
-	conn, err := amqp091.Dial("amqp://guest:guest@" + r.Addr().String())
-	must(r.t, err)
-	ch, err := conn.Channel()
-	must(r.t, err)
-	return conn, ch
-}
-
-func publish(t testing.TB, ch *amqp091.Channel, queue string, bodies ...string) {
-	t.Helper()
-	for _, body := range bodies {
-		confirm, err := ch.PublishWithDeferredConfirmWithContext(t.Context(), "", queue, false, false,
-			amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: []byte(body)})
-		must(t, err)
-		if ok, err := confirm.WaitContext(t.Context()); !ok || err != nil {
-			t.Fatalf("confirm: %v, %v", ok, err)
-		}
-	}
-}
 
 func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "is", "created")
 	for run := range 3 {
-		s := start(t, server.Config{Data: data})
+		s := nodetest.Start(t, server.Config{Data: data})
 		if got := s.Recovery().Messages; got != run {
 			t.Errorf("run %d finds %d messages", run, got)
 		}
-		conn, ch := s.connect()
+		conn, ch := s.Connect()
 		q, err := ch.QueueDeclare("q", true, false, false, false, nil)
 		if err != nil || q.Messages != run {
 			t.Errorf("run %d: %+v, %v", run, q, err)
 		}
-		must(t, ch.Confirm(false))
-		publish(t, ch, "q", fmt.Sprint(run))
+		nodetest.Must(t, ch.Confirm(false))
+		nodetest.Publish(t, ch, "q", fmt.Sprint(run))
 		if err := conn.Close(); err != nil {
 			t.Error(err)
 		}
-		s.stop()
+		s.Stop()
 	}
 }
 
 func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
-	s := start(t, server.Config{})
+	s := nodetest.Start(t, server.Config{})
 	var closes []chan *amqp091.Error
 	for i := range 5 {
-		conn, ch := s.connect()
+		conn, ch := s.Connect()
 		if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -131,11 +54,11 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 		closes = append(closes, conn.NotifyClose(make(chan *amqp091.Error, 1)))
 	}
 	idle, err := net.Dial("tcp", s.Addr().String()) // a client that never says a word
-	must(t, err)
+	nodetest.Must(t, err)
 	defer idle.Close()
 
 	begin := time.Now()
-	s.stop()
+	s.Stop()
 	if took := time.Since(begin); took > 4*time.Second {
 		t.Errorf("shutdown took %v", took)
 	}
@@ -153,8 +76,8 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	t.Parallel()
 	data := t.TempDir()
-	s := start(t, server.Config{Data: data})
-	_, setup := s.connect()
+	s := nodetest.Start(t, server.Config{Data: data})
+	_, setup := s.Connect()
 	if _, err := setup.QueueDeclare("q", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -162,8 +85,8 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	var publishers sync.WaitGroup
 	enough := make(chan struct{}, 1000)
 	for number := range 3 {
-		_, ch := s.connect()
-		must(t, ch.Confirm(false))
+		_, ch := s.Connect()
+		nodetest.Must(t, ch.Confirm(false))
 		publishers.Go(func() {
 			for i := 0; ; i++ {
 				body := fmt.Sprintf("%d.%d", number, i)
@@ -186,14 +109,14 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 	for range 200 {
 		<-enough
 	}
-	s.stop()
+	s.Stop()
 	publishers.Wait()
 
-	s = start(t, server.Config{Data: data})
-	_, ch := s.connect()
+	s = nodetest.Start(t, server.Config{Data: data})
+	_, ch := s.Connect()
 	for {
 		m, ok, err := ch.Get("q", true)
-		must(t, err)
+		nodetest.Must(t, err)
 		if !ok {
 			break
 		}
@@ -207,7 +130,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{})
+	s := nodetest.Start(t, server.Config{})
 	data := filepath.Join(t.TempDir(), "data")
 	_, err := server.Open(server.Config{Data: data, Listen: s.Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), s.Addr().String()) || !strings.Contains(err.Error(), "in use") {
@@ -221,7 +144,7 @@ func TestPortInUse(t *testing.T) {
 func TestDataFolderInUse(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	start(t, server.Config{Data: data})
+	nodetest.Start(t, server.Config{Data: data})
 	_, err := server.Open(server.Config{Data: data, Listen: "127.0.0.1:0"})
 	if err == nil || !strings.Contains(err.Error(), "in use by another millrace") {
 		t.Errorf("error %v", err)
@@ -231,20 +154,20 @@ func TestDataFolderInUse(t *testing.T) {
 func TestDataFolderThatCannotBe(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(file, nil, 0o640))
+	nodetest.Must(t, os.WriteFile(file, nil, 0o640))
 	listen := freeAddress(t)
 	if _, err := server.Open(server.Config{Data: file, Listen: listen}); err == nil || !strings.Contains(err.Error(), file) {
 		t.Errorf("error %v", err)
 	}
 	l, err := net.Listen("tcp", listen) // the port is free again
-	must(t, err)
+	nodetest.Must(t, err)
 	l.Close()
 }
 
 func freeAddress(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	nodetest.Must(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
@@ -252,7 +175,7 @@ func freeAddress(t testing.TB) string {
 func TestShutdownBeforeServe(t *testing.T) {
 	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20})
-	must(t, err)
+	nodetest.Must(t, err)
 	if err := s.Shutdown(); err != nil {
 		t.Error(err)
 	}
@@ -263,13 +186,13 @@ func TestShutdownBeforeServe(t *testing.T) {
 
 func TestSettingsReachTheClients(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{MaxMessageSize: 100, Heartbeat: 7 * time.Second, Version: "9.9"})
-	conn, ch := s.connect()
+	s := nodetest.Start(t, server.Config{MaxMessageSize: 100, Heartbeat: 7 * time.Second, Version: "9.9"})
+	conn, ch := s.Connect()
 	if conn.Properties["broker_version"] != "9.9" || conn.Config.Heartbeat != 7*time.Second {
 		t.Errorf("properties %v, heartbeat %v", conn.Properties, conn.Config.Heartbeat)
 	}
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	must(t, ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}))
+	nodetest.Must(t, ch.PublishWithContext(t.Context(), "", "q", false, false, amqp091.Publishing{Body: make([]byte, 101)}))
 	if err := wait(t, closed); err == nil || err.Code != 406 || !strings.Contains(err.Reason, "message size 101 is larger than configured max size 100") {
 		t.Errorf("told %v", err)
 	}

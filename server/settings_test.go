@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // getAs returns the status, the Location header and the body of a response, separated by spaces. It follows no redirect.
@@ -66,10 +67,10 @@ var prefixedPages = [][3]string{
 
 func TestTheAPIAndTheConsoleWorkBelowAPrefix(t *testing.T) {
 	t.Parallel()
-	base := "http://" + start(t, server.Config{HTTPListen: freePort, HTTPPathPrefix: "a/mq/"}).HTTPAddr().String()
+	base := "http://" + nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort, HTTPPathPrefix: "a/mq/"}).HTTPAddr().String()
 	wantPages(t, base, prefixedPages...)
 	response, err := http.PostForm(base+"/a/mq/api/session", url.Values{"username": {"guest"}, "password": {"guest"}})
-	must(t, err)
+	nodetest.Must(t, err)
 	defer response.Body.Close()
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].Path != "/a/mq/" {
 		t.Errorf("cookies: %v", cookies)
@@ -78,11 +79,11 @@ func TestTheAPIAndTheConsoleWorkBelowAPrefix(t *testing.T) {
 
 func TestAFollowerRelaysRequestsBelowAPrefixAndAFolderOfDefinitions(t *testing.T) {
 	t.Parallel()
-	all := newNodes(t, server.Config{HTTPPathPrefix: "/a/mq", Definitions: definitionsFolder(t)}).start(t)
+	all := nodetest.NewNodes(t, server.Config{HTTPPathPrefix: "/a/mq", Definitions: definitionsFolder(t)}).Start(t)
 	for _, n := range all {
-		n.ask.API += "/a/mq"
+		n.Ask.API += "/a/mq"
 	}
-	all.inOneTerm(t, func(_, follower *node) error {
+	all.InOneTerm(t, func(_, follower *nodetest.Node) error {
 		if err := follower.ReloadDefinitions(); err != nil {
 			return err
 		}
@@ -94,7 +95,7 @@ func TestAFollowerRelaysRequestsBelowAPrefixAndAFolderOfDefinitions(t *testing.T
 func definitionsFolder(t *testing.T) string {
 	t.Helper()
 	folder := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(folder, "..data"), 0o700))
+	nodetest.Must(t, os.Mkdir(filepath.Join(folder, "..data"), 0o700))
 	for name, text := range map[string]string{
 		"1.json": `{"vhosts": [{"name": "/"}], "users": [{"name": "ann", "password": "old", "tags": "management"}],
 			"queues": [{"vhost": "/", "name": "orders", "durable": true, "arguments": {"x-queue-type": "quorum"}}]}`,
@@ -103,8 +104,8 @@ func definitionsFolder(t *testing.T) string {
 			"queues": [{"vhost": "/", "name": "orders", "durable": true}]}`,
 		"README": "Our definitions.",
 	} {
-		must(t, os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600))
-		must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)))
+		nodetest.Must(t, os.WriteFile(filepath.Join(folder, "..data", name), []byte(text), 0o600))
+		nodetest.Must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(folder, name)))
 	}
 	return folder
 }
@@ -112,13 +113,13 @@ func definitionsFolder(t *testing.T) string {
 func TestAFolderOfDefinitionsAppliesInOrder(t *testing.T) {
 	t.Parallel()
 	folder := definitionsFolder(t)
-	s := start(t, server.Config{HTTPListen: freePort, Definitions: folder})
+	s := nodetest.Start(t, server.Config{HTTPListen: nodetest.FreePort, Definitions: folder})
 	base := "http://" + s.HTTPAddr().String()
 	wantPages(t, base, [3]string{"/api/queues/%2F/orders", "200", `"type":"quorum"`})
 	if got := getAs("ann", "new", base+"/api/whoami"); !strings.HasPrefix(got, "200") {
 		t.Errorf("the later password: %s", got)
 	}
-	must(t, os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600))
+	nodetest.Must(t, os.WriteFile(filepath.Join(folder, "3.json"), []byte("{\n,"), 0o600))
 	if err := s.ReloadDefinitions(); !strings.Contains(fmt.Sprint(err), "3.json:2") {
 		t.Errorf("a broken file: %v", err)
 	}
@@ -129,8 +130,8 @@ func TestTheDefaultQueueTypeAppliesOnlyToNewQueues(t *testing.T) {
 	data := t.TempDir()
 	var declared [][3]string
 	for i, queueType := range []string{"classic", "quorum", "classic"} {
-		s := start(t, server.Config{Data: data, HTTPListen: freePort, DefaultQueueType: queueType})
-		conn, ch := s.connect()
+		s := nodetest.Start(t, server.Config{Data: data, HTTPListen: nodetest.FreePort, DefaultQueueType: queueType})
+		conn, ch := s.Connect()
 		if _, err := ch.QueueDeclare(fmt.Sprint("q", i), true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -140,15 +141,15 @@ func TestTheDefaultQueueTypeAppliesOnlyToNewQueues(t *testing.T) {
 		conn.Close()
 		declared = append(declared, [3]string{fmt.Sprint("/api/queues/%2F/q", i), "200", `"type":"` + queueType + `"`})
 		wantPages(t, "http://"+s.HTTPAddr().String(), append(declared, [3]string{"/api/vhosts/%2F", "200", `"default_queue_type":"` + queueType + `"`})...)
-		s.stop()
+		s.Stop()
 	}
 }
 
 func TestMetricsCanBePerObjectAndNeedALogin(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{MetricsListen: freePort, MetricsPerObject: true, MetricsLogin: true})
+	s := nodetest.Start(t, server.Config{MetricsListen: nodetest.FreePort, MetricsPerObject: true, MetricsLogin: true})
 	base := "http://" + s.MetricsAddr().String()
-	s.connect()
+	s.Connect()
 	wantPages(t, base, [3]string{"/metrics", "200", `{channel="`}, [3]string{"/api/overview", "404", ""})
 	if got := getAs("", "", base+"/metrics"); !strings.HasPrefix(got, "401") {
 		t.Errorf("without a login: %.100s", got)
@@ -157,13 +158,13 @@ func TestMetricsCanBePerObjectAndNeedALogin(t *testing.T) {
 
 func TestHeartbeatsAndPasswordLoginsCanBeDisabled(t *testing.T) {
 	t.Parallel()
-	conn, err := amqp091.DialConfig("amqp://"+start(t, server.Config{NoHeartbeat: true}).Addr().String()+"?heartbeat=0", amqp091.Config{})
-	must(t, err)
+	conn, err := amqp091.DialConfig("amqp://"+nodetest.Start(t, server.Config{NoHeartbeat: true}).Addr().String()+"?heartbeat=0", amqp091.Config{})
+	nodetest.Must(t, err)
 	defer conn.Close()
 	if conn.Config.Heartbeat != 0 {
 		t.Errorf("heartbeat %v", conn.Config.Heartbeat)
 	}
-	if conn, err := amqp091.Dial("amqp://" + start(t, server.Config{Mechanisms: []string{"EXTERNAL"}}).Addr().String()); err == nil {
+	if conn, err := amqp091.Dial("amqp://" + nodetest.Start(t, server.Config{Mechanisms: []string{"EXTERNAL"}}).Addr().String()); err == nil {
 		conn.Close()
 		t.Error("PLAIN was accepted")
 	}
@@ -172,11 +173,11 @@ func TestHeartbeatsAndPasswordLoginsCanBeDisabled(t *testing.T) {
 func TestHTTPSCanHaveItsOwnCertificatesAndRules(t *testing.T) {
 	t.Parallel()
 	amqpCA, httpsCA := brokertest.NewAuthority(t), brokertest.NewAuthority(t)
-	cfg := server.Config{TLSListen: freePort, HTTPSListen: freePort}
+	cfg := server.Config{TLSListen: nodetest.FreePort, HTTPSListen: nodetest.FreePort}
 	cfg.TLS.CertificateFile, cfg.TLS.KeyFile = amqpCA.ServerFiles(t)
 	cfg.HTTPS.CertificateFile, cfg.HTTPS.KeyFile = httpsCA.ServerFiles(t)
 	cfg.HTTPS.AuthorityFile, cfg.HTTPS.Verify, cfg.HTTPS.MinVersion = httpsCA.Write(t, "ca.pem", "CERTIFICATE", httpsCA.Certificate.Raw), server.VerifyRequire, "1.3"
-	s := start(t, cfg)
+	s := nodetest.Start(t, cfg)
 	admits := func(config *tls.Config) bool {
 		transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
 		response, err := (&http.Client{Transport: transport}).Get("https://" + s.HTTPAddr().String() + "/health/live")
@@ -189,6 +190,6 @@ func TestHTTPSCanHaveItsOwnCertificatesAndRules(t *testing.T) {
 		t.Errorf("admitted with a certificate: %v, without: %v, with TLS 1.2: %v", with, without, outdated)
 	}
 	conn, err := amqp091.DialTLS("amqps://"+s.TLSAddr().String(), amqpCA.ClientConfig(t, nil))
-	must(t, err)
+	nodetest.Must(t, err)
 	conn.Close()
 }

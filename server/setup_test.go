@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -19,29 +20,29 @@ func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
 	cfg := server.Config{Data: t.TempDir(), HTTPListen: "127.0.0.1:0", Definitions: writeFile(t, "d.json", text), DefinitionsSkipIfUnchanged: true}
 	wantApplied := func(want bool) {
 		t.Helper()
-		s := start(t, cfg)
-		defer s.stop()
-		must(t, s.ReloadDefinitions())
-		if status, _ := s.request("DELETE", "/api/vhosts/shop", basic("guest", "guest")); (status == http.StatusNoContent) != want {
+		s := nodetest.Start(t, cfg)
+		defer s.Stop()
+		nodetest.Must(t, s.ReloadDefinitions())
+		if status, _ := requestAPI(s, "DELETE", "/api/vhosts/shop", basic("guest", "guest")); (status == http.StatusNoContent) != want {
 			t.Errorf("deleting the virtual host gives %d; want it to exist: %t", status, want)
 		}
-		if _, body := s.request("GET", "/api/definitions", basic("guest", "guest")); strings.Contains(body, "definitions_hash") {
+		if _, body := requestAPI(s, "GET", "/api/definitions", basic("guest", "guest")); strings.Contains(body, "definitions_hash") {
 			t.Errorf("the export has the hash: %s", body)
 		}
 	}
 	wantApplied(true)
 	wantApplied(false)
-	must(t, os.WriteFile(cfg.Definitions, []byte(text+"\n"), 0o600))
+	nodetest.Must(t, os.WriteFile(cfg.Definitions, []byte(text+"\n"), 0o600))
 	wantApplied(true)
 }
 
 func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", HTTPMaxConnections: 1, MQTT: server.MQTTConfig{Listen: "127.0.0.1:0", MaxConnections: 1}})
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", HTTPMaxConnections: 1, MQTT: server.MQTTConfig{Listen: "127.0.0.1:0", MaxConnections: 1}})
 	plain, _, _ := s.MQTTAddrs()
 	for address, served := range map[string]func(net.Conn) bool{
 		plain[0].String(): func(conn net.Conn) bool {
-			ack, err := mqtttest.New(conn, mqtt.V5, eventTimeout).Handshake(conn.LocalAddr().String())
+			ack, err := mqtttest.New(conn, mqtt.V5, nodetest.EventTimeout).Handshake(conn.LocalAddr().String())
 			return err == nil && ack.Code == mqtt.Success
 		},
 		s.HTTPAddr().String(): func(conn net.Conn) bool {
@@ -54,7 +55,7 @@ func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 	} {
 		dial := func() net.Conn {
 			conn, err := net.Dial("tcp", address)
-			must(t, err)
+			nodetest.Must(t, err)
 			t.Cleanup(func() { conn.Close() })
 			return conn
 		}
@@ -63,6 +64,6 @@ func TestMQTTAndHTTPLimitTheirConnections(t *testing.T) {
 			t.Errorf("%s does not serve exactly one client", address)
 		}
 		first.Close()
-		brokertest.EventuallyWithin(t, eventTimeout, "room for a client", func() bool { return served(dial()) })
+		brokertest.EventuallyWithin(t, nodetest.EventTimeout, "room for a client", func() bool { return served(dial()) })
 	}
 }

@@ -9,56 +9,57 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/nodetest"
 )
 
 // askAs sends a request as a user whose password is its name, and fails the test unless the answer has the given status.
-func (r *running) askAs(user, method, path, body string, status int) string {
-	r.t.Helper()
+func askAs(r *nodetest.Running, user, method, path, body string, status int) string {
+	r.T.Helper()
 	request, _ := http.NewRequest(method, "http://"+r.HTTPAddr().String()+"/api"+path, strings.NewReader(body))
 	request.SetBasicAuth(user, user)
 	response, err := http.DefaultClient.Do(request)
-	must(r.t, err)
+	nodetest.Must(r.T, err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode != status {
-		r.t.Fatalf("%s %s as %s: %d %s, %v; want %d", method, path, user, response.StatusCode, text, err, status)
+		r.T.Fatalf("%s %s as %s: %d %s, %v; want %d", method, path, user, response.StatusCode, text, err, status)
 	}
 	return string(text)
 }
 
 // addTenant adds a user who may configure and write anything in the virtual host "/".
-func (r *running) addTenant(name, tags, read string) {
-	r.t.Helper()
-	r.askAs("guest", "PUT", "/users/"+name, `{"password":"`+name+`","tags":"`+tags+`"}`, 201)
-	r.askAs("guest", "PUT", "/permissions/%2F/"+name, `{"configure":".*","write":".*","read":"`+read+`"}`, 201)
+func addTenant(r *nodetest.Running, name, tags, read string) {
+	r.T.Helper()
+	askAs(r, "guest", "PUT", "/users/"+name, `{"password":"`+name+`","tags":"`+tags+`"}`, 201)
+	askAs(r, "guest", "PUT", "/permissions/%2F/"+name, `{"configure":".*","write":".*","read":"`+read+`"}`, 201)
 }
 
 func TestOnlyItsUserOrAnAdministratorClosesAConnection(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
-	s.addTenant("ann", "management", ".*")
-	s.addTenant("watcher", "monitoring", ".*")
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	addTenant(s, "ann", "management", ".*")
+	addTenant(s, "watcher", "monitoring", ".*")
 	for _, closer := range []string{"ann", "guest"} {
-		conn, refused := s.dial("ann", "ann", "/")
+		conn, refused := dialServer(s, "ann", "ann", "/")
 		if conn == nil {
 			t.Fatal(refused)
 		}
 		defer conn.Close()
 		path := "/connections/" + url.PathEscape(conn.LocalAddr().String()+" -> "+conn.RemoteAddr().String())
-		s.askAs("watcher", "GET", path, "", 200)
-		s.askAs("watcher", "DELETE", path, "", 401)
+		askAs(s, "watcher", "GET", path, "", 200)
+		askAs(s, "watcher", "DELETE", path, "", 401)
 		if _, err := conn.Channel(); err != nil {
 			t.Errorf("after the refusal: %v", err)
 		}
-		s.askAs(closer, "DELETE", path, "", 204)
+		askAs(s, closer, "DELETE", path, "", 204)
 	}
 }
 
 func TestTenantSeesNoCountsOfTheWholeBroker(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", Limits: server.Limits{Connections: 1}})
-	s.addTenant("ann", "management", ".*")
-	conn, _ := s.connect()
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0", Limits: server.Limits{Connections: 1}})
+	addTenant(s, "ann", "management", ".*")
+	conn, _ := s.Connect()
 	defer conn.Close()
 	for _, row := range []struct {
 		path, field string
@@ -66,23 +67,23 @@ func TestTenantSeesNoCountsOfTheWholeBroker(t *testing.T) {
 	}{{"/overview", "churn_rates", 200}, {"/health/checks/below-node-connection-limit", "connections", 503}} {
 		for user, sees := range map[string]bool{"ann": false, "guest": true} {
 			var answer map[string]any
-			if err := json.Unmarshal([]byte(s.askAs(user, "GET", row.path, "", row.status)), &answer); err != nil || (answer[row.field] != nil) != sees {
+			if err := json.Unmarshal([]byte(askAs(s, user, "GET", row.path, "", row.status)), &answer); err != nil || (answer[row.field] != nil) != sees {
 				t.Errorf("%s as %s: %s is %v, %v", row.path, user, row.field, answer[row.field], err)
 			}
 		}
 	}
-	if text := s.askAs("ann", "GET", "/overview", "", 200); !strings.Contains(text, `"connections":0`) {
+	if text := askAs(s, "ann", "GET", "/overview", "", 200); !strings.Contains(text, `"connections":0`) {
 		t.Errorf("the tenant's overview: %s", text)
 	}
 }
 
 func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 	t.Parallel()
-	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
-	s.askAs("guest", "PUT", "/queues/%2F/q", "", 201)
-	s.addTenant("alone", "management", ".*")
-	s.askAs("alone", "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.direct", `{"routing_key":"#"}`, 201) // no other virtual host exists yet
-	s.askAs("guest", "PUT", "/vhosts/other", `{}`, 201)
+	s := nodetest.Start(t, server.Config{HTTPListen: "127.0.0.1:0"})
+	askAs(s, "guest", "PUT", "/queues/%2F/q", "", 201)
+	addTenant(s, "alone", "management", ".*")
+	askAs(s, "alone", "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.direct", `{"routing_key":"#"}`, 201) // no other virtual host exists yet
+	askAs(s, "guest", "PUT", "/vhosts/other", `{}`, 201)
 	for _, row := range []struct {
 		user, tags, read string
 		status           int
@@ -92,16 +93,16 @@ func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 		{"auditor", "management", `^(amq\\.rabbitmq\\.event|q)$`, 201},
 		{"watcher", "monitoring", ".*", 201},
 	} {
-		s.addTenant(row.user, row.tags, row.read)
-		s.askAs(row.user, "POST", "/bindings/%2F/e/amq.rabbitmq.event/q/q", `{"routing_key":"#"}`, row.status)
-		s.askAs(row.user, "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.fanout", `{"routing_key":"#"}`, row.status)
-		conn, refused := s.dial(row.user, row.user, "/")
+		addTenant(s, row.user, row.tags, row.read)
+		askAs(s, row.user, "POST", "/bindings/%2F/e/amq.rabbitmq.event/q/q", `{"routing_key":"#"}`, row.status)
+		askAs(s, row.user, "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.fanout", `{"routing_key":"#"}`, row.status)
+		conn, refused := dialServer(s, row.user, row.user, "/")
 		if conn == nil {
 			t.Fatal(refused)
 		}
 		defer conn.Close()
 		ch, err := conn.Channel()
-		must(t, err)
+		nodetest.Must(t, err)
 		if err := ch.QueueBind("q", "user.*", "amq.rabbitmq.event", false, nil); (err == nil) != (row.status == 201) {
 			t.Errorf("%s binds over AMQP: %v", row.user, err)
 		}

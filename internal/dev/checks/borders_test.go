@@ -11,7 +11,7 @@ import (
 )
 
 func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
-	below := []string{"broker", "topology", "past", "events", "deadletter", "intake", "store", "timeline", "state"}
+	below := []string{"broker", "topology", "past", "events", "deadletter", "intake", "store", "timeline", "state", "state/running", "coretest"}
 	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)
 	for _, f := range goFiles(t) {
 		if !within(f.dir, "server") || slices.Contains(below, strings.TrimPrefix(f.dir, "server/internal/")) {
@@ -19,6 +19,15 @@ func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
 		}
 		if use := locking.Find(f.text); use != nil {
 			t.Errorf("%s uses %s; call a query in server/internal/state/query.go, or add one", f.path, use)
+		}
+	}
+}
+
+func TestOnlyTestsUseTheBrokersInternals(t *testing.T) {
+	use := regexp.MustCompile(`\.Internals\(`)
+	for _, f := range goFiles(t) {
+		if !f.test && f.dir != "server/internal/coretest" && use.Match(f.text) {
+			t.Errorf("%s uses Broker.Internals; call a method of the broker, or add one", f.path)
 		}
 	}
 }

@@ -3,21 +3,20 @@ package broker_test
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// change changes access.
-func (f *fixture) change(changes ...access.Change) {
+// changeAccess changes access.
+func changeAccess(f *coretest.Fixture, changes ...access.Change) {
 	f.Helper()
-	if err := f.broker.ChangeAccess(changes...); err != nil {
+	if err := f.Broker.ChangeAccess(changes...); err != nil {
 		f.Fatal(err)
 	}
 }
@@ -35,106 +34,93 @@ func account(t testing.TB, name, vhost, configure, write, read string, tags ...s
 	}
 }
 
-func host(name string) access.PutVHost { return access.PutVHost{VHost: access.VHost{Name: name}} }
-
-// tell describes everything that is known, without the salted hashes.
-func tell(s *access.State) string {
-	var lines []string
-	for c := range s.Changes() {
-		t := access.Encode(c)
-		delete(t, "password_hash")
-		lines = append(lines, fmt.Sprint(t))
-	}
-	return strings.Join(lines, "\n")
-}
-
 func TestAccessReturns(t *testing.T) { // AUTH-07, CONN-15
-	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-		f := open(t)
-		f.change(host("a/b"), host("gone"), host("other"))
-		f.change(account(t, "ann", "a/b", "^ann", ".*", ".*", "monitoring", "painter")...)
-		f.change(account(t, "bob", "gone", ".*", ".*", ".*")...)
-		f.change(
+	coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
+		f := coretest.Open(t)
+		changeAccess(f, coretest.PutHost("a/b"), coretest.PutHost("gone"), coretest.PutHost("other"))
+		changeAccess(f, account(t, "ann", "a/b", "^ann", ".*", ".*", "monitoring", "painter")...)
+		changeAccess(f, account(t, "bob", "gone", ".*", ".*", ".*")...)
+		changeAccess(f,
 			access.SetTopicPermission{Permission: access.TopicPermission{User: "ann", VHost: "a/b", Exchange: "amq.topic", Write: "^{username}", Read: ".*"}},
 			access.SetUserLimits{User: "ann", Limits: access.Limits{access.MaxChannels: 3}},
 			access.SetVHostLimits{VHost: "a/b", Limits: access.Limits{access.MaxQueues: 2}},
 		)
-		ann := f.clientOf(f.user("ann", "ann"), "a/b")
-		ann.durable("ann.q")
-		ann.send("ann.q", "kept")
-		doomed := f.clientOf(f.user("bob", "bob"), "gone")
-		doomed.durable("")
-		f.change(access.DeleteVHost{Name: "gone"}, access.DeleteUser{Name: "bob"})
-		before := tell(f.broker.Access())
+		ann := f.ClientOf(f.User("ann", "ann"), "a/b")
+		ann.Durable("ann.q")
+		ann.Send("ann.q", "kept")
+		doomed := f.ClientOf(f.User("bob", "bob"), "gone")
+		doomed.Durable("")
+		changeAccess(f, access.DeleteVHost{Name: "gone"}, access.DeleteUser{Name: "bob"})
+		before := coretest.Tell(f.Broker.Access())
 		end(f)
-		want(t, "access", tell(f.broker.Access()), before)
-		c := f.clientOf(f.user("ann", "ann"), "a/b")
-		want(t, "messages", c.ready("ann.q"), 1)
-		_, err := f.broker.Connect(f.user("guest", "guest"), "gone", newSink(f.broker))
-		wantError(t, err, refusal.NotAllowed, "vhost gone not found")
+		coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), before)
+		c := f.ClientOf(f.User("ann", "ann"), "a/b")
+		coretest.Want(t, "messages", c.Ready("ann.q"), 1)
+		_, err := f.Broker.Connect(f.User("guest", "guest"), "gone", coretest.NewSink(f.Broker))
+		coretest.WantError(t, err, refusal.NotAllowed, "vhost gone not found")
 	})
 }
 
 func TestCrashBetweenChangesOfAccess(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	for _, c := range append([]access.Change{host("v")}, append(account(t, "ann", "v", "a", "b", "c"),
-		access.ClearPermission{User: "ann", VHost: "v"}, access.DeleteVHost{Name: "v"}, host("v"), access.DeleteUser{Name: "guest"})...) {
-		f.change(c)
-		before := tell(f.broker.Access())
-		f.crash()
-		want(t, "access after "+c.Op(), tell(f.broker.Access()), before)
+	f := coretest.Open(t)
+	for _, c := range append([]access.Change{coretest.PutHost("v")}, append(account(t, "ann", "v", "a", "b", "c"),
+		access.ClearPermission{User: "ann", VHost: "v"}, access.DeleteVHost{Name: "v"}, coretest.PutHost("v"), access.DeleteUser{Name: "guest"})...) {
+		changeAccess(f, c)
+		before := coretest.Tell(f.Broker.Access())
+		f.Crash()
+		coretest.Want(t, "access after "+c.Op(), coretest.Tell(f.Broker.Access()), before)
 	}
 }
 
 func TestLogWithoutItsBeginningKnowsWhoMayDoWhat(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 64 << 10})
-	f.change(host("v"))
-	f.change(account(t, "ann", "v", ".*", ".*", ".*")...)
-	before := tell(f.broker.Access())
-	c := f.client()
-	c.durable("q")
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-	f.recycle(c, "q", 100)
-	f.crash(loseIndex)
-	want(t, "access", tell(f.broker.Access()), before)
-	f.clientOf(f.user("ann", "ann"), "v")
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10})
+	changeAccess(f, coretest.PutHost("v"))
+	changeAccess(f, account(t, "ann", "v", ".*", ".*", ".*")...)
+	before := coretest.Tell(f.Broker.Access())
+	c := f.Client()
+	c.Durable("q")
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
+	f.Recycle(c, "q", 100)
+	f.Crash(coretest.LoseIndex)
+	coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), before)
+	f.ClientOf(f.User("ann", "ann"), "v")
 }
 
 func TestChangeOfAccessIsInTheNextCheckpoint(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	f.checkpoint()
-	f.change(account(t, "ann", "/", "", "", "")...) // no other change of topology
-	f.checkpoint()
-	before := tell(f.broker.Access())
-	f.crash()
-	if r := f.broker.Recovery(); r.Replayed > 5 {
+	f := coretest.Open(t)
+	f.Checkpoint()
+	changeAccess(f, account(t, "ann", "/", "", "", "")...) // no other change of topology
+	f.Checkpoint()
+	before := coretest.Tell(f.Broker.Access())
+	f.Crash()
+	if r := f.Broker.Recovery(); r.Replayed > 5 {
 		t.Errorf("%d records replayed", r.Replayed)
 	}
-	want(t, "access", tell(f.broker.Access()), before)
+	coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), before)
 }
 
 func TestChangesOfAccessAreAllOrNone(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	before := tell(f.broker.Access())
+	f := coretest.Open(t)
+	before := coretest.Tell(f.Broker.Access())
 	for _, test := range []struct {
 		name    string
 		changes []access.Change
 		is      error
 	}{
 		{"no such user", append(account(t, "ann", "/", "", "", ""), access.DeleteUser{Name: "bob"}), access.ErrNoUser},
-		{"no such virtual host", []access.Change{host("v"), access.DeleteVHost{Name: "v"}, access.SetVHostLimits{VHost: "v"}}, access.ErrNoVHost},
+		{"no such virtual host", []access.Change{coretest.PutHost("v"), access.DeleteVHost{Name: "v"}, access.SetVHostLimits{VHost: "v"}}, access.ErrNoVHost},
 		{"bad pattern", append(account(t, "ann", "/", "", "", ""), account(t, "bob", "/", "(", "", "")...), nil},
 		{"bad queue type", []access.Change{access.PutVHost{VHost: access.VHost{Name: "v", DefaultQueueType: "tree"}}}, nil},
 	} {
-		err := f.broker.ChangeAccess(test.changes...)
+		err := f.Broker.ChangeAccess(test.changes...)
 		if err == nil || test.is != nil && !errors.Is(err, test.is) {
 			t.Errorf("%s: error %v", test.name, err)
 		}
-		want(t, test.name, tell(f.broker.Access()), before)
+		coretest.Want(t, test.name, coretest.Tell(f.Broker.Access()), before)
 	}
 }
 
@@ -142,74 +128,74 @@ func TestFirstStart(t *testing.T) { // AUTH-06
 	t.Parallel()
 	first := access.DefaultFirstStart()
 	first.User, first.Password, first.VHost = "ann", "päss wörd", access.VHost{Name: "home"}
-	f := openWith(t, broker.Config{FirstStart: first, LoopbackUsers: []string{}})
-	f.clientOf(f.user("ann", "päss wörd"), "home")
-	if _, err := f.broker.Login(access.Credentials{Name: "guest", Password: "guest"}, true); !errors.Is(err, access.ErrNoUser) {
+	f := coretest.OpenWith(t, broker.Config{FirstStart: first, LoopbackUsers: []string{}})
+	f.ClientOf(f.User("ann", "päss wörd"), "home")
+	if _, err := f.Broker.Login(access.Credentials{Name: "guest", Password: "guest"}, true); !errors.Is(err, access.ErrNoUser) {
 		t.Errorf("guest: %v", err)
 	}
-	f.cfg.FirstStart.User = "bob" // counts for folders without users only
-	f.restart()
-	f.user("ann", "päss wörd")
-	if _, ok := f.broker.Access().User("bob"); ok {
+	f.Config.FirstStart.User = "bob" // counts for folders without users only
+	f.Restart()
+	f.User("ann", "päss wörd")
+	if _, ok := f.Broker.Access().User("bob"); ok {
 		t.Error("bob came with a folder that had users")
 	}
 }
 
 func TestFolderFromBeforeThereWereUsersGetsOne(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{NoFirstStart: true})
-	want(t, "access", tell(f.broker.Access()), "")
-	f.change(access.PutVHost{VHost: access.VHost{Name: "/", Description: "as it was"}})
-	f.cfg.NoFirstStart = false
-	f.crash()
-	if vh, _ := f.broker.Access().VHost("/"); vh.Description != "as it was" {
+	f := coretest.OpenWith(t, broker.Config{NoFirstStart: true})
+	coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), "")
+	changeAccess(f, access.PutVHost{VHost: access.VHost{Name: "/", Description: "as it was"}})
+	f.Config.NoFirstStart = false
+	f.Crash()
+	if vh, _ := f.Broker.Access().VHost("/"); vh.Description != "as it was" {
 		t.Errorf("virtual host %+v", vh)
 	}
-	f.client()
+	f.Client()
 }
 
 func TestVirtualHostsAreWorldsOfTheirOwn(t *testing.T) { // CONN-15
 	t.Parallel()
-	f := open(t)
-	f.change(host("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
-	here, there := f.client(), f.clientOf(f.user("guest", "guest"), "v")
-	here.durable("q")
-	there.durable("q")
-	here.send("q", "here")
-	there.send("q", "there", "too")
-	want(t, "messages here", here.ready("q"), 1)
-	want(t, "messages there", there.ready("q"), 2)
+	f := coretest.Open(t)
+	changeAccess(f, coretest.PutHost("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
+	here, there := f.Client(), f.ClientOf(f.User("guest", "guest"), "v")
+	here.Durable("q")
+	there.Durable("q")
+	here.Send("q", "here")
+	there.Send("q", "there", "too")
+	coretest.Want(t, "messages here", here.Ready("q"), 1)
+	coretest.Want(t, "messages there", there.Ready("q"), 2)
 	if err := there.DeclareExchange(topology.ExchangeDeclaration{Name: "amq.topic", Passive: true}); err != nil {
 		t.Error(err) // predeclared in each
 	}
-	before, _ := f.broker.Access().VHost("v")
-	f.change(access.PutVHost{VHost: access.VHost{Name: "v", Description: "described"}}) // no other host
-	after, _ := f.broker.Access().VHost("v")
-	want(t, "number", after.ID, before.ID)
-	want(t, "messages there", there.ready("q"), 2)
+	before, _ := f.Broker.Access().VHost("v")
+	changeAccess(f, access.PutVHost{VHost: access.VHost{Name: "v", Description: "described"}}) // no other host
+	after, _ := f.Broker.Access().VHost("v")
+	coretest.Want(t, "number", after.ID, before.ID)
+	coretest.Want(t, "messages there", there.Ready("q"), 2)
 }
 
 func TestNothingHappensInADeletedVirtualHost(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	f.change(host("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
-	c := f.clientOf(f.user("guest", "guest"), "v")
-	c.durable("q")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	c.stage(c.ch, "", "q", persistent, "on its way")
-	f.change(access.DeleteVHost{Name: "v"})
-	c.flush()
-	want(t, "deliveries", len(c.sink.take()), 0)
-	f.change(host("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
+	f := coretest.Open(t)
+	changeAccess(f, coretest.PutHost("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
+	c := f.ClientOf(f.User("guest", "guest"), "v")
+	c.Durable("q")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	c.Stage(c.Ch, "", "q", coretest.Persistent, "on its way")
+	changeAccess(f, access.DeleteVHost{Name: "v"})
+	c.MustFlush()
+	coretest.Want(t, "deliveries", len(c.Sink.Take()), 0)
+	changeAccess(f, coretest.PutHost("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
 	_, err := c.DeclareQueue(topology.QueueDeclaration{Name: "late", Durable: true})
-	wantError(t, err, refusal.Gone, "vhost 'v' is deleted")
-	again := f.clientOf(f.user("guest", "guest"), "v")
-	if again.exists("q") || again.exists("late") {
+	coretest.WantError(t, err, refusal.Gone, "vhost 'v' is deleted")
+	again := f.ClientOf(f.User("guest", "guest"), "v")
+	if again.Exists("q") || again.Exists("late") {
 		t.Error("the new host has queues of the old one")
 	}
-	f.crash(loseIndex)
-	again = f.clientOf(f.user("guest", "guest"), "v")
-	if again.exists("q") || again.exists("late") {
+	f.Crash(coretest.LoseIndex)
+	again = f.ClientOf(f.User("guest", "guest"), "v")
+	if again.Exists("q") || again.Exists("late") {
 		t.Error("the new host has queues of the old one after a restart")
 	}
 }

@@ -5,16 +5,17 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // acquirer starts a browser that may acquire, and returns it with the records of the queue's n messages.
-func (c *client) acquirer(name string, n int) (*queue.Consumer, []segment.LSN) {
-	b := c.consume(name, queue.Consumer{Tag: "b", NoAck: true, Browses: true, Acquires: true})
-	c.sink.await(c.f, "the browsed messages", func() bool { return len(c.sink.mu.deliveries) >= n })
+func acquirer(c *coretest.Client, name string, n int) (*queue.Consumer, []segment.LSN) {
+	b := c.MustConsume(name, queue.Consumer{Tag: "b", NoAck: true, Browses: true, Acquires: true})
+	c.Sink.Await(c.F, "the browsed messages", func() bool { return len(c.Sink.Mu.Deliveries) >= n })
 	var lsns []segment.LSN
-	for _, d := range c.sink.take() {
+	for _, d := range c.Sink.Take() {
 		lsns = append(lsns, d.LSN)
 	}
 	return b, lsns
@@ -22,47 +23,47 @@ func (c *client) acquirer(name string, n int) (*queue.Consumer, []segment.LSN) {
 
 func TestAcquiredMessageIsRedeliveredAfterACrashAndAnAcceptedOneIsGone(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.sendConfirmed(c.durable("q"), "a", "b", "c")
-	b, lsns := c.acquirer("q", 3)
-	tags, err := c.ch.Acquire(b, lsns[1:], false)
-	want(t, "tags", []any{tags, err}, []any{[]queue.Tag{4, 5}, nil})
-	want(t, "ready", c.ready("q"), 1)
-	c.ack(tags[1], false)
-	f.crash(loseIndex)
-	want(t, "after the crash", f.client().drain("q"), "a+ b+")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.SendConfirmed(c.Durable("q"), "a", "b", "c")
+	b, lsns := acquirer(c, "q", 3)
+	tags, err := c.Ch.Acquire(b, lsns[1:], false)
+	coretest.Want(t, "tags", []any{tags, err}, []any{[]queue.Tag{4, 5}, nil})
+	coretest.Want(t, "ready", c.Ready("q"), 1)
+	c.Ack(tags[1], false)
+	f.Crash(coretest.LoseIndex)
+	coretest.Want(t, "after the crash", f.Client().Drain("q"), "a+ b+")
 }
 
 func TestAcquireNeedsThePermissionAndTheSameQueue(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	owner, ann := f.client(), f.as("ann", "", "", ".*")
-	owner.sendConfirmed(owner.durable("q"), "a")
-	b, lsns := ann.acquirer("q", 1)
-	f.change(permitAnn("", "^other"))
-	_, err := ann.ch.Acquire(b, lsns, false)
-	wantError(t, err, refusal.Forbidden, "read access to queue 'q' in vhost '/' refused for user 'ann'")
-	want(t, "ready", owner.ready("q"), 1)
+	f := coretest.Open(t)
+	owner, ann := f.Client(), connectAs(f, "ann", "", "", ".*")
+	owner.SendConfirmed(owner.Durable("q"), "a")
+	b, lsns := acquirer(ann, "q", 1)
+	changeAccess(f, permitAnn("", "^other"))
+	_, err := ann.Ch.Acquire(b, lsns, false)
+	coretest.WantError(t, err, refusal.Forbidden, "read access to queue 'q' in vhost '/' refused for user 'ann'")
+	coretest.Want(t, "ready", owner.Ready("q"), 1)
 
-	b, lsns = owner.acquirer("q", 1)
+	b, lsns = acquirer(owner, "q", 1)
 	if _, err := owner.DeleteQueue("q", false, false); err != nil {
 		t.Fatal(err)
 	}
 	for _, state := range []string{"deleted", "declared again"} {
-		tags, err := owner.ch.Acquire(b, lsns, false)
-		want(t, state, []any{tags, err}, []any{[]queue.Tag{0}, nil})
-		owner.queue(topology.QueueDeclaration{Name: "q"})
+		tags, err := owner.Ch.Acquire(b, lsns, false)
+		coretest.Want(t, state, []any{tags, err}, []any{[]queue.Tag{0}, nil})
+		owner.Queue(topology.QueueDeclaration{Name: "q"})
 	}
 }
 
 func TestByteCreditIsChargedWithTheMeasuredSize(t *testing.T) {
 	t.Parallel()
-	c := open(t).client()
-	c.sendConfirmed(c.durable("q"), "a", "b", "c")
+	c := coretest.Open(t).Client()
+	c.SendConfirmed(c.Durable("q"), "a", "b", "c")
 	consumer := queue.Consumer{Tag: "c"}
 	consumer.UseSentCredit(func(segment.Record) uint32 { return 100 })
-	c.ChangeCredit(c.consume("q", consumer), false, func(credit *queue.Credit) { credit.Messages, credit.Bytes = 10, 299 })
-	want(t, "deliveries", c.received(2), "a b")
-	want(t, "ready", c.ready("q"), 1)
+	c.ChangeCredit(c.MustConsume("q", consumer), false, func(credit *queue.Credit) { credit.Messages, credit.Bytes = 10, 299 })
+	coretest.Want(t, "deliveries", c.Received(2), "a b")
+	coretest.Want(t, "ready", c.Ready("q"), 1)
 }

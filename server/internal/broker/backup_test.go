@@ -7,40 +7,41 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // What was confirmed before is in the backup, in whatever state checkpoints and queues were, and a broker opens it.
 func TestABackupIsADataFolder(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("q")
-	c.sendConfirmed("q", "one", "two", "three")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("q")
+	c.SendConfirmed("q", "one", "two", "three")
 	to := filepath.Join(t.TempDir(), "backup")
-	done, err := f.broker.Backup(t.Context(), to)
+	done, err := f.Broker.Backup(t.Context(), to)
 	if err != nil || done.Last == 0 || done.First != 1 || done.Time.IsZero() {
 		t.Fatalf("%+v: %v", done, err)
 	}
-	c.sendConfirmed("q", "four")
-	if _, err := f.broker.Backup(t.Context(), to); !errors.Is(err, store.ErrNoBackup) {
+	c.SendConfirmed("q", "four")
+	if _, err := f.Broker.Backup(t.Context(), to); !errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("into one that is there: %v", err)
 	}
 
-	f.stop()
-	f.cfg.Data = to
-	f.start()
-	want(t, "messages of the backup", f.client().ready("q"), 3)
+	f.Stop()
+	f.Config.Data = to
+	f.Start()
+	coretest.Want(t, "messages of the backup", f.Client().Ready("q"), 3)
 }
 
 func TestABackupThatFailsLeavesNothing(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	f.client().durable("q")
+	f := coretest.Open(t)
+	f.Client().Durable("q")
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	to := filepath.Join(t.TempDir(), "backup")
-	if _, err := f.broker.Backup(ended, to); !errors.Is(err, context.Canceled) || errors.Is(err, store.ErrNoBackup) {
+	if _, err := f.Broker.Backup(ended, to); !errors.Is(err, context.Canceled) || errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("interrupted: %v", err)
 	}
 	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {
@@ -49,16 +50,16 @@ func TestABackupThatFailsLeavesNothing(t *testing.T) {
 	if err := os.Mkdir(to, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.broker.Backup(ended, to); err == nil {
+	if _, err := f.Broker.Backup(ended, to); err == nil {
 		t.Error("not interrupted")
 	}
 	if entries, err := os.ReadDir(to); err != nil || len(entries) > 0 {
 		t.Errorf("left %v: %v", entries, err)
 	}
-	if _, err := f.broker.Backup(t.Context(), "relative"); !errors.Is(err, store.ErrNoBackup) {
+	if _, err := f.Broker.Backup(t.Context(), "relative"); !errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("a relative path: %v", err)
 	}
-	if _, err := f.broker.Backup(t.Context(), to); err != nil { // nothing is held any more
+	if _, err := f.Broker.Backup(t.Context(), to); err != nil { // nothing is held any more
 		t.Error(err)
 	}
 }

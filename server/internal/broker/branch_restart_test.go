@@ -16,39 +16,40 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // leaveBranches leaves branches in every state, and returns what the table says of them.
-func leaveBranches(f *fixture, c *client) map[broker.BranchID]broker.BranchInfo {
-	c.durable("out")
-	c.send(c.durable("in"), "gone", "a", "b", "c", "d")
-	c.prepareAs("xdone", c.acceptNext(c.workOf("out", "done"), "in", 1))
-	c.commitEach("xdone")
-	c.prepareAs("xback", c.acceptNext(c.workOf("out", "never"), "in", 2))
-	c.rollBackEach("xback")
-	c.prepareAs("x1", c.acceptNext(c.workOf("out", "1a", "1b"), "in", 2))
-	c.prepareAs("x2", c.acceptNext(c.workOf("out", "never"), "in", 1))
+func leaveBranches(f *coretest.Fixture, c *coretest.Client) map[broker.BranchID]broker.BranchInfo {
+	c.Durable("out")
+	c.Send(c.Durable("in"), "gone", "a", "b", "c", "d")
+	c.PrepareAs("xdone", c.AcceptNext(c.WorkOf("out", "done"), "in", 1))
+	c.CommitEach("xdone")
+	c.PrepareAs("xback", c.AcceptNext(c.WorkOf("out", "never"), "in", 2))
+	c.RollBackEach("xback")
+	c.PrepareAs("x1", c.AcceptNext(c.WorkOf("out", "1a", "1b"), "in", 2))
+	c.PrepareAs("x2", c.AcceptNext(c.WorkOf("out", "never"), "in", 1))
 	transient := c.VHost().NewWork()
-	_, err := c.ch.PublishTo(transient, publication("", "out", amqp.Properties{}, "transient"))
-	c.prepareAs("xtransient", transient)
-	c.prepareAs("xforced", c.workOf("out", "never"))
-	c.prepareAs("xforgotten", c.workOf("out"))
-	c.endEach(false, anOperator, "xforced", "xforgotten")
-	f.succeeds(err, c.VHost().Forget(branchID("xforgotten")))
+	_, err := c.Ch.PublishTo(transient, coretest.Publication("", "out", amqp.Properties{}, "transient"))
+	c.PrepareAs("xtransient", transient)
+	c.PrepareAs("xforced", c.WorkOf("out", "never"))
+	c.PrepareAs("xforgotten", c.WorkOf("out"))
+	c.EndEach(false, coretest.AnOperator, "xforced", "xforgotten")
+	f.Succeeds(err, c.VHost().Forget(coretest.BranchID("xforgotten")))
 
-	c.holdEach("out", "open", "open", "yes", "no")
+	c.HoldEach("out", "open", "open", "yes", "no")
 	for range 2 {
 		var batch state.Batch
-		want(f, "checked", batch.Checked(c.VHost().Host.Host, branchID("open"), f.broker.Now()), true)
-		f.succeeds(c.VHost().StoreBatch(&batch))
+		coretest.Want(f, "checked", batch.Checked(c.VHost().Host.Host, coretest.BranchID("open"), f.Broker.Now()), true)
+		f.Succeeds(c.VHost().StoreBatch(&batch))
 	}
-	f.succeeds(c.ch.StageDecision(branchID("yes"), true), c.ch.StageDecision(branchID("no"), false))
-	f.succeeds(c.stageHeldAs("quick", "", "out", persistent, "quick"), c.ch.StageDecision(branchID("quick"), true))
-	f.succeeds(c.ch.StageDecision(branchID("yes"), true), c.ch.StageDecision(branchID("unsent"), false))
-	c.flush()
+	f.Succeeds(c.Ch.StageDecision(coretest.BranchID("yes"), true), c.Ch.StageDecision(coretest.BranchID("no"), false))
+	f.Succeeds(c.StageHeldAs("quick", "", "out", coretest.Persistent, "quick"), c.Ch.StageDecision(coretest.BranchID("quick"), true))
+	f.Succeeds(c.Ch.StageDecision(coretest.BranchID("yes"), true), c.Ch.StageDecision(coretest.BranchID("unsent"), false))
+	c.MustFlush()
 
 	left := make(map[broker.BranchID]broker.BranchInfo)
 	for b := range c.VHost().Branches(broker.XABranches | broker.OpenMessages | broker.DecidedMessages) {
@@ -57,47 +58,47 @@ func leaveBranches(f *fixture, c *client) map[broker.BranchID]broker.BranchInfo 
 	return left
 }
 
-func checkBranches(f *fixture, c *client, left map[broker.BranchID]broker.BranchInfo) {
+func checkBranches(f *coretest.Fixture, c *coretest.Client, left map[broker.BranchID]broker.BranchInfo) {
 	f.Helper()
-	want(f, "branches", c.branchTable(), "no rolled back 1+0, open prepared 2+0, quick committed 1+0, unsent rolled back 0+0, "+
+	coretest.Want(f, "branches", c.BranchTable(), "no rolled back 1+0, open prepared 2+0, quick committed 1+0, unsent rolled back 0+0, "+
 		"x1 prepared 2+2, x2 prepared 1+1, xforced rolled back 1+0, xtransient prepared 1+0, yes committed 1+0")
 	for id, before := range left {
 		now, _ := c.VHost().Branch(id)
-		want(f, id.String(), now, before)
+		coretest.Want(f, id.String(), now, before)
 	}
-	want(f, "check-backs", left[branchID("open")].Checks, 2)
-	want(f, "queues", left[branchID("x1")].Queues, []string{"in", "out"})
-	want(f, "ready", []int{c.ready("in"), c.ready("out")}, []int{1, 3})
+	coretest.Want(f, "check-backs", left[coretest.BranchID("open")].Checks, 2)
+	coretest.Want(f, "queues", left[coretest.BranchID("x1")].Queues, []string{"in", "out"})
+	coretest.Want(f, "ready", []int{c.Ready("in"), c.Ready("out")}, []int{1, 3})
 
-	c.commitEach("yes", "x1", "open", "xtransient")
-	c.rollBackEach("no", "x2")
-	_, err := c.VHost().Decide(branchID("no"), true, broker.Decider{})
-	wantError(f, err, refusal.Precondition, `transaction "no" of user "owner" #7 has already been rolled back`)
-	want(f, "in", c.inOrder("in"), "c d")
-	want(f, "out", c.inOrder("out"), "done yes quick 1a 1b open open transient")
-	want(f, "records of the outcomes", c.branchRecords(), 6)
+	c.CommitEach("yes", "x1", "open", "xtransient")
+	c.RollBackEach("no", "x2")
+	_, err := c.VHost().Decide(coretest.BranchID("no"), true, broker.Decider{})
+	coretest.WantError(f, err, refusal.Precondition, `transaction "no" of user "owner" #7 has already been rolled back`)
+	coretest.Want(f, "in", c.InOrder("in"), "c d")
+	coretest.Want(f, "out", c.InOrder("out"), "done yes quick 1a 1b open open transient")
+	coretest.Want(f, "records of the outcomes", branchRecords(c), 6)
 
-	f.crash(loseIndex)
-	c = f.client()
-	want(f, "in, after a crash", c.inOrder("in"), "c d")
-	want(f, "out, after a crash", c.inOrder("out"), "done yes quick 1a 1b open open")
-	want(f, "records, after a crash", c.branchRecords(), 6)
+	f.Crash(coretest.LoseIndex)
+	c = f.Client()
+	coretest.Want(f, "in, after a crash", c.InOrder("in"), "c d")
+	coretest.Want(f, "out, after a crash", c.InOrder("out"), "done yes quick 1a 1b open open")
+	coretest.Want(f, "records, after a crash", branchRecords(c), 6)
 }
 
 func TestBranchesOutlastEveryEnd(t *testing.T) {
 	t.Parallel()
-	for _, end := range ends {
-		for name, meanwhile := range map[string]func(*fixture){
-			"at once":          func(*fixture) {},
-			"after compaction": func(f *fixture) { f.traffic(200); f.pass(); f.relocated() },
+	for _, end := range coretest.Ends {
+		for name, meanwhile := range map[string]func(*coretest.Fixture){
+			"at once":          func(*coretest.Fixture) {},
+			"after compaction": func(f *coretest.Fixture) { f.Traffic(200); f.Pass(); f.Compacted() },
 		} {
-			t.Run(end.name+" "+name, func(t *testing.T) {
+			t.Run(end.Name+" "+name, func(t *testing.T) {
 				t.Parallel()
-				f := openWith(t, smallFiles)
-				left := leaveBranches(f, f.client())
+				f := coretest.OpenWith(t, coretest.SmallFiles)
+				left := leaveBranches(f, f.Client())
 				meanwhile(f)
-				end.end(f)
-				checkBranches(f, f.client(), left)
+				end.End(f)
+				checkBranches(f, f.Client(), left)
 			})
 		}
 	}
@@ -105,70 +106,70 @@ func TestBranchesOutlastEveryEnd(t *testing.T) {
 
 func TestBackupHasTheBranches(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c, to := f.client(), filepath.Join(t.TempDir(), "backup")
+	f := coretest.Open(t)
+	c, to := f.Client(), filepath.Join(t.TempDir(), "backup")
 	left := leaveBranches(f, c)
-	_, err := f.broker.Backup(t.Context(), to)
-	f.succeeds(err)
-	c.rollBackEach("x1", "open")
-	f.stop()
-	f.cfg.Data = to
-	f.start()
-	checkBranches(f, f.client(), left)
+	_, err := f.Broker.Backup(t.Context(), to)
+	f.Succeeds(err)
+	c.RollBackEach("x1", "open")
+	f.Stop()
+	f.Config.Data = to
+	f.Start()
+	checkBranches(f, f.Client(), left)
 }
 
 func TestFollowerTakesOverTheBranches(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	r := f.follow()
-	left := leaveBranches(f, f.client())
+	f := coretest.Open(t)
+	r := follow(f)
+	left := leaveBranches(f, f.Client())
 	r.compare()
 	r.stop()
 	r.start()
 	r.compare()
 	leader := r.promote(broker.Clock{})
-	checkBranches(leader, leader.client(), left)
+	checkBranches(leader, leader.Client(), left)
 }
 
 // The log learns later that a decided branch's records have left the hidden queue. A crash comes first here.
 func TestOutcomeRecordAloneEndsABranch(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("out")
-	c.send(c.durable("in"), "a", "b")
-	c.acceptNext(c.workOf("out"), "in", 2).Rollback() // so that the log has a horizon
-	f.broker.FlushJournal()
-	w := c.acceptNext(c.workOf("out", "first"), "in", 1)
-	f.broker.StopWorkers()
-	c.prepareAs("x", w)
-	c.commitEach("x")
-	c.prepareAs("x", c.workOf("out", "second")) // the same ID again
-	c.holdEach("out", "m")
-	c.commitEach("m")
-	f.crash()
-	c = f.client()
-	want(t, "branches", c.branchTable(), "m committed 1+0, x prepared 1+0")
-	c.commitEach("m", "x")
-	want(t, "messages", c.inOrder("in")+", "+c.inOrder("out"), "b, first m second")
-	want(t, "records", c.branchRecords(), 1)
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("out")
+	c.Send(c.Durable("in"), "a", "b")
+	c.AcceptNext(c.WorkOf("out"), "in", 2).Rollback() // so that the log has a horizon
+	f.FlushJournal()
+	w := c.AcceptNext(c.WorkOf("out", "first"), "in", 1)
+	f.Broker.StopWorkers()
+	c.PrepareAs("x", w)
+	c.CommitEach("x")
+	c.PrepareAs("x", c.WorkOf("out", "second")) // the same ID again
+	c.HoldEach("out", "m")
+	c.CommitEach("m")
+	f.Crash()
+	c = f.Client()
+	coretest.Want(t, "branches", c.BranchTable(), "m committed 1+0, x prepared 1+0")
+	c.CommitEach("m", "x")
+	coretest.Want(t, "messages", c.InOrder("in")+", "+c.InOrder("out"), "b, first m second")
+	coretest.Want(t, "records", branchRecords(c), 1)
 }
 
 func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.holdEach(c.durable("q"), "m")
-	f.broker.StopWorkers() // the log does not learn that the outcome is forgotten
-	c.commitEach("m")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.HoldEach(c.Durable("q"), "m")
+	f.Broker.StopWorkers() // the log does not learn that the outcome is forgotten
+	c.CommitEach("m")
 	vh := c.VHost()
 	vh.LockQueues()
-	vh.SweepBranches(f.broker.Now() + 25*time.Hour.Milliseconds())
+	vh.SweepBranches(f.Broker.Now() + 25*time.Hour.Milliseconds())
 	vh.UnlockUnchecked() // no dispatch: the log must not learn of the sweep before the crash
-	c.holdEach("q", "m")
-	f.crash()
-	c = f.client()
-	want(t, "state", []any{c.branchTable(), c.branchRecords(), c.ready("q")}, []any{"m prepared 1+0", 2, 1}) // with the last decision
+	c.HoldEach("q", "m")
+	f.Crash()
+	c = f.Client()
+	coretest.Want(t, "state", []any{c.BranchTable(), branchRecords(c), c.Ready("q")}, []any{"m prepared 1+0", 2, 1}) // with the last decision
 }
 
 func TestTornBatchLeavesNoPartOfAPrepareOrACommit(t *testing.T) {
@@ -176,18 +177,18 @@ func TestTornBatchLeavesNoPartOfAPrepareOrACommit(t *testing.T) {
 	for torn, expected := range map[string]string{"prepare": "; a; ", "commit": "x prepared 2+1; ; "} {
 		t.Run(torn, func(t *testing.T) {
 			t.Parallel()
-			f := open(t)
-			c := f.client()
-			c.durable("out")
-			c.send(c.durable("in"), "a")
-			w := c.acceptNext(c.workOf("out", "first", "second message"), "in", 1)
-			f.broker.StopWorkers()
-			if c.prepareAs("x", w); torn == "commit" {
-				c.commitEach("x")
+			f := coretest.Open(t)
+			c := f.Client()
+			c.Durable("out")
+			c.Send(c.Durable("in"), "a")
+			w := c.AcceptNext(c.WorkOf("out", "first", "second message"), "in", 1)
+			f.Broker.StopWorkers()
+			if c.PrepareAs("x", w); torn == "commit" {
+				c.CommitEach("x")
 			}
-			f.crash(func(folder string) { tearLast(t, folder, "second message") })
-			c = f.client()
-			want(t, "state", c.branchTable()+"; "+c.inOrder("in")+"; "+c.inOrder("out"), expected)
+			f.Crash(func(folder string) { tearLast(t, folder, "second message") })
+			c = f.Client()
+			coretest.Want(t, "state", c.BranchTable()+"; "+c.InOrder("in")+"; "+c.InOrder("out"), expected)
 		})
 	}
 }
@@ -197,65 +198,65 @@ func tearLast(t *testing.T, folder, text string) {
 	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(folder, "log", "0*.seg"))
 	data, err := os.ReadFile(files[len(files)-1])
-	want(t, "read", err, nil)
+	coretest.Want(t, "read", err, nil)
 	clear(data[bytes.LastIndex(data, []byte(text)):])
-	want(t, "write", os.WriteFile(files[len(files)-1], data, 0o640), nil)
+	coretest.Want(t, "write", os.WriteFile(files[len(files)-1], data, 0o640), nil)
 }
 
 func TestNoRuleTouchesAcceptedEntries(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		arguments amqp.Table
-		harm      func(*client)
+		harm      func(*coretest.Client)
 	}{
-		"ttl":              {amqp.Table{"x-message-ttl": int32(1000)}, func(*client) {}},
-		"consumer timeout": {amqp.Table{"x-consumer-timeout": int32(1000)}, func(*client) {}},
-		"length":           {amqp.Table{"x-max-length": int32(1)}, func(c *client) { c.send("q", "n1", "n2") }},
-		"priorities":       {amqp.Table{"x-max-priority": int32(5)}, func(*client) {}},
-		"last value": {amqp.Table{"x-last-value-key": "k"}, func(c *client) {
-			c.sendWith("q", "newer", amqp.Table{"k": "v"})
+		"ttl":              {amqp.Table{"x-message-ttl": int32(1000)}, func(*coretest.Client) {}},
+		"consumer timeout": {amqp.Table{"x-consumer-timeout": int32(1000)}, func(*coretest.Client) {}},
+		"length":           {amqp.Table{"x-max-length": int32(1)}, func(c *coretest.Client) { c.Send("q", "n1", "n2") }},
+		"priorities":       {amqp.Table{"x-max-priority": int32(5)}, func(*coretest.Client) {}},
+		"last value": {amqp.Table{"x-last-value-key": "k"}, func(c *coretest.Client) {
+			c.SendWith("q", "newer", amqp.Table{"k": "v"})
 		}},
-		"purge": {nil, func(c *client) {
-			c.send("q", "n")
+		"purge": {nil, func(c *coretest.Client) {
+			c.Send("q", "n")
 			_, err := c.Purge("q")
-			c.f.succeeds(err)
+			c.F.Succeeds(err)
 		}},
-		"seek": {nil, func(c *client) {
-			c.send("q", "n")
-			c.seek("q", time.Now())
+		"seek": {nil, func(c *coretest.Client) {
+			c.Send("q", "n")
+			c.MustSeek("q", time.Now())
 		}},
-		"move": {nil, func(c *client) {
-			c.send("q", "n")
-			c.wantMove("q", broker.Address{Queue: c.durable("other")}, nil, broker.MoveResult{Moved: 1, Gone: 1})
+		"move": {nil, func(c *coretest.Client) {
+			c.Send("q", "n")
+			c.WantMove("q", broker.Address{Queue: c.Durable("other")}, nil, broker.MoveResult{Moved: 1, Gone: 1})
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				f := openWith(t, broker.Config{RetainBytes: 1 << 20})
-				c := f.client()
-				c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: test.arguments})
-				c.sendNow("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 3, Headers: amqp.Table{"k": "v"}}, "accepted")
-				c.flush()
-				record := f.broker.LastInLog()
-				c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
-				for _, end := range []func(){f.restart, func() { f.crash(loseIndex) }, func() {}} {
+				f := coretest.OpenWith(t, broker.Config{RetainBytes: 1 << 20})
+				c := f.Client()
+				c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: test.arguments})
+				c.SendNow("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 3, Headers: amqp.Table{"k": "v"}}, "accepted")
+				c.MustFlush()
+				record := f.Broker.Log().Last()
+				c.PrepareAs("x", c.AcceptNext(c.WorkOf("q"), "q", 1))
+				for _, end := range []func(){f.Restart, func() { f.Crash(coretest.LoseIndex) }, func() {}} {
 					time.Sleep(time.Millisecond) // so that a seek passes the entry
 					synctest.Wait()
 					test.harm(c)
 					time.Sleep(2 * time.Minute)
-					want(t, "entry", c.entryState("q", record), "in flight")
+					coretest.Want(t, "entry", entryState(c, "q", record), "in flight")
 					end()
-					c = f.client()
+					c = f.Client()
 				}
-				c.commitEach("x")
-				want(t, "entry after the commit", c.entryState("q", record), "gone")
+				c.CommitEach("x")
+				coretest.Want(t, "entry after the commit", entryState(c, "q", record), "gone")
 			})
 		})
 	}
 }
 
-func (c *client) entryState(queueName string, record segment.LSN) string {
+func entryState(c *coretest.Client, queueName string, record segment.LSN) string {
 	vh := c.VHost()
 	q := vh.QueueNamed(queueName)
 	vh.LockQueues()
@@ -274,42 +275,42 @@ func (c *client) entryState(queueName string, record segment.LSN) string {
 
 func TestDamagedHeldMessageLeavesItsBranchOpen(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.prepareAs("x", c.workOf(c.durable("q"), "intact", "to be damaged"))
-	f.restart()
-	f.flipBitIn("to be damaged")
-	c = f.client()
-	_, err := c.VHost().Decide(branchID("x"), true, broker.Decider{})
+	f := coretest.Open(t)
+	c := f.Client()
+	c.PrepareAs("x", c.WorkOf(c.Durable("q"), "intact", "to be damaged"))
+	f.Restart()
+	flipBitIn(f, "to be damaged")
+	c = f.Client()
+	_, err := c.VHost().Decide(coretest.BranchID("x"), true, broker.Decider{})
 	if refused, ok := errors.AsType[*refusal.Error](err); !ok || refused.Cause != refusal.Broken {
 		t.Errorf("commit: %v", err)
 	}
-	want(t, "state", fmt.Sprint(c.branchTable(), "; ", c.ready("q")), "x prepared 2+0; 0")
-	f.flipBitIn("uo be damaged")
-	c.commitEach("x")
-	want(t, "messages", c.inOrder("q"), "intact to be damaged")
+	coretest.Want(t, "state", fmt.Sprint(c.BranchTable(), "; ", c.Ready("q")), "x prepared 2+0; 0")
+	flipBitIn(f, "uo be damaged")
+	c.CommitEach("x")
+	coretest.Want(t, "messages", c.InOrder("q"), "intact to be damaged")
 }
 
 func TestBranchThatHasLostARecordIsNotCommitted(t *testing.T) {
 	t.Parallel()
 	for text, name := range map[string]string{"owner": "x", "last of x": "x", "first of m": "m"} {
-		for _, harm := range []func(string){func(string) {}, loseIndex} {
-			f := open(t)
-			c := f.client()
-			c.prepareAs("x", c.workOf(c.durable("q"), "first of x", "last of x"))
-			f.succeeds(c.stageHeldAs("m", "", "q", persistent, "first of m"), c.stageHeldAs("m", "", "q", persistent, "last of m"), c.Flush())
-			f.stop()
-			f.flipBitIn(text)
-			harm(f.cfg.Data)
-			b, err := broker.Open(f.cfg) // not the fixture's, which verifies the log
+		for _, harm := range []func(string){func(string) {}, coretest.LoseIndex} {
+			f := coretest.Open(t)
+			c := f.Client()
+			c.PrepareAs("x", c.WorkOf(c.Durable("q"), "first of x", "last of x"))
+			f.Succeeds(c.StageHeldAs("m", "", "q", coretest.Persistent, "first of m"), c.StageHeldAs("m", "", "q", coretest.Persistent, "last of m"), c.Flush())
+			f.Stop()
+			flipBitIn(f, text)
+			harm(f.Config.Data)
+			b, err := broker.Open(f.Config) // not the fixture's, which verifies the log
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = b.VHost("/").Decide(branchID(name), true, broker.Decider{})
-			wantError(t, err, refusal.Broken, fmt.Sprintf("transaction %s cannot be committed: damage to the log has taken some of its records; "+
-				"roll it back, or restore a backup", branchID(name)))
-			_, err = b.VHost("/").Decide(branchID(name), false, broker.Decider{})
-			f.succeeds(err, b.Close())
+			_, err = b.VHost("/").Decide(coretest.BranchID(name), true, broker.Decider{})
+			coretest.WantError(t, err, refusal.Broken, fmt.Sprintf("transaction %s cannot be committed: damage to the log has taken some of its records; "+
+				"roll it back, or restore a backup", coretest.BranchID(name)))
+			_, err = b.VHost("/").Decide(coretest.BranchID(name), false, broker.Decider{})
+			f.Succeeds(err, b.Close())
 		}
 	}
 }
@@ -317,28 +318,28 @@ func TestBranchThatHasLostARecordIsNotCommitted(t *testing.T) {
 // Older versions refuse the queue's purpose, and quote it.
 func TestOnlyAFolderThatHasHadBranchesNamesThem(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
+	f := coretest.Open(t)
+	c := f.Client()
 	named := func() (found bool) {
-		f.succeeds(f.broker.EachRecord(func(r segment.Record, _ []segment.QueueID) {
+		f.Succeeds(f.EachRecord(func(r segment.Record, _ []segment.QueueID) {
 			found = found || bytes.Contains(r.Payload(), []byte(schema.BranchPurpose))
 		}))
 		return found
 	}
-	f.succeeds(c.workOf(c.durable("q"), "one phase").Commit())
-	_, err := c.VHost().Decide(branchID("x"), false, broker.Decider{})
-	wantError(t, err, refusal.NotFound, `no transaction xid 1:"x":"" in vhost '/'`)
-	want(t, "named before", named(), false)
-	c.holdEach("q", "m")
-	want(t, "named afterwards", named(), true)
+	f.Succeeds(c.WorkOf(c.Durable("q"), "one phase").Commit())
+	_, err := c.VHost().Decide(coretest.BranchID("x"), false, broker.Decider{})
+	coretest.WantError(t, err, refusal.NotFound, `no transaction xid 1:"x":"" in vhost '/'`)
+	coretest.Want(t, "named before", named(), false)
+	c.HoldEach("q", "m")
+	coretest.Want(t, "named afterwards", named(), true)
 }
 
 func TestBranchesWaitForTheClustersFeatureLevel(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	c := f.client()
+	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
+	c := f.Client()
 	const text = "prepared transactions need the cluster's feature level 2; upgrade and start all nodes"
-	wantError(t, c.stageHeldAs("m", "", c.durable("q"), persistent, "m"), refusal.Precondition, text)
-	wantError(t, c.workOf("q", "m").Prepare(branchID("x"), branchOwner), refusal.Precondition, text)
-	want(t, "declared", c.VHost().HoldsBranches(), false)
+	coretest.WantError(t, c.StageHeldAs("m", "", c.Durable("q"), coretest.Persistent, "m"), refusal.Precondition, text)
+	coretest.WantError(t, c.WorkOf("q", "m").Prepare(coretest.BranchID("x"), coretest.BranchOwner), refusal.Precondition, text)
+	coretest.Want(t, "declared", c.VHost().HoldsBranches(), false)
 }

@@ -11,19 +11,20 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // clientState describes what the virtual host keeps for clients: values, and the bodies of messages.
-func (f *fixture) clientState() string {
+func clientState(f *coretest.Fixture) string {
 	f.Helper()
-	vh := f.broker.VHost("/")
+	vh := f.Broker.VHost("/")
 	records := make(map[string]segment.LSN)
 	for _, k := range vh.StoredKeys(func(schema.KeyPrefix) bool { return true }) {
 		records[k.Key] = k.Record
 	}
-	view := f.broker.NewView()
+	view := f.Broker.NewView()
 	defer view.Release()
 	var words []string
 	for _, key := range slices.Sorted(maps.Keys(records)) {
@@ -42,25 +43,25 @@ func (f *fixture) clientState() string {
 }
 
 // holdState connects a client that can have state kept.
-func (f *fixture) holdState() *client {
+func holdState(f *coretest.Fixture) *coretest.Client {
 	f.Helper()
-	c := f.client()
+	c := f.Client()
 	if err := c.VHost().HoldClientState(); err != nil {
 		f.Fatal(err)
 	}
-	selectConfirms(f, c.ch)
+	coretest.SelectConfirms(f, c.Ch)
 	return c
 }
 
-func (c *client) awaitConfirm(seq uint64) {
-	c.f.Helper()
-	c.sink.await(c.f, "confirm", func() bool { return c.sink.confirmedLocked(c.ch.Number) >= seq })
+func awaitConfirm(c *coretest.Client, seq uint64) {
+	c.F.Helper()
+	c.Sink.Await(c.F, "confirm", func() bool { return c.Sink.ConfirmedLocked(c.Ch.Number) >= seq })
 }
 
 // keptMessage is a message that the host keeps under a key.
 func keptMessage(exchange, key, stateKey, body string) *message.Message {
 	table := message.Native{StateKey: []byte(stateKey), Data: []byte("more")}.AppendTo(nil)
-	m := publication(exchange, key, amqp.Properties{DeliveryMode: amqp.Persistent}, body)
+	m := coretest.Publication(exchange, key, amqp.Properties{DeliveryMode: amqp.Persistent}, body)
 	m.StateKey, m.Flags = stateKey, segment.FlagNative
 	m.Header, _ = amqp.ParseHeader(m.Header.AppendWithHeaders(nil, table))
 	return m
@@ -68,37 +69,37 @@ func keptMessage(exchange, key, stateKey, body string) *message.Message {
 
 func TestClientStateOutlivesTheBroker(t *testing.T) {
 	t.Parallel()
-	for _, e := range ends {
-		t.Run(e.name, func(t *testing.T) {
-			f := open(t)
-			c := f.holdState()
-			c.durable("q")
-			c.send("q", "m")
-			c.ch.Remember("a", []byte("1"))
-			c.ch.Remember("b", []byte("2"))
-			c.flush()
-			c.ch.Remember("a", []byte("3"))
-			c.ch.Forget("b")
-			c.ch.Forget("never")
-			if _, err := c.ch.Publish(keptMessage("", "q", "m", "kept")); err != nil {
+	for _, e := range coretest.Ends {
+		t.Run(e.Name, func(t *testing.T) {
+			f := coretest.Open(t)
+			c := holdState(f)
+			c.Durable("q")
+			c.Send("q", "m")
+			c.Ch.Remember("a", []byte("1"))
+			c.Ch.Remember("b", []byte("2"))
+			c.MustFlush()
+			c.Ch.Remember("a", []byte("3"))
+			c.Ch.Forget("b")
+			c.Ch.Forget("never")
+			if _, err := c.Ch.Publish(keptMessage("", "q", "m", "kept")); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.ch.Publish(keptMessage("amq.topic", "nobody", "n", "unrouted")); err != nil {
+			if _, err := c.Ch.Publish(keptMessage("amq.topic", "nobody", "n", "unrouted")); err != nil {
 				t.Fatal(err)
 			}
-			c.flush()
-			c.awaitConfirm(8)
+			c.MustFlush()
+			awaitConfirm(c, 8)
 			const all = "a=3 m=kept n=unrouted"
-			want(t, "before", f.clientState(), all)
-			e.end(f)
-			want(t, "after", f.clientState(), all)
-			c = f.holdState()
-			want(t, "in the queue", c.drain("q"), "m kept")
-			c.ch.Forget("a")
-			c.ch.Forget("m")
-			c.flush()
-			e.end(f)
-			want(t, "after another", f.clientState(), "n=unrouted")
+			coretest.Want(t, "before", clientState(f), all)
+			e.End(f)
+			coretest.Want(t, "after", clientState(f), all)
+			c = holdState(f)
+			coretest.Want(t, "in the queue", c.Drain("q"), "m kept")
+			c.Ch.Forget("a")
+			c.Ch.Forget("m")
+			c.MustFlush()
+			e.End(f)
+			coretest.Want(t, "after another", clientState(f), "n=unrouted")
 		})
 	}
 }
@@ -106,30 +107,30 @@ func TestClientStateOutlivesTheBroker(t *testing.T) {
 // A client that is told that its acknowledgement counts must not get the message again.
 func TestASafeSettlementComesWithWhatIsRememberedOrNotAtAll(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.holdState()
-	c.durable("q")
-	c.send("q", "1", "2", "3")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	want(t, "deliveries", c.received(3), "1 2 3")
-	c.ch.SettleSafely(2, queue.Acked)
-	c.ch.Remember("second", nil)
-	c.flush()
-	c.awaitConfirm(5)
-	copied := f.copyData() // without what the journal writes later: the batch alone must have it
-	f.stop()
-	f.cfg.Data = copied
-	f.start()
-	want(t, "state", f.clientState(), "second=")
-	c = f.holdState()
-	want(t, "again", c.drain("q"), "1+ 3+")
+	f := coretest.Open(t)
+	c := holdState(f)
+	c.Durable("q")
+	c.Send("q", "1", "2", "3")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	coretest.Want(t, "deliveries", c.Received(3), "1 2 3")
+	c.Ch.SettleSafely(2, queue.Acked)
+	c.Ch.Remember("second", nil)
+	c.MustFlush()
+	awaitConfirm(c, 5)
+	copied := f.CopyData() // without what the journal writes later: the batch alone must have it
+	f.Stop()
+	f.Config.Data = copied
+	f.Start()
+	coretest.Want(t, "state", clientState(f), "second=")
+	c = holdState(f)
+	coretest.Want(t, "again", c.Drain("q"), "1+ 3+")
 }
 
 func TestClientsOfAMQPSeeNothingOfAnotherProtocol(t *testing.T) {
 	t.Parallel()
 	m := keptMessage("", "q", "key", "body")
 	native, ok := message.NativeOf(&m.Header, m.Flags)
-	want(t, "native part", fmt.Sprintf("%s %s %v", native.StateKey, native.Data, ok), "key more true")
+	coretest.Want(t, "native part", fmt.Sprintf("%s %s %v", native.StateKey, native.Data, ok), "key more true")
 	if _, ok := message.NativeOf(&m.Header, 0); ok {
 		t.Error("a client's own header passes for another protocol's")
 	}

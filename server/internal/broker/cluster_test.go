@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -26,26 +27,18 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// lead starts a broker as the leader of a fake cluster. A restart of the fixture is a change of leader.
-func lead(t testing.TB, cfg broker.Config) (*fixture, *grouptest.Cluster) {
-	t.Helper()
-	cluster := new(grouptest.Cluster)
-	cfg.Cluster = cluster
-	return openWith(t, cfg), cluster
-}
-
 // inBubble runs a test with fake time, on a leader that has one client.
-func inBubble(t *testing.T, test func(t *testing.T, c *client, cluster *grouptest.Cluster)) {
+func inBubble(t *testing.T, test func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, cluster := lead(t, broker.Config{})
-		test(t, f.client(), cluster)
+		f, cluster := coretest.Lead(t, broker.Config{})
+		test(t, f.Client(), cluster)
 	})
 }
 
 // warnings returns a logger for warnings and errors, and its lines.
-func warnings() (*slog.Logger, tellings) {
-	lines := make(tellings, 100)
+func warnings() (*slog.Logger, coretest.LogLines) {
+	lines := make(coretest.LogLines, 100)
 	return slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelWarn})), lines
 }
 
@@ -56,27 +49,19 @@ func inBackground(request func() error) <-chan error {
 	return answer
 }
 
-func (c *client) get(name string) error {
-	found, err := c.Take(name, c.ch, false)
-	if err == nil && !found {
-		return errors.New("the queue is empty")
-	}
-	return err
-}
-
 // ask is a promise that only needs its request to return.
-func ask(request func(c *client) error) promise {
-	return promise{prepare: func(c *client) { c.durable("q"); c.send("q", "first"); c.drain("q") }, request: request}
+func ask(request func(c *coretest.Client) error) promise {
+	return promise{prepare: func(c *coretest.Client) { c.Durable("q"); c.Send("q", "first"); c.Drain("q") }, request: request}
 }
 
 // leaderPromises wait for Safe only in a cluster.
 var leaderPromises = map[string]promise{
 	"delivery": {consumeQ(nil, nil), publishToQ, deliverySent},
-	"get":      ask(func(c *client) error { return errors.Join(publishToQ(c), c.get("q")) }),
-	"non-durable exchange": ask(func(c *client) error {
+	"get":      ask(func(c *coretest.Client) error { return errors.Join(publishToQ(c), c.Get("q")) }),
+	"non-durable exchange": ask(func(c *coretest.Client) error {
 		return c.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout"})
 	}),
-	"browse by API": ask(func(c *client) error {
+	"browse by API": ask(func(c *coretest.Client) error {
 		next, err := c.Browse("q", new(queue.Browsing))
 		if err = errors.Join(err, publishToQ(c)); err == nil {
 			_, err = next(nil)
@@ -85,13 +70,13 @@ var leaderPromises = map[string]promise{
 	}),
 	"browse": {
 		prepare: declareQ(nil),
-		request: func(c *client) error {
-			browser := &queue.Consumer{Tag: "c", Session: c.ch.Session, Arguments: amqp.Table{"x-browse": true}}
+		request: func(c *coretest.Client) error {
+			browser := &queue.Consumer{Tag: "c", Session: c.Ch.Session, Arguments: amqp.Table{"x-browse": true}}
 			return errors.Join(publishToQ(c), c.Consume("q", browser, func() {}))
 		},
 		sent: deliverySent,
 	},
-	"deletion of a missing queue": ask(func(c *client) error {
+	"deletion of a missing queue": ask(func(c *coretest.Client) error {
 		published := publishToQ(c) // stands for another client's deletion
 		_, err := c.DeleteQueue("missing", false, false)
 		return errors.Join(published, err)
@@ -99,12 +84,12 @@ var leaderPromises = map[string]promise{
 }
 
 // eachLeaderPromise makes each request while nothing is committed, checks that no promise is made, and calls then.
-func eachLeaderPromise(t *testing.T, then func(t *testing.T, p promise, c *client, cluster *grouptest.Cluster, release func(), answer <-chan error)) {
+func eachLeaderPromise(t *testing.T, then func(t *testing.T, p promise, c *coretest.Client, cluster *grouptest.Cluster, release func(), answer <-chan error)) {
 	t.Parallel()
 	for _, all := range []map[string]promise{promises, leaderPromises} {
 		for name, p := range all {
 			t.Run(name, func(t *testing.T) {
-				inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
+				inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
 					if p.prepare != nil {
 						p.prepare(c)
 					}
@@ -123,123 +108,123 @@ func eachLeaderPromise(t *testing.T, then func(t *testing.T, p promise, c *clien
 }
 
 func TestLeaderPromisesOnlyWhatIsCommitted(t *testing.T) {
-	eachLeaderPromise(t, func(t *testing.T, p promise, c *client, _ *grouptest.Cluster, release func(), answer <-chan error) {
+	eachLeaderPromise(t, func(t *testing.T, p promise, c *coretest.Client, _ *grouptest.Cluster, release func(), answer <-chan error) {
 		release()
-		want(t, "answer", <-answer, nil)
+		coretest.Want(t, "answer", <-answer, nil)
 		passTime()
-		want(t, "sent", p.sent == nil || p.sent(c), true)
+		coretest.Want(t, "sent", p.sent == nil || p.sent(c), true)
 	})
 }
 
 func TestDeposedLeaderPromisesNothing(t *testing.T) {
-	eachLeaderPromise(t, func(t *testing.T, p promise, c *client, cluster *grouptest.Cluster, release func(), answer <-chan error) {
+	eachLeaderPromise(t, func(t *testing.T, p promise, c *coretest.Client, cluster *grouptest.Cluster, release func(), answer <-chan error) {
 		cluster.EndTerm()
 		if err := <-answer; p.sent == nil && !errors.Is(err, broker.ErrNotLeader) {
 			t.Errorf("answer: %v", err)
 		}
 		release()
 		passTime()
-		want(t, "sent", p.sent != nil && p.sent(c), false)
+		coretest.Want(t, "sent", p.sent != nil && p.sent(c), false)
 	})
 }
 
 // Neither answer needs a record, but the next leader might have given another.
 func TestDeposedLeaderNeitherConfirmsUnroutableMessagesNorRefuses(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		c.refusing("full", 0)
-		selectConfirms(t, c.ch)
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		c.Refusing("full", 0)
+		coretest.SelectConfirms(t, c.Ch)
 		cluster.EndTerm()
-		c.stage(c.ch, "", "nowhere", persistent, "m")
-		c.stage(c.ch, "", "full", persistent, "m")
-		want(t, "flush", c.Flush(), broker.ErrNotLeader)
-		want(t, "answers", len(c.sink.confirms())+len(c.sink.mu.refusals), 0)
+		c.Stage(c.Ch, "", "nowhere", coretest.Persistent, "m")
+		c.Stage(c.Ch, "", "full", coretest.Persistent, "m")
+		coretest.Want(t, "flush", c.Flush(), broker.ErrNotLeader)
+		coretest.Want(t, "answers", len(c.Sink.Confirms())+len(c.Sink.Mu.Refusals), 0)
 	})
 }
 
 func TestQueueThatIsNotDurableDeliversBeforeTheCommit(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		c.consume(c.queue(topology.QueueDeclaration{Name: "q"}), queue.Consumer{Tag: "c"})
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		c.MustConsume(c.Queue(topology.QueueDeclaration{Name: "q"}), queue.Consumer{Tag: "c"})
 		cluster.Hold(t)
-		c.send("q", "m")
-		want(t, "delivery", c.received(1), "m")
+		c.Send("q", "m")
+		coretest.Want(t, "delivery", c.Received(1), "m")
 	})
 }
 
 func TestGetOnALeaderSeesThePriorityOfItsOwnLastPublish(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
 		declareQ(amqp.Table{"x-max-priority": int32(5)})(c)
-		c.send("q", "opens the horizon", "low")
-		want(t, "get", c.get("q"), nil)
-		c.received(1)
+		c.Send("q", "opens the horizon", "low")
+		coretest.Want(t, "get", c.Get("q"), nil)
+		c.Received(1)
 		release := cluster.Hold(t)
-		c.post("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 5}, "high")
-		answer := inBackground(func() error { return c.get("q") })
+		c.Post("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Priority: 5}, "high")
+		answer := inBackground(func() error { return c.Get("q") })
 		passTime()
 		release()
-		want(t, "get", <-answer, nil)
-		want(t, "message", c.received(1), "high")
+		coretest.Want(t, "get", <-answer, nil)
+		coretest.Want(t, "message", c.Received(1), "high")
 	})
 }
 
 func TestWaitForTheCommitLetsNoMessageExpireThatAConsumerCouldTake(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
 		declareQ(amqp.Table{"x-message-ttl": int32(0)})(c)
-		c.send("q", "has no consumer")
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 2})
+		c.Send("q", "has no consumer")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 2})
 		release := cluster.Hold(t)
 		for _, body := range []string{"1", "2", "exceeds the prefetch"} {
-			c.send("q", body)
+			c.Send("q", body)
 			passTime()
 		}
 		release()
 		passTime()
-		want(t, "delivered", c.received(2), "1 2")
-		want(t, "ready", c.ready("q"), 0)
+		coretest.Want(t, "delivered", c.Received(2), "1 2")
+		coretest.Want(t, "ready", c.Ready("q"), 0)
 
 		release = cluster.Hold(t)
-		c.ack(1, false)
-		c.send("q", "3")
+		c.Ack(1, false)
+		c.Send("q", "3")
 		passTime()
-		c.ch.Settle(0, 2, false, queue.Returned) // it has expired, although the queue is waiting
-		c.flush()
+		c.Ch.Settle(0, 2, false, queue.Returned) // it has expired, although the queue is waiting
+		c.MustFlush()
 		release()
 		passTime()
-		want(t, "delivered", c.received(1), "3")
+		coretest.Want(t, "delivered", c.Received(1), "3")
 	})
 }
 
 func TestLeaderDeliversOnlyWithTheLease(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		c.stream("stream", nil)
-		queues := []string{c.durable("durable"), c.queue(topology.QueueDeclaration{Name: "transient"}), "stream"}
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		c.Stream("stream", nil)
+		queues := []string{c.Durable("durable"), c.Queue(topology.QueueDeclaration{Name: "transient"}), "stream"}
 		for _, name := range queues {
-			c.consume(name, queue.Consumer{Tag: name, Limit: 1})
+			c.MustConsume(name, queue.Consumer{Tag: name, Limit: 1})
 		}
 		cluster.SetLease(false)
-		c.sendConfirmed(c.durable("got"), "m") // confirms do not depend on the lease
+		c.SendConfirmed(c.Durable("got"), "m") // confirms do not depend on the lease
 		for _, name := range queues {
-			c.sendConfirmed(name, "m")
+			c.SendConfirmed(name, "m")
 		}
-		getter := c.f.client()
-		answer := inBackground(func() error { return getter.get("got") })
+		getter := c.F.Client()
+		answer := inBackground(func() error { return getter.Get("got") })
 		passTime()
-		want(t, "deliveries and answers", len(c.sink.take())+len(answer), 0)
+		coretest.Want(t, "deliveries and answers", len(c.Sink.Take())+len(answer), 0)
 		cluster.SetLease(true)
-		want(t, "get", <-answer, nil)
-		want(t, "deliveries", c.received(3), "m m m")
+		coretest.Want(t, "get", <-answer, nil)
+		coretest.Want(t, "deliveries", c.Received(3), "m m m")
 
 		cluster.SetLease(false)
-		c.sendConfirmed("transient", "again")
-		c.ack(0, true)
+		c.SendConfirmed("transient", "again")
+		c.Ack(0, true)
 		passTime()
 		cluster.SetLease(true) // nothing else happens
-		want(t, "delivery", c.received(1), "again")
+		coretest.Want(t, "delivery", c.Received(1), "again")
 
 		cluster.SetLease(false)
-		answer = inBackground(func() error { return getter.get("got") })
+		answer = inBackground(func() error { return getter.Get("got") })
 		passTime()
 		cluster.EndTerm()
-		want(t, "get", <-answer, broker.ErrNotLeader)
+		coretest.Want(t, "get", <-answer, broker.ErrNotLeader)
 	})
 }
 
@@ -247,21 +232,21 @@ func TestLeaderContinuesTheTimeOfItsCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now().Add(-24 * time.Hour)
-		f, _ := lead(t, broker.Config{Clock: broker.Clock{Start: start}})
-		want(t, "time", time.UnixMilli(f.broker.Now()).Sub(start).Round(time.Hour), time.Duration(0))
+		f, _ := coretest.Lead(t, broker.Config{Clock: broker.Clock{Start: start}})
+		coretest.Want(t, "time", time.UnixMilli(f.Broker.Now()).Sub(start).Round(time.Hour), time.Duration(0))
 	})
 }
 
 func TestEventsNameTheNode(t *testing.T) {
 	t.Parallel()
-	want(t, "single node", open(t).broker.NodeName(), "millrace@localhost")
-	f, _ := lead(t, broker.Config{Node: "a"})
-	c := f.client()
-	c.durableBound("amq.rabbitmq.event", "events", "vhost.created")
-	c.consume("events", queue.Consumer{Tag: "c"})
-	want(t, "new host", f.broker.ChangeAccess(host("v")), nil)
-	c.sink.await(t, "event", func() bool { return len(c.sink.mu.deliveries) > 0 })
-	record, err := c.view.Record(c.sink.take()[0].LSN)
+	coretest.Want(t, "single node", coretest.Open(t).Broker.NodeName(), "millrace@localhost")
+	f, _ := coretest.Lead(t, broker.Config{Node: "a"})
+	c := f.Client()
+	c.DurableBound("amq.rabbitmq.event", "events", "vhost.created")
+	c.MustConsume("events", queue.Consumer{Tag: "c"})
+	coretest.Want(t, "new host", f.Broker.ChangeAccess(coretest.PutHost("v")), nil)
+	c.Sink.Await(t, "event", func() bool { return len(c.Sink.Mu.Deliveries) > 0 })
+	record, err := c.View.Record(c.Sink.Take()[0].LSN)
 	if err != nil || !strings.Contains(string(record), "millrace@a") {
 		t.Errorf("event %q, %v", record, err)
 	}
@@ -272,140 +257,140 @@ func TestDeposedLeaderClosesQuietlyAndWritesNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		logger, lines := warnings()
-		f, cluster := lead(t, broker.Config{Logger: logger, CheckpointEvery: time.Second})
-		c := f.client()
-		c.durableBound("amq.rabbitmq.event", "events", "#")
-		c.durableBound("amq.fanout", "dead", "")
-		c.queue(topology.QueueDeclaration{Name: "exclusive", Exclusive: true})
-		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true, Arguments: deadLetters})
-		c.consume("q", queue.Consumer{Tag: "c"})
-		c.sendConfirmed("q", "acked late", "rejected late")
-		c.received(2)
+		f, cluster := coretest.Lead(t, broker.Config{Logger: logger, CheckpointEvery: time.Second})
+		c := f.Client()
+		c.DurableBound("amq.rabbitmq.event", "events", "#")
+		c.DurableBound("amq.fanout", "dead", "")
+		c.Queue(topology.QueueDeclaration{Name: "exclusive", Exclusive: true})
+		c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true, Arguments: coretest.DeadLetters})
+		c.MustConsume("q", queue.Consumer{Tag: "c"})
+		c.SendConfirmed("q", "acked late", "rejected late")
+		c.Received(2)
 		passTime()
 		release := cluster.Hold(t)
-		c.send("dead", "not committed")
+		c.Send("dead", "not committed")
 		passTime() // a checkpoint is waiting now
-		checkpointed, last := f.broker.Checkpointed(), f.broker.LastInLog()
+		checkpointed, last := f.Broker.Checkpointed(), f.Broker.Log().Last()
 		cluster.OnAppend = func(wal.Stored) { t.Error("appended after the end of the term") }
 		cluster.EndTerm()
-		c.ack(1, false)
-		c.reject(2)
-		want(t, "handing over", f.broker.HandingOver(), true)
-		f.stop()
+		c.Ack(1, false)
+		c.Reject(2)
+		coretest.Want(t, "handing over", f.Broker.HandingOver(), true)
+		f.Stop()
 		for len(lines) > 0 {
 			t.Errorf("logged: %s", <-lines)
 		}
 		cluster.OnAppend = nil
 		release()
-		f.start()
-		want(t, "checkpoint", f.broker.Checkpointed(), checkpointed)
-		want(t, "records to replay", checkpointed < last, true)
-		want(t, "the next leader", f.client().ready("q"), 2)
+		f.Start()
+		coretest.Want(t, "checkpoint", f.Broker.Checkpointed(), checkpointed)
+		coretest.Want(t, "records to replay", checkpointed < last, true)
+		coretest.Want(t, "the next leader", f.Client().Ready("q"), 2)
 	})
 }
 
 func TestClosedLeaderIsCollected(t *testing.T) {
 	t.Parallel()
-	f, _ := lead(t, broker.Config{})
-	c := f.client()
-	c.consume(c.durable("q"), queue.Consumer{Tag: "c"})
-	c.sendConfirmed("q", "m")
-	c.received(1)
-	c.close()
+	f, _ := coretest.Lead(t, broker.Config{})
+	c := f.Client()
+	c.MustConsume(c.Durable("q"), queue.Consumer{Tag: "c"})
+	c.SendConfirmed("q", "m")
+	c.Received(1)
+	c.Disconnect()
 	c.Gone()
-	closed := weak.Make(f.broker)
-	f.restart()
-	f.eventually("collection", func() bool { runtime.GC(); return closed.Value() == nil })
+	closed := weak.Make(f.Broker)
+	f.Restart()
+	f.Eventually("collection", func() bool { runtime.GC(); return closed.Value() == nil })
 }
 
 func TestOpenFailsCleanlyIfTheTermEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := new(grouptest.Cluster)
-		cfg := withoutSyncs(broker.Config{Data: t.TempDir(), SegmentSize: 256 << 10, Cluster: cluster})
+		cfg := coretest.WithoutSyncs(broker.Config{Data: t.TempDir(), SegmentSize: 256 << 10, Cluster: cluster})
 		release := cluster.Hold(t)
 		answer := inBackground(func() error { _, err := broker.Open(cfg); return err }) // waits for its first user
 		passTime()
-		want(t, "a term had begun", cluster.EndTerm(), true)
-		want(t, "not the leader", errors.Is(<-answer, broker.ErrNotLeader), true)
+		coretest.Want(t, "a term had begun", cluster.EndTerm(), true)
+		coretest.Want(t, "not the leader", errors.Is(<-answer, broker.ErrNotLeader), true)
 		release()
-		openAt(t, cfg.Data, cfg).client().durable("q")
+		coretest.OpenAt(t, cfg.Data, cfg).Client().Durable("q")
 	})
 }
 
 func TestTakeoverWaitsForNoCommitAndAppendsFewBatches(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
 		const transient = 100
 		for i := range transient {
 			name := fmt.Sprint("t", i)
-			c.exchange(topology.ExchangeDeclaration{Name: name, Type: "fanout", AutoDelete: i%2 == 0})
-			c.bind(name, c.queue(topology.QueueDeclaration{Name: name}), "")
+			c.Exchange(topology.ExchangeDeclaration{Name: name, Type: "fanout", AutoDelete: i%2 == 0})
+			c.Bind(name, c.Queue(topology.QueueDeclaration{Name: name}), "")
 		}
-		f := c.f
-		want(t, "new hosts", f.broker.ChangeAccess(host("v"), host("w")), nil)
-		exchanges := f.broker.Recovery().Exchanges
-		f.stop()
+		f := c.F
+		coretest.Want(t, "new hosts", f.Broker.ChangeAccess(coretest.PutHost("v"), coretest.PutHost("w")), nil)
+		exchanges := f.Broker.Recovery().Exchanges
+		f.Stop()
 		var batches atomic.Int32
 		cluster.OnAppend = func(wal.Stored) { batches.Add(1) }
 		cluster.Hold(t)
-		f.start()
+		f.Start()
 		if n := batches.Load(); n > 4 {
 			t.Errorf("%d batches", n)
 		}
-		want(t, "queues", f.broker.Recovery().Queues, 0)
-		want(t, "exchanges", f.broker.VHost("/").ExchangeCount.Load(), int64(exchanges+transient/2)) // the others were auto-delete
-		f.restart()                                                                                  // the deletions can be replayed
+		coretest.Want(t, "queues", f.Broker.Recovery().Queues, 0)
+		coretest.Want(t, "exchanges", f.Broker.VHost("/").ExchangeCount.Load(), int64(exchanges+transient/2)) // the others were auto-delete
+		f.Restart()                                                                                           // the deletions can be replayed
 	})
 }
 
 func TestLeaderKeepsADamagedDeadLetter(t *testing.T) {
 	for alone, left := range map[bool]int{false: 1, true: 0} {
 		t.Run(fmt.Sprint("alone ", alone), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
+			inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
 				cluster.Alone = alone
-				c.durableBound("amq.fanout", "dead", "")
-				declareQ(deadLetters)(c)
-				c.sendConfirmed("q", "payload")
-				c.drain("q")
-				c.f.flipBitIn("payload")
-				c.reject(1)
+				c.DurableBound("amq.fanout", "dead", "")
+				declareQ(coretest.DeadLetters)(c)
+				c.SendConfirmed("q", "payload")
+				c.Drain("q")
+				flipBitIn(c.F, "payload")
+				c.Reject(1)
 				passTime()
-				want(t, "reported", len(cluster.Damage()) > 0, true)
-				c.f.flipBitIn("qayload") // as on another node
-				c.f.restart()
+				coretest.Want(t, "reported", len(cluster.Damage()) > 0, true)
+				flipBitIn(c.F, "qayload") // as on another node
+				c.F.Restart()
 				passTime()
-				want(t, "dead letters of the next leader", c.f.client().ready("dead"), left)
+				coretest.Want(t, "dead letters of the next leader", c.F.Client().Ready("dead"), left)
 			})
 		})
 	}
 }
 
 func TestLeaderReportsOnlyDamageToItsOwnCopy(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		b := c.f.broker
-		c.sendConfirmed(c.durable("q"), "payload")
-		lsn := b.LastInLog()
-		want(t, "a sound record awaits repair", b.AwaitsRepair(lsn), false)
-		mend := c.f.cutLog()
-		want(t, "an unreadable record awaits repair", b.AwaitsRepair(lsn), true)
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		b := c.F.Broker
+		c.SendConfirmed(c.Durable("q"), "payload")
+		lsn := b.Log().Last()
+		coretest.Want(t, "a sound record awaits repair", b.AwaitsRepair(lsn), false)
+		mend := cutLog(c.F)
+		coretest.Want(t, "an unreadable record awaits repair", b.AwaitsRepair(lsn), true)
 		mend()
-		want(t, "handovers", cluster.HandOvers(), []string{"its disk cannot read the log"})
-		want(t, "damage", cluster.Damage(), nil)
+		coretest.Want(t, "handovers", cluster.HandOvers(), []string{"its disk cannot read the log"})
+		coretest.Want(t, "damage", cluster.Damage(), nil)
 	})
 }
 
 func TestReadersOfADamagedRecordAreSentToAnotherNode(t *testing.T) {
 	for name, arguments := range map[string]amqp.Table{"browse": {"x-browse": true}, "replay": {"x-replay-from": "first"}} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-				c.sendConfirmed(c.durable("q"), "payload", "later")
-				c.f.flipBitIn("payload")
-				defer c.f.flipBitIn("qayload")
-				c.consume("q", queue.Consumer{Tag: "c", Arguments: arguments})
+			inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+				c.SendConfirmed(c.Durable("q"), "payload", "later")
+				flipBitIn(c.F, "payload")
+				defer flipBitIn(c.F, "qayload")
+				c.MustConsume("q", queue.Consumer{Tag: "c", Arguments: arguments})
 				passTime()
-				want(t, "deliveries", len(c.sink.take()), 0)
-				want(t, "closes", c.sink.mu.closes, []string{"this node's copy of a message is damaged; reconnect to read it from another node"})
-				want(t, "reports by the reader and the background check", len(cluster.Damage()), 2)
+				coretest.Want(t, "deliveries", len(c.Sink.Take()), 0)
+				coretest.Want(t, "closes", c.Sink.Mu.Closes, []string{"this node's copy of a message is damaged; reconnect to read it from another node"})
+				coretest.Want(t, "reports by the reader and the background check", len(cluster.Damage()), 2)
 			})
 		})
 	}
@@ -413,56 +398,56 @@ func TestReadersOfADamagedRecordAreSentToAnotherNode(t *testing.T) {
 
 func TestUndoThatMeetsDamageIsLeftToAnotherNode(t *testing.T) {
 	t.Parallel()
-	f, cluster := lead(t, shortHistory)
-	c := f.client()
-	c.sendConfirmed(c.durable("q"), "payload", "later")
-	c.purge("q")
-	f.flipBitIn("payload")
+	f, cluster := coretest.Lead(t, coretest.ShortHistory)
+	c := f.Client()
+	c.SendConfirmed(c.Durable("q"), "payload", "later")
+	c.MustPurge("q")
+	flipBitIn(f, "payload")
 	_, err := c.Undo(past.Query{Queue: "q"}, false)
-	want(t, "undo", err, broker.ErrNotLeader)
-	want(t, "reported", len(cluster.Damage()) > 0, true) // the background check may report it too
-	f.flipBitIn("qayload")
-	f.restart()
-	_, err = f.client().Undo(past.Query{Queue: "q"}, false)
-	want(t, "undo by the next leader", err, nil)
-	want(t, "restored", f.client().ready("q"), 2)
+	coretest.Want(t, "undo", err, broker.ErrNotLeader)
+	coretest.Want(t, "reported", len(cluster.Damage()) > 0, true) // the background check may report it too
+	flipBitIn(f, "qayload")
+	f.Restart()
+	_, err = f.Client().Undo(past.Query{Queue: "q"}, false)
+	coretest.Want(t, "undo by the next leader", err, nil)
+	coretest.Want(t, "restored", f.Client().Ready("q"), 2)
 }
 
 func TestLeaderKeepsDamagedClientState(t *testing.T) {
 	t.Parallel()
-	f, cluster := lead(t, broker.Config{})
-	c := f.holdState()
-	c.ch.Remember("key", []byte("payload"))
-	c.flush()
-	c.awaitConfirm(1)
-	before := f.clientState()
-	f.flipBitIn("payload")
+	f, cluster := coretest.Lead(t, broker.Config{})
+	c := holdState(f)
+	c.Ch.Remember("key", []byte("payload"))
+	c.MustFlush()
+	awaitConfirm(c, 1)
+	before := clientState(f)
+	flipBitIn(f, "payload")
 	err := c.VHost().RecoverClientStateAgain()
 	if !errors.Is(err, broker.ErrNotLeader) || !errors.Is(err, segment.ErrCorrupt) || len(cluster.Damage()) == 0 {
 		t.Errorf("recovery: %v; reported: %v", err, cluster.Damage())
 	}
-	f.broker.FlushJournal()
-	f.flipBitIn("qayload")
-	f.restart()
-	want(t, "state of the next leader", f.clientState(), before)
+	f.FlushJournal()
+	flipBitIn(f, "qayload")
+	f.Restart()
+	coretest.Want(t, "state of the next leader", clientState(f), before)
 }
 
 func TestOnlyItsOwnFullDiskMakesALeaderHandOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cfg, free := withFreeSpace(broker.Config{})
-		f, cluster := lead(t, cfg)
+		cfg, free := coretest.WithFreeSpace(broker.Config{})
+		f, cluster := coretest.Lead(t, cfg)
 		cluster.SetFull(true)
 		passTime()
-		want(t, "alarms while the others are full", f.broker.Alarms().Active(), alarm.Disk)
+		coretest.Want(t, "alarms while the others are full", f.Broker.Alarms().Active(), alarm.Disk)
 		cluster.SetFull(false)
 		passTime()
-		want(t, "alarms once they have room", f.broker.Alarms().Active(), alarm.Set(0))
-		want(t, "handovers", cluster.HandOvers(), nil)
+		coretest.Want(t, "alarms once they have room", f.Broker.Alarms().Active(), alarm.Set(0))
+		coretest.Want(t, "handovers", cluster.HandOvers(), nil)
 		free.Store(0)
 		passTime()
 		passTime()
-		want(t, "it keeps asking", len(cluster.HandOvers()) > 1, true)
+		coretest.Want(t, "it keeps asking", len(cluster.HandOvers()) > 1, true)
 	})
 }
 
@@ -470,63 +455,63 @@ func TestLeaderWritesNoCheckpointWithoutItsJournal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
-		f, cluster := lead(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&full, "", unix.ENOSPC)}})
-		c := f.client()
-		c.sendConfirmed(c.durable("q"), "acked", "kept")
-		c.drain("q")
+		f, cluster := coretest.Lead(t, broker.Config{Disk: wal.Disk{WriteAt: coretest.FailWrites(&full, "", unix.ENOSPC)}})
+		c := f.Client()
+		c.SendConfirmed(c.Durable("q"), "acked", "kept")
+		c.Drain("q")
 		passTime()
 		full.Store(true)
-		c.ack(1, false)
-		answer := inBackground(f.broker.Checkpoint)
+		c.Ack(1, false)
+		answer := inBackground(f.Broker.Internals().Store.Checkpoints.Write)
 		passTime()
-		want(t, "checkpoints", len(answer), 0)
-		want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
+		coretest.Want(t, "checkpoints", len(answer), 0)
+		coretest.Want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
 		full.Store(false)
-		want(t, "checkpoint", <-answer, nil)
-		f.restart()
-		want(t, "left", f.client().drain("q"), "kept+")
+		coretest.Want(t, "checkpoint", <-answer, nil)
+		f.Restart()
+		coretest.Want(t, "left", f.Client().Drain("q"), "kept+")
 	})
 }
 
 func TestLeaderRetiresNothingByAFloorThatItCouldNotLog(t *testing.T) {
 	t.Parallel()
-	cfg, free := withFreeSpace(shortHistory)
+	cfg, free := coretest.WithFreeSpace(coretest.ShortHistory)
 	var full atomic.Bool
-	cfg.Disk.WriteAt = failWrites(&full, schema.RaiseFloor, unix.ENOSPC)
-	f, cluster := lead(t, cfg)
-	f.oldBacklog(nil).purge("q")
-	f.pass()
-	first := f.broker.FirstInLog()
+	cfg.Disk.WriteAt = coretest.FailWrites(&full, schema.RaiseFloor, unix.ENOSPC)
+	f, cluster := coretest.Lead(t, cfg)
+	f.OldBacklog(nil).MustPurge("q")
+	f.Pass()
+	first := f.Broker.Log().First()
 	full.Store(true)
 	free.Store(0)
-	f.checkpoint()
-	want(t, "first record", f.broker.FirstInLog(), first)
-	want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
+	f.Checkpoint()
+	coretest.Want(t, "first record", f.Broker.Log().First(), first)
+	coretest.Want(t, "asked to hand over", len(cluster.HandOvers()) > 0, true)
 	full.Store(false)
 }
 
 func TestHistoryShrinksForTheVoterWithTheLeastRoom(t *testing.T) {
 	t.Parallel()
-	cfg, _ := withFreeSpace(shortHistory)
+	cfg, _ := coretest.WithFreeSpace(coretest.ShortHistory)
 	cfg.CheckpointEvery, cfg.Alarms.Every = 5*time.Millisecond, 5*time.Millisecond
-	f, cluster := lead(t, cfg)
-	c := f.client()
-	c.durable("q")
-	for range backlog / 2 {
-		c.send("q", strings.Repeat("x", 10_000))
+	f, cluster := coretest.Lead(t, cfg)
+	c := f.Client()
+	c.Durable("q")
+	for range coretest.Backlog / 2 {
+		c.Send("q", strings.Repeat("x", 10_000))
 	}
-	c.purge("q")
-	f.eventually("a checkpoint", func() bool { return f.broker.Sealed() && f.broker.Checkpointed() == f.broker.LastInLog() })
-	want(t, "first record", f.broker.FirstInLog(), 1)
+	c.MustPurge("q")
+	f.Eventually("a checkpoint", func() bool { return f.Sealed() && f.Broker.Checkpointed() == f.Broker.Log().Last() })
+	coretest.Want(t, "first record", f.Broker.Log().First(), 1)
 	cluster.SetRoom(0)
-	f.eventually("a higher floor", func() bool { return f.broker.Store().History().Floor > 1 })
+	f.Eventually("a higher floor", func() bool { return f.Broker.Internals().Store.History().Floor > 1 })
 }
 
 func TestReplayOnALeaderBeginsAtTheFloor(t *testing.T) {
 	t.Parallel()
-	f, _ := lead(t, shortHistory)
-	c := f.oldBacklog(nil) // the queue keeps files below the floor on this node
-	c.sendConfirmed("q", "recent")
-	c.consume("q", queue.Consumer{Tag: "c", Arguments: amqp.Table{"x-replay-from": "first"}})
-	want(t, "replayed", c.received(1), "recent")
+	f, _ := coretest.Lead(t, coretest.ShortHistory)
+	c := f.OldBacklog(nil) // the queue keeps files below the floor on this node
+	c.SendConfirmed("q", "recent")
+	c.MustConsume("q", queue.Consumer{Tag: "c", Arguments: amqp.Table{"x-replay-from": "first"}})
+	coretest.Want(t, "replayed", c.Received(1), "recent")
 }

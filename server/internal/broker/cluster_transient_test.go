@@ -8,22 +8,23 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // eachTakeover runs a test with fake time on an outdated cluster, once for each way in which the next leader gets its state.
-func eachTakeover(t *testing.T, test func(t *testing.T, f *fixture, upgrade, takeOver func())) {
+func eachTakeover(t *testing.T, test func(t *testing.T, f *coretest.Fixture, upgrade, takeOver func())) {
 	t.Parallel()
-	for name, reopen := range map[string]func(*fixture){
-		"replay":     func(f *fixture) { f.broker.Drain(f.Context()); f.crash() },
-		"checkpoint": func(f *fixture) { f.checkpoint(); f.broker.Drain(f.Context()); f.restart() },
-		"lost index": func(f *fixture) { f.broker.Drain(f.Context()); f.restart(); f.crash(loseIndex) },
+	for name, reopen := range map[string]func(*coretest.Fixture){
+		"replay":     func(f *coretest.Fixture) { f.Broker.Drain(f.Context()); f.Crash() },
+		"checkpoint": func(f *coretest.Fixture) { f.Checkpoint(); f.Broker.Drain(f.Context()); f.Restart() },
+		"lost index": func(f *coretest.Fixture) { f.Broker.Drain(f.Context()); f.Restart(); f.Crash(coretest.LoseIndex) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := &grouptest.Cluster{Outdated: true}
-				f := openWith(t, broker.Config{Cluster: cluster})
+				f := coretest.OpenWith(t, broker.Config{Cluster: cluster})
 				test(t, f, func() { cluster.Upgrade(); synctest.Wait() }, func() { reopen(f) })
 			})
 		})
@@ -31,54 +32,54 @@ func eachTakeover(t *testing.T, test func(t *testing.T, f *fixture, upgrade, tak
 }
 
 func TestClusterKeepsTransientMessagesFromItsUpgradeOn(t *testing.T) {
-	eachTakeover(t, func(t *testing.T, f *fixture, upgrade, takeOver func()) {
-		c := f.client()
-		session := c.durable(schema.MQTTQueuePrefix + "deviceqos1")
-		c.sendTransient(c.durable("q"), "acked before")
-		c.drain("q")
-		c.ack(1, false)
+	eachTakeover(t, func(t *testing.T, f *coretest.Fixture, upgrade, takeOver func()) {
+		c := f.Client()
+		session := c.Durable(schema.MQTTQueuePrefix + "deviceqos1")
+		c.SendTransient(c.Durable("q"), "acked before")
+		c.Drain("q")
+		c.Ack(1, false)
 		upgrade()
-		c.sendTransient("q", "acked after")
-		c.drain("q")
-		c.ack(2, false)
-		c.sendTransient("q", "kept")
-		c.sendTransient(session, "QoS 0")
+		c.SendTransient("q", "acked after")
+		c.Drain("q")
+		c.Ack(2, false)
+		c.SendTransient("q", "kept")
+		c.SendTransient(session, "QoS 0")
 		takeOver()
-		want(t, "the queue", f.client().drain("q"), "kept")
-		want(t, "the MQTT session", f.client().ready(session), 0)
+		coretest.Want(t, "the queue", f.Client().Drain("q"), "kept")
+		coretest.Want(t, "the MQTT session", f.Client().Ready(session), 0)
 	})
 }
 
 func TestClusterKeepsNonDurableExchangesWithTheirBindingsAndDelayedMessages(t *testing.T) {
-	eachTakeover(t, func(t *testing.T, f *fixture, upgrade, takeOver func()) {
-		c := f.client()
-		c.exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Arguments: amqp.Table{"x-delayed-type": "fanout"}})
-		c.exchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout", AutoDelete: true})
-		f.succeeds(c.BindExchange("later", "x", "", nil))
-		c.durableBound("x", "q", "")
+	eachTakeover(t, func(t *testing.T, f *coretest.Fixture, upgrade, takeOver func()) {
+		c := f.Client()
+		c.Exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Arguments: amqp.Table{"x-delayed-type": "fanout"}})
+		c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "fanout", AutoDelete: true})
+		f.Succeeds(c.BindExchange("later", "x", "", nil))
+		c.DurableBound("x", "q", "")
 		upgrade()
 		delayed := amqp.Properties{Headers: amqp.Table{"x-delay": int32(5000)}}
-		c.post("later", "", delayed, "passed")
+		c.Post("later", "", delayed, "passed")
 		time.Sleep(6 * time.Second) // pause: fake time
 		takeOver()
-		f.client().post("later", "", delayed, "waiting")
+		f.Client().Post("later", "", delayed, "waiting")
 		takeOver()
 		time.Sleep(6 * time.Second) // pause: fake time
-		want(t, "the queue", f.client().drain("q"), "passed waiting")
+		coretest.Want(t, "the queue", f.Client().Drain("q"), "passed waiting")
 	})
 }
 
 func TestConfirmOfATransientMessageWaitsForTheMajority(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		c.durable("q")
-		selectConfirms(t, c.ch)
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		c.Durable("q")
+		coretest.SelectConfirms(t, c.Ch)
 		release := cluster.Hold(t)
-		c.sendTransient("q", "m")
+		c.SendTransient("q", "m")
 		passTime()
-		want(t, "early confirms", len(c.sink.confirms()), 0)
+		coretest.Want(t, "early confirms", len(c.Sink.Confirms()), 0)
 		release()
 		passTime()
-		want(t, "confirms", len(c.sink.confirms()), 1)
+		coretest.Want(t, "confirms", len(c.Sink.Confirms()), 1)
 	})
 }
 
@@ -86,35 +87,35 @@ func TestTransientMessageStagedBeforeAnUpgradeWaitsForTheMajority(t *testing.T) 
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &grouptest.Cluster{Outdated: true}
-		c := openWith(t, broker.Config{Cluster: cluster}).client()
-		selectConfirms(t, c.ch)
-		c.stage(c.ch, "", c.durable("q"), amqp.Properties{}, "m")
+		c := coretest.OpenWith(t, broker.Config{Cluster: cluster}).Client()
+		coretest.SelectConfirms(t, c.Ch)
+		c.Stage(c.Ch, "", c.Durable("q"), amqp.Properties{}, "m")
 		cluster.Upgrade()
 		passTime()
 		release := cluster.Hold(t)
-		c.flush()
+		c.MustFlush()
 		passTime()
-		want(t, "early confirms", len(c.sink.confirms()), 0)
+		coretest.Want(t, "early confirms", len(c.Sink.Confirms()), 0)
 		release()
 		passTime()
-		want(t, "confirms", len(c.sink.confirms()), 1)
-		c.f.crash(loseIndex)
-		want(t, "messages on the next leader", c.f.client().ready("q"), 1)
+		coretest.Want(t, "confirms", len(c.Sink.Confirms()), 1)
+		c.F.Crash(coretest.LoseIndex)
+		coretest.Want(t, "messages on the next leader", c.F.Client().Ready("q"), 1)
 	})
 }
 
 func TestSingleNodeWithAClustersFolderDropsNewTransientMessages(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	r := f.follow()
-	c := f.client()
-	c.sendTransient(c.durable("q"), "before")
-	f.succeeds(f.broker.KeepTransient(true))
-	c.sendTransient("q", "kept")
+	f := coretest.Open(t)
+	r := follow(f)
+	c := f.Client()
+	c.SendTransient(c.Durable("q"), "before")
+	f.Succeeds(f.KeepTransient(true))
+	c.SendTransient("q", "kept")
 	r.compare()
-	f.restart()
-	f.client().sendTransient("q", "after")
+	f.Restart()
+	f.Client().SendTransient("q", "after")
 	r.compare()
-	f.crash(loseIndex)
-	want(t, "the queue", f.client().drain("q"), "kept")
+	f.Crash(coretest.LoseIndex)
+	coretest.Want(t, "the queue", f.Client().Drain("q"), "kept")
 }

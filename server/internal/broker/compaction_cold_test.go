@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -41,7 +42,7 @@ func jsonOrders(n int) (bodies []string) {
 
 // coldFixture is a broker in fake time, whose disk the test controls.
 type coldFixture struct {
-	*fixture
+	*coretest.Fixture
 	free    atomic.Uint64
 	onWrite atomic.Pointer[func() error] // of a compacted file
 }
@@ -62,76 +63,76 @@ func withColdFiles(t *testing.T, cfg broker.Config, test func(*coldFixture)) {
 			}
 			return file.WriteAt(p, at)
 		}
-		f.fixture = openWith(t, cfg)
+		f.Fixture = coretest.OpenWith(t, cfg)
 		test(f)
 	})
 }
 
 // fillInTurn deals bodies to the queues q0, q1 and so on, and declares those that do not exist.
-func (f *fixture) fillInTurn(queues int, bodies []string) {
-	c := f.client()
-	defer c.close()
+func fillInTurn(f *coretest.Fixture, queues int, bodies []string) {
+	c := f.Client()
+	defer c.Disconnect()
 	for i, body := range bodies {
 		name := fmt.Sprint("q", i%queues)
-		if i < queues && !c.exists(name) {
-			c.durable(name)
+		if i < queues && !c.Exists(name) {
+			c.Durable(name)
 		}
-		c.send(name, body)
+		c.Send(name, body)
 	}
 }
 
 // wantBodies compares a consumer's deliveries with what was sent.
-func (c *client) wantBodies(bodies []string) {
-	c.f.Helper()
+func wantBodies(c *coretest.Client, bodies []string) {
+	c.F.Helper()
 	for len(bodies) > 0 {
-		for body := range strings.SplitSeq(c.received(1), " ") {
+		for body := range strings.SplitSeq(c.Received(1), " ") {
 			if strings.TrimSuffix(body, "+") != bodies[0] {
-				c.f.Fatalf("got %s, want %s", body, bodies[0])
+				c.F.Fatalf("got %s, want %s", body, bodies[0])
 			}
 			bodies = bodies[1:]
 		}
 	}
-	c.close()
+	c.Disconnect()
 }
 
-func (f *fixture) wantThirdOf(before int64) {
+func wantThirdOf(f *coretest.Fixture, before int64) {
 	f.Helper()
-	if now := f.logBytes(); now > before/3 {
+	if now := logBytes(f); now > before/3 {
 		f.Fatalf("the log has shrunk from %d bytes to %d", before, now)
 	}
 }
 
-func (f *fixture) wantNoCompaction(when string) {
+func wantNoCompaction(f *coretest.Fixture, when string) {
 	f.Helper()
-	want(f, "compactions "+when, f.broker.CompactionStats().Runs, 0)
+	coretest.Want(f, "compactions "+when, f.Broker.CompactionStats().Runs, 0)
 }
 
 func TestColdMessagesShrinkToAThirdOnAnIdleBroker(t *testing.T) {
 	for _, kind := range []string{"queue", "stream"} {
 		t.Run(kind, func(t *testing.T) {
 			withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-				read := func() *client {
-					c := f.client()
-					c.consume("q0", queue.Consumer{Tag: "c"})
+				read := func() *coretest.Client {
+					c := f.Client()
+					c.MustConsume("q0", queue.Consumer{Tag: "c"})
 					return c
 				}
 				if kind == "stream" {
-					f.client().stream("q0", nil)
-					read = func() *client { return f.readStream("q0", "c", "first") }
+					f.Client().Stream("q0", nil)
+					read = func() *coretest.Client { return f.ReadStream("q0", "c", "first") }
 				}
 				bodies := jsonOrders(1000)
-				f.fillInTurn(1, bodies)
-				elapse(59 * time.Minute)
-				f.wantNoCompaction("within an hour")
-				size, files := f.logBytes(), len(f.broker.LogFiles())
-				elapse(2 * time.Minute)
-				f.wantThirdOf(size)
-				want(f, "files are merged", len(f.broker.LogFiles()) < files/2, true)
-				elapse(2 * untilCold)
-				want(f, "files rewritten", f.broker.CompactionStats().Files, files-1)
-				read().wantBodies(bodies)
-				f.crash(loseIndex)
-				read().wantBodies(bodies)
+				fillInTurn(f.Fixture, 1, bodies)
+				coretest.Elapse(59 * time.Minute)
+				wantNoCompaction(f.Fixture, "within an hour")
+				size, files := logBytes(f.Fixture), len(f.Broker.Log().Segments())
+				coretest.Elapse(2 * time.Minute)
+				wantThirdOf(f.Fixture, size)
+				coretest.Want(f, "files are merged", len(f.Broker.Log().Segments()) < files/2, true)
+				coretest.Elapse(2 * untilCold)
+				coretest.Want(f, "files rewritten", f.Broker.CompactionStats().Files, files-1)
+				wantBodies(read(), bodies)
+				f.Crash(coretest.LoseIndex)
+				wantBodies(read(), bodies)
 			})
 		})
 	}
@@ -139,109 +140,109 @@ func TestColdMessagesShrinkToAThirdOnAnIdleBroker(t *testing.T) {
 
 func TestColdRandomBodiesAreNotRewritten(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		f.client().sendMixedBacklog()
-		elapse(2 * untilCold)
-		for _, file := range f.broker.LogFiles() {
-			want(f, file.Path+" is compressed", file.Old, false)
+		sendMixedBacklog(f.Client())
+		coretest.Elapse(2 * untilCold)
+		for _, file := range f.Broker.Log().Segments() {
+			coretest.Want(f, file.Path+" is compressed", file.Old, false)
 		}
 	})
 }
 
 func TestColdHistoryIsCompressedOnlyOnceItHasExpired(t *testing.T) {
 	withColdFiles(t, broker.Config{RetainTime: 3 * time.Hour}, func(f *coldFixture) {
-		f.fillInTurn(1, jsonOrders(1000))
-		elapse(2 * untilCold)
-		f.wantNoCompaction("of the history")
-		size := f.logBytes()
-		elapse(2 * untilCold)
-		f.wantThirdOf(size)
+		fillInTurn(f.Fixture, 1, jsonOrders(1000))
+		coretest.Elapse(2 * untilCold)
+		wantNoCompaction(f.Fixture, "of the history")
+		size := logBytes(f.Fixture)
+		coretest.Elapse(2 * untilCold)
+		wantThirdOf(f.Fixture, size)
 	})
 }
 
 func TestColdInterleavedQueuesAreNotCompressed(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		f.fillInTurn(20, jsonOrders(500))
-		elapse(untilCold)
-		f.wantNoCompaction("with room on the disk")
-		f.fillInTurn(20, jsonOrders(500))
+		fillInTurn(f.Fixture, 20, jsonOrders(500))
+		coretest.Elapse(untilCold)
+		wantNoCompaction(f.Fixture, "with room on the disk")
+		fillInTurn(f.Fixture, 20, jsonOrders(500))
 		f.free.Store(500 << 10)
-		elapse(time.Minute)
-		f.wantNoCompaction("on a tight disk")
+		coretest.Elapse(time.Minute)
+		wantNoCompaction(f.Fixture, "on a tight disk")
 	})
 }
 
 func TestColdAgeDoesNotMatterOnATightDisk(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		f.fillInTurn(1, jsonOrders(1000))
-		size := f.logBytes()
+		fillInTurn(f.Fixture, 1, jsonOrders(1000))
+		size := logBytes(f.Fixture)
 		f.free.Store(500 << 10)
-		elapse(time.Minute)
-		f.wantThirdOf(size)
+		coretest.Elapse(time.Minute)
+		wantThirdOf(f.Fixture, size)
 	})
 }
 
 func TestColdFilesAheadOfAConsumerAreLeftAlone(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		f.fillInTurn(1, jsonOrders(1000))
-		elapse(time.Hour - 20*time.Second)
-		size, c := f.logBytes(), f.client()
-		c.consume("q0", queue.Consumer{Tag: "c", Limit: 5})
+		fillInTurn(f.Fixture, 1, jsonOrders(1000))
+		coretest.Elapse(time.Hour - 20*time.Second)
+		size, c := logBytes(f.Fixture), f.Client()
+		c.MustConsume("q0", queue.Consumer{Tag: "c", Limit: 5})
 		for i := range 40 {
-			c.received(5)
-			c.view.Release()
-			c.ack(queue.Tag(5*i+5), true)
-			elapse(time.Second)
+			c.Received(5)
+			c.View.Release()
+			c.Ack(queue.Tag(5*i+5), true)
+			coretest.Elapse(time.Second)
 		}
-		for _, file := range f.broker.LogFiles()[1:] { // the first may be mostly dead
-			want(f, file.Path+" is compressed", file.Old, false)
+		for _, file := range f.Broker.Log().Segments()[1:] { // the first may be mostly dead
+			coretest.Want(f, file.Path+" is compressed", file.Old, false)
 		}
-		c.close()
-		elapse(untilCold)
-		f.wantThirdOf(size)
+		c.Disconnect()
+		coretest.Elapse(untilCold)
+		wantThirdOf(f.Fixture, size)
 	})
 }
 
 func TestColdCompressionGivesWayToABackupAndOutlastsAFailure(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		f.fillInTurn(1, jsonOrders(1000))
-		size, writing, resume, held := f.logBytes(), make(chan struct{}), make(chan struct{}), make(chan func())
+		fillInTurn(f.Fixture, 1, jsonOrders(1000))
+		size, writing, resume, held := logBytes(f.Fixture), make(chan struct{}), make(chan struct{}), make(chan func())
 		f.onWrite.Store(new(func() error { close(writing); <-resume; return nil }))
 		<-writing
 		f.onWrite.Store(nil)
-		go func() { held <- f.broker.Log().Hold() }()
+		go func() { held <- f.Broker.Log().Hold() }()
 		synctest.Wait()
 		close(resume)
 		release := <-held
-		elapse(5 * time.Minute)
-		f.wantNoCompaction("before the end of the backup")
+		coretest.Elapse(5 * time.Minute)
+		wantNoCompaction(f.Fixture, "before the end of the backup")
 		f.onWrite.Store(new(func() error { return unix.EIO }))
 		release()
-		elapse(5 * time.Minute)
+		coretest.Elapse(5 * time.Minute)
 		f.onWrite.Store(nil)
-		elapse(untilCold)
-		f.wantThirdOf(size)
+		coretest.Elapse(untilCold)
+		wantThirdOf(f.Fixture, size)
 	})
 }
 
 // Repair and catch-up can use another node's file only if it has the same name and fingerprint.
 func TestColdFilesComeOutEqualOnAFollowerThatWasDown(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		r := f.follow()
+		r := follow(f.Fixture)
 		for range 5 {
-			f.fillInTurn(2, jsonOrders(100))
-			elapse(20 * time.Minute)
+			fillInTurn(f.Fixture, 2, jsonOrders(100))
+			coretest.Elapse(20 * time.Minute)
 			r.catchUp()
 		}
 		r.stop()
-		elapse(2 * untilCold)
+		coretest.Elapse(2 * untilCold)
 		r.wantRepairOf("*.seg", func(file []byte) int { return bytes.Index(file, []byte("SKU")) })
 		r.start()
-		elapse(5 * time.Minute)
-		files := f.broker.LogFiles()
+		coretest.Elapse(5 * time.Minute)
+		files := f.Broker.Log().Segments()
 		for _, file := range files[:len(files)-1] {
 			name := filepath.Base(file.Path)
-			want(f, name+" is compressed", file.Old, true)
-			want(f, name, wal.Fingerprint(filepath.Join(r.cfg.Data, "log", name)), wal.Fingerprint(file.Path))
+			coretest.Want(f, name+" is compressed", file.Old, true)
+			coretest.Want(f, name, wal.Fingerprint(filepath.Join(r.cfg.Data, "log", name)), wal.Fingerprint(file.Path))
 		}
 		r.compare()
 		r.wantRepairOf("*.old", func(file []byte) int { return len(file) / 2 })
@@ -253,17 +254,17 @@ func (r *replica) wantRepairOf(pattern string, damageAt func(file []byte) int) {
 	f := r.leader
 	f.Helper()
 	paths, err := filepath.Glob(filepath.Join(r.cfg.Data, "log", pattern))
-	f.succeeds(err)
+	f.Succeeds(err)
 	data, err := os.ReadFile(paths[0])
-	f.succeeds(err)
+	f.Succeeds(err)
 	path, at := filepath.Join(f.TempDir(), filepath.Base(paths[0])), damageAt(data)
 	data[at] ^= 1
-	leader, err := wal.OpenReader(filepath.Join(f.cfg.Data, "log"))
-	f.succeeds(err, os.WriteFile(path, data, 0o600))
+	leader, err := wal.OpenReader(filepath.Join(f.Config.Data, "log"))
+	f.Succeeds(err, os.WriteFile(path, data, 0o600))
 	defer leader.Close()
 	repaired, err := wal.RepairFile(path, func(p wal.Piece) iter.Seq[[]byte] { return slices.Values([][]byte{leader.Piece(p)}) })
-	f.succeeds(err)
-	want(f, "the repaired byte", repaired[at], data[at]^1)
+	f.Succeeds(err)
+	coretest.Want(f, "the repaired byte", repaired[at], data[at]^1)
 }
 
 // BenchmarkColdBacklog drains JSON orders, one queue after the other, from the page cache and without sockets. The files are fresh, or old,
@@ -286,44 +287,44 @@ func BenchmarkColdBacklog(b *testing.B) {
 }
 
 func benchmarkColdBacklog(b *testing.B, queues int, files string, bodies []string) {
-	cfg, free := withFreeSpace(withoutSyncs(broker.Config{SegmentSize: 4 << 20, CheckpointEvery: 100 * time.Millisecond}))
-	f := openWith(b, cfg)
-	defer f.stop()
-	f.fillInTurn(queues, bodies)
+	cfg, free := coretest.WithFreeSpace(coretest.WithoutSyncs(broker.Config{SegmentSize: 4 << 20, CheckpointEvery: 100 * time.Millisecond}))
+	f := coretest.OpenWith(b, cfg)
+	defer f.Stop()
+	fillInTurn(f, queues, bodies)
 	if files == "tight" {
 		free.Store(32 << 20)
 	}
 	if files != "fresh" {
-		f.cfg.Clock.Start = time.Now().Add(untilCold)
+		f.Config.Clock.Start = time.Now().Add(untilCold)
 	}
-	f.restart()
-	size := f.logBytes() - cfg.SegmentSize // without the new, empty segment
+	f.Restart()
+	size := logBytes(f) - cfg.SegmentSize // without the new, empty segment
 	for runs, wait := 0, 7*time.Second; files != "fresh"; wait = 2 * time.Second {
 		time.Sleep(wait) // pause: no event says that the compactor has nothing more to do
-		if f.broker.CompactionStats().Runs == runs {
+		if f.Broker.CompactionStats().Runs == runs {
 			break
 		}
-		runs = f.broker.CompactionStats().Runs
+		runs = f.Broker.CompactionStats().Runs
 	}
-	b.ReportMetric(float64(size)/float64(f.logBytes()-cfg.SegmentSize), "ratio")
+	b.ReportMetric(float64(size)/float64(logBytes(f)-cfg.SegmentSize), "ratio")
 
 	cpuTime := func() time.Duration {
 		var usage unix.Rusage
-		f.succeeds(unix.Getrusage(unix.RUSAGE_SELF, &usage))
+		f.Succeeds(unix.Getrusage(unix.RUSAGE_SELF, &usage))
 		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
-	c, began, drained := f.client(), cpuTime(), 0
+	c, began, drained := f.Client(), cpuTime(), 0
 	for i := range min(queues, 5) {
 		name := fmt.Sprint("q", i)
-		c.consume(name, queue.Consumer{Tag: name, NoAck: true})
+		c.MustConsume(name, queue.Consumer{Tag: name, NoAck: true})
 		for drained < (i+1)*len(bodies)/queues {
-			c.sink.await(b, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
-			for _, d := range c.sink.take() {
-				c.stored(d.LSN)
+			c.Sink.Await(b, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) > 0 })
+			for _, d := range c.Sink.Take() {
+				c.Stored(d.LSN)
 				c.Outlet.Sent(1, int64(d.Size))
 				drained++
 			}
-			c.view.Release()
+			c.View.Release()
 		}
 	}
 	b.ReportMetric(float64((cpuTime()-began).Microseconds())/float64(drained), "drain-cpu-µs/msg")

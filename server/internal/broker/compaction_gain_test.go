@@ -7,35 +7,36 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 )
 
 // sendMixedBacklog fills several small files with live messages whose average size says little about any file.
-func (c *client) sendMixedBacklog() {
-	c.durable("backlog")
+func sendMixedBacklog(c *coretest.Client) {
+	c.Durable("backlog")
 	for i := range 120 {
 		body := make([]byte, 100+9900*(i/100))
 		rand.Read(body)
-		c.send("backlog", string(body))
+		c.Send("backlog", string(body))
 	}
 }
 
 func TestCompactionLeavesLiveFilesOfMixedSizesAlone(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, smallFiles)
-	f.client().sendMixedBacklog()
-	f.pass()
-	want(t, "compactions", f.broker.CompactionStats().Runs, 0)
+	f := coretest.OpenWith(t, coretest.SmallFiles)
+	sendMixedBacklog(f.Client())
+	f.Pass()
+	coretest.Want(t, "compactions", f.Broker.CompactionStats().Runs, 0)
 }
 
 func TestOfflineCompactionEndsAndIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, smallFiles)
-	f.client().sendMixedBacklog()
-	f.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	f := coretest.OpenWith(t, coretest.SmallFiles)
+	sendMixedBacklog(f.Client())
+	f.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), coretest.Patience)
 	defer cancel()
-	first, err := broker.Compact(ctx, f.cfg)
-	second, again := broker.Compact(ctx, f.cfg)
+	first, err := broker.Compact(ctx, f.Config)
+	second, again := broker.Compact(ctx, f.Config)
 	if err := errors.Join(err, again); err != nil {
 		t.Fatal(err)
 	}
@@ -43,6 +44,6 @@ func TestOfflineCompactionEndsAndIsNotRepeated(t *testing.T) {
 	if first.Survivors < 120 || first.Survivors > 150 || second.Survivors > 15 {
 		t.Errorf("120 messages: %d records written, then %d", first.Survivors, second.Survivors)
 	}
-	f.start()
-	want(t, "messages", f.client().ready("backlog"), 120)
+	f.Start()
+	coretest.Want(t, "messages", f.Client().Ready("backlog"), 120)
 }

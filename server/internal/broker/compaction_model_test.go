@@ -9,15 +9,16 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // relocationModel works on a broker at random and knows what each queue must hold: a slice of bodies, those that
 // a consumer holds among them.
 type relocationModel struct {
-	*fixture
+	*coretest.Fixture
 	*rand.Rand
-	c       *client
+	c       *coretest.Client
 	queues  []string
 	holds   map[string][]string
 	taken   []takenMessage // unsettled
@@ -35,10 +36,10 @@ type takenMessage struct {
 
 func newRelocationModel(t *testing.T, seed uint64) *relocationModel {
 	m := &relocationModel{
-		fixture: openWith(t, broker.Config{SegmentSize: 16 << 10}), Rand: rand.New(rand.NewPCG(seed, 1)),
+		Fixture: coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10}), Rand: rand.New(rand.NewPCG(seed, 1)),
 		holds: make(map[string][]string),
 	}
-	m.c = m.client()
+	m.c = m.Client()
 	for i := range 20 {
 		name := fmt.Sprint("q", i)
 		m.queues = append(m.queues, name)
@@ -48,8 +49,8 @@ func newRelocationModel(t *testing.T, seed uint64) *relocationModel {
 }
 
 func (m *relocationModel) declare(name string) {
-	m.c.durable(name)
-	m.c.bind("amq.fanout", name, "")
+	m.c.Durable(name)
+	m.c.Bind("amq.fanout", name, "")
 	m.holds[name] = nil
 }
 
@@ -69,30 +70,30 @@ func (m *relocationModel) publish() {
 		if to = []string{key}; m.IntN(40) == 0 {
 			exchange, to = "amq.fanout", m.queues
 		}
-		m.c.stage(m.c.ch, exchange, key, persistent, body)
+		m.c.Stage(m.c.Ch, exchange, key, coretest.Persistent, body)
 		for _, name := range to {
 			m.holds[name] = append(m.holds[name], body)
 		}
 	}
-	m.c.flush()
+	m.c.MustFlush()
 }
 
 // take gets messages of a queue and leaves them unsettled.
 func (m *relocationModel) take() {
 	name := m.pick()
 	for range m.IntN(30) {
-		found, err := m.c.Take(name, m.c.ch, false)
+		found, err := m.c.Take(name, m.c.Ch, false)
 		if err != nil {
 			m.Fatal(err)
 		}
 		if !found {
 			return
 		}
-		m.c.sink.await(m, "delivery", func() bool { return len(m.c.sink.mu.deliveries) > 0 })
-		d := m.c.sink.take()[0]
-		body := m.c.body(d.LSN)
+		m.c.Sink.Await(m, "delivery", func() bool { return len(m.c.Sink.Mu.Deliveries) > 0 })
+		d := m.c.Sink.Take()[0]
+		body := m.c.Body(d.LSN)
 		m.c.Outlet.Sent(1, int64(d.Size))
-		m.c.view.Release()
+		m.c.View.Release()
 		if !slices.Contains(m.holds[name], body) {
 			m.Fatalf("%s gives %.20s, which it does not hold\n%s", name, body, strings.Join(m.history, " "))
 		}
@@ -110,18 +111,18 @@ func (m *relocationModel) settle() {
 		held := m.taken[i]
 		m.taken = slices.Delete(m.taken, i, i+1)
 		if m.IntN(4) == 0 {
-			m.c.ch.Settle(0, held.tag, false, queue.Returned)
+			m.c.Ch.Settle(0, held.tag, false, queue.Returned)
 			continue
 		}
-		m.c.ch.Settle(0, held.tag, false, queue.Acked)
+		m.c.Ch.Settle(0, held.tag, false, queue.Acked)
 		m.holds[held.queue] = slices.DeleteFunc(slices.Clone(m.holds[held.queue]), func(b string) bool { return b == held.body })
 	}
-	m.c.flush()
+	m.c.MustFlush()
 }
 
 func (m *relocationModel) purge() {
 	name := m.pick()
-	m.c.purge(name)
+	m.c.MustPurge(name)
 	m.holds[name] = slices.DeleteFunc(slices.Clone(m.holds[name]), func(body string) bool {
 		return !slices.ContainsFunc(m.taken, func(h takenMessage) bool { return h.queue == name && h.body == body })
 	})
@@ -129,44 +130,44 @@ func (m *relocationModel) purge() {
 
 func (m *relocationModel) redeclare() {
 	name := m.pick()
-	m.c.discardQueue(name)
+	m.c.DiscardQueue(name)
 	for i := len(m.taken) - 1; i >= 0; i-- { // settling them does nothing now, but frees the channel
 		if m.taken[i].queue == name {
-			m.c.ch.Settle(0, m.taken[i].tag, false, queue.Acked)
+			m.c.Ch.Settle(0, m.taken[i].tag, false, queue.Acked)
 			m.taken = slices.Delete(m.taken, i, i+1)
 		}
 	}
-	m.c.flush()
+	m.c.MustFlush()
 	m.declare(name)
 }
 
 // end stops the broker in some way, and checks what is there afterwards.
 func (m *relocationModel) end() {
-	m.relocs += m.broker.CompactionStats().Runs
+	m.relocs += m.Broker.CompactionStats().Runs
 	m.ends++
 	switch m.IntN(4) {
 	case 0:
-		m.restart()
+		m.Restart()
 	case 1:
-		m.crash(m.verifies())
+		m.Crash(m.Verifies())
 	default:
-		m.crash(loseIndex)
+		m.Crash(coretest.LoseIndex)
 	}
-	m.c, m.taken = m.client(), nil
+	m.c, m.taken = m.Client(), nil
 	m.check()
 }
 
 // check drains each queue and gives everything back.
 func (m *relocationModel) check() {
 	m.Helper()
-	look := m.client()
-	defer look.close()
+	look := m.Client()
+	defer look.Disconnect()
 	for _, name := range m.queues {
 		wanted := slices.DeleteFunc(slices.Clone(m.holds[name]), func(body string) bool {
 			return slices.ContainsFunc(m.taken, func(h takenMessage) bool { return h.queue == name && h.body == body })
 		})
 		m.looked += len(wanted)
-		got := strings.Fields(strings.ReplaceAll(look.drain(name), "+", ""))
+		got := strings.Fields(strings.ReplaceAll(look.Drain(name), "+", ""))
 		if !slices.Equal(got, wanted) {
 			m.Fatalf("%s holds %d messages, want %d; first %.30q, want %.30q\n%s", name, len(got), len(wanted),
 				slices.Concat(got, []string{""})[0], slices.Concat(wanted, []string{""})[0], strings.Join(m.history, " "))
@@ -190,10 +191,10 @@ func TestRelocationAgreesWithAModel(t *testing.T) {
 				{"settle", 30, m.settle},
 				{"purge", 2, m.purge},
 				{"redeclare", 1, m.redeclare},
-				{"checkpoint", 4, m.checkpoint},
-				{"pass", 8, m.fixture.pass},
+				{"checkpoint", 4, m.Checkpoint},
+				{"pass", 8, m.Fixture.Pass},
 				{"relocate", 4, func() {
-					if err := m.broker.Relocate(); err != nil {
+					if err := m.Compact(); err != nil {
 						m.Fatal(err)
 					}
 				}},

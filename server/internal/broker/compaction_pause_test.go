@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -19,8 +20,8 @@ import (
 func TestFailedRelocationsPause(t *testing.T) {
 	t.Parallel()
 	var tries atomic.Int64
-	told := make(tellings, 1000)
-	f := openWith(t, broker.Config{
+	told := make(coretest.LogLines, 1000)
+	f := coretest.OpenWith(t, broker.Config{
 		SegmentSize: 64 << 10, CheckpointEvery: 10 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(told, nil)),
 		Disk: wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
 			if strings.HasSuffix(file.Name(), ".old.tmp") {
@@ -32,11 +33,11 @@ func TestFailedRelocationsPause(t *testing.T) {
 			return file.WriteAt(p, at)
 		}},
 	})
-	c := f.client()
-	c.send(c.durable("slow"), "kept")
+	c := f.Client()
+	c.Send(c.Durable("slow"), "kept")
 	began := time.Now()
 	for tries.Load() < 2 {
-		f.traffic(300)
+		f.Traffic(300)
 	}
 	if took := time.Since(began); took < time.Second {
 		t.Errorf("the second try came after %v", took)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -28,11 +29,11 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	} else {
 		t.Parallel()
 	}
-	f := openWith(t, cfg)
-	c := f.client()
-	c.durable("slow")
-	c.durable("fast")
-	c.consume("fast", queue.Consumer{Tag: "c", NoAck: true})
+	f := coretest.OpenWith(t, cfg)
+	c := f.Client()
+	c.Durable("slow")
+	c.Durable("fast")
+	c.MustConsume("fast", queue.Consumer{Tag: "c", NoAck: true})
 	random := make([]byte, 16<<20) // which no compression makes smaller
 	rand.NewChaCha8([32]byte{}).Read(random)
 	const size = 4 << 10
@@ -50,14 +51,14 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	second, lately := began, [2]int64{} // what had passed when the last but one second began, and the last
 	for looks := int64(1); passed < total; passed += 100 * size {
 		for range 99 {
-			c.stage(c.ch, "", "fast", persistent, message())
+			c.Stage(c.Ch, "", "fast", coretest.Persistent, message())
 		}
-		c.stage(c.ch, "", "slow", persistent, message())
+		c.Stage(c.Ch, "", "slow", coretest.Persistent, message())
 		live += size
-		c.flush()
+		c.MustFlush()
 		for got := 0; got < 99; {
-			c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
-			for _, d := range c.sink.take() {
+			c.Sink.Await(t, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) > 0 })
+			for _, d := range c.Sink.Take() {
 				c.Outlet.Sent(1, int64(d.Size))
 				got++
 			}
@@ -67,11 +68,11 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 		}
 		looks++
 		if !big {
-			f.pass()
+			f.Pass()
 		} else if time.Since(second) > time.Second {
 			second, lately = time.Now(), [2]int64{lately[1], passed}
 		}
-		r, disk := f.broker.CompactionStats(), f.logBytes()
+		r, disk := f.Broker.CompactionStats(), logBytes(f)
 		bound, most := 4*live+cfg.RetainBytes, behind
 		if big {
 			most += passed - lately[0]
@@ -86,8 +87,8 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 		}
 	}
 	t.Logf("%.0f MB/s", float64(passed>>20)/time.Since(began).Seconds())
-	f.pass()
-	r, disk := f.broker.CompactionStats(), f.logBytes()
+	f.Pass()
+	r, disk := f.Broker.CompactionStats(), logBytes(f)
 	t.Logf("at the end: %d MB of log, %d MB in queues; %+v", disk>>20, live>>20, r)
 	if bound := 4*live + cfg.RetainBytes + 2*cfg.SegmentSize; disk > bound {
 		t.Errorf("the log has %d bytes, more than %d", disk, bound)
@@ -95,17 +96,17 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	if a := r.Amplification(); a > 1.33 {
 		t.Errorf("%.2f bytes were written for each that was appended", a)
 	}
-	want(t, "messages of the slow queue", c.ready("slow"), int(live)/size)
-	f.crash(loseIndex)
-	want(t, "messages of the slow queue, made anew from the log", f.client().ready("slow"), int(live)/size)
+	coretest.Want(t, "messages of the slow queue", c.Ready("slow"), int(live)/size)
+	f.Crash(coretest.LoseIndex)
+	coretest.Want(t, "messages of the slow queue, made anew from the log", f.Client().Ready("slow"), int(live)/size)
 }
 
 // logBytes is what the log's files take up, without those that wait to be used.
-func (f *fixture) logBytes() (size int64) {
+func logBytes(f *coretest.Fixture) (size int64) {
 	f.Helper()
 	for {
 		size = 0
-		err := filepath.WalkDir(filepath.Join(f.cfg.Data, "log"), func(path string, d fs.DirEntry, err error) error {
+		err := filepath.WalkDir(filepath.Join(f.Config.Data, "log"), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || strings.HasPrefix(d.Name(), "spare-") {
 				return err
 			}

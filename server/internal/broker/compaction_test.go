@@ -15,81 +15,24 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// smallFiles is for tests in which files of the log are relocated.
-var smallFiles = broker.Config{SegmentSize: 64 << 10}
-
-// pass writes a checkpoint and makes a pass of the relocator.
-func (f *fixture) pass() {
-	f.Helper()
-	f.broker.FlushJournal()
-	f.seal()
-	if err := f.broker.Relocate(); err != nil {
-		f.Fatalf("relocate: %v", err)
-	}
-}
-
-// seal writes checkpoints until the files before the one being written are sealed, which the log does by itself.
-func (f *fixture) seal() {
-	f.Helper()
-	f.checkpoint()
-	for !f.broker.Sealed() {
-		f.checkpoint()
-	}
-}
-
-// traffic sends n messages of a KB through a queue of its own, which fill the log and are gone at once.
-func (f *fixture) traffic(n int) {
-	f.Helper()
-	c := f.client()
-	defer c.close()
-	name := c.queue(topology.QueueDeclaration{Exclusive: true})
-	c.consume(name, queue.Consumer{Tag: "c", NoAck: true})
-	for i := range n {
-		c.stage(c.ch, "", name, persistent, strings.Repeat("x", 1000))
-		if i%20 == 0 { // a batch is never cut in two
-			c.flush()
-		}
-	}
-	c.flush()
-	c.received(n)
-}
-
-// relocated fails the test unless files of the log have been relocated since the start.
-func (f *fixture) relocated() {
-	f.Helper()
-	if r := f.broker.CompactionStats(); r.Runs == 0 || r.Returned <= 0 || r.Survivors >= r.Records {
-		f.Fatalf("nothing to speak of was relocated: %+v", r)
-	}
-}
-
-// afterEachRelocation is afterEach for small files: prepare calls pass, and relocated is checked.
-func afterEachRelocation(t *testing.T, prepare, check func(*fixture, *client)) {
-	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-		f := openWith(t, smallFiles)
-		prepare(f, f.client())
-		f.relocated()
-		end(f)
-		check(f, f.client())
-	})
-}
-
 func TestTinyCompactedFilesAreMerged(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 16 << 10})
-	c := f.client()
-	c.durable("slow")
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10})
+	c := f.Client()
+	c.Durable("slow")
 	for range 60 {
-		c.send("slow", "stays")
-		f.traffic(15)
-		f.pass()
+		c.Send("slow", "stays")
+		f.Traffic(15)
+		f.Pass()
 	}
-	f.relocated()
-	if files := f.broker.LogFiles(); len(files) > 20 {
+	f.Compacted()
+	if files := f.Broker.Log().Segments(); len(files) > 20 {
 		t.Errorf("the log has %d files for 60 small messages", len(files))
 	}
 }
@@ -100,42 +43,42 @@ func TestMessagesOfASlowQueueOutliveTheirFiles(t *testing.T) {
 	for i := range 40 {
 		sent = append(sent, fmt.Sprint("m", i))
 	}
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
+	for _, end := range coretest.Ends {
+		t.Run(end.Name, func(t *testing.T) {
 			t.Parallel()
-			f := openWith(t, smallFiles)
-			c := f.client()
-			c.durable("slow")
+			f := coretest.OpenWith(t, coretest.SmallFiles)
+			c := f.Client()
+			c.Durable("slow")
 			for i, body := range sent {
-				c.sendConfirmed("slow", body)
-				f.traffic(25)
+				c.SendConfirmed("slow", body)
+				f.Traffic(25)
 				if i%7 == 6 {
-					f.pass()
+					f.Pass()
 				}
 			}
-			f.relocated()
+			f.Compacted()
 			// Each compaction may leave a small file, and a slow machine makes more of them in the background.
-			if files, runs := f.logFiles(), int(f.broker.CompactionStats().Runs); files > runs+5 {
+			if files, runs := logFiles(f), int(f.Broker.CompactionStats().Runs); files > runs+5 {
 				t.Errorf("the log has %d files after %d compactions", files, runs)
 			}
 			size := int64(0)
-			for _, file := range f.broker.LogFiles() {
+			for _, file := range f.Broker.Log().Segments() {
 				size += file.Size
 			}
-			if size > 6*smallFiles.SegmentSize { // a MB went by
+			if size > 6*coretest.SmallFiles.SegmentSize { // a MB went by
 				t.Errorf("the log has %d bytes", size)
 			}
-			end.end(f)
-			c = f.client()
-			want(t, "messages", strings.ReplaceAll(c.drain("slow"), "+", ""), strings.Join(sent, " "))
+			end.End(f)
+			c = f.Client()
+			coretest.Want(t, "messages", strings.ReplaceAll(c.Drain("slow"), "+", ""), strings.Join(sent, " "))
 		})
 	}
 }
 
 // logFiles counts the files that hold records.
-func (f *fixture) logFiles() int {
+func logFiles(f *coretest.Fixture) int {
 	f.Helper()
-	entries, err := os.ReadDir(f.cfg.Data + "/log")
+	entries, err := os.ReadDir(f.Config.Data + "/log")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -149,187 +92,187 @@ func (f *fixture) logFiles() int {
 }
 
 func TestWhatIsSettledAfterACheckpointDoesNotReturnThroughAnOlderView(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durable("q")
-		c.sendConfirmed("q", "a", "b", "c", "d")
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 4})
-		want(f, "delivered", c.received(4), "a b c d")
-		f.traffic(200)
-		f.broker.FlushJournal()
-		f.seal() // knows all four
-		c.ack(1, false)
-		c.ack(3, false)
-		if err := f.broker.Relocate(); err != nil { // does not keep a and c
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Durable("q")
+		c.SendConfirmed("q", "a", "b", "c", "d")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 4})
+		coretest.Want(f, "delivered", c.Received(4), "a b c d")
+		f.Traffic(200)
+		f.FlushJournal()
+		f.Seal() // knows all four
+		c.Ack(1, false)
+		c.Ack(3, false)
+		if err := f.Compact(); err != nil { // does not keep a and c
 			f.Fatal(err)
 		}
-		c.ack(4, false)
-	}, func(f *fixture, c *client) {
-		want(f, "messages", c.drain("q"), "b+")
+		c.Ack(4, false)
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "messages", c.Drain("q"), "b+")
 	})
 }
 
 func TestMessagesInTheHandsOfConsumersOutliveTheirFiles(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durable("held")
-		c.sendConfirmed("held", "a", "b", "c")
-		c.consume("held", queue.Consumer{Tag: "c"})
-		want(f, "delivered", c.received(3), "a b c")
-		f.traffic(200)
-		f.pass()
-		c.ch.Settle(0, 2, false, queue.Returned)
-		c.flush()
-		want(f, "given back and delivered again", c.received(1), "b+")
-		c.ack(1, false)
-		f.traffic(200)
-		f.pass()
-	}, func(f *fixture, c *client) {
-		want(f, "messages", c.drain("held"), "b+ c+")
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Durable("held")
+		c.SendConfirmed("held", "a", "b", "c")
+		c.MustConsume("held", queue.Consumer{Tag: "c"})
+		coretest.Want(f, "delivered", c.Received(3), "a b c")
+		f.Traffic(200)
+		f.Pass()
+		c.Ch.Settle(0, 2, false, queue.Returned)
+		c.MustFlush()
+		coretest.Want(f, "given back and delivered again", c.Received(1), "b+")
+		c.Ack(1, false)
+		f.Traffic(200)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "messages", c.Drain("held"), "b+ c+")
 	})
 }
 
 func TestDeliveriesThatWaitToBeSentOutliveTheirFiles(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, smallFiles)
-	c := f.client()
-	c.durable("q")
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-	c.sendConfirmed("q", "a", "b", "c")
-	f.traffic(200)
-	f.pass()
-	f.relocated()
-	want(t, "settled, and read after the relocation", c.received(3), "a b c")
-	f.traffic(200)
-	f.pass()
+	f := coretest.OpenWith(t, coretest.SmallFiles)
+	c := f.Client()
+	c.Durable("q")
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
+	c.SendConfirmed("q", "a", "b", "c")
+	f.Traffic(200)
+	f.Pass()
+	f.Compacted()
+	coretest.Want(t, "settled, and read after the relocation", c.Received(3), "a b c")
+	f.Traffic(200)
+	f.Pass()
 }
 
 func TestOpenTransactionOutlivesTheFilesOfWhatItSettles(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durable("q")
-		c.sendConfirmed("q", "a", "b", "c")
-		tx := c.channel(2)
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Durable("q")
+		c.SendConfirmed("q", "a", "b", "c")
+		tx := c.Channel(2)
 		if err := tx.SelectTx(); err != nil {
 			f.Fatal(err)
 		}
-		c.consume("q", queue.Consumer{Tag: "c", Session: tx.Session})
-		want(f, "delivered", c.received(3), "a b c")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Session: tx.Session})
+		coretest.Want(f, "delivered", c.Received(3), "a b c")
 		tx.Settle(0, 1, false, queue.Acked)
-		c.flush()
-		f.traffic(200)
-		f.pass()
+		c.MustFlush()
+		f.Traffic(200)
+		f.Pass()
 		tx.Rollback()
 		tx.Settle(0, 2, false, queue.Acked)
-		c.flush()
+		c.MustFlush()
 		if err := tx.Commit(); err != nil {
 			f.Fatal(err)
 		}
-	}, func(f *fixture, c *client) {
-		want(f, "messages", c.drain("q"), "a+ c+")
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "messages", c.Drain("q"), "a+ c+")
 	})
 }
 
 func TestMessagesThatExchangesKeepOutliveTheirFiles(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.delayedExchange("later", "fanout", "q", "")
-		c.stage(c.ch, "later", "", delay(anHour, nil), "delayed")
-		c.exchange(topology.ExchangeDeclaration{
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.DelayedExchange("later", "fanout", "q", "")
+		c.Stage(c.Ch, "later", "", coretest.Delay(coretest.AnHour, nil), "delayed")
+		c.Exchange(topology.ExchangeDeclaration{
 			Name: "recent", Type: "x-recent-history", Durable: true, Arguments: amqp.Table{"x-recent-history-length": int32(2)},
 		})
 		for _, body := range []string{"a", "b", "c"} {
-			c.stage(c.ch, "recent", "", persistent, body)
+			c.Stage(c.Ch, "recent", "", coretest.Persistent, body)
 		}
-		c.flush()
-		f.traffic(200)
-		f.pass()
-	}, func(f *fixture, c *client) {
-		want(f, "held", f.broker.Held("/"), 3)
-		c.durable("new")
-		c.bind("recent", "new", "")
-		want(f, "history", c.drain("new"), "b c")
+		c.MustFlush()
+		f.Traffic(200)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "held", f.Held("/"), 3)
+		c.Durable("new")
+		c.Bind("recent", "new", "")
+		coretest.Want(f, "history", c.Drain("new"), "b c")
 	})
 }
 
 func TestDeadLettersThatWaitOutliveTheirFiles(t *testing.T) { // DLX-11
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.exchange(topology.ExchangeDeclaration{Name: "dlx", Type: "fanout", Durable: true})
-		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Exchange(topology.ExchangeDeclaration{Name: "dlx", Type: "fanout", Durable: true})
+		c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{
 			"x-queue-type": "quorum", "x-dead-letter-exchange": "dlx", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
 		}})
-		c.sendConfirmed("q", "a", "b")
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 1})
-		want(f, "delivered", c.received(1), "a")
-		c.ch.Settle(0, 1, false, queue.Rejected)
-		c.flush()
-		f.traffic(200)
-		f.pass()
-	}, func(f *fixture, c *client) {
-		c.durable("letters")
-		c.bind("dlx", "letters", "")
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 1})
-		got := c.received(1)
+		c.SendConfirmed("q", "a", "b")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 1})
+		coretest.Want(f, "delivered", c.Received(1), "a")
+		c.Ch.Settle(0, 1, false, queue.Rejected)
+		c.MustFlush()
+		f.Traffic(200)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Durable("letters")
+		c.Bind("dlx", "letters", "")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 1})
+		got := c.Received(1)
 		if got == "a+" { // the crash took its death, which comes again
-			c.ch.Settle(0, 1, false, queue.Rejected)
-			c.flush()
+			c.Ch.Settle(0, 1, false, queue.Rejected)
+			c.MustFlush()
 		}
-		c.consume("letters", queue.Consumer{Tag: "l", NoAck: true})
+		c.MustConsume("letters", queue.Consumer{Tag: "l", NoAck: true})
 		if got == "a+" {
-			want(f, "next, and the letter", sortedWords(c.received(2)), "a b+")
+			coretest.Want(f, "next, and the letter", sortedWords(c.Received(2)), "a b+")
 		} else {
-			want(f, "the letter", c.received(1), "a")
+			coretest.Want(f, "the letter", c.Received(1), "a")
 		}
 	})
 }
 
 func TestFanOutKeepsAMessageForTheQueuesThatStillWantIt(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
 		for i := range 20 { // so many that the log writes their list once
 			name := fmt.Sprint("q", i)
-			c.durable(name)
-			c.bind("amq.fanout", name, "")
+			c.Durable(name)
+			c.Bind("amq.fanout", name, "")
 		}
 		for _, body := range []string{"a", "b"} {
-			c.stage(c.ch, "amq.fanout", "", persistent, body)
+			c.Stage(c.Ch, "amq.fanout", "", coretest.Persistent, body)
 		}
-		c.flush()
+		c.MustFlush()
 		for i := range 19 {
-			c.purge(fmt.Sprint("q", i))
+			c.MustPurge(fmt.Sprint("q", i))
 		}
-		f.traffic(200)
-		f.pass()
-	}, func(f *fixture, c *client) {
+		f.Traffic(200)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
 		for i := range 19 {
-			want(f, "ready", c.ready(fmt.Sprint("q", i)), 0)
+			coretest.Want(f, "ready", c.Ready(fmt.Sprint("q", i)), 0)
 		}
-		want(f, "messages", strings.ReplaceAll(c.drain("q19"), "+", ""), "a b")
+		coretest.Want(f, "messages", strings.ReplaceAll(c.Drain("q19"), "+", ""), "a b")
 	})
 }
 
 func TestQueuesAndBindingsOutliveTheirFiles(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durable("pin")
-		c.sendConfirmed("pin", "p")
-		f.traffic(100)
-		c.durable("kept")
-		c.durable("gone")
-		c.exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true, AutoDelete: true})
-		c.bind("x", "gone", "k")
-		c.bind("amq.direct", "kept", "k")
-		c.sendConfirmed("gone", "lost")
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.Durable("pin")
+		c.SendConfirmed("pin", "p")
+		f.Traffic(100)
+		c.Durable("kept")
+		c.Durable("gone")
+		c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct", Durable: true, AutoDelete: true})
+		c.Bind("x", "gone", "k")
+		c.Bind("amq.direct", "kept", "k")
+		c.SendConfirmed("gone", "lost")
 		if _, err := c.DeleteQueue("gone", false, false); err != nil { // and x with it
 			f.Fatal(err)
 		}
-		f.traffic(100)
-		c.durable("gone")
-		c.sendConfirmed("gone", "found")
-		f.traffic(200)
-		f.pass()
-	}, func(f *fixture, c *client) {
-		want(f, "of the second queue of its name", strings.TrimSuffix(c.drain("gone"), "+"), "found")
-		want(f, "routed", c.stage(c.ch, "amq.direct", "k", persistent, "m"), true)
+		f.Traffic(100)
+		c.Durable("gone")
+		c.SendConfirmed("gone", "found")
+		f.Traffic(200)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "of the second queue of its name", strings.TrimSuffix(c.Drain("gone"), "+"), "found")
+		coretest.Want(f, "routed", c.Stage(c.Ch, "amq.direct", "k", coretest.Persistent, "m"), true)
 		if err := c.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Passive: true}); err == nil {
 			f.Error("the exchange that deleted itself is back")
 		}
-		c.flush()
-		want(f, "ready", c.ready("kept"), 1)
+		c.MustFlush()
+		coretest.Want(f, "ready", c.Ready("kept"), 1)
 	})
 }
 
@@ -346,34 +289,34 @@ func failCompaction(failing func() bool) func(*os.File, []byte, int64) (int, err
 // A relocation that the disk fails is given up: nothing is lost by it, and the next one works.
 func TestRelocationThatFailsChangesNothing(t *testing.T) {
 	t.Parallel()
-	cfg := smallFiles
+	cfg := coretest.SmallFiles
 	var fails atomic.Bool
 	cfg.Disk.WriteAt = failCompaction(fails.Load)
-	f := openWith(t, cfg)
-	c := f.client()
-	c.durable("q")
-	c.sendConfirmed("q", "a", "b")
+	f := coretest.OpenWith(t, cfg)
+	c := f.Client()
+	c.Durable("q")
+	c.SendConfirmed("q", "a", "b")
 	fails.Store(true) // before any file is full, because passes also run in the background
-	f.traffic(200)
-	f.broker.FlushJournal()
-	f.seal()
-	if err := f.broker.Relocate(); err == nil {
+	f.Traffic(200)
+	f.FlushJournal()
+	f.Seal()
+	if err := f.Compact(); err == nil {
 		t.Fatal("a relocation worked without a disk")
 	}
-	want(t, "relocations", f.broker.CompactionStats().Runs, 0)
+	coretest.Want(t, "relocations", f.Broker.CompactionStats().Runs, 0)
 	fails.Store(false)
-	f.pass()
-	f.relocated()
-	f.crash(loseIndex)
-	c = f.client()
-	want(t, "messages", strings.ReplaceAll(c.drain("q"), "+", ""), "a b")
+	f.Pass()
+	f.Compacted()
+	f.Crash(coretest.LoseIndex)
+	c = f.Client()
+	coretest.Want(t, "messages", strings.ReplaceAll(c.Drain("q"), "+", ""), "a b")
 }
 
 // Whenever the machine stops during a relocation, what it leaves is enough, with an index and without.
 func TestCrashAtEachStepOfARelocation(t *testing.T) {
 	t.Parallel()
-	cfg := smallFiles
-	var f *fixture
+	cfg := coretest.SmallFiles
+	var f *coretest.Fixture
 	var copies []string // guarded by copying
 	var copying sync.Mutex
 	var watching atomic.Bool
@@ -382,43 +325,43 @@ func TestCrashAtEachStepOfARelocation(t *testing.T) {
 		copying.Lock()
 		defer copying.Unlock()
 		if watching.Load() && (strings.Contains(file.Name(), ".old") || strings.HasSuffix(file.Name(), "log")) {
-			copies = append(copies, f.copyData())
+			copies = append(copies, f.CopyData())
 		}
 		return file.Sync()
 	}
-	f = openWith(t, cfg)
-	c := f.client()
-	c.durable("q")
-	c.sendConfirmed("q", "a", "b", "c")
-	c.consume("q", queue.Consumer{Tag: "c", Limit: 3})
-	want(t, "delivered", c.received(3), "a b c")
-	f.traffic(200)
-	f.broker.FlushJournal()
-	f.seal()
-	c.ack(2, false)
-	f.broker.FlushJournal()
+	f = coretest.OpenWith(t, cfg)
+	c := f.Client()
+	c.Durable("q")
+	c.SendConfirmed("q", "a", "b", "c")
+	c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 3})
+	coretest.Want(t, "delivered", c.Received(3), "a b c")
+	f.Traffic(200)
+	f.FlushJournal()
+	f.Seal()
+	c.Ack(2, false)
+	f.FlushJournal()
 	watching.Store(true)
-	if err := f.broker.Relocate(); err != nil {
+	if err := f.Compact(); err != nil {
 		t.Fatal(err)
 	}
 	watching.Store(false)
-	f.relocated()
-	copies = append(copies, f.copyData())
+	f.Compacted()
+	copies = append(copies, f.CopyData())
 	if len(copies) < 3 {
 		t.Fatalf("%d steps", len(copies))
 	}
 	for i, data := range copies {
 		for _, index := range []bool{true, false} {
 			cfg := cfg
-			cfg.Data, cfg.Disk, cfg.CheckpointEvery = data, wal.Disk{}, f.cfg.CheckpointEvery
+			cfg.Data, cfg.Disk, cfg.CheckpointEvery = data, wal.Disk{}, f.Config.CheckpointEvery
 			if !index {
-				loseIndex(data)
+				coretest.LoseIndex(data)
 			}
-			again := &fixture{TB: t, cfg: cfg}
-			again.start()
-			c := again.client()
-			want(t, fmt.Sprintf("messages after step %d of %d, index: %t", i+1, len(copies), index), c.drain("q"), "a+ c+")
-			again.stop()
+			again := &coretest.Fixture{TB: t, Config: cfg}
+			again.Start()
+			c := again.Client()
+			coretest.Want(t, fmt.Sprintf("messages after step %d of %d, index: %t", i+1, len(copies), index), c.Drain("q"), "a+ c+")
+			again.Stop()
 		}
 	}
 	t.Logf("crash: 1 rounds, %d cut points, %d faults, %d looked for, 0 lost", len(copies), 2*len(copies), 4*len(copies))
@@ -426,14 +369,14 @@ func TestCrashAtEachStepOfARelocation(t *testing.T) {
 
 // A file that is damaged is not given up, and does not keep others from being relocated.
 func TestDamagedFilesAreNotRelocated(t *testing.T) {
-	for name, harm := range map[string]func(f *fixture){
-		"damaged": func(f *fixture) {
-			f.stop()
-			f.flipBitIn("needle in a haystack")
-			f.start()
+	for name, harm := range map[string]func(f *coretest.Fixture){
+		"damaged": func(f *coretest.Fixture) {
+			f.Stop()
+			flipBitIn(f, "needle in a haystack")
+			f.Start()
 		},
-		"not to be read": func(f *fixture) {
-			if err := os.Truncate(f.fileWith("needle in a haystack"), segment.HeaderSize); err != nil {
+		"not to be read": func(f *coretest.Fixture) {
+			if err := os.Truncate(fileWith(f, "needle in a haystack"), segment.HeaderSize); err != nil {
 				f.Fatal(err)
 			}
 		},
@@ -442,41 +385,41 @@ func TestDamagedFilesAreNotRelocated(t *testing.T) {
 	}
 }
 
-func testSpoiltFile(t *testing.T, harm func(f *fixture)) {
+func testSpoiltFile(t *testing.T, harm func(f *coretest.Fixture)) {
 	t.Parallel()
-	f := openWith(t, smallFiles)
-	c := f.client()
-	c.durable("q")
-	c.sendConfirmed("q", "a")
-	f.traffic(150)
-	c.sendConfirmed("q", "needle in a haystack")
-	f.traffic(150)
-	f.eventually("seals", f.broker.Sealed) // without a checkpoint, behind which the file might be relocated first
+	f := coretest.OpenWith(t, coretest.SmallFiles)
+	c := f.Client()
+	c.Durable("q")
+	c.SendConfirmed("q", "a")
+	f.Traffic(150)
+	c.SendConfirmed("q", "needle in a haystack")
+	f.Traffic(150)
+	f.Eventually("seals", f.Sealed) // without a checkpoint, behind which the file might be relocated first
 	harm(f)
-	c = f.client()
-	f.traffic(100)
-	f.broker.FlushJournal()
-	f.seal()
+	c = f.Client()
+	f.Traffic(100)
+	f.FlushJournal()
+	f.Seal()
 	failures := 0
 	for range 5 {
-		if err := f.broker.Relocate(); err != nil {
+		if err := f.Compact(); err != nil {
 			failures++
 		}
 	}
-	f.relocated()
+	f.Compacted()
 	if failures > 2 { // the relocator makes attempts by itself too
 		t.Errorf("%d attempts failed, want 2: with its group, and by itself", failures)
 	}
-	want(t, "ready", c.ready("q"), 2)
-	c.close()
-	f.broker.Close() // the log cannot be verified
-	f.broker = nil
+	coretest.Want(t, "ready", c.Ready("q"), 2)
+	c.Disconnect()
+	f.Broker.Close() // the log cannot be verified
+	f.Broker = nil
 }
 
 // fileWith is the log's file that holds a text.
-func (f *fixture) fileWith(text string) string {
+func fileWith(f *coretest.Fixture, text string) string {
 	f.Helper()
-	files, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*.seg"))
+	files, err := filepath.Glob(filepath.Join(f.Config.Data, "log", "0*.seg"))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -9,33 +9,34 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 func TestManyClientsAtOnce(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 64 << 10, CheckpointEvery: 5 * time.Millisecond})
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10, CheckpointEvery: 5 * time.Millisecond})
 	const publishers, consumers, messages = 3, 3, 400
-	setup := f.client()
-	q := setup.durable("q")
-	publishing := make([]*client, publishers)
+	setup := f.Client()
+	q := setup.Durable("q")
+	publishing := make([]*coretest.Client, publishers)
 	for i := range publishing {
-		publishing[i] = f.client()
+		publishing[i] = f.Client()
 	}
-	consuming := make([]*client, consumers)
+	consuming := make([]*coretest.Client, consumers)
 	for i := range consuming {
-		consuming[i] = f.client()
-		consuming[i].consume(q, queue.Consumer{Tag: "c", Limit: 20})
+		consuming[i] = f.Client()
+		consuming[i].MustConsume(q, queue.Consumer{Tag: "c", Limit: 20})
 	}
-	noise := f.client()
+	noise := f.Client()
 
 	var group sync.WaitGroup
 	for number, c := range publishing {
 		group.Go(func() {
-			selectConfirms(t, c.ch)
+			coretest.SelectConfirms(t, c.Ch)
 			for i := range messages {
-				if _, err := c.ch.Publish(publication("", q, persistent, fmt.Sprintf("%d.%d", number, i))); err != nil {
+				if _, err := c.Ch.Publish(coretest.Publication("", q, coretest.Persistent, fmt.Sprintf("%d.%d", number, i))); err != nil {
 					t.Error(err)
 				}
 				if i%7 == 0 {
@@ -58,7 +59,7 @@ func TestManyClientsAtOnce(t *testing.T) {
 			if err := noise.BindQueue("amq.fanout", name, "", nil); err != nil {
 				t.Error(err)
 			}
-			if _, err := noise.ch.Publish(publication("amq.fanout", "", persistent, "noise")); err != nil {
+			if _, err := noise.Ch.Publish(coretest.Publication("amq.fanout", "", coretest.Persistent, "noise")); err != nil {
 				t.Error(err)
 			}
 			if err := noise.Flush(); err != nil {
@@ -81,9 +82,9 @@ func TestManyClientsAtOnce(t *testing.T) {
 		readers.Go(func() {
 			last := make([]int, publishers)
 			for n := 0; ; n++ {
-				c.sink.mu.Lock()
-				changed, some := c.sink.mu.changed, len(c.sink.mu.deliveries) > 0
-				c.sink.mu.Unlock()
+				c.Sink.Mu.Lock()
+				changed, some := c.Sink.Mu.Changed, len(c.Sink.Mu.Deliveries) > 0
+				c.Sink.Mu.Unlock()
 				if !some {
 					select {
 					case <-changed:
@@ -91,8 +92,8 @@ func TestManyClientsAtOnce(t *testing.T) {
 						return
 					}
 				}
-				for _, d := range c.sink.take() {
-					body := c.body(d.LSN)
+				for _, d := range c.Sink.Take() {
+					body := c.Body(d.LSN)
 					c.Outlet.Sent(1, int64(d.Size))
 					publisher, number, _ := strings.Cut(body, ".")
 					from, _ := strconv.Atoi(publisher)
@@ -114,20 +115,20 @@ func TestManyClientsAtOnce(t *testing.T) {
 					if !d.Redelivered {
 						last[from] = at
 					}
-					c.ch.Settle(0, d.Tag, false, outcome)
+					c.Ch.Settle(0, d.Tag, false, outcome)
 				}
 				if err := c.Flush(); err != nil {
 					t.Error(err)
 				}
-				c.view.Release()
+				c.View.Release()
 			}
 		})
 	}
 	group.Wait()
 	for _, c := range publishing {
-		c.sink.await(t, "confirms", func() bool { return c.sink.confirmedLocked(1) == messages })
+		c.Sink.Await(t, "confirms", func() bool { return c.Sink.ConfirmedLocked(1) == messages })
 	}
-	deadline := time.After(patience)
+	deadline := time.After(coretest.Patience)
 	for done := false; !done; {
 		seen.Lock()
 		done = len(seen.bodies) == publishers*messages
@@ -141,29 +142,29 @@ func TestManyClientsAtOnce(t *testing.T) {
 	}
 	close(stop)
 	readers.Wait()
-	want(t, "ready", setup.ready(q), 0)
-	f.crash()
-	want(t, "ready after a crash", f.client().ready(q), 0)
+	coretest.Want(t, "ready", setup.Ready(q), 0)
+	f.Crash()
+	coretest.Want(t, "ready after a crash", f.Client().Ready(q), 0)
 }
 
 func TestClientsComeAndGoWhileOthersWork(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	setup := f.client()
-	q := setup.durable("q")
-	setup.sendConfirmed(q, "a", "b", "c", "d", "e", "f")
+	f := coretest.Open(t)
+	setup := f.Client()
+	q := setup.Durable("q")
+	setup.SendConfirmed(q, "a", "b", "c", "d", "e", "f")
 	var group sync.WaitGroup
 	for range 4 {
-		user := f.user("guest", "guest")
+		user := f.User("guest", "guest")
 		group.Go(func() {
 			for range 25 {
-				c := &client{f: f, sink: newSink(f.broker), view: f.broker.NewView()}
+				c := &coretest.Client{F: f, Sink: coretest.NewSink(f.Broker), View: f.Broker.NewView()}
 				var err error
-				if c.Connection, err = f.broker.Connect(user, "/", c.sink); err != nil {
+				if c.Connection, err = f.Broker.Connect(user, "/", c.Sink); err != nil {
 					t.Error(err)
 					return
 				}
-				if c.ch, err = c.OpenSession(1); err != nil {
+				if c.Ch, err = c.OpenSession(1); err != nil {
 					t.Error(err)
 					return
 				}
@@ -171,22 +172,22 @@ func TestClientsComeAndGoWhileOthersWork(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				consumer := &queue.Consumer{Tag: "c", Session: c.ch.Session, Limit: 2}
+				consumer := &queue.Consumer{Tag: "c", Session: c.Ch.Session, Limit: 2}
 				if err := c.Consume(q, consumer, func() {}); err != nil {
 					t.Error(err)
 				}
-				if _, err := c.ch.Publish(publication("", exclusive.Name, persistent, "m")); err != nil {
+				if _, err := c.Ch.Publish(coretest.Publication("", exclusive.Name, coretest.Persistent, "m")); err != nil {
 					t.Error(err)
 				}
 				if err := c.Flush(); err != nil {
 					t.Error(err)
 				}
-				c.ch.Close()
+				c.Ch.Close()
 				c.Connection.Close()
 			}
 		})
 	}
 	group.Wait()
-	want(t, "ready", setup.ready(q), 6)
-	want(t, "messages", strings.ReplaceAll(setup.drain(q), "+", ""), "a b c d e f")
+	coretest.Want(t, "ready", setup.Ready(q), 6)
+	coretest.Want(t, "messages", strings.ReplaceAll(setup.Drain(q), "+", ""), "a b c d e f")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -22,20 +23,20 @@ const (
 )
 
 // trace switches the tracing of the default virtual host.
-func (f *fixture) trace(on bool) {
+func trace(f *coretest.Fixture, on bool) {
 	f.Helper()
-	if err := f.broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Tracing: on}}); err != nil {
+	if err := f.Broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Tracing: on}}); err != nil {
 		f.Fatal(err)
 	}
 }
 
 // keys returns the routing keys of the next messages that the client's consumer gets.
-func (c *client) keys(n int) string {
-	c.f.Helper()
-	c.sink.await(c.f, fmt.Sprintf("%d deliveries", n), func() bool { return len(c.sink.mu.deliveries) >= n })
+func keys(c *coretest.Client, n int) string {
+	c.F.Helper()
+	c.Sink.Await(c.F, fmt.Sprintf("%d deliveries", n), func() bool { return len(c.Sink.Mu.Deliveries) >= n })
 	var keys []string
-	for _, d := range c.sink.take() {
-		p := c.stored(d.LSN)
+	for _, d := range c.Sink.Take() {
+		p := c.Stored(d.LSN)
 		keys = append(keys, string(amqp.Keys(p.Keys).RoutingKey()))
 		c.Outlet.Sent(1, int64(d.Size))
 	}
@@ -44,23 +45,23 @@ func (c *client) keys(n int) string {
 
 func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 	t.Parallel()
-	for name, harm := range map[string]func(string){"with the index": func(string) {}, "without": loseIndex} {
+	for name, harm := range map[string]func(string){"with the index": func(string) {}, "without": coretest.LoseIndex} {
 		t.Run(name, func(t *testing.T) {
-			f := open(t)
-			c := f.client()
-			c.durableBound(traceExchange, "traces", "publish.#")
-			c.durableBound(eventExchange, "events", "queue.#")
-			f.trace(true)
-			f.crash(harm)
-			c = f.client()
-			c.durable("q")
-			c.send("q", "one")
-			want(t, "traced bodies", c.drain("traces"), "one")
-			c.consume("events", queue.Consumer{Tag: "c"})
-			want(t, "events", c.keys(1), "queue.created")
-			f.trace(false)
-			c.send("q", "two")
-			want(t, "traces of the second message", c.ready("traces"), 0)
+			f := coretest.Open(t)
+			c := f.Client()
+			c.DurableBound(traceExchange, "traces", "publish.#")
+			c.DurableBound(eventExchange, "events", "queue.#")
+			trace(f, true)
+			f.Crash(harm)
+			c = f.Client()
+			c.Durable("q")
+			c.Send("q", "one")
+			coretest.Want(t, "traced bodies", c.Drain("traces"), "one")
+			c.MustConsume("events", queue.Consumer{Tag: "c"})
+			coretest.Want(t, "events", keys(c, 1), "queue.created")
+			trace(f, false)
+			c.Send("q", "two")
+			coretest.Want(t, "traces of the second message", c.Ready("traces"), 0)
 		})
 	}
 }
@@ -68,70 +69,70 @@ func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 // What a transaction publishes is told of at once, also if it is rolled back; that takes an append of its own.
 func TestTraceTellsOfWhatATransactionPublishes(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("q")
-	c.durableBound(traceExchange, "traces", "#")
-	f.trace(true)
-	if err := c.ch.SelectTx(); err != nil {
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("q")
+	c.DurableBound(traceExchange, "traces", "#")
+	trace(f, true)
+	if err := c.Ch.SelectTx(); err != nil {
 		t.Fatal(err)
 	}
-	c.send("q", "asked for")
-	c.ch.Rollback()
-	want(t, "traced bodies", c.drain("traces"), "asked for")
-	want(t, "messages", c.ready("q"), 0)
+	c.Send("q", "asked for")
+	c.Ch.Rollback()
+	coretest.Want(t, "traced bodies", c.Drain("traces"), "asked for")
+	coretest.Want(t, "messages", c.Ready("q"), 0)
 }
 
 // A consumer of traces that stands still must not fill the disk.
 func TestQueueThatHoldsVeryMuchGetsNoMoreTraces(t *testing.T) {
 	t.Parallel()
 	const most = 100_000
-	f := openWith(t, broker.Config{SegmentSize: 8 << 20})
-	c := f.client()
-	c.durable("q")
-	c.durableBound(traceExchange, "slow", "#")
-	c.durableBound(traceExchange, "read", "#")
-	c.queue(topology.QueueDeclaration{Name: "own limit", Durable: true, Arguments: map[string]any{"x-max-length": int32(2 * most)}})
-	c.bind(traceExchange, "own limit", "#")
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 8 << 20})
+	c := f.Client()
+	c.Durable("q")
+	c.DurableBound(traceExchange, "slow", "#")
+	c.DurableBound(traceExchange, "read", "#")
+	c.Queue(topology.QueueDeclaration{Name: "own limit", Durable: true, Arguments: map[string]any{"x-max-length": int32(2 * most)}})
+	c.Bind(traceExchange, "own limit", "#")
 	for _, name := range []string{"slow", "own limit"} {
 		for range most / 1000 {
 			for range 1000 {
-				c.stage(c.ch, "", name, persistent, "")
+				c.Stage(c.Ch, "", name, coretest.Persistent, "")
 			}
-			c.flush()
+			c.MustFlush()
 		}
 	}
-	f.trace(true)
-	c.send("q", "traced")
-	want(t, "traces", []int{c.ready("slow"), c.ready("read"), c.ready("own limit")}, []int{most, 1, most + 1})
-	want(t, "messages published", c.ready("q"), 1)
+	trace(f, true)
+	c.Send("q", "traced")
+	coretest.Want(t, "traces", []int{c.Ready("slow"), c.Ready("read"), c.Ready("own limit")}, []int{most, 1, most + 1})
+	coretest.Want(t, "messages published", c.Ready("q"), 1)
 }
 
 func TestAlarmsAreToldOf(t *testing.T) {
 	t.Parallel()
 	var held atomic.Uint64
-	f := openWith(t, broker.Config{Alarms: alarm.Config{
+	f := coretest.OpenWith(t, broker.Config{Alarms: alarm.Config{
 		Memory: alarm.Limit{Bytes: 1}, Every: time.Millisecond, Sources: alarm.Sources{Held: held.Load, Collect: func() {}},
 	}})
-	c := f.client()
-	c.durableBound(eventExchange, "events", "alarm.*")
-	c.consume("events", queue.Consumer{Tag: "c"})
+	c := f.Client()
+	c.DurableBound(eventExchange, "events", "alarm.*")
+	c.MustConsume("events", queue.Consumer{Tag: "c"})
 	held.Store(2)
-	want(t, "event", c.keys(1), "alarm.set")
+	coretest.Want(t, "event", keys(c, 1), "alarm.set")
 	held.Store(0)
-	want(t, "event", c.keys(1), "alarm.cleared")
+	coretest.Want(t, "event", keys(c, 1), "alarm.cleared")
 }
 
 func TestMessageAsLargeAsAFileOfTheLogIsTraced(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 256 << 10})
-	c := f.client()
-	c.durable("q")
-	c.durableBound(traceExchange, "traces", "#")
-	f.trace(true)
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 256 << 10})
+	c := f.Client()
+	c.Durable("q")
+	c.DurableBound(traceExchange, "traces", "#")
+	trace(f, true)
 	body := strings.Repeat("x", 250<<10)
-	c.send("q", body)
-	if c.drain("q") != body || c.drain("traces") != body {
+	c.Send("q", body)
+	if c.Drain("q") != body || c.Drain("traces") != body {
 		t.Error("message or trace is not there as it was published")
 	}
 }
@@ -139,15 +140,15 @@ func TestMessageAsLargeAsAFileOfTheLogIsTraced(t *testing.T) {
 // A header that is longer than a frame would cost whoever reads events his connection.
 func TestEventsFitIntoAFrame(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durableBound(eventExchange, "events", "parameter.*")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.DurableBound(eventExchange, "events", "parameter.*")
 	for _, size := range []int{10, 200 << 10} {
 		value := `"` + strings.Repeat("x", size) + `"`
-		f.change(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: value}})
-		c.consume("events", queue.Consumer{Tag: fmt.Sprint(size)})
-		c.sink.await(t, "event", func() bool { return len(c.sink.mu.deliveries) > 0 })
-		record := c.record(c.sink.take()[0].LSN)
+		changeAccess(f, access.SetParameter{Parameter: access.Parameter{Name: "p", Value: value}})
+		c.MustConsume("events", queue.Consumer{Tag: fmt.Sprint(size)})
+		c.Sink.Await(t, "event", func() bool { return len(c.Sink.Mu.Deliveries) > 0 })
+		record := c.Record(c.Sink.Take()[0].LSN)
 		m, err := message.Stored(record)
 		if err != nil {
 			t.Fatal(err)
@@ -156,7 +157,7 @@ func TestEventsFitIntoAFrame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "key and name", string(m.Keys.RoutingKey())+" "+fmt.Sprint(p.Headers["name"]), "parameter.set p")
+		coretest.Want(t, "key and name", string(m.Keys.RoutingKey())+" "+fmt.Sprint(p.Headers["name"]), "parameter.set p")
 		if _, has := p.Headers["value"]; has != (size == 10) || len(m.Header.Raw) > 128<<10 {
 			t.Errorf("a value of %d bytes makes a header of %d, and is in it: %t", size, len(m.Header.Raw), has)
 		}

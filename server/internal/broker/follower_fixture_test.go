@@ -11,13 +11,14 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster/follower"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // replica is a follower of a fixture's broker. It takes batches when the test says so, while its checkpoints and compactions run freely.
 type replica struct {
 	*follower.Follower
-	leader *fixture
+	leader *coretest.Fixture
 	cfg    follower.Config
 	feed   *follower.Feed
 	dead   atomic.Bool // writes are torn and fail
@@ -25,13 +26,13 @@ type replica struct {
 }
 
 // follow starts a follower in an empty folder.
-func (f *fixture) follow() *replica { return f.followIn(f.TempDir()) }
+func follow(f *coretest.Fixture) *replica { return followIn(f, f.TempDir()) }
 
-func (f *fixture) followIn(folder string) *replica {
+func followIn(f *coretest.Fixture, folder string) *replica {
 	f.Helper()
-	quick := withoutSyncs(broker.Config{})
+	quick := coretest.WithoutSyncs(broker.Config{})
 	r := &replica{leader: f, cfg: follower.Config{
-		Data: folder, SegmentSize: f.cfg.SegmentSize, CheckpointEvery: 5 * time.Millisecond,
+		Data: folder, SegmentSize: f.Config.SegmentSize, CheckpointEvery: 5 * time.Millisecond,
 		Disk: quick.Disk, IndexFS: quick.IndexFS,
 	}}
 	r.cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
@@ -53,7 +54,7 @@ func (r *replica) start() {
 	r.leader.Helper()
 	var err error
 	r.Follower, err = follower.Open(r.cfg)
-	r.leader.succeeds(err)
+	r.leader.Succeeds(err)
 	r.connect()
 }
 
@@ -61,11 +62,11 @@ func (r *replica) start() {
 func (r *replica) connect() {
 	r.leader.Helper()
 	if r.feed != nil {
-		r.leader.succeeds(r.feed.Close())
+		r.leader.Succeeds(r.feed.Close())
 	}
 	var err error
-	r.feed, err = follower.NewFeed(r.Follower, r.leader.cfg.Data)
-	r.leader.succeeds(err)
+	r.feed, err = follower.NewFeed(r.Follower, r.leader.Config.Data)
+	r.leader.Succeeds(err)
 }
 
 func (r *replica) stop() {
@@ -73,13 +74,13 @@ func (r *replica) stop() {
 	if r.Follower == nil {
 		return
 	}
-	r.leader.succeeds(r.Close())
+	r.leader.Succeeds(r.Close())
 	if r.feed != nil {
-		r.leader.succeeds(r.feed.Close())
+		r.leader.Succeeds(r.feed.Close())
 	}
 	r.Follower = nil
 	report, err := wal.Verify(filepath.Join(r.cfg.Data, "log"))
-	r.leader.succeeds(errors.Join(err, report.Err()))
+	r.leader.Succeeds(errors.Join(err, report.Err()))
 }
 
 // crash ends the follower in the middle of a write, without a checkpoint or a footer. The leader must have a batch that it lacks.
@@ -96,14 +97,14 @@ func (r *replica) crash() {
 
 func (r *replica) catchUp() {
 	r.leader.Helper()
-	r.leader.succeeds(r.feed.CatchUp())
+	r.leader.Succeeds(r.feed.CatchUp())
 }
 
 // differences waits for a quiet moment of the leader, and compares the digests.
 func (r *replica) differences() (err error) {
 	r.leader.Helper()
-	r.leader.eventually("a digest", func() bool {
-		err = r.feed.Compare(r.leader.broker.Digest)
+	r.leader.Eventually("a digest", func() bool {
+		err = r.feed.Compare(r.leader.Broker.Digest)
 		return !errors.Is(err, broker.ErrBusy)
 	})
 	return err
@@ -111,14 +112,14 @@ func (r *replica) differences() (err error) {
 
 func (r *replica) compare() {
 	r.leader.Helper()
-	r.leader.succeeds(r.differences())
+	r.leader.Succeeds(r.differences())
 }
 
 // promote stops the follower and opens its folder with a broker.
-func (r *replica) promote(clock broker.Clock) *fixture {
+func (r *replica) promote(clock broker.Clock) *coretest.Fixture {
 	r.leader.Helper()
 	r.stop()
-	cfg := r.leader.cfg
+	cfg := r.leader.Config
 	cfg.Clock = clock
-	return openAt(r.leader.TB, r.cfg.Data, cfg)
+	return coretest.OpenAt(r.leader.TB, r.cfg.Data, cfg)
 }

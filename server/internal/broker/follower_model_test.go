@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -25,10 +26,10 @@ var followerSeeds = flag.Int("follower.seeds", 0, "how many runs TestFollowerHas
 
 // mixedLoad does at random what clients and operators can. The broker refuses much of it, which is part of the load.
 type mixedLoad struct {
-	*fixture
+	*coretest.Fixture
 	*rand.Rand
 	replica *replica
-	c       *client
+	c       *coretest.Client
 }
 
 func oneOf[T any](m *mixedLoad, choices ...T) T { return choices[m.IntN(len(choices))] }
@@ -37,17 +38,17 @@ func (m *mixedLoad) name() string { return fmt.Sprint("q", m.IntN(6)) }
 func (m *mixedLoad) key() string  { return fmt.Sprint("k", m.IntN(4)) }
 
 func (m *mixedLoad) connect() {
-	m.c = m.holdState()
-	m.c.durableExchange("dead", "fanout")
-	m.c.durableBound("dead", "letters", "")
-	m.c.exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Durable: true, Arguments: amqp.Table{"x-delayed-type": "direct"}})
-	m.c.exchange(topology.ExchangeDeclaration{Name: "recent", Type: "x-recent-history", Durable: true})
-	m.c.queue(topology.QueueDeclaration{Name: "stream", Durable: true, Arguments: amqp.Table{
+	m.c = holdState(m.Fixture)
+	m.c.DurableExchange("dead", "fanout")
+	m.c.DurableBound("dead", "letters", "")
+	m.c.Exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Durable: true, Arguments: amqp.Table{"x-delayed-type": "direct"}})
+	m.c.Exchange(topology.ExchangeDeclaration{Name: "recent", Type: "x-recent-history", Durable: true})
+	m.c.Queue(topology.QueueDeclaration{Name: "stream", Durable: true, Arguments: amqp.Table{
 		"x-queue-type": "stream", "x-max-length-bytes": 8000, "x-stream-max-segment-size-bytes": 2000,
 	}})
-	m.c.bind("amq.direct", "stream", "k0")
+	m.c.Bind("amq.direct", "stream", "k0")
 	for i := range 18 { // enough for a route set
-		m.c.bind("amq.fanout", m.c.queue(topology.QueueDeclaration{Name: fmt.Sprint("wide", i), Durable: i%2 == 0, Arguments: amqp.Table{"x-max-length": 3}}), "")
+		m.c.Bind("amq.fanout", m.c.Queue(topology.QueueDeclaration{Name: fmt.Sprint("wide", i), Durable: i%2 == 0, Arguments: amqp.Table{"x-max-length": 3}}), "")
 	}
 }
 
@@ -68,7 +69,7 @@ func (m *mixedLoad) bind() {
 	case 0:
 		_ = m.c.UnbindQueue(exchange, m.name(), m.key(), nil)
 	case 1:
-		_ = m.c.BindQueue("amq.direct", m.name(), m.key(), amqp.Table{"x-backfill-from": max(int64(m.broker.LastInLog())-m.Int64N(80), 1)})
+		_ = m.c.BindQueue("amq.direct", m.name(), m.key(), amqp.Table{"x-backfill-from": max(int64(m.Broker.Log().Last())-m.Int64N(80), 1)})
 	default:
 		_ = m.c.BindQueue(exchange, m.name(), m.key(), nil)
 	}
@@ -81,32 +82,32 @@ func (m *mixedLoad) publish() {
 		if exchange == "" {
 			key = m.name()
 		}
-		m.c.stage(m.c.ch, exchange, key, p, strings.Repeat("m", m.IntN(900)))
+		m.c.Stage(m.c.Ch, exchange, key, p, strings.Repeat("m", m.IntN(900)))
 	}
-	m.c.flush()
+	m.c.MustFlush()
 }
 
 // consume settles most of what it gets. The rest stays unacked.
 func (m *mixedLoad) consume() {
 	name := oneOf(m, m.name(), m.name(), "letters")
 	for range m.IntN(12) {
-		_, _ = m.c.Take(name, m.c.ch, false)
+		_, _ = m.c.Take(name, m.c.Ch, false)
 	}
-	for _, d := range m.c.sink.take() {
+	for _, d := range m.c.Sink.Take() {
 		if m.c.Outlet.Sent(1, int64(d.Size)); m.IntN(6) > 0 {
-			m.c.ch.Settle(0, d.Tag, false, oneOf(m, queue.Acked, queue.Acked, queue.Rejected, queue.Returned, queue.Failed))
+			m.c.Ch.Settle(0, d.Tag, false, oneOf(m, queue.Acked, queue.Acked, queue.Rejected, queue.Returned, queue.Failed))
 		}
 	}
-	m.c.flush()
+	m.c.MustFlush()
 }
 
 func (m *mixedLoad) readStream() {
-	c := m.client()
-	defer c.close()
-	c.consume("stream", queue.Consumer{Tag: m.key(), Limit: 3})
-	for _, d := range c.sink.take() {
+	c := m.Client()
+	defer c.Disconnect()
+	c.MustConsume("stream", queue.Consumer{Tag: m.key(), Limit: 3})
+	for _, d := range c.Sink.Take() {
 		c.Outlet.Sent(1, int64(d.Size))
-		c.ack(d.Tag, false)
+		c.Ack(d.Tag, false)
 	}
 }
 
@@ -130,9 +131,9 @@ func (m *mixedLoad) operate() {
 	case 1:
 		_ = m.c.PauseQueue(m.name(), m.IntN(2) == 0)
 	case 2:
-		_, _ = m.c.Rescue(topology.RescueRequest{Wanted: everyMessage})
+		_, _ = m.c.Rescue(topology.RescueRequest{Wanted: coretest.EveryMessage})
 	default:
-		m.replica.leader.succeeds(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
+		m.replica.leader.Succeeds(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
 			map[string]any{"max-length": int64(1 + m.IntN(9))}, map[string]any{"message-ttl": oneOf[int64](m, 1, 3_600_000)},
 		)}))
 	}
@@ -140,37 +141,37 @@ func (m *mixedLoad) operate() {
 
 func (m *mixedLoad) changeAccess() {
 	name := m.key()
-	_ = m.broker.ChangeAccess(oneOf[access.Change](m,
+	_ = m.Broker.ChangeAccess(oneOf[access.Change](m,
 		access.PutUser{User: access.User{Name: name, Tags: []string{m.key()}}}, access.DeleteUser{Name: name},
 		access.PutVHost{VHost: access.VHost{Name: name}}, access.DeleteVHost{Name: name},
 	))
-	if m.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}}) == nil {
-		c := m.clientOf(m.user("guest", "guest"), name)
-		c.send(c.durable("q"), "elsewhere")
-		c.close()
+	if m.Broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}}) == nil {
+		c := m.ClientOf(m.User("guest", "guest"), name)
+		c.Send(c.Durable("q"), "elsewhere")
+		c.Disconnect()
 	}
 }
 
 func (m *mixedLoad) keepState() {
 	if key := m.key(); m.IntN(3) == 0 {
-		m.c.ch.Forget(key)
+		m.c.Ch.Forget(key)
 	} else {
-		m.c.ch.Remember(key, []byte(m.name()))
+		m.c.Ch.Remember(key, []byte(m.name()))
 	}
-	m.c.flush()
+	m.c.MustFlush()
 }
 
 func (m *mixedLoad) tidy() {
-	m.replica.leader.succeeds(m.broker.Checkpoint())
-	m.replica.leader.succeeds(m.broker.Relocate())
+	m.replica.leader.Succeeds(m.Broker.Internals().Store.Checkpoints.Write())
+	m.replica.leader.Succeeds(m.Compact())
 }
 
 func (m *mixedLoad) restartLeader() {
 	if m.IntN(2) == 0 {
-		m.restart()
+		m.Restart()
 	} else {
-		m.replica.leader.succeeds(m.broker.Relocate())
-		m.crash()
+		m.replica.leader.Succeeds(m.Compact())
+		m.Crash()
 		m.replica.connect()
 	}
 	m.connect()
@@ -184,13 +185,13 @@ func (m *mixedLoad) restartFollower() {
 		m.replica.crash()
 	}
 	if m.IntN(3) == 0 {
-		loseIndex(m.replica.cfg.Data)
+		coretest.LoseIndex(m.replica.cfg.Data)
 	}
 	m.replica.start()
 }
 
 func (m *mixedLoad) run() {
-	m.replica = m.follow()
+	m.replica = follow(m.Fixture)
 	m.connect()
 	steps := slices.Concat(
 		slices.Repeat([]func(){m.publish, m.publish, m.consume, m.declare}, 2),
@@ -214,9 +215,9 @@ func (m *mixedLoad) run() {
 
 // declaredOnlyIn returns the entries of one broker's topology that another's lacks. Each running broker raises its own history floor, and
 // a replay may add redundant marks to a stream, so those entries are left out. The digests have covered them.
-func declaredOnlyIn(f, other *fixture) (entries []string) {
-	others := other.broker.Topology()
-	for _, entry := range f.broker.Topology() {
+func declaredOnlyIn(f, other *coretest.Fixture) (entries []string) {
+	others := other.TopologyEntries()
+	for _, entry := range f.TopologyEntries() {
 		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.RaiseFloor) && !strings.Contains(entry, schema.NoteStream) {
 			entries = append(entries, strconv.Quote(entry))
 		}
@@ -230,24 +231,24 @@ func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &mixedLoad{
-				fixture: openWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true}),
+				Fixture: coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true}),
 				Rand:    rand.New(rand.NewPCG(uint64(seed), 3)),
 			}
 			m.run()
 
 			// A broker serves from the follower's folder what the leader would after a restart. Queues that move on by themselves are left out.
-			m.stop()
+			m.Stop()
 			m.replica.catchUp()
 			promoted := m.replica.promote(broker.Clock{})
-			m.start()
-			want(t, "client state", promoted.clientState(), m.clientState())
-			theirs, ours := m.client(), promoted.client()
+			m.Start()
+			coretest.Want(t, "client state", clientState(promoted), clientState(m.Fixture))
+			theirs, ours := m.Client(), promoted.Client()
 			for i := 0; i < 18; i += 2 {
 				name := fmt.Sprint("wide", i)
-				want(t, name, ours.drain(name), theirs.drain(name))
+				coretest.Want(t, name, ours.Drain(name), theirs.Drain(name))
 			}
-			want(t, "only the follower has", declaredOnlyIn(promoted, m.fixture), nil)
-			want(t, "only the leader has", declaredOnlyIn(m.fixture, promoted), nil)
+			coretest.Want(t, "only the follower has", declaredOnlyIn(promoted, m.Fixture), nil)
+			coretest.Want(t, "only the leader has", declaredOnlyIn(m.Fixture, promoted), nil)
 		})
 	}
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
 // linkedGroup connects one of several brokers to the others, as a cluster would.
 type linkedGroup struct {
 	number int
-	all    *[]*fixture
+	all    *[]*coretest.Fixture
 }
 
 // openGroups opens three groups. The first has the default user and virtual host.
-func openGroups(t *testing.T) []*fixture {
-	var all []*fixture
+func openGroups(t *testing.T) []*coretest.Fixture {
+	var all []*coretest.Fixture
 	for i := range 3 {
-		all = append(all, openWith(t, broker.Config{Groups: linkedGroup{i, &all}, NoFirstStart: i > 0}))
+		all = append(all, coretest.OpenWith(t, broker.Config{Groups: linkedGroup{i, &all}, NoFirstStart: i > 0}))
 	}
 	return all
 }
@@ -35,13 +36,13 @@ func (linkedGroup) Cluster() string { return "id" }
 func (g linkedGroup) Count() int    { return len(*g.all) }
 
 func (g linkedGroup) Forward(author access.Author, changes []access.Change) error {
-	return (*g.all)[0].broker.ChangeAccessBy(author, changes...)
+	return (*g.all)[0].Broker.ChangeAccessBy(author, changes...)
 }
 
 func (g linkedGroup) Spread(s *access.State, lsn segment.LSN) error {
 	s, err := s.With(access.NoteDirectory{Revision: access.Revision{Cluster: "id", Record: uint64(lsn)}})
 	for i := 1; i < len(*g.all) && err == nil; i++ {
-		err = (*g.all)[i].broker.CopyDirectory(s)
+		err = (*g.all)[i].Broker.CopyDirectory(s)
 	}
 	return err
 }
@@ -52,7 +53,7 @@ func (g linkedGroup) Define(group int, part *definitions.Part) (definitions.Outc
 	if err := errors.Join(err, json.Unmarshal(text, &sent)); err != nil {
 		return definitions.Outcome{}, err
 	}
-	return (*g.all)[group].broker.DefinePart(&sent)
+	return (*g.all)[group].Broker.DefinePart(&sent)
 }
 
 func hostIn(name string, group int) []access.Change {
@@ -63,11 +64,11 @@ func hostIn(name string, group int) []access.Change {
 }
 
 // placement lists the virtual hosts of each group.
-func placement(groups []*fixture) string {
+func placement(groups []*coretest.Fixture) string {
 	var all []string
 	for _, f := range groups {
 		var names []string
-		for _, h := range f.broker.Hosts() {
+		for _, h := range f.Broker.Hosts() {
 			names = append(names, h.Name)
 		}
 		all = append(all, strings.Join(names, ","))
@@ -78,93 +79,93 @@ func placement(groups []*fixture) string {
 func TestNewVirtualHostGoesToTheEmptiestOrTheNamedGroup(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)
-	groups[0].change(hostIn("named", 1)...)
-	groups[2].change(append(hostIn("a", access.AnyGroup), hostIn("b", access.AnyGroup)...)...)
-	groups[0].change(hostIn("named", 2)...) // an existing host stays
-	want(t, "placement", placement(groups), "/ named,b a")
-	wantError(t, groups[0].broker.ChangeAccess(hostIn("c", 3)...), refusal.Precondition, "there is no group 3; the highest is 2 (see --cluster-groups)")
+	changeAccess(groups[0], hostIn("named", 1)...)
+	changeAccess(groups[2], append(hostIn("a", access.AnyGroup), hostIn("b", access.AnyGroup)...)...)
+	changeAccess(groups[0], hostIn("named", 2)...) // an existing host stays
+	coretest.Want(t, "placement", placement(groups), "/ named,b a")
+	coretest.WantError(t, groups[0].Broker.ChangeAccess(hostIn("c", 3)...), refusal.Precondition, "there is no group 3; the highest is 2 (see --cluster-groups)")
 }
 
 func TestGroupReplaysItsCopyOfTheDirectory(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)
-	groups[0].change(hostIn("v", 1)...)
+	changeAccess(groups[0], hostIn("v", 1)...)
 	f := groups[1]
-	c := f.clientOf(f.user("guest", "guest"), "v")
-	c.durable("q")
-	c.sendConfirmed("q", "kept")
-	older := f.broker.Access()
-	groups[0].change(hostIn("w", 2)...)
-	before := tell(f.broker.Access())
-	for _, reopen := range []func(){func() { f.crash() }, f.restart, func() { f.crash(loseIndex) }} {
+	c := f.ClientOf(f.User("guest", "guest"), "v")
+	c.Durable("q")
+	c.SendConfirmed("q", "kept")
+	older := f.Broker.Access()
+	changeAccess(groups[0], hostIn("w", 2)...)
+	before := coretest.Tell(f.Broker.Access())
+	for _, reopen := range []func(){func() { f.Crash() }, f.Restart, func() { f.Crash(coretest.LoseIndex) }} {
 		reopen()
-		if err := f.broker.CopyDirectory(older); err != nil {
+		if err := f.Broker.CopyDirectory(older); err != nil {
 			t.Fatal(err)
 		}
-		want(t, "access", tell(f.broker.Access()), before)
-		want(t, "placement", placement(groups), "/ v w")
-		want(t, "messages", f.clientOf(f.user("guest", "guest"), "v").ready("q"), 1)
+		coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), before)
+		coretest.Want(t, "placement", placement(groups), "/ v w")
+		coretest.Want(t, "messages", f.ClientOf(f.User("guest", "guest"), "v").Ready("q"), 1)
 	}
-	_, err := f.broker.Connect(f.user("guest", "guest"), "w", newSink(f.broker))
-	wantError(t, err, refusal.NotAllowed, "vhost w not found")
+	_, err := f.Broker.Connect(f.User("guest", "guest"), "w", coretest.NewSink(f.Broker))
+	coretest.WantError(t, err, refusal.NotAllowed, "vhost w not found")
 
-	groups[0].change(append([]access.Change{access.DeleteVHost{Name: "v"}}, hostIn("v", 1)...)...)
-	want(t, "the new host has the old one's queue", f.clientOf(f.user("guest", "guest"), "v").exists("q"), false)
+	changeAccess(groups[0], append([]access.Change{access.DeleteVHost{Name: "v"}}, hostIn("v", 1)...)...)
+	coretest.Want(t, "the new host has the old one's queue", f.ClientOf(f.User("guest", "guest"), "v").Exists("q"), false)
 }
 
 func TestRecoveredDirectoryReclaimsTheHostsThatItHasLost(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)
-	groups[0].change(append(hostIn("replaced", 1), hostIn("lost", 1)...)...)
+	changeAccess(groups[0], append(hostIn("replaced", 1), hostIn("lost", 1)...)...)
 	f := groups[1]
-	c := f.clientOf(f.user("guest", "guest"), "lost")
-	c.durable("q")
-	c.sendConfirmed("q", "kept")
+	c := f.ClientOf(f.User("guest", "guest"), "lost")
+	c.Durable("q")
+	c.SendConfirmed("q", "kept")
 
-	alone := []*fixture{nil, nil, nil}
+	alone := []*coretest.Fixture{nil, nil, nil}
 	cluster := "id"
-	recovered := openWith(t, broker.Config{Groups: unspread{linkedGroup{0, &alone}, &cluster}})
+	recovered := coretest.OpenWith(t, broker.Config{Groups: unspread{linkedGroup{0, &alone}, &cluster}})
 	directory := func() *access.State {
-		s, _ := recovered.broker.Access().With(access.NoteDirectory{Revision: access.Revision{Cluster: "new", Record: 1}})
+		s, _ := recovered.Broker.Access().With(access.NoteDirectory{Revision: access.Revision{Cluster: "new", Record: 1}})
 		return s
 	}
-	recovered.change(slices.Concat(hostIn("elsewhere", 2), hostIn("same id", 1), hostIn("replaced", 2))...)
+	changeAccess(recovered, slices.Concat(hostIn("elsewhere", 2), hostIn("same id", 1), hostIn("replaced", 2))...)
 	cluster = "new"
-	lost := f.broker.Access().LostIn(directory())
-	if err := recovered.broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "same id"`) {
+	lost := f.Broker.Access().LostIn(directory())
+	if err := recovered.Broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "same id"`) {
 		t.Fatalf("two hosts with one id in one group: error %v", err)
 	}
-	recovered.change(append(hostIn("lost", 2), access.DeleteVHost{Name: "same id"})...)
-	lost = f.broker.Access().LostIn(directory())
-	if err := recovered.broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "lost"`) {
+	changeAccess(recovered, append(hostIn("lost", 2), access.DeleteVHost{Name: "same id"})...)
+	lost = f.Broker.Access().LostIn(directory())
+	if err := recovered.Broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "lost"`) {
 		t.Fatalf("a namesake that was created after the recovery: error %v", err)
 	}
-	recovered.change(access.DeleteVHost{Name: "lost"})
+	changeAccess(recovered, access.DeleteVHost{Name: "lost"})
 	for range 2 { // the answer may get lost
-		if err := recovered.broker.ReclaimHosts(lost); err != nil {
+		if err := recovered.Broker.ReclaimHosts(lost); err != nil {
 			t.Fatal(err)
 		}
 	}
-	recovered.change(hostIn("lost", 1)...)
-	recovered.crash(loseIndex)
-	if err := f.broker.CopyDirectory(directory()); err != nil {
+	changeAccess(recovered, hostIn("lost", 1)...)
+	recovered.Crash(coretest.LoseIndex)
+	if err := f.Broker.CopyDirectory(directory()); err != nil {
 		t.Fatal(err)
 	}
-	want(t, "placement", placement([]*fixture{recovered, f}), "/ lost")
-	want(t, "messages", f.clientOf(f.user("guest", "guest"), "lost").ready("q"), 1)
+	coretest.Want(t, "placement", placement([]*coretest.Fixture{recovered, f}), "/ lost")
+	coretest.Want(t, "messages", f.ClientOf(f.User("guest", "guest"), "lost").Ready("q"), 1)
 
-	recovered.change(access.DeleteVHost{Name: "lost"})
-	want(t, "hosts that a later deletion has lost", len(f.broker.Access().LostIn(directory())), 0)
+	changeAccess(recovered, access.DeleteVHost{Name: "lost"})
+	coretest.Want(t, "hosts that a later deletion has lost", len(f.Broker.Access().LostIn(directory())), 0)
 }
 
 func TestRecoveredDirectoryDoesNotReuseALostUserID(t *testing.T) {
 	t.Parallel()
 	original := openGroups(t)[0]
-	lost := original.putUserID("ann")
-	cfg := broker.Config{Groups: unspread{linkedGroup{0, new([]*fixture)}, new("new")}}
-	cfg.Clock.Start = time.UnixMilli(original.broker.Now()).Add(time.Second)
-	recovered := openWith(t, cfg)
-	if id := recovered.putUserID("ann"); id == lost {
+	lost := putUserID(original, "ann")
+	cfg := broker.Config{Groups: unspread{linkedGroup{0, new([]*coretest.Fixture)}, new("new")}}
+	cfg.Clock.Start = time.UnixMilli(original.Broker.Now()).Add(time.Second)
+	recovered := coretest.OpenWith(t, cfg)
+	if id := putUserID(recovered, "ann"); id == lost {
 		t.Errorf("the new user has the lost one's id %d", id)
 	}
 }
@@ -181,14 +182,14 @@ func (unspread) Spread(*access.State, segment.LSN) error { return nil }
 func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)
-	groups[0].change(hostIn("old", 1)...)
+	changeAccess(groups[0], hostIn("old", 1)...)
 	apply := func(text string) error {
 		d, err := definitions.Parse("file", []byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		d.Strict = true
-		return groups[0].broker.ApplyDefinitions(d, nil)
+		return groups[0].Broker.ApplyDefinitions(d, nil)
 	}
 	const file = `{"vhosts": [{"name": "new", "group": 2}],
 		"queues": [{"vhost": "old", "name": "q", "durable": true}, {"vhost": "new", "name": "q", "durable": true}],
@@ -197,19 +198,19 @@ func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 	if _, faulty := errors.AsType[*definitions.Faults](err); !faulty || !strings.HasPrefix(err.Error(), "file:3:") {
 		t.Errorf("a binding from a missing exchange: error %v", err)
 	}
-	want(t, "placement after a fault", placement(groups), "/ old ")
+	coretest.Want(t, "placement after a fault", placement(groups), "/ old ")
 	if err := apply(strings.Replace(file, "SOURCE", "amq.topic", 1)); err != nil {
 		t.Fatal(err)
 	}
-	want(t, "placement", placement(groups), "/ old new")
+	coretest.Want(t, "placement", placement(groups), "/ old new")
 	for host, warning := range map[string]string{"far": "the highest is 2", "old": "already in group 1"} {
 		if err := apply(`{"vhosts": [{"name": "` + host + `", "group": 9}]}`); err == nil || !strings.Contains(err.Error(), warning) {
 			t.Errorf("a group that %s cannot have: error %v", host, err)
 		}
 	}
-	groups[0].change(hostIn("new", access.AnyGroup)...)
+	changeAccess(groups[0], hostIn("new", access.AnyGroup)...)
 	for group, host := range map[int]string{1: "old", 2: "new"} {
 		f := groups[group]
-		want(t, "queue in "+host, f.clientOf(f.user("guest", "guest"), host).exists("q"), true)
+		coretest.Want(t, "queue in "+host, f.ClientOf(f.User("guest", "guest"), host).Exists("q"), true)
 	}
 }

@@ -8,49 +8,50 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // beginDrain starts a handover, and returns when it waits for something. It runs in a bubble.
-func (f *fixture) beginDrain(ctx context.Context) (done <-chan error) {
-	done = inBackground(func() error { f.broker.Drain(ctx); return nil })
+func beginDrain(f *coretest.Fixture, ctx context.Context) (done <-chan error) {
+	done = inBackground(func() error { f.Broker.Drain(ctx); return nil })
 	synctest.Wait()
 	return done
 }
 
 func TestHandoverUndoesNoAcknowledgementAndMarksOnlyWhatWasSent(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		f := c.f
-		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true})
-		c.sendConfirmed("q", "1", "2", "3", "4", "5")
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 3})
-		c.received(3)
-		want(t, "handing over", f.broker.HandingOver(), false)
-		done := f.beginDrain(t.Context())
-		want(t, "handing over", f.broker.HandingOver(), true)
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		f := c.F
+		c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true})
+		c.SendConfirmed("q", "1", "2", "3", "4", "5")
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 3})
+		c.Received(3)
+		coretest.Want(t, "handing over", f.Broker.HandingOver(), false)
+		done := beginDrain(f, t.Context())
+		coretest.Want(t, "handing over", f.Broker.HandingOver(), true)
 		for tag := range queue.Tag(2) {
 			time.Sleep(200 * time.Millisecond) // pause: fake time
-			c.ack(tag+1, false)
+			c.Ack(tag+1, false)
 		}
-		c.sendConfirmed("q", "6")
+		c.SendConfirmed("q", "6")
 		<-done
-		want(t, "deliveries", len(c.sink.take()), 0)
-		want(t, "committed", f.broker.Synced(), f.broker.LastInLog())
-		c.close() // before the term ends
-		f.restart()
-		want(t, "the next leader", f.client().drain("q"), "3+ 4 5 6")
+		coretest.Want(t, "deliveries", len(c.Sink.Take()), 0)
+		coretest.Want(t, "committed", f.Broker.Synced(), f.Broker.Log().Last())
+		c.Disconnect() // before the term ends
+		f.Restart()
+		coretest.Want(t, "the next leader", f.Client().Drain("q"), "3+ 4 5 6")
 	})
 }
 
 func TestHandoverWaitsNoLongerThanAcknowledgementsTake(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		c.sendConfirmed(c.durable("q"), "m")
-		c.drain("q")
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		c.SendConfirmed(c.Durable("q"), "m")
+		c.Drain("q")
 		began := time.Now()
-		done := c.f.beginDrain(t.Context())
-		c.ack(1, false)
+		done := beginDrain(c.F, t.Context())
+		c.Ack(1, false)
 		<-done
 		if took := time.Since(began); took > 20*time.Millisecond {
 			t.Errorf("took %v of fake time", took)
@@ -59,79 +60,79 @@ func TestHandoverWaitsNoLongerThanAcknowledgementsTake(t *testing.T) {
 }
 
 func TestHandoverCountsNoFailedDelivery(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
 		declareQ(amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(0)})(c)
-		c.sendConfirmed("q", "m")
-		c.drain("q")
-		done := c.f.beginDrain(t.Context())
-		c.close()
+		c.SendConfirmed("q", "m")
+		c.Drain("q")
+		done := beginDrain(c.F, t.Context())
+		c.Disconnect()
 		<-done
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "m+")
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "m+")
 	})
 }
 
 func TestHandoverKeepsStreamPlacesAndWaitingDeadLetters(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		f := c.f
-		declareQ(deadLetters)(c)
-		c.durableBound("amq.fanout", "dead", "")
-		c.stream("s", nil)
-		reader := f.readStream("s", "tag", nil)
-		c.sendConfirmed("s", "a", "b")
-		c.sendConfirmed("q", "m")
-		reader.offsets(2)
-		c.drain("q")
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		f := c.F
+		declareQ(coretest.DeadLetters)(c)
+		c.DurableBound("amq.fanout", "dead", "")
+		c.Stream("s", nil)
+		reader := f.ReadStream("s", "tag", nil)
+		c.SendConfirmed("s", "a", "b")
+		c.SendConfirmed("q", "m")
+		offsets(reader, 2)
+		c.Drain("q")
 		passTime()
-		done := f.beginDrain(t.Context())
-		reader.ack(1, false)
-		c.reject(1)
+		done := beginDrain(f, t.Context())
+		reader.Ack(1, false)
+		c.Reject(1)
 		<-done
-		f.restart()
-		want(t, "stream", f.readStream("s", "tag", nil).offsets(1), "1=b")
+		f.Restart()
+		coretest.Want(t, "stream", offsets(f.ReadStream("s", "tag", nil), 1), "1=b")
 		passTime()
-		want(t, "queues", []int{f.client().ready("q"), f.client().ready("dead")}, []int{0, 1})
+		coretest.Want(t, "queues", []int{f.Client().Ready("q"), f.Client().Ready("dead")}, []int{0, 1})
 	})
 }
 
 func TestHandoverConfirmsEveryPublishThatItStores(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		f := c.f
-		c.durable("q")
-		selectConfirms(t, c.ch)
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		f := c.F
+		c.Durable("q")
+		coretest.SelectConfirms(t, c.Ch)
 		release := cluster.Hold(t)
-		c.send("q", "in time")
-		done := f.beginDrain(t.Context())
+		c.Send("q", "in time")
+		done := beginDrain(f, t.Context())
 		late := inBackground(func() error { return publishToQ(c) })
-		getter := f.client()
-		get := inBackground(func() error { return getter.get("q") })
+		getter := f.Client()
+		get := inBackground(func() error { return getter.Get("q") })
 		passTime()
-		want(t, "answers before the commit", len(done)+len(c.sink.confirms()), 0)
+		coretest.Want(t, "answers before the commit", len(done)+len(c.Sink.Confirms()), 0)
 		release()
 		<-done
 		passTime()
-		want(t, "answers before the term ends", len(late)+len(get), 0)
+		coretest.Want(t, "answers before the term ends", len(late)+len(get), 0)
 		cluster.EndTerm()
-		want(t, "late publish", <-late, broker.ErrNotLeader)
-		want(t, "get", <-get, broker.ErrNotLeader)
-		want(t, "confirmed", c.sink.confirmed(1), 1)
-		f.restart()
-		want(t, "the next leader", f.client().drain("q"), "in time")
+		coretest.Want(t, "late publish", <-late, broker.ErrNotLeader)
+		coretest.Want(t, "get", <-get, broker.ErrNotLeader)
+		coretest.Want(t, "confirmed", c.Sink.Confirmed(1), 1)
+		f.Restart()
+		coretest.Want(t, "the next leader", f.Client().Drain("q"), "in time")
 	})
 }
 
 func TestHandoverEndsWithItsContextOrTheTerm(t *testing.T) {
 	for _, end := range []string{"context", "term"} {
 		t.Run(end, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-				c.durable("q")
+			inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+				c.Durable("q")
 				cluster.Hold(t)
-				c.send("q", "never committed")
+				c.Send("q", "never committed")
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				done := c.f.beginDrain(ctx)
+				done := beginDrain(c.F, ctx)
 				passTime()
-				want(t, "drained without a commit", len(done), 0)
+				coretest.Want(t, "drained without a commit", len(done), 0)
 				if end == "term" {
 					cluster.EndTerm()
 				} else {
@@ -144,37 +145,37 @@ func TestHandoverEndsWithItsContextOrTheTerm(t *testing.T) {
 }
 
 func TestHandoverLetsALongJobFinishWhilePublishingGoesOn(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		c.sendConfirmed(c.durable("q"), "job")
-		c.consume("q", queue.Consumer{Tag: "c"})
-		c.received(1)
-		done := inBackground(func() error { c.f.broker.FinishDeliveries(t.Context()); return nil })
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		c.SendConfirmed(c.Durable("q"), "job")
+		c.MustConsume("q", queue.Consumer{Tag: "c"})
+		c.Received(1)
+		done := inBackground(func() error { c.F.Broker.FinishDeliveries(t.Context()); return nil })
 		time.Sleep(5 * time.Second) // pause: fake time
-		c.sendConfirmed("q", "next")
-		want(t, "waits", len(done) == 0, true)
-		c.ack(1, false)
+		c.SendConfirmed("q", "next")
+		coretest.Want(t, "waits", len(done) == 0, true)
+		c.Ack(1, false)
 		<-done
-		c.f.broker.Drain(t.Context())
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "next")
+		c.F.Broker.Drain(t.Context())
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "next")
 	})
 }
 
 func TestGetDuringAHandoverHoldsUpNoAck(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		c.sendConfirmed(c.durable("q"), "job")
-		c.drain("q")
-		c.sendConfirmed("q", "next")
-		done := inBackground(func() error { c.f.broker.FinishDeliveries(t.Context()); return nil })
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		c.SendConfirmed(c.Durable("q"), "job")
+		c.Drain("q")
+		c.SendConfirmed("q", "next")
+		done := inBackground(func() error { c.F.Broker.FinishDeliveries(t.Context()); return nil })
 		synctest.Wait()
-		want(t, "the get of a client without a job", c.f.client().drain("q"), "")
+		coretest.Want(t, "the get of a client without a job", c.F.Client().Drain("q"), "")
 		began := time.Now()
-		want(t, "the worker's get", c.drain("q"), "")
-		want(t, "its duration", time.Since(began), time.Duration(0))
-		c.ack(1, false)
+		coretest.Want(t, "the worker's get", c.Drain("q"), "")
+		coretest.Want(t, "its duration", time.Since(began), time.Duration(0))
+		c.Ack(1, false)
 		<-done
-		c.f.broker.Drain(t.Context())
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "next")
+		c.F.Broker.Drain(t.Context())
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "next")
 	})
 }

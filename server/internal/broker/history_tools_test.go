@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -25,9 +26,9 @@ type logged struct {
 	stories  map[string]*history.Story // by body
 }
 
-func (f *fixture) reader() *wal.Reader {
+func newReader(f *coretest.Fixture) *wal.Reader {
 	f.Helper()
-	r, err := wal.OpenReader(filepath.Join(f.cfg.Data, "log"))
+	r, err := wal.OpenReader(filepath.Join(f.Config.Data, "log"))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -36,9 +37,9 @@ func (f *fixture) reader() *wal.Reader {
 }
 
 // readPast folds the log of the stopped broker, from a record on.
-func (f *fixture) readPast(from segment.LSN) *logged {
+func readPast(f *coretest.Fixture, from segment.LSN) *logged {
 	f.Helper()
-	l := f.reader()
+	l := newReader(f)
 	p := &logged{f, history.NewTopology(), history.NewContents(), make(map[string]*history.Story)}
 	cursor := l.Cursor(from)
 	defer cursor.Close()
@@ -155,35 +156,35 @@ func described(t *history.Topology) string {
 }
 
 // busyPast makes a broker with some of everything in its topology.
-func busyPast(f *fixture) *client {
-	c := f.client()
-	c.durableExchange("logs", "topic")
-	c.durableExchange("all", "fanout")
-	c.durableExchange("strict", "direct")
-	c.durableExchange("heads", "headers")
-	c.exchange(topology.ExchangeDeclaration{Name: "hash", Type: "x-consistent-hash", Durable: true, Arguments: amqp.Table{"hash-header": "h"}})
-	c.exchange(topology.ExchangeDeclaration{Name: "passing", Type: "direct", AutoDelete: true})
-	c.delayedExchange("later", "direct", "due", "k")
-	f.policy("^strict$", amqp.Table{"alternate-exchange": "all"})
-	c.queue(topology.QueueDeclaration{Name: "dying", Durable: true, Arguments: amqp.Table{"x-dead-letter-exchange": "all"}})
-	c.durableBound("logs", "a", "a.#")
-	c.durableBound("all", "b", "")
-	c.durableBound("passing", "c", "k")
+func busyPast(f *coretest.Fixture) *coretest.Client {
+	c := f.Client()
+	c.DurableExchange("logs", "topic")
+	c.DurableExchange("all", "fanout")
+	c.DurableExchange("strict", "direct")
+	c.DurableExchange("heads", "headers")
+	c.Exchange(topology.ExchangeDeclaration{Name: "hash", Type: "x-consistent-hash", Durable: true, Arguments: amqp.Table{"hash-header": "h"}})
+	c.Exchange(topology.ExchangeDeclaration{Name: "passing", Type: "direct", AutoDelete: true})
+	c.DelayedExchange("later", "direct", "due", "k")
+	f.Policy("^strict$", amqp.Table{"alternate-exchange": "all"})
+	c.Queue(topology.QueueDeclaration{Name: "dying", Durable: true, Arguments: amqp.Table{"x-dead-letter-exchange": "all"}})
+	c.DurableBound("logs", "a", "a.#")
+	c.DurableBound("all", "b", "")
+	c.DurableBound("passing", "c", "k")
 	if err := c.BindExchange("logs", "all", "*.b", nil); err != nil {
 		f.Fatal(err)
 	}
 	if err := c.BindQueue("heads", "a", "", amqp.Table{"x-match": "any", "n": int32(1)}); err != nil {
 		f.Fatal(err)
 	}
-	c.bind("hash", "a", "1")
-	c.bind("hash", "b", "3")
-	c.queue(topology.QueueDeclaration{Name: "fleeting"})
+	c.Bind("hash", "a", "1")
+	c.Bind("hash", "b", "3")
+	c.Queue(topology.QueueDeclaration{Name: "fleeting"})
 	return c
 }
 
 func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
 	t.Parallel()
-	f := open(t)
+	f := coretest.Open(t)
 	c := busyPast(f)
 	for i, to := range []struct{ exchange, key string }{
 		{"logs", "a.b"},
@@ -199,38 +200,38 @@ func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
 		{"later", "k"},
 	} {
 		for n := range 3 {
-			p := persistent
+			p := coretest.Persistent
 			p.Headers = amqp.Table{"n": int32(n), "h": fmt.Sprint(n)}
 			if n == 2 {
 				p.Headers["CC"] = []any{"fleeting", "a.b", "due"}
 			}
-			c.stage(c.ch, to.exchange, to.key, p, fmt.Sprint("route ", i, n))
+			c.Stage(c.Ch, to.exchange, to.key, p, fmt.Sprint("route ", i, n))
 		}
 	}
-	c.flush()
+	c.MustFlush()
 	if err := c.UnbindQueue("passing", "c", "k", nil); err != nil {
 		t.Fatal(err)
 	}
-	f.dropPolicy("^strict$", false)
-	c.post("strict", "k", persistent, "nowhere")
+	f.DropPolicy("^strict$", false)
+	c.Post("strict", "k", coretest.Persistent, "nowhere")
 	want := map[string]int{}
 	for _, name := range []string{"a", "b", "c", "due", "fleeting"} {
-		want[name] = c.ready(name)
+		want[name] = c.Ready(name)
 	}
-	f.stop()
+	f.Stop()
 
-	p := f.readPast(1)
+	p := readPast(f, 1)
 	for name, n := range want {
 		if got := p.holds(name); got != n {
 			t.Errorf("%s holds %d, want %d", name, got, n)
 		}
 	}
-	f.start() // it begins a segment, with a topology snapshot of all
-	f.stop()
-	whole := f.readPast(1)
-	files := f.reader().Files()
+	f.Start() // it begins a segment, with a topology snapshot of all
+	f.Stop()
+	whole := readPast(f, 1)
+	files := newReader(f).Files()
 	// Where the beginning is gone, the topology snapshot says the same.
-	late := f.readPast(files[len(files)-1].Base)
+	late := readPast(f, files[len(files)-1].Base)
 	if got, want := described(late.topology), described(whole.topology); got != want || !strings.Contains(got, "queue") {
 		t.Errorf("from the last topology snapshot\n%s\nfrom the beginning\n%s", got, want)
 	}
@@ -241,31 +242,31 @@ func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
 
 func TestHistoryTellsWhatBecameOfMessages(t *testing.T) {
 	t.Parallel()
-	f := open(t)
+	f := coretest.Open(t)
 	c := busyPast(f)
-	c.send("a", "acked", "kept")
-	c.send("dying", "rejected", "also rejected")
-	c.durable("full")
-	c.send("full", "purged")
-	if _, err := c.Take("a", c.ch, false); err != nil {
+	c.Send("a", "acked", "kept")
+	c.Send("dying", "rejected", "also rejected")
+	c.Durable("full")
+	c.Send("full", "purged")
+	if _, err := c.Take("a", c.Ch, false); err != nil {
 		t.Fatal(err)
 	}
-	c.received(1)
-	c.ack(1, false)
-	c.drain("dying")
-	c.ch.Settle(0, 3, false, queue.Rejected)
-	c.flush()
-	c.awaitReady("b", 1)
-	c.ch.Settle(0, 2, false, queue.Rejected)
-	c.flush()
-	c.awaitReady("b", 2)
-	c.purge("full")
-	c.send("c", "deleted")
-	c.discardQueue("c")
-	c.durable("c")
-	f.stop()
+	c.Received(1)
+	c.Ack(1, false)
+	c.Drain("dying")
+	c.Ch.Settle(0, 3, false, queue.Rejected)
+	c.MustFlush()
+	c.AwaitReady("b", 1)
+	c.Ch.Settle(0, 2, false, queue.Rejected)
+	c.MustFlush()
+	c.AwaitReady("b", 2)
+	c.MustPurge("full")
+	c.Send("c", "deleted")
+	c.DiscardQueue("c")
+	c.Durable("c")
+	f.Stop()
 
-	p := f.readPast(1)
+	p := readPast(f, 1)
 	for body, want := range map[string]string{
 		"acked":         "published in a, handed-out in a, ack in a",
 		"kept":          "published in a", // the horizon fell back

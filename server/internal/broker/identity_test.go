@@ -7,54 +7,55 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 )
 
-func (f *fixture) putUserID(name string) uint64 {
+func putUserID(f *coretest.Fixture, name string) uint64 {
 	f.Helper()
-	f.change(access.PutUser{User: access.User{Name: name, ID: 99}})
-	user, _ := f.broker.Access().User(name)
+	changeAccess(f, access.PutUser{User: access.User{Name: name, ID: 99}})
+	user, _ := f.Broker.Access().User(name)
 	return user.ID
 }
 
 func TestUserIDsAreNeverReused(t *testing.T) {
-	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-		f := open(t)
-		kept, old := f.putUserID("kept"), f.putUserID("ann")
-		f.change(access.DeleteUser{Name: "ann"})
-		f.restart() // a snapshot and a checkpoint without ann
+	coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
+		f := coretest.Open(t)
+		kept, old := putUserID(f, "kept"), putUserID(f, "ann")
+		changeAccess(f, access.DeleteUser{Name: "ann"})
+		f.Restart() // a snapshot and a checkpoint without ann
 		end(f)
-		want(t, "id of a changed user", f.putUserID("kept"), kept)
-		want(t, "id of a new user", f.putUserID("ann"), old+1)
-		f.change(access.DeleteUser{Name: "ann"}, access.PutUser{User: access.User{Name: "ann"}})
-		want(t, "id of a user replaced in one batch", f.putUserID("ann"), old+2)
+		coretest.Want(t, "id of a changed user", putUserID(f, "kept"), kept)
+		coretest.Want(t, "id of a new user", putUserID(f, "ann"), old+1)
+		changeAccess(f, access.DeleteUser{Name: "ann"}, access.PutUser{User: access.User{Name: "ann"}})
+		coretest.Want(t, "id of a user replaced in one batch", putUserID(f, "ann"), old+2)
 	})
 }
 
 func TestALoginDoesNotPassToANewUserOfItsName(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	login := f.user("guest", "guest")
-	c := f.clientOf(login, "/")
-	f.change(
+	f := coretest.Open(t)
+	login := f.User("guest", "guest")
+	c := f.ClientOf(login, "/")
+	changeAccess(f,
 		access.DeleteUser{Name: "guest"}, access.PutUser{User: access.User{Name: "guest"}},
 		access.SetPermission{Permission: access.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}},
 	)
-	want(t, "the open connection", c.sink.closed(), "user 'guest' is deleted")
-	_, err := f.broker.Connect(login, "/", newSink(f.broker))
-	want(t, "a new connection", fmt.Sprint(err), "access to vhost '/' refused for user 'guest'")
+	coretest.Want(t, "the open connection", closed(c.Sink), "user 'guest' is deleted")
+	_, err := f.Broker.Connect(login, "/", coretest.NewSink(f.Broker))
+	coretest.Want(t, "a new connection", fmt.Sprint(err), "access to vhost '/' refused for user 'guest'")
 }
 
 func TestALoginWithTheBrokersPermissionsEndsWithItsUser(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{Logins: []access.Step{{Name: "internal"}, {Name: "elsewhere:internal", Backend: &elsewhere{lasts: time.Hour}, OwnPermissions: true}}})
-	f.change(access.PutUser{User: access.User{Name: "foreign"}}, access.SetPermission{Permission: access.Permission{User: "foreign", VHost: "/"}})
-	c := f.clientOf(f.user("foreign", "x"), "/")
+	f := coretest.OpenWith(t, broker.Config{Logins: []access.Step{{Name: "internal"}, {Name: "elsewhere:internal", Backend: &elsewhere{lasts: time.Hour}, OwnPermissions: true}}})
+	changeAccess(f, access.PutUser{User: access.User{Name: "foreign"}}, access.SetPermission{Permission: access.Permission{User: "foreign", VHost: "/"}})
+	c := f.ClientOf(f.User("foreign", "x"), "/")
 	if err := c.Rights.Renew("foreign"); err != nil {
 		t.Fatal(err)
 	}
 	if c.MayUse(access.Read, access.Queue("q")) == nil {
 		t.Error("the renewed login has the back end's permissions")
 	}
-	f.change(access.DeleteUser{Name: "foreign"})
-	want(t, "the connection", c.sink.closed(), "user 'foreign' is deleted")
+	changeAccess(f, access.DeleteUser{Name: "foreign"})
+	coretest.Want(t, "the connection", closed(c.Sink), "user 'foreign' is deleted")
 }

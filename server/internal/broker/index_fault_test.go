@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -47,26 +48,26 @@ func TestCheckpointsResumeAfterAFullDisk(t *testing.T) {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
 			fault := &indexFault{}
-			f := openWith(t, broker.Config{SegmentSize: 64 << 10, CheckpointEvery: 10 * time.Millisecond, IndexFS: fault.fs()})
-			c := f.client()
-			c.durable("q")
-			c.consume("q", queue.Consumer{Tag: "c"})
+			f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10, CheckpointEvery: 10 * time.Millisecond, IndexFS: fault.fs()})
+			c := f.Client()
+			c.Durable("q")
+			c.MustConsume("q", queue.Consumer{Tag: "c"})
 			fault.writes.Store(&errno)
 			const sent = 200
 			for n := range sent {
-				c.send("q", numbered(n))
-				want(t, "delivery", c.received(1), numbered(n))
-				c.ack(queue.Tag(n+1), false)
-				c.view.Release()
+				c.Send("q", coretest.Numbered(n))
+				coretest.Want(t, "delivery", c.Received(1), coretest.Numbered(n))
+				c.Ack(queue.Tag(n+1), false)
+				c.View.Release()
 			}
-			f.eventually("a write that fails", func() bool { return fault.hits.Load() > 0 })
+			f.Eventually("a write that fails", func() bool { return fault.hits.Load() > 0 })
 			fault.writes.Store(nil)
-			f.broker.FlushJournal()
-			last := f.broker.LastInLog()
-			f.eventually("the log's beginning is given back", func() bool { return f.broker.FirstInLog() > last/2 })
-			c.send("q", "kept")
-			f.restart()
-			want(t, "left", f.client().drain("q"), "kept+")
+			f.FlushJournal()
+			last := f.Broker.Log().Last()
+			f.Eventually("the log's beginning is given back", func() bool { return f.Broker.Log().First() > last/2 })
+			c.Send("q", "kept")
+			f.Restart()
+			coretest.Want(t, "left", f.Client().Drain("q"), "kept+")
 			t.Logf("crash: 1 rounds, 0 cut points, %d faults, %d looked for, 0 lost", fault.hits.Load(), sent+1)
 		})
 	}
@@ -79,19 +80,19 @@ func TestStopWithoutRoomForTheIndexIsAGoodOne(t *testing.T) {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
 			fault := &indexFault{}
-			f := openWith(t, broker.Config{IndexFS: fault.fs()})
-			c := f.client()
-			c.durable("q")
-			c.sendConfirmed("q", "kept")
+			f := coretest.OpenWith(t, broker.Config{IndexFS: fault.fs()})
+			c := f.Client()
+			c.Durable("q")
+			c.SendConfirmed("q", "kept")
 			fault.writes.Store(&errno)
-			c.close()
-			if err := f.broker.Close(); err != nil {
+			c.Disconnect()
+			if err := f.Broker.Close(); err != nil {
 				t.Errorf("stop: %v", err)
 			}
-			want(t, "writes that failed", fault.hits.Load() > 0, true)
+			coretest.Want(t, "writes that failed", fault.hits.Load() > 0, true)
 			fault.writes.Store(nil)
-			f.start()
-			want(t, "left", f.client().drain("q"), "kept")
+			f.Start()
+			coretest.Want(t, "left", f.Client().Drain("q"), "kept")
 			t.Logf("crash: 1 rounds, 0 cut points, %d faults, 1 looked for, 0 lost", fault.hits.Load())
 		})
 	}
@@ -101,21 +102,21 @@ func TestStopWithoutRoomForTheIndexIsAGoodOne(t *testing.T) {
 func TestQueueThatCouldNotReadItsIndexIsServedLater(t *testing.T) {
 	t.Parallel()
 	fault := &indexFault{}
-	f := openWith(t, broker.Config{SegmentSize: 32 << 20, IndexFS: fault.fs(), Alarms: alarm.Config{Every: 10 * time.Millisecond}})
-	c := f.client()
-	c.durable("q")
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 32 << 20, IndexFS: fault.fs(), Alarms: alarm.Config{Every: 10 * time.Millisecond}})
+	c := f.Client()
+	c.Durable("q")
 	const sent = 10_000 // more than a block of a table tells of
-	c.sendConfirmed("q", slices.Repeat([]string{"x"}, sent)...)
+	c.SendConfirmed("q", slices.Repeat([]string{"x"}, sent)...)
 	// Pebble writes what is as large as this to a table at once, and the rest with it.
-	c.queue(topology.QueueDeclaration{Name: "large", Durable: true, Arguments: amqp.Table{"x-note": strings.Repeat("x", 3<<20)}})
-	f.restart()
+	c.Queue(topology.QueueDeclaration{Name: "large", Durable: true, Arguments: amqp.Table{"x-note": strings.Repeat("x", 3<<20)}})
+	f.Restart()
 	errno := syscall.EIO
 	fault.reads.Store(&errno)
-	c = f.client()
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-	f.eventually("a read that fails", func() bool { return fault.hits.Load() > 0 })
+	c = f.Client()
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
+	f.Eventually("a read that fails", func() bool { return fault.hits.Load() > 0 })
 	fault.reads.Store(nil)
 	for got := 0; got < sent; {
-		got += len(strings.Fields(c.received(1)))
+		got += len(strings.Fields(c.Received(1)))
 	}
 }

@@ -8,19 +8,20 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // idle declares so many durable queues at once.
-func (f *fixture) idle(queues int) {
+func idle(f *coretest.Fixture, queues int) {
 	f.Helper()
 	var text strings.Builder
 	for i := range queues {
 		fmt.Fprintf(&text, `{"name":"millrace-bench.idle.%d","vhost":"/","durable":true,"auto_delete":false,"arguments":{}},`, i)
 	}
-	f.define(`{"queues":[`+strings.TrimSuffix(text.String(), ",")+`]}`, nil)
+	f.Define(`{"queues":[`+strings.TrimSuffix(text.String(), ",")+`]}`, nil)
 }
 
 // BenchmarkSegmentStart is how long the append takes that begins a segment with a topology snapshot of so many idle queues: all
@@ -32,22 +33,22 @@ func BenchmarkSegmentStart(b *testing.B) {
 	}
 	for _, queues := range sizes {
 		b.Run(fmt.Sprint("queues=", queues), func(b *testing.B) {
-			f := openWith(b, broker.Config{SegmentSize: 64 << 20, Sync: wal.SyncOS})
-			f.idle(queues)
-			c := f.client()
-			name := c.queue(topology.QueueDeclaration{Exclusive: true})
-			c.consume(name, queue.Consumer{Tag: "c", NoAck: true})
+			f := coretest.OpenWith(b, broker.Config{SegmentSize: 64 << 20, Sync: wal.SyncOS})
+			idle(f, queues)
+			c := f.Client()
+			name := c.Queue(topology.QueueDeclaration{Exclusive: true})
+			c.MustConsume(name, queue.Consumer{Tag: "c", NoAck: true})
 			body := strings.Repeat("x", 64<<10)
 			var took []time.Duration
 			for b.Loop() {
 				for begun := false; !begun; {
-					before := f.broker.LogFiles()
-					c.stage(c.ch, "", name, persistent, body)
+					before := f.Broker.Log().Segments()
+					c.Stage(c.Ch, "", name, coretest.Persistent, body)
 					start := time.Now()
-					c.flush()
+					c.MustFlush()
 					elapsed := time.Since(start)
-					c.sink.take()
-					files := f.broker.LogFiles()
+					c.Sink.Take()
+					files := f.Broker.Log().Segments()
 					newest := files[len(files)-1]
 					if begun = newest.Base > before[len(before)-1].Base && !newest.Continues; begun {
 						took = append(took, elapsed)

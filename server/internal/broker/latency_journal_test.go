@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -14,19 +15,19 @@ import (
 // The journal is gathered with the state lock held and written with the append lock held. However many queues have something
 // to tell at once, each time it is of a bounded number of them.
 func TestJournalOfManyQueuesIsWrittenInPieces(t *testing.T) {
-	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
-	c := f.client()
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
+	c := f.Client()
 	const many = 3000
 	for i := range many {
-		name := c.durable(fmt.Sprint("q", i))
-		c.send(name, "m")
-		c.consume(name, queue.Consumer{Tag: name})
+		name := c.Durable(fmt.Sprint("q", i))
+		c.Send(name, "m")
+		c.MustConsume(name, queue.Consumer{Tag: name})
 	}
-	c.received(many)
-	c.ack(0, true)
-	f.broker.FlushJournal()
+	c.Received(many)
+	c.Ack(0, true)
+	f.FlushJournal()
 	settled, most := 0, 0
-	for _, file := range f.broker.LogFiles() {
+	for _, file := range f.Broker.Log().Segments() {
 		data, err := os.ReadFile(file.Path)
 		if err != nil {
 			t.Fatal(err)
@@ -49,8 +50,8 @@ func TestJournalOfManyQueuesIsWrittenInPieces(t *testing.T) {
 	if settled != many || most > 1024 {
 		t.Errorf("%d queues have told of their message, want %d; up to %d in one batch", settled, many, most)
 	}
-	f.crash(loseIndex)
+	f.Crash(coretest.LoseIndex)
 	for _, name := range []string{"q0", "q1500", "q2999"} {
-		want(t, "left in "+name, f.client().ready(name), 0)
+		coretest.Want(t, "left in "+name, f.Client().Ready(name), 0)
 	}
 }

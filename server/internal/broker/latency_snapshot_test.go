@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -27,21 +28,21 @@ func TestTopologySnapshotOfManyQueuesHoldsNobodyUp(t *testing.T) {
 		}
 		return file.WriteAt(p, at)
 	}}
-	f := openWith(t, broker.Config{SegmentSize: 1 << 20, Sync: wal.SyncOS, Disk: disk})
-	f.idle(4000)
-	c := f.client()
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 1 << 20, Sync: wal.SyncOS, Disk: disk})
+	idle(f, 4000)
+	c := f.Client()
 	longest.Store(0)
-	for i := 0; f.broker.Stating() < 3; i++ {
-		c.durable(fmt.Sprint("new-", i))
-		c.discardQueue(fmt.Sprint("millrace-bench.idle.", i))
-		f.traffic(100)
+	for i := 0; len(f.Broker.Log().Segments())-f.Continuing() < 3; i++ {
+		c.Durable(fmt.Sprint("new-", i))
+		c.DiscardQueue(fmt.Sprint("millrace-bench.idle.", i))
+		f.Traffic(100)
 	}
 	if longest.Load() > 256<<10 { // what has changed since; the whole is twice as long
 		t.Errorf("%d bytes written at once with the append lock held", longest.Load())
 	}
-	want := f.broker.Topology()
-	f.crash(loseIndex)
-	if got := f.broker.Topology(); len(got) != len(want) {
+	want := f.TopologyEntries()
+	f.Crash(coretest.LoseIndex)
+	if got := f.TopologyEntries(); len(got) != len(want) {
 		t.Errorf("%d entries after a start without the index, %d before", len(got), len(want))
 	}
 }

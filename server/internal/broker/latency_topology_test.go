@@ -6,15 +6,16 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 // declaredMeanwhile counts the queues that another client declares one after the other while a change of very much is under
 // way: since begun reports that, until change returns. Whoever waits for the topology gets it at the change's next pause.
-func (f *fixture) declaredMeanwhile(change func() error, begun func() bool) (n int) {
+func declaredMeanwhile(f *coretest.Fixture, change func() error, begun func() bool) (n int) {
 	f.Helper()
-	c := f.client()
+	c := f.Client()
 	done := make(chan error, 1)
 	go func() { done <- change() }()
 	for {
@@ -26,7 +27,7 @@ func (f *fixture) declaredMeanwhile(change func() error, begun func() bool) (n i
 			return n
 		default:
 			if begun() {
-				c.queue(topology.QueueDeclaration{Name: fmt.Sprint("meanwhile.", n)}) // anew, or there from before
+				c.Queue(topology.QueueDeclaration{Name: fmt.Sprint("meanwhile.", n)}) // anew, or there from before
 				n++
 			}
 		}
@@ -41,66 +42,66 @@ const (
 )
 
 func TestOthersDeclareWhileQueuesGetTheirRules(t *testing.T) { // POL-04
-	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
-	f.idle(heldQueues)
-	vh := f.host()
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
+	idle(f, heldQueues)
+	vh := f.Host()
 	most := 0
 	for i := int64(1); i <= 20 && most < leastTurns; i++ { // on a busy machine the other client may not run at all meanwhile
-		most = max(most, f.declaredMeanwhile(func() error {
+		most = max(most, declaredMeanwhile(f, func() error {
 			return vh.SetPolicy(policy.Policy{Name: "p", Priority: i, Pattern: ".*", Definition: map[string]any{"max-length": int64(7)}})
 		}, func() bool { p := vh.Policies(false); return len(p) > 0 && p[0].Priority == i }))
 	}
 	if most < leastTurns {
 		t.Errorf("others have declared %d queues meanwhile", most)
 	}
-	c := f.client()
+	c := f.Client()
 	for _, name := range []string{"millrace-bench.idle.0", fmt.Sprint("millrace-bench.idle.", heldQueues-1), "meanwhile.0"} {
-		c.send(name, "1", "2", "3", "4", "5", "6", "7", "8")
-		want(t, "left in "+name, c.ready(name), 7)
+		c.Send(name, "1", "2", "3", "4", "5", "6", "7", "8")
+		coretest.Want(t, "left in "+name, c.Ready(name), 7)
 	}
 }
 
 func TestOthersDeclareWhileDefinitionsAreBroughtAbout(t *testing.T) {
-	d, most := parse(t, manyQueues(heldQueues)), 0
-	var c *client
+	d, most := coretest.ParseDefinitions(t, coretest.ManyQueues(heldQueues)), 0
+	var c *coretest.Client
 	for round := 0; round < 20 && most < leastTurns; round++ { // as above
-		f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
-		c = f.client()
-		most = max(most, f.declaredMeanwhile(func() error { return f.broker.ApplyDefinitions(d, nil) }, func() bool { return c.exists("idle.0") }))
+		f := coretest.OpenWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
+		c = f.Client()
+		most = max(most, declaredMeanwhile(f, func() error { return f.Broker.ApplyDefinitions(d, nil) }, func() bool { return c.Exists("idle.0") }))
 	}
 	if most < leastTurns {
 		t.Errorf("others have declared %d queues meanwhile", most)
 	}
-	if !c.stage(c.ch, "x", fmt.Sprint("key.", heldQueues-1), persistent, "m") {
+	if !c.Stage(c.Ch, "x", fmt.Sprint("key.", heldQueues-1), coretest.Persistent, "m") {
 		t.Error("a binding is missing")
 	}
 }
 
 func TestOthersDeclareWhileBindingsAreRemoved(t *testing.T) { // QUEUE-13, EXCH-10, EXCH-11
-	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
-	for name, remove := range map[string]func(*client) error{
-		"queue": func(c *client) error {
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
+	for name, remove := range map[string]func(*coretest.Client) error{
+		"queue": func(c *coretest.Client) error {
 			_, err := c.DeleteQueue("bound", false, true)
 			return err
 		},
-		"exclusive queue": func(c *client) error {
-			c.close()
+		"exclusive queue": func(c *coretest.Client) error {
+			c.Disconnect()
 			return nil
 		},
-		"exchange": func(c *client) error { return c.DeleteExchange("x", false) },
+		"exchange": func(c *coretest.Client) error { return c.DeleteExchange("x", false) },
 	} {
 		most := 0
 		for round := 0; round < 20 && most < leastTurns; round++ { // as above
-			c, other := f.client(), f.client()
-			c.queue(topology.QueueDeclaration{Name: "bound", Exclusive: name == "exclusive queue"})
-			c.exchange(topology.ExchangeDeclaration{Name: "x", Type: "topic", Durable: true, AutoDelete: true})
+			c, other := f.Client(), f.Client()
+			c.Queue(topology.QueueDeclaration{Name: "bound", Exclusive: name == "exclusive queue"})
+			c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "topic", Durable: true, AutoDelete: true})
 			for i := range heldQueues {
-				c.bind("x", "bound", fmt.Sprint("key.", i))
+				c.Bind("x", "bound", fmt.Sprint("key.", i))
 			}
 			gone := func() bool {
 				return other.DeclareExchange(topology.ExchangeDeclaration{Name: "x", Passive: true}) != nil
 			}
-			most = max(most, f.declaredMeanwhile(func() error { return remove(c) }, gone))
+			most = max(most, declaredMeanwhile(f, func() error { return remove(c) }, gone))
 			if !gone() {
 				t.Errorf("%s: the exchange has not deleted itself with its last binding", name)
 			}

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/invariants"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 )
 
 func TestRaceBuildsCatchAQuietUnlockAfterScheduledWork(t *testing.T) {
-	f := open(t)
-	f.holdState().durable("q")
-	vh := f.broker.VHost("/")
+	f := coretest.Open(t)
+	holdState(f).Durable("q")
+	vh := f.Broker.VHost("/")
 	q := vh.QueueNamed("q")
 	defer func() {
 		if caught := recover() != nil; caught != invariants.Enabled {

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
@@ -27,36 +28,36 @@ import (
 // the connection has sent it.
 func TestDeliveriesNotSentYetKeepTheirRecords(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 64 << 10})
-	c := f.client()
-	c.durable("q")
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10})
+	c := f.Client()
+	c.Durable("q")
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
 	body := strings.Repeat("x", 1000)
 	for range 300 {
-		c.send("q", body)
+		c.Send("q", body)
 	}
-	c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) == 300 })
-	f.broker.FlushJournal()
-	f.checkpoint()
-	first := c.sink.take()
-	if begins := f.broker.FirstInLog(); begins > first[0].LSN {
+	c.Sink.Await(t, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) == 300 })
+	f.FlushJournal()
+	f.Checkpoint()
+	first := c.Sink.Take()
+	if begins := f.Broker.Log().First(); begins > first[0].LSN {
 		t.Fatalf("the log begins with record %d, record %d is still to be sent", begins, first[0].LSN)
 	}
-	c.described(first) // says that they are sent
-	f.checkpoint()
+	c.Described(first) // says that they are sent
+	f.Checkpoint()
 }
 
 // A damaged record that said which queue messages belong to must not make them vanish silently: once
 // nothing refers to them, the log gives them up.
 func TestMessagesOfAQueueWhoseDeclarationIsDamagedAreNotGivenUp(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("the-queue")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("the-queue")
 	for range 5 {
-		c.sendConfirmed("the-queue", "kept")
+		c.SendConfirmed("the-queue", "kept")
 	}
-	data := f.copyData()
+	data := f.CopyData()
 	segments, err := filepath.Glob(filepath.Join(data, "log", "0*.seg"))
 	if err != nil || len(segments) != 1 {
 		t.Fatalf("segments %v: %v", segments, err)
@@ -88,29 +89,29 @@ func TestMessagesOfAQueueWhoseDeclarationIsDamagedAreNotGivenUp(t *testing.T) {
 // A compacted file that has lost a block takes no queue with it that was declared there: the log's newest topology snapshot has it.
 func TestMessagesOfAQueueDeclaredInALostBlockAreNotGivenUp(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SegmentSize: 4 << 20})
-	c := f.client()
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 4 << 20})
+	c := f.Client()
 	large := strings.Repeat("x", 300<<10) // a block of its own
-	c.sendConfirmed(c.durable("large"), large, large)
-	c.durable("the-queue")
-	f.traffic(3000)
-	f.traffic(3000)
-	f.pass()
-	f.relocated()
-	c.sendConfirmed("the-queue", "kept")
-	data := f.copyData()
-	loseIndex(data)
+	c.SendConfirmed(c.Durable("large"), large, large)
+	c.Durable("the-queue")
+	f.Traffic(3000)
+	f.Traffic(3000)
+	f.Pass()
+	f.Compacted()
+	c.SendConfirmed("the-queue", "kept")
+	data := f.CopyData()
+	coretest.LoseIndex(data)
 	files, err := filepath.Glob(filepath.Join(data, "log", "*.old"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("files %v: %v", files, err)
 	}
 	loseLastBlock(t, files[0])
-	damaged := &fixture{TB: t, cfg: broker.Config{Data: data}}
-	damaged.start()
-	again := damaged.client()
-	want(t, "of the queue declared in the block", again.drain("the-queue"), "kept")
-	again.close()
-	if err := damaged.broker.Close(); err != nil {
+	damaged := &coretest.Fixture{TB: t, Config: broker.Config{Data: data}}
+	damaged.Start()
+	again := damaged.Client()
+	coretest.Want(t, "of the queue declared in the block", again.Drain("the-queue"), "kept")
+	again.Disconnect()
+	if err := damaged.Broker.Close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -141,35 +142,35 @@ func loseLastBlock(t *testing.T, path string) {
 func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
-	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&broken, "", unix.EIO)}})
-	c, consumer := f.client(), f.client()
-	q := c.durable("q")
-	consumer.ch.SetLimit(1)
-	consumer.consume(q, queue.Consumer{Tag: "c"})
-	c.sendConfirmed(q, "a", "b", "c")
-	want(t, "delivery", consumer.received(1), "a")
+	f := coretest.OpenWith(t, broker.Config{Disk: wal.Disk{WriteAt: coretest.FailWrites(&broken, "", unix.EIO)}})
+	c, consumer := f.Client(), f.Client()
+	q := c.Durable("q")
+	consumer.Ch.SetLimit(1)
+	consumer.MustConsume(q, queue.Consumer{Tag: "c"})
+	c.SendConfirmed(q, "a", "b", "c")
+	coretest.Want(t, "delivery", consumer.Received(1), "a")
 	broken.Store(true)
-	c.stage(c.ch, "", q, persistent, "lost")
+	c.Stage(c.Ch, "", q, coretest.Persistent, "lost")
 	if err := c.Flush(); !errors.Is(err, wal.ErrStopped) || !errors.Is(err, unix.EIO) {
 		t.Errorf("flush: %v", err)
 	}
-	want(t, "confirmed", c.sink.confirmed(1), 3)
-	consumer.ch.Settle(0, 1, false, queue.Returned) // the horizon can no longer rise, and may not cover the others
+	coretest.Want(t, "confirmed", c.Sink.Confirmed(1), 3)
+	consumer.Ch.Settle(0, 1, false, queue.Returned) // the horizon can no longer rise, and may not cover the others
 	_ = consumer.Flush()
-	want(t, "delivery", consumer.received(1), "a+")
-	consumer.ch.Settle(0, 2, false, queue.Acked)
+	coretest.Want(t, "delivery", consumer.Received(1), "a+")
+	consumer.Ch.Settle(0, 2, false, queue.Acked)
 	_ = consumer.Flush()
-	for _, open := range slices.Clone(f.clients) {
-		open.close()
+	for _, open := range slices.Clone(f.Clients) {
+		open.Disconnect()
 	}
-	if err := f.broker.Close(); !errors.Is(err, unix.EIO) {
+	if err := f.Broker.Close(); !errors.Is(err, unix.EIO) {
 		t.Errorf("close: %v", err)
 	}
-	f.broker = nil
+	f.Broker = nil
 	broken.Store(false)
-	f.start()
+	f.Start()
 	// What was acknowledged comes back, for the log does not know it.
-	if left := f.client().drain(q); left != "a+ b c" && left != "a+ b+ c" && left != "a+ b+ c+" {
+	if left := f.Client().Drain(q); left != "a+ b c" && left != "a+ b+ c" && left != "a+ b+ c+" {
 		t.Errorf("after the restart: %s", left)
 	}
 }
@@ -179,18 +180,18 @@ func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 func TestDiskThatFailsToGiveASegmentStopsTheLog(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
-	f := openWith(t, broker.Config{SegmentSize: 64 << 10, Disk: wal.Disk{Allocate: func(file *os.File, size int64, _ func(int64) error) error {
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10, Disk: wal.Disk{Allocate: func(file *os.File, size int64, _ func(int64) error) error {
 		if broken.Load() {
 			return unix.EIO
 		}
 		return file.Truncate(size)
 	}}})
-	c := f.client()
-	q, stored := c.durable("q"), 0
+	c := f.Client()
+	q, stored := c.Durable("q"), 0
 	broken.Store(true)
 	var err error
 	for ; err == nil; stored++ {
-		c.stage(c.ch, "", q, persistent, numbered(stored))
+		c.Stage(c.Ch, "", q, coretest.Persistent, coretest.Numbered(stored))
 		err = c.Flush()
 	}
 	stored--
@@ -198,19 +199,19 @@ func TestDiskThatFailsToGiveASegmentStopsTheLog(t *testing.T) {
 		t.Errorf("flush: %v", err)
 	}
 	select {
-	case <-f.broker.Failed():
-	case <-time.After(patience):
+	case <-f.Broker.Failed():
+	case <-time.After(coretest.Patience):
 		t.Fatal("the broker goes on")
 	}
-	if err := f.broker.Err(); !errors.Is(err, unix.EIO) {
+	if err := f.Broker.Err(); !errors.Is(err, unix.EIO) {
 		t.Errorf("failure: %v", err)
 	}
 	if _, err := c.DeclareQueue(topology.QueueDeclaration{Name: "another"}); !errors.Is(err, wal.ErrStopped) {
 		t.Errorf("declaration: %v", err)
 	}
-	c.close()
-	f.mended(&broken)
-	want(t, "ready after a restart", f.client().ready(q), stored)
+	c.Disconnect()
+	mended(f, &broken)
+	coretest.Want(t, "ready after a restart", f.Client().Ready(q), stored)
 }
 
 // An acknowledgement that comes after the log has stopped must not get into the view by a last checkpoint: the view
@@ -218,47 +219,47 @@ func TestDiskThatFailsToGiveASegmentStopsTheLog(t *testing.T) {
 func TestCheckpointOfAStoppedLogKnowsNoMoreThanTheLog(t *testing.T) {
 	t.Parallel()
 	var broken atomic.Bool
-	f := openWith(t, broker.Config{Disk: wal.Disk{WriteAt: failWrites(&broken, "", unix.EIO)}})
-	c := f.client()
-	c.sendConfirmed(c.durable("q"), "a", "b")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	want(t, "delivered", c.received(2), "a b")
-	f.broker.FlushJournal()
-	f.checkpoint() // all is synced
+	f := coretest.OpenWith(t, broker.Config{Disk: wal.Disk{WriteAt: coretest.FailWrites(&broken, "", unix.EIO)}})
+	c := f.Client()
+	c.SendConfirmed(c.Durable("q"), "a", "b")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	coretest.Want(t, "delivered", c.Received(2), "a b")
+	f.FlushJournal()
+	f.Checkpoint() // all is synced
 	broken.Store(true)
-	c.ch.Settle(0, 1, false, queue.Acked)
+	c.Ch.Settle(0, 1, false, queue.Acked)
 	_ = c.Flush()
-	if err := f.broker.Checkpoint(); !errors.Is(err, unix.EIO) {
+	if err := f.Broker.Internals().Store.Checkpoints.Write(); !errors.Is(err, unix.EIO) {
 		t.Errorf("checkpoint: %v", err)
 	}
-	c.close()
-	f.mended(&broken)
-	want(t, "after the restart", f.client().drain("q"), "a+ b+")
+	c.Disconnect()
+	mended(f, &broken)
+	coretest.Want(t, "after the restart", f.Client().Drain("q"), "a+ b+")
 }
 
 // Relocation reads parts of the index that nothing else does.
 func TestIndexFoundDamagedByTheRelocatorIsMadeAnew(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("q")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("q")
 	const sent = 20_000
 	for n := range sent {
-		c.stage(c.ch, "", "q", persistent, "x")
+		c.Stage(c.Ch, "", "q", coretest.Persistent, "x")
 		if n%1000 == 999 {
-			c.flush()
+			c.MustFlush()
 		}
 	}
-	f.checkpoint()
-	f.restart()
-	f.restart() // what was in Pebble's log is in tables now
-	f.damageIndex(f.cfg.Data)
-	if err := f.broker.Gather(); !errors.Is(err, index.ErrCorrupt) {
+	f.Checkpoint()
+	f.Restart()
+	f.Restart() // what was in Pebble's log is in tables now
+	f.DamageIndex(f.Config.Data)
+	if err := f.Broker.Gather(); !errors.Is(err, index.ErrCorrupt) {
 		t.Fatalf("gather: %v", err)
 	}
-	f.eventually("the index can be read", func() bool { return f.broker.Gather() == nil })
-	f.restart()
-	if r := f.broker.Recovery(); r.Messages != sent {
+	f.Eventually("the index can be read", func() bool { return f.Broker.Gather() == nil })
+	f.Restart()
+	if r := f.Broker.Recovery(); r.Messages != sent {
 		t.Errorf("recovery %+v", r)
 	}
 }
@@ -266,45 +267,45 @@ func TestIndexFoundDamagedByTheRelocatorIsMadeAnew(t *testing.T) {
 // An index of an older format is nothing that was damaged, and its name says so.
 func TestIndexOfAnOlderFormatIsSetAsideAsOutdated(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.sendConfirmed(c.durable("q"), "a", "b")
-	f.stop()
-	f.outdateIndex()
-	f.start()
-	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
+	f := coretest.Open(t)
+	c := f.Client()
+	c.SendConfirmed(c.Durable("q"), "a", "b")
+	f.Stop()
+	outdateIndex(f)
+	f.Start()
+	if r := f.Broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)
 	}
-	f.wantIndexSetAside("outdated")
+	f.WantIndexSetAside("outdated")
 }
 
 // Damage of the index that is found when the broker is about to end is mended by the next start.
 func TestIndexFoundDamagedAtTheEndIsMadeAnewAtTheNextStart(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.sendConfirmed(c.durable("q"), "a", "b")
-	c.close()
-	f.broker.Stop()
-	f.broker.Store().MarkIndexDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
-	f.restart()
-	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
+	f := coretest.Open(t)
+	c := f.Client()
+	c.SendConfirmed(c.Durable("q"), "a", "b")
+	c.Disconnect()
+	f.Broker.Stop()
+	f.Broker.Internals().Store.MarkIndexDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
+	f.Restart()
+	if r := f.Broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)
 	}
-	f.wantIndexSetAside("damaged")
-	f.restart()
-	if f.broker.Recovery().Rebuilt {
+	f.WantIndexSetAside("damaged")
+	f.Restart()
+	if f.Broker.Recovery().Rebuilt {
 		t.Error("made anew twice")
 	}
 }
 
 // mended starts a broker anew whose disk has failed.
-func (f *fixture) mended(broken *atomic.Bool) {
+func mended(f *coretest.Fixture, broken *atomic.Bool) {
 	f.Helper()
-	if err := f.broker.Close(); !errors.Is(err, unix.EIO) {
+	if err := f.Broker.Close(); !errors.Is(err, unix.EIO) {
 		f.Errorf("close: %v", err)
 	}
-	f.broker = nil
+	f.Broker = nil
 	broken.Store(false)
-	f.start()
+	f.Start()
 }

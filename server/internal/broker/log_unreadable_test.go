@@ -11,14 +11,15 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // cutLog makes the records of an open log unreadable, as a failing disk would. mend restores them.
-func (f *fixture) cutLog() (mend func()) {
+func cutLog(f *coretest.Fixture) (mend func()) {
 	f.Helper()
-	paths, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*.seg"))
+	paths, err := filepath.Glob(filepath.Join(f.Config.Data, "log", "0*.seg"))
 	if err != nil || len(paths) == 0 {
 		f.Fatalf("no segments: %v", err)
 	}
@@ -54,60 +55,49 @@ func restoreSegment(path string, data []byte) error {
 	return errors.Join(err, file.Truncate(int64(len(data))), file.Close())
 }
 
-// tellings are the lines of a log, as long as there is room.
-type tellings chan string
-
-func (t tellings) Write(p []byte) (int, error) {
-	select {
-	case t <- string(p):
-	default:
-	}
-	return len(p), nil
-}
-
 // A dead letter that the disk does not give waits for it, in its old queue.
 func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
-	told := make(tellings, 100)
-	f := openWith(t, broker.Config{SegmentSize: 64 << 10, Logger: slog.New(slog.NewTextHandler(told, nil))})
-	c := f.client()
-	c.durableExchange("dlx", "fanout")
-	c.durableBound("dlx", "grave", "")
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-dead-letter-exchange": "dlx"}})
-	c.consume("grave", queue.Consumer{Tag: "c", NoAck: true})
-	c.sendConfirmed("q", "1")
-	c.drain("q")
-	f.broker.FlushJournal()
-	mend := f.cutLog()
-	c.reject(1)
+	told := make(coretest.LogLines, 100)
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 10, Logger: slog.New(slog.NewTextHandler(told, nil))})
+	c := f.Client()
+	c.DurableExchange("dlx", "fanout")
+	c.DurableBound("dlx", "grave", "")
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-dead-letter-exchange": "dlx"}})
+	c.MustConsume("grave", queue.Consumer{Tag: "c", NoAck: true})
+	c.SendConfirmed("q", "1")
+	c.Drain("q")
+	f.FlushJournal()
+	mend := cutLog(f)
+	c.Reject(1)
 	for line := ""; !strings.Contains(line, "dead letter cannot be read from the disk"); line = <-told {
 		t.Log(line)
 	}
-	f.broker.FlushJournal() // the rejection is logged while the file is cut
+	f.FlushJournal() // the rejection is logged while the file is cut
 	mend()
-	want(t, "dead letter", c.received(1), "1")
+	coretest.Want(t, "dead letter", c.Received(1), "1")
 }
 
 // What the disk does not give stays in its queue, and what is damaged leaves it.
 func TestOnlyWhatIsDamagedLeavesItsQueueUnread(t *testing.T) {
 	t.Parallel()
-	for _, end := range ends {
-		t.Run(end.name, func(t *testing.T) {
-			f := open(t)
-			c := f.client()
-			c.durable("q")
-			c.sendConfirmed("q", "1", "2", "3")
-			c.consume("q", queue.Consumer{Tag: "c"})
-			c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) == 3 })
-			for i, d := range c.sink.take() {
+	for _, end := range coretest.Ends {
+		t.Run(end.Name, func(t *testing.T) {
+			f := coretest.Open(t)
+			c := f.Client()
+			c.Durable("q")
+			c.SendConfirmed("q", "1", "2", "3")
+			c.MustConsume("q", queue.Consumer{Tag: "c"})
+			c.Sink.Await(t, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) == 3 })
+			for i, d := range c.Sink.Take() {
 				damaged := i == 1
 				if c.Unreadable(&d, damaged) == damaged {
 					t.Errorf("message %d: kept is %v", i+1, damaged)
 				}
 			}
-			f.broker.FlushJournal()
-			end.end(f)
-			want(t, "left", f.client().drain("q"), "1+ 3+")
+			f.FlushJournal()
+			end.End(f)
+			coretest.Want(t, "left", f.Client().Drain("q"), "1+ 3+")
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
@@ -49,24 +50,24 @@ func (e *elsewhere) steps() []access.Step {
 }
 
 // closed returns why the connection was asked to close, if it was.
-func (s *sink) closed() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return strings.Join(s.mu.closes, "; ")
+func closed(s *coretest.Sink) string {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return strings.Join(s.Mu.Closes, "; ")
 }
 
 // Whether a key is a topic depends on the exchange, which may be another one by the next message.
 func TestATopicIsCheckedOnceItsExchangeHasTopics(t *testing.T) {
 	t.Parallel()
 	backend := &elsewhere{}
-	f := openWith(t, broker.Config{Logins: backend.steps()})
-	c := f.clientOf(f.user("foreign", "x"), "/")
+	f := coretest.OpenWith(t, broker.Config{Logins: backend.steps()})
+	c := f.ClientOf(f.User("foreign", "x"), "/")
 	publish := func() string {
 		t.Helper()
-		_, err := c.ch.Publish(publication("x", "secret", persistent, "m"))
+		_, err := c.Ch.Publish(coretest.Publication("x", "secret", coretest.Persistent, "m"))
 		return fmt.Sprint(err, c.Flush())
 	}
-	c.exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct"})
+	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "direct"})
 	for range 3 {
 		if got := publish(); got != "<nil> <nil>" {
 			t.Fatalf("to a direct exchange: %s", got)
@@ -78,7 +79,7 @@ func TestATopicIsCheckedOnceItsExchangeHasTopics(t *testing.T) {
 	if err := c.DeleteExchange("x", false); err != nil {
 		t.Fatal(err)
 	}
-	c.exchange(topology.ExchangeDeclaration{Name: "x", Type: "topic"})
+	c.Exchange(topology.ExchangeDeclaration{Name: "x", Type: "topic"})
 	const want = "write access to topic 'secret' in exchange 'x' in vhost '/' refused for user 'foreign' <nil>"
 	if got := publish(); got != want {
 		t.Errorf("to a topic exchange: %s, want %s", got, want)
@@ -88,9 +89,9 @@ func TestATopicIsCheckedOnceItsExchangeHasTopics(t *testing.T) {
 func TestAConnectionEndsWithItsLogin(t *testing.T) {
 	t.Parallel()
 	backend := &elsewhere{lasts: time.Hour}
-	f := openWith(t, broker.Config{Logins: backend.steps()})
+	f := coretest.OpenWith(t, broker.Config{Logins: backend.steps()})
 	synctest.Test(t, func(t *testing.T) {
-		left, renewed := f.clientOf(f.user("foreign", "x"), "/"), f.clientOf(f.user("foreign", "x"), "/")
+		left, renewed := f.ClientOf(f.User("foreign", "x"), "/"), f.ClientOf(f.User("foreign", "x"), "/")
 		time.Sleep(59 * time.Minute)
 		if err := renewed.Rights.Renew("stranger"); fmt.Sprint(err) != "New secret was refused by one of the backends" {
 			t.Errorf("a wrong secret: %v", err)
@@ -100,10 +101,10 @@ func TestAConnectionEndsWithItsLogin(t *testing.T) {
 		}
 		time.Sleep(59 * time.Minute)
 		synctest.Wait()
-		if got, want := left.sink.closed(), "credential expired"; got != want {
+		if got, want := closed(left.Sink), "credential expired"; got != want {
 			t.Errorf("the login that has ended: closed with %q, want %q", got, want)
 		}
-		if got := renewed.sink.closed(); got != "" {
+		if got := closed(renewed.Sink); got != "" {
 			t.Errorf("the renewed login: closed with %q", got)
 		}
 		time.Sleep(2 * time.Minute)
@@ -111,40 +112,40 @@ func TestAConnectionEndsWithItsLogin(t *testing.T) {
 		if got := fmt.Sprint(renewed.Rights.Renew("foreign")); got != "credential expired" {
 			t.Errorf("renewed too late: %s", got)
 		}
-		left.close()
-		renewed.close()
+		left.Disconnect()
+		renewed.Disconnect()
 	})
 }
 
 func TestOnlyOurOwnUsersAreDeletedWithTheirConnections(t *testing.T) {
 	t.Parallel()
 	backend := &elsewhere{}
-	f := openWith(t, broker.Config{Logins: backend.steps()})
-	c := f.clientOf(f.user("foreign", "x"), "/")
-	f.change(access.PutUser{User: access.User{Name: "foreign"}}, access.DeleteUser{Name: "foreign"})
-	if got := c.sink.closed(); got != "" {
+	f := coretest.OpenWith(t, broker.Config{Logins: backend.steps()})
+	c := f.ClientOf(f.User("foreign", "x"), "/")
+	changeAccess(f, access.PutUser{User: access.User{Name: "foreign"}}, access.DeleteUser{Name: "foreign"})
+	if got := closed(c.Sink); got != "" {
 		t.Errorf("closed with %q when a user of the same name was deleted", got)
 	}
-	if _, err := f.broker.Connect(f.user("foreign", "x"), "none", newSink(f.broker)); fmt.Sprint(err) != "vhost none not found" {
+	if _, err := f.Broker.Connect(f.User("foreign", "x"), "none", coretest.NewSink(f.Broker)); fmt.Sprint(err) != "vhost none not found" {
 		t.Errorf("to a virtual host that does not exist: %v", err)
 	}
-	f.change(host("other"))
-	if _, err := f.broker.Connect(f.user("foreign", "x"), "other", newSink(f.broker)); fmt.Sprint(err) != "access to vhost 'other' refused for user 'foreign'" {
+	changeAccess(f, coretest.PutHost("other"))
+	if _, err := f.Broker.Connect(f.User("foreign", "x"), "other", coretest.NewSink(f.Broker)); fmt.Sprint(err) != "access to vhost 'other' refused for user 'foreign'" {
 		t.Errorf("to a virtual host that he may not enter: %v", err)
 	}
 }
 
 func TestSourcesOfLoginsAreBounded(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{})
+	f := coretest.OpenWith(t, broker.Config{})
 	for i := range 1500 {
-		_, _ = f.broker.Login(access.Credentials{Name: fmt.Sprint(i), Protocol: "http", Peer: "10.0.0.1"}, false)
+		_, _ = f.Broker.Login(access.Credentials{Name: fmt.Sprint(i), Protocol: "http", Peer: "10.0.0.1"}, false)
 	}
-	sources := f.broker.LoginSources()
+	sources := f.Broker.LoginSources()
 	if _, latest := sources[broker.LoginSource{Protocol: "http", Peer: "10.0.0.1", User: "1499"}]; len(sources) != 1000 || !latest {
 		t.Errorf("%d sources are kept, the latest among them: %v; want 1000", len(sources), latest)
 	}
-	if got, want := f.broker.LoginCounts(), []broker.LoginCount{{Protocol: "http", Failed: 1500}}; !slices.Equal(got, want) {
+	if got, want := f.Broker.LoginCounts(), []broker.LoginCount{{Protocol: "http", Failed: 1500}}; !slices.Equal(got, want) {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
 }

@@ -6,20 +6,21 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 func TestReplayAndBrowsingGoByDueTime(t *testing.T) {
-	withCheckBacks(t, broker.Config{}, func(t *testing.T, _ *fixture, c *client) {
-		c.sendWith("orders", "reminder", delayedBy(50*time.Second))
-		c.sendWith("orders", "early", delayedBy(time.Second))
-		c.sendWith("orders", "old", nil)
-		elapse(time.Minute)
-		c.sendWith("orders", "new", nil)
-		c.consume("orders", queue.Consumer{Tag: "browser", NoAck: true, Arguments: amqp.Table{"x-browse": true}})
-		want(t, "browsed", c.received(4), "old early reminder new")
-		c.drain("orders")
-		c.consume("orders", queue.Consumer{Tag: "replay", NoAck: true, Arguments: amqp.Table{"x-replay-from": "30s"}})
-		want(t, "replayed", c.received(2), "reminder new")
+	coretest.WithCheckBacks(t, broker.Config{}, func(t *testing.T, _ *coretest.Fixture, c *coretest.Client) {
+		c.SendWith("orders", "reminder", coretest.DelayedBy(50*time.Second))
+		c.SendWith("orders", "early", coretest.DelayedBy(time.Second))
+		c.SendWith("orders", "old", nil)
+		coretest.Elapse(time.Minute)
+		c.SendWith("orders", "new", nil)
+		c.MustConsume("orders", queue.Consumer{Tag: "browser", NoAck: true, Arguments: amqp.Table{"x-browse": true}})
+		coretest.Want(t, "browsed", c.Received(4), "old early reminder new")
+		c.Drain("orders")
+		c.MustConsume("orders", queue.Consumer{Tag: "replay", NoAck: true, Arguments: amqp.Table{"x-replay-from": "30s"}})
+		coretest.Want(t, "replayed", c.Received(2), "reminder new")
 	})
 }

@@ -5,77 +5,78 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // autoAcked returns the unsent deliveries of three messages to an auto-ack consumer of the queue q. It runs in a bubble.
-func (c *client) autoAcked() []queue.Delivery {
-	c.sendConfirmed(c.durable("q"), "a", "b", "c")
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
+func autoAcked(c *coretest.Client) []queue.Delivery {
+	c.SendConfirmed(c.Durable("q"), "a", "b", "c")
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
 	passTime()
-	return c.sink.take()
+	return c.Sink.Take()
 }
 
 func TestAutoAckInAClusterLeavesUnreadMessagesToTheNextLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, cluster *grouptest.Cluster) {
-		ds := c.autoAcked()
+	inBubble(t, func(t *testing.T, c *coretest.Client, cluster *grouptest.Cluster) {
+		ds := autoAcked(c)
 		c.Outlet.Sending(1)
-		c.f.broker.Drain(t.Context())
+		c.F.Broker.Drain(t.Context())
 		cluster.EndTerm()
-		want(t, "dropped by the old leader", c.Outlet.LeftToNextLeader(&ds[1]), true)
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "b+ c+")
+		coretest.Want(t, "dropped by the old leader", c.Outlet.LeftToNextLeader(&ds[1]), true)
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "b+ c+")
 	})
 }
 
 func TestAutoAckInAClusterRetriesOnlyTheUnreadableMessage(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		ds := c.autoAcked()
-		want(t, "kept", c.Unreadable(&ds[1], false), true)
-		c.described(ds)
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		ds := autoAcked(c)
+		coretest.Want(t, "kept", c.Unreadable(&ds[1], false), true)
+		c.Described(ds)
 		time.Sleep(time.Minute) // pause: fake time
-		want(t, "the retry", c.received(1), "b+")
-		c.f.broker.Drain(t.Context())
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "")
+		coretest.Want(t, "the retry", c.Received(1), "b+")
+		c.F.Broker.Drain(t.Context())
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "")
 	})
 }
 
 func TestAutoAckInAClusterLeavesNothingInFlightAfterItsConnection(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		c.autoAcked()
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		autoAcked(c)
 		c.Gone()
-		c.f.client().sendConfirmed("q", "late")
+		c.F.Client().SendConfirmed("q", "late")
 		passTime()
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "")
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "")
 	})
 }
 
 func TestAutoAckInAClusterHoldsUpNoMessageGroup(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
 		declareQ(amqp.Table{"x-message-groups": true, "x-group-header": "group"})(c)
-		c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
+		c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
 		for range 2 {
 			for _, body := range []string{"a", "b", "c"} {
-				c.post("", "q", amqp.Properties{Headers: amqp.Table{"group": "g"}}, body)
+				c.Post("", "q", amqp.Properties{Headers: amqp.Table{"group": "g"}}, body)
 			}
-			want(t, "deliveries", c.received(3), "a b c")
+			coretest.Want(t, "deliveries", c.Received(3), "a b c")
 		}
 	})
 }
 
 func TestAutoAckAfterADrainIsLeftToTheNextLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *client, _ *grouptest.Cluster) {
-		ds := c.autoAcked()
+	inBubble(t, func(t *testing.T, c *coretest.Client, _ *grouptest.Cluster) {
+		ds := autoAcked(c)
 		c.Outlet.Sending(1)
-		c.f.broker.Drain(t.Context())
+		c.F.Broker.Drain(t.Context())
 		for i := 1; i < len(ds); i++ {
-			want(t, "dropped before the term ends", c.Outlet.LeftToNextLeader(&ds[i]), true)
+			coretest.Want(t, "dropped before the term ends", c.Outlet.LeftToNextLeader(&ds[i]), true)
 		}
-		c.described(ds)
-		c.f.restart()
-		want(t, "the next leader", c.f.client().drain("q"), "b+ c+")
+		c.Described(ds)
+		c.F.Restart()
+		coretest.Want(t, "the next leader", c.F.Client().Drain("q"), "b+ c+")
 	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -15,38 +16,38 @@ func TestWhoSettlesNothingIsHeldBackWhileMemoryIsLow(t *testing.T) {
 	const n, some = 130_000, 100_000
 	var held atomic.Uint64
 	held.Store(2)
-	f := openWith(t, broker.Config{Alarms: alarm.Config{
+	f := coretest.OpenWith(t, broker.Config{Alarms: alarm.Config{
 		Memory: alarm.Limit{Bytes: 1}, Sources: alarm.Sources{Held: held.Load, Collect: func() {}},
 	}})
-	f.eventually("alarm", func() bool { return f.broker.Alarms().Active() == alarm.Memory })
-	c := f.client()
-	c.durable("q")
+	f.Eventually("alarm", func() bool { return f.Broker.Alarms().Active() == alarm.Memory })
+	c := f.Client()
+	c.Durable("q")
 	for range n {
-		if c.stage(c.ch, "", "q", persistent, "x"); c.Full() {
-			c.flush()
+		if c.Stage(c.Ch, "", "q", coretest.Persistent, "x"); c.Full() {
+			c.MustFlush()
 		}
 	}
-	c.flush()
-	c.consume("q", queue.Consumer{Tag: "c"})
+	c.MustFlush()
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
 	got := 0
 	read := func() bool {
-		ds := c.sink.take()
+		ds := c.Sink.Take()
 		got += len(ds)
 		c.Outlet.Sent(len(ds), int64(len(ds)))
 		return len(ds) > 0
 	}
-	f.eventually("as many as anybody may hold", func() bool {
+	f.Eventually("as many as anybody may hold", func() bool {
 		for read() {
 		}
 		return got >= some
 	})
-	want(t, "more while memory is low", read(), false)
-	want(t, "delivered while memory is low", got, some)
+	coretest.Want(t, "more while memory is low", read(), false)
+	coretest.Want(t, "delivered while memory is low", got, some)
 	held.Store(0)
-	f.eventually("the rest", func() bool {
+	f.Eventually("the rest", func() bool {
 		read()
 		return got == n
 	})
-	c.ack(0, true)
-	want(t, "ready", c.ready("q"), 0)
+	c.Ack(0, true)
+	coretest.Want(t, "ready", c.Ready("q"), 0)
 }

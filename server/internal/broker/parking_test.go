@@ -7,59 +7,60 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 func TestParkingAtTheDeliveryLimitAndItsReleaseSurvive(t *testing.T) {
-	afterEach(t, func(_ *fixture, c *client) {
-		c.durableWith("q", amqp.Table{"x-queue-type": "quorum", "x-retry-delays": "1h", "x-delivery-limit": int32(0), "x-max-length": int32(1)})
+	coretest.AfterEach(t, func(_ *coretest.Fixture, c *coretest.Client) {
+		c.DurableWith("q", amqp.Table{"x-queue-type": "quorum", "x-retry-delays": "1h", "x-delivery-limit": int32(0), "x-max-length": int32(1)})
 		for _, body := range []string{"a", "b", "c"} {
-			c.sendWith("q", body, nil)
-			c.giveBack("q", queue.Failed)
+			c.SendWith("q", body, nil)
+			c.GiveBack("q", queue.Failed)
 		}
-		c.releaseWaiting("q", "a", "b")
-	}, func(f *fixture, c *client) {
-		want(f, "waiting", c.waiting("q"), "c:parked:0:0h")
-		want(f, "ready", strings.ReplaceAll(c.drain("q"), "+", ""), "a b")
+		c.MustRelease("q", "a", "b")
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "waiting", waiting(c, "q"), "c:parked:0:0h")
+		coretest.Want(f, "ready", strings.ReplaceAll(c.Drain("q"), "+", ""), "a b")
 	})
 }
 
 func TestReleasedMessageHasNoTTLAfterACrash(t *testing.T) {
 	t.Parallel()
-	var machine clocks
-	f := openOn(t, &machine, 0)
-	c := f.client()
-	c.durableWith("q", amqp.Table{"x-retry-delays": "1d", "x-message-ttl": time.Hour.Milliseconds()})
-	c.sendWith("q", "released", nil)
-	c.sendWith("q", "untried", nil)
-	c.giveBack("q", queue.Rejected)
-	c.releaseWaiting("q", "released")
-	machine.set(2 * time.Hour)
-	f.crash()
-	want(t, "ready", f.client().drain("q"), "released+")
+	var machine coretest.Clocks
+	f := coretest.OpenOn(t, &machine, 0)
+	c := f.Client()
+	c.DurableWith("q", amqp.Table{"x-retry-delays": "1d", "x-message-ttl": time.Hour.Milliseconds()})
+	c.SendWith("q", "released", nil)
+	c.SendWith("q", "untried", nil)
+	c.GiveBack("q", queue.Rejected)
+	c.MustRelease("q", "released")
+	machine.Set(2 * time.Hour)
+	f.Crash()
+	coretest.Want(t, "ready", f.Client().Drain("q"), "released+")
 }
 
 func TestLoggedDeathIsParkedIfItsDeadLetterGoesNowhere(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durableWith("q", amqp.Table{"x-retry-delays": "1h", "x-dead-letter-exchange": "missing"})
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.DurableWith("q", amqp.Table{"x-retry-delays": "1h", "x-dead-letter-exchange": "missing"})
 		for _, body := range []string{"stays", "released"} {
-			c.sendWith("q", body, nil)
-			c.giveBack("q", queue.Rejected)
-			c.releaseWaiting("q", body)
-			f.succeeds(c.get("q"))
-			c.received(1)
+			c.SendWith("q", body, nil)
+			c.GiveBack("q", queue.Rejected)
+			c.MustRelease("q", body)
+			f.Succeeds(c.Get("q"))
+			c.Received(1)
 			var tx broker.Transaction
-			tx.Settle(c.ch.Last(), queue.Rejected)
-			f.succeeds(c.ch.CommitTransaction(&tx))
-			f.eventually("parking", func() bool { return strings.Contains(c.waiting("q"), body+":parked") })
-			f.traffic(300)
+			tx.Settle(c.Ch.Last(), queue.Rejected)
+			f.Succeeds(c.Ch.CommitTransaction(&tx))
+			f.Eventually("parking", func() bool { return strings.Contains(waiting(c, "q"), body+":parked") })
+			f.Traffic(300)
 		}
-		c.releaseWaiting("q", "released")
-		f.traffic(300)
-		f.pass()
-	}, func(f *fixture, c *client) {
-		want(f, "waiting", c.waiting("q"), "stays:parked:1:0h")
-		c.releaseWaiting("q", "stays")
-		want(f, "messages", c.inOrder("q"), "stays released")
+		c.MustRelease("q", "released")
+		f.Traffic(300)
+		f.Pass()
+	}, func(f *coretest.Fixture, c *coretest.Client) {
+		coretest.Want(f, "waiting", waiting(c, "q"), "stays:parked:1:0h")
+		c.MustRelease("q", "stays")
+		coretest.Want(f, "messages", c.InOrder("q"), "stays released")
 	})
 }

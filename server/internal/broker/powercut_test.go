@@ -20,6 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
@@ -86,7 +87,7 @@ func (k *told) clone() told {
 // powerRun is one broker, its clients, and the cuts of its power.
 type powerRun struct {
 	t       testing.TB
-	f       *fixture
+	f       *coretest.Fixture
 	machine *machine
 	direct  wal.DirectWrites
 	chance  *rand.Rand // owned by who holds the machine's lock
@@ -94,7 +95,7 @@ type powerRun struct {
 
 	done  atomic.Bool
 	cuts  chan remains
-	sinks map[string]*sink // of consumers, by queue
+	sinks map[string]*coretest.Sink // of consumers, by queue
 	mu    struct {
 		sync.Mutex
 		told told
@@ -113,26 +114,26 @@ func (r *powerRun) run(cuts int) {
 	data := filepath.Join(r.t.TempDir(), "data")
 	r.machine = newMachine(r.t, data)
 	r.mu.told = told{published: map[string]bool{}, acking: map[string]bool{}, delivered: map[string]map[segment.LSN]bool{}}
-	r.f = &fixture{TB: r.t, cfg: broker.Config{
+	r.f = &coretest.Fixture{TB: r.t, Config: broker.Config{
 		Data: data, SegmentSize: 64 << 10, Sync: wal.SyncDisk, Direct: r.direct, Disk: r.machine.disk(), IndexFS: r.machine.indexFS(),
 		CheckpointEvery: 15 * time.Millisecond,
 	}}
-	r.f.start()
-	setup := r.f.client()
-	setup.durable("plain")
-	setup.durable("letters")
-	setup.queue(topology.QueueDeclaration{Name: "dying", Durable: true, Arguments: amqp.Table{
+	r.f.Start()
+	setup := r.f.Client()
+	setup.Durable("plain")
+	setup.Durable("letters")
+	setup.Queue(topology.QueueDeclaration{Name: "dying", Durable: true, Arguments: amqp.Table{
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "letters",
 	}})
-	setup.queue(topology.QueueDeclaration{Name: "synced", Durable: true, Arguments: amqp.Table{"x-deliver-after-sync": true}})
-	setup.durable("a")
-	setup.durable("b")
-	plain, dying, letters, chain, keeper := r.f.client(), r.f.client(), r.f.client(), r.f.client(), r.f.client()
-	publisher := r.f.client()
-	publisher.sendConfirmed("plain", "the first") // so that the declarations are safe
+	setup.Queue(topology.QueueDeclaration{Name: "synced", Durable: true, Arguments: amqp.Table{"x-deliver-after-sync": true}})
+	setup.Durable("a")
+	setup.Durable("b")
+	plain, dying, letters, chain, keeper := r.f.Client(), r.f.Client(), r.f.Client(), r.f.Client(), r.f.Client()
+	publisher := r.f.Client()
+	publisher.SendConfirmed("plain", "the first") // so that the declarations are safe
 	r.mu.told.published["the first"] = true
 	r.mu.told.sequence = []string{"the first"}
-	r.sinks = map[string]*sink{"": publisher.sink, "plain": plain.sink, "dying": dying.sink, "letters": letters.sink, "synced": keeper.sink}
+	r.sinks = map[string]*coretest.Sink{"": publisher.Sink, "plain": plain.Sink, "dying": dying.Sink, "letters": letters.Sink, "synced": keeper.Sink}
 
 	r.cuts = make(chan remains)
 	left, seed := cuts, r.chance.Uint64() // the chance belongs to the machine's lock from here on
@@ -155,7 +156,7 @@ func (r *powerRun) run(cuts int) {
 	clients.Go(func() { r.consume(dying, "dying", 1, queue.Rejected) })
 	clients.Go(func() { r.consume(letters, "letters", 10, queue.Acked) })
 	clients.Go(func() { r.commit(chain) })
-	keeper.consume("synced", queue.Consumer{Tag: "c"}) // and settles nothing
+	keeper.MustConsume("synced", queue.Consumer{Tag: "c"}) // and settles nothing
 	for c := range r.cuts {
 		if !r.t.Failed() {
 			r.check(c)
@@ -165,13 +166,13 @@ func (r *powerRun) run(cuts int) {
 	r.sum.cuts += cuts
 	r.done.Store(true)
 	for _, s := range r.sinks {
-		s.note(func() {}) // wakes who waits
+		s.Note(func() {}) // wakes who waits
 	}
 	clients.Wait()
-	for _, c := range r.f.clients {
-		c.close()
+	for _, c := range r.f.Clients {
+		c.Disconnect()
 	}
-	if err := r.f.broker.Close(); err != nil {
+	if err := r.f.Broker.Close(); err != nil {
 		r.t.Error(err)
 	}
 }
@@ -180,19 +181,19 @@ func (r *powerRun) run(cuts int) {
 func (r *powerRun) cut() {
 	r.mu.Lock()
 	known := r.mu.told.clone()
-	known.confirmed = r.sinks[""].confirmed(1)
+	known.confirmed = r.sinks[""].Confirmed(1)
 	for name, s := range r.sinks {
-		s.mu.Lock()
+		s.Mu.Lock()
 		lsns := map[segment.LSN]bool{}
-		for _, d := range s.mu.deliveries {
+		for _, d := range s.Mu.Deliveries {
 			lsns[d.LSN] = true
 		}
-		s.mu.Unlock()
+		s.Mu.Unlock()
 		known.delivered[name] = lsns
 	}
 	r.mu.Unlock()
 	for range 2 {
-		folder, err := os.MkdirTemp(filepath.Dir(r.f.cfg.Data), "cut")
+		folder, err := os.MkdirTemp(filepath.Dir(r.f.Config.Data), "cut")
 		if err != nil {
 			r.t.Error(err)
 			return
@@ -207,7 +208,7 @@ func (r *powerRun) cut() {
 }
 
 // publish sends confirmed messages to plain and dying until the run is over.
-func (r *powerRun) publish(c *client, chance *rand.Rand) {
+func (r *powerRun) publish(c *coretest.Client, chance *rand.Rand) {
 	for n := 1; !r.done.Load(); {
 		sent := uint64(0)
 		for range 1 + chance.IntN(20) {
@@ -221,27 +222,27 @@ func (r *powerRun) publish(c *client, chance *rand.Rand) {
 			r.mu.told.sequence = append(r.mu.told.sequence, body)
 			sent = uint64(len(r.mu.told.sequence))
 			r.mu.Unlock()
-			c.stage(c.ch, "", to, persistent, body)
+			c.Stage(c.Ch, "", to, coretest.Persistent, body)
 			n++
 		}
-		c.flush()
+		c.MustFlush()
 		if chance.IntN(3) > 0 || r.t.Failed() {
-			c.sink.await(r.f, "confirms", func() bool { return c.sink.confirmedLocked(1) >= sent })
+			c.Sink.Await(r.f, "confirms", func() bool { return c.Sink.ConfirmedLocked(1) >= sent })
 		}
 	}
 }
 
 // consume settles all but one in so many of the messages of a queue; 1 is all.
-func (r *powerRun) consume(c *client, name string, but int, outcome queue.Outcome) {
-	c.consume(name, queue.Consumer{Tag: "c"})
+func (r *powerRun) consume(c *coretest.Client, name string, but int, outcome queue.Outcome) {
+	c.MustConsume(name, queue.Consumer{Tag: "c"})
 	for seen := 0; !r.done.Load(); {
-		c.sink.await(r.f, "deliveries", func() bool { return len(c.sink.mu.deliveries) > seen || r.done.Load() })
-		c.sink.mu.Lock()
-		news := append([]queue.Delivery(nil), c.sink.mu.deliveries[min(seen, len(c.sink.mu.deliveries)):]...)
-		c.sink.mu.Unlock()
+		c.Sink.Await(r.f, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) > seen || r.done.Load() })
+		c.Sink.Mu.Lock()
+		news := append([]queue.Delivery(nil), c.Sink.Mu.Deliveries[min(seen, len(c.Sink.Mu.Deliveries)):]...)
+		c.Sink.Mu.Unlock()
 		for _, d := range news {
 			seen++
-			body := c.body(d.LSN)
+			body := c.Body(d.LSN)
 			c.Outlet.Sent(1, int64(d.Size))
 			if but > 1 && seen%but == 0 {
 				continue
@@ -249,36 +250,36 @@ func (r *powerRun) consume(c *client, name string, but int, outcome queue.Outcom
 			r.mu.Lock()
 			r.mu.told.acking[body] = r.mu.told.acking[body] || outcome == queue.Acked
 			r.mu.Unlock()
-			c.ch.Settle(0, d.Tag, false, outcome)
+			c.Ch.Settle(0, d.Tag, false, outcome)
 		}
-		c.view.Release()
-		c.flush()
+		c.View.Release()
+		c.MustFlush()
 	}
 }
 
 // commit carries a number on from transaction to transaction: each acknowledges it in two queues and publishes the
 // next to both.
-func (r *powerRun) commit(c *client) {
-	s := c.ch
+func (r *powerRun) commit(c *coretest.Client) {
+	s := c.Ch
 	if err := s.SelectTx(); err != nil {
 		r.t.Error(err)
 		return
 	}
 	for _, name := range []string{"a", "b"} {
-		c.consume(name, queue.Consumer{Tag: name})
+		c.MustConsume(name, queue.Consumer{Tag: name})
 	}
 	for n := 1; !r.done.Load(); n++ {
 		r.mu.Lock()
 		r.mu.told.begun = n
 		r.mu.Unlock()
 		for _, name := range []string{"a", "b"} {
-			c.stage(s, "", name, persistent, fmt.Sprint(n))
+			c.Stage(s, "", name, coretest.Persistent, fmt.Sprint(n))
 		}
-		for _, d := range c.sink.take() {
+		for _, d := range c.Sink.Take() {
 			s.Settle(0, d.Tag, false, queue.Acked)
 			c.Outlet.Sent(1, int64(d.Size))
 		}
-		c.flush()
+		c.MustFlush()
 		if err := s.Commit(); err != nil {
 			r.t.Errorf("commit: %v", err)
 			return
@@ -286,7 +287,7 @@ func (r *powerRun) commit(c *client) {
 		r.mu.Lock()
 		r.mu.told.committed = n
 		r.mu.Unlock()
-		c.sink.await(r.f, "deliveries", func() bool { return len(c.sink.mu.deliveries) == 2 })
+		c.Sink.Await(r.f, "deliveries", func() bool { return len(c.Sink.Mu.Deliveries) == 2 })
 	}
 }
 
@@ -303,25 +304,25 @@ func (r *powerRun) check(c remains) {
 	}
 	r.sum.starts++
 	r.sum.countOld(r.t, filepath.Join(c.folder, "log"))
-	f := &fixture{TB: r.t, cfg: broker.Config{
+	f := &coretest.Fixture{TB: r.t, Config: broker.Config{
 		Data: c.folder, SegmentSize: 64 << 10, CheckpointEvery: time.Hour, IndexFS: index, Disk: wal.Disk{
 			Datasync: func(*os.File) error { return nil },
 			Allocate: func(file *os.File, size int64, _ func(int64) error) error { return file.Truncate(size) },
 		},
 	}}
-	b, err := broker.Open(f.cfg)
+	b, err := broker.Open(f.Config)
 	if err != nil {
 		r.t.Errorf("start after a power cut: %v", err)
 		return
 	}
-	f.broker = b
-	defer f.stop()
+	f.Broker = b
+	defer f.Stop()
 	if recovery := b.Recovery(); len(recovery.Log.Quarantined) > 0 {
 		r.t.Errorf("a power cut passes for damage: %v", recovery.Log.Quarantined)
 	} else if recovery.Rebuilt {
 		r.sum.rebuilt++
 	}
-	client, found := f.client(), map[string]map[string]int{}
+	client, found := f.Client(), map[string]map[string]int{}
 	for _, name := range []string{"plain", "dying", "letters", "synced", "a", "b"} {
 		found[name] = r.take(client, name, &c.told)
 	}
@@ -359,11 +360,11 @@ func (s *powerSum) countOld(t testing.TB, log string) {
 
 // take empties a queue and counts its bodies. What was delivered from it before must say so, and be there if the
 // queue delivers what is synced and nobody settles.
-func (r *powerRun) take(c *client, name string, known *told) map[string]int {
+func (r *powerRun) take(c *coretest.Client, name string, known *told) map[string]int {
 	r.t.Helper()
 	counts, seen := map[string]int{}, 0
 	for {
-		found, err := c.Take(name, c.ch, false)
+		found, err := c.Take(name, c.Ch, false)
 		if err != nil {
 			r.t.Errorf("get from %q: %v", name, err)
 			return counts
@@ -375,11 +376,11 @@ func (r *powerRun) take(c *client, name string, known *told) map[string]int {
 			}
 			return counts
 		}
-		c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) > 0 })
-		for _, d := range c.sink.take() {
-			counts[c.body(d.LSN)]++
+		c.Sink.Await(c.F, "a delivery", func() bool { return len(c.Sink.Mu.Deliveries) > 0 })
+		for _, d := range c.Sink.Take() {
+			counts[c.Body(d.LSN)]++
 			c.Outlet.Sent(1, int64(d.Size))
-			c.view.Release()
+			c.View.Release()
 			if known.delivered[name][d.LSN] {
 				r.sum.delivered++
 				seen++

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -37,17 +38,17 @@ func TestMessageInSteadyStateCostsNoAllocation(t *testing.T) {
 }
 
 func messageCostsNoAllocation(t *testing.T, name string) {
-	f := openWith(t, broker.Config{SegmentSize: 64 << 20, Logins: []access.Step{{Name: "internal"}, {Name: "elsewhere", Backend: &elsewhere{}}}})
+	f := coretest.OpenWith(t, broker.Config{SegmentSize: 64 << 20, Logins: []access.Step{{Name: "internal"}, {Name: "elsewhere", Backend: &elsewhere{}}}})
 	sink := &quietSink{}
-	c, err := f.broker.Connect(f.user(name, "guest"), "/", sink)
+	c, err := f.Broker.Connect(f.User(name, "guest"), "/", sink)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := f.openChannel(c, 1)
+	s := f.OpenChannel(c, 1)
 	t.Cleanup(func() {
 		s.Close()
 		c.Close()
-		f.stop()
+		f.Stop()
 	})
 	if _, err := c.DeclareQueue(topology.QueueDeclaration{Name: "q", Durable: true}); err != nil {
 		t.Fatal(err)
@@ -57,7 +58,7 @@ func messageCostsNoAllocation(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	const batch = 100
-	p := publication("", "q", persistent, "0123456789")
+	p := coretest.Publication("", "q", coretest.Persistent, "0123456789")
 	settled := uint64(0)
 	round := func() {
 		for range batch {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -11,11 +12,11 @@ import (
 // TTL-04: a message that must not wait reaches the consumer of a durable queue, the first one too.
 func TestMessageThatMustNotWaitReachesAWaitingConsumer(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-message-ttl": int32(0)}})
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-	f.broker.FlushJournal()
-	c.send("q", "m")
-	want(t, "delivered", c.received(1), "m")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-message-ttl": int32(0)}})
+	c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
+	f.FlushJournal()
+	c.Send("q", "m")
+	coretest.Want(t, "delivered", c.Received(1), "m")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -18,10 +19,10 @@ func TestLogAloneMakesTheSameState(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, 1))
-			f := open(t)
-			c := f.client()
+			f := coretest.Open(t)
+			c := f.Client()
 			name := func() string { return fmt.Sprint("q", random.IntN(6)) }
-			c.durableExchange("topics", "topic")
+			c.DurableExchange("topics", "topic")
 			for range 300 {
 				q := name()
 				switch random.IntN(12) {
@@ -38,23 +39,23 @@ func TestLogAloneMakesTheSameState(t *testing.T) {
 				case 5:
 					_, _ = c.Purge(q)
 				case 6:
-					if err := f.broker.VHost("/").SetPolicy(policy.Policy{
+					if err := f.Broker.VHost("/").SetPolicy(policy.Policy{
 						Name: "length", Pattern: "^" + q, Definition: map[string]any{"max-length": int64(1 + random.IntN(9))},
 					}); err != nil {
 						t.Fatal(err)
 					}
 				case 7:
-					if found, err := c.Take(q, c.ch, false); found && err == nil {
+					if found, err := c.Take(q, c.Ch, false); found && err == nil {
 						outcome := []queue.Outcome{queue.Acked, queue.Rejected, queue.Returned}[random.IntN(3)]
-						c.ch.Settle(0, c.sinkTag(), false, outcome)
-						c.flush()
+						c.Ch.Settle(0, sinkTag(c), false, outcome)
+						c.MustFlush()
 					}
 				default:
-					p := persistent
+					p := coretest.Persistent
 					p.Priority = uint8(random.IntN(4))
-					c.stage(c.ch, "topics", fmt.Sprint(random.IntN(3), ".x"), p, "m")
-					c.stage(c.ch, "", q, p, "m")
-					c.flush()
+					c.Stage(c.Ch, "topics", fmt.Sprint(random.IntN(3), ".x"), p, "m")
+					c.Stage(c.Ch, "", q, p, "m")
+					c.MustFlush()
 				}
 			}
 			var differences []string
@@ -63,10 +64,10 @@ func TestLogAloneMakesTheSameState(t *testing.T) {
 					t.Log(d)
 				}
 			}()
-			f.eventually("the same state", func() (same bool) { // once dead letters have arrived
-				f.broker.FlushJournal()
+			f.Eventually("the same state", func() (same bool) { // once dead letters have arrived
+				f.FlushJournal()
 				var err error
-				if differences, err = f.broker.Follow(); err != nil {
+				if differences, err = f.Broker.Follow(); err != nil {
 					t.Fatal(err)
 				}
 				return len(differences) == 0

@@ -6,15 +6,16 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
 )
 
 func TestClientStateLeavesMostOfTheReserve(t *testing.T) {
 	t.Parallel()
-	f, disk := openFull(t)
-	c, vh := f.client(), f.broker.VHost("/")
-	c.durable("q")
+	f, disk := coretest.OpenFull(t)
+	c, vh := f.Client(), f.Broker.VHost("/")
+	c.Durable("q")
 	key := schema.MQTTSession.Key("device")
 	store := func(size int) error { return vh.StoreState(broker.StateChange{Key: key, Value: make([]byte, size)}) }
 	storeUntilFull := func(size int) (stored int) {
@@ -31,8 +32,8 @@ func TestClientStateLeavesMostOfTheReserve(t *testing.T) {
 	if err := store(1); err != nil {
 		t.Fatal(err)
 	}
-	disk.full.Store(true)
-	c.fill("q")
+	disk.Full.Store(true)
+	c.Fill("q")
 	c.Drop()
 	if n := storeUntilFull(2000); n == 0 || n > 10 {
 		t.Errorf("stored %d large values on a full disk", n)
@@ -43,7 +44,7 @@ func TestClientStateLeavesMostOfTheReserve(t *testing.T) {
 	if err := vh.StoreState(broker.StateChange{Key: key}); err != nil {
 		t.Errorf("a removal: %v", err)
 	}
-	c.exchange(topology.ExchangeDeclaration{Name: "fits-in-the-reserve", Type: "direct", Durable: true})
-	disk.full.Store(false)
-	f.eventually("room", func() bool { return store(2000) == nil })
+	c.Exchange(topology.ExchangeDeclaration{Name: "fits-in-the-reserve", Type: "direct", Durable: true})
+	disk.Full.Store(false)
+	f.Eventually("room", func() bool { return store(2000) == nil })
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 )
 
 // BenchmarkRecover is a start after kill -9 with so many persistent messages of 16 bytes in one queue, all behind the
@@ -23,16 +24,16 @@ func BenchmarkRecover(b *testing.B) {
 	}
 	for _, messages := range sizes {
 		b.Run(fmt.Sprintf("messages=%d", messages), func(b *testing.B) {
-			f := openWith(b, broker.Config{SegmentSize: 64 << 20, CheckpointBytes: 1 << 40})
-			c := f.client()
-			q := c.durable("q")
+			f := coretest.OpenWith(b, broker.Config{SegmentSize: 64 << 20, CheckpointBytes: 1 << 40})
+			c := f.Client()
+			q := c.Durable("q")
 			for range messages / len(bodies) {
-				c.send(q, bodies...)
+				c.Send(q, bodies...)
 			}
 			for b.Loop() {
 				b.StopTimer()
-				cfg := f.cfg
-				cfg.Data = f.copyData()
+				cfg := f.Config
+				cfg.Data = f.CopyData()
 				unix.Sync() // a start syncs what it finds, and the copy's age is not what is measured
 				b.StartTimer()
 				recovered, err := broker.Open(cfg)

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -17,44 +18,33 @@ import (
 
 // The tests in this file check that starts and stops change nothing that the log does not say.
 
-// inEveryEnd runs a test once for each way to end the broker and start it again.
-func inEveryEnd(t *testing.T, test func(t *testing.T, end func(*fixture))) {
-	t.Parallel()
-	for _, e := range ends {
-		t.Run(e.name, func(t *testing.T) {
-			t.Parallel()
-			test(t, e.end)
-		})
-	}
-}
-
-func (f *fixture) newHostID(name string) uint32 {
+func newHostID(f *coretest.Fixture, name string) uint32 {
 	f.Helper()
-	f.change(host(name))
-	vh, _ := f.broker.Access().VHost(name)
+	changeAccess(f, coretest.PutHost(name))
+	vh, _ := f.Broker.Access().VHost(name)
 	return vh.ID
 }
 
 func TestVirtualHostIDsAreNeverReused(t *testing.T) {
-	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-		f := open(t)
-		old := f.newHostID("old")
-		f.change(access.DeleteVHost{Name: "old"})
-		f.restart() // a snapshot and a checkpoint without the host
+	coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
+		f := coretest.Open(t)
+		old := newHostID(f, "old")
+		changeAccess(f, access.DeleteVHost{Name: "old"})
+		f.Restart() // a snapshot and a checkpoint without the host
 		end(f)
-		want(t, "id", f.newHostID("new"), old+1)
+		coretest.Want(t, "id", newHostID(f, "new"), old+1)
 	})
 }
 
 // Released versions stored the topology without the ids that had been used.
 func TestVirtualHostIDsAreNotReusedIfTheCheckpointLacksThem(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	old := f.newHostID("old")
-	f.change(access.DeleteVHost{Name: "old"})
-	f.stop()
+	f := coretest.Open(t)
+	old := newHostID(f, "old")
+	changeAccess(f, access.DeleteVHost{Name: "old"})
+	f.Stop()
 
-	store, err := index.Open(index.Config{Dir: f.cfg.Data + "/index"})
+	store, err := index.Open(index.Config{Dir: f.Config.Data + "/index"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,13 +69,13 @@ func TestVirtualHostIDsAreNotReusedIfTheCheckpointLacksThem(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	f.start()
-	first := f.newHostID("new")
+	f.Start()
+	first := newHostID(f, "new")
 	if first <= old {
 		t.Errorf("the new host has id %d; the deleted one had %d", first, old)
 	}
-	f.restart()
-	want(t, "the next id", f.newHostID("newer"), first+1)
+	f.Restart()
+	coretest.Want(t, "the next id", newHostID(f, "newer"), first+1)
 }
 
 func TestDeletingEverythingSurvives(t *testing.T) {
@@ -95,16 +85,16 @@ func TestDeletingEverythingSurvives(t *testing.T) {
 		"every host and any user": {access.DeleteVHost{Name: "/"}, access.DeleteUser{Name: "guest"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-				f := open(t)
-				f.change(access.PutUser{User: access.User{Name: "gone", Hashing: access.SHA256}})
-				f.restart() // a snapshot with all of them
-				f.change(access.DeleteUser{Name: "gone"})
-				f.change(last...)
-				before := tell(f.broker.Access())
+			coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
+				f := coretest.Open(t)
+				changeAccess(f, access.PutUser{User: access.User{Name: "gone", Hashing: access.SHA256}})
+				f.Restart() // a snapshot with all of them
+				changeAccess(f, access.DeleteUser{Name: "gone"})
+				changeAccess(f, last...)
+				before := coretest.Tell(f.Broker.Access())
 				for range 2 {
 					end(f)
-					want(t, "access", tell(f.broker.Access()), before)
+					coretest.Want(t, "access", coretest.Tell(f.Broker.Access()), before)
 				}
 			})
 		})
@@ -113,63 +103,63 @@ func TestDeletingEverythingSurvives(t *testing.T) {
 
 func TestConfiguredFirstUserIsCreatedWhenAllUsersAreGone(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	f.change(access.DeleteUser{Name: "guest"})
-	f.cfg.FirstStart = access.DefaultFirstStart()
-	f.cfg.FirstStart.User = "admin"
-	f.restart()
-	f.clientOf(f.user("admin", "guest"), "/")
+	f := coretest.Open(t)
+	changeAccess(f, access.DeleteUser{Name: "guest"})
+	f.Config.FirstStart = access.DefaultFirstStart()
+	f.Config.FirstStart.User = "admin"
+	f.Restart()
+	f.ClientOf(f.User("admin", "guest"), "/")
 }
 
 func TestCleanStopKeepsDurableAutoDeleteQueues(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true})
-	c.sendConfirmed("q", "a", "b")
-	c.consume("q", queue.Consumer{Tag: "t"})
-	c.received(2)
-	f.broker.Stop()
-	f.restart()
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, AutoDelete: true})
+	c.SendConfirmed("q", "a", "b")
+	c.MustConsume("q", queue.Consumer{Tag: "t"})
+	c.Received(2)
+	f.Broker.Stop()
+	f.Restart()
 
-	c = f.client()
-	want(t, "messages", c.ready("q"), 2)
-	c.CancelConsumer(c.consume("q", queue.Consumer{Tag: "t"}))
-	want(t, "the queue exists after its next consumer", c.exists("q"), false)
+	c = f.Client()
+	coretest.Want(t, "messages", c.Ready("q"), 2)
+	c.CancelConsumer(c.MustConsume("q", queue.Consumer{Tag: "t"}))
+	coretest.Want(t, "the queue exists after its next consumer", c.Exists("q"), false)
 }
 
 // A policy is logged first, and the queues get their new rules afterwards. A checkpoint may fall in between.
 func TestCheckpointBeforeQueuesFollowADeletedTTLPolicy(t *testing.T) {
 	t.Parallel()
-	clock := new(clocks)
-	f := openOn(t, clock, 0)
-	c := f.client()
-	c.durable("q")
-	f.policy("q", amqp.Table{"message-ttl": aDay.Milliseconds()})
-	c.sendConfirmed("q", "stays")
+	clock := new(coretest.Clocks)
+	f := coretest.OpenOn(t, clock, 0)
+	c := f.Client()
+	c.Durable("q")
+	f.Policy("q", amqp.Table{"message-ttl": aDay.Milliseconds()})
+	c.SendConfirmed("q", "stays")
 
 	deletion := &state.Change{Op: schema.DeletePolicy}
 	deletion.Policy.Name = "q"
-	if err := f.host().CommitOnly(deletion); err != nil {
+	if err := f.Host().CommitOnly(deletion); err != nil {
 		t.Fatal(err)
 	}
-	f.checkpoint()
-	f.crash(func(string) { clock.set(aYear) })
-	want(t, "messages", f.client().drain("q"), "stays")
+	f.Checkpoint()
+	f.Crash(func(string) { clock.Set(aYear) })
+	coretest.Want(t, "messages", f.Client().Drain("q"), "stays")
 }
 
 func TestPurgeIsSyncedBeforeItIsAnswered(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{SyncGather: -1})
-	c := f.client()
-	c.durable("q")
+	f := coretest.OpenWith(t, broker.Config{SyncGather: -1})
+	c := f.Client()
+	c.Durable("q")
 	for range 20 { // the journal pauses between its writes
-		c.sendConfirmed("q", "a", "b")
-		c.purge("q")
-		synced, last := f.broker.Synced(), f.broker.LastInLog()
-		f.broker.FlushJournal()
-		if synced != last || f.broker.LastInLog() != last {
-			t.Fatalf("at the answer the log was synced up to %d; the purge ends at %d", synced, f.broker.LastInLog())
+		c.SendConfirmed("q", "a", "b")
+		c.MustPurge("q")
+		synced, last := f.Broker.Synced(), f.Broker.Log().Last()
+		f.FlushJournal()
+		if synced != last || f.Broker.Log().Last() != last {
+			t.Fatalf("at the answer the log was synced up to %d; the purge ends at %d", synced, f.Broker.Log().Last())
 		}
 	}
 }

@@ -7,70 +7,44 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // The tests in this file check that the log has every outcome of a delivery: guarantees 5 and 8.
 
-func (c *client) durableWith(name string, arguments amqp.Table) {
-	c.f.Helper()
-	c.queue(topology.QueueDeclaration{Name: name, Durable: true, Arguments: arguments})
-}
-
-// takeOne gets the next message of a queue and leaves it unsettled.
-func (c *client) takeOne(name string) queue.Delivery {
-	c.f.Helper()
-	if found, err := c.Take(name, c.ch, false); !found || err != nil {
-		c.f.Fatalf("get from %q: found %v, error %v", name, found, err)
-	}
-	c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) > 0 })
-	d := c.sink.take()[0]
-	c.Outlet.Sent(1, int64(d.Size))
-	return d
-}
-
-// giveBack gets the next message of a queue once for each outcome.
-func (c *client) giveBack(name string, outcomes ...queue.Outcome) {
-	c.f.Helper()
-	for _, o := range outcomes {
-		c.ch.Settle(0, c.takeOne(name).Tag, false, o)
-		c.flush()
-	}
-}
-
-func (c *client) wantReturns(name string, failures, acquisitions int64) {
-	c.f.Helper()
-	r := c.takeOne(name).Returns
-	want(c.f, "failures and acquisitions", []int64{r.Failures(), r.Acquisitions()}, []int64{failures, acquisitions})
+func wantReturns(c *coretest.Client, name string, failures, acquisitions int64) {
+	c.F.Helper()
+	r := c.TakeOne(name).Returns
+	coretest.Want(c.F, "failures and acquisitions", []int64{r.Failures(), r.Acquisitions()}, []int64{failures, acquisitions})
 }
 
 func TestDeliveryCountsSurvive(t *testing.T) {
-	inEveryEnd(t, func(t *testing.T, end func(*fixture)) {
-		f := open(t)
-		c := f.client()
-		c.durableWith("q", amqp.Table{"x-queue-type": "quorum"})
-		c.sendConfirmed("q", "poison")
-		c.giveBack("q", queue.Failed, queue.Returned)
-		f.checkpoint()
-		c.giveBack("q", queue.Failed, queue.Failed)
+	coretest.InEveryEnd(t, func(t *testing.T, end func(*coretest.Fixture)) {
+		f := coretest.Open(t)
+		c := f.Client()
+		c.DurableWith("q", amqp.Table{"x-queue-type": "quorum"})
+		c.SendConfirmed("q", "poison")
+		c.GiveBack("q", queue.Failed, queue.Returned)
+		f.Checkpoint()
+		c.GiveBack("q", queue.Failed, queue.Failed)
 		end(f)
-		f.client().wantReturns("q", 3, 4)
+		wantReturns(f.Client(), "q", 3, 4)
 	})
 }
 
 func TestCompactionKeepsOnlyTheLatestDeliveryCounts(t *testing.T) {
-	afterEachRelocation(t, func(f *fixture, c *client) {
-		c.durableWith("q", amqp.Table{"x-queue-type": "quorum"})
-		c.sendConfirmed("q", "poison")
+	coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) {
+		c.DurableWith("q", amqp.Table{"x-queue-type": "quorum"})
+		c.SendConfirmed("q", "poison")
 		for range 10 {
-			c.giveBack("q", queue.Failed)
-			f.broker.FlushJournal()
+			c.GiveBack("q", queue.Failed)
+			f.FlushJournal()
 		}
-		f.traffic(1000)
-		f.pass()
+		f.Traffic(1000)
+		f.Pass()
 		marks := 0
-		err := f.broker.EachRecord(func(r segment.Record, _ []segment.QueueID) {
+		err := f.EachRecord(func(r segment.Record, _ []segment.QueueID) {
 			if s, err := r.Settle(); err == nil && s.Mark != 0 {
 				marks++
 			}
@@ -78,52 +52,52 @@ func TestCompactionKeepsOnlyTheLatestDeliveryCounts(t *testing.T) {
 		if err != nil || marks != 1 {
 			f.Errorf("%d records have counts; error %v", marks, err)
 		}
-	}, func(f *fixture, c *client) { c.wantReturns("q", 10, 10) })
+	}, func(f *coretest.Fixture, c *coretest.Client) { wantReturns(c, "q", 10, 10) })
 }
 
 func TestCleanStopCountsNoFailedDelivery(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durableWith("q", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
-	c.sendConfirmed("q", "slow")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.DurableWith("q", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
+	c.SendConfirmed("q", "slow")
 	for range 3 {
-		f.client().wantReturns("q", 0, 0)
-		f.broker.Stop()
-		f.restart()
+		wantReturns(f.Client(), "q", 0, 0)
+		f.Broker.Stop()
+		f.Restart()
 	}
-	want(t, "messages", f.client().drain("q"), "slow+")
+	coretest.Want(t, "messages", f.Client().Drain("q"), "slow+")
 }
 
 func TestCleanStopKeepsRejectionsThatWaitForDeadLettering(t *testing.T) {
-	for name, between := range map[string]func(*fixture){
-		"with the index":    func(*fixture) {},
-		"without the index": func(f *fixture) { loseIndex(f.cfg.Data) },
+	for name, between := range map[string]func(*coretest.Fixture){
+		"with the index":    func(*coretest.Fixture) {},
+		"without the index": func(f *coretest.Fixture) { coretest.LoseIndex(f.Config.Data) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := open(t)
-			c := f.client()
-			c.durable("dead")
-			c.durableWith("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-priority": 2})
+			f := coretest.Open(t)
+			c := f.Client()
+			c.Durable("dead")
+			c.DurableWith("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-priority": 2})
 			var bodies []string
 			for i := range 5000 {
 				bodies = append(bodies, strconv.Itoa(i))
 			}
-			c.sendConfirmed("q", append(slices.Clone(bodies), "stays")...)
-			c.drain("q")
-			f.broker.StopWorkers()
-			c.ch.Settle(0, queue.Tag(len(bodies)), true, queue.Rejected)
-			c.flush()
-			f.stop()
+			c.SendConfirmed("q", append(slices.Clone(bodies), "stays")...)
+			c.Drain("q")
+			f.Broker.StopWorkers()
+			c.Ch.Settle(0, queue.Tag(len(bodies)), true, queue.Rejected)
+			c.MustFlush()
+			f.Stop()
 			between(f)
-			f.start()
+			f.Start()
 
-			c = f.client()
-			want(t, "in the queue", c.drain("q"), "stays+")
-			f.eventually("all dead letters", func() bool { return c.ready("dead") >= len(bodies) })
-			f.restart()
-			want(t, "dead letters", f.client().ready("dead"), len(bodies))
+			c = f.Client()
+			coretest.Want(t, "in the queue", c.Drain("q"), "stays+")
+			f.Eventually("all dead letters", func() bool { return c.Ready("dead") >= len(bodies) })
+			f.Restart()
+			coretest.Want(t, "dead letters", f.Client().Ready("dead"), len(bodies))
 		})
 	}
 }
@@ -131,35 +105,35 @@ func TestCleanStopKeepsRejectionsThatWaitForDeadLettering(t *testing.T) {
 // The broker has stopped its workers, so the log has only what the commit itself wrote.
 func TestCommitLogsRejectionsAndDeliveryCounts(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("dead")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("dead")
 	toDead := amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
-	c.durableWith("rejected", toDead)
-	c.durableWith("exhausted", toDead)
-	c.durableWith("dropped", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
-	c.durableWith("counted", amqp.Table{"x-queue-type": "quorum"})
+	c.DurableWith("rejected", toDead)
+	c.DurableWith("exhausted", toDead)
+	c.DurableWith("dropped", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
+	c.DurableWith("counted", amqp.Table{"x-queue-type": "quorum"})
 	outcomes := map[string]queue.Outcome{"rejected": queue.Rejected, "exhausted": queue.Failed, "dropped": queue.Failed, "counted": queue.Failed}
 	for name := range outcomes {
-		c.send(name, name)
+		c.Send(name, name)
 	}
-	if err := c.ch.SelectTx(); err != nil {
+	if err := c.Ch.SelectTx(); err != nil {
 		t.Fatal(err)
 	}
 	for name, o := range outcomes {
-		c.ch.Settle(0, c.takeOne(name).Tag, false, o)
-		c.flush()
+		c.Ch.Settle(0, c.TakeOne(name).Tag, false, o)
+		c.MustFlush()
 	}
-	f.broker.StopWorkers()
-	if err := c.ch.Commit(); err != nil {
+	f.Broker.StopWorkers()
+	if err := c.Ch.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	f.crash()
+	f.Crash()
 
-	c = f.client()
+	c = f.Client()
 	for _, name := range []string{"rejected", "exhausted", "dropped"} {
-		want(t, "messages in "+name, c.drain(name), "")
+		coretest.Want(t, "messages in "+name, c.Drain(name), "")
 	}
-	c.wantReturns("counted", 1, 1)
-	f.eventually("both dead letters", func() bool { return c.ready("dead") == 2 })
+	wantReturns(c, "counted", 1, 1)
+	f.Eventually("both dead letters", func() bool { return c.Ready("dead") == 2 })
 }

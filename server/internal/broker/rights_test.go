@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -36,28 +37,28 @@ func TestWithdrawnRightsEndConsumers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := open(t)
-			owner, ann := f.client(), f.as("ann", "", "", ".*")
-			owner.durable("q")
-			owner.queue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}})
+			f := coretest.Open(t)
+			owner, ann := f.Client(), connectAs(f, "ann", "", "", ".*")
+			owner.Durable("q")
+			owner.Queue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}})
 			consumers := []*queue.Consumer{
-				ann.consume("q", queue.Consumer{Tag: "plain", NoAck: true}),
-				ann.consume("q", queue.Consumer{Tag: "replay", Arguments: amqp.Table{"x-replay-from": "first"}}),
-				ann.consume("s", queue.Consumer{Tag: "stream", Limit: 1}),
+				ann.MustConsume("q", queue.Consumer{Tag: "plain", NoAck: true}),
+				ann.MustConsume("q", queue.Consumer{Tag: "replay", Arguments: amqp.Table{"x-replay-from": "first"}}),
+				ann.MustConsume("s", queue.Consumer{Tag: "stream", Limit: 1}),
 			}
-			f.change(test.changes...)
+			changeAccess(f, test.changes...)
 			for _, consumer := range consumers {
-				want(t, consumer.Tag+" has ended", ann.Ended(consumer), true)
+				coretest.Want(t, consumer.Tag+" has ended", ann.Ended(consumer), true)
 			}
-			owner.sendConfirmed("q", "secret")
-			want(t, "messages", owner.ready("q"), 1)
-			if told := ann.sink.closed(); !strings.HasPrefix(told, test.told) {
+			owner.SendConfirmed("q", "secret")
+			coretest.Want(t, "messages", owner.Ready("q"), 1)
+			if told := closed(ann.Sink); !strings.HasPrefix(told, test.told) {
 				t.Errorf("the client is told %q, want %q", told, test.told)
 			}
-			if _, err := ann.Take("q", ann.ch, true); err == nil {
+			if _, err := ann.Take("q", ann.Ch, true); err == nil {
 				t.Error("a get succeeds")
 			}
-			if err := ann.Consume("q", &queue.Consumer{Session: ann.ch.Session}, func() {}); err == nil {
+			if err := ann.Consume("q", &queue.Consumer{Session: ann.Ch.Session}, func() {}); err == nil {
 				t.Error("a new consumer starts")
 			}
 		})
@@ -66,58 +67,58 @@ func TestWithdrawnRightsEndConsumers(t *testing.T) {
 
 func TestBrowsingEndsWithThePermission(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	ann := f.as("ann", ".*", ".*", ".*")
-	next, err := ann.Browse(ann.durable("q"), new(queue.Browsing))
-	want(t, "error", err, nil)
-	f.change(permitAnn("", ""))
-	f.client().send("q", "secret")
+	f := coretest.Open(t)
+	ann := connectAs(f, "ann", ".*", ".*", ".*")
+	next, err := ann.Browse(ann.Durable("q"), new(queue.Browsing))
+	coretest.Want(t, "error", err, nil)
+	changeAccess(f, permitAnn("", ""))
+	f.Client().Send("q", "secret")
 	_, err = next(nil)
-	wantError(t, err, refusal.Forbidden, "read access to queue 'q' in vhost '/' refused for user 'ann'")
+	coretest.WantError(t, err, refusal.Forbidden, "read access to queue 'q' in vhost '/' refused for user 'ann'")
 }
 
 // askForReply starts a consumer of direct replies and returns its address.
-func (c *client) askForReply(responder *client) string {
-	c.f.Helper()
-	want(c.f, "error", c.ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true}, func() {}), nil)
-	responder.durable("requests")
-	c.post("", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "request")
-	want(c.f, "error", second(responder.Take("requests", responder.ch, true)), nil)
-	header := c.parseHeader(responder.stored(responder.sink.take()[0].LSN).Header)
+func askForReply(c *coretest.Client, responder *coretest.Client) string {
+	c.F.Helper()
+	coretest.Want(c.F, "error", c.Ch.Replies.Consume(&queue.Consumer{Tag: "r", NoAck: true}, func() {}), nil)
+	responder.Durable("requests")
+	c.Post("", "requests", amqp.Properties{ReplyTo: broker.ReplyTo}, "request")
+	coretest.Want(c.F, "error", coretest.ErrorOf(responder.Take("requests", responder.Ch, true)), nil)
+	header := c.ParseHeader(responder.Stored(responder.Sink.Take()[0].LSN).Header)
 	return string(header.ReplyTo())
 }
 
 func TestDirectRepliesEndWithAccessToTheVirtualHost(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	responder, ann := f.client(), f.as("ann", "", ".*", ".*")
-	address := ann.askForReply(responder)
-	f.change(permitAnn("", ""))
-	want(t, "routed without read permission", responder.stage(responder.ch, "", address, persistent, "1"), true)
-	f.change(access.ClearPermission{User: "ann", VHost: "/"})
-	want(t, "routed without access", responder.stage(responder.ch, "", address, persistent, "2"), false)
-	want(t, "told", ann.sink.closed(), "1: access to vhost '/' refused for user 'ann'")
+	f := coretest.Open(t)
+	responder, ann := f.Client(), connectAs(f, "ann", "", ".*", ".*")
+	address := askForReply(ann, responder)
+	changeAccess(f, permitAnn("", ""))
+	coretest.Want(t, "routed without read permission", responder.Stage(responder.Ch, "", address, coretest.Persistent, "1"), true)
+	changeAccess(f, access.ClearPermission{User: "ann", VHost: "/"})
+	coretest.Want(t, "routed without access", responder.Stage(responder.Ch, "", address, coretest.Persistent, "2"), false)
+	coretest.Want(t, "told", closed(ann.Sink), "1: access to vhost '/' refused for user 'ann'")
 }
 
 func TestCommitChecksWritePermissionsAgain(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	owner, ann := f.client(), f.as("ann", "", ".*", "")
-	owner.durableBound("amq.topic", "q", "#")
-	want(t, "error", ann.ch.SelectTx(), nil)
+	f := coretest.Open(t)
+	owner, ann := f.Client(), connectAs(f, "ann", "", ".*", "")
+	owner.DurableBound("amq.topic", "q", "#")
+	coretest.Want(t, "error", ann.Ch.SelectTx(), nil)
 	commitAfter := func(change access.Change) error {
-		f.change(permitAnn(".*", ""), permitAnnTopics(".*", ""))
-		ann.stage(ann.ch, "", "q", persistent, "m")
-		ann.stage(ann.ch, "amq.topic", "a", persistent, "m")
-		ann.stage(ann.ch, "amq.topic", "a", amqp.Properties{Headers: amqp.Table{"CC": []any{"b"}}}, "m")
-		f.change(change)
-		return ann.ch.Commit()
+		changeAccess(f, permitAnn(".*", ""), permitAnnTopics(".*", ""))
+		ann.Stage(ann.Ch, "", "q", coretest.Persistent, "m")
+		ann.Stage(ann.Ch, "amq.topic", "a", coretest.Persistent, "m")
+		ann.Stage(ann.Ch, "amq.topic", "a", amqp.Properties{Headers: amqp.Table{"CC": []any{"b"}}}, "m")
+		changeAccess(f, change)
+		return ann.Ch.Commit()
 	}
-	wantError(t, commitAfter(permitAnn("topic", "")), refusal.Forbidden, "write access to exchange 'amq.default' in vhost '/' refused for user 'ann'")
-	wantError(t, commitAfter(permitAnnTopics("a", "")), refusal.Forbidden, "write access to topic 'b' in exchange 'amq.topic' in vhost '/' refused for user 'ann'")
-	want(t, "messages after the refusals", owner.ready("q"), 0)
-	want(t, "error", commitAfter(permitAnnTopics("a|b", "")), nil)
-	want(t, "messages", owner.ready("q"), 3)
+	coretest.WantError(t, commitAfter(permitAnn("topic", "")), refusal.Forbidden, "write access to exchange 'amq.default' in vhost '/' refused for user 'ann'")
+	coretest.WantError(t, commitAfter(permitAnnTopics("a", "")), refusal.Forbidden, "write access to topic 'b' in exchange 'amq.topic' in vhost '/' refused for user 'ann'")
+	coretest.Want(t, "messages after the refusals", owner.Ready("q"), 0)
+	coretest.Want(t, "error", commitAfter(permitAnnTopics("a|b", "")), nil)
+	coretest.Want(t, "messages", owner.Ready("q"), 3)
 }
 
 // service is a back end that stands for a login service. A renewed login has no permissions.
@@ -161,35 +162,35 @@ func (s *service) AllowsTopic(_ string, _ access.Operation, _, key string) bool 
 }
 
 // withService returns a client of the broker's own, with a queue q, and one of the service.
-func withService(t *testing.T, s *service) (owner, foreign *client) {
-	f := openWith(t, broker.Config{Logins: []access.Step{{Name: "internal"}, {Name: "service", Backend: s}}})
-	owner = f.client()
-	owner.queue(topology.QueueDeclaration{Name: "q"})
-	return owner, f.clientOf(f.user("foreign", "x"), "/")
+func withService(t *testing.T, s *service) (owner, foreign *coretest.Client) {
+	f := coretest.OpenWith(t, broker.Config{Logins: []access.Step{{Name: "internal"}, {Name: "service", Backend: s}}})
+	owner = f.Client()
+	owner.Queue(topology.QueueDeclaration{Name: "q"})
+	return owner, f.ClientOf(f.User("foreign", "x"), "/")
 }
 
 func TestAQueueWaitsForALoginService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &service{}
 		owner, foreign := withService(t, s)
-		foreign.consume("q", queue.Consumer{NoAck: true})
-		owner.consume("q", queue.Consumer{NoAck: true})
+		foreign.MustConsume("q", queue.Consumer{NoAck: true})
+		owner.MustConsume("q", queue.Consumer{NoAck: true})
 		answers := make(chan struct{})
 		s.answers.Store(&answers)
 		s.generation.Add(1)
-		owner.stage(owner.ch, "", "q", amqp.Properties{Expiration: "0"}, "1")
-		owner.send("q", "2")
+		owner.Stage(owner.Ch, "", "q", amqp.Properties{Expiration: "0"}, "1")
+		owner.Send("q", "2")
 		time.Sleep(time.Second)
-		want(t, "messages while the service is asked", owner.ready("q"), 2)
+		coretest.Want(t, "messages while the service is asked", owner.Ready("q"), 2)
 		close(answers)
-		want(t, "the consumer that waited", foreign.received(1), "1")
-		want(t, "the other consumer", owner.received(1), "2")
+		coretest.Want(t, "the consumer that waited", foreign.Received(1), "1")
+		coretest.Want(t, "the other consumer", owner.Received(1), "2")
 
 		s.denies.Store(true)
 		s.generation.Add(1)
-		owner.send("q", "3", "4")
-		want(t, "the other consumer after the refusal", owner.received(2), "3 4")
-		want(t, "told", foreign.sink.closed(), "1: read access to queue 'q' in vhost '/' refused for user 'foreign'")
+		owner.Send("q", "3", "4")
+		coretest.Want(t, "the other consumer after the refusal", owner.Received(2), "3 4")
+		coretest.Want(t, "told", closed(foreign.Sink), "1: read access to queue 'q' in vhost '/' refused for user 'foreign'")
 	})
 }
 
@@ -197,39 +198,39 @@ func TestALoginServiceEndsStreamsAndReplies(t *testing.T) {
 	t.Parallel()
 	s := &service{}
 	owner, foreign := withService(t, s)
-	address := foreign.askForReply(owner)
+	address := askForReply(foreign, owner)
 	s.generation.Add(1)
-	want(t, "routed after a new check", owner.stage(owner.ch, "", address, persistent, "1"), true)
+	coretest.Want(t, "routed after a new check", owner.Stage(owner.Ch, "", address, coretest.Persistent, "1"), true)
 	s.barred.Store(true)
 	s.generation.Add(1)
-	want(t, "routed without access", owner.stage(owner.ch, "", address, persistent, "2"), false)
+	coretest.Want(t, "routed without access", owner.Stage(owner.Ch, "", address, coretest.Persistent, "2"), false)
 
 	s.barred.Store(false)
-	owner.queue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}})
-	foreign.consume("s", queue.Consumer{Limit: 5})
+	owner.Queue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}})
+	foreign.MustConsume("s", queue.Consumer{Limit: 5})
 	s.generation.Add(1)
-	owner.sendConfirmed("s", "1")
-	want(t, "after a new check", foreign.received(1), "1")
+	owner.SendConfirmed("s", "1")
+	coretest.Want(t, "after a new check", foreign.Received(1), "1")
 	s.denies.Store(true)
 	s.generation.Add(1)
-	owner.sendConfirmed("s", "2")
-	foreign.sink.await(t, "close", func() bool { return len(foreign.sink.mu.closes) == 2 })
-	want(t, "after the refusal", foreign.received(0), "")
+	owner.SendConfirmed("s", "2")
+	foreign.Sink.Await(t, "close", func() bool { return len(foreign.Sink.Mu.Closes) == 2 })
+	coretest.Want(t, "after the refusal", foreign.Received(0), "")
 }
 
 func TestConsumersEndWithTheirToken(t *testing.T) {
-	for name, end := range map[string]func(*client){
-		"expired": func(*client) { time.Sleep(time.Minute) }, // pause: fake time
-		"renewed": func(c *client) { want(c.f, "error", c.Rights.Renew("none"), nil) },
+	for name, end := range map[string]func(*coretest.Client){
+		"expired": func(*coretest.Client) { time.Sleep(time.Minute) }, // pause: fake time
+		"renewed": func(c *coretest.Client) { coretest.Want(c.F, "error", c.Rights.Renew("none"), nil) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			owner, foreign := withService(t, &service{lasts: time.Minute})
-			consumer := foreign.consume("q", queue.Consumer{NoAck: true})
+			consumer := foreign.MustConsume("q", queue.Consumer{NoAck: true})
 			end(foreign) // the sink does not close, like a connection whose reader is busy
-			owner.send("q", "secret")
+			owner.Send("q", "secret")
 			synctest.Wait()
-			want(t, name+": messages", owner.ready("q"), 1)
-			want(t, name+": ended", foreign.Ended(consumer), true)
+			coretest.Want(t, name+": messages", owner.Ready("q"), 1)
+			coretest.Want(t, name+": ended", foreign.Ended(consumer), true)
 		})
 	}
 }
@@ -240,24 +241,24 @@ func TestAnswersAboutTopicsAreCachedWithinALimit(t *testing.T) {
 	_, foreign := withService(t, s)
 	ask := func(topic string) string { return fmt.Sprint(foreign.Rights.MayReceive("q", []byte(topic))) }
 	for range 3 {
-		want(t, "answers", ask("public")+" "+ask("secret"), "true <nil> false <nil>")
+		coretest.Want(t, "answers", ask("public")+" "+ask("secret"), "true <nil> false <nil>")
 	}
-	want(t, "questions", s.asked.Load(), 2)
+	coretest.Want(t, "questions", s.asked.Load(), 2)
 	for i := range 1000 {
 		ask(fmt.Sprint("topic/", i))
 	}
 	s.down.Store(true)
-	want(t, "an evicted topic", ask("public"), "false the authentication backend did not respond for user 'foreign'")
+	coretest.Want(t, "an evicted topic", ask("public"), "false the authentication backend did not respond for user 'foreign'")
 	s.down.Store(false)
-	want(t, "after the failure", ask("public"), "true <nil>")
+	coretest.Want(t, "after the failure", ask("public"), "true <nil>")
 }
 
 func TestCheckingATopicDoesNotAllocate(t *testing.T) {
-	f := openWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
-	ann, topic := f.as("ann", "", "", ".*"), []byte("a/b")
+	f := coretest.OpenWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
+	ann, topic := connectAs(f, "ann", "", "", ".*"), []byte("a/b")
 	for _, read := range []string{".*", "^a"} {
-		f.change(permitAnnTopics("", read))
-		want(t, "allocations with "+read, testing.AllocsPerRun(1000, func() {
+		changeAccess(f, permitAnnTopics("", read))
+		coretest.Want(t, "allocations with "+read, testing.AllocsPerRun(1000, func() {
 			if allowed, err := ann.Rights.MayReceive("q", topic); !allowed {
 				t.Fatal("refused:", err)
 			}
@@ -267,32 +268,32 @@ func TestCheckingATopicDoesNotAllocate(t *testing.T) {
 
 func TestADeclinedMessageWaitsForAnotherConsumer(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
-	ann, other := f.as("ann", "", "", ".*"), f.client()
-	f.change(permitAnnTopics("", "^public"))
-	other.queue(topology.QueueDeclaration{Name: "q"})
+	f := coretest.OpenWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
+	ann, other := connectAs(f, "ann", "", "", ".*"), f.Client()
+	changeAccess(f, permitAnnTopics("", "^public"))
+	other.Queue(topology.QueueDeclaration{Name: "q"})
 	decline := func(body string) {
 		t.Helper()
-		ann.sink.await(t, "a delivery", func() bool { return len(ann.sink.mu.deliveries) > 0 })
-		ds := ann.sink.take()
-		want(t, "offered", ann.described(ds), body)
-		want(t, "error", second(ann.Rights.MayReceive("q", []byte("secret"))), nil)
+		ann.Sink.Await(t, "a delivery", func() bool { return len(ann.Sink.Mu.Deliveries) > 0 })
+		ds := ann.Sink.Take()
+		coretest.Want(t, "offered", ann.Described(ds), body)
+		coretest.Want(t, "error", coretest.ErrorOf(ann.Rights.MayReceive("q", []byte("secret"))), nil)
 		ann.Rights.Decline(&ds[0])
 	}
-	ann.consume("q", queue.Consumer{Limit: 1})
-	other.send("q", "1", "2")
+	ann.MustConsume("q", queue.Consumer{Limit: 1})
+	other.Send("q", "1", "2")
 	decline("1")
 	decline("2") // the first does not block it
-	want(t, "offered after all were declined", ann.received(0), "")
+	coretest.Want(t, "offered after all were declined", ann.Received(0), "")
 
-	other.consume("q", queue.Consumer{Limit: 1})
-	want(t, "a new consumer", other.received(1), "1")
-	want(t, "offered while the other consumer is busy", ann.received(0)+other.received(0), "")
-	other.ack(1, false)
-	want(t, "the other consumer", other.received(1), "2")
+	other.MustConsume("q", queue.Consumer{Limit: 1})
+	coretest.Want(t, "a new consumer", other.Received(1), "1")
+	coretest.Want(t, "offered while the other consumer is busy", ann.Received(0)+other.Received(0), "")
+	other.Ack(1, false)
+	coretest.Want(t, "the other consumer", other.Received(1), "2")
 
-	other.ch.Close()
-	want(t, "ready", other.ready("q"), 1)
-	f.change(permitAnnTopics("", ".*"))
-	want(t, "with new rights", ann.received(1), "2+")
+	other.Ch.Close()
+	coretest.Want(t, "ready", other.Ready("q"), 1)
+	changeAccess(f, permitAnnTopics("", ".*"))
+	coretest.Want(t, "with new rights", ann.Received(1), "2+")
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 )
 
 // openToAll lists what others than owner and group can get at in a folder.
@@ -36,10 +37,10 @@ func openToAll(t *testing.T, folder string) (paths []string) {
 // An older version, cp or a mount point has left everything readable by all. Not parallel: the umask is the process's.
 func TestADataFolderThatWasOpenIsClosedAtTheStart(t *testing.T) {
 	defer unix.Umask(unix.Umask(0o022))
-	f := openAt(t, t.TempDir(), broker.Config{})
-	f.client().durable("q")
-	f.stop()
-	data := f.cfg.Data
+	f := coretest.OpenAt(t, t.TempDir(), broker.Config{})
+	f.Client().Durable("q")
+	f.Stop()
+	data := f.Config.Data
 	theirs := filepath.Join(data, "theirs")
 	if err := errors.Join(os.Mkdir(filepath.Join(data, "quarantine-1"), 0o755), os.WriteFile(theirs, nil, 0o644),
 		os.WriteFile(filepath.Join(data, "quarantine-1", "record"), nil, 0o644)); err != nil {
@@ -54,7 +55,7 @@ func TestADataFolderThatWasOpenIsClosedAtTheStart(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	f.start()
+	f.Start()
 	if paths := openToAll(t, data); len(paths) != 1 || paths[0] != theirs { // which Millrace knows nothing of
 		t.Errorf("open to all: %s", strings.Join(paths, ", "))
 	}
@@ -66,7 +67,7 @@ func TestADataFolderThatWasOpenIsClosedAtTheStart(t *testing.T) {
 	if err := os.Chmod(to, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.broker.Backup(t.Context(), to); err != nil {
+	if _, err := f.Broker.Backup(t.Context(), to); err != nil {
 		t.Fatal(err)
 	}
 	if paths := openToAll(t, to); len(paths) > 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
@@ -61,25 +62,25 @@ func (d *slowDisk) await(t testing.TB) {
 	t.Helper()
 	select {
 	case <-d.asked:
-	case <-time.After(patience):
+	case <-time.After(coretest.Patience):
 		t.Fatal("nobody asks for a sync")
 	}
 }
 
 // openSlow starts a broker on a slow disk.
-func openSlow(t testing.TB, level wal.Level) (*fixture, *slowDisk) {
+func openSlow(t testing.TB, level wal.Level) (*coretest.Fixture, *slowDisk) {
 	disk := newSlowDisk()
-	return openWith(t, broker.Config{Disk: disk.disk(), Sync: level}), disk
+	return coretest.OpenWith(t, broker.Config{Disk: disk.disk(), Sync: level}), disk
 }
 
 var afterSync = amqp.Table{"x-deliver-after-sync": true}
 
 // opened makes sure that the queue's horizon is in the log, which is another thing to wait for.
-func (c *client) opened(name string, s *broker.Session) {
-	c.f.Helper()
-	c.consume(name, queue.Consumer{Tag: name, NoAck: true, Session: s.Session})
-	c.send(name, "first")
-	want(c.f, "the first", c.received(1), "first")
+func opened(c *coretest.Client, name string, s *broker.Session) {
+	c.F.Helper()
+	c.MustConsume(name, queue.Consumer{Tag: name, NoAck: true, Session: s.Session})
+	c.Send(name, "first")
+	coretest.Want(c.F, "the first", c.Received(1), "first")
 }
 
 func TestDeliveryWaitsForTheSync(t *testing.T) {
@@ -89,15 +90,15 @@ func TestDeliveryWaitsForTheSync(t *testing.T) {
 		declared topology.QueueDeclaration
 		message  amqp.Properties
 	}{
-		{"persistent", topology.QueueDeclaration{Durable: true}, persistent},
+		{"persistent", topology.QueueDeclaration{Durable: true}, coretest.Persistent},
 		{"transient message", topology.QueueDeclaration{Durable: true}, amqp.Properties{}},
-		{"transient queue", topology.QueueDeclaration{}, persistent},
+		{"transient queue", topology.QueueDeclaration{}, coretest.Persistent},
 		{"quorum", topology.QueueDeclaration{Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum"}}, amqp.Properties{}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			f, disk := openSlow(t, wal.SyncDisk)
-			c, other := f.client(), f.client()
+			c, other := f.Client(), f.Client()
 			d := test.declared
 			d.Name = "q"
 			arguments := amqp.Table{"x-deliver-after-sync": true}
@@ -105,24 +106,24 @@ func TestDeliveryWaitsForTheSync(t *testing.T) {
 				arguments[key] = value
 			}
 			d.Arguments = arguments
-			c.queue(d)
-			c.opened("q", c.ch)
-			other.durable("other")
-			other.opened("other", other.ch)
+			c.Queue(d)
+			opened(c, "q", c.Ch)
+			other.Durable("other")
+			opened(other, "other", other.Ch)
 
 			release := disk.hold(t)
 			for _, body := range []string{"a", "b"} {
-				other.stage(other.ch, "", "q", test.message, body) // nobody waits for a confirm
-				other.stage(other.ch, "", "other", test.message, body)
-				other.flush()
+				other.Stage(other.Ch, "", "q", test.message, body) // nobody waits for a confirm
+				other.Stage(other.Ch, "", "other", test.message, body)
+				other.MustFlush()
 			}
-			want(t, "a queue that does not wait", other.received(2), "a b")
-			want(t, "before the sync", c.described(c.sink.take()), "")
+			coretest.Want(t, "a queue that does not wait", other.Received(2), "a b")
+			coretest.Want(t, "before the sync", c.Described(c.Sink.Take()), "")
 			disk.await(t) // though it is the consumer only who wants it
-			want(t, "during the sync", c.described(c.sink.take()), "")
-			want(t, "ready", c.ready("q"), 2)
+			coretest.Want(t, "during the sync", c.Described(c.Sink.Take()), "")
+			coretest.Want(t, "ready", c.Ready("q"), 2)
 			release()
-			want(t, "after the sync", c.received(2), "a b")
+			coretest.Want(t, "after the sync", c.Received(2), "a b")
 		})
 	}
 }
@@ -130,19 +131,19 @@ func TestDeliveryWaitsForTheSync(t *testing.T) {
 func TestGetWaitsForTheSync(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncDisk)
-	c := f.client()
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
-	c.send("q", "first")
-	want(t, "first", c.drain("q"), "first")
+	c := f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
+	c.Send("q", "first")
+	coretest.Want(t, "first", c.Drain("q"), "first")
 	release := disk.hold(t)
-	c.sendTransient("q", "second")
+	c.SendTransient("q", "second")
 	type answer struct {
 		found bool
 		err   error
 	}
 	answers := make(chan answer, 1)
 	go func() {
-		found, err := c.Take("q", c.ch, true)
+		found, err := c.Take("q", c.Ch, true)
 		answers <- answer{found, err}
 	}()
 	disk.await(t)
@@ -152,47 +153,47 @@ func TestGetWaitsForTheSync(t *testing.T) {
 	default:
 	}
 	release()
-	want(t, "answer", <-answers, answer{true, nil})
-	want(t, "message", c.received(1), "second")
+	coretest.Want(t, "answer", <-answers, answer{true, nil})
+	coretest.Want(t, "message", c.Received(1), "second")
 }
 
 // With --sync os a message is safe as far as that goes when it is written.
 func TestDeliveryWaitsForNothingAtLevelOS(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncOS)
-	f.cfg.Replicate = nil // only a single node has nobody else to wait for
-	f.restart()
-	c := f.client()
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
-	c.opened("q", c.ch)
+	f.Config.Replicate = nil // only a single node has nobody else to wait for
+	f.Restart()
+	c := f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
+	opened(c, "q", c.Ch)
 	disk.hold(t)
-	c.send("q", "a", "b")
-	want(t, "with the flush", c.described(c.sink.take()), "a b")
+	c.Send("q", "a", "b")
+	coretest.Want(t, "with the flush", c.Described(c.Sink.Take()), "a b")
 }
 
 func TestWhatWasStoredIsSyncedAtTheNextStart(t *testing.T) {
 	t.Parallel()
-	for name, again := range map[string]func(f *fixture){
-		"restart": (*fixture).restart,
-		"crash":   func(f *fixture) { f.crash() },
+	for name, again := range map[string]func(f *coretest.Fixture){
+		"restart": (*coretest.Fixture).Restart,
+		"crash":   func(f *coretest.Fixture) { f.Crash() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f, disk := openSlow(t, wal.SyncDisk)
-			c := f.client()
-			c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
-			c.sendConfirmed("q", "a")
-			c.send("q", "b")
+			c := f.Client()
+			c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
+			c.SendConfirmed("q", "a")
+			c.Send("q", "b")
 			again(f)
-			c = f.client()
-			c.consume("q", queue.Consumer{Tag: "c"})
-			c.send("q", "c")
-			want(t, "deliveries", strings.ReplaceAll(c.received(3), "+", ""), "a b c")
+			c = f.Client()
+			c.MustConsume("q", queue.Consumer{Tag: "c"})
+			c.Send("q", "c")
+			coretest.Want(t, "deliveries", strings.ReplaceAll(c.Received(3), "+", ""), "a b c")
 			release := disk.hold(t)
-			c.send("q", "d")
-			want(t, "what is new waits", c.described(c.sink.take()), "")
+			c.Send("q", "d")
+			coretest.Want(t, "what is new waits", c.Described(c.Sink.Take()), "")
 			release()
-			want(t, "after the sync", c.received(1), "d")
+			coretest.Want(t, "after the sync", c.Received(1), "d")
 		})
 	}
 }
@@ -201,29 +202,29 @@ func TestWhatWasStoredIsSyncedAtTheNextStart(t *testing.T) {
 func TestDeadLetterWaitsForItsOwnSync(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncDisk)
-	c, undertaken := f.client(), f.client()
-	c.queue(topology.QueueDeclaration{Name: "letters", Durable: true, Arguments: afterSync})
-	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{
+	c, undertaken := f.Client(), f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "letters", Durable: true, Arguments: afterSync})
+	c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "letters",
 	}})
-	undertaken.opened("letters", undertaken.ch)
-	c.consume("q", queue.Consumer{Tag: "c"})
-	c.sendConfirmed("q", "m")
-	tag := c.sinkTag()
+	opened(undertaken, "letters", undertaken.Ch)
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	c.SendConfirmed("q", "m")
+	tag := sinkTag(c)
 	release := disk.hold(t)
-	c.ch.Settle(0, tag, false, queue.Rejected)
-	c.flush()
-	c.awaitReady("letters", 1)
-	want(t, "before the sync", undertaken.described(undertaken.sink.take()), "")
+	c.Ch.Settle(0, tag, false, queue.Rejected)
+	c.MustFlush()
+	c.AwaitReady("letters", 1)
+	coretest.Want(t, "before the sync", undertaken.Described(undertaken.Sink.Take()), "")
 	release()
-	want(t, "after the sync", undertaken.received(1), "m")
+	coretest.Want(t, "after the sync", undertaken.Received(1), "m")
 }
 
 // sinkTag waits for one delivery and returns its tag.
-func (c *client) sinkTag() queue.Tag {
-	c.f.Helper()
-	c.sink.await(c.f, "a delivery", func() bool { return len(c.sink.mu.deliveries) == 1 })
-	d := c.sink.take()[0]
+func sinkTag(c *coretest.Client) queue.Tag {
+	c.F.Helper()
+	c.Sink.Await(c.F, "a delivery", func() bool { return len(c.Sink.Mu.Deliveries) == 1 })
+	d := c.Sink.Take()[0]
 	c.Outlet.Sent(1, int64(d.Size))
 	return d.Tag
 }
@@ -232,18 +233,18 @@ func (c *client) sinkTag() queue.Tag {
 func TestPolicyMakesDeliveriesWaitForTheSync(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncDisk)
-	c := f.client()
-	c.durable("q")
-	c.opened("q", c.ch)
-	f.operatorPolicy("^q$", amqp.Table{"deliver-after-sync": true})
+	c := f.Client()
+	c.Durable("q")
+	opened(c, "q", c.Ch)
+	f.OperatorPolicy("^q$", amqp.Table{"deliver-after-sync": true})
 	release := disk.hold(t)
-	c.send("q", "a", "b")
-	want(t, "with the policy", c.described(c.sink.take()), "")
+	c.Send("q", "a", "b")
+	coretest.Want(t, "with the policy", c.Described(c.Sink.Take()), "")
 	dropped := make(chan error, 1)
-	go func() { dropped <- f.host().DeletePolicy("^q$", true) }() // which waits for its own sync
-	want(t, "without it", c.received(2), "a b")
-	c.send("q", "c")
-	want(t, "without it", c.received(1), "c")
+	go func() { dropped <- f.Host().DeletePolicy("^q$", true) }() // which waits for its own sync
+	coretest.Want(t, "without it", c.Received(2), "a b")
+	c.Send("q", "c")
+	coretest.Want(t, "without it", c.Received(1), "c")
 	release()
 	if err := <-dropped; err != nil {
 		t.Error(err)
@@ -253,33 +254,33 @@ func TestPolicyMakesDeliveriesWaitForTheSync(t *testing.T) {
 func TestQueuesOfAllHostsFollowTheSync(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncDisk)
-	f.change(host("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
-	here, there := f.client(), f.clientOf(f.user("guest", "guest"), "v")
-	for _, c := range []*client{here, there} {
-		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
-		c.opened("q", c.ch)
+	changeAccess(f, coretest.PutHost("v"), access.SetPermission{Permission: access.Permission{User: "guest", VHost: "v", Configure: ".*", Write: ".*", Read: ".*"}})
+	here, there := f.Client(), f.ClientOf(f.User("guest", "guest"), "v")
+	for _, c := range []*coretest.Client{here, there} {
+		c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
+		opened(c, "q", c.Ch)
 	}
 	release := disk.hold(t)
 	for range 3 {
-		here.send("q", "m")
-		there.send("q", "m")
+		here.Send("q", "m")
+		there.Send("q", "m")
 	}
 	release()
-	want(t, "in the one", here.received(3), "m m m")
-	want(t, "in the other", there.received(3), "m m m")
+	coretest.Want(t, "in the one", here.Received(3), "m m m")
+	coretest.Want(t, "in the other", there.Received(3), "m m m")
 }
 
 func TestConfirmedMessageIsNotOvertakenByALowerPriority(t *testing.T) {
 	t.Parallel()
 	f, _ := openSlow(t, wal.SyncDisk)
-	c := f.client()
-	c.queue(topology.QueueDeclaration{Name: "q", Arguments: amqp.Table{"x-deliver-after-sync": true, "x-max-priority": int64(9)}})
-	c.durable("other")
-	c.send("q", "low")
-	c.sendConfirmed("other", "a")
-	want(t, "a get, which tells the queues what is synced", c.drain("other"), "a")
-	c.post("", "q", amqp.Properties{Priority: 5}, "high")
-	c.sendConfirmed("other", "b")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	want(t, "deliveries", c.received(2), "high low")
+	c := f.Client()
+	c.Queue(topology.QueueDeclaration{Name: "q", Arguments: amqp.Table{"x-deliver-after-sync": true, "x-max-priority": int64(9)}})
+	c.Durable("other")
+	c.Send("q", "low")
+	c.SendConfirmed("other", "a")
+	coretest.Want(t, "a get, which tells the queues what is synced", c.Drain("other"), "a")
+	c.Post("", "q", amqp.Properties{Priority: 5}, "high")
+	c.SendConfirmed("other", "b")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	coretest.Want(t, "deliveries", c.Received(2), "high low")
 }

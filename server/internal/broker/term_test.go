@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,112 +19,118 @@ import (
 
 // promise is something that must wait for Safe. It is made once request has returned nil and, if set, sent reports true.
 type promise struct {
-	prepare func(c *client)
-	request func(c *client) error
-	sent    func(c *client) bool
+	prepare func(c *coretest.Client)
+	request func(c *coretest.Client) error
+	sent    func(c *coretest.Client) bool
 }
 
-func publishToQ(c *client) error {
-	c.stage(c.ch, "", "q", persistent, "m")
+func publishToQ(c *coretest.Client) error {
+	c.Stage(c.Ch, "", "q", coretest.Persistent, "m")
 	return c.Flush()
 }
 
-func holdInQ(c *client) { c.holdEach(c.durable("q"), "m") }
+func holdInQ(c *coretest.Client) { c.HoldEach(c.Durable("q"), "m") }
 
-func decideInQ(c *client) error {
-	_, err := c.VHost().Decide(branchID("m"), true, broker.Decider{})
+func decideInQ(c *coretest.Client) error {
+	_, err := c.VHost().Decide(coretest.BranchID("m"), true, broker.Decider{})
 	return err
 }
 
-func stageDecisionInQ(c *client) error {
-	return errors.Join(c.ch.StageDecision(branchID("m"), true), c.Flush())
+func stageDecisionInQ(c *coretest.Client) error {
+	return errors.Join(c.Ch.StageDecision(coretest.BranchID("m"), true), c.Flush())
 }
 
-func confirmSent(c *client) bool  { return len(c.sink.confirms()) > 0 }
-func deliverySent(c *client) bool { return len(c.sink.take()) > 0 }
+func confirmSent(c *coretest.Client) bool  { return len(c.Sink.Confirms()) > 0 }
+func deliverySent(c *coretest.Client) bool { return len(c.Sink.Take()) > 0 }
 
-func declareQ(arguments amqp.Table) func(c *client) {
-	return func(c *client) { c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: arguments}) }
+func declareQ(arguments amqp.Table) func(c *coretest.Client) {
+	return func(c *coretest.Client) {
+		c.Queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: arguments})
+	}
 }
 
 // consumeQ leaves a consumer whose horizon is safe, so that only the next message itself is waited for.
-func consumeQ(declared, consumed amqp.Table) func(c *client) {
-	return func(c *client) {
+func consumeQ(declared, consumed amqp.Table) func(c *coretest.Client) {
+	return func(c *coretest.Client) {
 		declareQ(declared)(c)
-		c.consume("q", queue.Consumer{Tag: "c", Limit: 10, Arguments: consumed})
-		c.send("q", "first")
-		c.received(1)
+		c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 10, Arguments: consumed})
+		c.Send("q", "first")
+		c.Received(1)
 	}
 }
 
 var promises = map[string]promise{
-	"confirm": {func(c *client) { c.durable("q"); selectConfirms(c.f, c.ch) }, publishToQ, confirmSent},
+	"confirm": {func(c *coretest.Client) { c.Durable("q"); coretest.SelectConfirms(c.F, c.Ch) }, publishToQ, confirmSent},
 	"commit": {
-		prepare: func(c *client) { c.durable("q"); want(c.f, "select", c.ch.SelectTx(), nil) },
-		request: func(c *client) error { c.stage(c.ch, "", "q", persistent, "m"); return c.ch.Commit() },
+		prepare: func(c *coretest.Client) { c.Durable("q"); coretest.Want(c.F, "select", c.Ch.SelectTx(), nil) },
+		request: func(c *coretest.Client) error { c.Stage(c.Ch, "", "q", coretest.Persistent, "m"); return c.Ch.Commit() },
 	},
-	"prepare":          {prepare: declareQ(nil), request: func(c *client) error { return c.workOf("q", "m").Prepare(branchID("x"), branchOwner) }},
-	"one-phase commit": {prepare: declareQ(nil), request: func(c *client) error { return c.workOf("q", "m").Commit() }},
+	"prepare": {prepare: declareQ(nil), request: func(c *coretest.Client) error {
+		return c.WorkOf("q", "m").Prepare(coretest.BranchID("x"), coretest.BranchOwner)
+	}},
+	"one-phase commit": {prepare: declareQ(nil), request: func(c *coretest.Client) error { return c.WorkOf("q", "m").Commit() }},
 	"decision":         {prepare: holdInQ, request: decideInQ},
 	"repeated decision": {
 		prepare: holdInQ,
-		request: func(c *client) error { return errors.Join(stageDecisionInQ(c), decideInQ(c)) },
+		request: func(c *coretest.Client) error { return errors.Join(stageDecisionInQ(c), decideInQ(c)) },
 	},
 	"held message": {
-		func(c *client) { c.durable("q"); selectConfirms(c.f, c.ch) },
-		func(c *client) error {
-			return errors.Join(c.stageHeldAs("m", "", "q", amqp.Properties{}, "m"), c.Flush())
+		func(c *coretest.Client) { c.Durable("q"); coretest.SelectConfirms(c.F, c.Ch) },
+		func(c *coretest.Client) error {
+			return errors.Join(c.StageHeldAs("m", "", "q", amqp.Properties{}, "m"), c.Flush())
 		},
 		confirmSent,
 	},
-	"staged decision": {func(c *client) { holdInQ(c); selectConfirms(c.f, c.ch) }, stageDecisionInQ, confirmSent},
+	"staged decision": {func(c *coretest.Client) { holdInQ(c); coretest.SelectConfirms(c.F, c.Ch) }, stageDecisionInQ, confirmSent},
 	"repeated staged decision": {
 		holdInQ,
-		func(c *client) error {
-			return errors.Join(stageDecisionInQ(c), c.ch.SelectConfirms(), stageDecisionInQ(c))
+		func(c *coretest.Client) error {
+			return errors.Join(stageDecisionInQ(c), c.Ch.SelectConfirms(), stageDecisionInQ(c))
 		},
 		confirmSent,
 	},
-	"declare": {request: func(c *client) error {
+	"declare": {request: func(c *coretest.Client) error {
 		_, err := c.DeclareQueue(topology.QueueDeclaration{Name: "q", Durable: true})
 		return err
 	}},
-	"bind":   {prepare: declareQ(nil), request: func(c *client) error { return c.BindQueue("amq.topic", "q", "k", nil) }},
-	"access": {request: func(c *client) error { return c.f.broker.ChangeAccess(host("v")) }},
+	"bind":   {prepare: declareQ(nil), request: func(c *coretest.Client) error { return c.BindQueue("amq.topic", "q", "k", nil) }},
+	"access": {request: func(c *coretest.Client) error { return c.F.Broker.ChangeAccess(coretest.PutHost("v")) }},
 	"horizon": {
-		prepare: func(c *client) { c.durable("q"); c.send("q", "m") },
-		request: func(c *client) error {
+		prepare: func(c *coretest.Client) { c.Durable("q"); c.Send("q", "m") },
+		request: func(c *coretest.Client) error {
 			defer c.Handled()
-			return c.Consume("q", &queue.Consumer{Tag: "c", Session: c.ch.Session}, func() {})
+			return c.Consume("q", &queue.Consumer{Tag: "c", Session: c.Ch.Session}, func() {})
 		},
 		sent: deliverySent,
 	},
 	"deliver after sync": {consumeQ(afterSync, nil), publishToQ, deliverySent},
 	"get after sync": {
-		prepare: func(c *client) { declareQ(afterSync)(c); c.send("q", "first"); c.drain("q") },
-		request: func(c *client) error {
+		prepare: func(c *coretest.Client) { declareQ(afterSync)(c); c.Send("q", "first"); c.Drain("q") },
+		request: func(c *coretest.Client) error {
 			err := publishToQ(c)
 			if err == nil {
-				_, err = c.Take("q", c.ch, true)
+				_, err = c.Take("q", c.Ch, true)
 			}
 			return err
 		},
 	},
 	"purge": {
-		prepare: func(c *client) { c.durable("q"); c.send("q", "m") },
-		request: func(c *client) error { _, err := c.Purge("q"); return err },
+		prepare: func(c *coretest.Client) { c.Durable("q"); c.Send("q", "m") },
+		request: func(c *coretest.Client) error { _, err := c.Purge("q"); return err },
 	},
 	"stream": {consumeQ(amqp.Table{"x-queue-type": "stream"}, nil), publishToQ, deliverySent},
 	"first place in a stream": {
 		prepare: declareQ(amqp.Table{"x-queue-type": "stream"}),
-		request: func(c *client) error {
-			return c.Consume("q", &queue.Consumer{Tag: "c", Session: c.ch.Session, Limit: 1}, func() {})
+		request: func(c *coretest.Client) error {
+			return c.Consume("q", &queue.Consumer{Tag: "c", Session: c.Ch.Session, Limit: 1}, func() {})
 		},
 	},
 	"replay": {consumeQ(nil, amqp.Table{"x-replay-from": "first"}), publishToQ, deliverySent},
 	"checkpoint": {
 		prepare: declareQ(nil),
-		request: func(c *client) error { return errors.Join(publishToQ(c), c.f.broker.Checkpoint()) },
+		request: func(c *coretest.Client) error {
+			return errors.Join(publishToQ(c), c.F.Broker.Internals().Store.Checkpoints.Write())
+		},
 	},
 }
 
@@ -134,10 +141,10 @@ func passTime() {
 }
 
 // whileHeld makes the request with Safe held back, checks that the promise is not made, and calls then.
-func (p promise) whileHeld(t *testing.T, level wal.Level, then func(t *testing.T, c *client, release func(), answer <-chan error)) {
+func (p promise) whileHeld(t *testing.T, level wal.Level, then func(t *testing.T, c *coretest.Client, release func(), answer <-chan error)) {
 	synctest.Test(t, func(t *testing.T) {
 		var gate grouptest.Gate
-		c := openWith(t, broker.Config{Sync: level, Replicate: gate.Replicate}).client()
+		c := coretest.OpenWith(t, broker.Config{Sync: level, Replicate: gate.Replicate}).Client()
 		if p.prepare != nil {
 			p.prepare(c)
 		}
@@ -146,7 +153,7 @@ func (p promise) whileHeld(t *testing.T, level wal.Level, then func(t *testing.T
 		answer := make(chan error, 1)
 		go func() { answer <- p.request(c) }()
 		passTime()
-		if b := c.f.broker; b.Log().Synced() <= b.Synced() {
+		if b := c.F.Broker; b.Log().Synced() <= b.Synced() {
 			t.Errorf("the log is synced to %d, not beyond Safe at %d", b.Log().Synced(), b.Synced())
 		}
 		if p.sent == nil && len(answer) > 0 || p.sent != nil && p.sent(c) {
@@ -161,11 +168,11 @@ func TestPromisesWaitForSafe(t *testing.T) {
 	for name, p := range promises {
 		for _, level := range []wal.Level{wal.SyncDisk, wal.SyncOS} {
 			t.Run(name+"/"+level.String(), func(t *testing.T) {
-				p.whileHeld(t, level, func(t *testing.T, c *client, release func(), answer <-chan error) {
+				p.whileHeld(t, level, func(t *testing.T, c *coretest.Client, release func(), answer <-chan error) {
 					release()
-					want(t, "answer", <-answer, nil)
+					coretest.Want(t, "answer", <-answer, nil)
 					passTime()
-					want(t, "sent", p.sent == nil || p.sent(c), true)
+					coretest.Want(t, "sent", p.sent == nil || p.sent(c), true)
 				})
 			})
 		}
@@ -176,18 +183,18 @@ func TestEndedTermPromisesNothing(t *testing.T) {
 	t.Parallel()
 	for name, p := range promises {
 		t.Run(name, func(t *testing.T) {
-			p.whileHeld(t, wal.SyncDisk, func(t *testing.T, c *client, release func(), answer <-chan error) {
-				b := c.f.broker
+			p.whileHeld(t, wal.SyncDisk, func(t *testing.T, c *coretest.Client, release func(), answer <-chan error) {
+				b := c.F.Broker
 				b.EndTerm()
-				safe, last := b.Synced(), b.LastInLog()
+				safe, last := b.Synced(), b.Log().Last()
 				release()
 				if err := <-answer; p.sent == nil && !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("answer: %v", err)
 				}
 				passTime()
-				want(t, "sent", p.sent != nil && p.sent(c), false)
-				want(t, "Safe", b.Synced(), safe)
-				want(t, "last record", b.LastInLog(), last)
+				coretest.Want(t, "sent", p.sent != nil && p.sent(c), false)
+				coretest.Want(t, "Safe", b.Synced(), safe)
+				coretest.Want(t, "last record", b.Log().Last(), last)
 			})
 		})
 	}
@@ -196,18 +203,18 @@ func TestEndedTermPromisesNothing(t *testing.T) {
 // The log is synced and safe to its end, and still lacks the acknowledgement that the queue reflects.
 func TestCheckpointIsGivenUpWhenTheTermHasEnded(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.durable("q")
-	c.sendConfirmed("q", "m")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	tag := c.sinkTag()
-	want(t, "first checkpoint", f.broker.Checkpoint(), nil)
-	f.broker.EndTerm()
-	c.ack(tag, false)
-	want(t, "checkpoint", f.broker.Checkpoint(), group.ErrNotLeader)
-	f.restart()
-	want(t, "after a restart", f.client().drain("q"), "m+")
+	f := coretest.Open(t)
+	c := f.Client()
+	c.Durable("q")
+	c.SendConfirmed("q", "m")
+	c.MustConsume("q", queue.Consumer{Tag: "c"})
+	tag := sinkTag(c)
+	coretest.Want(t, "first checkpoint", f.Broker.Internals().Store.Checkpoints.Write(), nil)
+	f.Broker.EndTerm()
+	c.Ack(tag, false)
+	coretest.Want(t, "checkpoint", f.Broker.Internals().Store.Checkpoints.Write(), group.ErrNotLeader)
+	f.Restart()
+	coretest.Want(t, "after a restart", f.Client().Drain("q"), "m+")
 }
 
 // While the journal waits for a horizon to be safe, it writes no acknowledgements.
@@ -215,25 +222,25 @@ func TestCheckpointWaitsForAJournalThatWaitsForSafe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var gate grouptest.Gate
-		f := openWith(t, broker.Config{Replicate: gate.Replicate})
-		c := f.client()
-		c.durable("acked")
-		c.durable("q")
-		c.sendConfirmed("acked", "m")
-		c.sendConfirmed("q", "m")
-		c.consume("acked", queue.Consumer{Tag: "a"})
-		tag := c.sinkTag()
+		f := coretest.OpenWith(t, broker.Config{Replicate: gate.Replicate})
+		c := f.Client()
+		c.Durable("acked")
+		c.Durable("q")
+		c.SendConfirmed("acked", "m")
+		c.SendConfirmed("q", "m")
+		c.MustConsume("acked", queue.Consumer{Tag: "a"})
+		tag := sinkTag(c)
 		release := gate.Hold(t)
-		c.consume("q", queue.Consumer{Tag: "c"})
+		c.MustConsume("q", queue.Consumer{Tag: "c"})
 		passTime()
-		c.ack(tag, false)
-		horizon := f.broker.LastInLog()
+		c.Ack(tag, false)
+		horizon := f.Broker.Log().Last()
 		done := make(chan error)
-		go func() { done <- f.broker.Checkpoint() }()
+		go func() { done <- f.Broker.Internals().Store.Checkpoints.Write() }()
 		passTime()
 		release()
-		want(t, "checkpoint", <-done, nil)
-		want(t, "the acknowledgement is safe", f.broker.Synced() > horizon, true)
+		coretest.Want(t, "checkpoint", <-done, nil)
+		coretest.Want(t, "the acknowledgement is safe", f.Broker.Synced() > horizon, true)
 	})
 }
 
@@ -241,26 +248,26 @@ func TestCompactionWaitsForSafe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var gate grouptest.Gate
-		f := openWith(t, broker.Config{Replicate: gate.Replicate})
-		c := f.client()
-		c.durable("kept")
-		c.durable("q")
+		f := coretest.OpenWith(t, broker.Config{Replicate: gate.Replicate})
+		c := f.Client()
+		c.Durable("kept")
+		c.Durable("q")
 		for range 20 {
-			c.sendConfirmed("kept", "m")
-			c.sendConfirmed("q", strings.Repeat("x", 60<<10))
+			c.SendConfirmed("kept", "m")
+			c.SendConfirmed("q", strings.Repeat("x", 60<<10))
 		}
-		c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-		c.received(20)
+		c.MustConsume("q", queue.Consumer{Tag: "c", NoAck: true})
+		c.Received(20)
 		passTime()
-		want(t, "checkpoint", f.broker.Checkpoint(), nil)
+		coretest.Want(t, "checkpoint", f.Broker.Internals().Store.Checkpoints.Write(), nil)
 		release := gate.Hold(t)
-		c.send("kept", "not safe")
+		c.Send("kept", "not safe")
 		done := make(chan error)
-		go func() { done <- f.broker.Relocate() }()
+		go func() { done <- f.Compact() }()
 		passTime()
-		want(t, "compactions before Safe", f.broker.CompactionStats().Runs, 0)
+		coretest.Want(t, "compactions before Safe", f.Broker.CompactionStats().Runs, 0)
 		release()
-		want(t, "compaction", <-done, nil)
-		want(t, "compacted", f.broker.CompactionStats().Runs > 0, true)
+		coretest.Want(t, "compaction", <-done, nil)
+		coretest.Want(t, "compacted", f.Broker.CompactionStats().Runs > 0, true)
 	})
 }

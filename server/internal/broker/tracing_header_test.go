@@ -10,51 +10,52 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 )
 
-func (f *fixture) ignoreHeaders(headers access.IgnoredHeaders) error {
-	return f.broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Ignores: headers}})
+func ignoreHeaders(f *coretest.Fixture, headers access.IgnoredHeaders) error {
+	return f.Broker.ChangeAccess(access.PutVHost{VHost: access.VHost{Name: "/", Ignores: headers}})
 }
 
 func TestTracingHeaderIsLoggedAndItsMessagesAreReleased(t *testing.T) {
 	var log brokertest.LockedBuffer
-	withCheckBacks(t, broker.Config{CheckAfter: time.Hour, Logger: slog.New(slog.NewTextHandler(&log, nil))}, func(t *testing.T, f *fixture, c *client) {
-		c.order("first", "")
-		c.order("checked", "checks")
-		c.order("second", "")
-		elapse(9 * time.Second)
-		want(t, "warnings", strings.Count(log.String(), "ignore-header --release / x-transaction-id"), 1)
-		f.succeeds(f.ignoreHeaders(access.IgnoredHeaders{TransactionID: true}))
-		n, err := c.VHost().ReleaseUnchecked(anOperator)
-		want(t, "released", []any{n, err}, []any{2, nil})
-		f.crash(loseIndex)
-		c = f.client()
-		c.order("first", "")
-		c.order("open", "checks")
-		f.succeeds(c.answer("checked", "commit"))
-		want(t, "messages", c.empty("orders"), "first second first checked")
+	coretest.WithCheckBacks(t, broker.Config{CheckAfter: time.Hour, Logger: slog.New(slog.NewTextHandler(&log, nil))}, func(t *testing.T, f *coretest.Fixture, c *coretest.Client) {
+		order(c, "first", "")
+		order(c, "checked", "checks")
+		order(c, "second", "")
+		coretest.Elapse(9 * time.Second)
+		coretest.Want(t, "warnings", strings.Count(log.String(), "ignore-header --release / x-transaction-id"), 1)
+		f.Succeeds(ignoreHeaders(f, access.IgnoredHeaders{TransactionID: true}))
+		n, err := c.VHost().ReleaseUnchecked(coretest.AnOperator)
+		coretest.Want(t, "released", []any{n, err}, []any{2, nil})
+		f.Crash(coretest.LoseIndex)
+		c = f.Client()
+		order(c, "first", "")
+		order(c, "open", "checks")
+		f.Succeeds(answer(c, "checked", "commit"))
+		coretest.Want(t, "messages", c.Empty("orders"), "first second first checked")
 	})
 }
 
 func TestHostWithDecisionsSuspectsNoTracingHeader(t *testing.T) {
-	withCheckBacks(t, broker.Config{OutcomeTime: time.Second}, func(t *testing.T, f *fixture, c *client) {
-		c.order("decided", "")
-		c.order("slow", "")
-		f.succeeds(c.answer("decided", "commit"))
+	coretest.WithCheckBacks(t, broker.Config{OutcomeTime: time.Second}, func(t *testing.T, f *coretest.Fixture, c *coretest.Client) {
+		order(c, "decided", "")
+		order(c, "slow", "")
+		f.Succeeds(answer(c, "decided", "commit"))
 		for range 2 {
-			elapse(time.Minute)
-			f.crash(loseIndex)
+			coretest.Elapse(time.Minute)
+			f.Crash(coretest.LoseIndex)
 		}
-		f.client().order("decided", "") // the id is free again
-		n, _ := f.host().HeldByTracing(nil, f.broker.Now())
-		want(t, "suspected", n, 0)
+		order(f.Client(), "decided", "") // the id is free again
+		n, _ := f.Host().HeldByTracing(nil, f.Broker.Now())
+		coretest.Want(t, "suspected", n, 0)
 	})
 }
 
 func TestIgnoredHeadersWaitForTheClustersFeatureLevel(t *testing.T) {
 	t.Parallel()
-	f := openWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	wantError(t, f.ignoreHeaders(access.IgnoredHeaders{Sequence: true}), refusal.Precondition,
+	f := coretest.OpenWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
+	coretest.WantError(t, ignoreHeaders(f, access.IgnoredHeaders{Sequence: true}), refusal.Precondition,
 		"ignoring a header needs the cluster's feature level 5; upgrade and start all nodes")
 }
