@@ -50,10 +50,25 @@ func (p KeyPrefix) Key(name string) string { return string([]byte{0, byte(p)}) +
 // MQTTQueuePrefix begins the name of an MQTT session's queue.
 const MQTTQueuePrefix = "mqtt-subscription-"
 
+// MQTTStoredSuffix ends the name of the queue of an MQTT session that may get messages with QoS 1 or 2.
+const MQTTStoredSuffix = "qos1"
+
+// MQTTQueue returns the name of an MQTT session's queue.
+func MQTTQueue(clientID, suffix string) string { return MQTTQueuePrefix + clientID + suffix }
+
 // MQTTSharedPrefix begins the name of the queue of a shared MQTT subscription.
 const MQTTSharedPrefix = "mqtt-shared-"
 
 // IsMQTTQueue reports whether a name is that of the queue of an MQTT session or of a shared subscription.
 func IsMQTTQueue(name string) bool {
 	return strings.HasPrefix(name, MQTTQueuePrefix) || strings.HasPrefix(name, MQTTSharedPrefix)
+}
+
+// DefaultExchange is the name of the default exchange in permissions, refusals and the API.
+const DefaultExchange = "amq.default"
+
+// RefusesDefaultExchange reports whether the text of an access refusal is about the default exchange. AMQP has no field for that, and
+// RabbitMQ uses the same words.
+func RefusesDefaultExchange(text string) bool {
+	return strings.Contains(text, "exchange '"+DefaultExchange+"'")
 }

@@ -258,3 +258,13 @@ func (r *reader) end() error {
 func appendBinary[T ~string | ~[]byte](dst []byte, b T) []byte {
 	return append(binary.BigEndian.AppendUint16(dst, uint16(len(b))), b...)
 }
+
+// SplitInto returns a split function for a bufio.Scanner. Each Scan parses one packet into p, which is valid until the next Scan.
+func SplitInto(p *Packet, v Version, limit int) func(input []byte, atEOF bool) (int, []byte, error) {
+	return func(input []byte, _ bool) (n int, token []byte, err error) {
+		if *p, n, err = ParsePacket(input, v, limit); n > 0 {
+			token = input[:n]
+		}
+		return n, token, err
+	}
+}

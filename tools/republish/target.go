@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -157,7 +156,7 @@ func (t *target) keys(queue, key string, copies bool) (amqp.Keys, amqp.Ticket, e
 		return amqp.MakeKeys(w.exchange, key), w.ticket, nil
 	case copies && !t.conn.Transfers():
 		return nil, 0, fmt.Errorf("queue %q: messages with CC or BCC headers need a temporary exchange: %w", queue, w.denied)
-	case strings.Contains(w.denied.Error(), "exchange 'amq.default'"): // --force needs that permission too; only the text says which is missing
+	case schema.RefusesDefaultExchange(w.denied.Error()): // --force needs that permission too
 		return nil, 0, fmt.Errorf("queue %q: %w", queue, w.denied)
 	case !t.force:
 		return nil, 0, fmt.Errorf("queue %q: messages cannot keep their routing keys: %w; with --force the queue's name becomes their routing key", queue, w.denied)

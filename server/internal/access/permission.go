@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
@@ -48,7 +49,7 @@ func Queue(name string) Resource { return Resource{KindQueue, name} }
 // shown returns the resource as patterns and users see it: the default exchange has a name here.
 func (r Resource) shown() Resource {
 	if r == (Resource{Kind: KindExchange}) {
-		r.Name = "amq.default"
+		r.Name = schema.DefaultExchange
 	}
 	return r
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -38,6 +39,9 @@ func TestPermissions(t *testing.T) { // AUTH-01, chapter 24
 	for _, test := range tests {
 		who := access.Subject{User: test.user, VHost: "/"}
 		wantRefusal(t, control.State().Check(who, test.operation, test.resource), refusal.Forbidden, test.want)
+		if got := schema.RefusesDefaultExchange(test.want); got != (test.want != "" && test.resource == access.Exchange("")) {
+			t.Errorf("RefusesDefaultExchange(%q) = %v", test.want, got)
+		}
 		cache := access.NewCache(control, who)
 		for range 2 { // asked, and remembered
 			wantRefusal(t, cache.Check(test.operation, test.resource), refusal.Forbidden, test.want)

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -16,7 +17,7 @@ import (
 )
 
 // defaultExchange stands for the exchange without a name in paths (API-07).
-const defaultExchange = "amq.default"
+const defaultExchange = schema.DefaultExchange
 
 type exchange struct {
 	router.Exchange

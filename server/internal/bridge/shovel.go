@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -20,7 +21,7 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 		if settings, err := spec.ParseShovel(p.Value); err != nil {
 			plan.Link = Failing{err} // another version has accepted it
 		} else if settings.MQTT != nil {
-			session := End{Protocol: string(spec.MQTTProtocol), Queue: "mqtt-subscription-" + plan.clientID() + "qos1"}
+			session := End{Protocol: string(spec.MQTTProtocol), Queue: schema.MQTTQueue(plan.clientID(), schema.MQTTStoredSuffix)}
 			plan.Source, plan.Destination = session.At(spec.LocalMQTT(p.VHost)), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay, plan.Link = settings.ReconnectDelay, &mqttBridge{Shovel: settings, value: p.Value}
 		} else {

@@ -19,6 +19,14 @@ import (
 
 // This file removes each [sourceQueue] that its shovel no longer needs.
 
+// shovelLink is the [Link] of a valid shovel parameter: a [shovel] or an [mqttBridge].
+type shovelLink interface {
+	// handOver is called when next replaces old, which is the link's job.
+	handOver(r *runner, old, next *job)
+	// finish is called when the parameter has been deleted.
+	finish(r *runner, plan Plan)
+}
+
 // ResumeShovel is the [Resumer] of shovels.
 func ResumeShovel(b *broker.Broker, vh *broker.VHost, _ Key, saved Saved) (Leaver, error) {
 	s := &shovel{broker: b, host: vh}
@@ -66,16 +74,13 @@ func (s *shovel) deleteSourceQueues(ctx context.Context, a *Attempt) (err error)
 
 // Leaves implements [Leaver].
 func (s *shovel) Leaves(next Link) []spec.URI {
-	if _, ok := next.(*mqttBridge); ok {
-		return s.Sources()
-	}
-	switch successor, ok := next.(*shovel); {
-	case !ok || s.Source.Queue != "":
+	if _, valid := next.(shovelLink); !valid {
 		return nil
-	case successor.Source.Queue == "" && successor.Source.Address == s.Source.Address:
-		return spec.Without(s.Source.URIs, successor.Source.URIs)
 	}
-	return s.Source.URIs
+	if next, ok := next.(*shovel); ok && s.Source.Queue == "" && next.Source.Queue == "" && next.Source.Address == s.Source.Address {
+		return spec.Without(s.Source.URIs, next.Source.URIs)
+	}
+	return s.Sources()
 }
 
 // Leave implements [Leaver].
@@ -131,17 +136,23 @@ func (q sourceQueue) checkUnused(conn *client.Conn) error {
 	return err
 }
 
-// replaceShovel deletes the queues of a shovel that was deleted and created again. The new shovel takes over those that are unreachable.
+// replaceShovel lets a shovel hand over to its successor.
 func (r *runner) replaceShovel(old, next *job) {
 	if old == nil || old.resumed { // next may already have used the queues
 		return
 	}
-	if b, ok := old.Link.(*mqttBridge); ok {
-		b.handOver(next.Link)
+	if link, ok := old.Link.(shovelLink); ok {
+		link.handOver(r, old, next)
 	}
-	s, _ := old.Link.(*shovel)
+}
+
+// finish does nothing: finishShovel abandons the queues, because they may be left from earlier settings of any kind.
+func (*shovel) finish(*runner, Plan) {}
+
+// handOver deletes the queues of a shovel that was deleted and created again. The new shovel takes over those that are unreachable.
+func (s *shovel) handOver(r *runner, old, next *job) {
 	successor, _ := next.Link.(*shovel)
-	if s == nil || successor == nil || len(r.queues.all()) == 0 || s.parameter.ID == successor.parameter.ID && s.host == successor.host {
+	if successor == nil || len(r.queues.all()) == 0 || s.parameter.ID == successor.parameter.ID && s.host == successor.host {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.supervisor.serving, retireTimeout)
@@ -153,8 +164,8 @@ func (r *runner) replaceShovel(old, next *job) {
 
 // finishShovel abandons the queues that a deleted shovel could not delete.
 func (r *runner) finishShovel(j *job) {
-	if b, ok := j.Link.(*mqttBridge); ok {
-		b.finish(r, *j.Plan)
+	if link, ok := j.Link.(shovelLink); ok {
+		link.finish(r, *j.Plan)
 	}
 	if j.Kind == Shovel && r.queues.load(j.host, sourceQueuesKey(j.Key)) == nil { // without its owner's rights, the shovel has never read them
 		r.supervisor.abandon(&r.queues, false, j.log.logger)

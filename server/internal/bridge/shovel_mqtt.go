@@ -107,11 +107,11 @@ func (b *mqttBridge) finish(r *runner, plan Plan) {
 }
 
 // handOver tells the next link, if it is an MQTT bridge too, which subscriptions the sessions may have.
-func (b *mqttBridge) handOver(next Link) {
+func (b *mqttBridge) handOver(_ *runner, _, next *job) {
 	recent := func(now, before []spec.TopicRule) []spec.TopicRule {
 		return slices.Concat(now, before[:min(len(before), maxFormerSources)])
 	}
-	if next, ok := next.(*mqttBridge); ok && next != b {
+	if next, ok := next.Link.(*mqttBridge); ok && next != b {
 		next.isNew, next.former = b.isNew, spec.MQTT{In: recent(b.MQTT.In, b.former.In), Out: recent(b.MQTT.Out, b.former.Out)}
 	}
 }

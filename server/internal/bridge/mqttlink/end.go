@@ -64,7 +64,7 @@ func Open(ctx context.Context, o Options, dial func() (net.Conn, error)) (*End, 
 		}
 		e := &End{uri: o.URI, conn: conn, version: connect.Version, packets: bufio.NewScanner(conn), Window: maxWindow, maxQoS: 2}
 		e.packets.Buffer(nil, mqtt.MaxPacket)
-		e.packets.Split(e.split)
+		e.packets.Split(mqtt.SplitInto(&e.packet, e.version, mqtt.MaxPacket))
 		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		err = e.connect(&connect, &o)
 		if stop(); err != errVersion {
@@ -114,13 +114,6 @@ func reason(code mqtt.ReasonCode, properties mqtt.Properties) string {
 		return fmt.Sprintf("%s, %.200q", code, text)
 	}
 	return code.String()
-}
-
-func (e *End) split(input []byte, _ bool) (n int, token []byte, err error) {
-	if e.packet, n, err = mqtt.ParsePacket(input, e.version, mqtt.MaxPacket); n > 0 {
-		token = input[:n]
-	}
-	return n, token, err
 }
 
 // read returns a packet that is valid until the next call. It waits forever if patience is 0.

@@ -15,7 +15,7 @@ import (
 // Queue names, as in RabbitMQ.
 const (
 	queuePrefix  = schema.MQTTQueuePrefix
-	storedSuffix = "qos1"
+	storedSuffix = schema.MQTTStoredSuffix
 	simpleSuffix = "qos0" // for a session that ends with its connection and first subscribed with QoS 0
 	groupPrefix  = schema.MQTTSharedPrefix
 )
@@ -23,7 +23,7 @@ const (
 // queueSuffixes lists the queues that a session may have, the preferred one first. Only a session imported from RabbitMQ has both.
 var queueSuffixes = [...]string{storedSuffix, simpleSuffix}
 
-func queueName(id, suffix string) string { return queuePrefix + id + suffix }
+func queueName(id, suffix string) string { return schema.MQTTQueue(id, suffix) }
 
 // clientOf returns the client identifier in the name of a session queue, or "" for any other name.
 func clientOf(queue string) string {

@@ -64,12 +64,7 @@ func (l *link) read(receive func(*link, *mqtt.Packet)) {
 	var p mqtt.Packet
 	packets := bufio.NewScanner(l.conn)
 	packets.Buffer(make([]byte, 256), 2*maxPacket)
-	packets.Split(func(input []byte, _ bool) (n int, token []byte, err error) {
-		if p, n, err = mqtt.ParsePacket(input, mqtt.V5, maxPacket); n > 0 {
-			token = input[:n]
-		}
-		return n, token, err
-	})
+	packets.Split(mqtt.SplitInto(&p, mqtt.V5, maxPacket))
 	for packets.Scan() {
 		l.changed.L.Lock()
 		receive(l, &p)
