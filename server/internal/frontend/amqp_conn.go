@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // AMQPConn is the part of a connection that all versions of AMQP share: the read loop, the idle timeout and the closing handshake.
@@ -22,6 +23,8 @@ type AMQPConn struct {
 	Now   int64 // when the input was read, in ms; one clock reading serves the whole buffer
 	// ExpectsReply is set for a frame that gets a reply. The kernel delays TCP acks after a reply, so the next read needs a quick one.
 	ExpectsReply bool
+	MustPay      bool // the rate limits must be checked before the next frame
+	MustBlock    bool // the client has published during an alarm, and must wait before the next frame (CONN-20)
 
 	protocol               Protocol
 	nagle                  NagleWatch
@@ -163,3 +166,38 @@ func (c *AMQPConn) SendLater() { c.Out.SendLater() }
 
 // SendNow implements [broker.Sender].
 func (c *AMQPConn) SendNow(syncer bool) { c.Out.SendNow(syncer) }
+
+// AfterFrame keeps the staged work small, and pauses a publisher that is over a limit.
+func (c *AMQPConn) AfterFrame(flush func() error) error {
+	if c.Client.Full() || c.MustBlock {
+		if err := flush(); err != nil {
+			return err
+		}
+	}
+	return c.PauseIfDue(flush)
+}
+
+// PauseIfDue waits as MustPay and MustBlock demand, and clears them.
+func (c *AMQPConn) PauseIfDue(flush func() error) error {
+	if c.MustPay {
+		c.MustPay = false
+		if err := c.KeepRateToEnd(flush); err != nil {
+			return err
+		}
+	}
+	if c.MustBlock {
+		c.MustBlock = false
+		return c.AwaitAlarms()
+	}
+	return nil
+}
+
+// WithRoom repeats an append until the log has room for it.
+func (c *AMQPConn) WithRoom(store func() error) error {
+	err := store()
+	if errors.Is(err, wal.ErrFull) {
+		c.MustBlock = true
+		return c.AwaitRoom(store)
+	}
+	return err
+}

@@ -34,10 +34,8 @@ type conn struct {
 	names      map[string]struct{} // of the sessions that are attached
 	recent     *session            // the session used last, nil or in sessions
 
-	mustPay   bool // the rate limits must be checked before the next frame
-	mustBlock bool // it has published during an alarm, and must wait before the next frame
-	dropped   bool // the log has not taken a batch, so no session can go on
-	checked   bool // no part of an incomplete command has arrived since the last check for stalls
+	dropped bool // the log has not taken a batch, so no session can go on
+	checked bool // no part of an incomplete command has arrived since the last check for stalls
 
 	executed []*session      // have commands that the next flush passes on for completion
 	refilled []*subscription // get credit back with the next flush
@@ -147,7 +145,7 @@ func (c *conn) control(a *wire.Assembly) error {
 
 // afterFrame keeps the staged work small, and pauses a publisher that is over a limit.
 func (c *conn) afterFrame() error {
-	if c.Client.Full() || c.mustBlock {
+	if c.Client.Full() || c.MustBlock {
 		if err := c.flush(); err != nil {
 			return err
 		}
@@ -155,17 +153,7 @@ func (c *conn) afterFrame() error {
 	if err := c.reservePending(); err != nil {
 		return err
 	}
-	if c.mustPay {
-		c.mustPay = false
-		if err := c.KeepRateToEnd(c.flush); err != nil {
-			return err
-		}
-	}
-	if c.mustBlock {
-		c.mustBlock = false
-		return c.AwaitAlarms()
-	}
-	return nil
+	return c.PauseIfDue(c.flush)
 }
 
 // FinishInput implements [frontend.Protocol].

@@ -29,8 +29,8 @@ func (s *session) publish(t *wire.MessageTransfer, a *wire.Assembly) error {
 	if t.AcceptMode == wire.AcceptExplicit {
 		p.accepts = p.accepts.Add(p.next)
 	}
-	c.mustPay = c.Spend(len(a.Body)) || c.mustPay
-	c.mustBlock = c.mustBlock || c.Config.Alarms.Active() != 0 && !c.ready.Decides() // this message is taken, and later ones wait
+	c.MustPay = c.Spend(len(a.Body)) || c.MustPay
+	c.MustBlock = c.MustBlock || c.Config.Alarms.Active() != 0 && !c.ready.Decides() // this message is taken, and later ones wait
 	return nil
 }
 

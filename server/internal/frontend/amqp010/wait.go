@@ -16,7 +16,7 @@ func (c *conn) Blocked(alarm.Set) {}
 
 // awaitRoom retries an append for which the log had no room. The connection then stays blocked until the alarms have ended.
 func (c *conn) awaitRoom(retry func() error) error {
-	c.mustBlock = true
+	c.MustBlock = true
 	return c.AwaitRoom(retry)
 }
 

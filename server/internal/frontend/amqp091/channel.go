@@ -224,13 +224,13 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 	}
 	err = ch.publishContent()
 	if ch.conn.Spend(int(ch.content.header.BodySize)) {
-		ch.conn.mustPay = true
+		ch.conn.MustPay = true
 	}
 	if err == nil && ch.content.reserved > 0 && !ch.closing { // the reservation covers the copy in the batch too
 		err = ch.conn.flushStaged()
 	}
 	if ch.conn.Config.Alarms.Active() != 0 && !decides(&ch.content.method) {
-		ch.conn.mustBlock = true // CONN-20: this message is accepted, later ones wait. Decisions may be what ends the alarm
+		ch.conn.MustBlock = true // CONN-20: this message is accepted, later ones wait. Decisions may be what ends the alarm
 	}
 	ch.endContent()
 	if err == nil && (ch.conn.Client.Full() || ch.conn.returned > frontend.MaxReplyBytes) {

@@ -32,8 +32,6 @@ type conn struct {
 	rejects  waitingRejects
 	parting  parting
 
-	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
-	mustPay      bool // it must check the rate limits before the next frame
 	awaitingRoom bool // it is waiting for room in the log
 	needsAck     bool // see BeginInput
 	holding      bool // the outbox holds notices back
@@ -239,13 +237,13 @@ func (c *conn) handleFrames() error {
 
 // afterFrame handles err, then pauses the connection if it has exceeded a rate limit or published during an alarm.
 func (c *conn) afterFrame(err error) error {
-	if err == nil && c.mustPay {
+	if err == nil && c.MustPay {
 		err = c.keepToRate()
 	}
 	if err != nil {
 		err = c.fail(err)
 	}
-	if err == nil && c.mustBlock {
+	if err == nil && c.MustBlock {
 		if err = c.awaitAlarms(); err != nil {
 			err = c.fail(err)
 		}

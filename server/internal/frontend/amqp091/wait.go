@@ -47,7 +47,7 @@ func (c *conn) Blocked(by alarm.Set) {
 // active (CONN-20, CONN-22).
 func (c *conn) awaitAlarms() error {
 	err := c.flushStaged()
-	if c.mustBlock = false; err != nil || c.Phase != frontend.Running {
+	if c.MustBlock = false; err != nil || c.Phase != frontend.Running {
 		return err
 	}
 	return c.AwaitAlarms()
@@ -56,7 +56,7 @@ func (c *conn) awaitAlarms() error {
 // awaitRoom retries an append for which the log had no room.
 func (c *conn) awaitRoom(retry func() error) error {
 	c.sendReturns() // their confirms may be far off
-	c.mustBlock, c.awaitingRoom = true, true
+	c.MustBlock, c.awaitingRoom = true, true
 	defer func() { c.awaitingRoom = false }()
 	return c.AwaitRoom(retry)
 }
@@ -66,13 +66,13 @@ func (c *conn) throttlePartial() error {
 	if len(c.partial) == 0 || c.Config.Alarms.Active()&alarm.Memory == 0 {
 		return nil
 	}
-	c.mustBlock = true
+	c.MustBlock = true
 	return c.afterFrame(nil)
 }
 
 // keepToRate waits for the rate limits.
 func (c *conn) keepToRate() error {
-	if c.mustPay = false; c.Phase != frontend.Running {
+	if c.MustPay = false; c.Phase != frontend.Running {
 		return nil
 	}
 	return c.KeepRateToEnd(c.flushStaged)

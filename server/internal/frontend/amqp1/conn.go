@@ -29,11 +29,10 @@ type conn struct {
 	frameMax, peerFrameMax uint32
 	channelMax             uint16
 
-	step    step
-	login   access.Login
-	nodes   *node.Client
-	recent  *session // the session used last, nil or in sessions
-	mustPay bool     // the rate limits must be checked before the next frame
+	step   step
+	login  access.Login
+	nodes  *node.Client
+	recent *session // the session used last, nil or in sessions
 
 	confirming []*session // have publishes that the next flush confirms
 	deferred   *deferral  // nil unless the log has refused the staged publishes
@@ -116,11 +115,7 @@ func (c *conn) afterFrame() error {
 			return err
 		}
 	}
-	if c.mustPay {
-		c.mustPay = false
-		return c.KeepRateToEnd(c.flush)
-	}
-	return nil
+	return c.PauseIfDue(c.flush)
 }
 
 // FinishInput implements [frontend.Protocol].

@@ -77,7 +77,7 @@ func (l *link) publish(tx *transaction, size int) error {
 	if err != nil {
 		return l.refuse(tx, err)
 	}
-	c.mustPay = c.Spend(int(c.ready.Header.BodySize)) || c.mustPay
+	c.MustPay = c.Spend(int(c.ready.Header.BodySize)) || c.MustPay
 	result := accepted
 	if !routed && !route.Topic { // A1-OUT-02, A1-JMS-11
 		result = released

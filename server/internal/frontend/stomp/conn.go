@@ -1,7 +1,6 @@
 package stomp
 
 import (
-	"errors"
 	"math/bits"
 	"net"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // Config configures connections. It must not change once a connection uses it.
@@ -57,10 +55,8 @@ type conn struct {
 	publishing    publishing
 	receipts      receipts // shared with the broker
 
-	released  bool
-	unsynced  bool // it has acked, or sent a persistent message without a receipt
-	mustPay   bool // the rate limits must be checked before the next frame
-	mustBlock bool // it has published during an alarm, and must wait before the next frame
+	released bool
+	unsynced bool // it has acked, or sent a persistent message without a receipt
 }
 
 // Serve serves nc until the connection ends, and closes it. It returns when the connection's goroutines have ended.
@@ -86,7 +82,7 @@ func (c *conn) HandleInput() error {
 		if c.Phase == frontend.Opening {
 			err = c.connect(frame)
 		} else if err = c.handleFrame(frame); err == nil {
-			err = c.afterFrame()
+			err = c.AfterFrame(c.flush)
 		}
 		if err != nil {
 			return err
@@ -173,34 +169,14 @@ func (c *conn) execute() error {
 	return err
 }
 
-// afterFrame keeps the staged work small, and pauses a publisher that is over a limit.
-func (c *conn) afterFrame() error {
-	if c.Client.Full() || c.mustBlock {
-		if err := c.flush(); err != nil {
-			return err
-		}
-	}
-	if c.mustPay {
-		c.mustPay = false
-		if err := c.KeepRateToEnd(c.flush); err != nil {
-			return err
-		}
-	}
-	if c.mustBlock {
-		c.mustBlock = false
-		return c.AwaitAlarms()
-	}
-	return nil
-}
-
 // FinishInput implements [frontend.Protocol].
 func (c *conn) FinishInput() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
 	c.Client.Handled()
-	c.mustPay = true
-	if err := c.afterFrame(); err != nil {
+	c.MustPay = true
+	if err := c.AfterFrame(c.flush); err != nil {
 		return err
 	}
 	if len(c.In.Unread()) > 0 {
@@ -225,17 +201,7 @@ func (c *conn) releaseInput() {
 }
 
 // flush passes the staged work to the broker.
-func (c *conn) flush() error { return c.withRoom(c.Client.Flush) }
-
-// withRoom repeats an append until the log has room for it.
-func (c *conn) withRoom(store func() error) error {
-	err := store()
-	if errors.Is(err, wal.ErrFull) {
-		c.mustBlock = true
-		return c.AwaitRoom(store)
-	}
-	return err
-}
+func (c *conn) flush() error { return c.WithRoom(c.Client.Flush) }
 
 // HandleWakeup implements [frontend.Protocol]. It closes the connection if a frame has made no progress since the last check.
 func (c *conn) HandleWakeup() error {

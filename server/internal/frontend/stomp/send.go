@@ -44,8 +44,8 @@ func (c *conn) send() error {
 	} else {
 		err = c.publish(&p.message)
 	}
-	c.mustPay = c.Spend(len(c.frame.Body)) || c.mustPay
-	c.mustBlock = c.mustBlock || c.Config.Alarms.Active() != 0 // this message is taken, and later frames wait
+	c.MustPay = c.Spend(len(c.frame.Body)) || c.MustPay
+	c.MustBlock = c.MustBlock || c.Config.Alarms.Active() != 0 // this message is taken, and later frames wait
 	return err
 }
 

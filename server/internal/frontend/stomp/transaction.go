@@ -103,7 +103,7 @@ func (c *conn) commit() error {
 	return c.end(func(tx *transaction) error {
 		err := c.flush()
 		if err == nil {
-			err = c.withRoom(func() error { return c.session.CommitTransaction(&tx.Transaction) })
+			err = c.WithRoom(func() error { return c.session.CommitTransaction(&tx.Transaction) })
 		}
 		if err == nil {
 			c.reply(tx.receipts) // the commit has waited for the sync of its batch

@@ -2,7 +2,6 @@ package streams
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // conn is one connection. Its reader owns all fields unless noted otherwise.
@@ -36,10 +34,8 @@ type conn struct {
 		subscriptions map[uint8]*subscription
 	}
 
-	gathered  gathered
-	confirms  confirms
-	mustPay   bool // the rate limits must be checked before the next frame
-	mustBlock bool // it has published during an alarm, and must wait before the next frame
+	gathered gathered
+	confirms confirms
 
 	correlation uint32 // of the last request to the client
 	deliverV2   bool
@@ -67,7 +63,7 @@ func (c *conn) HandleInput() error {
 		}
 		in.Advance(size)
 		if err = c.handleFrame(wire.Parse(input[:size])); err == nil && c.Phase == frontend.Running {
-			err = c.afterFrame()
+			err = c.AfterFrame(c.flush)
 		}
 		if err != nil {
 			return err
@@ -123,26 +119,6 @@ func (c *conn) handleFrame(f wire.Frame) error {
 	return c.Out.AwaitDrain() // a small request can have a large response
 }
 
-// afterFrame keeps the staged work small, and pauses a publisher that is over a limit.
-func (c *conn) afterFrame() error {
-	if c.Client.Full() || c.mustBlock {
-		if err := c.flush(); err != nil {
-			return err
-		}
-	}
-	if c.mustPay {
-		c.mustPay = false
-		if err := c.KeepRateToEnd(c.flush); err != nil {
-			return err
-		}
-	}
-	if c.mustBlock {
-		c.mustBlock = false
-		return c.AwaitAlarms()
-	}
-	return nil
-}
-
 // FinishInput implements [frontend.Protocol].
 func (c *conn) FinishInput() error {
 	if err := c.flush(); err != nil {
@@ -152,8 +128,8 @@ func (c *conn) FinishInput() error {
 		return err
 	}
 	c.Client.Handled()
-	c.mustPay = true
-	if err := c.afterFrame(); err != nil {
+	c.MustPay = true
+	if err := c.AfterFrame(c.flush); err != nil {
 		return err
 	}
 	if len(c.In.Unread()) > 0 {
@@ -166,12 +142,7 @@ func (c *conn) FinishInput() error {
 // flush passes the staged work to the broker. If the log has no room, it waits.
 func (c *conn) flush() error {
 	c.stage()
-	err := c.Client.Flush()
-	if errors.Is(err, wal.ErrFull) {
-		c.mustBlock = true
-		return c.AwaitRoom(c.Client.Flush)
-	}
-	return err
+	return c.WithRoom(c.Client.Flush)
 }
 
 // HandleWakeup implements [frontend.Protocol]. It closes the connection if a frame has made no progress since the last check.

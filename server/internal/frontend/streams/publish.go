@@ -112,8 +112,8 @@ func (c *conn) publish(f *wire.Frame) error {
 		g.entries = slices.Delete(g.entries, before, len(g.entries))
 		return nil
 	}
-	c.mustPay = c.SpendMany(messages, bytes) || c.mustPay
-	c.mustBlock = c.mustBlock || c.Config.Alarms.Active() != 0 // this frame is taken, and later ones wait
+	c.MustPay = c.SpendMany(messages, bytes) || c.MustPay
+	c.MustBlock = c.MustBlock || c.Config.Alarms.Active() != 0 // this frame is taken, and later ones wait
 	return f.Err()
 }
 
