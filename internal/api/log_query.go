@@ -95,6 +95,13 @@ func ParseLogScope(lists []string) (LogScope, error) {
 	return s, nil
 }
 
+// These phrases are in the errors for a time that the log does not reach. Only text passes from a command to the API, so the console
+// looks for them; a test of the console checks that it has both.
+const (
+	LogBeginsLater = "before the log's first record"
+	LogWasTrimmed  = "no longer goes back"
+)
+
 // LogLine has the fields that the broker reads from the JSON lines of search, cat and queue.
 type LogLine struct {
 	Kind string `json:"kind"` // publish, queue, progress, end, or another kind of record

@@ -58,13 +58,19 @@ func withoutPassword(address string) string {
 
 var plainWord = regexp.MustCompile(`^[\w./:,@%+=-]+$`)
 
+// QuoteVerbatim quotes a word for a shell, if necessary, and leaves control characters as they are. Progress files store and compare
+// the result, so it must not change.
+func QuoteVerbatim(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
 // Quote quotes a word for a shell, if necessary. The result is safe to print on a terminal.
 func Quote(word string) string {
-	switch {
-	case plainWord.MatchString(word):
-		return word
-	case terminal.Safe(word) == word:
-		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	if terminal.Safe(word) == word {
+		return QuoteVerbatim(word)
 	}
 	var escaped []byte
 	for _, b := range []byte(word) {

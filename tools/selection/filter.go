@@ -22,11 +22,9 @@ type Names interface {
 // Filter is a Selection ready for use.
 type Filter struct {
 	bounds
-	names       Names
-	branches    branchNames      // nil if names cannot tell
-	bookkeeping bookkeepingNames // likewise
-	restricted  restrictedNames  // likewise
-	restored    restoredNames    // likewise
+	names  Names
+	log    logNames    // nil unless names come from a log
+	reader readerNames // nil unless names follow the record that is being matched
 
 	kinds      []history.Kind // none is all
 	vhosts     []string
@@ -54,10 +52,8 @@ type Filter struct {
 // are matched, and may become more meanwhile. An error names the flag and says what is wrong with it.
 func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
-	f.branches, _ = names.(branchNames)
-	f.bookkeeping, _ = names.(bookkeepingNames)
-	f.restricted, _ = names.(restrictedNames)
-	f.restored, _ = names.(restoredNames)
+	f.log, _ = names.(logNames)
+	f.reader, _ = names.(readerNames)
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -140,7 +136,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 	var matches bool
 	switch {
 	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, hidden),
-		f.restricted != nil && f.restricted.Hidden(),
+		f.reader != nil && f.reader.Hidden(),
 		lsn < f.from || f.Past(lsn, when) || when.Before(f.fromTime),
 		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
 		len(f.vhosts) > 0 && !f.ofVHost(r):
@@ -207,7 +203,7 @@ func (f *Filter) ofVHost(r segment.Record) bool {
 func (f *Filter) ofQueue(r segment.Record, queues []segment.QueueID) bool {
 	switch r.Kind() {
 	case segment.KindPublish:
-		return slices.ContainsFunc(queues, f.isQueue) || f.restored != nil && f.restored.RestoredTo(f.queues)
+		return slices.ContainsFunc(queues, f.isQueue) || f.reader != nil && f.reader.RestoredTo(f.queues)
 	case segment.KindSettle:
 		s, err := r.Settle()
 		return err == nil && f.isQueue(s.Queue)
@@ -230,30 +226,26 @@ func (f *Filter) isQueue(id segment.QueueID) bool {
 	return ok && f.queues[name]
 }
 
-// restrictedNames is implemented by [Names] that know whether the user may see the record that is being matched.
-type restrictedNames interface{ Hidden() bool }
-
-// restoredNames is implemented by [Names] that know to which queues the message that is being matched was restored.
-type restoredNames interface {
-	RestoredTo(queues map[string]bool) bool
-}
-
-// branchNames is implemented by [Names] that come from a log. Archives and brokers have only messages.
-type branchNames interface {
+// logNames is implemented by [Names] that come from a log, such as [history.Topology]. Archives and brokers have only messages.
+type logNames interface {
 	IsBranchRecord(segment.Record, []segment.QueueID) bool
+	Bookkeeping(segment.Record, []segment.QueueID) string
 }
 
-// bookkeepingNames is implemented by the same [Names] as branchNames.
-type bookkeepingNames interface {
-	Bookkeeping(segment.Record, []segment.QueueID) string
+// readerNames is implemented by [Names] that are positioned at the record being matched. A bare topology has no position, so this
+// cannot be part of logNames.
+type readerNames interface {
+	Hidden() bool // the user may not see the record
+	RestoredTo(queues map[string]bool) bool
 }
 
 // hiddenKind returns the kind of a record that the log only stores like a message or its removal, and "" for all others.
 func (f *Filter) hiddenKind(r segment.Record, queues []segment.QueueID) string {
 	switch {
-	case f.branches != nil && f.branches.IsBranchRecord(r, queues):
+	case f.log == nil:
+	case f.log.IsBranchRecord(r, queues):
 		return history.TransactionKind
-	case f.bookkeeping != nil && f.bookkeeping.Bookkeeping(r, queues) != "":
+	case f.log.Bookkeeping(r, queues) != "":
 		return history.InternalKind
 	}
 	return ""

@@ -76,6 +76,8 @@ func (g *groupSearch) advance() {
 
 // mergeSearches prints the newest messages of all logs; a limit of 0 is none. It always advances the search that has gone back least, so
 // no log is read further than the results need. A failure in one group does not hide the others.
+//
+// The API's admin.mergedSearch cannot work this way: a paused search would keep other users from their turn.
 func mergeSearches(out *searchOutput, limit uint64, run logSearch) error {
 	defer out.closeBar()
 	var all []*groupSearch

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
 )
@@ -38,25 +39,14 @@ func selectionText(flags *pflag.FlagSet, also ...string) string {
 		}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			for _, value := range list.GetSlice() {
-				words = append(words, "--"+f.Name, shellQuote(value))
+				words = append(words, "--"+f.Name, command.QuoteVerbatim(value))
 			}
 			return
 		}
 		words = append(words, "--"+f.Name)
 		if f.Value.Type() != "bool" {
-			words = append(words, shellQuote(f.Value.String()))
+			words = append(words, command.QuoteVerbatim(f.Value.String()))
 		}
 	})
 	return strings.Join(words, " ")
-}
-
-// shellQuote quotes a word for a shell, if necessary.
-func shellQuote(word string) string {
-	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:,@%+=", r)
-	}
-	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !plain(r) }) < 0 {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
