@@ -75,7 +75,7 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 		})
 	}
 	failOn(t, err)
-	b.httpAddr, b.mqttAddr = b.Announced(t, "management API "), b.Announced(t, "MQTT ")
+	b.httpAddr, b.mqttAddr = b.Announced(t, "^management API "), b.Announced(t, "^MQTT ")
 	return b
 }
 

@@ -32,7 +32,7 @@ func startTenantSite(t *testing.T) *tenantSite {
 	brokertest.NeedsProcess(t)
 	s := &tenantSite{mqtt: brokertest.FreeAddress(t, "127.0.0.1")}
 	s.Broker = brokertest.Start(t, t.TempDir(), "--http", "127.0.0.1:0", "--mqtt", s.mqtt)
-	address := s.Announced(t, "management API")
+	address := s.Announced(t, "^management API")
 	s.admin, s.tenant = "http://guest:guest@"+address, "http://ann:secret@"+address
 	add := exec.Command(brokertest.Binary(t), "user", "add", "ann", "--tags", "management", "--data", s.Dir)
 	add.Stdin = strings.NewReader("secret\n")

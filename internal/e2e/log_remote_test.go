@@ -42,7 +42,7 @@ func startWithPayroll(t *testing.T) (b *brokertest.Broker, c *brokertest.Client,
 		DeliveryMode: 2, MessageId: "i-1", Body: []byte(`{"invoice":4711}`), Headers: amqp.Table{"BCC": []any{"payroll"}},
 	})
 	c.SendConfirmed("", "payroll", amqp.Publishing{DeliveryMode: 2, MessageId: "s-1", Body: []byte(`{"salary":4711}`)})
-	return b, c, b.Announced(t, "management API")
+	return b, c, b.Announced(t, "^management API")
 }
 
 func startTail(t *testing.T, url string, flags ...string) *proc.Process {

@@ -61,7 +61,7 @@ func (in *incident) user(name, tag string) string {
 	in.run("rabbitmqctl add_user "+name+" secret", "")
 	in.run("rabbitmqctl set_user_tags "+name+" "+tag, "")
 	in.run("rabbitmqctl set_permissions "+name+" .* .* .*", "")
-	return " --url http://" + name + ":secret@" + strings.TrimPrefix(in.Announced(in.t, "management API"), "http://")
+	return " --url http://" + name + ":secret@" + strings.TrimPrefix(in.Announced(in.t, "^management API"), "http://")
 }
 
 func (in *incident) killAndLoseIndex() {

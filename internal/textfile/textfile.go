@@ -24,7 +24,6 @@ var encodings = []encoding{
 
 const (
 	utf8Mark = "\xef\xbb\xbf"
-	ctrlZ    = 0x1a // the end of a text, to MS-DOS and its `copy`
 )
 
 // Decode returns the text of a file in UTF-8, without byte-order marks and what follows the text. A text that is UTF-8
@@ -45,7 +44,7 @@ func Decode(data []byte) []byte {
 	for bytes.HasPrefix(text, []byte(utf8Mark)) { // an editor may put its own before another's
 		text = text[len(utf8Mark):]
 	}
-	return bytes.TrimRight(text, "\x00\x1a")
+	return bytes.TrimRight(text, "\x00\x1a") // MS-DOS and its `copy` end a text with Ctrl-Z
 }
 
 // unmarked reports whether a text without a mark is in the encoding: if it begins with two characters of ASCII, as JSON

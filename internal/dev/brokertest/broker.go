@@ -121,31 +121,26 @@ func (b *Broker) prepare(cmd *exec.Cmd) {
 	cmd.Stdout, cmd.Stderr = &b.Stdout, &b.Stderr
 }
 
-// Announced waits for the line of stdout that begins with prefix, such as "MQTT ", and returns the address in it.
-func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
-	t.Helper()
-	return b.addressAfter(t, `^`+regexp.QuoteMeta(prefix))
-}
-
 // MQTTSNAddress returns the address of the UDP port.
 func (b *Broker) MQTTSNAddress(t testing.TB) string {
 	t.Helper()
-	return b.addressAfter(t, "for MQTT-SN on ")
+	return b.Announced(t, "for MQTT-SN on ")
 }
 
 // STOMPAddress returns the address of the plain STOMP listener.
 func (b *Broker) STOMPAddress(t testing.TB) string {
 	t.Helper()
-	return b.addressAfter(t, "for STOMP on ")
+	return b.Announced(t, "for STOMP on ")
 }
 
 // StreamAddress returns the address of the stream protocol's listener.
 func (b *Broker) StreamAddress(t testing.TB) string {
 	t.Helper()
-	return b.addressAfter(t, "for streams on ")
+	return b.Announced(t, "for streams on ")
 }
 
-func (b *Broker) addressAfter(t testing.TB, pattern string) string {
+// Announced waits for a line of stdout that matches a regular expression, such as "^MQTT ", and returns the address after the match.
+func (b *Broker) Announced(t testing.TB, pattern string) string {
 	t.Helper()
 	line := regexp.MustCompile(`(?m)` + pattern + `.*?(127\.0\.0\.\d+:\d+).*\n`)
 	Eventually(t, "a line with "+pattern, func() bool { return line.MatchString(b.Stdout.String()) })

@@ -236,6 +236,21 @@ func (f *fetch) show(c *connection, lsn segment.LSN, o object) (more bool, err e
 	return more, nil
 }
 
+// unbundle returns one message of a bundle, and its offset. choose derives that from the offset of the bundle's first message.
+func unbundle(u *message.Unbundler, bundle segment.Record, choose func(first uint64) uint64) (one segment.Record, offset uint64, err error) {
+	if !u.Has(bundle.LSN()) {
+		if err := u.Load(bundle); err != nil {
+			return nil, 0, err
+		}
+	}
+	first, end := u.Offsets()
+	if offset = choose(first); offset < first || offset >= end {
+		return nil, 0, badRequest(fmt.Sprintf("record %d is a batch of stream messages; name one of them with offset", bundle.LSN()))
+	}
+	one, err = u.At(offset)
+	return one, offset, err
+}
+
 // readError returns the error for a message that could not be read or written. If only this node's copy is damaged, a retry will reach
 // another leader.
 func (r *request) readError(lsn segment.LSN, err error) error {

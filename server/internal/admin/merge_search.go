@@ -24,6 +24,9 @@ const maxSearchLine = 8 << 20
 // meanwhile, because one that had to wait would keep other users from their turn to search.
 //
 // Record numbers belong to a group, so lines have resume in place of next: the value of that parameter that continues the search.
+//
+// The command has its own merge, inspect.mergeSearches. That one pulls from one log at a time, so it buffers nothing and reads no more
+// than it prints. The two share only the rule that the newest result goes first.
 type mergedSearch struct {
 	limit int
 	// inRecord says that the last result's record has further matches. They go beyond the limit, because a search resumes at a record.

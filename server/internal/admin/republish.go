@@ -82,14 +82,7 @@ func (r *request) readableMessage(lsn segment.LSN, offset uint64) (m message.Mes
 	defer view.Release()
 	err = view.Read(lsn, func(record segment.Record) (err error) {
 		if record.IsBundle() {
-			var u message.Unbundler
-			if err := u.Load(record); err != nil {
-				return err
-			}
-			if first, end := u.Offsets(); offset < first || offset >= end {
-				return badRequest(fmt.Sprintf("record %d is a batch of stream messages; name one of them with offset", lsn))
-			}
-			if record, err = u.At(offset); err != nil {
+			if record, _, err = unbundle(new(message.Unbundler), record, func(uint64) uint64 { return offset }); err != nil {
 				return err
 			}
 		}

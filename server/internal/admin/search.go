@@ -77,6 +77,9 @@ func errNUL(parameter string) error {
 // restrictedSearch is the search of a user who is not an administrator. It covers the messages that the user could get with
 // x-replay-from: those that were routed to an existing queue that the user may read. Its answer has no other queue's name, and no
 // count or time that comes from other messages.
+//
+// It shares the turns and [readableQueues] with [logCommand], but not the output. A search has JSON lines, so it can leave out a queue
+// whose permission is withdrawn and go on. A command's output is already formatted, so the command must stop.
 type restrictedSearch struct {
 	query         api.LogQuery
 	vhosts, names []string // the filters; empty is all

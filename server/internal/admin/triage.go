@@ -88,24 +88,12 @@ func (s *queueScan) sendOne(f *fetch, m match) error {
 	defer view.Release()
 	return view.Read(m.lsn, func(record segment.Record) (err error) {
 		if record.IsBundle() {
-			if record, o["offset"], err = s.unbundle(record, m.place); err != nil {
+			if record, o["offset"], err = unbundle(&s.bundles, record, func(first uint64) uint64 { return first + uint64(m.place) }); err != nil {
 				return err
 			}
 		}
 		return cmp.Or(f.writeMessage(record, &queue.Delivery{}, o), f.out.WriteByte('\n'))
 	})
-}
-
-func (s *queueScan) unbundle(bundle segment.Record, place int) (one segment.Record, offset uint64, err error) {
-	if !s.bundles.Has(bundle.LSN()) {
-		if err := s.bundles.Load(bundle); err != nil {
-			return nil, 0, err
-		}
-	}
-	first, _ := s.bundles.Offsets()
-	offset = first + uint64(place)
-	one, err = s.bundles.At(offset)
-	return one, offset, err
 }
 
 func groupMessages(r *request) (any, error) {

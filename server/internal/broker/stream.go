@@ -105,12 +105,7 @@ func (r *streamReader) wake() { chans.Signal(r.kick) }
 func (r *streamReader) run(stop <-chan struct{}) {
 	r.view = r.broker.log.NewView()
 	defer r.view.Release()
-	for {
-		select {
-		case <-stop:
-			return
-		case <-r.kick:
-		}
+	for chans.Woken(r.kick, stop) {
 		for more := true; more; {
 			more = false
 			for vh := range r.broker.hosts {

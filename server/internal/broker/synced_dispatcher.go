@@ -27,12 +27,7 @@ func (f *syncedDispatcher) wake() {
 }
 
 func (f *syncedDispatcher) run(stop <-chan struct{}) {
-	for {
-		select {
-		case <-stop:
-			return
-		case <-f.kick:
-		}
+	for chans.Woken(f.kick, stop) {
 		f.waits.Store(false)
 		for vh := range f.broker.hosts {
 			if vh.awaitsSync.Load() && vh.awaitsSync.Swap(false) {

@@ -28,6 +28,9 @@ const (
 )
 
 // drainRate holds the rate of deliveries from disk. It is used by the connections' writers.
+//
+// It resembles [allowance], but a shared controller would need a setting for every step. A drain halves its rate at the first delay and
+// has no upper bound. An allowance tolerates some late samples, falls gently, has a bound, and is read without a lock.
 type drainRate struct {
 	mu      sync.Mutex
 	since   time.Duration // start of the window

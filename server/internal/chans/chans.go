@@ -35,3 +35,13 @@ func Await[T any](ctx context.Context, c <-chan T) bool {
 
 // Sleep waits for d. It reports false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool { return Await(ctx, time.After(d)) }
+
+// Woken waits for a signal on wake. It returns false if stop is closed first.
+func Woken(wake, stop <-chan struct{}) bool {
+	select {
+	case <-wake:
+		return true
+	case <-stop:
+		return false
+	}
+}

@@ -121,12 +121,7 @@ func (t *trunk) use(c *conn) {
 		c.close()
 		<-broken
 	}()
-	for {
-		select {
-		case <-broken:
-			return
-		case <-t.wake:
-		}
+	for chans.Woken(t.wake, broken) {
 		if t.write(c) != nil {
 			return
 		}

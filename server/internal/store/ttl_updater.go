@@ -35,12 +35,7 @@ func (r *TTLUpdater) Wake() { chans.Signal(r.kick) }
 func (r *TTLUpdater) Run(stop <-chan struct{}) {
 	r.view = r.store.Log.NewView()
 	defer r.view.Release()
-	for {
-		select {
-		case <-stop:
-			return
-		case <-r.kick:
-		}
+	for chans.Woken(r.kick, stop) {
 		for _, h := range r.store.Hosts() {
 			for r.step(h) {
 				if chans.Closed(stop) {
