@@ -31,6 +31,7 @@ type syncer struct {
 	durable  atomic.Uint64 // last record that an fdatasync has covered
 	synced   atomic.Uint64 // durable, or with SyncOS the last record
 	covered  atomic.Int64  // how many of the log's written bytes are durable, at least
+	rare     atomic.Bool   // over a second passed between the last two syncs
 	lastSync atomic.Int64  // how many bytes the last sync has covered
 
 	mu struct {
@@ -43,8 +44,9 @@ type syncer struct {
 	}
 
 	// Owned by the goroutine.
-	named    uint64      // segments with an epoch up to here have their names on disk
-	notified segment.LSN // the last argument of OnSynced
+	named    uint64        // segments with an epoch up to here have their names on disk
+	lastAt   time.Duration // of the last sync, since Open
+	notified segment.LSN   // the last argument of OnSynced
 }
 
 func (sy *syncer) init(l *Log) {
@@ -94,6 +96,8 @@ func (sy *syncer) wrote(last uint64) {
 func (sy *syncer) expectedBytes(more int64) int64 {
 	return max(sy.log.Written()-sy.covered.Load()+more, sy.lastSync.Load())
 }
+
+func (sy *syncer) isRare() bool { return sy.rare.Load() }
 
 func (sy *syncer) roundSizes() Distribution {
 	sy.mu.Lock()
@@ -232,6 +236,9 @@ func (sy *syncer) syncOnce(force bool) error {
 			}
 			sy.durable.Store(uint64(target))
 			sy.log.direct.countSync()
+			now := sy.log.stats.now()
+			sy.rare.Store(now-sy.lastAt > time.Second)
+			sy.lastAt = now
 			sy.lastSync.Store(bytes - sy.covered.Swap(bytes))
 			sy.log.sealer.synced(target)
 			if sy.log.cfg.Sync == SyncDisk {

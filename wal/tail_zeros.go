@@ -24,12 +24,13 @@ func firstUnwritten(file *os.File, size int64) int64 {
 	return at
 }
 
-// zeroAheadLocked writes zeros from the place of the next batch on, which ends at end, if that pays.
+// zeroAheadLocked writes zeros from the place of the next batch on, which ends at end, if that pays. With rare syncs it would
+// save little time, and double the wear of an SD card.
 func (t *tail) zeroAheadLocked(at, end int64) error {
 	const step = int64(len(zeros))
 	perSync := t.log.syncer.expectedBytes(end - at)
 	from, to := max(t.wholeBlocks, at), min(at+syncsAhead*perSync+step-1, t.log.mu.active.size-1)/step*step
-	if end <= max(from, t.unwrittenFrom) || to < end || perSync > smallSync {
+	if end <= max(from, t.unwrittenFrom) || to < end || perSync > smallSync || t.log.syncer.isRare() {
 		return nil
 	}
 	for ; from < to; from += step {

@@ -2,6 +2,9 @@ package e2e_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,13 +42,30 @@ func tally(t *testing.T, address string, last ...string) map[string]int {
 	return counts
 }
 
+// publishedAfterRelease counts how often Mosquitto has sent the bridge its nth QoS 2 message again after the PUBREL. Version 2.0.11 does that
+// if it stops just after a client has reconnected. MQTT-4.3.3-6 forbids it, because every receiver must take that for a new message.
+func publishedAfterRelease(t *testing.T, log string, n int) int {
+	text, err := os.ReadFile(log)
+	check(t, err)
+	var ids []string
+	sent := map[string]string{}
+	for _, m := range regexp.MustCompile(`Sending (?:PUBLISH to \S+\.far \(d., q2, r., m(\d+)|PUBREL to \S+\.far \(m(\d+))`).FindAllStringSubmatch(string(text), -1) {
+		if m[1] != "" && sent[m[1]] == "" {
+			ids = append(ids, m[1])
+		}
+		sent[m[1]] += "publish "
+		sent[m[2]] += "release "
+	}
+	return strings.Count(sent[ids[n]], "release publish")
+}
+
 func TestMQTTBridgeCarriesBothWaysThroughKills(t *testing.T) {
 	t.Parallel()
 	const messages = 100
 	program, port := findMosquitto(t), brokertest.FreePort(t)
-	far := fmt.Sprint("127.0.0.1:", port)
+	far, packets := fmt.Sprint("127.0.0.1:", port), filepath.Join(t.TempDir(), "packets")
 	conf := writeTestFile(t, "far.conf", fmt.Sprintf("listener %d 127.0.0.1\nuser root\nallow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\n"+
-		"persistence true\npersistence_location %s/\n", port, t.TempDir()))
+		"persistence true\npersistence_location %s/\nlog_type all\nlog_dest stderr\nlog_dest file %s\n", port, t.TempDir(), packets))
 	stop, proxy := runMosquitto(t, program, conf), brokertest.StartProxy(t, far)
 	flags, near := convertedFlags(t, "connection far\naddress "+proxy.Address+"\ntopic # both 2 near/ far/\n")
 	b, sides := brokertest.New(t, flags...), map[string]string{"near": near, "far": far}
@@ -81,6 +101,9 @@ func TestMQTTBridgeCarriesBothWaysThroughKills(t *testing.T) {
 		name := func(from string, qos, n int) string { return fmt.Sprintf("%s/from/%s/%d %d", side, from, qos, n) }
 		got := tally(t, address, name("near", 1, messages-1), name("near", 2, messages-1), name("far", 1, messages-1), name("far", 2, messages-1))
 		for n := range messages {
+			if side == "near" && got[name("far", 2, n)] > 1 {
+				got[name("far", 2, n)] = max(got[name("far", 2, n)]-publishedAfterRelease(t, packets, n), 1)
+			}
 			for from := range sides {
 				if once, least := got[name(from, 2, n)], got[name(from, 1, n)]; once != 1 || least == 0 || from == side && least > 1 {
 					t.Errorf("%s has message %d from %s %d times with QoS 1, and %d times with QoS 2", side, n, from, least, once)
