@@ -47,7 +47,11 @@
 //
 // # Adding a record kind
 //
-// Give it a new number in types.go, and a file like horizon.go: an Append method of Batch, and a decoder that checks every bound and returns
-// ErrCorrupt. Add a fuzz target, a golden file and a section in docs/spec/format.md. Apply the record, idempotently, in
-// server/internal/state/apply_record.go. If older versions must not skip it, add a required feature bit to the segment header.
+//  1. Give it a number and a name in types.go, and a file like publishers.go: an Append method of Batch, and a decoder that checks every
+//     bound and returns ErrCorrupt. Pin its bytes and fuzz it, as publishers_test.go does. Describe it in docs/spec/format.md.
+//  2. Decode it in wal/verify.go, which reports unknown kinds.
+//  3. Say when compaction drops it in server/internal/store/live_records.go. By default it is kept.
+//  4. Name it in tools/history/kind.go, and print it in tools/render/human.go and json.go.
+//  5. If it changes state, apply it idempotently in server/internal/state/apply_record.go, and add a required feature bit to the segment
+//     header. In a cluster, write it only from a feature level on: see internal/dev/releases.md.
 package segment

@@ -211,10 +211,10 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 				b.bundles.advance(h, first)
 			}
 			if b.stagedClaims() > 0 {
-				h.Windows.noteChange()
+				h.Windows.noteChangeLocked()
 			}
 			if b.BranchSteps() > 0 {
-				h.Branches.noteChange()
+				h.Branches.noteChangeLocked()
 			}
 			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}

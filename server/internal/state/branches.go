@@ -279,7 +279,7 @@ func (t *Branches) List(sets BranchSet) iter.Seq[BranchInfo] {
 	const atOnce = 256
 	return func(yield func(BranchInfo) bool) {
 		var infos []BranchInfo
-		for some := range slices.Chunk(t.listLocked(sets), atOnce) {
+		for some := range slices.Chunk(t.collect(sets), atOnce) {
 			infos = infos[:0]
 			t.host.LockQueues()
 			for _, br := range some {
@@ -297,7 +297,7 @@ func (t *Branches) List(sets BranchSet) iter.Seq[BranchInfo] {
 	}
 }
 
-func (t *Branches) listLocked(sets BranchSet) (all []*branch) {
+func (t *Branches) collect(sets BranchSet) (all []*branch) {
 	t.host.LockQueues()
 	defer t.host.UnlockQuiet()
 	if sets&DecidedMessages != 0 {
@@ -321,7 +321,7 @@ func (t *Branches) Hold(log Log) error {
 }
 
 func (t *Branches) setQueue(q *queue.Queue) { t.route.Store(t.host.RouteTo(q)) }
-func (t *Branches) noteChange()             { t.changes++ }
+func (t *Branches) noteChangeLocked()       { t.changes++ }
 
 // SuspectsTracing reports whether no client seems to decide transactional messages that have no check queue.
 func (t *Branches) SuspectsTracing() bool {
@@ -336,7 +336,7 @@ func (t *Branches) HeldByTracing(q *queue.Queue, now int64) (messages int, next 
 		return 0, 0
 	}
 	isQueue := func(to *queue.Queue) bool { return t.host.Successors.ofLocked(to) == q }
-	for some := range slices.Chunk(t.listLocked(OpenMessages), atOnce) {
+	for some := range slices.Chunk(t.collect(OpenMessages), atOnce) {
 		t.host.LockQueues()
 		for _, br := range some {
 			if br.checkQueue != "" {

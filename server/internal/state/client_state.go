@@ -25,11 +25,12 @@ import (
 // clientStateKey names the queue.
 var clientStateKey = HoldingKey{Exchange: "", Purpose: queue.ForClientState}
 
-// ClientKeys is a host's client state. Guarded by the state lock.
+// ClientKeys is a host's client state.
 type ClientKeys struct {
 	host  *Host                 // immutable
 	route atomic.Pointer[Route] // to queue
 
+	// Guarded by the state lock.
 	queue *queue.Queue // nil until it is declared
 	byKey map[string]segment.LSN
 	peak  int // the most keys that byKey has had

@@ -17,11 +17,11 @@ import (
 
 // Host is a virtual host: a namespace of exchanges and queues with a single order of events.
 //
-// Host itself applies topology records, and routes. Everything else that must survive a restart is a message in a hidden queue, with a
-// part that indexes it in memory: Windows, Branches and ClientKeys. So checkpoints, compaction, replication and backups need no code for
+// Host itself applies topology records, and routes. Deduplication keys, transactions and client state are messages in hidden queues,
+// with parts that index them in memory: Windows, Branches and ClientKeys. So checkpoints, compaction, replication and backups need no code for
 // them, and each part recovers by reading its queue. Only a part's own files use its fields.
 //
-// All queues and parts share one state lock. A batch takes it while it still holds the append lock, so batches take effect in log order,
+// All queues and those three parts share one state lock. A batch takes it while it still holds the append lock, so batches take effect in log order,
 // and each at once, however many queues it reaches. With a lock for each queue, a publish, a transaction or a dead letter would have to
 // take several. The price is that long jobs must release the lock between steps: see [Host.QueuesInTurn].
 type Host struct {

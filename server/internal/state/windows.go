@@ -246,5 +246,5 @@ func (ws *Windows) readKeysLocked(holder *queue.Queue, read func(segment.LSN, fu
 }
 
 func (ws *Windows) setQueue(q *queue.Queue) { ws.route.Store(ws.host.RouteTo(q)) }
-func (ws *Windows) noteChange()             { ws.changes++ }
+func (ws *Windows) noteChangeLocked()       { ws.changes++ }
 func (ws *Windows) want()                   { ws.wanted.Store(true) }
