@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 )
 
 func TestPagesShowTheStoredResults(t *testing.T) {
-	if stale, err := manual("../..").stalePages(); err != nil || len(stale) > 0 {
+	if stale, err := manual("../../..").stalePages(); err != nil || len(stale) > 0 {
 		t.Errorf("run 'go run ./benchmarks/figures -render' to update %v; error: %v", slices.Sorted(maps.Keys(stale)), err)
 	}
 }

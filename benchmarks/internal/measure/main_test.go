@@ -1,6 +1,6 @@
 //go:build linux && !portable
 
-package main
+package measure
 
 import (
 	"os"

@@ -1,0 +1,7 @@
+package main
+
+import "github.com/millrace-mq/millrace/benchmarks/internal/measure"
+
+func main() {
+	measure.Main("-only", "throughput,serial,failover,rolling,catchup,elections,idle,idle-groups,groups,shards")
+}
