@@ -254,6 +254,9 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 		default:
 			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), participle, skipped)
 		}
+		if !*yes {
+			return err
+		}
 		return cmp.Or(err, noteTriage(c, a, args[0], &end))
 	})
 }
@@ -270,7 +273,7 @@ func noteTriage(c *cobra.Command, a *client, queue string, end *api.TriageLine) 
 	switch {
 	case len(end.Full) > 0:
 		return fmt.Errorf("%s stayed; no room in %s", messages(end.Left), strings.Join(end.Full, ", "))
-	case end.Left > 0 && !end.DryRun:
+	case end.Left > 0:
 		return fmt.Errorf("%s stayed; a dry run shows which cannot return, and --to names a queue for them", messages(end.Left))
 	}
 	return nil
