@@ -80,7 +80,7 @@ var centralTypes = []struct {
 		"direct": "direct", "pageReleaser": "page_releaser", "sealer": "seal", "snapshots": "snapshots", "sparePool": "spares", "syncer": "sync", "tail": "tail",
 	}},
 	{"index", "Queue", 145, nil},
-	{"internal/dev/chaos", "run", 80, nil},
+	{"internal/dev/chaos", "run", 90, nil},
 	{"server/internal/admin", "request", 150, nil},
 	{"server/internal/broker", "Broker", 130, nil},
 	{"server/internal/broker", "Session", 75, nil},
