@@ -13,8 +13,9 @@ import (
 )
 
 // Linux assigns ports from 32768 up to outgoing connections and to listeners on port 0, and the scripts in internal/dev/clients use those
-// from 20000 up. A lower port stays free while its process restarts.
-const firstPort, portCount = 12400, 7600
+// from 20000 up. A lower port stays free while its process restarts. The range also avoids the brokers' default ports, such as 15672: a
+// broker may open those without a reservation, and the tests of the guides refuse them.
+const firstPort, portCount = 16000, 4000
 
 // Ports is a set of reserved TCP ports. No other user of this package gets them, even while nothing listens on them. A reservation is a
 // UDP socket with the same number, so it applies to all processes and ends with this one. The zero value is an empty set.
