@@ -40,6 +40,7 @@ var parts = []struct {
 	{"history", fromTests("ScaleOf(AStream|AReplay|Restores)", "result")},
 	{"triage", fromTests("ScaleOfTriage", "seconds", "another client's confirms in ms, p99", "slowest")},
 	{"mqtt", fromTests("ScaleOfMQTT.*", "Millrace", "Mosquitto")},
+	{"stomp", (*bench).stomp},
 	{"shovels", fromTests("ShovelsAreCompared", "Millrace, messages/s", "RabbitMQ, messages/s", "ratio", "Millrace, CPU µs/message", "RabbitMQ, CPU µs/message")},
 	{"cpu", (*bench).cpu},
 	{"memory", (*bench).memory},
@@ -58,6 +59,7 @@ var parts = []struct {
 	{"shards", (*bench).shards},
 	{"backup", (*bench).backup},
 	{"micro", (*bench).micro},
+	{"console", (*bench).console},
 }
 
 // bench holds the flags, and the state of the current part.
@@ -118,9 +120,9 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.StringVar(&b.data, "data", os.TempDir(), "folder for the brokers' temporary data")
 	flags.StringVar(&b.match, "match", "", "suites: only these workloads, such as W3,W9; cpu, memory, due, micro: only the rows that contain this text")
 	flags.Float64Var(&b.scale, "scale", 1, "suites, limit: multiply the usual size; below 1, the scale tests run at their smallest")
-	flags.IntVar(&b.rounds, "rounds", 3, "suites, cpu, transactions, throughput, backup: number of rounds; some suites have their own default")
+	flags.IntVar(&b.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup: number of rounds; some suites have their own default")
 	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; suites: its limit, 3s by default")
-	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, throughput, rolling: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, stomp, throughput, rolling: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
 	flags.StringVar(&b.serve, "serve", "", "clusters: more flags of millrace serve, separated by spaces")
 	flags.StringVar(&b.testFlags, "test-flags", "", "scale tests, shovels: more flags of the tests in internal/e2e")
 	flags.IntVar(&b.messages, "messages", 500_000, "cpu, transactions, backup: messages in each run")

@@ -46,6 +46,18 @@ var microPackages = []struct {
 		{"10,000 topic bindings that do not match", "Route/topic-idle/10000", "ns/op"},
 		{"10,000 headers bindings that do not match", "Route/headers-idle/10000", "ns/op"},
 	}},
+	{"internal/message", "200ms", []micro{
+		{"converting the usual properties from AMQP 1.0", "AMQP1/publish", "ns/op"},
+	}},
+	{"tools/internal/inspect", "3x", []micro{
+		{"search by header in cached 1 KiB messages, on one core", "LogCatHeader", "MB/s"},
+	}},
+	{"server/internal/broker", "1x", []micro{
+		{"compression of a cold backlog of JSON orders", "ColdBacklog/queues=1/old", "ratio"},
+		{"its drain, uncompressed", "ColdBacklog/queues=1/fresh", "drain-cpu-µs/msg"},
+		{"its drain, compressed", "ColdBacklog/queues=1/old", "drain-cpu-µs/msg"},
+		{"the same for 100 interleaved queues", "ColdBacklog/queues=100/tight", "drain-cpu-µs/msg"},
+	}},
 	{"benchmarks/load", "300000x", []micro{
 		{"allocations per persistent message, whole broker", "WholePath/confirm-1k", "allocs/msg"},
 	}},
@@ -61,7 +73,7 @@ func (b *bench) micro(ctx context.Context) error {
 				continue
 			}
 			pattern := "^Benchmark" + strings.ReplaceAll(regexp.QuoteMeta(m.benchmark), "/", "$/^") + "$"
-			out, err := b.goCommand(ctx, "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", pattern).Output()
+			out, err := b.command(ctx, "go", "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", pattern).Output()
 			cell := m.cell(out)
 			if err != nil || cell == "" {
 				return errors.Join(err, fmt.Errorf("%s has no result in %s:\n%s", m.benchmark, m.unit, out))
@@ -92,7 +104,7 @@ func (m micro) cell(data []byte) string {
 	return ""
 }
 
-// short words a duration with three digits.
+// short formats a duration with three digits.
 func short(d time.Duration) string {
 	unit, name := time.Duration(1), "ns"
 	switch {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -17,37 +18,48 @@ import (
 // they share their checks and helpers with the other black-box tests.
 func fromTests(pattern string, columns ...string) func(*bench, context.Context) error {
 	return func(b *bench, ctx context.Context) error {
-		file, err := os.CreateTemp("", "millrace-figures-")
-		if err != nil {
-			return err
-		}
-		defer os.Remove(file.Name())
-		defer file.Close()
-		cmd := b.goCommand(ctx, "test", "-count=1", "-timeout=1h", "-run=^Test"+pattern+"$", "./internal/e2e", "-args", "-figures", file.Name(), "-scale.dir", b.data, "-shovels")
+		cmd := b.command(ctx, "go", "test", "-count=1", "-timeout=1h", "-run=^Test"+pattern+"$", "./internal/e2e", "-args", "-scale.dir", b.data, "-shovels")
 		if b.scale >= 1 {
 			cmd.Args = append(cmd.Args, "-scale.full", "-scale.messages=1000000,10000000", "-bridges.messages=200000")
 		}
-		cmd.Args, cmd.Stdout = append(cmd.Args, strings.Fields(b.testFlags)...), b.progress
-		err = cmd.Run()
-		b.Table("", append([]string{""}, columns...)...)
-		for lines := json.NewDecoder(file); err == nil && lines.More(); {
-			var line struct{ Row, Missed []string }
-			if err = lines.Decode(&line); line.Row != nil {
-				b.Row(line.Row...)
-			} else if err == nil {
-				b.Target(false, "%s", line.Missed[0])
-			}
-		}
-		if err == nil && len(b.result.Tables[0].Rows) == 0 {
-			err = fmt.Errorf("the tests were skipped; run Test%s with -v to see why", pattern)
-		}
-		return err
+		cmd.Args = slices.Concat(cmd.Args, strings.Fields(b.testFlags), []string{"-figures"})
+		return b.readRows(cmd, columns...)
 	}
 }
 
-// goCommand prepares a run of the Go tool, whose tests use the measured executable.
-func (b *bench) goCommand(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "go", args...)
+// console measures the web console in Chromium. It needs the packages that 'make console' installs.
+func (b *bench) console(ctx context.Context) error {
+	return b.readRows(b.command(ctx, "node", "server/internal/console/ui/test/figures.mjs", b.millrace), "result")
+}
+
+// readRows runs cmd with a file as its last argument, and makes a table of the JSON lines that it writes there.
+func (b *bench) readRows(cmd *exec.Cmd, columns ...string) error {
+	file, err := os.CreateTemp("", "millrace-figures-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	defer file.Close()
+	cmd.Args, cmd.Stdout = append(cmd.Args, file.Name()), b.progress
+	err = cmd.Run()
+	b.Table("", append([]string{""}, columns...)...)
+	for lines := json.NewDecoder(file); err == nil && lines.More(); {
+		var line struct{ Row, Missed []string }
+		if err = lines.Decode(&line); line.Row != nil {
+			b.Row(line.Row...)
+		} else if err == nil {
+			b.Target(false, "%s", line.Missed[0])
+		}
+	}
+	if err == nil && len(b.result.Tables[0].Rows) == 0 {
+		err = fmt.Errorf("all tests were skipped: %s", cmd)
+	}
+	return err
+}
+
+// command prepares a run of a tool. Tests that it runs use the measured executable.
+func (b *bench) command(ctx context.Context, tool string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, tool, args...)
 	workIn(b.folder)(cmd)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) } // the group includes the test binary
 	cmd.Env, cmd.Stderr, cmd.WaitDelay = append(os.Environ(), "MILLRACE_TEST_BINARY="+b.millrace), b.progress, 30*time.Second

@@ -88,7 +88,7 @@ func (b *bench) startLavinMQ(ports *proc.Ports, cert, key string) (p *proc.Proce
 // bare compares Millrace with a program that makes only the necessary system calls.
 func (b *bench) bare(ctx context.Context) error {
 	path := filepath.Join(b.folder.Path, "bare")
-	if err := b.goCommand(ctx, "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
+	if err := b.command(ctx, "go", "build", "-o", path, "./benchmarks/bare").Run(); err != nil {
 		return err
 	}
 	return b.runSuite(ctx, plan{rounds: 3, scale: 0.5}, "apps", "tasks,rpc,connect", client.TLS{}, path)

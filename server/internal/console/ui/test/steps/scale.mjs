@@ -26,7 +26,7 @@ export default async function ({ step, page, context, broker, url, api, open, me
     }));
     measured.push(
       ['first paint', `${times.paint.toFixed(0)} ms`],
-      ['10,000 queues: rows to click on', `${times.rows.toFixed(0)} ms`],
+      ['first rows of 10,000 queues', `${times.rows.toFixed(0)} ms`],
     );
     const frames = await fresh.evaluate(async () => {
       const times = [];
@@ -41,7 +41,7 @@ export default async function ({ step, page, context, broker, url, api, open, me
       return times.sort((a, b) => a - b);
     });
     measured.push([
-      '… a frame while scrolling, median and worst of 120',
+      'frame time while scrolling, median and worst of 120',
       `${frames[60].toFixed(0)} ms, ${frames[119].toFixed(0)} ms`,
     ]);
     await fresh.evaluate(() => scrollTo(0, document.documentElement.scrollHeight));
@@ -55,7 +55,7 @@ export default async function ({ step, page, context, broker, url, api, open, me
     const before = broker.processorTime();
     await page.waitForTimeout(10_000);
     measured.push([
-      'broker, 10,000 queues, a page open on them, idle',
+      'idle broker with that list open',
       `${(((broker.processorTime() - before) / 10) * 100).toFixed(2)} % of a CPU`,
     ]);
   });
