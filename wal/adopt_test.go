@@ -20,9 +20,7 @@ import (
 func entriesOf(t testing.TB, dir string) (all []Entry) {
 	t.Helper()
 	r, err := OpenReader(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Close()
 	for entries := r.Entries(1); ; {
 		e, err := entries.Next()
@@ -52,9 +50,7 @@ func leaderWithSets(t testing.TB) *Log {
 		b.BeginPublish(segment.PublishHead{Set: set, Keys: testKeys, Header: []byte("h"), BodySize: size})
 		b.AppendBody(make([]byte, size))
 		b.EndPublish()
-		if err := l.Append(&b, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&b, nil))
 	}
 	return l
 }
@@ -68,9 +64,7 @@ func followerConfig(t testing.TB) Config {
 func adopt(t testing.TB, l *Log, entries ...Entry) {
 	t.Helper()
 	for _, e := range entries {
-		if err := l.Adopt(e); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Adopt(e))
 	}
 }
 
@@ -220,9 +214,7 @@ func TestFollowerDoesNotTrustASnapshotThatACrashMayHaveCut(t *testing.T) {
 		follower := openLog(t, cfg)
 		for _, e := range entries[:len(entries)-1] {
 			adopt(t, follower, e)
-			if err := errors.Join(follower.SyncTo(t.Context(), follower.Last()), follower.Retire(follower.Last()+1)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(follower.SyncTo(t.Context(), follower.Last()), follower.Retire(follower.Last()+1)))
 			if follower.First() != 1 || follower.SnapshotLSN() > 1 {
 				t.Fatalf("at record %d the log begins with %d and trusts the snapshot at %d", follower.Last(), follower.First(), follower.SnapshotLSN())
 			}
@@ -259,9 +251,7 @@ func TestEntriesNeverSkipARecord(t *testing.T) {
 	pair := appendBodies(t, leader, "one", "two")
 	await(t, "a sealed segment", func() bool { return leader.Segments()[0].Sealed })
 	r, err := OpenReader(leader.cfg.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Close()
 	if _, err := r.Entries(pair + 1).Next(); !errors.Is(err, ErrDiverged) {
 		t.Errorf("within a batch: %v", err)
@@ -270,9 +260,7 @@ func TestEntriesNeverSkipARecord(t *testing.T) {
 	if _, err := r.Entries(1).Next(); !errors.Is(err, segment.ErrCorrupt) {
 		t.Errorf("damaged: %v", err)
 	}
-	if err := errors.Join(leader.SyncTo(t.Context(), pair), leader.Retire(pair)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(leader.SyncTo(t.Context(), pair), leader.Retire(pair)))
 	if _, err := r.Entries(1).Next(); !errors.Is(err, ErrGone) {
 		t.Errorf("retired: %v", err)
 	}

@@ -103,9 +103,7 @@ func TestNoAppendBeforeStartOrAfterClose(t *testing.T) {
 	if err := tryAppend(l, "early"); !errors.Is(err, ErrClosed) {
 		t.Fatalf("before start: %v", err)
 	}
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	if err := l.Start(); err == nil {
 		t.Fatal("started twice")
 	}
@@ -149,14 +147,10 @@ func TestALargeFirstBatchReplacesTheEmptySegment(t *testing.T) {
 	if n := len(l.Segments()); n != 2 {
 		t.Fatalf("%d segments", n)
 	}
-	if err := l.SyncTo(t.Context(), 2); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), 2))
 	dir := clone(t, l.cfg.Dir)
 	awaitSealed(t, l, 1)
-	if err := l.Retire(2); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(2))
 	if got := bodies(t, l); !slices.Equal(got, want[1:]) {
 		t.Fatal("records differ after retiring")
 	}
@@ -268,9 +262,7 @@ func TestDurableBatchesAreSyncedUnasked(t *testing.T) {
 				b.Reset()
 				addPublish(&b, "x", 1)
 				b.Durable = true
-				if err := l.Append(&b, nil); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Append(&b, nil))
 			}
 			for last := segment.LSN(0); last < 10; {
 				next := <-announced
@@ -314,9 +306,7 @@ func TestSyncToEndsWithItsContext(t *testing.T) {
 	}
 	armed.Store(false)
 	close(block)
-	if err := l.SyncTo(t.Context(), 1); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), 1))
 	closeLog(t, l)
 }
 
@@ -325,12 +315,8 @@ func TestFindGivesTheFirstRecordSinceATime(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l, err := Open(Config{Dir: dir, SegmentSize: testSegmentSize})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := l.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, l.Start())
 		type point struct {
 			at  time.Time
 			lsn segment.LSN
@@ -357,16 +343,12 @@ func TestFindGivesTheFirstRecordSinceATime(t *testing.T) {
 			}
 		}
 		check()
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		if l, err = Open(Config{Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
 		check()
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 	})
 	verify(t, dir)
 }

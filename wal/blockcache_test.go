@@ -9,9 +9,7 @@ import (
 func TestBlockCacheGrowsWithItsReadersAndShrinksAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := newBlockCache()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.maxGrowth = cachedBytes
 		takeTurns := func(readers uint32) (decompressed int) {
 			for i := range 20 * readers {

@@ -24,9 +24,7 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	if cold() {
 		t.Error("what was just written is cold")
 	}
-	if err := s.dropPages(s.size); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.dropPages(s.size))
 	if cachedPages(t, s) > 0 {
 		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
 	}
@@ -52,9 +50,7 @@ func TestADrainFromDiskReadsAheadAndDropsWhatIsConsumed(t *testing.T) {
 	}
 	awaitSealed(t, l, 2)
 	first, second := l.list()[0], l.list()[1]
-	if err := errors.Join(first.dropPages(first.size), second.dropPages(second.size)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(first.dropPages(first.size), second.dropPages(second.size)))
 	if cachedPages(t, first) > 0 {
 		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
 	}

@@ -38,9 +38,7 @@ func mustHold(t *testing.T, dir string, all []string, last, n segment.LSN) {
 		}
 	}
 	check()
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	check()
 	if left, _ := filepath.Glob(filepath.Join(dir, "*.tmp")); len(left) > 0 {
 		t.Fatalf("left behind: %v", left)
@@ -84,9 +82,7 @@ func TestCrashAtEveryStepOfARelocation(t *testing.T) {
 	all := rotated(t, l, 6)
 	compactFiles(t, l, 0, 1, every(2)) // so that an old-generation file is among the inputs
 	awaitSealed(t, l, 4)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
 	infos := l.Segments()
 	arm := func(on bool) {
@@ -118,9 +114,7 @@ func relocatedLog(t *testing.T) (dir, before string, old name, all []string) {
 	l := openLog(t, Config{Dir: t.TempDir()})
 	all = rotated(t, l, 5)
 	awaitSealed(t, l, 4)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	before = clone(t, l.cfg.Dir)
 	compactFiles(t, l, 0, 2, every(2))
 	closeLog(t, l)
@@ -147,13 +141,9 @@ func putBack(t *testing.T, from, dir string, last segment.LSN, without ...int) (
 			continue
 		}
 		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		to := filepath.Join(dir, filepath.Base(path))
-		if err := os.WriteFile(to, data, 0o640); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(to, data, 0o640))
 		paths = append(paths, to)
 	}
 	return paths
@@ -183,9 +173,7 @@ func TestVictimsLeftByACrashAreSuperseded(t *testing.T) {
 			if _, err := os.Stat(paths[0]); err != nil {
 				t.Fatalf("open changed the directory: %v", err)
 			}
-			if err := l.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Start())
 			for _, path := range paths {
 				if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 					t.Errorf("%s is still there: %v", path, err)
@@ -201,9 +189,7 @@ func TestADamagedOldFileLosesAgainstItsVictims(t *testing.T) {
 	chance := rand.New(rand.NewPCG(1, 2))
 	dir, before, old, all := relocatedLog(t)
 	info, err := os.Stat(old.path(dir))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	size := int(info.Size())
 	for _, at := range []int{60, segment.HeaderSize + 60, segment.HeaderSize + 100 + chance.IntN(1000), size - 1000, size - 60} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
@@ -215,18 +201,14 @@ func TestADamagedOldFileLosesAgainstItsVictims(t *testing.T) {
 				if got := bodies(t, l); !slices.Equal(got, survivors(all, old.last, 2)) {
 					t.Fatalf("%d records", len(got))
 				}
-				if err := l.Start(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Start())
 				closeLog(t, l)
 				return
 			}
 			if got := bodies(t, l); !slices.Equal(got, all) {
 				t.Fatalf("%d of %d records", len(got), len(all))
 			}
-			if err := l.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Start())
 			if _, err := os.Stat(old.path(dir)); !errors.Is(err, os.ErrNotExist) {
 				t.Fatalf("the damaged file is still there: %v", err)
 			}
@@ -320,22 +302,16 @@ func TestDamageInAnOldFileCostsNoMoreThanItsBlock(t *testing.T) {
 				}
 			}
 			v.Release()
-			if err := l.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Start())
 			appendBodies(t, l, "the log goes on")
 			if len(c.lost) > 0 {
-				if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.SyncTo(t.Context(), l.Last()))
 				_, err := l.Compact(t.Context(), 1, last, every(1), func() error { return nil })
 				if !errors.Is(err, segment.ErrCorrupt) {
 					t.Fatalf("a damaged file was relocated: %v", err)
 				}
 			}
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Close())
 		})
 	}
 }
@@ -384,9 +360,7 @@ func TestARenamedOldFileIsRefused(t *testing.T) {
 	t.Parallel()
 	dir, _, old, _ := relocatedLog(t)
 	other := name{oldKind, 1, old.last - 1, 0}
-	if err := os.Rename(old.path(dir), other.path(dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(old.path(dir), other.path(dir)))
 	if _, err := Open(Config{Dir: dir}); err == nil || !strings.Contains(err.Error(), "renamed") {
 		t.Fatalf("open: %v", err)
 	}

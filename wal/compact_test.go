@@ -33,14 +33,10 @@ func every(n segment.LSN) CompactionFilter {
 func compactFiles(t testing.TB, l *Log, i, j int, judge CompactionFilter) Compacted {
 	t.Helper()
 	awaitSealed(t, l, j+1)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	infos := l.Segments()
 	done, err := l.Compact(t.Context(), infos[i].Base, infos[j].Last, judge, func() error { return nil })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return done
 }
 
@@ -117,9 +113,7 @@ func TestRelocatedFilesAreUsedAgain(t *testing.T) {
 		t.Errorf("%d spares, %d before", len(more), len(spares))
 	}
 	entries, err := os.ReadDir(l.cfg.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, entry := range entries {
 		if n := parseName(entry.Name()); n.kind == temporaryFile || n.kind == segmentKind && n.base == 1 {
 			t.Errorf("%s is still there", entry.Name())
@@ -173,9 +167,7 @@ func TestARelocatedPublishNamesTheQueuesLeft(t *testing.T) {
 		addPublish(&b, "inline", 20, 40)
 		b.AppendSettle(12, 5, 10, segment.SettleAck, []segment.Range{{From: 1, To: 1}})
 		b.AppendHorizon(12, 5, 10, 4)
-		if err := l.Append(&b, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&b, nil))
 	}
 	asked := map[segment.Kind]int{}
 	compactFiles(t, l, 0, 1, func(r segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
@@ -250,9 +242,7 @@ func TestAnAbandonedRelocationChangesNothing(t *testing.T) {
 		{"damage", func(t *testing.T, l *Log, _ *faulty) (context.Context, CompactionFilter) {
 			path := l.Segments()[1].Path
 			file, err := os.OpenFile(path, os.O_RDWR, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer file.Close()
 			if _, err := file.WriteAt([]byte{0xEE}, 30000); err != nil {
 				t.Fatal(err)
@@ -265,9 +255,7 @@ func TestAnAbandonedRelocationChangesNothing(t *testing.T) {
 			l := openLog(t, Config{Dir: t.TempDir(), Disk: f.disk()})
 			all := rotated(t, l, 4)
 			awaitSealed(t, l, 3)
-			if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), l.Last()))
 			await(t, "spares", func() bool { return sparesOf(l) == readySpares })
 			before := l.Segments()
 			ctx, judge := t.Context(), every(7)
@@ -309,9 +297,7 @@ func TestOnlyWholeSealedFilesAreRelocated(t *testing.T) {
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 4)
 	awaitSealed(t, l, 3)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	infos := l.Segments()
 	for _, c := range [][2]segment.LSN{
 		{1, infos[0].Last - 1},
@@ -326,9 +312,7 @@ func TestOnlyWholeSealedFilesAreRelocated(t *testing.T) {
 			t.Errorf("records %d to %d were relocated", c[0], c[1])
 		}
 	}
-	if err := l.Retire(infos[1].Base); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(infos[1].Base))
 	if _, err := l.Compact(t.Context(), 1, infos[0].Last, every(1), func() error { return nil }); !errors.Is(err, ErrGone) {
 		t.Errorf("retired records: %v", err)
 	}
@@ -351,12 +335,8 @@ func TestOldFilesAreRetired(t *testing.T) {
 	infos := l.Segments()
 	v := l.NewView()
 	held, err := v.Record(3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := l.Retire(infos[1].Last); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, l.Retire(infos[1].Last))
 	if got := l.Segments(); len(got) != 2 || got[0].Base != infos[1].Base {
 		t.Fatalf("segments %+v", got)
 	}
@@ -411,9 +391,7 @@ func TestAViewBoundsTheBlocksItHolds(t *testing.T) {
 	for i := range footer.Blocks() {
 		for _, lsn := range []segment.LSN{footer.Block(i).First, footer.Block(i).First + 1} {
 			r, err := v.Record(lsn)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			given = append(given, r)
 		}
 	}
@@ -424,9 +402,7 @@ func TestAViewBoundsTheBlocksItHolds(t *testing.T) {
 		}
 		if cap(r) == len(r) {
 			raw, err := l.cache.block(l.list()[0], footer.Block(i/2))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if at := footer.Record(footer.Seek(r.LSN())); &raw[at.Place] == &r[0] {
 				shared++
 			}
@@ -453,9 +429,7 @@ func TestTheBlockCacheIsBounded(t *testing.T) {
 	if c.mu.bytes > cachedBytes || c.mu.bytes < cachedBytes/2 || len(c.mu.blocks) != c.mu.used.Len() {
 		t.Errorf("%d bytes in %d and %d blocks", c.mu.bytes, len(c.mu.blocks), c.mu.used.Len())
 	}
-	if err := l.Retire(l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Last()))
 	if c.mu.bytes != 0 || len(c.mu.blocks) != 0 {
 		t.Errorf("%d bytes of a file that is gone", c.mu.bytes)
 	}

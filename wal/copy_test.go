@@ -16,9 +16,7 @@ func contents(t testing.TB, dir string) map[string]string {
 	found := map[string]string{}
 	for _, path := range segmentPaths(t, dir) {
 		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		found[filepath.Base(path)] = string(data)
 	}
 	return found
@@ -30,9 +28,7 @@ func copied(t testing.TB, l *Log) (dir string, done Copied) {
 	release := l.Hold()
 	defer release()
 	done, err := l.CopyTo(t.Context(), dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return dir, done
 }
 
@@ -52,9 +48,7 @@ func TestACopyIsALogAndStaysOneWhileFilesAreUsedAgain(t *testing.T) {
 		n := len(l.Segments())
 		rotated(t, l, n+4)
 		awaitSealed(t, l, n+3)
-		if err := l.Retire(l.Last()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Retire(l.Last()))
 	}
 	closeLog(t, l)
 	for name, data := range contents(t, dir) {
@@ -94,9 +88,7 @@ func TestACopyOfALogThatWasNotStartedSharesNothingThatChanges(t *testing.T) {
 	if done.Linked != 2 || done.Files != 3 {
 		t.Fatalf("copied %+v", done)
 	}
-	if err := found.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, found.Close())
 	before := contents(t, dir)
 	goOn(t, killed, want)
 	for name, data := range contents(t, dir) {
@@ -130,9 +122,7 @@ func TestASpareWithAnotherNameIsNotWiped(t *testing.T) {
 	dir := t.TempDir()
 	spare, other := filepath.Join(dir, spareName(7)), filepath.Join(t.TempDir(), "other")
 	text := slices.Repeat([]byte("x"), 64<<10)
-	if err := errors.Join(os.WriteFile(spare, text, 0o640), os.Link(spare, other)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.WriteFile(spare, text, 0o640), os.Link(spare, other)))
 	l := openLog(t, Config{Dir: dir})
 	rotated(t, l, 4)
 	awaitSealed(t, l, 3)

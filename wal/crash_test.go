@@ -55,9 +55,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 		return nil
 	}
 	opened := openOnly(t, Config{Dir: dir, SegmentSize: segmentSize, Disk: disk})
-	if err := opened.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, opened.Start())
 	mu.Lock()
 	l = opened
 	mu.Unlock()
@@ -68,9 +66,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 		}
 		appendBodies(t, l, batch...)
 		if i%3 == 0 {
-			if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), l.Last()))
 		}
 	}
 	closeLog(t, l)
@@ -97,9 +93,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 				t.Fatalf("cut %d: record %d is %q", i, n+1, body)
 			}
 		}
-		if err := errors.Join(after.Start(), after.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(after.Start(), after.Close()))
 		if strings.Contains(said(), "corruption") {
 			t.Fatalf("cut %d passes for damage: %s", i, said())
 		}
@@ -115,9 +109,7 @@ func TestPowerCutAtEverySync(t *testing.T) {
 func vouchedFor(t *testing.T, dir string) segment.LSN {
 	t.Helper()
 	files, _, err := logFiles(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	v := survey{}
 	candidates := v.open(files)
 	for _, c := range candidates {
@@ -168,9 +160,7 @@ func TestCloseEndsAnAppendThatWaitsForASpare(t *testing.T) {
 		t.Fatalf("append: %v", err)
 	}
 	close(block)
-	if err := <-closed; err != nil {
-		t.Fatal(err)
-	}
+	must(t, <-closed)
 	verify(t, l.cfg.Dir)
 }
 
@@ -193,9 +183,7 @@ func readAll(t *testing.T, c *Cursor) (n int) {
 func FuzzOpen(f *testing.F) {
 	_, path, offsets, end := crashed(f, 4)
 	sound, err := os.ReadFile(path)
-	if err != nil {
-		f.Fatal(err)
-	}
+	must(f, err)
 	sound = sound[:end]
 	flipped := func(at int) []byte { return flip(at)(bytes.Clone(sound)) }
 	for _, seed := range map[string][]byte{
@@ -208,16 +196,12 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, segmentName(1)), data, 0o640); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, segmentName(1)), data, 0o640))
 		if _, err := Verify(dir); err != nil {
 			t.Fatal(err)
 		}
 		r, err := OpenReader(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer r.Close()
 		seen := readAll(t, r.Cursor(0))
 		l, err := Open(Config{Dir: dir, SegmentSize: minSegmentSize, Disk: unsyncedDisk()})
@@ -228,16 +212,12 @@ func FuzzOpen(f *testing.F) {
 		if n := readAll(t, l.Cursor(0)); n != seen || r.Last() != l.Last() {
 			t.Fatalf("reader gave %d records to %d, log %d to %d", seen, r.Last(), n, l.Last())
 		}
-		if err := l.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Start())
 		last := l.Recovery().Last
 		if lsn := appendBodies(t, l, "after"); lsn != last+1 {
 			t.Fatalf("record %d after %d", lsn, last)
 		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		if again, err := Open(Config{Dir: dir}); err != nil {
 			t.Fatal(err)
 		} else if r := again.Recovery(); r.Last != last+1 || !r.Clean || again.Close() != nil {

@@ -20,9 +20,7 @@ func TestClosedCursorKeepsNoLargeRouteSets(t *testing.T) {
 		b.EndPublish()
 	}
 	var first segment.LSN
-	if err := l.Append(&b, func(lsn segment.LSN) { first = lsn }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Append(&b, func(lsn segment.LSN) { first = lsn }))
 	c := l.Cursor(first)
 	for range 2 {
 		if !c.Next() {

@@ -82,9 +82,7 @@ func TestCursorPassesOverAWholeFileAtOnce(t *testing.T) {
 				l.Close()
 				lost = infos[1]
 			}
-			if err := c.harm(lost.Path); err != nil {
-				t.Fatal(err)
-			}
+			must(t, c.harm(lost.Path))
 			if strings.Contains(c.name, "missing") {
 				l = openOnly(t, Config{Dir: dir, Repair: true, Logger: logger})
 			}

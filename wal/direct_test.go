@@ -68,9 +68,7 @@ func appendSized(t *testing.T, l *Log, n, size int) (added []string) {
 // wantBodies syncs the log, and compares it with want through the log, through a Reader, and after a restart.
 func wantBodies(t *testing.T, l *Log, want []string) {
 	t.Helper()
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	if got := bodies(t, l); !slices.Equal(got, want) {
 		t.Fatalf("the log has %d messages, want %d others", len(got), len(want))
 	}
@@ -84,9 +82,7 @@ func TestDirectWritesLeaveThePageCacheAlone(t *testing.T) {
 	t.Parallel()
 	l := openDirect(t, Config{Disk: realDisk(), SegmentSize: 8 << 20})
 	want := appendSized(t, l, 400, 10_000)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	if s := l.Stats(); s.Direct != s.Appended {
 		t.Errorf("%d of %d bytes were written directly", s.Direct, s.Appended)
 	}
@@ -103,9 +99,7 @@ func TestARecordStaysValidWhileItsChunkIsUsedAgain(t *testing.T) {
 	v := l.NewView()
 	defer v.Release()
 	record, err := v.Record(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for range 200 { // several segments, and many turns of the buffer
 		want = append(want, appendSized(t, l, 1, 20_000)...)
 		if got := body(t, record); got != want[0] {
@@ -221,9 +215,7 @@ func TestAFailedWriteOfTheWriteBufferStopsTheLog(t *testing.T) {
 		return nil
 	})})
 	want := appendSized(t, l, 5, 100)
-	if err := l.SyncTo(t.Context(), 5); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), 5))
 	broken.Store(true)
 	lost := appendSized(t, l, 1, 100)
 	if err := l.SyncTo(t.Context(), 6); !errors.Is(err, ErrStopped) || !errors.Is(err, unix.EIO) || l.Synced() != 5 {
@@ -232,9 +224,7 @@ func TestAFailedWriteOfTheWriteBufferStopsTheLog(t *testing.T) {
 	v := l.NewView()
 	defer v.Release()
 	record, err := v.Record(6)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := l.Close(); !errors.Is(err, unix.EIO) {
 		t.Errorf("close: %v", err)
 	}
@@ -333,9 +323,7 @@ func TestDirectWritesLeaveNoDescriptorsOrMappingsBehind(t *testing.T) {
 	appendSized(t, l, 400, 10_000)
 	mappings := func(name string) int {
 		maps, err := os.ReadFile("/proc/self/maps")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return strings.Count(string(maps), name)
 	}
 	if n := mappings(l.list()[0].path); n != 1 {
@@ -384,9 +372,7 @@ func TestDirectWritesGoOnAfterARotationHasFailed(t *testing.T) {
 			var b segment.Batch
 			addPublish(&b, text, 1)
 			b.Vital, want = true, append(want, text)
-			if err := l.Append(&b, nil); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Append(&b, nil))
 			if record, err := v.Record(l.Last()); err != nil || body(t, record) != text {
 				t.Fatalf("no %s: record %d is not what was appended: %v", failing, l.Last(), err)
 			}
@@ -402,9 +388,7 @@ func TestTheWriteBufferDoesNotKeepRetiredFiles(t *testing.T) {
 	rotated(t, l, 3)
 	awaitSealed(t, l, 2)
 	first := l.list()[0]
-	if err := l.Retire(l.list()[1].base); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.list()[1].base))
 	if first.mapping.Acquire() {
 		t.Error("a retired file is still mapped, so its disk space is not free")
 	}

@@ -118,9 +118,7 @@ func TestFailedSyncStopsTheLogForGood(t *testing.T) {
 				OnSynced:  func(lsn segment.LSN) { announced.Store(uint64(lsn)) },
 			})
 			appendBodies(t, l, "one")
-			if err := l.SyncTo(t.Context(), 1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), 1))
 			appendBodies(t, l, "two")
 			f.only.Store(l.mu.active.file) // and not the spares that the preallocator makes meanwhile
 			fail(&f.sync, errDisk)
@@ -209,9 +207,7 @@ func testFullDisk(t *testing.T, cause error) {
 	// What is small enough still fits, and what is there can be synced.
 	appendBodies(t, l, "small")
 	want = append(want, "small")
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	if n := strings.Count(said(), "no disk space for another segment"); n != 1 {
 		t.Errorf("the cause was told %d times:\n%s", n, said())
 	}
@@ -249,9 +245,7 @@ func TestRetireMakesRoomOnAFullDisk(t *testing.T) {
 		fill()
 		await(t, "a sealed segment", func() bool { return l.Segments()[0].Sealed })
 	}
-	if err := l.Retire(l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Last()))
 	if err := tryAppend(l, text); err != nil {
 		t.Fatalf("append after retiring: %v", err)
 	}
@@ -312,13 +306,9 @@ func TestRemovedSpareIsNotMissed(t *testing.T) {
 		t.Fatal(spares, err)
 	}
 	for _, path := range spares {
-		if err := os.Remove(path); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Remove(path))
 	}
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	appendBodies(t, l, "one")
 	closeLog(t, l)
 }

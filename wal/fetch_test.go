@@ -28,9 +28,7 @@ func coldLog(t *testing.T) (l *Log, wanted []segment.LSN) {
 	}
 	awaitSealed(t, l, 2)
 	for _, s := range l.list()[:2] {
-		if err := s.dropPages(s.size); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.dropPages(s.size))
 	}
 	return l, wanted
 }
@@ -88,13 +86,9 @@ func TestFetchedRecordsAreChecked(t *testing.T) {
 	l, wanted := coldLog(t)
 	s, damaged := l.list()[0], wanted[20]
 	file, err := os.OpenFile(s.path, os.O_WRONLY|os.O_SYNC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_, err = file.WriteAt([]byte("!"), s.place(s.places.Load(), damaged)+90)
-	if err := errors.Join(err, file.Close(), s.dropPages(s.size)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, file.Close(), s.dropPages(s.size)))
 	if failed := readInTurn(t, l, wanted); len(failed) != 1 || !errors.Is(failed[damaged], segment.ErrCorrupt) {
 		t.Errorf("record %d is damaged; the errors are %v", damaged, failed)
 	}

@@ -35,9 +35,7 @@ func TestLogOutlastsAFullDisk(t *testing.T) {
 		large, want := noise(100_000), []string(nil)
 		appendBodies(t, l, large, "small")
 		want = append(want, large, "small")
-		if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SyncTo(t.Context(), l.Last()))
 		disk.Fill(0)
 		refused, acks := 0, 0
 		for refused < 3 {
@@ -60,9 +58,7 @@ func TestLogOutlastsAFullDisk(t *testing.T) {
 			}
 			want = append(want, body)
 			if acks%100 == 0 {
-				if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.SyncTo(t.Context(), l.Last()))
 				if err := tryAppend(l, large); !errors.Is(err, ErrFull) { // the reserve is not for publishers
 					t.Fatalf("append beside vital ones: %v", err)
 				}
@@ -98,9 +94,7 @@ func TestLogStartsOnAFullDisk(t *testing.T) {
 			b.Vital = true
 			want = append(want, fmt.Sprint("ack ", n))
 			addPublish(&b, want[n+1], 1)
-			if err := l.Append(&b, nil); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Append(&b, nil))
 		}
 		disk.Empty()
 		closeLog(t, l)
@@ -237,9 +231,7 @@ func TestHalfABatchOnAFullDiskCountsForNothing(t *testing.T) {
 				want = append(want, body)
 				check()
 			}
-			if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), l.Last()))
 			closeLog(t, l)
 			goOn(t, l.cfg.Dir, want)
 			t.Logf("crash: 24 rounds, 0 cut points, 12 faults, %d looked for, 0 lost", len(want))
@@ -278,15 +270,11 @@ func TestCatalogueIsFinishedWhenAFullDiskHasRoom(t *testing.T) {
 				t.Fatalf("room for %d writes: %v", room, err)
 			}
 		}
-		if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SyncTo(t.Context(), l.Last()))
 		if room > 0 {
 			awaitSealed(t, l, 1)
 		}
-		if err := l.Retire(l.Last() + 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Retire(l.Last()+1))
 		if whole := room > parts; l.First() == 1 == whole {
 			t.Errorf("room for %d writes: the log begins with record %d", room, l.First())
 		} else if whole {

@@ -35,9 +35,7 @@ func clone(t testing.TB, from string) string {
 func cloneInto(t testing.TB, from, to string) {
 	t.Helper()
 	entries, err := os.ReadDir(from)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, entry := range entries {
 		data, err := os.ReadFile(filepath.Join(from, entry.Name()))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -46,9 +44,7 @@ func cloneInto(t testing.TB, from, to string) {
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, entry.Name()), data, 0o640)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 }
 
@@ -56,9 +52,7 @@ func cloneInto(t testing.TB, from, to string) {
 func segmentPaths(t testing.TB, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var paths []string
 	for _, entry := range entries {
 		if parseName(entry.Name()).kind == segmentKind {
@@ -72,12 +66,8 @@ func segmentPaths(t testing.TB, dir string) []string {
 func edit(t testing.TB, path string, change func(data []byte) []byte) {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, change(data), 0o640); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, os.WriteFile(path, change(data), 0o640))
 }
 
 func flip(offset int) func([]byte) []byte {
@@ -151,9 +141,7 @@ func await(t testing.TB, what string, done func() bool) {
 func verify(t testing.TB, dir string) Report {
 	t.Helper()
 	report, err := Verify(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range report.Faults {
 		t.Errorf("verify: %v", f)
 	}
@@ -162,8 +150,13 @@ func verify(t testing.TB, dir string) Report {
 
 func closeLog(t testing.TB, l *Log) {
 	t.Helper()
-	if err := l.Close(); err != nil {
+	must(t, l.Close())
+	verify(t, l.cfg.Dir)
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
-	verify(t, l.cfg.Dir)
 }

@@ -17,9 +17,7 @@ var testKeys = []byte("\x02ex\x03key")
 func openLog(t testing.TB, cfg Config) *Log {
 	t.Helper()
 	l := openOnly(t, cfg)
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	return l
 }
 
@@ -32,9 +30,7 @@ func openOnly(t testing.TB, cfg Config) *Log {
 		cfg.Disk = unsyncedDisk()
 	}
 	l, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		l.spares.checkInvariants(t)
 		l.Close()
@@ -56,18 +52,14 @@ func appendBodies(t testing.TB, l *Log, bodies ...string) segment.LSN {
 		addPublish(&b, body, 1)
 	}
 	var first segment.LSN
-	if err := l.Append(&b, func(lsn segment.LSN) { first = lsn }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Append(&b, func(lsn segment.LSN) { first = lsn }))
 	return first
 }
 
 func body(t testing.TB, r segment.Record) string {
 	t.Helper()
 	p, err := r.Publish()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(p.Body)
 }
 
@@ -131,9 +123,7 @@ func TestAppendedRecordsAreReadBack(t *testing.T) {
 	if got := bodies(t, l); !slices.Equal(got, want) {
 		t.Fatalf("cursor gave %d records", len(got))
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	l = openOnly(t, Config{Dir: dir})
 	if r := l.Recovery(); !r.Clean || r.Last != 3000 || len(r.Quarantined) != 0 || r.Dropped != 0 {
 		t.Fatalf("recovery %+v", r)

@@ -74,9 +74,7 @@ func TestMemberKeepsWhatIsUncommittedOrNeeded(t *testing.T) {
 func TestCutAtEveryBatch(t *testing.T) {
 	m := openMember(t)
 	all := bodies(t, m.Log)
-	if err := m.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, m.Close())
 	for i, b := range m.stored[1:] {
 		dir, shared := t.TempDir(), i%2 == 0
 		paths, _ := filepath.Glob(filepath.Join(m.cfg.Dir, "0*.seg")) // the pattern is valid
@@ -87,13 +85,9 @@ func TestCutAtEveryBatch(t *testing.T) {
 			} else if err == nil {
 				err = os.WriteFile(to, data, 0o640)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 		}
-		if err := Cut(dir, b.First); err != nil {
-			t.Fatal(err)
-		}
+		must(t, Cut(dir, b.First))
 		l := openOnly(t, Config{Dir: dir, SegmentSize: minSegmentSize})
 		if got := bodies(t, l); l.Last() != b.First-1 || l.Recovery().Lost() > 0 || !slices.Equal(got, all[:len(got)]) {
 			t.Errorf("after a cut at %d: %+v", b.First, l.Recovery())

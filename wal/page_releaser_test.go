@@ -21,13 +21,9 @@ func TestWhatWasReadLeavesMemory(t *testing.T) {
 	var batch segment.Batch
 	for len(l.list()) < 4 {
 		fillBatch(&batch, 64, 1024, body)
-		if err := l.Append(&batch, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&batch, nil))
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 
 	l = openOnly(t, Config{Dir: dir}) // no page releaser but us
 	read := func() {
@@ -46,9 +42,7 @@ func TestWhatWasReadLeavesMemory(t *testing.T) {
 	}
 	held := l.NewView()
 	record, err := held.Record(l.First())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.releaseRead()
 	if resident := residentBelow(t, dir); resident != 0 {
 		t.Fatalf("%d bytes are resident after cooling", resident)
@@ -68,9 +62,7 @@ func TestWhatWasReadLeavesMemory(t *testing.T) {
 func residentBelow(t *testing.T, dir string) (bytes int64) {
 	t.Helper()
 	maps, err := os.Open("/proc/self/smaps")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer maps.Close()
 	ours := false
 	for lines := bufio.NewScanner(maps); lines.Scan(); {
@@ -79,9 +71,7 @@ func residentBelow(t *testing.T, dir string) (bytes int64) {
 			ours = strings.HasPrefix(fields[len(fields)-1], dir)
 		case ours && fields[0] == "Rss:":
 			kib, err := strconv.ParseInt(fields[1], 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			bytes += kib << 10
 		}
 	}
@@ -92,9 +82,7 @@ func TestCursorDoesNotWaitForACompaction(t *testing.T) {
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	var batch segment.Batch
 	fillBatch(&batch, 1, 1024, make([]byte, 1024))
-	if err := l.Append(&batch, nil); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Append(&batch, nil))
 	l.retiring.Lock() // as a compaction does while it syncs
 	defer l.retiring.Unlock()
 	c := l.Cursor(l.First())

@@ -87,9 +87,7 @@ func TestLongCatalogueIsNotWrittenWhileAppendsWait(t *testing.T) {
 				appendBodies(t, l, text)
 				want, appended = append(want, text), appended+1200
 				if len(want)%100 == 0 {
-					if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-						t.Fatal(err)
-					}
+					must(t, l.SyncTo(t.Context(), l.Last()))
 					runtime.Gosched()
 				}
 			}
@@ -142,9 +140,7 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 	first := l.Segments()[0].Base
 	for l.SnapshotLSN() <= first {
 		rotated(t, l, len(l.Segments())+1)
-		if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SyncTo(t.Context(), l.Last()))
 	}
 	stated := l.SnapshotLSN()
 	dir := clone(t, cfg.Dir)
@@ -152,9 +148,7 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 	paths := segmentPaths(t, dir)
 	i := slices.IndexFunc(paths, func(path string) bool { return strings.HasSuffix(path, segmentName(stated)) })
 	for _, path := range paths[i+1:] {
-		if err := os.Remove(path); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Remove(path))
 	}
 	lost, cuts := 0, testsize.Pick(10, 40, 200)
 	for seed := range uint64(cuts) {
@@ -163,13 +157,9 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 		edit(t, segmentPaths(t, cut)[i], func(data []byte) []byte {
 			data = unseal(data)
 			header, err := segment.ParseHeader(data)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			batch, err := segment.ParseBatch(data, segment.HeaderSize, header.Epoch)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if chance.IntN(3) == 0 {
 				clear(data[segment.HeaderSize : segment.HeaderSize+segment.BatchHeaderSize])
 			}
@@ -189,9 +179,7 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 		if r.Last < stated {
 			lost++
 		}
-		if err := after.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, after.Start())
 		appendBodies(t, after, "after")
 		closeLog(t, after)
 	}

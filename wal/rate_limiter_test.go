@@ -32,9 +32,7 @@ func TestPacerGivesTimeAndAppendsTheirShare(t *testing.T) {
 				time.Sleep(c.idle)
 				from := time.Now()
 				for taken := int64(0); taken < c.take; taken += step {
-					if err := p.take(t.Context(), step, appended, func() bool { return false }); err != nil {
-						t.Fatal(err)
-					}
+					must(t, p.take(t.Context(), step, appended, func() bool { return false }))
 				}
 				const slack = limiterTick + step*time.Second/rate
 				if took := time.Since(from); took < c.want-slack || took > c.want+slack {

@@ -29,17 +29,13 @@ func appendNumbered(t testing.TB, l *Log, n, count int) {
 		b.AppendBody(body)
 		b.EndPublish()
 	}
-	if err := l.Append(&b, nil); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Append(&b, nil))
 }
 
 func openReader(t testing.TB, dir string) *Reader {
 	t.Helper()
 	r, err := OpenReader(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = r.Close() })
 	return r
 }
@@ -70,9 +66,7 @@ func drain(t testing.TB, c *Cursor) (numbers []segment.LSN) {
 			lastTime = at
 		}
 		if c.Record().Kind() == segment.KindPublish {
-			if err := checkNumbered(c.Record()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, checkNumbered(c.Record()))
 		}
 		last = c.LSN()
 		numbers = append(numbers, last)
@@ -93,9 +87,7 @@ func TestReaderFollowsALogThatIsWritten(t *testing.T) {
 	for range 200 {
 		appendNumbered(t, l, n, 3)
 		n += 3
-		if err := r.Refresh(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Refresh())
 		if r.Last() != l.Last() || r.First() != l.First() {
 			t.Fatalf("reader has records %d to %d, log %d to %d", r.First(), r.Last(), l.First(), l.Last())
 		}
@@ -104,12 +96,8 @@ func TestReaderFollowsALogThatIsWritten(t *testing.T) {
 	if len(seen) != int(l.Last()) || c.Skipped() != 0 || c.Missed() != 0 {
 		t.Errorf("%d of %d records, %d skipped, %d missed", len(seen), l.Last(), c.Skipped(), c.Missed())
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Refresh(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
+	must(t, r.Refresh())
 	if again := r.Cursor(0); !slices.Equal(drain(t, again), seen) {
 		t.Error("after the log was closed the reader has other records")
 	}
@@ -206,9 +194,7 @@ func churn(t *testing.T, l *Log, rounds int) {
 			}
 		}
 		if l.Last() > 3000 {
-			if err := l.Retire(l.Last() - 3000); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Retire(l.Last()-3000))
 		}
 	}
 }
@@ -223,9 +209,7 @@ func TestReaderListsAgainWhenAListedFileHasGone(t *testing.T) {
 	}
 	awaitSealed(t, l, 5)
 	stale, _, err := logFiles(l.cfg.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r := openReader(t, l.cfg.Dir)
 	compactFiles(t, l, 1, 4, every(3))
 	r.mu.Lock()
@@ -267,9 +251,7 @@ func TestReaderCursorGoesOnWithTheFileThatHasTheRecordsNow(t *testing.T) {
 			want = append(want, lsn)
 		}
 	}
-	if err := r.Refresh(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Refresh())
 	got := drain(t, c)
 	got = slices.DeleteFunc(got, func(lsn segment.LSN) bool { return lsn <= last && lsn%3 != 0 }) // read from a file before it was wiped
 	if !slices.Equal(got, want) || c.Skipped() > 0 {
@@ -291,12 +273,8 @@ func TestReaderCursorTellsWhatItMissed(t *testing.T) {
 	if !c.Next() || c.LSN() != 1 {
 		t.Fatal(c.LSN(), c.Err())
 	}
-	if err := l.Retire(l.Segments()[4].Last + 1); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Refresh(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Segments()[4].Last+1))
+	must(t, r.Refresh())
 	first := l.First()
 	got := drain(t, c)
 	if len(got) == 0 || got[len(got)-1] != l.Last() || c.Missed()+uint64(len(got))+1 != uint64(l.Last()) || c.Missed() > uint64(first) {
@@ -336,9 +314,7 @@ func TestReaderPassesOverWhatIsDamagedAndTellsWhere(t *testing.T) {
 func ruinTablesInPlace(t *testing.T, path string) int64 {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := footerAt(data) + footerHead
 	overwrite(t, path, at, make([]byte, 64))
 	return at

@@ -23,9 +23,7 @@ func forbid(t testing.TB, s *segmentFile, from, to int64) (mend func()) {
 	pages := s.mapping.Bytes()[from&^(pageSize-1) : min((to+pageSize-1)&^(pageSize-1), s.size)]
 	protect := func(how int) {
 		t.Helper()
-		if err := unix.Mprotect(pages, how); err != nil {
-			t.Fatal(err)
-		}
+		must(t, unix.Mprotect(pages, how))
 	}
 	protect(unix.PROT_NONE)
 	return func() { t.Helper(); protect(unix.PROT_READ) }
@@ -38,9 +36,7 @@ func manyRelocated(t testing.TB) (l *Log, all []string, said func() string) {
 	before := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	all = manyRecords(t, before, 3)
 	compactFiles(t, before, 0, 0, every(2))
-	if err := before.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, before.Close())
 	logger, said := remembered()
 	return openOnly(t, Config{Dir: before.cfg.Dir, SegmentSize: 1 << 20, Logger: logger}), all, said
 }
@@ -171,9 +167,7 @@ func TestTablesDamagedAfterTheirFirstUseAreMadeAnew(t *testing.T) {
 func overwrite(t testing.TB, path string, at int64, bytes []byte) {
 	t.Helper()
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer file.Close()
 	if _, err := file.WriteAt(bytes, at); err != nil {
 		t.Fatal(err)
@@ -219,9 +213,7 @@ func TestFootersOfTheFormerLayoutAreNoDamage(t *testing.T) {
 		if got := bodies(t, l); !slices.Equal(got, survivors(all, old.last, 2)) {
 			t.Errorf("%d records of %d", len(got), len(survivors(all, old.last, 2)))
 		}
-		if err := errors.Join(l.Start(), l.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(l.Start(), l.Close()))
 		if strings.Contains(said(), "corruption") {
 			t.Error(said())
 		}
@@ -241,9 +233,7 @@ func TestEpochOfAnUnsoundTrailerIsNotBelieved(t *testing.T) {
 		return data
 	})
 	l := openOnly(t, Config{Dir: dir, Repair: true})
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	if infos := l.Segments(); infos[len(infos)-1].Epoch>>32 > 100 {
 		t.Errorf("epoch %x", infos[len(infos)-1].Epoch)
 	}

@@ -24,18 +24,14 @@ func crashed(t testing.TB, synced segment.LSN) (dir, path string, offsets []int,
 	l := openLog(t, Config{Dir: t.TempDir()})
 	for i := range 3 {
 		if synced > 0 && l.Last() >= synced && l.Synced() < synced {
-			if err := l.SyncTo(t.Context(), synced); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), synced))
 		}
 		appendBodies(t, l, fmt.Sprintf("first of %d", i), fmt.Sprintf("second of %d", i))
 	}
 	dir = clone(t, l.cfg.Dir)
 	path = segmentPaths(t, dir)[0]
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	offsets, headers := batches(t, data)
 	return dir, path, offsets, offsets[2] + headers[2].Length
 }
@@ -54,9 +50,7 @@ func goOn(t *testing.T, dir string, want []string) {
 	if got := bodies(t, l); !slices.Equal(got, want) {
 		t.Fatalf("log has %q, want %q", got, want)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	l = openOnly(t, Config{Dir: dir})
 	if r := l.Recovery(); !r.Clean || r.Last != last+1 {
 		t.Fatalf("recovery after close: %+v", r)
@@ -64,9 +58,7 @@ func goOn(t *testing.T, dir string, want []string) {
 	if got := bodies(t, l); !slices.Equal(got, want) {
 		t.Fatalf("reopened log has %q, want %q", got, want)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 }
 
 func TestEmptyDirectoryIsAnEmptyLog(t *testing.T) {
@@ -79,9 +71,7 @@ func TestEmptyDirectoryIsAnEmptyLog(t *testing.T) {
 	if got := bodies(t, l); len(got) != 0 {
 		t.Fatalf("empty log has %q", got)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	goOn(t, dir, nil)
 	verify(t, dir)
 }
@@ -126,9 +116,7 @@ func TestHalfWrittenHeaderMeansNothingWasWritten(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, _, _, _ := crashed(t, 0)
-			if err := os.WriteFile(filepath.Join(dir, segmentName(7)), file, 0o640); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(filepath.Join(dir, segmentName(7)), file, 0o640))
 			goOn(t, dir, allBodies)
 			verify(t, dir)
 		})
@@ -139,9 +127,7 @@ func TestTornTailAtAnyByteEndsBeforeItsBatch(t *testing.T) {
 	t.Parallel()
 	_, path, offsets, end := crashed(t, 0)
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cuts := 0
 	for cut := offsets[2]; cut < end; cut++ {
 		dir := t.TempDir()
@@ -151,26 +137,20 @@ func TestTornTailAtAnyByteEndsBeforeItsBatch(t *testing.T) {
 			continue // the last bytes are padding
 		}
 		cuts++
-		if err := os.WriteFile(filepath.Join(dir, segmentName(1)), torn, 0o640); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, segmentName(1)), torn, 0o640))
 		l := openOnly(t, Config{Dir: dir})
 		r := l.Recovery()
 		if r.Last != 4 || r.Clean || len(r.Quarantined) != 0 || cut >= offsets[2]+24 && r.Dropped == 0 {
 			t.Fatalf("cut at %d: %+v", cut, r)
 		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		if cut%16 != 0 {
 			continue
 		}
 		goOn(t, dir, allBodies[:4])
 		verify(t, dir)
 		after, err := os.ReadFile(filepath.Join(dir, segmentName(1)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if r.Dropped > 0 && !bytes.Equal(after[:len(torn)], torn) {
 			t.Fatalf("cut at %d: torn tail was overwritten", cut)
 		}
@@ -182,16 +162,12 @@ func TestTornFileAtAnyLength(t *testing.T) {
 	t.Parallel()
 	_, path, offsets, end := crashed(t, 0)
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cuts := 0
 	for size := offsets[2]; size < end-8; size += 5 {
 		cuts++
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, segmentName(1)), data[:size], 0o640); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, segmentName(1)), data[:size], 0o640))
 		goOn(t, dir, allBodies[:4])
 		verify(t, dir)
 	}
@@ -309,9 +285,7 @@ func TestCrashBetweenSealAndNextSegment(t *testing.T) {
 	await(t, "two sealed segments", func() bool { return l.Segments()[1].Sealed })
 	dir := clone(t, l.cfg.Dir)
 	paths := segmentPaths(t, dir)
-	if err := os.Remove(paths[2]); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(paths[2]))
 	last := l.Segments()[1].Last
 	again := openOnly(t, Config{Dir: dir})
 	if r := again.Recovery(); r.Clean || r.Last != last {
@@ -362,15 +336,11 @@ func withoutWatermarks(t testing.TB, data []byte) []byte {
 	offsets, headers := batches(t, data)
 	for i, at := range offsets {
 		view, err := segment.ParseBatch(data, at, headers[i].Epoch)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		var b segment.Batch
 		for _, r := range view.Records() {
 			p, err := r.Publish()
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			addPublish(&b, string(p.Body), 1)
 		}
 		copy(data[at:], b.Seal(headers[i].First, headers[i].Epoch, headers[i].Time, 0))
@@ -386,9 +356,7 @@ func TestFirstBatchTornKeepsItsBytesAside(t *testing.T) {
 		return data
 	})
 	torn, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	goOn(t, dir, nil)
 	verify(t, dir)
 	aside, err := filepath.Glob(filepath.Join(dir, "*"+droppedMark+"*"))
@@ -453,9 +421,7 @@ func TestDamagedHeaderThatDoesNotFollowFromTheRestIsRefused(t *testing.T) {
 func reepoch(t testing.TB, data []byte, epoch uint64) []byte {
 	t.Helper()
 	h, err := segment.ParseHeader(data)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	h.Epoch = epoch
 	clear(data)
 	copy(data, segment.AppendHeader(nil, h))
@@ -471,9 +437,7 @@ func TestMissingSegmentIsReportedAndTheRestKept(t *testing.T) {
 	want := rotated(t, l, 4)
 	closeLog(t, l)
 	gone := l.segmentsOf(t, 1)
-	if err := os.Remove(gone.Path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(gone.Path))
 	again := openOnly(t, Config{Dir: l.cfg.Dir})
 	r := again.Recovery()
 	if len(r.Quarantined) != 1 || r.Quarantined[0].From != gone.Base || r.Quarantined[0].To != gone.Last {
@@ -585,9 +549,7 @@ func TestUnknownFilesAreLeftAloneAndLogged(t *testing.T) {
 	dir := t.TempDir()
 	names := []string{"notes.txt", "1.seg", "spare-x.seg", "spare-01.seg", "00000000000000000000.seg", "000000000000000000001.seg"}
 	for _, name := range names {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o640); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o640))
 	}
 	var out bytes.Buffer
 	l := openLog(t, Config{Dir: dir, Logger: slog.New(slog.NewTextHandler(&out, nil))})

@@ -74,9 +74,7 @@ func TestMendReplacesWhatIsDamaged(t *testing.T) {
 		},
 		"a file that is gone": {
 			harm: func(t *testing.T, paths []string) {
-				if err := os.Remove(paths[which]); err != nil {
-					t.Fatal(err)
-				}
+				must(t, os.Remove(paths[which]))
 			},
 			lost: func(paths []string) (from, to segment.LSN) { return baseOf(paths[which]), baseOf(paths[which+1]) - 1 },
 			gone: true, tell: -1,
@@ -135,9 +133,7 @@ func TestMendThatIsInterruptedCanBeDoneAgain(t *testing.T) {
 			want = without(want, lost, lost)
 		}
 		damaged, err := os.ReadFile(paths[1])
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		if stop == 0 {
@@ -154,13 +150,9 @@ func TestMendThatIsInterruptedCanBeDoneAgain(t *testing.T) {
 			t.Fatalf("stopped after %d: %v", stop, err)
 		}
 		if stop > 0 { // power was cut before the directory forgot the first name
-			if err := os.WriteFile(paths[1], damaged, 0o640); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(paths[1], damaged, 0o640))
 		}
-		if err := repairLog(t, dir, filepath.Join(t.TempDir(), "second"), func(Repaired) error { return nil }); err != nil {
-			t.Fatal(err)
-		}
+		must(t, repairLog(t, dir, filepath.Join(t.TempDir(), "second"), func(Repaired) error { return nil }))
 		verify(t, dir)
 		goOn(t, dir, want)
 		if _, err := os.Stat(paths[1]); !errors.Is(err, fs.ErrNotExist) {
@@ -175,9 +167,7 @@ func TestMendOfAnOldFileKeepsItsSoundBlocks(t *testing.T) {
 	want := rotated(t, l, 3)
 	awaitSealed(t, l, 2)
 	all := func(_ segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) { return queues, true }
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	to := l.Segments()[1].Last
 	if _, err := l.Compact(t.Context(), 1, to, all, func() error { return nil }); err != nil {
 		t.Fatal(err)

@@ -25,9 +25,7 @@ func appendUntilFull(t *testing.T, l *Log, body string, vital bool) (n int) {
 		if errors.Is(err, ErrFull) {
 			return n
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		n++
 	}
 }
@@ -62,9 +60,7 @@ func TestVitalBatchesHaveRoomWhenOthersHaveNot(t *testing.T) {
 	l.mu.Lock()
 	second := l.list()[1].base
 	l.mu.Unlock()
-	if err := l.Retire(second); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(second))
 	if n := appendUntilFull(t, l, large, false); n != 0 {
 		t.Errorf("%d ordinary batches took the only file there is", n)
 	}

@@ -44,9 +44,7 @@ func TestRetireRemovesThePrefixBelowTheFloor(t *testing.T) {
 		t.Fatalf("retired record: %v", err)
 	}
 	v.Release()
-	if err := l.Retire(l.Last() + 1); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Last()+1))
 	if got := l.Segments(); len(got) != 1 || got[0].Base != infos[4].Base {
 		t.Fatalf("segments left: %+v", got)
 	}
@@ -66,14 +64,10 @@ func TestFilesAreUsedAgainAndStaleBytesNeverRead(t *testing.T) {
 		next = appendBodies(t, l, fmt.Sprintf("%d %s", i, strings.Repeat("z", 400))) + 1
 		if i%100 == 0 {
 			awaitSealed(t, l, len(l.Segments())-1)
-			if err := l.Retire(next); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Retire(next))
 		}
 	}
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	dir := clone(t, l.cfg.Dir)
 	want := bodies(t, l)
 	closeLog(t, l)
@@ -93,13 +87,9 @@ func TestAReaderKeepsItsRecordsThroughRetirement(t *testing.T) {
 	awaitSealed(t, l, 2)
 	v := l.NewView()
 	r, err := v.Record(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	before := bytes.Clone(r)
-	if err := l.Retire(l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Last()))
 	rotated(t, l, 8)
 	if !bytes.Equal(r, before) {
 		t.Fatal("record changed under its reader")
@@ -124,9 +114,7 @@ func TestACursorOvertakenByRetirementSaysSo(t *testing.T) {
 	if !c.Next() {
 		t.Fatal(c.Err())
 	}
-	if err := l.Retire(l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Retire(l.Last()))
 	for c.Next() {
 	}
 	if !errors.Is(c.Err(), ErrGone) {
@@ -267,9 +255,7 @@ func TestSegmentsAreSealedWhileAppendsUseUpTheSpares(t *testing.T) {
 	for range 200 {
 		batch.Reset()
 		addPublish(&batch, body, 1)
-		if err := l.Append(&batch, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&batch, nil))
 		unsealed := 0
 		for _, s := range l.Segments() {
 			if !s.Sealed {

@@ -13,9 +13,7 @@ func scrubAll(t *testing.T, l *Log) (damaged []string) {
 	t.Helper()
 	for at := (ScrubPosition{}); ; {
 		done, err := l.Scrub(at, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if done.Damage != nil {
 			t.Log(done.Damage)
 			damaged = append(damaged, done.Path)
@@ -42,9 +40,7 @@ func TestScrubReportsExactlyTheDamagedFiles(t *testing.T) {
 	files := l.Segments()
 	edit(t, files[0].Path, flip(int(files[0].End+segment.HeaderSize)/2))
 	edit(t, files[1].Path, flip(int(files[1].End-16)))
-	if err := os.Remove(files[3].Path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(files[3].Path))
 	if got, want := scrubAll(t, l), []string{files[0].Path, files[1].Path, files[3].Path}; !slices.Equal(got, want) {
 		t.Errorf("reported %v, want %v", got, want)
 	}

@@ -75,9 +75,7 @@ func TestWhatIsLeftOfALogBeginsWithACatalogue(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := l.Segments()
-		if err := l.Retire(floor); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Retire(floor))
 		want := l.First()
 		for _, info := range before { // the last one that begins with a topology snapshot and has nothing needed before it
 			if !info.Continues && info.Base <= floor {
@@ -129,18 +127,14 @@ func TestCrashInTheMidstOfRetirementLeavesACatalogue(t *testing.T) {
 			if first == "old generation" {
 				compactFiles(t, l, 0, 1, every(5))
 			}
-			if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), l.Last()))
 			l.retiring.Lock()
 			gone := l.retirable(l.Last())
 			l.retiring.Unlock()
 			if len(gone) < 3 || !gone[1].continues || gone[0].old == nil != (first == "segment") {
 				t.Fatalf("%d files to be retired", len(gone))
 			}
-			if err := l.Retire(l.Last()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Retire(l.Last()))
 			begins, want := l.First(), bodies(t, l)
 			closeLog(t, l)
 			for i, dir := range cuts.all(gone[1:]) {
@@ -178,9 +172,7 @@ func (c *retirementCuts) all(others []*segmentFile) []string {
 	for n := range others {
 		dir := clone(c.t, c.dirs[0])
 		for _, s := range others[:n+1] {
-			if err := os.Remove(filepath.Join(dir, filepath.Base(s.path))); err != nil {
-				c.t.Fatal(err)
-			}
+			must(c.t, os.Remove(filepath.Join(dir, filepath.Base(s.path))))
 		}
 		dirs = append(dirs, dir)
 	}
@@ -195,9 +187,7 @@ func wantRetired(t *testing.T, what, dir string, cfg Config, first segment.LSN, 
 		t.Errorf("%s: verify begins with record %d, want %d; superseded: %v", what, report.First, first, report.Superseded)
 	}
 	r, err := OpenReader(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Close()
 	if r.First() != first {
 		t.Errorf("%s: a reader begins with record %d, want %d", what, r.First(), first)
@@ -221,9 +211,7 @@ func TestFilesGivenUpAreNotRemovedWhenNoneIsBehindThem(t *testing.T) {
 	rotated(t, l, 3)
 	closeLog(t, l)
 	paths := segmentPaths(t, l.cfg.Dir)
-	if err := os.Rename(paths[0], filepath.Join(l.cfg.Dir, retiredName(1, l.Last()))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(paths[0], filepath.Join(l.cfg.Dir, retiredName(1, l.Last()))))
 	if _, err := Open(Config{Dir: l.cfg.Dir}); err == nil || !strings.Contains(err.Error(), "restore the missing files of the log") {
 		t.Errorf("open: %v", err)
 	}

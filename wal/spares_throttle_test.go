@@ -29,9 +29,7 @@ func TestLogIsTightWhenNoSegmentIsReadyToFollow(t *testing.T) {
 	for l.list()[len(l.list())-1].end.Load() <= l.cfg.SegmentSize/2 {
 		var b segment.Batch
 		addPublish(&b, strings.Repeat("x", 2000), 1)
-		if err := l.Append(&b, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&b, nil))
 	}
 	eased := l.Tight()
 	if eased == nil {
@@ -47,9 +45,7 @@ func TestLogIsBehindUntilASyncHasCovered(t *testing.T) {
 	l := openLog(t, Config{Dir: t.TempDir(), Sync: SyncDisk})
 	var b segment.Batch
 	addPublish(&b, strings.Repeat("x", 5000), 1)
-	if err := l.Append(&b, nil); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Append(&b, nil))
 	if l.Behind(1<<20) != nil {
 		t.Error("behind by a megabyte")
 	}

@@ -63,9 +63,7 @@ func TestScatteredRecordsAreReadAlone(t *testing.T) {
 	}
 	for _, prefetch := range []bool{false, true} {
 		l.releaseRead()
-		if err := s.dropPages(s.size); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.dropPages(s.size))
 		v, before, prefetches := l.NewView(), cachedPages(t, s), 0
 		for i, lsn := range wanted {
 			if prefetch && v.WantsPrefetch() {
@@ -97,9 +95,7 @@ func TestCopiedRecordsAreCheckedAndStayValid(t *testing.T) {
 	defer v.Release()
 	damaged := s.base + 105
 	file, err := os.OpenFile(s.path, os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer file.Close()
 	if _, err := file.WriteAt([]byte("!"), s.place(s.places.Load(), damaged)+2000); err != nil {
 		t.Fatal(err)

@@ -17,14 +17,10 @@ func TestStartIgnoresRecordsThatOnlyThePageCacheHas(t *testing.T) {
 	smalldisk.EachOf(t, []smalldisk.Kind{smalldisk.Ext4, smalldisk.XFS}, func(t *testing.T, disk *smalldisk.Disk) {
 		running, crashed := t.TempDir(), filepath.Join(disk.Folder, "log")
 		l := openLog(t, Config{Dir: running, SegmentSize: 1 << 20})
-		if err := l.SyncTo(t.Context(), appendBodies(t, l, "synced")); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.SyncTo(t.Context(), appendBodies(t, l, "synced")))
 		unwritten := strings.Repeat("u", 20_000)
 		appendBodies(t, l, unwritten)
-		if err := os.Mkdir(crashed, 0o750); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Mkdir(crashed, 0o750))
 		cloneInto(t, running, crashed)
 		disk.LoseWrite([]byte(unwritten[:4096]))
 

@@ -30,9 +30,7 @@ func TestStatsCountAppendsAndSyncs(t *testing.T) {
 	for range 5 {
 		appendBodies(t, l, "a", "b", "c")
 	}
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	s := l.Stats()
 	if n, sum := s.AppendRecords.Counts[2]-before.AppendRecords.Counts[2], s.AppendRecords.Sum-before.AppendRecords.Sum; n != 5 || sum != 15 {
 		t.Errorf("%d appends of 3 or 4 records, %d records in all: want 5 and 15", n, sum)
@@ -72,9 +70,7 @@ func TestRecordTimeIsWhenARecordWasMade(t *testing.T) {
 	for now = 1_000_000; now < 1_000_100; now++ { // several files
 		batch.Reset()
 		batch.Append(segment.KindTopology, 0, 0, now, make([]byte, 1000))
-		if err := l.Append(&batch, nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Append(&batch, nil))
 	}
 	first := l.Last() - 99
 	for i := range segment.LSN(100) {

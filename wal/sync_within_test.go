@@ -30,9 +30,7 @@ func TestSyncThatWasPutOffComesByTheEarliestWish(t *testing.T) {
 			var b segment.Batch
 			addPublish(&b, "m", 1)
 			for _, patience := range []time.Duration{5, 2, 9} {
-				if err := l.Append(&b, nil); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.Append(&b, nil))
 				l.SyncWithin(patience * time.Millisecond)
 			}
 			for _, synced := range []bool{false, fault == nil} {

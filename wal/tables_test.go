@@ -205,9 +205,7 @@ func TestTablesThatCannotBeReadAreMadeAnew(t *testing.T) {
 			path := filepath.Join(folder, filepath.Base(c.Path))
 			l := openOnly(t, Config{Dir: folder, SegmentSize: 1 << 20})
 			file, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			lost := (footerAt(file) + segment.HeaderSize - 1) &^ (segment.HeaderSize - 1) // all behind: a bus error
 			if whole {
 				lost = segment.HeaderSize

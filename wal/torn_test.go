@@ -83,9 +83,7 @@ func TestFooterTornByAPowerCutIsWrittenAnew(t *testing.T) {
 			if strings.Contains(said(), "corruption") != c.damage || !strings.Contains(said(), "incomplete footer") {
 				t.Errorf("said %s", said())
 			}
-			if err := l.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Start())
 			lost := 0
 			v := l.NewView()
 			for i, want := range all[:c.count] {
@@ -99,9 +97,7 @@ func TestFooterTornByAPowerCutIsWrittenAnew(t *testing.T) {
 			if want := map[bool]int{true: 1}[c.damage]; lost != want {
 				t.Errorf("%d records lost, want %d", lost, want)
 			}
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Close())
 			if !c.damage {
 				verify(t, c.dir)
 			}

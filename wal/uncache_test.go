@@ -21,9 +21,7 @@ func TestNewFilesTakeTheMemoryOfConsumedOnes(t *testing.T) {
 		t.Skipf("the temporary folder is in memory, from which nothing can be dropped: %v", err)
 	}
 	want := rotated(t, l, 6)
-	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), l.Last()))
 	awaitSealed(t, l, 5)
 	await(t, "all spares, after which the preallocator rests", func() bool {
 		l.mu.Lock()

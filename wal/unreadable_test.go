@@ -15,9 +15,7 @@ import (
 // cutShort takes the end of a file away that is mapped: reading there is a bus error.
 func cutShort(t *testing.T, path string, to int64) {
 	t.Helper()
-	if err := os.Truncate(path, to); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Truncate(path, to))
 }
 
 // sealedLog returns a log whose first segment is sealed, and that segment.
@@ -76,9 +74,7 @@ func TestVerifyTellsTheFileThatCannotBeReadFromTheOthers(t *testing.T) {
 	t.Parallel()
 	dir, path, _, _ := crashed(t, 0)
 	c, err := openFile(path, parseName(filepath.Base(path)), anyShard, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.mapping.Release()
 	cutShort(t, path, segment.HeaderSize)
 	found := mappingsOf([]*candidate{c})
@@ -157,13 +153,9 @@ func TestFooterThatCannotBeReadBackStopsTheLog(t *testing.T) {
 	}
 	failed := make(chan error, 1)
 	l := openOnly(t, Config{Dir: t.TempDir(), SegmentSize: testSegmentSize, Disk: disk, OnFailure: func(err error) { failed <- err }})
-	if err := l.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Start())
 	appendBodies(t, l, "one")
-	if err := l.SyncTo(t.Context(), 1); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), 1))
 	cut.Store(&l.Segments()[0].Path)
 	if err := l.Close(); !errors.Is(err, ErrUnreadable) {
 		t.Errorf("close: %v", err)
@@ -189,9 +181,7 @@ func TestFlippedByteOfASyncedRecordIsFoundInTheActiveSegment(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	appendBodies(t, l, "hit by the flip", "beside it")
-	if err := l.SyncTo(t.Context(), 2); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.SyncTo(t.Context(), 2))
 	v := l.NewView()
 	defer v.Release()
 	if _, err := v.Record(1); err != nil {
@@ -211,9 +201,7 @@ func TestFlippedByteOfASyncedRecordIsFoundInTheActiveSegment(t *testing.T) {
 func flipInPlace(t *testing.T, path string, at int64) {
 	t.Helper()
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer file.Close()
 	b := make([]byte, 1)
 	if _, err := file.ReadAt(b, at); err != nil {
@@ -233,9 +221,7 @@ func TestOldFileThatCannotBeBroughtInIsAnErrorUntilItCan(t *testing.T) {
 	compactFiles(t, l, 0, 1, every(2))
 	hit := l.Segments()[0]
 	whole, err := os.ReadFile(hit.Path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	read := func() error {
 		v := l.NewView()
 		defer v.Release()
@@ -245,9 +231,7 @@ func TestOldFileThatCannotBeBroughtInIsAnErrorUntilItCan(t *testing.T) {
 	wantUnreadable(t, read(), hit.Path)
 	_, err = l.Compact(t.Context(), hit.Base, hit.Last, every(1), func() error { return nil })
 	wantUnreadable(t, err, hit.Path)
-	if err := os.WriteFile(hit.Path, whole, 0o640); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(hit.Path, whole, 0o640))
 	if err := read(); err != nil {
 		t.Errorf("after the file is whole again: %v", err)
 	}

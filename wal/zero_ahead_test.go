@@ -23,9 +23,7 @@ func TestZerosAreWrittenAheadOfSmallSyncsOnly(t *testing.T) {
 		l := openLog(t, cfg)
 		want := slices.Repeat([]string{strings.Repeat("x", size)}, 3<<20/size)
 		for _, body := range want {
-			if err := l.SyncTo(t.Context(), appendBodies(t, l, body)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.SyncTo(t.Context(), appendBodies(t, l, body)))
 		}
 		if got := ahead.Load(); (got > 1<<20) != (size < smallSync) || got > 4<<20 {
 			t.Errorf("%d zeros for 3 MiB in syncs of %d bytes", got, size)

@@ -115,9 +115,7 @@ func TestPortInUseIsToldInOneLine(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer listener.Close()
 	address := listener.Addr().String()
 	dir := t.TempDir()
@@ -196,9 +194,7 @@ func TestUnusableDataIsRefused(t *testing.T) {
 		},
 		"renamed": {
 			func(t *testing.T, segment string) {
-				if err := os.Rename(segment, filepath.Join(filepath.Dir(segment), "00000000000000000007.seg")); err != nil {
-					t.Fatal(err)
-				}
+				check(t, os.Rename(segment, filepath.Join(filepath.Dir(segment), "00000000000000000007.seg")))
 			},
 			[]string{"renamed", "verify"},
 		},
@@ -256,9 +252,7 @@ func TestUnusableDataPathIsRefused(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	file := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(file, []byte("not a folder"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, []byte("not a folder"), 0o644))
 	for name, dir := range map[string]string{
 		"a file": file, "below a file": filepath.Join(file, "data"), "where nothing can be made": "/proc/data",
 	} {
@@ -271,9 +265,7 @@ func TestUnusableDataPathIsRefused(t *testing.T) {
 			t.Skip("root may read everything")
 		}
 		dir := t.TempDir()
-		if err := os.Chmod(dir, 0); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.Chmod(dir, 0))
 		brokertest.Run(t, append(brokertest.ServeArgs(dir), "--log-level", "error")...).WantRefusal(t, 1, dir, "permission")
 	})
 }

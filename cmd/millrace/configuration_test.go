@@ -21,9 +21,7 @@ const sampleConfiguration = "../../docs/millrace.conf"
 func writeConfig(t *testing.T, text string) (name string) {
 	t.Helper()
 	name = filepath.Join(t.TempDir(), "millrace.conf")
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(name, []byte(text), 0o600))
 	return name
 }
 
@@ -42,9 +40,7 @@ func shownSettings(t *testing.T, args ...string) map[string]shownSetting {
 	all := map[string]shownSetting{}
 	for decoder := json.NewDecoder(strings.NewReader(got.Stdout)); decoder.More(); {
 		var one shownSetting
-		if err := decoder.Decode(&one); err != nil {
-			t.Fatal(err)
-		}
+		check(t, decoder.Decode(&one))
 		all[one.Name] = one
 	}
 	return all
@@ -53,9 +49,7 @@ func shownSettings(t *testing.T, args ...string) map[string]shownSetting {
 // So a file can set each flag: what is shown of its default is read as the same value.
 func TestDefaultsCanBeWrittenIntoAFile(t *testing.T) {
 	sample, err := os.ReadFile(sampleConfiguration)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	written := regexp.MustCompile(`(?m)^#([a-z-]+ = )`).ReplaceAll(sample, []byte("$1"))
 	standard, read := shownSettings(t), shownSettings(t, "--config", writeConfig(t, string(written)))
 	fromFile := 0
@@ -128,13 +122,9 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 	}
 	change := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(file, []byte(text), 0o600))
 	}
-	if err := declare("a"); err != nil {
-		t.Fatal(err)
-	}
+	check(t, declare("a"))
 	if declare("b") == nil {
 		t.Error("there are more queues than the file allows")
 	}

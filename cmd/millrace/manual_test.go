@@ -41,9 +41,7 @@ func TestManualShowsWhatCommandsPrint(t *testing.T) {
 func holdPage(t *testing.T, name, transcripts string) {
 	printed := printedInTranscripts(t, transcripts)
 	data, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	var page strings.Builder
 	shown := shownIn(string(data))
 	for _, part := range shown {
@@ -66,9 +64,7 @@ func holdPage(t *testing.T, name, transcripts string) {
 		t.Errorf("the page shows %d commands", len(shown)-1)
 	}
 	if *updateTranscripts {
-		if err := os.WriteFile(name, []byte(page.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(name, []byte(page.String()), 0o644))
 	}
 }
 
@@ -78,9 +74,7 @@ func printedInTranscripts(t *testing.T, patterns string) map[string][]string {
 	var scripts []string
 	for pattern := range strings.FieldsSeq(patterns) {
 		matches, err := filepath.Glob(filepath.Join("testdata/script", pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		scripts = append(scripts, matches...)
 	}
 	run := regexp.MustCompile(`^(?:! )?exec (millrace .*?)( &\w+&)?$`)
@@ -88,9 +82,7 @@ func printedInTranscripts(t *testing.T, patterns string) map[string][]string {
 	printed := make(map[string][]string)
 	for _, name := range scripts {
 		script, err := txtar.ParseFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		files := make(map[string]string)
 		for _, f := range script.Files {
 			files[f.Name] = string(f.Data)

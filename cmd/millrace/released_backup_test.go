@@ -23,7 +23,7 @@ var releasedBackups = []string{"folder", "stream", "continuous"}
 
 func writeKeyFile(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "key")
-	failOn(t, os.WriteFile(file, []byte(releasedKey+"\n"), 0o600))
+	check(t, os.WriteFile(file, []byte(releasedKey+"\n"), 0o600))
 	return file
 }
 
@@ -46,7 +46,7 @@ type backupWriter struct {
 func newBackupWriter(t *testing.T, binary string) backupWriter {
 	w := backupWriter{t, binary, t.TempDir(), writeKeyFile(t)}
 	for _, kind := range releasedBackups {
-		failOn(t, os.Mkdir(filepath.Join(w.dir, kind), 0o755))
+		check(t, os.Mkdir(filepath.Join(w.dir, kind), 0o755))
 	}
 	return w
 }
@@ -72,17 +72,17 @@ func (w backupWriter) awaitUploads(write func()) {
 // takeOneOff makes both kinds of one-off backup of a running broker.
 func (w backupWriter) takeOneOff(b *releasedBroker) {
 	mustRun(w.t, w.binary, "backup", w.path("folder"), "--data", b.Dir)
-	failOn(w.t, os.WriteFile(w.path("stream"), []byte(mustRun(w.t, w.binary, "backup", "-", "--url", "http://ann:secret@"+b.httpAddr)), 0o644))
+	check(w.t, os.WriteFile(w.path("stream"), []byte(mustRun(w.t, w.binary, "backup", "-", "--url", "http://ann:secret@"+b.httpAddr)), 0o644))
 }
 
 // finish packs the backups, and describes a restore of the first.
 func (w backupWriter) finish(to string, describe func(t *testing.T, binary, archive string) string) {
-	failOn(w.t, os.MkdirAll(to, 0o755))
+	check(w.t, os.MkdirAll(to, 0o755))
 	for _, kind := range releasedBackups {
-		failOn(w.t, pack(filepath.Join(w.dir, kind), filepath.Join(to, kind+".tar.gz")))
+		check(w.t, pack(filepath.Join(w.dir, kind), filepath.Join(to, kind+".tar.gz")))
 	}
 	text := describe(w.t, w.binary, filepath.Join(to, releasedBackups[0]+".tar.gz"))
-	failOn(w.t, os.WriteFile(filepath.Join(to, "contents.txt"), []byte(text), 0o644))
+	check(w.t, os.WriteFile(filepath.Join(to, "contents.txt"), []byte(text), 0o644))
 }
 
 // tick appends a record that changes no description.
@@ -122,7 +122,7 @@ func writeClusterBackups(t *testing.T, to, binary string) {
 // restoreReleased verifies the backup in an archive, and restores it into a data folder.
 func restoreReleased(t *testing.T, binary, archive, dir string) {
 	unpacked := t.TempDir()
-	failOn(t, unpack(archive, unpacked))
+	check(t, unpack(archive, unpacked))
 	args := []string{"restore", filepath.Join(unpacked, "backup"), "--data", dir}
 	if filepath.Base(archive) == "continuous.tar.gz" {
 		args = append(args, "--key-file", writeKeyFile(t))
@@ -168,7 +168,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 				t.Parallel()
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
 				want, err := os.ReadFile(contents)
-				failOn(t, err)
+				check(t, err)
 				wantSameAfterRewind(t, contents, string(want), describe(t, binary, archive))
 			})
 		}

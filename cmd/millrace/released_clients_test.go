@@ -28,24 +28,17 @@ func currentBinary(t *testing.T) string {
 	t.Helper()
 	brokertest.NeedsProcess(t)
 	path, err := exec.LookPath("millrace")
-	failOn(t, err)
+	check(t, err)
 	found, err := os.Stat(path)
-	failOn(t, err)
+	check(t, err)
 	executable, err := os.Executable()
-	failOn(t, err)
+	check(t, err)
 	self, err := os.Stat(executable)
-	failOn(t, err)
+	check(t, err)
 	if found.Size() != self.Size() {
 		t.Fatalf("%s is not the test binary; TestMain must register millrace with testscript.Main", path)
 	}
 	return path
-}
-
-func failOn(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // releasedBroker is a running `millrace serve` of any release.
@@ -74,7 +67,7 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 			b.Finish(t)
 		})
 	}
-	failOn(t, err)
+	check(t, err)
 	b.httpAddr, b.mqttAddr = b.Announced(t, "^management API "), b.Announced(t, "^MQTT ")
 	return b
 }
@@ -111,9 +104,9 @@ func (b *releasedBroker) controlSocket() releasedAPI {
 	b.t.Helper()
 	// The folder's path may be too long for a socket address.
 	short, err := os.MkdirTemp("/tmp", "millrace-")
-	failOn(b.t, err)
+	check(b.t, err)
 	b.t.Cleanup(func() { _ = os.RemoveAll(short) })
-	failOn(b.t, os.Symlink(b.Dir, short+"/data"))
+	check(b.t, os.Symlink(b.Dir, short+"/data"))
 	return b.apiAt("unix", short+"/data/control.sock")
 }
 
@@ -134,23 +127,23 @@ func (a releasedAPI) do(request string) (status int, contentType, body string) {
 	method, rest, _ := strings.Cut(request, " ")
 	path, content, _ := strings.Cut(rest, " ")
 	r, err := http.NewRequest(method, "http://localhost"+path, strings.NewReader(content))
-	failOn(a.t, err)
+	check(a.t, err)
 	r.SetBasicAuth("ann", "secret")
 	r.Header.Set("Content-Type", "application/json")
 	if strings.HasPrefix(content, "username=") {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
 	response, err := a.client.Do(r)
-	failOn(a.t, err)
+	check(a.t, err)
 	defer response.Body.Close()
 	contentType, _, _ = strings.Cut(response.Header.Get("Content-Type"), ";")
 	if contentType == "text/event-stream" {
 		line, err := bufio.NewReader(response.Body).ReadString('\n')
-		failOn(a.t, err)
+		check(a.t, err)
 		return response.StatusCode, contentType, strings.TrimPrefix(line, "data: ")
 	}
 	data, err := io.ReadAll(response.Body)
-	failOn(a.t, err)
+	check(a.t, err)
 	return response.StatusCode, contentType, string(data)
 }
 
@@ -181,11 +174,11 @@ func (b *releasedBroker) amqpURL(login, vhost string) string {
 func (b *releasedBroker) dialAMQP(login, vhost string) releasedAMQP {
 	b.t.Helper()
 	conn, err := amqp.Dial(b.amqpURL(login, vhost))
-	failOn(b.t, err)
+	check(b.t, err)
 	b.t.Cleanup(func() { _ = conn.Close() })
 	ch, err := conn.Channel()
-	failOn(b.t, err)
-	failOn(b.t, ch.Confirm(false))
+	check(b.t, err)
+	check(b.t, ch.Confirm(false))
 	return releasedAMQP{ch, b.t, conn}
 }
 
@@ -195,7 +188,7 @@ func (b *releasedBroker) dialAdmin() releasedAMQP { return b.dialAMQP("ann:secre
 func (c releasedAMQP) declare(queue string, args amqp.Table) int {
 	c.t.Helper()
 	state, err := c.QueueDeclare(queue, true, false, false, false, args)
-	failOn(c.t, err)
+	check(c.t, err)
 	return state.Messages
 }
 
@@ -204,7 +197,7 @@ func (c releasedAMQP) tryPublish(exchange, key string, m amqp.Publishing) error 
 	c.t.Helper()
 	closed := c.NotifyClose(make(chan *amqp.Error, 1))
 	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
-	failOn(c.t, err)
+	check(c.t, err)
 	switch {
 	case confirm.Wait():
 		return nil
@@ -216,7 +209,7 @@ func (c releasedAMQP) tryPublish(exchange, key string, m amqp.Publishing) error 
 
 func (c releasedAMQP) publish(exchange, key string, m amqp.Publishing) {
 	c.t.Helper()
-	failOn(c.t, c.tryPublish(exchange, key, m))
+	check(c.t, c.tryPublish(exchange, key, m))
 }
 
 // store publishes a persistent message for each body.
@@ -233,7 +226,7 @@ func (c releasedAMQP) get(queue string) (m amqp.Delivery) {
 	brokertest.Eventually(c.t, "a message in "+queue, func() (ok bool) {
 		var err error
 		m, ok, err = c.Get(queue, false)
-		failOn(c.t, err)
+		check(c.t, err)
 		return ok
 	})
 	return m
@@ -243,7 +236,7 @@ func (c releasedAMQP) awaitReady(queue string, want int) {
 	c.t.Helper()
 	brokertest.Eventually(c.t, "the messages of "+queue, func() bool {
 		state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
-		failOn(c.t, err)
+		check(c.t, err)
 		return state.Messages == want
 	})
 }
@@ -251,7 +244,7 @@ func (c releasedAMQP) awaitReady(queue string, want int) {
 func (c releasedAMQP) purge(queue string) int {
 	c.t.Helper()
 	n, err := c.QueuePurge(queue, false)
-	failOn(c.t, err)
+	check(c.t, err)
 	return n
 }
 

@@ -20,13 +20,13 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(releasedFolders, "f782ebe", "killed-after-checkpoint")
 	want, err := os.ReadFile(name + ".txt")
-	failOn(t, err)
+	check(t, err)
 	cluster := brokertest.NewCluster(t, "--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century)
 	for _, n := range cluster.Nodes {
 		n.Binary = binary
 	}
 	heir := cluster.Nodes[0]
-	failOn(t, unpack(name+".tar.gz", cluster.Nodes[2].Dir))
+	check(t, unpack(name+".tar.gz", cluster.Nodes[2].Dir))
 	cluster.Start(t)
 	cluster.Transfer(t, heir)
 	cluster.Kill()
@@ -48,7 +48,7 @@ func newReleasedCluster(t *testing.T, binary, dir string, flags ...string) *brok
 	for _, n := range c.Nodes {
 		n.Binary = binary
 		if dir != "" {
-			failOn(t, unpack(filepath.Join(dir, n.Name+".tar.gz"), n.Dir))
+			check(t, unpack(filepath.Join(dir, n.Name+".tar.gz"), n.Dir))
 		}
 	}
 	return c
@@ -91,7 +91,7 @@ func describeHosts(hosts []*releasedBroker) string {
 // createHosts starts a new cluster, and fills a virtual host in each group.
 func createHosts(t *testing.T, c *brokertest.Cluster) []*releasedBroker {
 	hosts := startHosts(t, c)
-	failOn(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
+	check(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
 	for group, b := range hosts {
 		b.inHost(fmt.Sprintf(`PUT /api/vhosts/HOST {"group":%d}`, group), `PUT /api/permissions/HOST/ann {"configure":".*","write":".*","read":".*"}`)
 		for _, section := range workSections {
@@ -112,16 +112,16 @@ func changeHosts(hosts []*releasedBroker) {
 
 // writeReleasedCluster records a cluster that was killed some time after a checkpoint.
 func writeReleasedCluster(t *testing.T, dir, binary string) {
-	failOn(t, os.MkdirAll(dir, 0o755))
+	check(t, os.MkdirAll(dir, 0o755))
 	c := newReleasedCluster(t, binary, "")
 	createHosts(t, c)
 	c.Stop(t)
 	changeHosts(startHosts(t, c))
 	c.Kill()
 	for _, n := range c.Nodes {
-		failOn(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
+		check(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
 	}
-	failOn(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c))), 0o644))
+	check(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c))), 0o644))
 	c.Kill()
 }
 
@@ -141,14 +141,14 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 		c := newReleasedCluster(t, binary, dir)
 		indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
 		for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
-			failOn(t, os.RemoveAll(index))
+			check(t, os.RemoveAll(index))
 		}
 		if *upgradeFrom != "" {
 			upgradeNodeByNode(t, c, binary)
 		}
 		hosts := startHosts(t, c)
 		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
-		failOn(t, err)
+		check(t, err)
 		if got := describeHosts(hosts); got != string(want) {
 			t.Errorf("the contents differ:\n%s", diff.Diff(dir, want, "today", []byte(got)))
 		}

@@ -87,15 +87,15 @@ func createQueues(b *releasedBroker) {
 		c.declare(q.name, q.args)
 	}
 	for _, e := range releasedExchanges {
-		failOn(t, c.ExchangeDeclare(e.name, e.kind, true, false, false, false, e.args))
-		failOn(t, c.QueueBind("classic", e.binding, e.name, false, e.match))
+		check(t, c.ExchangeDeclare(e.name, e.kind, true, false, false, false, e.args))
+		check(t, c.QueueBind("classic", e.binding, e.name, false, e.match))
 	}
-	failOn(t, c.ExchangeDeclare("first", "fanout", true, false, false, false, amqp.Table{"alternate-exchange": "fanout"}))
-	failOn(t, c.ExchangeBind("direct", "", "first", false, nil))
-	failOn(t, c.ExchangeDeclare("dead", "fanout", true, false, false, false, nil))
-	failOn(t, c.ExchangeDeclare("nowhere", "fanout", true, false, false, false, nil))
-	failOn(t, c.QueueBind("dead", "", "dead", false, nil))
-	failOn(t, c.QueueBind("late", "late", "delayed", false, nil))
+	check(t, c.ExchangeDeclare("first", "fanout", true, false, false, false, amqp.Table{"alternate-exchange": "fanout"}))
+	check(t, c.ExchangeBind("direct", "", "first", false, nil))
+	check(t, c.ExchangeDeclare("dead", "fanout", true, false, false, false, nil))
+	check(t, c.ExchangeDeclare("nowhere", "fanout", true, false, false, false, nil))
+	check(t, c.QueueBind("dead", "", "dead", false, nil))
+	check(t, c.QueueBind("late", "late", "delayed", false, nil))
 
 	for i := range 5 {
 		for _, queue := range []string{"classic", "quorum", "priority", "rejecting", "stuck"} {
@@ -112,10 +112,10 @@ func createQueues(b *releasedBroker) {
 	})
 	// No queue accepts the dead letter of stuck, so it returns to stuck after a restart.
 	for _, queue := range []string{"rejecting", "stuck"} {
-		failOn(t, c.get(queue).Reject(false))
+		check(t, c.get(queue).Reject(false))
 	}
 	c.awaitReady("dead", 1)
-	failOn(t, c.conn.Close())
+	check(t, c.conn.Close())
 }
 
 func describeQueues(b *releasedBroker, printf printLine) {
@@ -133,10 +133,10 @@ func describeQueues(b *releasedBroker, printf printLine) {
 		describeQueue(c, q.name, q.args, printf)
 	}
 	c.declare("new", nil)
-	failOn(t, c.QueueBind("new", "", "history", false, nil))
+	check(t, c.QueueBind("new", "", "history", false, nil))
 	printf("history gives a new queue: %d messages", c.declare("new", nil))
 	for _, e := range releasedExchanges {
-		failOn(t, c.ExchangeDeclare(e.name, e.kind, true, false, false, false, e.args))
+		check(t, c.ExchangeDeclare(e.name, e.kind, true, false, false, false, e.args))
 		c.publish(e.name, e.key, amqp.Publishing{Headers: e.headers})
 		c.publish(e.name, "another", amqp.Publishing{})
 		printf("exchange %s: %d of 2 messages reach the queue", e.name, c.purge("classic"))
@@ -154,7 +154,7 @@ func describeQueue(c releasedAMQP, queue string, args amqp.Table, printf printLi
 	for range n {
 		m := c.get(queue)
 		printf("  %s", describeDelivery(m))
-		failOn(c.t, m.Ack(false))
+		check(c.t, m.Ack(false))
 	}
 }
 
@@ -182,13 +182,13 @@ func canLogIn(b *releasedBroker, login, vhost string) bool {
 // describeList prints the given fields of each object in a list of the API, sorted, and returns the number of objects.
 func describeList(b *releasedBroker, printf printLine, path string, fields ...string) int {
 	var objects []map[string]json.RawMessage
-	failOn(b.t, json.Unmarshal([]byte(b.api().must("GET "+path)), &objects))
+	check(b.t, json.Unmarshal([]byte(b.api().must("GET "+path)), &objects))
 	var lines []string
 	for _, object := range objects {
 		var values []string
 		for _, field := range fields {
 			var value any // decoded and printed again, so that the order of keys does not matter
-			failOn(b.t, json.Unmarshal(object[field], &value))
+			check(b.t, json.Unmarshal(object[field], &value))
 			values = append(values, fmt.Sprintf("%s=%v", field, value))
 		}
 		lines = append(lines, strings.Join(values, " "))
@@ -203,9 +203,9 @@ var releasedStream = amqp.Table{"x-queue-type": "stream"}
 // consumeStream starts a consumer on a new connection. Without x-stream-offset it resumes at the offset stored for its tag.
 func consumeStream(b *releasedBroker, stream, tag string, args amqp.Table) (releasedAMQP, <-chan amqp.Delivery) {
 	c := b.dialAdmin()
-	failOn(b.t, c.Qos(100, 0, false))
+	check(b.t, c.Qos(100, 0, false))
 	deliveries, err := c.Consume(stream, tag, false, false, false, false, args)
-	failOn(b.t, err)
+	check(b.t, err)
 	return c, deliveries
 }
 
@@ -214,9 +214,9 @@ func ackUpTo(b *releasedBroker, c releasedAMQP, deliveries <-chan amqp.Delivery,
 	var m amqp.Delivery
 	for m.Headers["x-stream-offset"] != offset-1 {
 		m = <-deliveries
-		failOn(b.t, m.Ack(false))
+		check(b.t, m.Ack(false))
 	}
-	failOn(b.t, c.conn.Close())
+	check(b.t, c.conn.Close())
 	brokertest.Eventually(b.t, "the stored offset", func() bool {
 		return strings.Contains(b.run("log cat --kind topology --json"), fmt.Sprintf("%q:%d", m.ConsumerTag, offset))
 	})
@@ -275,7 +275,7 @@ func createRestores(b *releasedBroker) {
 	c.declare("undeleted", undeletedArgs)
 	c.declare("unrejected", unrejectedArgs)
 	c.declare("undeleted-stream", releasedStream)
-	failOn(b.t, c.QueueBind("undeleted", "undeleted", "amq.direct", false, nil))
+	check(b.t, c.QueueBind("undeleted", "undeleted", "amq.direct", false, nil))
 	for _, queue := range []string{"unpurged", "purged", "undeleted", "unrejected", "undeleted-stream"} {
 		c.store("", queue, "one", "two", "three")
 	}
@@ -291,12 +291,12 @@ func createRestores(b *releasedBroker) {
 
 func changeRestores(b *releasedBroker) {
 	c := b.dialAdmin()
-	failOn(b.t, c.get("unpurged").Ack(false))
+	check(b.t, c.get("unpurged").Ack(false))
 	b.run("undo --yes --queue undeleted")
-	failOn(b.t, c.get("unrejected").Reject(false))
+	check(b.t, c.get("unrejected").Reject(false))
 	c.awaitReady("unrejected-dead", 1)
 	b.run("undo --yes --queue unrejected")
-	failOn(b.t, c.QueueBind("rescued", "lost", "amq.direct", false, nil))
+	check(b.t, c.QueueBind("rescued", "lost", "amq.direct", false, nil))
 	b.run("rescue --yes --key lost")
 }
 
@@ -386,19 +386,19 @@ func describeSessions(b *releasedBroker, printf printLine) {
 		printf("%s: session present %v", session.id, c.resumed)
 		for done, releases := !c.resumed, 0; !done; {
 			p, err := c.Read()
-			failOn(b.t, err)
+			check(b.t, err)
 			if p.Type != mqtt.PUBLISH {
 				ack, err := mqtt.ParseAck(p, c.Version)
-				failOn(b.t, err)
+				check(b.t, err)
 				printf("  %v %d", p.Type, ack.ID)
 				// The session's one stored PUBREL stays open for the next description. Further ones come from a rewind, and hold up QoS 2.
 				if releases++; releases > 1 {
-					failOn(b.t, c.Write(mqtt.AppendAck(nil, c.Version, mqtt.Ack{Type: mqtt.PUBCOMP, ID: ack.ID})))
+					check(b.t, c.Write(mqtt.AppendAck(nil, c.Version, mqtt.Ack{Type: mqtt.PUBCOMP, ID: ack.ID})))
 				}
 				continue
 			}
 			m, err := mqtt.ParsePublish(p, c.Version)
-			failOn(b.t, err)
+			check(b.t, err)
 			if m.QoS == 2 && m.Dup { // the client recognises a repeated message by its packet identifier
 				printf("  repeated as packet %d: %s", m.ID, describePublish(m))
 			} else {
@@ -493,7 +493,7 @@ func describeAccess(b *releasedBroker, printf printLine) {
 	describeList(b, printf, "/api/vhost-limits", "vhost", "value")
 	describeList(b, printf, "/api/user-limits", "user", "value")
 	var owner struct{ Value any }
-	failOn(b.t, json.Unmarshal([]byte(b.api().must("GET /api/global-parameters/owner")), &owner))
+	check(b.t, json.Unmarshal([]byte(b.api().must("GET /api/global-parameters/owner")), &owner))
 	printf("global parameter owner: %v", owner.Value)
 
 	logins := [][2]string{{"carol:new", "shop"}, {"carol:new", "other"}, {"carol:old", "shop"}, {"dave:d", "shop"}}

@@ -57,10 +57,10 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 		}
 		for i := range 3000 {
 			if m := c.get("work"); i%300 != 0 {
-				failOn(t, m.Ack(false))
+				check(t, m.Ack(false))
 			}
 		}
-		failOn(t, c.conn.Close())
+		check(t, c.conn.Close())
 		b.stop()
 		b.run("log compact")
 		if old, _ := filepath.Glob(filepath.Join(dir, "log", "*.old")); len(old) == 0 {
@@ -75,7 +75,7 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 		for i := range 100 {
 			c.store("", "work", fmt.Sprint(i, strings.Repeat(" filler", 2000)))
 		}
-		failOn(t, c.conn.Close())
+		check(t, c.conn.Close())
 		b.stop()
 		b = startReleased(t, binary, dir, "--disk-free-limit", "1000TB")
 		brokertest.EventuallyWithin(t, 5*time.Minute, "compressed files", func() bool { return len(brokertest.OldFiles(t, dir)) >= 3 })
@@ -87,7 +87,7 @@ var releasedScenes = map[string]func(t *testing.T, binary, dir string){
 func createReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "definitions.json")
-	failOn(t, os.WriteFile(file, []byte(releasedDefinitions), 0o600))
+	check(t, os.WriteFile(file, []byte(releasedDefinitions), 0o600))
 	b := startReleased(t, binary, dir, append(flags, "--definitions", file)...)
 	createQueues(b)
 	for _, section := range releasedSections {
@@ -107,7 +107,7 @@ func killWithUnacked(b *releasedBroker) {
 	c := b.dialAdmin()
 	for _, queue := range []string{"classic", "quorum"} {
 		c.get(queue)
-		failOn(b.t, c.get(queue).Ack(false))
+		check(b.t, c.get(queue).Ack(false))
 	}
 	c.store("", "work", "last") // the acks have reached the broker by its confirm, but perhaps not the log
 	b.kill()
@@ -151,14 +151,14 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 	for _, archive := range archives {
 		name := strings.TrimSuffix(archive, ".tar.gz")
 		want, err := os.ReadFile(name + ".txt")
-		failOn(t, err)
+		check(t, err)
 		for _, index := range []string{"with its index", "without its index"} {
 			t.Run(strings.TrimPrefix(name, releasedFolders+"/")+" "+index, func(t *testing.T) {
 				t.Parallel()
 				dir := filepath.Join(t.TempDir(), "data")
-				failOn(t, unpack(archive, dir))
+				check(t, unpack(archive, dir))
 				if index == "without its index" {
-					failOn(t, os.RemoveAll(filepath.Join(dir, "index")))
+					check(t, os.RemoveAll(filepath.Join(dir, "index")))
 				}
 				if out := brokertest.RunBinary(t, binary, "log", "verify", "--data", dir); out.Code != 0 {
 					t.Errorf("log verify: exit code %d\n%s%s", out.Code, out.Stdout, out.Stderr)
@@ -174,19 +174,19 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 
 func writeReleasedFolders(t *testing.T, to, binary string) {
 	binary, err := filepath.Abs(binary)
-	failOn(t, err)
-	failOn(t, os.MkdirAll(to, 0o755))
+	check(t, err)
+	check(t, os.MkdirAll(to, 0o755))
 	for name, write := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
 		write(t, binary, dir)
-		failOn(t, pack(dir, filepath.Join(to, name+".tar.gz")))
+		check(t, pack(dir, filepath.Join(to, name+".tar.gz")))
 	}
 	brokertest.LetRealTimePass(releasedDelay)
 	for name := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
-		failOn(t, unpack(filepath.Join(to, name+".tar.gz"), dir))
+		check(t, unpack(filepath.Join(to, name+".tar.gz"), dir))
 		text := describeFolder(t, binary, dir, func(string) bool { return true })
-		failOn(t, os.WriteFile(filepath.Join(to, name+".txt"), []byte(text), 0o644))
+		check(t, os.WriteFile(filepath.Join(to, name+".txt"), []byte(text), 0o644))
 	}
 }
 

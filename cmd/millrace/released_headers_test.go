@@ -11,7 +11,7 @@ func TestReleasedFoldersKeepTheMeaningOfTheTransactionID(t *testing.T) {
 	t.Parallel()
 	for folder, ignored := range map[string]bool{"ade636a/killed": true, "f782ebe/compacted": true, "894722e/killed": false} {
 		dir := filepath.Join(t.TempDir(), "data")
-		failOn(t, unpack(filepath.Join(releasedFolders, folder+".tar.gz"), dir))
+		check(t, unpack(filepath.Join(releasedFolders, folder+".tar.gz"), dir))
 		b := startReleased(t, binary, dir)
 		b.run("vhost add new")
 		b.run("vhost ignore-header --off other x-transaction-id")

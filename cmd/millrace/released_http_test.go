@@ -162,7 +162,7 @@ func TestReleasedHTTPStays(t *testing.T) {
 // without the names of the path parameters, which clients do not see.
 func apiRequests(b *releasedBroker, api releasedAPI, found func(route string)) (requests []string) {
 	var description struct{ Paths map[string]map[string]any }
-	failOn(b.t, json.Unmarshal([]byte(api.must("GET /api/openapi.json")), &description))
+	check(b.t, json.Unmarshal([]byte(api.must("GET /api/openapi.json")), &description))
 	for _, path := range slices.Sorted(maps.Keys(description.Paths)) {
 		pattern := pathParameter.ReplaceAllString(path, "{}")
 		for method := range description.Paths[path] {
@@ -196,7 +196,7 @@ var exampleNames = strings.NewReplacer(
 // listResponses sends requests and lists the status of each response with addStatus, and its type and fields with addBody.
 func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests []string, addStatus, addBody printLine) {
 	var nodes []struct{ Name string }
-	failOn(b.t, json.Unmarshal([]byte(api.must("GET /api/nodes")), &nodes))
+	check(b.t, json.Unmarshal([]byte(api.must("GET /api/nodes")), &nodes))
 	var consumers []struct {
 		Tag     string `json:"consumer_tag"`
 		Channel struct {
@@ -204,7 +204,7 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 			Connection string `json:"connection_name"`
 		} `json:"channel_details"`
 	}
-	failOn(b.t, json.Unmarshal([]byte(api.must("GET /api/consumers")), &consumers))
+	check(b.t, json.Unmarshal([]byte(api.must("GET /api/consumers")), &consumers))
 	_, port, _ := net.SplitHostPort(b.Address(b.t))
 	names := []string{"{node}", nodes[0].Name, "{port}", port, "{record}", fmt.Sprint(openTransactions(b)[0].Record)}
 	for _, c := range consumers {
@@ -257,7 +257,7 @@ func TestReleasedMetricsStay(t *testing.T) {
 func listMetrics(b *releasedBroker, page string, wanted func(name string) bool, today promises) {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(b.api().must("GET " + page)))
-	failOn(b.t, err)
+	check(b.t, err)
 	for name, family := range families {
 		if !wanted(name) {
 			continue

@@ -40,7 +40,7 @@ func (p promises) check(t *testing.T, list string) {
 	file := filepath.Join(releasedFolders, list)
 	text, err := os.ReadFile(file)
 	if !*recordReleased {
-		failOn(t, err)
+		check(t, err)
 	}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -51,7 +51,7 @@ func (p promises) check(t *testing.T, list string) {
 	}
 	if *recordReleased && !t.Failed() {
 		maps.DeleteFunc(p, func(line string, recorded bool) bool { return !recorded || momentary.MatchString(line) })
-		failOn(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
+		check(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
 	}
 }
 
@@ -231,7 +231,7 @@ func TestReleasedCommandLineStays(t *testing.T) {
 func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	t.Helper()
 	dir := t.TempDir()
-	failOn(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
+	check(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
 	b := startReleased(t, binary, dir, "--sync", "os", "--backup-to", t.TempDir())
 	for _, section := range workSections {
 		section.create(b)
@@ -241,14 +241,14 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	c.declare("stamped", nil)
 	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0)}) // for head_message_timestamp
 	_, err := c.QueueDeclare("not durable", false, false, false, false, nil)
-	failOn(t, err)
+	check(t, err)
 	c.store("", "not durable", "held") // for at_most
 	c.store("direct", "k", "routed")
 	c.store("direct", "no binding", "unroutable")
 	c.store("direct", "\xff", "\xff") // for the fields in base64
-	failOn(t, c.get("classic").Ack(false))
+	check(t, c.get("classic").Ack(false))
 	deliveries, err := c.Consume("quorum", "busy", false, false, false, false, amqp.Table{"x-priority": int32(1)})
-	failOn(t, err)
+	check(t, err)
 	<-deliveries
 	b.dialMQTT("sensor", mqtt.V5).BeginPublish(mqttMessage("plant/1/temperature", "busy", 1, 1))
 	brokertest.Eventually(t, "the first base backup", func() bool {
@@ -297,15 +297,15 @@ func releasedExamples(t *testing.T) string {
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
 		"work": "894722e/stopped", "continuous": "c7c9e271/backups/continuous",
 	} {
-		failOn(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
+		check(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "damaged", "log", "0*.seg"))
-	failOn(t, err)
+	check(t, err)
 	data, err := os.ReadFile(segments[0])
-	failOn(t, err)
+	check(t, err)
 	data[bytes.Index(data, []byte("message 3"))] ^= 1
-	failOn(t, os.WriteFile(segments[0], data, 0o644))
-	failOn(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
+	check(t, os.WriteFile(segments[0], data, 0o644))
+	check(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
 	return dir
 }
 

@@ -66,11 +66,11 @@ func createWaiting(b *releasedBroker) {
 	for _, id := range []string{"ann-1", "ann-2", "bob-1"} {
 		c.send("retrying", id, amqp.Table{"x-group-id": id[:3]})
 	}
-	failOn(b.t, c.get("retrying").Reject(false))
+	check(b.t, c.get("retrying").Reject(false))
 	c.send("parking", "poison", nil)
-	failOn(b.t, c.get("parking").Reject(false))
+	check(b.t, c.get("parking").Reject(false))
 	awaitLogged(b, "parking", 1)
-	failOn(b.t, c.get("parking").Reject(false))
+	check(b.t, c.get("parking").Reject(false))
 	awaitLogged(b, "parking", 2)
 	c.send("prices", "old", amqp.Table{"symbol": "A"})
 	c.send("unique", "original", amqp.Table{"x-deduplication-header": "key"})
@@ -88,7 +88,7 @@ func describeWaiting(b *releasedBroker, printf printLine) {
 	c := b.dialAdmin()
 	m := c.get("retrying")
 	printf("the group that no retry blocks: %s", m.Body)
-	failOn(b.t, m.Ack(false))
+	check(b.t, m.Ack(false))
 	c.send("unique", "duplicate", amqp.Table{"x-deduplication-header": "key"})
 	c.awaitReady("prices", 1)
 	for _, queue := range []string{"reminders", "retrying", "parking", "prices", "unique"} {
@@ -96,7 +96,7 @@ func describeWaiting(b *releasedBroker, printf printLine) {
 			Record, Retries int
 			State, Due      string
 		}
-		failOn(b.t, json.Unmarshal([]byte(b.inHost("GET /api/queues/HOST/"+queue+"/waiting")), &waiting))
+		check(b.t, json.Unmarshal([]byte(b.inHost("GET /api/queues/HOST/"+queue+"/waiting")), &waiting))
 		printf("waiting in %s: %+v", queue, waiting)
 		if queue == "reminders" {
 			describeQueue(c, queue, nil, printf)
@@ -110,11 +110,11 @@ var releasedXid = amqp010.Xid{Format: 1, GlobalID: "transfer", BranchID: "b"}
 
 func (b *releasedBroker) dialXA() *amqp010test.Session {
 	c, err := amqp010test.Dial(b.Address(b.t), amqp010test.Options{User: "ann", Password: "secret", VHost: b.vhost})
-	failOn(b.t, err)
+	check(b.t, err)
 	b.t.Cleanup(c.Abort)
 	s, err := c.Attach("xa")
-	failOn(b.t, err)
-	failOn(b.t, s.Run(&amqp010.DtxSelect{}))
+	check(b.t, err)
+	check(b.t, s.Run(&amqp010.DtxSelect{}))
 	return s
 }
 
@@ -133,14 +133,14 @@ func createTransactions(b *releasedBroker) {
 	}
 	c.store("", "debits", "accepted by the branch", "untouched")
 	s := b.dialXA()
-	failOn(b.t, s.Run(&amqp010.DtxStart{Xid: releasedXid}))
+	check(b.t, s.Run(&amqp010.DtxStart{Xid: releasedXid}))
 	fetched, err := s.Fetch("debits", 1)
 	if len(fetched) != 1 {
 		b.t.Fatalf("fetched %d messages: %v", len(fetched), err)
 	}
-	failOn(b.t, s.Accept(fetched[0].ID))
-	failOn(b.t, s.Publish(amqp010test.Persistent("", "orders", "published by the branch")))
-	failOn(b.t, s.Run(&amqp010.DtxEnd{Xid: releasedXid}, &amqp010.DtxPrepare{Xid: releasedXid}))
+	check(b.t, s.Accept(fetched[0].ID))
+	check(b.t, s.Publish(amqp010test.Persistent("", "orders", "published by the branch")))
+	check(b.t, s.Run(&amqp010.DtxEnd{Xid: releasedXid}, &amqp010.DtxPrepare{Xid: releasedXid}))
 }
 
 func changeTransactions(b *releasedBroker) {
@@ -157,7 +157,7 @@ type releasedTransaction struct {
 
 func openTransactions(b *releasedBroker) []releasedTransaction {
 	var list struct{ Items []releasedTransaction }
-	failOn(b.t, json.Unmarshal([]byte(b.inHost("GET /api/transactions/HOST")), &list))
+	check(b.t, json.Unmarshal([]byte(b.inHost("GET /api/transactions/HOST")), &list))
 	return list.Items
 }
 
@@ -170,7 +170,7 @@ func describeTransactions(b *releasedBroker, printf printLine) {
 	for _, id := range []string{"open", "unchecked", "new"} {
 		c.decide("commit", id)
 	}
-	failOn(b.t, b.dialXA().Run(&amqp010.DtxCommit{Xid: releasedXid}))
+	check(b.t, b.dialXA().Run(&amqp010.DtxCommit{Xid: releasedXid}))
 	printf("open after the commits: %+v", openTransactions(b))
 	describeQueue(c, "orders", nil, printf)
 	describeQueue(c, "debits", nil, printf)
@@ -185,9 +185,9 @@ func createBridges(b *releasedBroker) {
 	c.declare("inbox", narrowQueue)
 	c.declare("news", nil)
 	for _, exchange := range []string{"upstream", "downstream"} {
-		failOn(b.t, c.ExchangeDeclare(exchange, "fanout", true, false, false, false, nil))
+		check(b.t, c.ExchangeDeclare(exchange, "fanout", true, false, false, false, nil))
 	}
-	failOn(b.t, c.QueueBind("news", "", "downstream", false, nil))
+	check(b.t, c.QueueBind("news", "", "downstream", false, nil))
 	b.inHost(
 		`PUT /api/parameters/shovel/HOST/mail {"value":{"src-uri":"amqp:///HOST","src-queue":"outbox","dest-uri":"amqp:///HOST","dest-queue":"inbox"}}`,
 		`PUT /api/parameters/federation-upstream/HOST/self {"value":{"uri":"amqp:///HOST","exchange":"upstream"}}`,
@@ -219,7 +219,7 @@ func describeBridges(b *releasedBroker, printf printLine) {
 		for m := (amqp.Delivery{}); string(m.Body) != "end"; {
 			m = c.get(queue)
 			printf("%s gets %q", queue, m.Body)
-			failOn(b.t, m.Ack(false))
+			check(b.t, m.Ack(false))
 		}
 	}
 }

@@ -49,9 +49,7 @@ func makeScenario(t *testing.T, dir, name string) {
 			Data:  dir, Listen: "127.0.0.1:0", SegmentSize: 64 << 10, RetainBytes: 1 << 30, CheckpointEvery: 100 * time.Hour,
 			Definitions: scenarioDefinitions[name],
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		c := &scene{t: t, broker: s}
 		c.ch = c.login("guest", "scenario")
 		scenarios[name](c)
@@ -82,9 +80,7 @@ func (c *scene) login(user, name string) *amqp.Channel {
 
 func (c *scene) must(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 }
 
 // pass lets time pass, at the end of which everything has been done that is due.

@@ -39,9 +39,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	}
 	for _, path := range []string{brokertest.Binary(t), linked} {
 		out, err := exec.Command(path, "version").Output()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		want := strings.TrimPrefix(strings.TrimSpace(string(out)), "millrace ")
 		if path == linked && want != "7.8.9" {
 			t.Errorf("the linker's version is %s", want)
@@ -50,9 +48,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 		if b != nil {
 			t.Cleanup(func() { b.Finish(t) })
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		if got := b.Connect(t).Conn.Properties["broker_version"]; got != want {
 			t.Errorf("clients are told %v, not %s", got, want)
 		}

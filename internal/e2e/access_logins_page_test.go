@@ -19,9 +19,7 @@ import (
 func exampleIn(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	found := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindSubmatch(text)
 	if found == nil {
 		t.Fatalf("%s has no example in %s", page, language)
@@ -59,9 +57,7 @@ func TestTheLoginServiceOfTheManualWorks(t *testing.T) {
 		"shop-1": "yes", "other": "ACCESS_REFUSED - configure access to queue 'other' in vhost '/' refused for user 'ann'",
 	} {
 		ch, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		_, err = ch.QueueDeclare(queue, false, false, false, false, nil)
 		if got := reasonOf(err); got != want {
 			t.Errorf("declare %s: %s, want %s", queue, got, want)

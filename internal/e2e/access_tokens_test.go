@@ -29,21 +29,13 @@ type issuer struct {
 func newIssuer(t *testing.T) *issuer {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	der, err := x509.MarshalPKIXPublicKey(key.Public())
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	i := &issuer{file: filepath.Join(t.TempDir(), "id.pem")}
-	if err := os.WriteFile(i.file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(i.file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600))
 	i.signer, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return i
 }
 
@@ -52,9 +44,7 @@ func (i *issuer) token(t *testing.T, scopes string) string {
 	token, err := jwt.Signed(i.signer).Claims(map[string]any{
 		"sub": "ann", "aud": []string{"mq"}, "exp": time.Now().Add(time.Hour).Unix(), "scope": scopes,
 	}).Serialize()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return token
 }
 
@@ -82,9 +72,7 @@ func permitted(t *testing.T, url, user, password string) string {
 		{"bind us.*", func(ch *amqp.Channel) error { return ch.QueueBind("orders", "us.*", "amq.topic", false, nil) }},
 	} {
 		ch, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 		if err = step.do(ch); err == nil && !ch.IsClosed() {
 			ch.Close()

@@ -52,9 +52,7 @@ func TestFaultyDefinitionsStopTheStart(t *testing.T) {
 			dir := t.TempDir()
 			file := filepath.Join(dir, "d.json")
 			if test.file != "" {
-				if err := os.WriteFile(file, []byte(test.file), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				check(t, os.WriteFile(file, []byte(test.file), 0o600))
 			}
 			args := brokertest.ServeArgs(filepath.Join(dir, "data"), "--definitions", file, "--log-level", "error")
 			out, err := exec.Command(brokertest.Binary(t), args...).CombinedOutput()
@@ -110,9 +108,7 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "d.json")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	const ann = `{"name":"ann","password":"secret"}`
 	const permission = `{"user":"ann","vhost":"/","configure":".*","write":".*","read":".*"}`

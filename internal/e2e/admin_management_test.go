@@ -267,9 +267,7 @@ func startManaged(t *testing.T) (b *brokertest.Broker, api string) {
 func newHole(t *testing.T, api string) *rabbithole.Client {
 	t.Helper()
 	c, err := rabbithole.NewClient(api, "guest", "guest")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return c
 }
 
@@ -337,15 +335,11 @@ func exchangeDefinitions(t *testing.T, apis ...string) {
 func ask(t *testing.T, method, at, body string) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, at, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	r.SetBasicAuth("guest", "guest")
 	r.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode >= 300 {
@@ -365,15 +359,11 @@ func TestClosedConnectionIsToldWhy(t *testing.T) {
 		t.Fatalf("%+v, %v", all, err)
 	}
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, api+"/api/connections/"+url.PathEscape(all[0].Name), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	r.SetBasicAuth("guest", "guest")
 	r.Header.Set("X-Reason", "maintenance at noon")
 	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	response.Body.Close()
 	if told := <-client.Closed; told == nil || told.Code != 320 || !strings.Contains(told.Reason, "maintenance at noon") {
 		t.Errorf("told %v, after %s", told, response.Status)
@@ -417,9 +407,7 @@ func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 	}
 	b, api := startManaged(t)
 	u, err := url.Parse(api)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	b.Connect(t)
 	for _, row := range []struct{ args, want string }{
@@ -469,14 +457,10 @@ func TestManagementOverTLS(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.ClientConfig(t, nil).RootCAs}}}
 	defer client.CloseIdleConnections()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/api/attention", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	r.SetBasicAuth("guest", "guest")
 	response, err := client.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer response.Body.Close()
 	var findings []struct{ Kind string }
 	if err := json.NewDecoder(response.Body).Decode(&findings); err != nil || len(findings) != 1 || findings[0].Kind != "certificate-expires" {

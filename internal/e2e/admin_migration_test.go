@@ -37,18 +37,14 @@ type migration struct {
 
 func newMigration(t *testing.T, from migrationSource) *migration {
 	page, err := os.ReadFile("../../docs/migrating-from-rabbitmq.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	m := &migration{t: t, from: from, to: &brokertest.Broker{URL: from.url}, mqtt: loopbackAddress(t), dir: t.TempDir()}
 	for line := range strings.Lines(string(page)) {
 		if strings.HasPrefix(line, "    ") {
 			m.commands = append(m.commands, strings.TrimSpace(line))
 		}
 	}
-	if err := os.WriteFile(filepath.Join(m.dir, "rabbitmq.conf"), []byte(from.settings), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(filepath.Join(m.dir, "rabbitmq.conf"), []byte(from.settings), 0o600))
 	return m
 }
 
@@ -57,9 +53,7 @@ func loopbackAddress(t testing.TB) string { return fmt.Sprint("127.0.0.1:", brok
 func hostOf(t testing.TB, url string) string {
 	t.Helper()
 	uri, err := amqp.ParseURI(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return fmt.Sprintf("%s:%d", uri.Host, uri.Port)
 }
 
@@ -142,9 +136,7 @@ func wantOrders(t testing.TB, deliveries <-chan amqp.Delivery, from, to int) {
 			got.Headers["number"] != want.Headers["number"] || got.Priority != want.Priority || !got.Timestamp.Equal(want.Timestamp) {
 			t.Fatalf("%s: got %+v, want order %d", "after the move", got, i)
 		}
-		if err := got.Ack(false); err != nil {
-			t.Fatal(err)
-		}
+		check(t, got.Ack(false))
 	}
 }
 
@@ -171,9 +163,7 @@ func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 	address := loopbackAddress(t)
 	rabbit := brokertest.StartRabbitMQWith(t, home, "mqtt.listeners.tcp.1 = "+address+"\n", "rabbitmq_mqtt")
 	settings, err := os.ReadFile(filepath.Join(rabbit.Dir, "rabbitmq.conf"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	newMigration(t, migrationSource{url: rabbit.URL, mqtt: address, ctl: rabbit.Ctl, settings: string(settings)}).play()
 }
 

@@ -62,9 +62,7 @@ func (o *operator) set(name, definition string) {
 	p, err := json.Marshal(map[string]any{
 		"vhost": "/", "name": name, "pattern": pattern, "apply-to": applyTo, "definition": json.RawMessage(definition),
 	})
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	check(o.t, err)
 	o.forget(name)
 	o.policies, o.names = append(o.policies, p), append(o.names, name)
 	o.reload()
@@ -123,9 +121,7 @@ func (o *operator) reload() {
 
 func (o *operator) write(definitions string) {
 	o.t.Helper()
-	if err := os.WriteFile(o.file, []byte(definitions), 0o600); err != nil {
-		o.t.Fatal(err)
-	}
+	check(o.t, os.WriteFile(o.file, []byte(definitions), 0o600))
 }
 
 // POL-04, LEN-02: lowering a limit drops the surplus at once.

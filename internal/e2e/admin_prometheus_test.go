@@ -45,17 +45,13 @@ func startPrometheus(t *testing.T, targets ...string) *prometheus {
 	t.Helper()
 	path, dir := needsPrometheus(t, "prometheus"), t.TempDir()
 	rules, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts.yml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	config := "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yml]\nscrape_configs:\n" +
 		"  - job_name: millrace\n    static_configs: [{targets: ['" + strings.Join(targets, "', '") + "']}]\n"
 	for name, text := range map[string]string{
 		"prometheus.yml": config, "alerts.yml": regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAllString(string(rules), ""),
 	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	p := &prometheus{}
 	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
@@ -103,9 +99,7 @@ func (p *prometheus) query(expression string) (series []map[string]string, err e
 func panelQueries(t *testing.T, name string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoringFolder, name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	var dashboard struct {
 		Panels []struct {
 			Type, Title string
@@ -181,9 +175,7 @@ func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
 			publish("waiting", 10)
 			publish("nowhere", 1)
 			series, err := p.query(fmt.Sprintf(`ALERTS{alertstate="firing",instance=%q}`, address))
-			if err != nil {
-				t.Fatal(err)
-			}
+			check(t, err)
 			return !slices.ContainsFunc(alerts, func(alert string) bool {
 				return !slices.ContainsFunc(series, func(s map[string]string) bool { return s["alertname"] == alert })
 			})
@@ -226,13 +218,9 @@ func TestAlertsFireInTime(t *testing.T) {
 func TestEveryAlertHasATest(t *testing.T) {
 	t.Parallel()
 	rules, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts.yml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	tests, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts_test.yml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	alerts := regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(rules), -1)
 	if len(alerts) < 10 {
 		t.Fatalf("%d alerts: this test looks for the wrong thing", len(alerts))

@@ -152,20 +152,14 @@ func answerTo(t *testing.T, api, query string) string {
 	method, path, _ := strings.Cut(query, " ")
 	if strings.Contains(path, "NODE") {
 		var overview struct{ Node string }
-		if err := json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/overview", "")), &overview); err != nil {
-			t.Fatal(err)
-		}
+		check(t, json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/overview", "")), &overview))
 		path = strings.Replace(path, "NODE", overview.Node, 1)
 	}
 	r, err := http.NewRequestWithContext(t.Context(), method, api+"/api/"+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	r.SetBasicAuth("guest", "guest")
 	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer response.Body.Close()
 	var body any
 	if err := json.NewDecoder(response.Body).Decode(&body); err != nil && err != io.EOF {
@@ -175,9 +169,7 @@ func answerTo(t *testing.T, api, query string) string {
 		body = failure["error"]
 	}
 	text, err := json.Marshal(body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return fmt.Sprintf("%d %s", response.StatusCode, text)
 }
 
@@ -219,17 +211,13 @@ func metricsOf(t *testing.T, address string) []string {
 func readRecord(t *testing.T, file string) []string {
 	t.Helper()
 	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return strings.Split(strings.TrimSpace(string(data)), "\n")
 }
 
 func writeRecord(t *testing.T, file string, lines []string) {
 	t.Helper()
-	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 }
 
 // awaitLines polls until get returns every line of want, because statistics lag behind.

@@ -40,9 +40,7 @@ func attachTyped(t *testing.T, b *brokertest.Broker) typedSession {
 
 func (s typedSession) must(err error) {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	check(s.t, err)
 }
 
 func (s typedSession) send(exchange, key string) {

@@ -15,14 +15,10 @@ func TestSmokeAMQP010(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	attach := func(b *brokertest.Broker) *amqp010test.Session {
 		c, err := amqp010test.Dial(b.Address(t), amqp010test.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		t.Cleanup(c.Abort)
 		s, err := c.Attach("smoke")
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		return s
 	}
 	id := amqp010.UUID{1, 2, 3}
@@ -30,9 +26,7 @@ func TestSmokeAMQP010(t *testing.T) {
 	b := brokertest.Start(t, t.TempDir())
 	s := attach(b)
 	m := amqp010test.Persistent("", "q", "hello").WithHeaders(map[string]any{"id": id})
-	if err := errors.Join(s.Run(&amqp010.QueueDeclare{Queue: "q", Durable: true}), s.Publish(m)); err != nil {
-		t.Fatal(err)
-	}
+	check(t, errors.Join(s.Run(&amqp010.QueueDeclare{Queue: "q", Durable: true}), s.Publish(m)))
 	b.Kill()
 
 	b = brokertest.Start(t, b.Dir)
@@ -44,8 +38,6 @@ func TestSmokeAMQP010(t *testing.T) {
 	if headers := got[0].Header.Message.ApplicationHeaders.Decode(); string(got[0].Body) != "hello" || headers["id"] != id {
 		t.Errorf("received %q with the headers %v", got[0].Body, headers)
 	}
-	if err := errors.Join(s.Accept(got[0].ID), s.Conn.Close()); err != nil {
-		t.Fatal(err)
-	}
+	check(t, errors.Join(s.Accept(got[0].ID), s.Conn.Close()))
 	b.Restart(t).Connect(t).WantReady("q", 0)
 }

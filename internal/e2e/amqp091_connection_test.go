@@ -18,9 +18,7 @@ import (
 func dialError(t testing.TB, b *brokertest.Broker, change func(*url.URL)) error {
 	t.Helper()
 	parsed, err := url.Parse(b.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	change(parsed)
 	conn, err := amqp.DialConfig(parsed.String(), amqp.Config{Vhost: strings.TrimPrefix(parsed.Path, "/")})
 	if err == nil {
@@ -88,9 +86,7 @@ func TestWrongPasswordIsRefused(t *testing.T) {
 func rawLogin(t *testing.T, b *brokertest.Broker, response, capabilities string) string {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", b.Address(t), brokertest.Timeout)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(brokertest.Timeout))
 	if _, err := io.WriteString(conn, "AMQP\x00\x00\x09\x01"); err != nil {
@@ -149,9 +145,7 @@ func TestStrangerIsToldTheProtocolVersion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn, err := net.DialTimeout("tcp", b.Address(t), brokertest.Timeout)
-			if err != nil {
-				t.Fatal(err)
-			}
+			check(t, err)
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(brokertest.Timeout))
 			if _, err := io.WriteString(conn, greeting); err != nil {

@@ -38,14 +38,10 @@ func TestPrefetchGivesTheWorkToTheFreeConsumer(t *testing.T) {
 	}
 	for i := range 10 {
 		job := fast.WantBodies(fmt.Sprint("job ", i))[0]
-		if err := job.Ack(false); err != nil {
-			t.Fatal(err)
-		}
+		check(t, job.Ack(false))
 	}
 	slow.WantNothing()
-	if err := held.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Ack(false))
 	c.SendAll("", q, "last", "last") // one each: both are free again
 	slow.WantBodies("last")
 	fast.WantBodies("last")
@@ -82,16 +78,12 @@ func TestGlobalPrefetchIsSharedByTheChannel(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{})
 	work := c.NewChannel()
 	one, two := work.NewConsumer(q, brokertest.ConsumerSpec{}), work.NewConsumer(q, brokertest.ConsumerSpec{})
-	if err := work.Qos(3, 0, true); err != nil {
-		t.Fatal(err)
-	}
+	check(t, work.Qos(3, 0, true))
 	for i := range 10 {
 		c.Send("", q, fmt.Sprint(i))
 	}
 	c.WantReady(q, 7)
-	if err := work.Qos(5, 0, true); err != nil {
-		t.Fatal(err)
-	}
+	check(t, work.Qos(5, 0, true))
 	c.WantReady(q, 5)
 	for range 5 {
 		select {
@@ -139,9 +131,7 @@ func TestConsumeRefusals(t *testing.T) {
 		_, err := own.NewChannel().Consume(q, "", false, false, false, false, nil)
 		brokertest.WantError(t, err, 403, inUse)
 		c.Send("", q, "a get is allowed")
-		if err := own.Cancel("only", false); err != nil {
-			t.Fatal(err)
-		}
+		check(t, own.Cancel("only", false))
 		own.NewConsumer(q, brokertest.ConsumerSpec{})
 		_, err = own.NewChannel().Consume(q, "", false, true, false, false, nil)
 		brokertest.WantError(t, err, 403, inUse)
@@ -158,14 +148,10 @@ func TestCancelledConsumerKeepsWhatItHolds(t *testing.T) {
 	c.SendAll("", q, "held", "next")
 	held := consumer.WantBodies("held")[0]
 	for range 2 { // the second time the tag is unknown, which is no error
-		if err := c.Cancel("tag", false); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.Cancel("tag", false))
 	}
 	consumer.WantEnded()
-	if err := held.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Ack(false))
 	c.WantReady(q, 1)
 	c.WantBodies(q, "next")
 }
@@ -187,9 +173,7 @@ func TestDeletedQueueCancelsItsConsumers(t *testing.T) {
 		t.Errorf("cancelled %q", tag)
 	}
 	consumer.WantEnded()
-	if err := held.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Ack(false))
 	c.Queue("another", brokertest.QueueSpec{}) // the channel is still open, so the ack was not an error
 }
 
@@ -229,9 +213,7 @@ func TestGetTellsWhatIsLeft(t *testing.T) {
 	if err != nil || !ok || string(second.Body) != "two" || second.MessageCount != 1 || second.DeliveryTag != 2 {
 		t.Errorf("second get: %+v, %v, %v", second, ok, err)
 	}
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.Close())
 	c.Chan = c.NewChannel()
 	c.WantBodies(q, "one", "three") // the second was settled by the get
 }

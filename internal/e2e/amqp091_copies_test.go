@@ -82,9 +82,7 @@ func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 	requests := server.Queue("requests", brokertest.QueueSpec{})
 	caller := b.Connect(t)
 	answers, err := caller.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	caller.SendMessage("", requests, amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"})
 	to := server.Fetch(requests).ReplyTo
 	if _, err := server.QueueDeclarePassive(to, false, false, false, false, nil); err != nil {
@@ -97,9 +95,7 @@ func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 	caller.Disconnect()
 
 	returns := server.NotifyReturn(make(chan amqp.Return, 1))
-	if err := server.Publish("", to, true, false, amqp.Publishing{Body: []byte("late")}); err != nil {
-		t.Fatal(err)
-	}
+	check(t, server.Publish("", to, true, false, amqp.Publishing{Body: []byte("late")}))
 	brokertest.Await(t, "basic.return", returns)
 	_, err = server.QueueDeclarePassive(to, false, false, false, false, nil)
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no queue '"+to+"' in vhost '/'")

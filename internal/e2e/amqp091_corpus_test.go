@@ -26,9 +26,7 @@ func TestCorpusComesOutAsItWentIn(t *testing.T) {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	tree := filepath.Join(strings.TrimSpace(string(root)), "src")
 	copied := filepath.Join(t.TempDir(), "copy")
 	args := []string{"--url", b.URL, "--tree", tree, "--out", copied}
@@ -70,9 +68,7 @@ func compareTrees(t *testing.T, tree, copied string, only []string) {
 			}
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	t.Logf("%d files compared", files)
 	if files < 100 {

@@ -23,15 +23,14 @@ func withDLQ(c *brokertest.Chan, args amqp.Table) (q, dlq string) {
 }
 
 // buried waits for the next dead letter.
-func buried(c *brokertest.Chan, dlq string) amqp.Delivery {
+func buried(c *brokertest.Chan, dlq string) amqp.Delivery { return awaitGet(c, dlq, true) }
+
+func awaitGet(c *brokertest.Chan, q string, autoAck bool) (got amqp.Delivery) {
 	c.T.Helper()
-	var got amqp.Delivery
-	brokertest.Eventually(c.T, "dead message", func() bool {
-		d, ok, err := c.Get(dlq, true)
-		if err != nil {
-			c.T.Fatal(err)
-		}
-		got = d
+	brokertest.Eventually(c.T, "a message in "+q, func() (ok bool) {
+		var err error
+		got, ok, err = c.Get(q, autoAck)
+		c.Must(err)
 		return ok
 	})
 	return got
@@ -230,19 +229,7 @@ func TestDeathCircles(t *testing.T) {
 }
 
 // buriedHeld waits for a message and leaves it unacked.
-func buriedHeld(c *brokertest.Chan, q string) amqp.Delivery {
-	c.T.Helper()
-	var got amqp.Delivery
-	brokertest.Eventually(c.T, "message", func() bool {
-		d, ok, err := c.Get(q, false)
-		if err != nil {
-			c.T.Fatal(err)
-		}
-		got = d
-		return ok
-	})
-	return got
-}
+func buriedHeld(c *brokertest.Chan, q string) amqp.Delivery { return awaitGet(c, q, false) }
 
 // DLX-04, Millrace's own guarantee: a dead letter is in either the source or the target queue, even after a crash.
 func TestDeadMessagesSurviveACrash(t *testing.T) {
@@ -277,9 +264,7 @@ func TestUnusedQueueExpires(t *testing.T) {
 	c.Must(c.Cancel("c", false))
 	returns := c.NotifyReturn(make(chan amqp.Return, 1000))
 	brokertest.Eventually(t, "the queue's end", func() bool { // poll by publishing: a declare would keep the queue alive
-		if err := c.Publish("", q, true, false, amqp.Publishing{}); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.Publish("", q, true, false, amqp.Publishing{}))
 		return len(returns) > 0
 	})
 }
@@ -291,9 +276,7 @@ func TestQueueThatNobodyEverUsedExpires(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-expires": int32(150)}})
 	returns := c.NotifyReturn(make(chan amqp.Return, 1000))
 	brokertest.Eventually(t, "the queue's end", func() bool {
-		if err := c.Publish("", q, true, false, amqp.Publishing{}); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.Publish("", q, true, false, amqp.Publishing{}))
 		return len(returns) > 0
 	})
 }

@@ -34,9 +34,7 @@ var endings = map[string]func(testing.TB, *brokertest.Broker) *brokertest.Broker
 // removeIndex deletes the index. That is safe, because the broker rebuilds it from the log.
 func removeIndex(t testing.TB, dir string) string {
 	t.Helper()
-	if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.RemoveAll(filepath.Join(dir, "index")))
 	return dir
 }
 

@@ -158,9 +158,7 @@ func TestExchangeToExchangeBindings(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "", middle, nil)
 	for _, binding := range [][2]string{{middle, source}, {source, middle}} { // a cycle
-		if err := c.ExchangeBind(binding[0], "kern.#", binding[1], false, nil); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.ExchangeBind(binding[0], "kern.#", binding[1], false, nil))
 	}
 	c.Send(source, "kern.disk", "through")
 	c.Send(source, "user", "stays out")
@@ -168,9 +166,7 @@ func TestExchangeToExchangeBindings(t *testing.T) {
 	if message.Exchange != source || message.RoutingKey != "kern.disk" {
 		t.Errorf("delivered from %q with key %q", message.Exchange, message.RoutingKey)
 	}
-	if err := c.ExchangeUnbind(middle, "kern.#", source, false, nil); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.ExchangeUnbind(middle, "kern.#", source, false, nil))
 	c.Send(source, "kern.disk", "nowhere")
 	c.WantReady(q, 0)
 }
@@ -196,9 +192,7 @@ func TestUnbindNeedsTheSameArguments(t *testing.T) {
 	c.Bind(q, "key", exchange, amqp.Table{"note": "a"})
 	unbind := func(key string, args amqp.Table) {
 		t.Helper()
-		if err := c.QueueUnbind(q, key, exchange, args); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.QueueUnbind(q, key, exchange, args))
 	}
 	unbind("key", nil)
 	unbind("other", nil)
@@ -375,9 +369,7 @@ func TestInternalExchangeTakesNoPublish(t *testing.T) {
 	inner := c.Exchange("inner", "fanout", brokertest.ExchangeSpec{Internal: true})
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "", inner, nil)
-	if err := c.ExchangeBind(inner, "", front, false, nil); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.ExchangeBind(inner, "", front, false, nil))
 	c.Send(front, "", "through the front")
 	c.WantBodies(q, "through the front")
 	c.Send(inner, "", "refused")
@@ -392,9 +384,7 @@ func TestAutoDeleteExchangeGoesWithItsLastBinding(t *testing.T) {
 	one, two := c.Queue("one", brokertest.QueueSpec{}), c.Queue("two", brokertest.QueueSpec{})
 	c.Bind(one, "key", e, nil)
 	c.Bind(two, "key", e, nil)
-	if err := c.QueueUnbind(one, "key", e, nil); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.QueueUnbind(one, "key", e, nil))
 	c.Send(e, "key", "still there")
 	c.WantBodies(two, "still there")
 	if _, err := c.QueueDelete(two, false, false, false); err != nil {
@@ -410,9 +400,7 @@ func TestDeletedExchangeTakesItsBindingsAlong(t *testing.T) {
 	c := brokertest.Shared(t).Connect(t)
 	e, q := c.Exchange("e", "fanout", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "", e, nil)
-	if err := c.ExchangeDelete(e, false, false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.ExchangeDelete(e, false, false))
 	if err := c.ExchangeDelete(e, false, false); err != nil {
 		t.Fatalf("deleting it again: %v", err)
 	}

@@ -20,9 +20,7 @@ func TestExamplesOfPagesPrintWhatTheyShow(t *testing.T) {
 	example := regexp.MustCompile("```python\n([^`]*)amqp://guest:guest@127.0.0.1:5672([^`]*)```\n\n```\n([^`]+)```")
 	for _, name := range []string{"streams.md", "work-queues.md"} {
 		page, err := os.ReadFile("../../docs/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		examples := example.FindAllStringSubmatch(string(page), -1)
 		if all := strings.Count(string(page), "```python"); len(examples) != all || all == 0 {
 			t.Fatalf("%s: %d of %d examples have the default URL and show their output", name, len(examples), all)

@@ -43,12 +43,8 @@ func TestBodiesOfEverySize(t *testing.T) {
 			if sha256.Sum256(other.Fetch(q).Body) != sha256.Sum256(body) {
 				t.Error("basic.get gave other bytes")
 			}
-			if err := other.Ack(0, true); err != nil {
-				t.Fatal(err)
-			}
-			if err := got.Ack(false); err != nil {
-				t.Fatal(err)
-			}
+			check(t, other.Ack(0, true))
+			check(t, got.Ack(false))
 		})
 	}
 }
@@ -76,9 +72,7 @@ func TestLargeBodiesOnManyChannelsAtOnce(t *testing.T) {
 		}()
 	}
 	for range channels {
-		if err := brokertest.Await(t, "end of a publisher", sent).Value; err != nil {
-			t.Fatal(err)
-		}
+		check(t, brokertest.Await(t, "end of a publisher", sent).Value)
 	}
 	for i, consumer := range consumers {
 		for range 3 {

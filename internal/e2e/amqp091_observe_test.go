@@ -28,9 +28,7 @@ func wantCopies(c *brokertest.Consumer, from, to int, replayed bool) (record int
 			c.T.Fatalf("copy %d: %q %v after record %d", i, m.Body, m.Headers, record)
 		}
 		record = m.Headers["x-record"].(int64)
-		if err := m.Ack(false); err != nil {
-			c.T.Fatal(err)
-		}
+		check(c.T, m.Ack(false))
 	}
 	return record
 }

@@ -49,9 +49,7 @@ func TestUnroutableMandatoryPublishIsReturnedThenConfirmed(t *testing.T) {
 			ContentType: "text/plain", MessageId: "id", Headers: amqp.Table{"k": "v"}, Body: []byte("body"),
 		}
 		confirmation, err := c.PublishWithDeferredConfirm(e, key, true, false, message)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		c.WantConfirmed(confirmation)
 	}
 	publish("key")
@@ -77,9 +75,7 @@ func TestUnroutablePublishWithoutConfirms(t *testing.T) {
 	c := brokertest.Shared(t).Connect(t)
 	returns := c.NotifyReturn(make(chan amqp.Return, 2))
 	for _, mandatory := range []bool{false, true} {
-		if err := c.Publish("", c.Name("nowhere"), mandatory, false, amqp.Publishing{}); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.Publish("", c.Name("nowhere"), mandatory, false, amqp.Publishing{}))
 	}
 	brokertest.Await(t, "basic.return", returns)
 	c.Queue("q", brokertest.QueueSpec{}) // a round trip, so both publishes have been processed
@@ -107,9 +103,7 @@ func TestPublishRefusals(t *testing.T) {
 	b := brokertest.Shared(t)
 	t.Run("immediate", func(t *testing.T) {
 		c := b.Connect(t)
-		if err := c.Publish("", "key", false, true, amqp.Publishing{}); err != nil {
-			t.Fatal(err)
-		}
+		check(t, c.Publish("", "key", false, true, amqp.Publishing{}))
 		c.WantConnectionClosed(540, "NOT_IMPLEMENTED - immediate=true")
 	})
 	t.Run("another user's id", func(t *testing.T) {
@@ -136,9 +130,7 @@ func TestConfirmAndTransactionsExcludeEachOther(t *testing.T) {
 	confirming, transacted := c.NewChannel(), c.NewChannel()
 	confirming.ConfirmMode()
 	brokertest.WantError(t, confirming.Tx(), 406, "PRECONDITION_FAILED - cannot switch from confirm to tx mode")
-	if err := transacted.Tx(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, transacted.Tx())
 	brokertest.WantError(t, transacted.Confirm(false), 406, "PRECONDITION_FAILED - cannot switch from tx to confirm mode")
 	brokertest.WantError(t, c.TxCommit(), 406, "PRECONDITION_FAILED - channel is not transactional")
 }
@@ -151,24 +143,16 @@ func TestTransactionTakesEffectAtCommit(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Send("", q, "consumed in the transaction")
 	tx := c.NewChannel()
-	if err := tx.Tx(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, tx.Tx())
 	held := tx.WantBodies(q, "consumed in the transaction")[0]
 	tx.Send("", q, "rolled back")
-	if err := tx.TxRollback(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, tx.TxRollback())
 	tx.Send("", q, "published in the transaction")
-	if err := held.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Ack(false))
 	if n := tx.Ready(q); n != 0 {
 		t.Errorf("%d messages before the commit", n)
 	}
-	if err := tx.TxCommit(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, tx.TxCommit())
 	if err := tx.Close(); err != nil { // closing would requeue any unacked messages
 		t.Fatal(err)
 	}

@@ -119,9 +119,7 @@ func watchRoute(t *testing.T, ch *brokertest.Chan, queue string) func() bool {
 	return func() bool {
 		t.Helper()
 		confirmation, err := ch.PublishWithDeferredConfirm("", queue, true, false, amqp.Publishing{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		ch.WantConfirmed(confirmation)
 		select {
 		case <-returns: // comes before the confirm: PUB-05
@@ -221,13 +219,9 @@ func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 	second := c.NewChannel()
 	c.NewConsumer(q, brokertest.ConsumerSpec{Tag: "one"})
 	second.NewConsumer(q, brokertest.ConsumerSpec{Tag: "two"})
-	if err := c.Cancel("one", false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.Cancel("one", false))
 	c.Ready(q) // exists: there is another consumer
-	if err := second.Close(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, second.Close())
 	_, err := c.QueueDeclarePassive(q, false, true, false, false, nil)
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no queue '"+q+"' in vhost '/'")
 }
@@ -244,9 +238,7 @@ func TestPurgeRemovesOnlyReadyMessages(t *testing.T) {
 		t.Fatalf("purged %d, %v", n, err)
 	}
 	c.WantReady(q, 0)
-	if err := held.Nack(false, true); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Nack(false, true))
 	c.WantReady(q, 1)
 	c.WantBodies(q, "one")
 }
@@ -266,15 +258,11 @@ func TestDeleteIfUnusedAndIfEmpty(t *testing.T) {
 	brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - queue '"+q+"' in vhost '/' in use")
 	_, err = c.NewChannel().QueueDelete(q, false, true, false)
 	brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - queue '"+q+"' in vhost '/' not empty")
-	if err := c.Cancel("tag", false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, c.Cancel("tag", false))
 	if n, err := c.NewChannel().QueueDelete(q, true, false, false); err != nil || n != 1 {
 		t.Fatalf("deleted with %d messages, %v", n, err)
 	}
-	if err := held.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held.Ack(false))
 	// Neither that ack (ACK-09) nor a second delete is an error.
 	if n, err := c.QueueDelete(q, true, true, false); err != nil || n != 0 {
 		t.Fatalf("deleted again with %d messages, %v", n, err)
@@ -303,9 +291,7 @@ func TestDeclareTellsMessagesAndConsumers(t *testing.T) {
 	c.Prefetch(1)
 	c.NewConsumer(q, brokertest.ConsumerSpec{}).WantBodies("two")
 	state, err := c.QueueDeclare(q, false, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	if state.Messages != 1 || state.Consumers != 1 {
 		t.Errorf("declare-ok tells %d messages and %d consumers", state.Messages, state.Consumers)
 	}
@@ -333,9 +319,7 @@ func TestNoWaitMethods(t *testing.T) {
 	q, e, hub := c.Name("q"), c.Name("e"), c.Name("hub")
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	c.ConfirmMode() // the library waits for a reply even to a no-wait confirm.select
 	must(c.ExchangeDeclare(e, "fanout", false, false, false, true, nil))

@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -22,37 +23,31 @@ func declareQuorum(c *brokertest.Chan, word string, args amqp.Table) string {
 // QQ-01, QQ-08, QUEUE-04, QARG-01, QARG-02
 func TestWhatAQuorumQueueCannotBe(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Shared(t)
-	for name, test := range map[string]struct {
-		queue string
-		spec  brokertest.QueueSpec
-		text  string
-	}{
-		"transient":    {"q", brokertest.QueueSpec{}, "invalid property 'non-durable' for queue '%s' in vhost '/'"},
-		"auto-delete":  {"q", brokertest.QueueSpec{Durable: true, AutoDelete: true}, "invalid property 'auto-delete' for queue '%s' in vhost '/'"},
-		"exclusive":    {"q", brokertest.QueueSpec{Durable: true, Exclusive: true}, "invalid property 'exclusive-owner' for queue '%s' in vhost '/'"},
-		"server-named": {"", brokertest.QueueSpec{Durable: true}, "Cannot declare a server-named queue for type rabbit_quorum_queue"},
-		"priorities": {
-			"q",
-			brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-max-priority": int32(5)}},
-			"invalid arg 'x-max-priority' for queue '%s' in vhost '/' of queue type rabbit_quorum_queue",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := b.Connect(t)
-			args := amqp.Table{"x-queue-type": "quorum"}
-			for key, value := range test.spec.Args {
-				args[key] = value
-			}
-			queue, text := test.queue, test.text
-			if queue != "" {
-				queue = c.Name(queue)
-				text = fmt.Sprintf(text, queue)
-			}
-			_, err := c.QueueDeclare(queue, test.spec.Durable, test.spec.AutoDelete, test.spec.Exclusive, false, args)
-			brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+text)
-		})
+	wantDeclarationsRefused(t, brokertest.Shared(t), "quorum", map[string]amqp.Table{
+		"invalid arg 'x-max-priority' for queue '%s' in vhost '/' of queue type rabbit_quorum_queue": {"x-max-priority": int32(5)},
+	})
+}
+
+// wantDeclarationsRefused checks that a queue of the given type must be durable, shared and named. badArguments maps further error texts to
+// the arguments that cause them.
+func wantDeclarationsRefused(t *testing.T, b *brokertest.Broker, kind string, badArguments map[string]amqp.Table) {
+	specs := map[string]brokertest.QueueSpec{
+		"invalid property 'non-durable' for queue '%s' in vhost '/'":     {},
+		"invalid property 'auto-delete' for queue '%s' in vhost '/'":     {Durable: true, AutoDelete: true},
+		"invalid property 'exclusive-owner' for queue '%s' in vhost '/'": {Durable: true, Exclusive: true},
 	}
+	for text, args := range badArguments {
+		specs[text] = brokertest.QueueSpec{Durable: true, Args: args}
+	}
+	for text, spec := range specs {
+		c, args := b.Connect(t), amqp.Table{"x-queue-type": kind}
+		maps.Copy(args, spec.Args)
+		queue := c.Name("q")
+		_, err := c.QueueDeclare(queue, spec.Durable, spec.AutoDelete, spec.Exclusive, false, args)
+		brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+fmt.Sprintf(text, queue))
+	}
+	_, err := b.Connect(t).QueueDeclare("", true, false, false, false, amqp.Table{"x-queue-type": kind})
+	brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - Cannot declare a server-named queue for type rabbit_"+kind+"_queue")
 }
 
 // QUEUE-08: the type is compared like every other argument.

@@ -37,22 +37,16 @@ func sampled(path string, v any, found map[string]bool) {
 // useForSamples creates activity for every kind of object that the test queries, and leaves the client connected.
 func useForSamples(t *testing.T, broker string) {
 	conn, err := amqp.Dial(broker)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	_, declared := ch.QueueDeclare("sampled", true, false, false, false, nil)
 	for _, err := range []error{
 		declared, ch.ExchangeDeclare("sampled", "fanout", true, false, false, false, nil), ch.QueueBind("sampled", "", "sampled", false, nil),
 		ch.Confirm(false), ch.Publish("sampled", "", false, false, amqp.Publishing{Body: []byte("x")}),
 	} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	brokertest.Eventually(t, "the message", func() bool {
 		_, ok, err := ch.Get("sampled", true)
@@ -69,9 +63,7 @@ func samplesOf(t *testing.T, api string) []string {
 		for _, group := range []string{"lengths", "msg_rates", "data_rates"} {
 			var answer any
 			text := ask(t, http.MethodGet, api+"/api"+path+"?"+url.Values{group + "_age": {"10"}, group + "_incr": {"5"}}.Encode(), "")
-			if err := json.Unmarshal([]byte(text), &answer); err != nil {
-				t.Fatal(err)
-			}
+			check(t, json.Unmarshal([]byte(text), &answer))
 			sampled(path+" "+group+": ", answer, found)
 		}
 	}

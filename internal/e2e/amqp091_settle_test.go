@@ -21,9 +21,7 @@ func TestRequeuedMessagesReturnToTheirPlace(t *testing.T) {
 			c.SendAll("", q, "0", "1", "2", "3", "4")
 			held := c.WantBodies(q, "0", "1", "2")
 			for _, i := range []int{2, 0, 1} {
-				if err := requeue(held[i]); err != nil {
-					t.Fatal(err)
-				}
+				check(t, requeue(held[i]))
 			}
 			c.WantReady(q, 5)
 			for i, message := range c.WantBodies(q, "0", "1", "2", "3", "4") {
@@ -43,16 +41,12 @@ func TestRequeuedMessageGoesBeforeTheWaitingOnes(t *testing.T) {
 	c.Prefetch(1)
 	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{})
 	c.SendAll("", q, "first", "second")
-	if err := consumer.WantBodies("first")[0].Nack(false, true); err != nil {
-		t.Fatal(err)
-	}
+	check(t, consumer.WantBodies("first")[0].Nack(false, true))
 	again := consumer.WantBodies("first")[0]
 	if !again.Redelivered {
 		t.Error("not marked as redelivered")
 	}
-	if err := again.Ack(false); err != nil {
-		t.Fatal(err)
-	}
+	check(t, again.Ack(false))
 	if consumer.WantBodies("second")[0].Redelivered {
 		t.Error("a first delivery is marked as redelivered")
 	}
@@ -108,12 +102,8 @@ func TestSettlingSeveralAtOnce(t *testing.T) {
 			c.SendAll("", q, "0", "1", "2", "3", "4")
 			settler := c.NewChannel()
 			held := settler.WantBodies(q, "0", "1", "2", "3", "4")
-			if err := row.settle(settler, held); err != nil {
-				t.Fatal(err)
-			}
-			if err := settler.Close(); err != nil {
-				t.Fatal(err)
-			}
+			check(t, row.settle(settler, held))
+			check(t, settler.Close())
 			c.WantReady(q, len(row.left))
 			c.WantBodies(q, row.left...)
 		})
@@ -127,9 +117,7 @@ func TestNackMultipleLeavesTheLaterOnes(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "0", "1", "2", "3")
 	held := c.WantBodies(q, "0", "1", "2", "3")
-	if err := held[1].Nack(true, true); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held[1].Nack(true, true))
 	c.WantReady(q, 2)
 	for _, message := range c.WantBodies(q, "0", "1") {
 		if !message.Redelivered {
@@ -145,15 +133,9 @@ func TestRejectWithoutRequeueDiscards(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "rejected", "nacked", "kept")
 	held := c.WantBodies(q, "rejected", "nacked")
-	if err := held[0].Reject(false); err != nil {
-		t.Fatal(err)
-	}
-	if err := held[1].Nack(false, false); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, held[0].Reject(false))
+	check(t, held[1].Nack(false, false))
+	check(t, c.Close())
 	c.Chan = c.NewChannel()
 	c.WantBodies(q, "kept")
 	c.WantReady(q, 0)
@@ -182,9 +164,7 @@ func TestUnknownDeliveryTags(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c.Send("", q, "body")
 			ch := c.NewChannel()
-			if err := row.settle(ch); err != nil {
-				t.Fatal(err)
-			}
+			check(t, row.settle(ch))
 			ch.WantClosed(406, "PRECONDITION_FAILED - unknown delivery tag "+row.tag)
 		})
 	}

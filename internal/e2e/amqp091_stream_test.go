@@ -42,9 +42,7 @@ func wantStream(c *brokertest.Consumer, from, to int) {
 		if offset := message.Headers["x-stream-offset"]; offset != int64(i) || string(message.Body) != fmt.Sprint("m", i) || message.Redelivered {
 			c.T.Fatalf("delivery of offset %d: %q with offset %v, redelivered %v", i, message.Body, offset, message.Redelivered)
 		}
-		if err := message.Ack(false); err != nil {
-			c.T.Fatal(err)
-		}
+		check(c.T, message.Ack(false))
 	}
 }
 
@@ -59,32 +57,10 @@ func readStream(c *brokertest.Client, queue string, offset any) *brokertest.Cons
 // STR-01, QUEUE-04, QARG-01, QARG-02
 func TestWhatAStreamCannotBe(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
-	for name, test := range map[string]struct {
-		queue string
-		spec  brokertest.QueueSpec
-		text  string
-	}{
-		"transient":       {"q", brokertest.QueueSpec{}, "invalid property 'non-durable' for queue '%s' in vhost '/'"},
-		"exclusive":       {"q", brokertest.QueueSpec{Durable: true, Exclusive: true}, "invalid property 'exclusive-owner' for queue '%s' in vhost '/'"},
-		"auto-delete":     {"q", brokertest.QueueSpec{Durable: true, AutoDelete: true}, "invalid property 'auto-delete' for queue '%s' in vhost '/'"},
-		"server-named":    {"", brokertest.QueueSpec{Durable: true}, "Cannot declare a server-named queue for type rabbit_stream_queue"},
-		"with a TTL":      {"q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-message-ttl": int32(5)}}, "invalid arg 'x-message-ttl' for queue '%s' in vhost '/' of queue type rabbit_stream_queue"},
-		"with a max. age": {"q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-max-age": "5x"}}, "invalid arg 'x-max-age' for queue '%s' in vhost '/': invalid_max_age"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := b.Connect(t)
-			args := amqp.Table{"x-queue-type": "stream"}
-			maps.Copy(args, test.spec.Args)
-			queue, text := test.queue, test.text
-			if queue != "" {
-				queue = c.Name(queue)
-				text = fmt.Sprintf(text, queue)
-			}
-			_, err := c.QueueDeclare(queue, test.spec.Durable, test.spec.AutoDelete, test.spec.Exclusive, false, args)
-			brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+text)
-		})
-	}
+	wantDeclarationsRefused(t, brokertest.New(t), "stream", map[string]amqp.Table{
+		"invalid arg 'x-message-ttl' for queue '%s' in vhost '/' of queue type rabbit_stream_queue": {"x-message-ttl": int32(5)},
+		"invalid arg 'x-max-age' for queue '%s' in vhost '/': invalid_max_age":                      {"x-max-age": "5x"},
+	})
 }
 
 // STR-02, STR-06, QOS-03
@@ -396,9 +372,7 @@ func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 			}
 		case 2:
 			b.Kill()
-			if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
-				t.Fatal(err)
-			}
+			check(t, os.RemoveAll(filepath.Join(dir, "index")))
 		}
 		b = brokertest.Start(t, dir)
 		c = b.Connect(t)

@@ -200,17 +200,13 @@ func resourcesOf(t testing.TB, b *brokertest.Broker) resources {
 	folder := fmt.Sprintf("/proc/%d/", b.PID())
 	status, err := os.ReadFile(folder + "status")
 	files, filesErr := os.ReadDir(folder + "fd")
-	if err := errors.Join(err, filesErr); err != nil {
-		t.Fatal(err)
-	}
+	check(t, errors.Join(err, filesErr))
 	match := regexp.MustCompile(`RssAnon:\s+(\d+) kB`).FindSubmatch(status)
 	if match == nil {
 		t.Fatalf("no RssAnon in\n%s", status)
 	}
 	kilobytes, err := strconv.ParseInt(string(match[1]), 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return resources{memory: kilobytes << 10, files: len(files)}
 }
 
@@ -238,9 +234,7 @@ func startWitness(t *testing.T, b *brokertest.Broker) *witness {
 	queue := c.Queue("witness", brokertest.QueueSpec{})
 	c.ConfirmMode()
 	deliveries, err := consumer.Consume(queue, "", false, false, false, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	w := &witness{done: make(chan struct{})}
 	w.ended.Go(func() {
 		for {

@@ -16,9 +16,7 @@ func TestSmokeAMQP1(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	begin := func(b *brokertest.Broker) *amqp1test.Session {
 		socket, err := net.Dial("tcp", b.Address(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		return amqp1test.Connect(t, socket, amqp1test.Options{}).Begin()
 	}
 	bare := amqp1test.Message{Properties: map[int]any{amqp1.Subject: "greeting"}, Value: "hello"}.Encode()

@@ -29,14 +29,10 @@ func startBench(t *testing.T, args ...string) *benchUnderWay {
 	b := &benchUnderWay{data: t.TempDir()}
 	b.cmd = exec.Command(brokertest.Binary(t), append([]string{"bench"}, append(args, "--data", b.data)...)...)
 	near, far, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer far.Close()
 	b.output, b.cmd.Stdout, b.cmd.Stderr = near, far, far
-	if err := b.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, b.cmd.Start())
 	t.Cleanup(func() {
 		near.Close()
 		if b.cmd.ProcessState == nil {
@@ -53,9 +49,7 @@ func (b *benchUnderWay) busy(t *testing.T) bool {
 	t.Helper()
 	for _, pattern := range []string{"*/data/log/*", "*/file"} {
 		found, err := filepath.Glob(filepath.Join(b.data, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		if len(found) > 0 {
 			return true
 		}
@@ -135,9 +129,7 @@ func TestBenchClearsWhatAKilledOneLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startBench(t, args...)
-			if err := b.cmd.Process.Kill(); err != nil {
-				t.Fatal(err)
-			}
+			check(t, b.cmd.Process.Kill())
 			_ = b.cmd.Wait()
 			if left, err := os.ReadDir(b.data); err != nil || len(left) == 0 {
 				t.Fatalf("there is nothing to clear: %v", err)

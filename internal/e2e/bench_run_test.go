@@ -101,9 +101,7 @@ func TestBenchStartsABrokerOfItsOwn(t *testing.T) {
 		t.Errorf("%+v", run)
 	}
 	file, err := os.Open(seconds)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer file.Close()
 	if lines, err := csv.NewReader(file).ReadAll(); err != nil || len(lines) < 4 {
 		t.Errorf("%d lines, %v", len(lines), err)

@@ -18,9 +18,7 @@ const recordedExport = "testdata/bridges.json"
 func TestBridgesOfARabbitMQExportRun(t *testing.T) {
 	t.Parallel()
 	export, err := os.ReadFile(recordedExport)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	wantExportToRun(t, export)
 }
 
@@ -67,9 +65,7 @@ func testFreshExport(t *testing.T, r *brokertest.Site) {
 func wantExportToRun(t *testing.T, export []byte) {
 	brokertest.NeedsProcess(t)
 	address, file := loopbackAddress(t), filepath.Join(t.TempDir(), "rabbit.json")
-	if err := os.WriteFile(file, regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAll(export, []byte(address)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAll(export, []byte(address)), 0o600))
 	use := func(b *brokertest.Broker) {
 		useExportedLinks(t, b.As("guest", "guest", "hq").Connect(t), b.As("guest", "guest", "shop").Connect(t))
 	}

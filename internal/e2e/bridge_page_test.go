@@ -19,9 +19,7 @@ func TestTheBridgesOfTheManualWork(t *testing.T) {
 // bridgeExamples returns the shell examples of docs/bridges.md, with the test's addresses in place of the page's.
 func bridgeExamples(t *testing.T, branch, hq *brokertest.Site) (scripts []string) {
 	page, err := os.ReadFile("../../docs/bridges.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	hosts := strings.NewReplacer("hq.example.com", hq.AMQP, "127.0.0.1:15672", branch.HTTP)
 	for _, example := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		script := hosts.Replace(example[1])

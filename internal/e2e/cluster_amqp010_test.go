@@ -12,9 +12,7 @@ import (
 func useAMQP010(f *featureTrial) func() {
 	queue := f.Name()
 	must := func(err error) {
-		if err != nil {
-			f.Fatal(err)
-		}
+		check(f, err)
 	}
 	attach := func() *amqp010test.Session {
 		c, err := amqp010test.Dial(f.follower.AMQP, amqp010test.Options{})

@@ -12,9 +12,7 @@ func useSubscriptions(f *featureTrial) func() {
 	topic := f.Name()
 	connect := func() *amqp1test.Conn {
 		nc, err := net.Dial("tcp", f.follower.AMQP)
-		if err != nil {
-			f.Fatal(err)
-		}
+		check(f, err)
 		open := amqp1.Open{ContainerID: f.prefix, DesiredCapabilities: []amqp1.Symbol{"sole-connection-for-container"}}
 		return amqp1test.Connect(f, nc, amqp1test.Options{Open: open})
 	}

@@ -144,9 +144,7 @@ func (f *featureTrial) request(method string, body any, path string, names ...an
 	for i, name := range names {
 		names[i] = url.PathEscape(name.(string))
 	}
-	if err := f.follower.Request(method, fmt.Sprintf(path, names...), body, nil); err != nil {
-		f.Fatal(err)
-	}
+	check(f, f.follower.Request(method, fmt.Sprintf(path, names...), body, nil))
 }
 
 // commitBeforeKill makes a client's settlements safe, which a planned change does by itself. A purge waits for all earlier ones.
@@ -399,9 +397,7 @@ func usePolicies(f *featureTrial) func() {
 func useBackup(f *featureTrial) func() {
 	backup := func() string {
 		want, err := f.leader.TryStatus()
-		if err != nil {
-			f.Fatal(err)
-		}
+		check(f, err)
 		brokertest.Eventually(f, "the follower to catch up", func() bool {
 			got, _ := f.follower.TryStatus()
 			return got.Committed >= want.Committed

@@ -65,9 +65,7 @@ func TestRecoveredDirectoryKeepsTheVirtualHostsThatItMissed(t *testing.T) {
 	}
 	for _, n := range cluster.Nodes[:2] {
 		for _, name := range []string{"member", "log", "index"} {
-			if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
-				t.Fatal(err)
-			}
+			check(t, os.RemoveAll(filepath.Join(n.Dir, name)))
 		}
 	}
 	for _, n := range cluster.Nodes {
@@ -115,9 +113,7 @@ func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
 
 	cluster.Kill()
 	t.Log("a node that was stopped during its first copy of a group has a log without files")
-	if err := os.MkdirAll(filepath.Join(outsider.Dir, "groups", "1", "log"), 0o750); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.MkdirAll(filepath.Join(outsider.Dir, "groups", "1", "log"), 0o750))
 	backup, restored := filepath.Join(t.TempDir(), "backup"), brokertest.NewClusterOf(t, 1, "--segment-size", "1MiB")
 	brokertest.Run(t, "backup", backup, "--data", outsider.Dir).WantRefusal(t, 1, "would lack group 1")
 	for _, args := range [][]string{{"backup", backup, "--partial", "--data", outsider.Dir}, {"restore", backup, "--data", restored.Nodes[0].Dir}} {
@@ -129,9 +125,7 @@ func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
 	storeInHost(t, restored.Nodes[0], hostOfGroup(1))
 
 	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", outsider.Dir).WantRefusal(t, 1, "no copy of the raft groups [1]")
-	if err := os.WriteFile(filepath.Join(keeper.Dir, "member"), []byte("damaged"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(filepath.Join(keeper.Dir, "member"), []byte("damaged"), 0o600))
 	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", keeper.Dir).WantRefusal(t, 1, "may lack raft groups")
 	if got := brokertest.Run(t, "cluster", "recover", "--empty", "--accept-data-loss", "--data", keeper.Dir); got.Code != 0 {
 		t.Errorf("cluster recover --empty: %+v", got)

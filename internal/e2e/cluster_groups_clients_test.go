@@ -127,9 +127,7 @@ func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 func dialAMQPPort(t *testing.T, n *brokertest.Node) net.Conn {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", n.AMQP, brokertest.Timeout)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

@@ -275,9 +275,7 @@ func TestRightsDefinitionsAndEventsCoverAllGroups(t *testing.T) {
 	}
 	text := fmt.Sprintf(`{"users": [{"name": "guest", "password": "guest", "tags": ["administrator"]}, {"name": "ann", "password": "ann", "tags": []}],
 		"vhosts": [%s], "queues": [%s], "permissions": [%s]}`, strings.Join(hosts, ","), strings.Join(queues, ","), strings.Join(permissions, ","))
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, []byte(text), 0o600))
 	cluster := brokertest.StartGroups(t, 3, count, "--definitions", file, "--cluster-election-timeout", "2s")
 	first := cluster.Nodes[0]
 	for group := 1; group < count; group++ {
@@ -290,9 +288,7 @@ func TestRightsDefinitionsAndEventsCoverAllGroups(t *testing.T) {
 
 	t.Log("events")
 	listener := enterHost(t, first, "guest", "/")
-	if err := listener.QueueBind("q", "queue.created", "amq.rabbitmq.event", false, nil); err != nil {
-		t.Fatal(err)
-	}
+	check(t, listener.QueueBind("q", "queue.created", "amq.rabbitmq.event", false, nil))
 	other, declared := enterHost(t, first, "guest", hostOfGroup(2)), 0
 	brokertest.Eventually(t, "an event of another group", func() bool {
 		declared++
@@ -335,9 +331,7 @@ func TestChangesOfUsersDoNotWaitForAFrozenNode(t *testing.T) {
 		leader.Request(http.MethodPut, "/api/users/ann", map[string]string{"password": "ann", "tags": ""}, nil),
 		leader.Request(http.MethodPut, "/api/permissions/"+hostOfGroup(1)+"/ann", fullAccess, nil),
 	} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	if err := enterHost(t, leader, "ann", hostOfGroup(1)).store("in force"); err != nil {
 		t.Error(err)

@@ -256,9 +256,7 @@ func TestClusterRotatesItsSecretAndRemovesANode(t *testing.T) {
 	newSecret := func() string { return brokertest.Run(t, "cluster", "secret").Stdout }
 	old, next := newSecret(), newSecret()
 	give := func(n *brokertest.Node, secrets string) {
-		if err := os.WriteFile(n.SecretFile, []byte(secrets), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(n.SecretFile, []byte(secrets), 0o600))
 	}
 	for _, n := range cluster.Nodes {
 		n.SecretFile = filepath.Join(t.TempDir(), "secret")

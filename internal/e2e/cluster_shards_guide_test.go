@@ -54,14 +54,10 @@ func TestGuideSpreadsASuperStreamOverShards(t *testing.T) {
 // saveExample writes the guide's program in a language to a file, and returns its path.
 func saveExample(t *testing.T, language string, swaps *strings.Replacer) string {
 	page, err := os.ReadFile("../../docs/shards.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	program := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindSubmatch(page)[1]
 	file := filepath.Join(t.TempDir(), "example."+language)
-	if err := os.WriteFile(file, []byte(swaps.Replace(string(program))), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, []byte(swaps.Replace(string(program))), 0o600))
 	return file
 }
 
@@ -75,9 +71,7 @@ func balanceStreams(t *testing.T, c *brokertest.Cluster) string {
 	for i, n := range c.Nodes {
 		config += fmt.Sprintf(" server node%d %s\n", i, n.StreamAddress(t))
 	}
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(file, []byte(config), 0o600))
 	brokertest.StartProcess(t, exec.Command("haproxy", "-db", "-n", "200", "-f", file))
 	brokertest.Eventually(t, "haproxy", func() bool {
 		conn, err := net.Dial("tcp", address)

@@ -183,9 +183,7 @@ func TestNothingIsForwardedToAnotherShard(t *testing.T) {
 		_, err := open().QueueDeclare(name, true, false, false, false, arguments)
 		return err
 	}
-	if err := declare("early", amqp.Table{"x-dead-letter-exchange": "late"}); err != nil {
-		t.Fatal(err)
-	}
+	check(t, declare("early", amqp.Table{"x-dead-letter-exchange": "late"}))
 	for what, err := range map[string]error{
 		"dead letters":         declare("q", amqp.Table{"x-dead-letter-exchange": "orders"}),
 		"dead letters by name": declare("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": orders(1)}),
@@ -228,9 +226,7 @@ func TestOperatorsSeeOneShardedHost(t *testing.T) {
 	wantOutput(t, n, "queue show orders-5 --vhost events", "in group 3", 1)
 	wantOutput(t, n, "log search m7 --vhost events", "body: m7", partitionCount)
 	var hit struct{ LSN, Group int }
-	if err := json.NewDecoder(strings.NewReader(wantOutput(t, n, "log search m7 --vhost events --queue orders-5 --json", `"lsn"`, 1))).Decode(&hit); err != nil {
-		t.Fatal(err)
-	}
+	check(t, json.NewDecoder(strings.NewReader(wantOutput(t, n, "log search m7 --vhost events --queue orders-5 --json", `"lsn"`, 1))).Decode(&hit))
 	if out := n.Operate(t, "log", "explain", "--group", fmt.Sprint(hit.Group), "--offset", "7", fmt.Sprint(hit.LSN)); !strings.Contains(out, orders(5)) {
 		t.Errorf("explain does not name the partition:\n%s", out)
 	}
@@ -357,9 +353,7 @@ func TestKillLeavesAShardedHostOrSuperStreamWholeOrAbsent(t *testing.T) {
 
 func TestConsumersSkipNothingAfterAllShardsAreRestoredToATime(t *testing.T) {
 	bucket := filepath.Join(t.TempDir(), "bucket")
-	if err := os.Mkdir(bucket, 0o750); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.Mkdir(bucket, 0o750))
 	c := startShardedCluster(t, "--backup-to", bucket)
 	publishToAll(c.dial(t, 0), 0, 10)
 	brokertest.LetRealTimePass(time.Second) // each group has its own clock

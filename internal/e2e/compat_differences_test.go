@@ -129,9 +129,7 @@ var differences = []difference{
 func TestDifferencesAreDocumented(t *testing.T) {
 	const page, heading = "../../docs/spec/conformance.md", "## Differences from RabbitMQ\n"
 	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	_, section, found := strings.Cut(string(text), heading)
 	if !found {
 		t.Fatalf("%s has no section %q", page, heading)

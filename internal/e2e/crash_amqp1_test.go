@@ -20,9 +20,7 @@ import (
 func connectAMQP1(t *testing.T, b *brokertest.Broker) *amqp1test.Conn {
 	t.Helper()
 	nc, err := net.Dial("tcp", b.Address(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return amqp1test.Connect(t, nc, amqp1test.Options{})
 }
 
@@ -42,9 +40,7 @@ func TestT73TransactionsAreWholeAfterCrashes(t *testing.T) {
 	for round := range rounds {
 		committed = commitUntilKilled(t, b, c, committed, token, copies)
 		if round%3 == 1 { // recover from the log alone
-			if err := os.RemoveAll(filepath.Join(b.Dir, "index")); err != nil {
-				t.Fatal(err)
-			}
+			check(t, os.RemoveAll(filepath.Join(b.Dir, "index")))
 		}
 		b = brokertest.Start(t, b.Dir, "--segment-size", "256KiB")
 		c = connectAMQP1(t, b)

@@ -74,9 +74,7 @@ type killedNode struct {
 
 func (n *killedNode) start(dir string) {
 	b, err := brokertest.Launch(brokertest.Binary(n.t), dir, branchFlags()...)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	check(n.t, err)
 	n.Broker = b
 }
 
@@ -88,9 +86,7 @@ func (n *killedNode) heal() {
 		n.t.Fatalf("the broker has failed:\n%s", &n.Stderr)
 	}
 	if rand.IntN(8) == 0 { // recover from the log alone
-		if err := os.RemoveAll(filepath.Join(n.Dir, "index")); err != nil {
-			n.t.Fatal(err)
-		}
+		check(n.t, os.RemoveAll(filepath.Join(n.Dir, "index")))
 	}
 	n.start(n.Dir)
 }

@@ -18,9 +18,7 @@ func TestKillWhileAQueueIsDeletedLosesNoMessage(t *testing.T) {
 	const messages, acquired = 6000, 5
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	attach := func(b *brokertest.Broker) *amqp010test.Session {
 		c, err := amqp010test.Dial(b.Address(t), amqp010test.Options{})

@@ -111,9 +111,7 @@ func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 				b := brokertest.Start(t, t.TempDir(), "--segment-size", "64KiB", "--retain-bytes", "100MiB")
 				c := fillSegments(t, b, sent)
 				cut := which(brokertest.SegmentFiles(t, b.Dir))
-				if err := os.Truncate(cut, to); err != nil {
-					t.Fatal(err)
-				}
+				check(t, os.Truncate(cut, to))
 				came, _ := readWhole(t, b)
 				if len(came) == sent || len(came) < sent-25 {
 					t.Errorf("%d of %d messages came, one file of 64 KiB was cut", len(came), sent)
@@ -153,19 +151,13 @@ func TestMessagesOfAFileThatIsPutBackCome(t *testing.T) {
 	files := brokertest.SegmentFiles(t, b.Dir)
 	cut := files[len(files)/2]
 	whole, err := os.ReadFile(cut)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(cut, brokertest.SegmentHeaderSize); err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
+	check(t, os.Truncate(cut, brokertest.SegmentHeaderSize))
 	came, _ := readWhole(t, b)
 	if len(came) == sent {
 		t.Fatal("no message was missing")
 	}
-	if err := os.WriteFile(cut, whole, 0o640); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(cut, whole, 0o640))
 	again := b.Restart(t, "--segment-size", "64KiB", "--retain-bytes", "100MiB") // deferred messages are ready after a restart
 	rest, _ := readWhole(t, again)
 	for n := range sent {
@@ -185,9 +177,7 @@ func TestOldFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 			(&flipRun{t: t, b: b, relocated: true}).fill()
 			b = b.Restart(t, "--segment-size", "64KiB", "--checkpoint-every", brokertest.Never)
 			cut := brokertest.OldFiles(t, b.Dir)[0]
-			if err := os.Truncate(cut, to); err != nil {
-				t.Fatal(err)
-			}
+			check(t, os.Truncate(cut, to))
 			came, _ := readWhole(t, b)
 			if len(came) == flipSent || !came[0] {
 				t.Errorf("%d of %d messages came, an old-generation file was cut", len(came), flipSent)

@@ -180,9 +180,7 @@ func (r *flipRun) flip(where string) {
 		r.old++
 	}
 	info, err := file.Stat()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	check(r.t, err)
 	at, b := r.chance.Int64N(info.Size()), make([]byte, 1)
 	if _, err := file.ReadAt(b, at); err != nil {
 		r.t.Fatal(err)

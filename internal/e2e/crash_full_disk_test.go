@@ -93,9 +93,7 @@ func (f *flood) drain(consumer *brokertest.Client, atOnce int, each func(n int))
 		}
 		each(n)
 	}
-	if err := brokertest.Await(f.T, "end of publishing", f.sent).Value; err != nil {
-		f.T.Fatal(err)
-	}
+	check(f.T, brokertest.Await(f.T, "end of publishing", f.sent).Value)
 	for f.confirmed < f.messages {
 		f.awaitConfirm()
 	}
@@ -114,9 +112,7 @@ func startOnSmallDisk(t *testing.T, megabytes int, flags ...string) *brokertest.
 	script := filepath.Join(t.TempDir(), "millrace")
 	text := fmt.Sprintf("#!/bin/sh\nexec unshare -rm sh -c 'mount -t tmpfs -o size=%dm tmpfs %s && exec %s \"$@\"' sh \"$@\"\n",
 		megabytes, dir, brokertest.Binary(t))
-	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(script, []byte(text), 0o755))
 	b, err := brokertest.Launch(script, dir, flags...)
 	if b != nil {
 		t.Cleanup(func() { // the file system disappears with the broker, so there is no log to verify
@@ -128,9 +124,7 @@ func startOnSmallDisk(t *testing.T, megabytes int, flags ...string) *brokertest.
 			}
 		})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return b
 }
 
@@ -255,9 +249,7 @@ func TestFullDiskIsNoFaultOfAStop(t *testing.T) { // FLOW-02
 func hasSpare(t *testing.T, data string) bool {
 	t.Helper()
 	spares, err := filepath.Glob(filepath.Join(data, "log", "spare-*.seg"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return slices.ContainsFunc(spares, func(path string) bool {
 		info, err := os.Stat(path)
 		return err == nil && info.Size() > 0

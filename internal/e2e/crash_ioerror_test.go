@@ -50,9 +50,7 @@ func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
 	for _, call := range []string{"pwrite64", "fdatasync", "fallocate"} {
 		t.Run(call, func(t *testing.T) {
 			b, err := brokertest.Launch(brokertest.Binary(t), t.TempDir(), "--segment-size", "64KiB", "--checkpoint-every", "50ms")
-			if err != nil {
-				t.Fatal(err)
-			}
+			check(t, err)
 			t.Cleanup(b.Kill)
 			const sent = 150
 			c := fillSegments(t, b, sent)
@@ -111,9 +109,7 @@ func TestFileRemovedUnderTheBrokerLosesNothing(t *testing.T) {
 	c := fillSegments(t, b, sent)
 	files := brokertest.SegmentFiles(t, b.Dir)
 	gone := files[len(files)/2]
-	if err := os.Remove(gone); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.Remove(gone))
 	c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log still accepts writes
 	for n := range sent + 1 {
 		d, ok, err := c.Get("q", false)

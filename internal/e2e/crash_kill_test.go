@@ -81,9 +81,7 @@ func (r *crashRun) round() {
 	r.note(flags...)
 	b := r.start(flags...)
 	if r.rounds == 1 {
-		if err := declareCrashQueues(b.URL); err != nil {
-			r.t.Fatal(err)
-		}
+		check(r.t, declareCrashQueues(b.URL))
 	} else if r.random.IntN(10) < 6 {
 		r.drain(b)
 	}
@@ -172,17 +170,13 @@ func (r *crashRun) end(b *brokertest.Broker, load *crashLoad) {
 			deleteIndex = deleteIndex || r.checkpointing
 			r.inject("log tail " + tailDamages[damage].name)
 			r.damaged = true
-			if err := damageTail(r.dir, r.ledger.lastConfirmed(), tailDamages[damage], r.random); err != nil {
-				r.t.Fatal(err)
-			}
+			check(r.t, damageTail(r.dir, r.ledger.lastConfirmed(), tailDamages[damage], r.random))
 			r.ledger.flagsLost()
 		}
 	}
 	if deleteIndex {
 		r.inject("index deleted")
-		if err := os.RemoveAll(filepath.Join(r.dir, "index")); err != nil {
-			r.t.Fatal(err)
-		}
+		check(r.t, os.RemoveAll(filepath.Join(r.dir, "index")))
 	}
 }
 

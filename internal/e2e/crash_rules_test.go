@@ -152,9 +152,7 @@ func TestBodiesOfTheCrashTestTellEveryByte(t *testing.T) {
 // The load and the drain work against any broker; nothing is killed here.
 func TestLedgerHoldsWithoutCrashes(t *testing.T) {
 	b := brokertest.New(t)
-	if err := declareCrashQueues(b.URL); err != nil {
-		t.Fatal(err)
-	}
+	check(t, declareCrashQueues(b.URL))
 	c := b.Connect(t)
 	for _, queue := range crashQueues {
 		c.AtEnd(func(ch *amqp.Channel) { _, _ = ch.QueueDelete(queue.name, false, false, false) })
@@ -164,9 +162,7 @@ func TestLedgerHoldsWithoutCrashes(t *testing.T) {
 	load := startLoad(b.URL, l, 2000, rand.New(rand.NewPCG(1, 2)))
 	brokertest.Await(t, "confirms", load.enough)
 	load.stop()
-	if err := drain(b.URL, l); err != nil {
-		t.Fatal(err)
-	}
+	check(t, drain(b.URL, l))
 	sums, faults := l.result()
 	for _, fault := range faults {
 		t.Error(fault)

@@ -25,9 +25,7 @@ const (
 
 func TestTheManualShowsTheWholeShopExample(t *testing.T) {
 	program, err := os.ReadFile(shopExample)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	if exampleIn(t, transactionsPage, "python") != string(program) {
 		t.Errorf("the example in %s differs from %s", transactionsPage, shopExample)
 	}
@@ -92,9 +90,7 @@ func startShop(t *testing.T, url, database string, orders int) (kill func()) {
 	var said brokertest.LockedBuffer
 	service := exec.Command(debianPython, shopExample, url+"%2F", database, fmt.Sprint(orders))
 	service.Stderr, service.SysProcAttr = &said, platform.EndWithParent(&syscall.SysProcAttr{}, syscall.SIGKILL)
-	if err := service.Start(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, service.Start())
 	kill = sync.OnceFunc(func() {
 		_ = service.Process.Kill()
 		if _ = service.Wait(); service.ProcessState.Exited() || strings.Contains(said.String(), "PRECONDITION_FAILED - transaction") {

@@ -89,9 +89,7 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 		restored := brokertest.Start(t, to)
 		rc := restored.Connect(t)
 		deliveries, err := rc.Consume("kept", "", true, false, false, false, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		for n := range (round + 1) * each {
 			if got := brokertest.Await(t, "message", deliveries); string(got.Value.Body) != body(n) {
 				t.Fatalf("backup %d: message %d is %.30q", round, n, got.Value.Body)
@@ -161,9 +159,7 @@ func flow(ctx context.Context, url, queue string) error {
 func wantSums(t *testing.T, dir string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "millrace-backup.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	var made struct {
 		Files []struct {
 			Name   string
@@ -188,9 +184,7 @@ func TestBackupThatCannotBeIsToldAndLeavesNothing(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	b := brokertest.Start(t, t.TempDir())
 	taken := filepath.Join(t.TempDir(), "taken")
-	if err := os.MkdirAll(filepath.Join(taken, "log"), 0o750); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.MkdirAll(filepath.Join(taken, "log"), 0o750))
 	brokertest.Run(t, "backup", taken, "--data", b.Dir).WantRefusal(t, 1, "not empty", "log")
 	brokertest.Run(t, "backup", filepath.Join(b.Dir, "own"), "--data", b.Dir).WantRefusal(t, 1, "is inside the data folder")
 	brokertest.Run(t, "backup", filepath.Join(taken, "no", "parent"), "--data", b.Dir).WantRefusal(t, 1, "no such file")
@@ -204,9 +198,7 @@ func TestBackupThatCannotBeIsToldAndLeavesNothing(t *testing.T) {
 	brokertest.Run(t, "restore", taken, "--data", t.TempDir()).WantRefusal(t, 1, "not a finished backup")
 
 	// A running broker whose socket is missing must not be bypassed.
-	if err := os.Remove(filepath.Join(b.Dir, "control.sock")); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.Remove(filepath.Join(b.Dir, "control.sock")))
 	brokertest.Run(t, "backup", taken+"2", "--data", b.Dir).WantRefusal(t, 1, "in use by another millrace")
 }
 
@@ -222,16 +214,10 @@ func TestRestoreRefusesWhatIsDamagedOrInTheWay(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "data")
 	segment := filepath.Join(from, "log", filepath.Base(brokertest.FirstSegment(t, data)))
 	whole, err := os.ReadFile(segment)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	rewrite := func(data []byte) { // the backup of a stopped folder is hard-linked to the source
-		if err := os.Remove(segment); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(segment, data, 0o640); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.Remove(segment))
+		check(t, os.WriteFile(segment, data, 0o640))
 	}
 	flipped := append([]byte(nil), whole...)
 	flipped[len(flipped)/2] ^= 1

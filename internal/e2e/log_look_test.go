@@ -271,9 +271,7 @@ func folderState(t *testing.T, dir string) string {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return text.String()
 }
 

@@ -20,9 +20,7 @@ import (
 func otherAddress(t *testing.T, b *brokertest.Broker, foreign bool) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	address := b.Address(t)
 	var running sync.WaitGroup
 	t.Cleanup(func() {

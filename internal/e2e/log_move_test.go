@@ -32,9 +32,7 @@ func TestQueuesMoveToAnotherBrokerByteForByte(t *testing.T) {
 	old.Bind("moved", "", "amq.fanout", nil)
 	old.Bind("stays", "", "amq.fanout", nil)
 	publisher, err := direct.NewPublisher(dialClient(t, from.URL), direct.PublisherConfig{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	const many = 1700 // several batches
 	for i := range many {
 		properties, body := everyProperty(i), bytes.Repeat([]byte{byte(i)}, i)
@@ -47,9 +45,7 @@ func TestQueuesMoveToAnotherBrokerByteForByte(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := publisher.Wait(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	check(t, publisher.Wait(t.Context()))
 
 	got := brokertest.Run(t, "move", "moved", "copied", "empty", "--from-url", from.URL, "--to-url", to.URL)
 	if want := fmt.Sprintf("moved %d messages from 3 queues", many); got.Code != 0 || !strings.Contains(got.Stdout, want) {

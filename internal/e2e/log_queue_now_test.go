@@ -98,9 +98,7 @@ func TestLogQueueReadsALongLogOnlySinceTheLastCheckpoint(t *testing.T) {
 		t.Fatalf("exit code %d", code)
 	}
 	compare("after a stop", 18)
-	if err := os.RemoveAll(filepath.Join(b.Dir, "index")); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.RemoveAll(filepath.Join(b.Dir, "index")))
 	got := brokertest.Run(t, "log", "queue", "q", "--data", b.Dir)
 	if got.Code != 0 || !strings.Contains(got.Stdout, "messages published") {
 		t.Errorf("without an index: %+v", got)

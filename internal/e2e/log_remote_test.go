@@ -207,9 +207,7 @@ func TestRemoteLogReachesEveryGroupThroughAnyNode(t *testing.T) {
 		t.Errorf("search:\n%s", out)
 	}
 	response, err := http.Get(strings.Replace(node.API, "//", "//guest:guest@", 1) + "/api/search?limit=3&selector=body.order%3E%3D0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer response.Body.Close()
 	if out, _ := io.ReadAll(response.Body); orders(string(out)) != "321" {
 		t.Errorf("the API's search:\n%s", out)

@@ -92,8 +92,6 @@ func TestRepairLosesWhatWasDamagedAndNothingElse(t *testing.T) {
 func segments(t *testing.T, dir string) []string {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, "log", "0*.seg"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return paths
 }

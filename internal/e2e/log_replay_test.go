@@ -60,16 +60,12 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	cmd := exec.Command(brokertest.Binary(t), args...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, cmd.Start())
 	brokertest.Eventually(t, "the first messages", func() bool {
 		q, err := c.QueueDeclare("again", true, false, false, false, nil)
 		return err == nil && q.Messages > 20
 	})
-	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	check(t, cmd.Process.Signal(syscall.SIGINT))
 	_ = cmd.Wait() // the exit code is checked below
 	if code := cmd.ProcessState.ExitCode(); code != 130 {
 		t.Fatalf("exit code %d\n%s", code, &out)
@@ -82,9 +78,7 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	if err == nil {
 		err = json.Unmarshal(data, &noted)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	first := taken(c, "again")
 	if noted.Messages != len(first) || noted.Messages >= n || int64(noted.LSN) != first[len(first)-1].Headers["x-millrace-lsn"] {
 		t.Errorf("%s says %s, and %d messages arrived\n%s", progress, data, len(first), &out)

@@ -53,20 +53,14 @@ func publishMixed(t *testing.T, url string, n int) {
 		call(&b, amqp.QueueBindOkID)
 	}
 	p, err := direct.NewPublisher(conn, direct.PublisherConfig{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	for i := range n {
 		if _, err := p.Publish(t.Context(), mixedMessage(i, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := p.Wait(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Close(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, p.Wait(t.Context()))
+	check(t, p.Close())
 }
 
 // mixedMessage returns message i of n.
@@ -125,13 +119,9 @@ func everyProperty(i int) amqp.Properties {
 func dialClient(t *testing.T, url string) *direct.Conn {
 	t.Helper()
 	a, err := direct.ParseURL(url, direct.TLS{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	conn, err := direct.Dial(context.WithoutCancel(t.Context()), a, direct.Config{Product: "round trip"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(conn.HangUp)
 	return conn
 }
@@ -145,16 +135,12 @@ func drainRaw(t *testing.T, url, queue string) (got drained) {
 	t.Helper()
 	conn := dialClient(t, url)
 	m, err := conn.Call(direct.FirstChannel, &amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	want := int(m.(*amqp.QueueDeclareOk).MessageCount)
 	if want == 0 {
 		return nil
 	}
-	if err := conn.Send(direct.FirstChannel, &amqp.BasicConsume{Queue: queue, ConsumerTag: "c", NoAck: true}); err != nil {
-		t.Fatal(err)
-	}
+	check(t, conn.Send(direct.FirstChannel, &amqp.BasicConsume{Queue: queue, ConsumerTag: "c", NoAck: true}))
 	conn.SetTimeout(10 * time.Minute)
 	sum, missing := sha256.New(), uint64(0)
 	for len(got) < want {
@@ -179,9 +165,7 @@ func drainRaw(t *testing.T, url, queue string) (got drained) {
 			sum.Reset()
 		}
 	}
-	if err := conn.Close(); err != nil {
-		t.Fatal(err)
-	}
+	check(t, conn.Close())
 	return got
 }
 

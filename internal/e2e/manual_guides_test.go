@@ -70,9 +70,7 @@ func TestGuideReplacesGuestAndSetsUpTLS(t *testing.T) {
 	m.serve(next())
 	wantLogin("ann:secret@", false)
 	ann, err := tls.LoadX509KeyPair(filepath.Join(m.dir, "ann.pem"), filepath.Join(m.dir, "ann.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	config.TLSClientConfig.Certificates, config.SASL = []tls.Certificate{ann}, []amqp.Authentication{&amqp.ExternalAuth{}}
 	wantLogin("", true)
 }

@@ -16,9 +16,7 @@ import (
 // guideExamples returns a function that yields the sh and ini examples of a guide, in order. The test fails unless it takes them all.
 func guideExamples(t *testing.T, name string) (next func() string) {
 	page, err := os.ReadFile(filepath.Join("../../docs", name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	left := regexp.MustCompile("(?s)```(?:sh|ini)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	t.Cleanup(func() {
 		if len(left) > 0 && !t.Failed() {

@@ -49,9 +49,7 @@ func (p *mqttPeer) record(packet mqtt.Packet) bool {
 		return false
 	}
 	m, err := mqtt.ParsePublish(packet, mqtt.V5)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	check(p.t, err)
 	p.received = append(p.received, mqttMessage{string(m.Topic), string(m.Payload)})
 	return true
 }

@@ -35,9 +35,7 @@ func passwordFile(users ...string) (text string) {
 func writeTestFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -275,9 +273,7 @@ func checkConvertedUsers(t *testing.T, b *brokertest.Broker, address, api string
 		"queues/%2F/mqtt-subscription-svcqos0/get": `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`,
 	} {
 		response, err := http.Post("http://ann.smith:"+peerPassword+"@"+api+"/api/"+path, "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		text, _ := io.ReadAll(response.Body)
 		if _ = response.Body.Close(); !strings.Contains(string(text), "refused for user") {
 			t.Errorf("%s: %s %s", path, response.Status, text)

@@ -30,9 +30,7 @@ type mosquittoGuide struct {
 
 func readMosquittoGuide(t *testing.T, dir string, places *strings.Replacer) *mosquittoGuide {
 	page, err := os.ReadFile("../../docs/migrating-from-mosquitto.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	g := &mosquittoGuide{t: t, dir: dir}
 	for block := range strings.SplitSeq(places.Replace(string(page)), "\n\n") {
 		if strings.HasPrefix(block, "    ") {
@@ -90,9 +88,7 @@ func TestMigratingFromMosquitto(t *testing.T) {
 	g := readMosquittoGuide(t, dir, strings.NewReplacer("/etc/mosquitto", dir, "millrace-host:1883", address,
 		"-h millrace-host", fmt.Sprint("-h 127.0.0.1 -p ", newPort), "PASSWORD", peerPassword))
 	write := func(name, text string) {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	g.shell("mkdir conf.d")
 	cert, key := authority.ServerFiles(t)
@@ -135,9 +131,7 @@ func TestMigratingFromMosquitto(t *testing.T) {
 		t.Error("an anonymous client does not have the ACL's permissions")
 	}
 	conn, err := tls.Dial("tcp", secure, authority.ClientConfig(t, &pkix.Name{CommonName: "gate"}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	gate := newPeer(t, mqtttest.NewClient(t, conn, mqtt.V5, brokertest.Timeout))
 	gate.Connect("gate")
 	if gate.publish("up/meter", "x", false) || !gate.publish("up/gate", "open", false) {

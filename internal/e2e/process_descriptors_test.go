@@ -22,9 +22,7 @@ func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 	c.ConfirmMode()
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
 	address, err := url.Parse(b.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	var crowd []net.Conn
 	leave := func() {
 		for _, conn := range crowd {
@@ -34,18 +32,14 @@ func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 	defer leave()
 	for range 2 * limit {
 		conn, err := net.Dial("tcp", address.Host)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		crowd = append(crowd, conn)
 	}
 	brokertest.Eventually(t, "a broker that accepts no more", func() bool { return strings.Contains(b.Stderr.String(), "not accepting connections") })
 	for range 10 {
 		c.SendConfirmed("", q, brokertest.Persistent(strings.Repeat("x", 1<<20))) // each needs another file
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.PID()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		if len(open) >= limit {
 			t.Errorf("%d descriptors of %d are in use", len(open), limit)
 		}

@@ -23,9 +23,7 @@ func TestIdleBrokerSleeps(t *testing.T) {
 	var ch *amqp.Channel
 	for range connections {
 		conn, err := amqp.Dial(b.URL + "?heartbeat=0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		if ch, err = conn.Channel(); err != nil {
 			t.Fatal(err)

@@ -21,16 +21,12 @@ func startRedirected(t *testing.T, first string, flags ...string) *brokertest.Br
 	t.Helper()
 	script := filepath.Join(t.TempDir(), "millrace")
 	text := fmt.Sprintf("#!/bin/sh\nif [ \"$1\" = serve ]; then\n%s\nfi\nexec '%s' \"$@\"\n", first, brokertest.Binary(t))
-	if err := os.WriteFile(script, []byte(text), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.WriteFile(script, []byte(text), 0o700))
 	b, err := brokertest.Launch(script, t.TempDir(), flags...)
 	if b != nil {
 		t.Cleanup(func() { b.Finish(t) })
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	return b
 }
 
@@ -38,13 +34,9 @@ func startRedirected(t *testing.T, first string, flags ...string) *brokertest.Br
 func fifo(t *testing.T) (name string, reader *os.File) {
 	t.Helper()
 	name = filepath.Join(t.TempDir(), "fifo")
-	if err := syscall.Mkfifo(name, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	check(t, syscall.Mkfifo(name, 0o600))
 	fd, err := syscall.Open(name, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	reader = os.NewFile(uintptr(fd), name)
 	t.Cleanup(func() { reader.Close() })
 	return name, reader
@@ -53,9 +45,7 @@ func fifo(t *testing.T) (name string, reader *os.File) {
 func fill(t *testing.T, pipe *os.File) {
 	t.Helper()
 	raw, err := pipe.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	for chunk := make([]byte, 4096); err == nil; {
 		if failed := raw.Control(func(fd uintptr) { _, err = syscall.Write(int(fd), chunk) }); failed != nil {
 			t.Fatal(failed)
@@ -112,17 +102,13 @@ func TestWhoReadsStdoutHoldsNothingUp(t *testing.T) {
 	fill(t, reader)
 	port := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	b, err := os.OpenFile(name, os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer b.Close()
 	cmd := exec.Command(brokertest.Binary(t), "serve", "--data", t.TempDir(), "--listen", port)
 	cmd.Stdout, cmd.Stderr = b, b
 	served := &brokertest.Broker{URL: "amqp://guest:guest@" + port + "/", Process: brokertest.StartProcess(t, cmd)}
 	defer time.AfterFunc(brokertest.Timeout, served.Kill).Stop()
-	if err := served.AwaitPort(t.Context(), port); err != nil {
-		t.Fatal(err)
-	}
+	check(t, served.AwaitPort(t.Context(), port))
 	served.Connect(t).Queue("q", brokertest.QueueSpec{})
 	if code := served.Stop(); code != 0 {
 		t.Errorf("exit code %d", code)
@@ -136,9 +122,7 @@ func TestToolsEndWithTheirReader(t *testing.T) {
 	dir := brokertest.StoreOneMessage(t)
 	cmd := exec.Command(brokertest.Binary(t), "log", "cat", "--data", dir)
 	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	r.Close()
 	cmd.Stdout = w
 	err = cmd.Run()
@@ -172,9 +156,7 @@ func TestHangupReadsCertificatesAgain(t *testing.T) {
 		if err == nil {
 			err = os.WriteFile(file, text, 0o600)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
 	}
 	for i := 3; i < len(flags); i += 2 { // the values of --tls-cert, --tls-key and --tls-ca
 		replace(flags[i], renewed[i])

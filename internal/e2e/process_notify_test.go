@@ -21,9 +21,7 @@ type notifications struct {
 func listenForNotifications(t testing.TB, path string) *notifications {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return &notifications{t, conn, path}
 }
@@ -52,9 +50,7 @@ func TestTheServiceManagerIsToldWhatTheBrokerDoes(t *testing.T) {
 	manager.want("READY=1")
 	b.Connect(t).Disconnect()
 
-	if err := b.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	check(t, b.Cmd.Process.Signal(syscall.SIGHUP))
 	if rest := manager.want("RELOADING=1"); !strings.HasPrefix(rest, "MONOTONIC_USEC=") {
 		t.Errorf("a reload without its time: %q", rest)
 	}

@@ -122,9 +122,7 @@ func TestNamedPublisherStoresEachIDOnceThroughKills(t *testing.T) {
 		}
 		if b.Kill(); round == 1 {
 			b.Operate(t, "log", "compact")
-			if err := os.RemoveAll(filepath.Join(b.Dir, "index")); err != nil {
-				t.Fatal(err)
-			}
+			check(t, os.RemoveAll(filepath.Join(b.Dir, "index")))
 		}
 		b = brokertest.Start(t, b.Dir, withStreams...)
 	}
