@@ -45,9 +45,9 @@ func (l logged) between(from, to segment.LSN) (items []Item) {
 	return items
 }
 
-// A view whose tables are damaged is made anew while its queue is in use: what can be read is taken over, the log tells the rest, who
+// A view whose tables are damaged is rebuilt while its queue is in use: what can be read is taken over, the log tells the rest, who
 // had an entry has it still, and nothing is lost.
-func TestDamagedViewIsMadeAnewBesideItsQueue(t *testing.T) {
+func TestDamagedViewIsRebuiltBesideItsQueue(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "index")
 	s, err := Open(Config{Dir: dir, Reserve: true})

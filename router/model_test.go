@@ -265,7 +265,7 @@ func (m *model) checkCache(t *rapid.T, got *router.Message, want answer) {
 	}
 }
 
-// Retell makes the router anew from its listings, as a catalogue does. What is routed must not show it.
+// Retell rebuilds the router from its listings, as a catalogue does. What is routed must not show it.
 func (m *model) Retell(t *rapid.T) {
 	again := router.New[string]()
 	for e := range m.Exchanges() {

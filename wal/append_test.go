@@ -177,7 +177,7 @@ func TestCatalogueStartsEverySegment(t *testing.T) {
 		if err != nil || r.Kind() != segment.KindTopologySnapshot {
 			t.Fatalf("segment %d begins with %v %q: %v", i, r.Kind(), r.Payload(), err)
 		}
-		made := 0 // one made before a wait for a spare is made anew
+		made := 0 // one made before a wait for a spare is made again
 		if _, err := fmt.Sscanf(string(r.Payload()), "catalogue %d", &made); err != nil || made <= last {
 			t.Fatalf("segment %d begins with %q after catalogue %d: %v", i, r.Payload(), last, err)
 		}

@@ -316,7 +316,7 @@ func TestDamageInAnOldFileCostsNoMoreThanItsBlock(t *testing.T) {
 	}
 }
 
-func TestADamagedOldHeaderIsWrittenAnew(t *testing.T) {
+func TestADamagedOldHeaderIsRewritten(t *testing.T) {
 	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	edit(t, old.path(dir), flip(60))

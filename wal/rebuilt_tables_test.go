@@ -29,7 +29,7 @@ func forbid(t testing.TB, s *segmentFile, from, to int64) (mend func()) {
 	return func() { t.Helper(); protect(unix.PROT_READ) }
 }
 
-// manyRelocated is a log opened anew of an old-generation file, a segment and the newest one, whose tables have several
+// manyRelocated is a reopened log of an old-generation file, a segment and the newest one, whose tables have several
 // pages each. Of the old file's records every second is there.
 func manyRelocated(t testing.TB) (l *Log, all []string, said func() string) {
 	t.Helper()
@@ -91,7 +91,7 @@ func TestABlipOfTheDiskIsForgotten(t *testing.T) {
 		c.Close()
 		mend()
 		if failed := readEach(t, l, s, all); len(failed) > 0 {
-			t.Errorf("%s: %d records cannot be read after it is mended: %v", s.path, len(failed), failed)
+			t.Errorf("%s: %d records cannot be read after it is repaired: %v", s.path, len(failed), failed)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestPagesThatCannotBeReadCostTheRecordsThere(t *testing.T) {
 			}
 			mend()
 			if failed := readEach(t, l, s, all); len(failed) > 0 {
-				t.Errorf("%s: %d records cannot be read after it is mended", s.path, len(failed))
+				t.Errorf("%s: %d records cannot be read after it is repaired", s.path, len(failed))
 			}
 			mendTables()
 		}
@@ -131,7 +131,7 @@ func TestPagesThatCannotBeReadCostTheRecordsThere(t *testing.T) {
 	}
 }
 
-func TestTablesDamagedAfterTheirFirstUseAreMadeAnew(t *testing.T) {
+func TestTablesDamagedAfterTheirFirstUseAreRebuilt(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, s *segmentFile, from, to int64){
 		"noise": func(t *testing.T, s *segmentFile, from, to int64) {

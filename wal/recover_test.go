@@ -602,7 +602,7 @@ func TestValidateReportsAllFaults(t *testing.T) {
 
 // A power cut may leave the first batch of a new segment and not the header that was written before it: none of it
 // was synced, so it is no damage.
-func TestHeaderThatDidNotReachTheDiskIsWrittenAnew(t *testing.T) {
+func TestHeaderThatDidNotReachTheDiskIsRewritten(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 2)

@@ -118,7 +118,7 @@ func TestMendReplacesWhatIsDamaged(t *testing.T) {
 var errInterrupted = errors.New("interrupted")
 
 // Each file is a step of its own. After any of them, and with a file that has been replaced but not removed yet, the
-// log can be opened and be mended again, and comes to the same.
+// log can be opened and be repaired again, and comes to the same.
 func TestMendThatIsInterruptedCanBeDoneAgain(t *testing.T) {
 	t.Parallel()
 	for stop := range 4 {
@@ -214,7 +214,7 @@ func TestMendLeavesASoundLogAndOneInUseAlone(t *testing.T) {
 	edit(t, segmentPaths(t, dir)[1], flip(5000))
 	l := openOnly(t, Config{Dir: dir})
 	if err := repairLog(t, dir, filepath.Join(dir, "aside"), never); err == nil {
-		t.Error("mended beside an open log")
+		t.Error("repaired beside an open log")
 	}
 	if err := l.Close(); err != nil {
 		t.Error(err)

@@ -285,7 +285,7 @@ func TestFileWithADamagedHeaderIsNotTakenToBeginWithACatalogue(t *testing.T) {
 	for _, path := range segmentPaths(t, cfg.Dir)[:11] {
 		edit(t, path, flip(100))
 	}
-	for range 2 { // the second time the headers have been written anew
+	for range 2 { // the second time the headers have been rewritten
 		l = openLog(t, cfg)
 		if got := continuing(t, l)[:11]; !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)

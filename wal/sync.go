@@ -299,7 +299,7 @@ func (sy *syncer) notifyLocked() {
 	}
 }
 
-// Behind returns nil while at most so many bytes wait for an fdatasync. With more, it requests one and returns a channel, which
+// Behind returns nil if the unsynced bytes are within the given limit. Otherwise it requests a sync and returns a channel, which
 // is closed when a sync has ended or the log has stopped. Without SyncDisk it always returns nil.
 func (l *Log) Behind(bytes int64) <-chan struct{} {
 	if l.cfg.Sync != SyncDisk || l.written.Load()-l.syncer.covered.Load() <= bytes {

@@ -183,7 +183,7 @@ func TestDamagedTablesAndRecordsCostTheRecords(t *testing.T) {
 }
 
 // The disk gives the batches and not the tables, and later neither.
-func TestTablesThatCannotBeReadAreMadeAnew(t *testing.T) {
+func TestTablesThatCannotBeReadAreRebuilt(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	var all []string

@@ -40,7 +40,7 @@ func tearFooter(t testing.TB, path string) {
 }
 
 // A footer is one write of several pages and a sync: when the power is cut in between, any of them may be missing.
-func TestFooterTornByAPowerCutIsWrittenAnew(t *testing.T) {
+func TestFooterTornByAPowerCutIsRewritten(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	all := manyRecords(t, l, 3)

@@ -226,7 +226,7 @@ func TestUnusableDataIsRefused(t *testing.T) {
 
 // A damaged header costs nothing and stops nothing: the records vouch for
 // themselves, and for what the header said.
-func TestDamagedSegmentHeaderIsWrittenAnew(t *testing.T) {
+func TestDamagedSegmentHeaderIsRewritten(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	for name, offset := range map[string]int{"magic": 0, "version": 8, "epoch": 40, "base": 48} {

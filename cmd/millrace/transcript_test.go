@@ -48,7 +48,7 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //	prepare GLOBAL-ID FROM TO BODY   prepares an XA branch that acks a message of queue FROM, and publishes to queue TO
 //	rabbitmq                         runs a RabbitMQ; its URL is in $URL. The condition [rabbitmq] says that there is one
 //
-// 'go test ./cmd/millrace -run Transcripts -update' writes them anew; read the difference.
+// 'go test ./cmd/millrace -run Transcripts -update' rewrites them; read the difference.
 func TestTranscripts(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	below := makeScenarios(t)

@@ -66,7 +66,7 @@ func TestADeletedQueueComesBackWhole(t *testing.T) {
 		c.Declare(name, brokertest.QueueSpec{Durable: true, Args: args})
 		out = run(t, "replay", "--data", b.Dir, "--queue", name, "--at", fmt.Sprint(last), "--flat-out", "--to-url", b.URL)
 		if strings.Count(out, "binding missing: queue "+name) != 2 || !strings.Contains(out, "but no longer has this binding") {
-			t.Errorf("%s, declared anew: said\n%s", name, out)
+			t.Errorf("%s, declared again: said\n%s", name, out)
 		}
 	}
 }

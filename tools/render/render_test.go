@@ -20,7 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/render"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // names knows queues 7 and 8.
 type names struct{}

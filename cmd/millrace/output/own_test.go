@@ -65,7 +65,7 @@ func socket(t *testing.T) [2]int {
 }
 
 // The runtime stops everything else while it writes a panic: a write that hangs would leave a dead process that no
-// supervisor starts anew.
+// supervisor starts again.
 func TestAPanicEndsTheProcessWhoeverReadsIt(t *testing.T) {
 	for name, pair := range map[string]func(*testing.T) [2]int{"pipe": pipe, "socket": socket} {
 		t.Run(name, func(t *testing.T) {

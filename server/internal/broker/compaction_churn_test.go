@@ -100,7 +100,7 @@ func TestLogDoesNotGrowByWhatCameAndWentBesideAnOldMessage(t *testing.T) {
 			want := f.TopologyEntries()
 			f.Crash(coretest.LoseIndex)
 			if got := f.TopologyEntries(); !slices.Equal(got, want) {
-				t.Errorf("made anew from the log:\n%q\nwant\n%q", got, want)
+				t.Errorf("rebuilt from the log:\n%q\nwant\n%q", got, want)
 			}
 			if got := f.Client().Drain("pin"); got != "stuck" {
 				t.Errorf("the old message is %q", got)
@@ -121,7 +121,7 @@ func kept(f *coretest.Fixture) (records int, bytes int64) {
 }
 
 // An index that was put back from an old copy cannot learn from the log any more what was compacted since.
-func TestIndexOlderThanCompactedFilesIsMadeAnew(t *testing.T) {
+func TestIndexOlderThanCompactedFilesIsRebuilt(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenWith(t, coretest.SmallFiles)
 	c := f.Client()
@@ -147,6 +147,6 @@ func TestIndexOlderThanCompactedFilesIsMadeAnew(t *testing.T) {
 		t.Errorf("got\n%q\nwant\n%q", got, want)
 	}
 	if !f.Broker.Recovery().Rebuilt || f.Client().Drain("later") != "kept" {
-		t.Error("the index was not made anew")
+		t.Error("the index was not rebuilt")
 	}
 }

@@ -98,7 +98,7 @@ func TestSlowQueueTakesAMultipleOfWhatItHolds(t *testing.T) {
 	}
 	coretest.Want(t, "messages of the slow queue", c.Ready("slow"), int(live)/size)
 	f.Crash(coretest.LoseIndex)
-	coretest.Want(t, "messages of the slow queue, made anew from the log", f.Client().Ready("slow"), int(live)/size)
+	coretest.Want(t, "messages of the slow queue, rebuilt from the log", f.Client().Ready("slow"), int(live)/size)
 }
 
 // logBytes is what the log's files take up, without those that wait to be used.

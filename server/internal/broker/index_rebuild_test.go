@@ -25,9 +25,9 @@ func indexIsWhole(f *coretest.Fixture) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// Damage that is found while the broker runs is mended while it runs. Consumers get everything in its order, what they have
+// Damage that is found while the broker runs is repaired while it runs. Consumers get everything in its order, what they have
 // can be acknowledged, and the next start finds the index whole.
-func TestDamagedIndexIsMadeAnewWhileConsumersAreServed(t *testing.T) {
+func TestDamagedIndexIsRebuiltWhileConsumersAreServed(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenWith(t, broker.Config{SegmentSize: 4 << 20, Alarms: alarm.Config{Every: 10 * time.Millisecond}})
 	c := f.Client()
@@ -126,8 +126,8 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 	f.WantIndexSetAside("damaged")
 }
 
-// An index that somebody has removed is made anew as well.
-func TestRemovedIndexIsMadeAnewWhileTheBrokerRuns(t *testing.T) {
+// An index that somebody has removed is rebuilt as well.
+func TestRemovedIndexIsRebuiltWhileTheBrokerRuns(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenWith(t, broker.Config{CheckpointEvery: 10 * time.Millisecond, Alarms: alarm.Config{Every: 10 * time.Millisecond}})
 	c := f.Client()

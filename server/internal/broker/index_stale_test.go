@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// An index that was put back from any earlier time brings no consumed message back: it is brought up to date, made anew, or
+// An index that was put back from any earlier time brings no consumed message back: it is brought up to date, rebuilt, or
 // refused.
 func TestOlderIndexBesideANewerLogCountsNothingTwice(t *testing.T) {
 	t.Parallel()
@@ -65,7 +65,7 @@ func TestOlderIndexBesideANewerLogCountsNothingTwice(t *testing.T) {
 				}
 				g := &coretest.Fixture{TB: t, Config: cfg, Broker: b}
 				if got, pins := g.Client().Ready("q"), g.Client().Ready("pin"); got != 1 || pins != map[bool]int{true: 1}[pinned] {
-					t.Errorf("index %d: %d messages, want 1; %d old ones; made anew: %t", i, got, pins, b.Recovery().Rebuilt)
+					t.Errorf("index %d: %d messages, want 1; %d old ones; rebuilt: %t", i, got, pins, b.Recovery().Rebuilt)
 				}
 				g.Stop()
 			}

@@ -27,7 +27,7 @@ func declaredMeanwhile(f *coretest.Fixture, change func() error, begun func() bo
 			return n
 		default:
 			if begun() {
-				c.Queue(topology.QueueDeclaration{Name: fmt.Sprint("meanwhile.", n)}) // anew, or there from before
+				c.Queue(topology.QueueDeclaration{Name: fmt.Sprint("meanwhile.", n)}) // it may exist already
 				n++
 			}
 		}

@@ -210,7 +210,7 @@ func TestDiskThatFailsToGiveASegmentStopsTheLog(t *testing.T) {
 		t.Errorf("declaration: %v", err)
 	}
 	c.Disconnect()
-	mended(f, &broken)
+	restartRepaired(f, &broken)
 	coretest.Want(t, "ready after a restart", f.Client().Ready(q), stored)
 }
 
@@ -233,12 +233,12 @@ func TestCheckpointOfAStoppedLogKnowsNoMoreThanTheLog(t *testing.T) {
 		t.Errorf("checkpoint: %v", err)
 	}
 	c.Disconnect()
-	mended(f, &broken)
+	restartRepaired(f, &broken)
 	coretest.Want(t, "after the restart", f.Client().Drain("q"), "a+ b+")
 }
 
 // Relocation reads parts of the index that nothing else does.
-func TestIndexFoundDamagedByTheRelocatorIsMadeAnew(t *testing.T) {
+func TestIndexFoundDamagedByTheRelocatorIsRebuilt(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
 	c := f.Client()
@@ -279,8 +279,8 @@ func TestIndexOfAnOlderFormatIsSetAsideAsOutdated(t *testing.T) {
 	f.WantIndexSetAside("outdated")
 }
 
-// Damage of the index that is found when the broker is about to end is mended by the next start.
-func TestIndexFoundDamagedAtTheEndIsMadeAnewAtTheNextStart(t *testing.T) {
+// Damage of the index that is found when the broker is about to end is repaired by the next start.
+func TestIndexFoundDamagedAtTheEndIsRebuiltAtTheNextStart(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
 	c := f.Client()
@@ -295,12 +295,12 @@ func TestIndexFoundDamagedAtTheEndIsMadeAnewAtTheNextStart(t *testing.T) {
 	f.WantIndexSetAside("damaged")
 	f.Restart()
 	if f.Broker.Recovery().Rebuilt {
-		t.Error("made anew twice")
+		t.Error("rebuilt twice")
 	}
 }
 
-// mended starts a broker anew whose disk has failed.
-func mended(f *coretest.Fixture, broken *atomic.Bool) {
+// restartRepaired restarts a broker whose disk has failed.
+func restartRepaired(f *coretest.Fixture, broken *atomic.Bool) {
 	f.Helper()
 	if err := f.Broker.Close(); !errors.Is(err, unix.EIO) {
 		f.Errorf("close: %v", err)

@@ -114,7 +114,7 @@ func TestRouteOfAMessageFollowsTheTopology(t *testing.T) { // ROUTE-04
 	c.DiscardQueue(q)
 	publish(false, "queue deleted")
 	c.Durable("q")
-	publish(false, "queue made anew, without its bindings")
+	publish(false, "queue declared again, without its bindings")
 	c.MustFlush() // two of them were routed to the queue that is gone (CONF-06)
 	coretest.Want(t, "ready in the new queue", c.Ready(q), 0)
 	if err := c.DeleteExchange("x", false); err != nil {

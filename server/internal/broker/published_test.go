@@ -59,7 +59,7 @@ func TestPublishesAreCountedWhereOperatorsLook(t *testing.T) {
 	same(t, "publishers after a channel has closed", clients.Publishers[queue.AMQP091], 1)
 }
 
-// Whoever watches takes a counter that falls for one that began anew, and what is left of it for new messages.
+// Whoever watches takes a counter that falls for one that began again, and what is left of it for new messages.
 func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

@@ -95,9 +95,9 @@ func (f *Fixture) Contents() (map[segment.QueueID][]segment.LSN, error) {
 }
 
 // NextSnapshot returns what the next segment would begin with, rebuilt or cached.
-func (f *Fixture) NextSnapshot(anew bool) (batches []*segment.Batch) {
+func (f *Fixture) NextSnapshot(rebuilt bool) (batches []*segment.Batch) {
 	f.Broker.Log().BetweenAppends(func(segment.LSN) { // as the log calls it
-		if anew {
+		if rebuilt {
 			f.Broker.Internals().Store.State.Snapshot = state.Snapshot{}
 		}
 		batches = f.Broker.Internals().Store.State.TopologySnapshot()

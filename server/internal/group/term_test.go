@@ -67,11 +67,11 @@ func TestSafeStopsWhenTheTermEnds(t *testing.T) {
 func TestEndWakesThoseWhoWaitForAHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hung atomic.Bool
-		mended := make(chan struct{})
-		defer close(mended)
+		repaired := make(chan struct{})
+		defer close(repaired)
 		term, log := begin(t, group.Config{}, wal.Disk{Datasync: func(f *os.File) error {
 			if hung.Load() && strings.HasSuffix(f.Name(), ".seg") {
-				<-mended
+				<-repaired
 			}
 			return nil
 		}})

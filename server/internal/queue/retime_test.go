@@ -82,7 +82,7 @@ func TestLongerTTLGivesUpNothingThatShouldLive(t *testing.T) { // POL-04
 	f.withTTL(q, 1000)
 	f.now = 500 // the old times are over, the new ones not yet known
 	f.agenda.Tick(f.now)
-	f.withTTL(q, 900) // another change begins anew, and does not forget
+	f.withTTL(q, 900) // another change begins again, and does not forget
 	f.agenda.Tick(f.now)
 	if q.Ready() != 3 {
 		t.Fatalf("%d ready, want all", q.Ready())

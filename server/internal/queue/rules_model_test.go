@@ -15,7 +15,7 @@ import (
 )
 
 // The model of what a queue does by itself: one queue with random rules, priorities, expiry, limits, counted
-// failures, a single active consumer, and a log from which it can be made anew. As the model of the turns
+// failures, a single active consumer, and a log from which it can be rebuilt. As the model of the turns
 // does, it judges what the queue decided.
 
 type ruledMessage struct {
@@ -208,7 +208,7 @@ func (m *ruledModel) cancelled(gone func(*ruledConsumer) bool) {
 	}
 }
 
-// crash makes the queue anew from what the log was told, and compares.
+// crash rebuilds the queue from what the log was told, and compares.
 func (m *ruledModel) crash(t *rapid.T) {
 	m.ids++
 	d := m.declared

@@ -215,7 +215,7 @@ func TestAProviderThatHangsHoldsUpOneLoginForFiveSeconds(t *testing.T) {
 			t.Errorf("a login with a known key waits %v for newer ones", waited)
 		}
 		if waited := <-first; waited != 5*time.Second {
-			t.Errorf("the login that reads the keys anew waits %v, want 5s", waited)
+			t.Errorf("the login that reads the keys again waits %v, want 5s", waited)
 		}
 	})
 }

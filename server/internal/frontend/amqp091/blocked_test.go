@@ -73,7 +73,7 @@ func TestAlarmBlocksAConnectionAtItsNextPublish(t *testing.T) { // CONN-20, CONN
 	})
 }
 
-func TestEachAlarmBlocksAnew(t *testing.T) {
+func TestEachAlarmBlocksAgain(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
 		watch := s.alarmed()
 		p := s.runningWith(t, 0)

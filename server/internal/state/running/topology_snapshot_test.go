@@ -225,8 +225,8 @@ func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 		}
 	}
 	declare(0, 2000)
-	length := func(anew bool) (bytes int) {
-		for _, part := range f.NextSnapshot(anew) {
+	length := func(rebuilt bool) (bytes int) {
+		for _, part := range f.NextSnapshot(rebuilt) {
 			bytes += part.Len()
 		}
 		return bytes
@@ -236,14 +236,14 @@ func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	declare(2000, 2100)
-	if kept, anew := length(false), length(true); kept <= made || kept > anew+100*64 {
-		t.Errorf("%d bytes with 100 queues more, %d before, %d made anew", kept, made, anew)
+	if kept, rebuilt := length(false), length(true); kept <= made || kept > rebuilt+100*64 {
+		t.Errorf("%d bytes with 100 queues more, %d before, %d rebuilt", kept, made, rebuilt)
 	}
 	for i := range 2000 {
 		c.DiscardQueue(fmt.Sprint("idle-", i))
 	}
-	if kept, anew := length(false), length(true); kept > 2*anew+(16<<10) {
-		t.Errorf("%d bytes after 2,000 deletions, %d made anew", kept, anew)
+	if kept, rebuilt := length(false), length(true); kept > 2*rebuilt+(16<<10) {
+		t.Errorf("%d bytes after 2,000 deletions, %d rebuilt", kept, rebuilt)
 	}
 }
 
@@ -283,14 +283,14 @@ func BenchmarkTopologySnapshot(b *testing.B) {
 		for i := range queues {
 			c.Durable(fmt.Sprint("millrace-bench.idle.", i))
 		}
-		for _, anew := range []bool{true, false} {
-			name := map[bool]string{true: "made", false: "kept"}[anew]
+		for _, rebuilt := range []bool{true, false} {
+			name := map[bool]string{true: "made", false: "kept"}[rebuilt]
 			b.Run(fmt.Sprintf("queues=%d/%s", queues, name), func(b *testing.B) {
 				bytes := 0
 				b.ReportAllocs()
 				for b.Loop() {
 					bytes = 0
-					for _, part := range f.NextSnapshot(anew) {
+					for _, part := range f.NextSnapshot(rebuilt) {
 						bytes += len(part.Seal(1, 1, 1, 1))
 					}
 				}
