@@ -67,12 +67,13 @@ cluster: plain-build ## build and start three nodes on this machine, with data i
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
-# The tests that start a process or check old releases' data have no small size, so 'make unit' runs them.
+# The tests that start a process or check old releases' data have no small size, so 'make unit' runs them. It also tests the
+# rigs and the packages below benchmarks, which would take a newcomer minutes to link.
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
-test: plain-build ## the tests of every package at their smallest sizes, and one end-to-end path for each protocol; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v /permtest)
+test: plain-build ## the tests of the broker and its tools at their smallest sizes, and one end-to-end path for each protocol; needs only Go
+	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /internal/dev/ -e /benchmarks/)
 	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
@@ -99,7 +100,7 @@ lint-workflow: ## check the GitHub Actions workflow with actionlint; needs only 
 	go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 .github/workflows/*.yml
 
 .PHONY: unit
-unit: plain-build ## the packages of 'make test' at their normal sizes, except the rules of 'make lint'; needs only Go
+unit: plain-build ## the tests of all packages at their normal sizes, except the rules of 'make lint'; needs only Go
 	$(PREBUILT) go test $(OVERLAP) -timeout 20m $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /dev/checks)
 
 .PHONY: models
