@@ -96,7 +96,7 @@ func (b *bench) groups(ctx context.Context) error {
 
 // reportWork prints the samples for each number of nodes. A target is the most work of the busiest node, as a share of that on three nodes.
 func (b *bench) reportWork(clients string, samples map[int][]work, targets map[int]float64) {
-	b.Table(fmt.Sprintf("Work per message of the cluster, clients %s: the median of %d runs", clients, b.groupsRounds),
+	b.Table(fmt.Sprintf("Work per message of the cluster, clients %s. Medians; rounds: %d", clients, b.groupsRounds),
 		"nodes", "CPU µs, busiest node", "share", "CPU µs, mean", "disk bytes, busiest node", "share", "messages/s per CPU, calculated")
 	three, cpuShare, diskShare := medianWork(samples[3]), map[int]float64{}, map[int]float64{}
 	for _, size := range slices.Sorted(maps.Keys(samples)) {

@@ -81,6 +81,11 @@ func (m manual) render(name, number string) (text string, err error) {
 	if name == "headline" {
 		return m.headline()
 	}
+	main, _ := m.load("compare") // without it, each caption is complete
+	common := main.facts(nil)
+	if name == "origin" {
+		return "Measured with " + strings.Join(common, "; ") + ".\n", nil
+	}
 	r, err := m.load(name)
 	if len(r.Tables) == 0 {
 		return "`" + name + "` has no stored result yet.\n", err
@@ -102,7 +107,7 @@ func (m manual) render(name, number string) (text string, err error) {
 				text += t.markdown()
 			}
 		}
-		text += fmt.Sprintf("<sub>`%s`: %s</sub>\n\n", name, shown.caption())
+		text += "<sub>" + strings.Join(slices.Insert(shown.facts(common), 0, "part `"+name+"`"), "; ") + "</sub>\n\n"
 	}
 	return strings.TrimSuffix(text, "\n"), err
 }
@@ -122,7 +127,7 @@ func (m manual) headline() (string, error) {
 				top.Rows = append(top.Rows, []string{name, t.cell(row, "millrace /s"), t.cell(row, "rabbitmq /s"), t.cell(row, "rabbitmq : millrace")})
 			}
 		}
-		lost += t.losses("RabbitMQ", part) + cmp.Or(r.WithLavinMQ, &r).Tables[0].losses("LavinMQ", part)
+		lost += r.losses("RabbitMQ", part) + cmp.Or(r.WithLavinMQ, &r).losses("LavinMQ", part)
 	}
 	mqtt, err := m.load("mqtt")
 	if err != nil {
@@ -138,8 +143,15 @@ func (m manual) headline() (string, error) {
 }
 
 // losses returns a list item with the rows that another broker wins, or "".
-func (t *table) losses(broker, part string) string {
+func (r *result) losses(broker, part string) string {
+	const unreached = "rate not reached"
 	var won []string
+	t, latencies := r.Tables[0], r.Tables[len(r.Tables)-1]
+	for _, row := range latencies.Rows {
+		if latencies.cell(row, "millrace") == unreached && cmp.Or(latencies.cell(row, strings.ToLower(broker)), unreached) != unreached {
+			won = append(won, row[1]+" latency")
+		}
+	}
 	for _, row := range t.Rows {
 		of := func(unit string) float64 {
 			return ratio(t.cell(row, strings.ToLower(broker)+unit), t.cell(row, "millrace"+unit))

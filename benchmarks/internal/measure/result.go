@@ -29,8 +29,10 @@ type origin struct {
 	Beside     []string `json:"beside,omitempty"` // the versions of other brokers
 }
 
-func (o origin) caption() string {
-	return strings.Join(slices.Concat([]string{"commit " + o.Commit, "date " + o.Date, "build " + o.Build, "machine " + o.Machine}, o.Beside, o.Flags), "; ")
+// facts describes the origin, without the facts in common.
+func (o origin) facts(common []string) []string {
+	all := slices.Concat([]string{"commit " + o.Commit, "date " + o.Date, "build " + o.Build, "machine " + o.Machine}, o.Beside, o.Flags)
+	return slices.DeleteFunc(all, func(fact string) bool { return slices.Contains(common, fact) })
 }
 
 // table holds figures as they are shown: rounded, and with their units. A suite's report has the raw numbers.
@@ -83,7 +85,9 @@ func (t *table) relativeToW3(column string) {
 	t.Columns = append(t.Columns, column+", relative")
 }
 
-// markdown aligns a column to the right if its last cell is a number.
+var longNumber = regexp.MustCompile(` \d{4,}`)
+
+// markdown separates thousands, and aligns a column to the right if its last cell is a number.
 func (t *table) markdown() (text string) {
 	if t.Title != "" {
 		text = t.Title + ".\n\n"
@@ -97,5 +101,10 @@ func (t *table) markdown() (text string) {
 	for _, row := range append([][]string{t.Columns, marks}, t.Rows...) {
 		text += strings.ReplaceAll("| "+strings.Join(row, " | ")+" |\n", "  ", " ")
 	}
-	return text + "\n"
+	return longNumber.ReplaceAllStringFunc(text, func(digits string) string {
+		for i := len(digits) - 3; i > 1; i -= 3 {
+			digits = digits[:i] + "," + digits[i:]
+		}
+		return digits
+	}) + "\n"
 }
