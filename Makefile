@@ -68,7 +68,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
 # The tests that start a process or check old releases' data have no small size, so 'make unit' runs them. It also tests the
-# rigs and the packages below benchmarks, which would take a newcomer minutes to link.
+# rigs and the packages below benchmarks, which a newcomer does not need.
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20

@@ -59,7 +59,7 @@ var parts = []struct {
 	{"shards", (*bench).shards},
 	{"backup", (*bench).backup},
 	{"micro", (*bench).micro},
-	{"console", (*bench).console},
+	{"console", fromBrowser("figures.mjs", "result")},
 }
 
 // bench holds the flags, and the state of the current part.

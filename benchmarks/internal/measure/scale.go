@@ -27,9 +27,11 @@ func fromTests(pattern string, columns ...string) func(*bench, context.Context) 
 	}
 }
 
-// console measures the web console in Chromium. It needs the packages that 'make console' installs.
-func (b *bench) console(ctx context.Context) error {
-	return b.readRows(b.command(ctx, "node", "server/internal/console/ui/test/figures.mjs", b.millrace), "result")
+// fromBrowser returns a part that runs a script of the console's tests in Chromium. It needs the packages that 'make console' installs.
+func fromBrowser(script string, columns ...string) func(*bench, context.Context) error {
+	return func(b *bench, ctx context.Context) error {
+		return b.readRows(b.command(ctx, "node", "server/internal/console/ui/test/"+script, b.millrace), columns...)
+	}
 }
 
 // readRows runs cmd with a file as its last argument, and makes a table of the JSON lines that it writes there.
