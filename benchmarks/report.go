@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"runtime"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
 )
@@ -17,7 +20,7 @@ type report struct {
 	out     io.Writer
 	json    bool
 	results []load.Result
-	notes   []string // that were shown
+	notes   []string // the notes already shown
 }
 
 const (
@@ -143,16 +146,12 @@ func perSecond(n uint64, d time.Duration) float64 {
 	return float64(n) / d.Seconds()
 }
 
-// rate words a number with thousands parted; "-" is none at all.
+// rate formats a number with thousands separators, and zero as "-".
 func rate(n float64) string {
 	if n == 0 {
 		return "-"
 	}
-	digits := strconv.FormatFloat(n, 'f', 0, 64)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
+	return humanize.Commaf(math.RoundToEven(n))
 }
 
 func mebibytes(n int64) string { return strconv.FormatInt(n>>20, 10) }

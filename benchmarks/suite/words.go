@@ -4,9 +4,11 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
-// thousands words a number with three digits or more, and thousands parted. What is missing is a dash.
+// thousands formats a number with at least three digits and thousands separators. A missing value is a dash.
 func thousands(v float64) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return "–"
@@ -15,24 +17,16 @@ func thousands(v float64) string {
 	if v != 0 {
 		decimals = max(2-int(math.Floor(math.Log10(math.Abs(v)))), 0)
 	}
-	whole, rest, _ := strings.Cut(strconv.FormatFloat(v, 'f', min(decimals, 4), 64), ".")
-	if rest != "" {
-		rest = "." + rest
+	if decimals == 0 {
+		return humanize.Commaf(math.RoundToEven(v))
 	}
-	return parted(whole) + rest
+	return strconv.FormatFloat(v, 'f', min(decimals, 4), 64)
 }
 
-// count words a whole number.
-func count(n int) string { return parted(strconv.Itoa(n)) }
+// count formats an integer.
+func count(n int) string { return humanize.Comma(int64(n)) }
 
-func parted(digits string) string {
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
-
-// compact words a number in a chart: 1.2 M, 88 k, 0.55.
+// compact formats a number for a chart: 1.2 M, 88 k, 0.55.
 func compact(v float64) string {
 	unit := ""
 	switch {
@@ -44,7 +38,7 @@ func compact(v float64) string {
 	return digits(v) + unit
 }
 
-// digits is at most three digits, without zeros at the end.
+// digits formats a number with at most three digits, without trailing zeros.
 func digits(v float64) string {
 	if v == 0 {
 		return "0"
@@ -57,18 +51,18 @@ func digits(v float64) string {
 	return text
 }
 
-// factor words a ratio: 13×, 2.4×.
+// factor formats a ratio: 13×, 2.4×.
 func factor(v float64) string {
 	switch {
 	case math.IsNaN(v) || math.IsInf(v, 0):
 		return "–"
 	case v >= 9.95:
-		return parted(strconv.FormatFloat(v, 'f', 0, 64)) + "×"
+		return humanize.Commaf(math.RoundToEven(v)) + "×"
 	}
 	return strconv.FormatFloat(v, 'f', 1, 64) + "×"
 }
 
-// table is one of markdown. Columns are aligned to the right, but for the first ones.
+// table is a Markdown table. All but the leading columns are aligned to the right.
 type table struct {
 	text  strings.Builder
 	cells [][]string // the headings, then the rows

@@ -19,13 +19,30 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 )
 
+// launcher starts brokers and clusters of the measured executable, each with a new data folder.
+type launcher struct {
+	millrace  string // the path of the executable
+	data      string // the parent of the data folders
+	serve     string // more flags for cluster nodes
+	contender contender.Contender
+}
+
 // withBroker calls use with a new single node that has default settings. It backs up to the target, unless that is empty.
-func (b *bench) withBroker(ctx context.Context, target string, use func(*contender.Running) error) error {
-	broker, err := b.contender.Start(ctx, contender.Settings{Data: b.data, Backup: target})
+func (l *launcher) withBroker(ctx context.Context, target string, use func(*contender.Running) error) error {
+	broker, err := l.contender.Start(ctx, contender.Settings{Data: l.data, Backup: target})
 	if err != nil {
 		return err
 	}
 	return errors.Join(use(broker), broker.Stop())
+}
+
+// runAlone runs a workload on a new broker.
+func (l *launcher) runAlone(ctx context.Context, w load.Workload) (result load.Result, err error) {
+	err = l.withBroker(ctx, "", func(broker *contender.Running) error {
+		result, err = runLoad(ctx, w, broker.Address, broker.Meter)
+		return err
+	})
+	return result, err
 }
 
 // runLoad runs a checked workload, and returns the result of its first phase with the peak memory of all phases.
@@ -49,8 +66,8 @@ type cluster struct {
 }
 
 // withCluster starts three nodes, calls use once they are ready, and then kills them and deletes their data.
-func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *cluster, leader *proc.Node) error) error {
-	return b.withNodes(3, flags, func(c *cluster) error {
+func (l *launcher) withCluster(ctx context.Context, flags []string, use func(c *cluster, leader *proc.Node) error) error {
+	return l.withNodes(3, flags, func(c *cluster) error {
 		leader, err := c.nodes.AwaitReady(ctx)
 		if err != nil {
 			return err
@@ -60,8 +77,8 @@ func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *clu
 }
 
 // withNodes is like withCluster for any number of nodes, but does not wait for them.
-func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) error {
-	return b.withStoppedNodes(count, flags, func(c *cluster) error {
+func (l *launcher) withNodes(count int, flags []string, use func(*cluster) error) error {
+	return l.withStoppedNodes(count, flags, func(c *cluster) error {
 		for _, n := range c.nodes {
 			n.MQTT = ""
 		}
@@ -73,9 +90,9 @@ func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) e
 }
 
 // withStoppedNodes is like withNodes, but leaves the start to use.
-func (b *bench) withStoppedNodes(count int, flags []string, use func(*cluster) error) (err error) {
+func (l *launcher) withStoppedNodes(count int, flags []string, use func(*cluster) error) (err error) {
 	c := &cluster{}
-	if c.folder, err = scratch.Make(b.data, scratch.Bench); err != nil {
+	if c.folder, err = scratch.Make(l.data, scratch.Bench); err != nil {
 		return err
 	}
 	var ports proc.Ports
@@ -89,7 +106,7 @@ func (b *bench) withStoppedNodes(count int, flags []string, use func(*cluster) e
 		ports.Release()
 		err = errors.Join(err, c.folder.Remove())
 	}()
-	if c.nodes, err = proc.NewCluster(b.millrace, c.folder.Path, count, &ports, slices.Concat(flags, strings.Fields(b.serve))...); err != nil {
+	if c.nodes, err = proc.NewCluster(l.millrace, c.folder.Path, count, &ports, slices.Concat(flags, strings.Fields(l.serve))...); err != nil {
 		return err
 	}
 	for _, n := range c.nodes {

@@ -64,22 +64,22 @@ var parts = []struct {
 
 // bench holds the flags, and the state of the current part.
 type bench struct {
-	millrace, commit, data, match, serve, testFlags, to        string
+	launcher
+	sheet
+
+	commit, match, testFlags, to                               string
 	store, render, withRabbitMQ                                bool
 	scale                                                      float64
 	rounds, messages, backlog, open, failovers, queued, behind int
 	rate, catchUpRate, groupsRate, shardsRate, groupsRounds    int
 	runTime, watch, pacedTime, loadTime, idleTime, groupsTime  time.Duration
 
-	given     map[string]bool // the flags on the command line
-	contender contender.Contender
-	origin    origin
-	progress  io.Writer
-	scorecard.Card
+	given    map[string]bool // the flags on the command line
+	origin   origin
+	progress io.Writer
 
 	part   string
 	folder *scratch.Folder // removed after the part
-	result result
 }
 
 // Main runs the program, and exits. The command line overrides the default arguments.
@@ -94,7 +94,7 @@ func Main(defaults ...string) {
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
-	b := &bench{Card: scorecard.Card{Out: out}, progress: errOut, given: map[string]bool{}}
+	b := &bench{sheet: sheet{Card: scorecard.Card{Out: out}}, progress: errOut, given: map[string]bool{}}
 	var all []lab.Part
 	for _, p := range parts {
 		all = append(all, lab.Part{Name: p.name, Measure: func(ctx context.Context) error { return b.measure(ctx, p.name, p.measure) }})
@@ -189,17 +189,4 @@ func (b *bench) measure(ctx context.Context, name string, part func(*bench, cont
 		return err
 	}
 	return errors.Join(manual(".").store(name, b.result), manual(".").write())
-}
-
-// Table prints the head of a table, and adds the table to the result.
-func (b *bench) Table(title string, columns ...string) {
-	b.Card.Table(title, columns...)
-	b.result.Tables = append(b.result.Tables, &table{Title: title, Columns: columns})
-}
-
-// Row prints a row, and adds it to the last table.
-func (b *bench) Row(cells ...string) {
-	b.Card.Row(cells...)
-	t := b.result.Tables[len(b.result.Tables)-1]
-	t.Rows = append(t.Rows, cells)
 }

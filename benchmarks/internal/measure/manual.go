@@ -97,6 +97,7 @@ func (m manual) render(name, number string) (text string, err error) {
 		r.Tables[0].relativeToW3("messages/s")
 	case "bare":
 		r.Tables[0].without("^millrace") // the part apps has these
+		r.Beside = nil                   // the program has no version
 	}
 	for shown := &r; shown != nil; shown = shown.WithLavinMQ {
 		for i, t := range shown.Tables {

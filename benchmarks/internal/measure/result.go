@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 const notRecorded = "not recorded"
@@ -85,7 +87,7 @@ func (t *table) relativeToW3(column string) {
 	t.Columns = append(t.Columns, column+", relative")
 }
 
-var longNumber = regexp.MustCompile(` \d{4,}`)
+var longNumber = regexp.MustCompile(` [1-9]\d{3,}`)
 
 // markdown separates thousands, and aligns a column to the right if its last cell is a number.
 func (t *table) markdown() (text string) {
@@ -102,9 +104,7 @@ func (t *table) markdown() (text string) {
 		text += strings.ReplaceAll("| "+strings.Join(row, " | ")+" |\n", "  ", " ")
 	}
 	return longNumber.ReplaceAllStringFunc(text, func(digits string) string {
-		for i := len(digits) - 3; i > 1; i -= 3 {
-			digits = digits[:i] + "," + digits[i:]
-		}
-		return digits
+		n, _ := strconv.ParseFloat(digits[1:], 64)
+		return " " + humanize.Commaf(n)
 	}) + "\n"
 }

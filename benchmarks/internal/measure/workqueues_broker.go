@@ -5,21 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
-
-// runAlone runs a workload on a new broker.
-func (b *bench) runAlone(ctx context.Context, w load.Workload) (result load.Result, err error) {
-	err = b.withBroker(ctx, "", func(broker *contender.Running) error {
-		result, err = runLoad(ctx, w, broker.Address, broker.Meter)
-		return err
-	})
-	return result, err
-}
 
 // w3 returns the workload that features are compared with: persistent 1 KiB messages, confirmed and acked.
 func w3(messages int) load.Workload {

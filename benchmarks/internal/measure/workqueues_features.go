@@ -198,11 +198,3 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.0f", float64(n)/(1<<20)) 
 
 // wanted reports whether -match selects a row.
 func (b *bench) wanted(row string) bool { return strings.Contains(row, b.match) }
-
-// noneMissed reports a target that applies to each row of a table.
-func (b *bench) noneMissed(target string, missed []string) {
-	if len(missed) > 0 {
-		target += "; not so for " + strings.Join(missed, "; ")
-	}
-	b.Target(len(missed) == 0, "%s", target)
-}
