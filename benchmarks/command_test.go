@@ -125,7 +125,7 @@ func TestSuiteIsRunOnBrokersInTurns(t *testing.T) {
 	}
 }
 
-// What neighbours are told must be what 'millrace bench' understands.
+// 'millrace bench' must accept the arguments of each neighbour.
 func TestNeighboursAreLoads(t *testing.T) {
 	t.Parallel()
 	for _, c := range suite.Neighbours().Cases {

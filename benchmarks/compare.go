@@ -153,8 +153,8 @@ func given(flags *pflag.FlagSet) (args []string) {
 	return args
 }
 
-// commandLine words arguments so that a shell reads them again, but for passwords, for notes, which stand elsewhere,
-// and for folders of this machine.
+// commandLine quotes arguments for a shell. It leaves out passwords, notes (which the report lists separately)
+// and local folders.
 func commandLine(args []string) string {
 	words := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
@@ -207,7 +207,7 @@ func showProgress(cfg *suite.Config, errOut io.Writer) {
 	}
 }
 
-// suiteList words the suites.
+// suiteList describes the suites.
 func suiteList() string {
 	var b strings.Builder
 	for _, s := range suite.All() {

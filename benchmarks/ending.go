@@ -31,7 +31,7 @@ func tidily(data *string, run func(ctx context.Context, c *cobra.Command, args [
 		var watching sync.WaitGroup
 		defer watching.Wait()
 		defer cancel(nil)
-		// While somebody is told of them, writes to a closed pipe fail and do not kill.
+		// While SIGPIPE is handled, a write to a closed pipe fails instead of killing the process.
 		pipes := make(chan os.Signal, 1)
 		signal.Notify(pipes, syscall.SIGPIPE)
 		defer signal.Stop(pipes)

@@ -64,7 +64,7 @@ func create(path string, force bool) (*os.File, error) {
 
 func (f *files) keep(err error) { f.err = cmp.Or(f.err, err) }
 
-// tick writes a line of the CSV file, at once: whoever looks at the file sees it grow.
+// tick writes and flushes a line of the CSV file, so that the file can be followed.
 func (f *files) tick(workload string, t load.Tick) {
 	if f.csv == nil {
 		return

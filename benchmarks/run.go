@@ -33,7 +33,7 @@ func listCommand() *cobra.Command {
 	}
 }
 
-// workloadList words the catalogue.
+// workloadList describes the catalogue.
 func workloadList() string {
 	var b strings.Builder
 	for _, w := range append(load.Catalogue(), load.Streams()...) {

@@ -17,7 +17,7 @@ type model struct {
 	oracle *oracle
 	cache  *router.Cache[string]
 
-	// What the cache answered, with what it should go on to be.
+	// The cache's earlier answers, which must not change.
 	kept []keptAnswer
 	// Snapshots, with what they listed when they were taken.
 	snapshots []router.Snapshot[string]
@@ -265,7 +265,7 @@ func (m *model) checkCache(t *rapid.T, got *router.Message, want answer) {
 	}
 }
 
-// Retell rebuilds the router from its listings, as a catalogue does. What is routed must not show it.
+// Retell rebuilds the router from its listings, as a catalogue does. Routing must not change.
 func (m *model) Retell(t *rapid.T) {
 	again := router.New[string]()
 	for e := range m.Exchanges() {

@@ -238,7 +238,7 @@ func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 	if status, body := requestAPI(s, "GET", "/api/queues", basic("ann", "secret")); status != http.StatusOK || body != "[]" {
 		t.Errorf("%d %s, want nothing that ann may not see", status, body)
 	}
-	if asked := service.asked.Load() - before; asked != 3 { // who she is, and may she enter the two hosts
+	if asked := service.asked.Load() - before; asked != 3 { // one login, and one check for each virtual host
 		t.Errorf("a list of three queues took %d questions, want 3", asked)
 	}
 }

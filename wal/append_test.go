@@ -54,7 +54,7 @@ func TestBatchIsWrittenOnlyIfItMay(t *testing.T) {
 	if err != refusal || l.Last() != last {
 		t.Errorf("refused: %v, last record %d, was %d", err, l.Last(), last)
 	}
-	// Whoever appends meanwhile comes before the question or behind the batch.
+	// A concurrent append lands before the callback or after the batch.
 	var asked segment.LSN
 	var appenders sync.WaitGroup
 	for range 4 {

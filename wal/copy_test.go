@@ -75,7 +75,7 @@ func TestALogThatIsHeldRetiresNothing(t *testing.T) {
 	closeLog(t, l)
 }
 
-// What a killed process left has no footer and will be written to by the next start: it is copied, not linked.
+// A killed process leaves a segment without a footer, which the next start writes to. So it is copied, not linked.
 func TestACopyOfALogThatWasNotStartedSharesNothingThatChanges(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})

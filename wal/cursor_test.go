@@ -28,7 +28,7 @@ func passedBy(t *testing.T, c *Cursor) (numbers []segment.LSN, skipped int) {
 	return numbers, c.Skipped()
 }
 
-// What an old-generation file has lost is a range of numbers, of which nobody knows how many had records.
+// A damaged old-generation file loses a range of LSNs, with an unknown number of records.
 func TestCursorCountsOnceWhatAnOldFileHasLost(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})

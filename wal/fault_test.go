@@ -204,7 +204,7 @@ func testFullDisk(t *testing.T, cause error) {
 	if err := tryAppend(l, text); !errors.Is(err, ErrFull) {
 		t.Fatalf("append while full: %v", err)
 	}
-	// What is small enough still fits, and what is there can be synced.
+	// A small record still fits, and the log can be synced.
 	appendBodies(t, l, "small")
 	want = append(want, "small")
 	must(t, l.SyncTo(t.Context(), l.Last()))

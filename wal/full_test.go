@@ -162,8 +162,8 @@ func appendVital(t *testing.T, l *Log, body string) error {
 	return err
 }
 
-// What a compaction writes is little beside what it gives back. Below the limit of free room it may be written, and without
-// a free block the reserve gives way for it, which there is again afterwards.
+// A compaction frees far more than it writes, so it may run below the free-space limit. On a completely full disk
+// it uses the reserve, which is refilled afterwards.
 func TestRelocationMakesRoomOnAFullDisk(t *testing.T) {
 	kinds := []smalldisk.Kind{smalldisk.Ext4, smalldisk.XFS, smalldisk.Btrfs, smalldisk.Compressed, smalldisk.Blocks}
 	smalldisk.EachOf(t, kinds, func(t *testing.T, disk *smalldisk.Disk) {
@@ -198,7 +198,7 @@ func TestRelocationMakesRoomOnAFullDisk(t *testing.T) {
 	})
 }
 
-// What was written of a batch that did not fit is nothing, to this process and to the next, whatever is written over it.
+// A partly written batch is ignored, also after a restart, whatever is written over it.
 func TestHalfABatchOnAFullDiskCountsForNothing(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []unix.Errno{unix.ENOSPC, unix.EDQUOT, unix.EAGAIN} {

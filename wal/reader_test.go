@@ -259,7 +259,7 @@ func TestReaderCursorGoesOnWithTheFileThatHasTheRecordsNow(t *testing.T) {
 	}
 }
 
-// What was retired before a cursor came to it is passed over, and told.
+// A cursor skips and reports the records that were retired before it reached them.
 func TestReaderCursorTellsWhatItMissed(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})

@@ -174,7 +174,7 @@ func overwrite(t testing.TB, path string, at int64, bytes []byte) {
 	}
 }
 
-// What is not synced is delivered unchecked, but not once the log has stopped: the kernel may have dropped it.
+// Unsynced records are delivered unchecked, but not once the log has stopped: the kernel may have dropped them.
 func TestEveryRecordIsCheckedOnceTheLogHasStopped(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), Sync: SyncOS, Disk: unsyncedDisk()})

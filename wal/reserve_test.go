@@ -55,7 +55,7 @@ func TestVitalBatchesHaveRoomWhenOthersHaveNot(t *testing.T) {
 		t.Errorf("%d ordinary batches behind them", n)
 	}
 
-	// What is retired fills the reserve first.
+	// Retired segments fill the reserve first.
 	awaitSealed(t, l, len(l.Segments())-1)
 	l.mu.Lock()
 	second := l.list()[1].base

@@ -262,7 +262,7 @@ func TestSegmentsAreSealedWhileAppendsUseUpTheSpares(t *testing.T) {
 				unsealed++
 			}
 		}
-		// What waits, what the spares became since somebody looked, and the active one.
+		// The bound covers the waiting segments, the spares used since the last check, and the active segment.
 		if most := maxUnsealed + readySpares + 2; unsealed > most {
 			t.Fatalf("%d segments are not sealed, more than %d", unsealed, most)
 		}

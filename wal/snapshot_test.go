@@ -204,7 +204,7 @@ func wantRetired(t *testing.T, what, dir string, cfg Config, first segment.LSN, 
 	}
 }
 
-// What a name says of older files holds only where there are newer ones: else it would take away the whole log.
+// A file name supersedes older files only if newer ones exist. Otherwise it would delete the whole log.
 func TestFilesGivenUpAreNotRemovedWhenNoneIsBehindThem(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})

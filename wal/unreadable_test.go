@@ -176,7 +176,7 @@ func TestFlippedByteInASegmentSealedByThisProcessIsFound(t *testing.T) {
 	}
 }
 
-// What is synced may have left memory and come back from the disk, in the segment that is being written too.
+// A synced record may have been evicted and read back from the disk, even in the active segment.
 func TestFlippedByteOfASyncedRecordIsFoundInTheActiveSegment(t *testing.T) {
 	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})

@@ -57,8 +57,8 @@ func (m *Meter) Begin() error {
 		return err
 	}
 	for _, pid := range pids {
-		// The kernel starts its peak anew on request. A process of somebody else's may refuse: then the peak is
-		// of its whole life.
+		// This resets the kernel's peak. It may fail for another user's process, whose peak then covers
+		// its whole life.
 		_ = os.WriteFile(m.file(pid, "clear_refs"), []byte("5"), 0)
 	}
 	if m.cpu, err = m.cpuTime(pids); err != nil {

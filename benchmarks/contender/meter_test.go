@@ -92,7 +92,7 @@ func TestMeterAddsUpATree(t *testing.T) {
 	process(10, 1, 100, 0, 1000)
 	process(11, 10, 50, 0, 100)
 	process(12, 11, 5, 0, 10)
-	process(13, 1, 1000, 0, 1000) // somebody else
+	process(13, 1, 1000, 0, 1000) // an unrelated process
 	m := NewMeter(10, 11)
 	m.proc = proc
 	if err := m.Begin(); err != nil {

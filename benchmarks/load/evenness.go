@@ -226,7 +226,7 @@ func (m *Measurement) evenness(r *running) *Evenness {
 	case r.produce:
 		const each = 1 << 20
 		supplies = m.routing.expected(slices.Repeat([]uint64{each}, w.Producers))
-	case w.Mode == ModeConsume && w.Duration > 0: // somebody else may publish to any of them
+	case w.Mode == ModeConsume && w.Duration > 0: // another process may publish to any queue
 		supplies = slices.Repeat([]uint64{1}, w.Queues)
 	default:
 		for q, n := range m.backlog() {

@@ -104,8 +104,8 @@ func (l *link) run() error {
 	return err
 }
 
-// explain words what the end of a connection means. If it was ended from here there is nothing to explain: whoever did so
-// says why.
+// explain describes why a connection ended. If this side closed it, the code that did so reports
+// the reason instead.
 func explain(err error) error {
 	switch {
 	case errors.Is(err, net.ErrClosed):
@@ -118,7 +118,7 @@ func explain(err error) error {
 
 func (l *link) receive() error {
 	for {
-		// What came together with consume-ok is in the buffer already: so input is handled before it is read.
+		// Frames that arrived with consume-ok are already buffered, so input is handled before the first read.
 		if done, err := l.handleInput(); done || err != nil {
 			return err
 		}

@@ -126,7 +126,7 @@ func (m *Measurement) audit() Faults {
 		}
 		faults.add(m.published.audit(alone))
 	}
-	// What was refused is missing with good reason, in as many queues as its route has.
+	// A refused message is not lost. It is missing once for each queue on its route.
 	faults.Lost -= min(faults.Lost, m.missing())
 	if len(m.Workload.discarding()) > 0 {
 		faults.Lost = 0

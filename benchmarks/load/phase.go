@@ -196,7 +196,7 @@ func (m *Measurement) start(ctx context.Context, r *running) {
 	m.schedule(r)
 	for _, p := range m.producers {
 		producing.Go(func() {
-			if err := p.run(); err != nil && !errors.Is(err, errLinkLost) { // whoever lost the link says why
+			if err := p.run(); err != nil && !errors.Is(err, errLinkLost) { // a lost link is reported where it is detected
 				r.interrupt(err)
 			}
 		})

@@ -26,9 +26,9 @@ type producer struct {
 	pace    pacer // interval 0: as fast as it goes
 	timed   bool  // latency is measured
 	clock   clock
-	wake    chan struct{} // somebody else tells when a message is due; nil: it sleeps itself
+	wake    chan struct{} // signals that a message is due; if nil, the producer sleeps instead
 	credit  *credit       // nil except in AMQP 1.0
-	last    func()        // is called when all is sent, confirmed or not; it may be nil
+	last    func()        // if set, called after the last send, without waiting for confirms
 
 	// Owned by the sender.
 	magazine *magazine

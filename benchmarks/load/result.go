@@ -110,7 +110,7 @@ func (r *Result) Title() string {
 	return r.Workload + " " + r.Phase
 }
 
-// Trouble words what went wrong; "none" is nothing.
+// Trouble describes the faults, or returns "none".
 func (r *Result) Trouble() string {
 	var found []string
 	for _, f := range []struct {

@@ -96,7 +96,7 @@ func wantComplete(t *testing.T, m *Measurement, results []Result) {
 	}
 }
 
-// TestRunGivesUpWhenNothingMoves: somebody unbinds one of the queues, so its messages never come.
+// One queue is unbound during the run, so its messages never arrive.
 func TestRunGivesUpWhenNothingMoves(t *testing.T) {
 	t.Parallel()
 	lengthenUntilSteady(t, func(factor int) error { return runWithUnboundQueue(t, time.Duration(factor)*time.Second) })

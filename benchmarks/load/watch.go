@@ -183,7 +183,7 @@ func (s *stall) check() error {
 		idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered))
 }
 
-// of words a number of deliveries and the goal.
+// of formats a number of deliveries and the goal.
 func (g *goal) of(n uint64) string {
 	if at := g.at.Load(); at > 0 {
 		return fmt.Sprintf("%d of %d", n, at-1)

@@ -82,7 +82,7 @@ const (
 	slower                // by more than tolerance
 )
 
-// String words the interval itself.
+// String formats the interval.
 func (i interval) String() string {
 	if math.IsInf(i.high, 1) {
 		return "unknown"

@@ -87,7 +87,7 @@ func (f *Folder) Remove() error {
 // measures now.
 func Clear(parent string) {
 	parent = cmp.Or(parent, os.TempDir())
-	entries, _ := os.ReadDir(parent) // who cannot read it cannot make a folder either, and says so then
+	entries, _ := os.ReadDir(parent) // Make reports an unusable parent
 	for _, entry := range entries {
 		if path := filepath.Join(parent, entry.Name()); names.MatchString(entry.Name()) && ours(path) {
 			discard(path)
@@ -112,7 +112,7 @@ func ours(path string) bool {
 // leaseTime is how long a broker may take to stop whose generator was killed.
 const leaseTime = 10 * time.Second
 
-// discard deletes a folder, unless somebody uses it.
+// discard deletes a folder, unless it is in use.
 func discard(path string) {
 	owner, free := lock(filepath.Join(path, ownerName))
 	defer owner.Close()

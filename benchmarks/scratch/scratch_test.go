@@ -51,9 +51,9 @@ func TestOnlyWhatIsOursAndNobodysIsCleared(t *testing.T) {
 			}
 		}
 	}
-	keep("millrace-bench-1", nil)                                       // somebody's, who likes the name
+	keep("millrace-bench-1", nil)                                       // a user's folder with a matching name
 	keep("millrace-bench-2", map[string]string{ownerName: "mine"})      // the same
-	keep("millrace-bench-results", map[string]string{ownerName: claim}) // a copy that has a name
+	keep("millrace-bench-results", map[string]string{ownerName: claim}) // a renamed copy
 	keep("my-millrace-bench-3", map[string]string{ownerName: claim})    // the same
 	elsewhere := abandon(t, t.TempDir())                                // behind a link, it is in no folder of ours
 	if err := os.Symlink(elsewhere.Path, filepath.Join(parent, "millrace-bench-4")); err != nil {

@@ -30,7 +30,7 @@ func (r *Row) median(broker int, of metric) float64 { return median(r.rounds(bro
 // notMeasured fills the cell of a broker whose TLS port is not known.
 const notMeasured = "not measured"
 
-// cell words the median, and of several rounds the least and the most behind it.
+// cell formats the median, followed by the range if there were several rounds.
 func (r *Row) cell(broker int, of metric) string {
 	if slices.Contains(r.NoTLS, broker) {
 		return notMeasured
@@ -43,7 +43,7 @@ func (r *Row) cell(broker int, of metric) string {
 	return text
 }
 
-// atMost words the most of several rounds.
+// atMost formats the maximum of several rounds.
 func atMost(v float64) string {
 	if math.IsInf(v, 1) {
 		return "rate missed"

@@ -82,7 +82,7 @@ func (r *Report) neighbours() []section {
 	}
 }
 
-// besideAlone words p50 / p99, and how many times those of the first row they are.
+// besideAlone formats p50 / p99, and their ratios to the first row.
 func besideAlone(row, alone *Row, broker int, of func(func(*load.Latency) time.Duration) metric) string {
 	var ratios []string
 	for _, p := range percentiles()[:2] {
@@ -95,7 +95,7 @@ func besideAlone(row, alone *Row, broker int, of func(func(*load.Latency) time.D
 	return text
 }
 
-// shares words the processors that broker, generator and neighbour used.
+// shares formats the CPU use of the broker, the generator and the neighbour.
 func (r *Row) shares(broker int) string {
 	var parts []string
 	for _, cpu := range []func(*load.Result) float64{

@@ -81,7 +81,7 @@ func (r *Report) spreadNote() string {
 	return fmt.Sprintf("; bars show the range of %d rounds", r.Rounds)
 }
 
-// micro words microseconds, milli milliseconds: in the unit above where there are a thousand.
+// micro formats microseconds, and milli milliseconds. Both switch to the next unit at 1,000.
 func micro(v float64) string {
 	if v >= 999.5 {
 		return milli(v / 1000)

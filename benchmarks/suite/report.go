@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/benchmarks/processors"
 )
 
-// Report words and draws an outcome.
+// Report renders an outcome as text and charts.
 type Report struct {
 	*Outcome
 	Title string

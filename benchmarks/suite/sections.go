@@ -162,7 +162,7 @@ func (r *Report) latencies(rows []*Row) *table {
 	return t
 }
 
-// latencies words some percentiles, or that there are none at the rate that was asked for.
+// latencies formats percentiles, or says that the requested rate was not reached.
 func (r *Row) latencies(broker int, of func(func(*load.Latency) time.Duration) metric, percentiles []func(*load.Latency) time.Duration) string {
 	if slices.Contains(r.NoTLS, broker) {
 		return notMeasured

@@ -41,7 +41,7 @@ func TestRatiosSayHowFarTheFirstIsAhead(t *testing.T) {
 	if got := times([]float64{2, 50, 1}, less); !slices.Equal(got, []float64{25, 0.5}) {
 		t.Errorf("less is better: %v", got)
 	}
-	// What stands above must be what is divided: a cost of 2 beside one of 50 is 25 times less, not more.
+	// The heading must name the dividend first: a cost of 2 beside one of 50 is 25 times less, not more.
 	if got := ratioNames([]string{"a", "b", "c"}, more); !slices.Equal(got, []string{"a : b", "a : c"}) {
 		t.Errorf("more is better: %v", got)
 	}
@@ -250,7 +250,7 @@ func TestConfigNamesAllFaults(t *testing.T) {
 	}
 }
 
-// Whoever compares two brokers wants both: one that is not there is told before anything is measured.
+// An unreachable broker is reported before anything is measured.
 func TestSuiteNeedsAllBrokers(t *testing.T) {
 	var brokers []contender.Contender
 	for _, text := range []string{contender.Itself, "gone=amqp://127.0.0.1:1"} {

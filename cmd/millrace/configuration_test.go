@@ -67,7 +67,7 @@ func TestDefaultsCanBeWrittenIntoAFile(t *testing.T) {
 	}
 }
 
-// What the command line says is read from its flags, so each must tell what it was set to: one made by pflag's Func does not.
+// Settings are read back from the flags, so each flag must report its value. One made by pflag's Func does not.
 func TestFlagsTellWhatTheyWereSetTo(t *testing.T) {
 	main.NewSettings().VisitAll(func(f *pflag.Flag) {
 		for _, value := range []string{"1", "1s", "true", "a=b"} { // whichever the flag takes

@@ -28,8 +28,8 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/reference/log-tools.md", "[lmr]*.txtar"},
 }
 
-// What the manual shows of a command is what a transcript has of it, so it is what the command prints. The times that a
-// command is shown are those that the transcripts run it, in their order. A line that is only … stands for lines left out.
+// The manual's command output must match the transcripts. If a command appears several times, the occurrences
+// are matched in order. A line that is only … stands for omitted lines.
 func TestManualShowsWhatCommandsPrint(t *testing.T) {
 	for _, m := range manual {
 		t.Run(m.page, func(t *testing.T) {

@@ -121,7 +121,7 @@ func smallScene(c *scene) {
 	c.send("", "q", amqp.Publishing{Body: []byte("two")})
 }
 
-// purgedScene leaves a durable queue billing that somebody has purged. It had an order that went to the queue mail, too.
+// purgedScene leaves a purged durable queue, billing. It had an order that also went to the queue mail.
 func purgedScene(c *scene) {
 	c.queue("billing", nil)
 	c.queue("mail", nil)

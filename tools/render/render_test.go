@@ -207,7 +207,7 @@ func TestEveryLineOfJSONIsAnObject(t *testing.T) {
 	}
 }
 
-// What comes from messages must not move a terminal's cursor, whatever they hold.
+// A message's content must never move a terminal's cursor.
 func TestNothingOfARecordReachesTheTerminalAsAControl(t *testing.T) {
 	for _, format := range []render.Format{render.Human, render.JSON, render.Hex} {
 		out := shown(t, sample(t), render.Config{Format: format, Names: names{}, Decode: true})

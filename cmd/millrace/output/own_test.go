@@ -95,7 +95,7 @@ func TestAPanicIsReadWhereSomebodyReads(t *testing.T) {
 	}
 }
 
-// What is written waits for the reader, although the descriptor does not.
+// Writes wait for the reader, although the descriptor is non-blocking.
 func TestAWriterOfItsOwnLosesNothing(t *testing.T) {
 	for name, pair := range map[string]func(*testing.T) [2]int{"pipe": pipe, "socket": socket} {
 		t.Run(name, func(t *testing.T) {

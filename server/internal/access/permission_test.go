@@ -128,7 +128,7 @@ func TestTopicPermissions(t *testing.T) { // AUTH-03
 	}
 }
 
-// Whoever chooses names must not get in by one that keeps the expression busy.
+// A name that makes the expression time out must not grant access.
 func TestPermissionThatIsNotFoundOutInTimeIsRefused(t *testing.T) { // AUTH-01, AUTH-03
 	const expression = `^(a+)+$(?<!b)`
 	control := build(t, vhost("/"), user("ann"), permit("ann", "/", expression, `^((?!dlq).)*$`, "^$"), permitTopic("ann", "/", "pt", expression, ""))

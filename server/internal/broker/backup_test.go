@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
-// What was confirmed before is in the backup, in whatever state checkpoints and queues were, and a broker opens it.
+// A broker can open a backup, and finds all messages confirmed before it, whatever the state of checkpoints and queues.
 func TestABackupIsADataFolder(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

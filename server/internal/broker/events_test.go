@@ -66,7 +66,7 @@ func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 	}
 }
 
-// What a transaction publishes is told of at once, also if it is rolled back; that takes an append of its own.
+// A transaction's publishes are traced at once, even if it is rolled back. That needs a separate append.
 func TestTraceTellsOfWhatATransactionPublishes(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
@@ -137,7 +137,7 @@ func TestMessageAsLargeAsAFileOfTheLogIsTraced(t *testing.T) {
 	}
 }
 
-// A header that is longer than a frame would cost whoever reads events his connection.
+// A header that is longer than a frame would close the connection of the events' consumer.
 func TestEventsFitIntoAFrame(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

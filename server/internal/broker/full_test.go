@@ -88,7 +88,7 @@ func TestProcessWithoutDescriptorsWaitsAsOnAFullDisk(t *testing.T) {
 	coretest.Want(t, "ready", c.Ready("q"), stored+1)
 }
 
-// What has left its queue while the disk was full is nowhere but with the journal's writer.
+// While the disk is full, only the journal's writer knows which messages have left their queues.
 func TestSettlementsThatFoundNoRoomAreWrittenAtTheEnd(t *testing.T) {
 	t.Parallel()
 	f, disk := coretest.OpenFull(t)

@@ -156,7 +156,7 @@ func TestLogTellsWhoseTransactionSettledAMessage(t *testing.T) {
 	coretest.Want(t, "story", strings.Join(storyOf(f, idOf(f, "q")), ", "), "ack 1 by <nil> of guest at <nil> on 1")
 }
 
-// What a segment tells can be read without those before the last, which may be gone.
+// A segment must be readable without the earlier ones, which may be gone.
 func TestConsumerIsNamedAgainInEachSegmentInWhichItSettles(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenKeeping(t)

@@ -126,7 +126,6 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 	f.WantIndexSetAside("damaged")
 }
 
-// An index that somebody has removed is rebuilt as well.
 func TestRemovedIndexIsRebuiltWhileTheBrokerRuns(t *testing.T) {
 	t.Parallel()
 	f := coretest.OpenWith(t, broker.Config{CheckpointEvery: 10 * time.Millisecond, Alarms: alarm.Config{Every: 10 * time.Millisecond}})

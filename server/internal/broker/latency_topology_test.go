@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// declaredMeanwhile counts the queues that another client declares one after the other while a change of very much is under
-// way: since begun reports that, until change returns. Whoever waits for the topology gets it at the change's next pause.
+// declaredMeanwhile counts the queues that another client declares during a large change, from the time that begun
+// returns true until change returns. A waiting client gets the topology lock at the change's next pause.
 func declaredMeanwhile(f *coretest.Fixture, change func() error, begun func() bool) (n int) {
 	f.Helper()
 	c := f.Client()

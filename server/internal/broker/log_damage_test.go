@@ -24,7 +24,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// What a consumer without acknowledgements is handed has left its queue; it must not leave the log before
+// A message for a no-ack consumer has already left its queue, but must stay in the log until
 // the connection has sent it.
 func TestDeliveriesNotSentYetKeepTheirRecords(t *testing.T) {
 	t.Parallel()
@@ -169,7 +169,7 @@ func TestDiskThatFailsStopsTheLogAndNotTheDeliveries(t *testing.T) {
 	f.Broker = nil
 	broken.Store(false)
 	f.Start()
-	// What was acknowledged comes back, for the log does not know it.
+	// The acked message returns, because the log has no record of the ack.
 	if left := f.Client().Drain(q); left != "a+ b c" && left != "a+ b+ c" && left != "a+ b+ c+" {
 		t.Errorf("after the restart: %s", left)
 	}

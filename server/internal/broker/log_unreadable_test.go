@@ -78,7 +78,7 @@ func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
 	coretest.Want(t, "dead letter", c.Received(1), "1")
 }
 
-// What the disk does not give stays in its queue, and what is damaged leaves it.
+// A message stays in its queue after a read error, and leaves it only if it is damaged.
 func TestOnlyWhatIsDamagedLeavesItsQueueUnread(t *testing.T) {
 	t.Parallel()
 	for _, end := range coretest.Ends {

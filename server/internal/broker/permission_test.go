@@ -71,7 +71,7 @@ func TestWhatEachOperationNeeds(t *testing.T) { // AUTH-01, AUTH-02
 				coretest.WantError(t, test.do(c), refusal.Forbidden,
 					fmt.Sprintf("%s access to %s '%s' in vhost '/' refused for user '%s'", operation, kind, name, user))
 			}
-			// Whoever has all of them gets as far as anybody.
+			// A user with all permissions is not refused.
 			c := connectAs(f, "all", ".*", ".*", ".*")
 			var refused *refusal.Error
 			if err := test.do(c); errors.As(err, &refused) && refused.Cause == refusal.Forbidden {

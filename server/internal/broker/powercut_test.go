@@ -31,8 +31,8 @@ var (
 	powerSeed = flag.Uint64("power.seed", 1, "seed of the power cut test")
 )
 
-// TestNothingPromisedIsLostInPowerCuts cuts the power of a whole broker at moments of its work on the disk, and holds
-// what starts from the remains against what clients had been told by then.
+// TestNothingPromisedIsLostInPowerCuts cuts a broker's power during disk operations, and compares the recovered
+// state with the promises made to clients until then.
 func TestNothingPromisedIsLostInPowerCuts(t *testing.T) {
 	t.Parallel()
 	const each = 40 // cut points of one broker

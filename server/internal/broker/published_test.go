@@ -59,7 +59,7 @@ func TestPublishesAreCountedWhereOperatorsLook(t *testing.T) {
 	same(t, "publishers after a channel has closed", clients.Publishers[queue.AMQP091], 1)
 }
 
-// Whoever watches takes a counter that falls for one that began again, and what is left of it for new messages.
+// Monitoring treats a falling counter as a reset, and would count its remaining value as new messages.
 func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)
@@ -84,7 +84,7 @@ func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 	same(t, "after the end of the virtual host", after, before)
 }
 
-// Each exchange that somebody has published to is counted: those that are gone must not stay for ever.
+// Each exchange that has had a publish has a counter. Those of deleted exchanges must not leak.
 func TestCountsOfExchangesThatAreGoneAreForgotten(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

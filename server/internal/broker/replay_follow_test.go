@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// Who has nothing but the log comes to the state of the broker that wrote it, whatever clients did.
+// Replaying only the log yields the state of the broker that wrote it, whatever clients did.
 func TestLogAloneMakesTheSameState(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {

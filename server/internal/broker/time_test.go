@@ -43,7 +43,7 @@ func TestDelaysAndLifetimesDoNotFollowTheMachinesClock(t *testing.T) {
 	}
 }
 
-// What survives a restart is reckoned from the later of the time of day and the newest time in the log.
+// After a restart, time resumes from the wall clock or the newest time in the log, whichever is later.
 func TestDelaysSurviveARestartWithAnotherClock(t *testing.T) {
 	t.Parallel()
 	for name, off := range map[string]struct{ before, after time.Duration }{

@@ -26,7 +26,7 @@ func lookedAt(c *coretest.Client, tag queue.Tag) {
 	coretest.Want(c.F, "behind it", c.Received(1), "behind")
 }
 
-// DLX-11: a dead letter that nobody takes stays, and goes as soon as somebody does.
+// DLX-11: a dead letter waits until a queue accepts it.
 func TestDeadLetterWaitsUntilSomebodyTakesIt(t *testing.T) {
 	t.Parallel()
 	f := coretest.Open(t)

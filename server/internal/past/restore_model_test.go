@@ -30,7 +30,7 @@ type restoreModel struct {
 	*rand.Rand
 	c        *coretest.Client
 	staged   map[string]*modelMessage // routed and not in the log yet, by body: as a publisher's are beside everything else
-	late     *coretest.Client         // who has staged them
+	late     *coretest.Client         // the client that staged them
 	messages map[segment.LSN]*modelMessage
 	queues   [4]*modelQueue
 	counts   map[string]int // of what was restored and refused, over all seeds

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Who declares what another has declared just now is promised that it lasts, too.
+// A redeclaration also promises durability, so it must wait for the first declaration's sync.
 func TestAnswerThatSomethingExistsWaitsForItsSync(t *testing.T) {
 	t.Parallel()
 	exchange := topology.ExchangeDeclaration{Name: "x", Type: "fanout", Durable: true}

@@ -50,7 +50,7 @@ func TestTokensAreCheckedBeforeTheyAreBelieved(t *testing.T) {
 	}
 }
 
-// Whoever knows a public key could sign with it, if it were taken for a symmetric one.
+// If a public key were accepted as a symmetric key, anyone could sign with it.
 func TestOnlyAsymmetricAlgorithmsAreTaken(t *testing.T) {
 	key := newRSA(t, "")
 	der, err := x509.MarshalPKIXPublicKey(key.public)
