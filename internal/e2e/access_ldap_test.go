@@ -53,7 +53,7 @@ func startSlapd(t *testing.T, authority *brokertest.Authority) (plain, secure st
 
 // startWithLDAP starts a broker whose users have permissions, but no passwords.
 func startWithLDAP(t *testing.T, flags string, users ...string) *brokertest.Broker {
-	b := brokertest.New(t, strings.Fields("--auth internal,ldap:internal --login-wait 0 "+flags)...)
+	b := brokertest.Start(t, t.TempDir(), strings.Fields("--auth internal,ldap:internal --login-wait 0 "+flags)...)
 	for _, name := range users {
 		b.Operate(t, "user", "add", name, "--no-password")
 		b.Operate(t, "permission", "set", name)

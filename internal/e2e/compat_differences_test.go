@@ -119,7 +119,7 @@ var differences = []difference{
 	{in4 | sometimes, "e2e/TestConnectionCloseIsAnsweredAfterTheCleanUp", "ERR-08", "exclusive queues are deleted before close-ok; in RabbitMQ 4 they may outlast it"},
 	{in4 | sometimes, "e2e/TestExclusiveQueueGoesWithItsConnection/*", "QUEUE-10", "a publish to an exclusive queue that is being deleted is confirmed; on RabbitMQ 4 it may fail"},
 	{in4 | sometimes, "e2e/TestRepliesToAGoneRequesterAreUnroutable", "REPLY-04", "a mandatory reply to a client that has just disconnected is returned; RabbitMQ 4 may drop it"},
-	{in4, "amqp091/TestQueueDeletedBeforeTheCommit", "TX-05", "a commit succeeds although one of its queues was deleted; RabbitMQ 4 closes the connection"},
+	{in4, "amqp091/Test*DeletedBeforeTheCommit", "TX-05", "a commit succeeds although one of its queues was deleted; RabbitMQ 4 closes the connection"},
 	{in4, "e2e/TestConsumerArguments/failover", "CONS-05", "the type of `x-cancel-on-ha-failover` is checked; RabbitMQ 4 ignores that argument"},
 	{in4, "e2e/TestGetFromAQuorumQueueWithASingleActiveConsumer", "SAC-04", "the reply code is the same, but RabbitMQ 4 words the text differently"},
 	{in4, "e2e/TestWhatAStreamRefuses/no-ack", "STR-02", "the reply code is the same, but RabbitMQ 4 words the text differently"},

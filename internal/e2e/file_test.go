@@ -48,7 +48,7 @@ const fileTimeout = 10 * time.Minute
 func TestFileArrivesThroughKills(t *testing.T) {
 	t.Parallel()
 	size := testsize.Pick[int64](60e6, 150e6, 5e9)
-	source, folder, b := randomFile(t, "large.bin", size), t.TempDir(), brokertest.New(t)
+	source, folder, b := randomFile(t, "large.bin", size), t.TempDir(), brokertest.Start(t, t.TempDir())
 	b.Operate(t, "policy", "set", "small", `\.file-`, "max-length-bytes=1000", "max-age=1s")
 	for _, args := range [][]string{{"send", "files", source}, {"receive", "files", folder}} {
 		proxy := brokertest.StartProxy(t, b.Address(t))
@@ -86,7 +86,7 @@ func filesIn(folder string) []string {
 
 func TestEachFileGoesToOneReceiver(t *testing.T) {
 	t.Parallel()
-	b, root, sources := brokertest.New(t), t.TempDir(), map[string]string{}
+	b, root, sources := brokertest.Start(t, t.TempDir()), t.TempDir(), map[string]string{}
 	for _, folder := range []string{"a", "b"} {
 		startFileCommand(t, b.Address(t), "receive", "files", filepath.Join(root, folder), "--follow")
 	}
@@ -111,7 +111,7 @@ func TestEachFileGoesToOneReceiver(t *testing.T) {
 
 func TestReceivedFileStaysInItsFolderAndReplacesNothing(t *testing.T) {
 	t.Parallel()
-	b, source, existing := brokertest.New(t), randomFile(t, "new", 10), randomFile(t, "old", 20)
+	b, source, existing := brokertest.Start(t, t.TempDir()), randomFile(t, "new", 10), randomFile(t, "old", 20)
 	folder, c := filepath.Dir(existing), b.Connect(t)
 	b.Operate(t, "file", "send", "files", source)
 	announcement, _, err := c.Get("files", true)
@@ -129,7 +129,7 @@ func TestReceivedFileStaysInItsFolderAndReplacesNothing(t *testing.T) {
 
 func TestLastVersionOfAFileWinsAfterFailedReceives(t *testing.T) {
 	t.Parallel()
-	b, first, second, target := brokertest.New(t), randomFile(t, "a", 1), randomFile(t, "a", 2), randomFile(t, "a", 3)
+	b, first, second, target := brokertest.Start(t, t.TempDir()), randomFile(t, "a", 1), randomFile(t, "a", 2), randomFile(t, "a", 3)
 	b.Operate(t, "queue", "declare", "files", "--type", "quorum")
 	b.Operate(t, "policy", "set", "strict", "^files$", "delivery-limit=0")
 	b.Operate(t, "file", "send", "files", first, second, first)
@@ -143,7 +143,7 @@ func TestLastVersionOfAFileWinsAfterFailedReceives(t *testing.T) {
 
 func TestCleanDeletesOnlyAbandonedPieces(t *testing.T) {
 	t.Parallel()
-	b, whole, large, folder := brokertest.New(t), randomFile(t, "whole", 10), randomFile(t, "large", 12<<20), t.TempDir()
+	b, whole, large, folder := brokertest.Start(t, t.TempDir()), randomFile(t, "whole", 10), randomFile(t, "large", 12<<20), t.TempDir()
 	b.Operate(t, "file", "send", "files", whole)
 	proxy := brokertest.StartProxy(t, b.Address(t))
 	proxy.StallAfter(10 << 20)

@@ -40,7 +40,7 @@ func resumePeer(t *testing.T, address, id string, filters ...mqtt.Filter) *mqttP
 func TestConvertedBrokerTreatsDevicesAsMosquittoDoes(t *testing.T) {
 	t.Parallel()
 	flags, address := convertedFlags(t, "")
-	brokertest.New(t, flags...)
+	brokertest.Start(t, t.TempDir(), flags...)
 	hub := dialPeer(t, address, "placeholder", "hub", nil)
 	if hub == nil || !hub.subscribe("$SYS/broker/version") {
 		t.Fatal("an unknown user cannot log in and read $SYS")
@@ -63,7 +63,7 @@ func TestSmallDeviceGetsSmallTLSRecords(t *testing.T) {
 	needsProgram(t, "openssl")
 	plain, secure := brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1")
 	certificate, key := brokertest.NewAuthority(t).ServerFiles(t)
-	brokertest.New(t, "--mqtt", plain, "--mqtt-tls", secure, "--tls-cert", certificate, "--tls-key", key)
+	brokertest.Start(t, t.TempDir(), "--mqtt", plain, "--mqtt-tls", secure, "--tls-cert", certificate, "--tls-key", key)
 	dialPeer(t, plain, "", "hub", nil).publish("state", strings.Repeat("x", 5000)+"the end", true)
 	device := exec.Command("openssl", "s_client", "-connect", secure, "-tls1_2", "-maxfraglen", "512", "-msg", "-ign_eof")
 	subscribe := &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{mqtttest.Filter("state", 0)}}

@@ -68,7 +68,7 @@ func TestMQTTBridgeCarriesBothWaysThroughKills(t *testing.T) {
 		"persistence true\npersistence_location %s/\nlog_type all\nlog_dest stderr\nlog_dest file %s\n", port, t.TempDir(), packets))
 	stop, proxy := runMosquitto(t, program, conf), brokertest.StartProxy(t, far)
 	flags, near := convertedFlags(t, "connection far\naddress "+proxy.Address+"\ntopic # both 2 near/ far/\n")
-	b, sides := brokertest.New(t, flags...), map[string]string{"near": near, "far": far}
+	b, sides := brokertest.Start(t, t.TempDir(), flags...), map[string]string{"near": near, "far": far}
 	for side, other := range map[string]string{"near": "far", "far": "near"} {
 		dialPeer(t, sides[side], "", "", nil).publish(side+"/state/"+side, "retained", true)
 		p := dialPeer(t, sides[other], "", "", nil)
@@ -117,7 +117,7 @@ func TestRefusedMQTTBridgeIsNamedAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	far := startMosquittoWith(t, findMosquitto(t), passwordFile("narrow", "wide"), "user narrow\ntopic up/open\nuser wide\ntopic #\n")
 	near := brokertest.FreeAddress(t, "127.0.0.1")
-	b, watcher := brokertest.New(t, "--mqtt", near), dialPeer(t, far, "wide", "watcher", nil)
+	b, watcher := brokertest.Start(t, t.TempDir(), "--mqtt", near), dialPeer(t, far, "wide", "watcher", nil)
 	watcher.subscribe("#")
 	add := func(uri string) {
 		b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://"+uri, "up/# out 1", "--replace")
@@ -141,7 +141,7 @@ func TestRefusedMQTTBridgeIsNamedAndLosesNothing(t *testing.T) {
 func TestMQTTBridgeSettlesRetainedConflictsAndSendsOneCopy(t *testing.T) {
 	t.Parallel()
 	far, near := startMosquittoWith(t, findMosquitto(t), passwordFile("wide"), "user wide\ntopic #\n"), brokertest.FreeAddress(t, "127.0.0.1")
-	b := brokertest.New(t, "--mqtt", near)
+	b := brokertest.Start(t, t.TempDir(), "--mqtt", near)
 	here, there := dialPeer(t, near, "", "here", nil), dialPeer(t, far, "wide", "there", nil)
 	here.subscribe("new/#", "ready")
 	there.publish("ready", "yes", true)
@@ -164,7 +164,7 @@ func TestMovedMQTTBridgeSendsOneCopyAndLeavesNoSubscription(t *testing.T) {
 	t.Parallel()
 	far := startMosquittoWith(t, findMosquitto(t), passwordFile("wide"), "user wide\ntopic #\n")
 	near, first := brokertest.FreeAddress(t, "127.0.0.1"), brokertest.FreeAddress(t, "127.0.0.1")
-	b, former := brokertest.New(t, "--mqtt", near), brokertest.New(t, "--mqtt", first)
+	b, former := brokertest.Start(t, t.TempDir(), "--mqtt", near), brokertest.Start(t, t.TempDir(), "--mqtt", first)
 	subscribed := func() bool { return strings.Contains(former.Operate(t, "binding", "ls"), "amq.topic") }
 	b.Operate(t, "bridge", "add", "mqtt", "home", "mqtt://guest:guest@"+first, "a/+ in 2", "+/b in 1")
 	brokertest.Eventually(t, "the subscription", subscribed)

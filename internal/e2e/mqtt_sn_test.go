@@ -33,7 +33,7 @@ func newSensor(t *testing.T, b *brokertest.Broker) *sensor {
 func startGateway(t *testing.T) (*brokertest.Broker, *mqttPeer) {
 	t.Parallel()
 	address := brokertest.FreeAddress(t, "127.0.0.1")
-	b := brokertest.New(t, append([]string{"--mqtt", address}, withMQTTSN...)...)
+	b := brokertest.Start(t, t.TempDir(), append([]string{"--mqtt", address}, withMQTTSN...)...)
 	hub := dialPeer(t, address, "", "hub", nil)
 	hub.subscribe("#")
 	return b, hub

@@ -26,7 +26,7 @@ func dialSTOMP(t *testing.T, b *brokertest.Broker, vhost string) *stomptest.Conn
 
 func TestSTOMPMessageWithAReceiptSurvivesAKill(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t, withSTOMP...)
+	b := brokertest.Start(t, t.TempDir(), withSTOMP...)
 	check(t, dialSTOMP(t, b, "/").Call("SEND", "kept", "destination", "/queue/q", "persistent", "true"))
 	b.Kill()
 	brokertest.Start(t, b.Dir).Connect(t).WantBodies("q", "kept")
@@ -63,7 +63,7 @@ func TestBrowserReceivesOverSTOMP(t *testing.T) {
 		t.Skip("chromium is not installed")
 	}
 	web := brokertest.FreeAddress(t, "127.0.0.1")
-	c := dialSTOMP(t, brokertest.New(t, append([]string{"--stomp-ws", web}, withSTOMP...)...), "/")
+	c := dialSTOMP(t, brokertest.Start(t, t.TempDir(), append([]string{"--stomp-ws", web}, withSTOMP...)...), "/")
 	check(t, c.Call("SEND", "grüße", "destination", "/queue/in"))
 	check(t, c.Call("SUBSCRIBE", "", "destination", "/queue/out", "id", "s"))
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, stompPage, web) }))

@@ -24,7 +24,7 @@ var incidentFlags = []string{"--http", "127.0.0.1:0", "--retain-bytes", "2MiB"}
 
 func newIncident(t *testing.T) *incident {
 	t.Parallel()
-	in := &incident{Broker: brokertest.New(t, incidentFlags...), t: t}
+	in := &incident{Broker: brokertest.Start(t, t.TempDir(), incidentFlags...), t: t}
 	in.c = in.ConnectWith(t, amqp.Config{Properties: amqp.Table{"connection_name": "shop"}})
 	in.Operate(t, "queue", "declare", "dead")
 	in.c.ConfirmMode()

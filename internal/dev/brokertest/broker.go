@@ -76,6 +76,7 @@ func Start(t testing.TB, dir string, flags ...string) *Broker {
 // StartWrapped is like Start for any build of millrace. It runs it through wrapper, an optional command that executes its arguments.
 func StartWrapped(t testing.TB, wrapper []string, path, dir string, flags ...string) *Broker {
 	t.Helper()
+	NeedsProcess(t)
 	b, err := launch(wrapper, path, dir, flags)
 	if b != nil {
 		t.Cleanup(func() { b.Finish(t) })
