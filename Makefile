@@ -67,13 +67,16 @@ cluster: plain-build ## build and start three nodes on this machine, with data i
 quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
 	RAPID_CHECKS=20 go test $(OVERLAP) -short $$(echo "$(PACKAGES)" | grep -v /benchmarks)
 
-# The tests that start a process or check old releases' data have no small size, so 'make unit' runs them. It also tests the
-# rigs and the packages below benchmarks, which a newcomer does not need.
+# With an empty cache, 'make test' must take at most twice as long as 'make run'. Most of its time goes into compiling and linking
+# a broker for each package, so it leaves these packages to 'make unit', 'make models' and 'make lint'. 'make unit' also runs the
+# tests that start a process or check old releases' data, which have no small size.
+LATER = /benchmarks /internal/dev/ $(addprefix /server/internal/,permtest cluster role bridge offsite frontend/clienttest)
+
 .PHONY: test
 test: export MILLRACE_QUICK = 1
 test: export RAPID_CHECKS = 20
-test: plain-build ## the tests of the broker and its tools at their smallest sizes, and one end-to-end path for each protocol; needs only Go
-	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v -e /permtest -e /internal/dev/ -e /benchmarks/)
+test: plain-build ## the tests of a single broker and its tools at their smallest sizes, and one end-to-end path for each protocol; needs only Go
+	$(PREBUILT) go test $(OVERLAP) -short -skip '^TestReleased' $$(echo "$(PACKAGES)" | grep -v $(addprefix -e ,$(LATER)))
 	$(PREBUILT) go test $(OVERLAP) -run '^TestSmoke' ./internal/e2e
 
 .PHONY: lint
