@@ -56,7 +56,7 @@ func TestFileArrivesThroughKills(t *testing.T) {
 			proxy.StallAfter(int(size / 3))
 			p := startFileCommand(t, proxy.Address, args...)
 			brokertest.EventuallyWithin(t, fileTimeout, "a third of the file has passed", proxy.Stalled)
-			if peak := residentOf(t, p.PID()).peak; peak > 100 {
+			if peak := residentOf(t, p.PID()).peak; peak > 100 && !brokertest.RaceEnabled { // the detector multiplies memory use
 				t.Errorf("%s has used %v", args[0], peak)
 			}
 			return p
