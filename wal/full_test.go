@@ -124,7 +124,7 @@ func TestLogStartsOnAFullDiskWithoutASpare(t *testing.T) {
 				for start := range starts {
 					if end == "killed" {
 						l.fail(errors.New("killed"))
-						l.Close() //nolint:errcheck // which it tells
+						l.Close() //nolint:errcheck // it returns that failure
 					} else {
 						closeLog(t, l)
 					}
@@ -136,8 +136,10 @@ func TestLogStartsOnAFullDiskWithoutASpare(t *testing.T) {
 							t.Fatalf("start %d: %v", start, err)
 						}
 					}
-					if err := tryAppend(l, "publish"); !errors.Is(err, ErrFull) && disk.Name != smalldisk.Btrfs.Name { // which finds some room
+					if err := tryAppend(l, "publish"); !errors.Is(err, ErrFull) && disk.Name != smalldisk.Btrfs.Name { // btrfs may find some space
 						t.Errorf("start %d: what is not vital: %v", start, err)
+					} else if err == nil {
+						want = append(want, "publish")
 					}
 				}
 				disk.Empty()

@@ -104,8 +104,7 @@ func allocatedSize(file *os.File) (size, has int64, err error) {
 // is any. If an earlier start has used up the files, it makes them from the unused ends of the segments that Open found.
 func (sp *sparePool) takeStartReserve() bool {
 	sp.log.mu.Lock()
-	need := sp.needed
-	size := sp.startReserveSizeLocked(need)
+	size, least := sp.startReserveSizeLocked(sp.needed), max(sp.needed, minStartReserve)
 	sp.log.mu.Unlock()
 	if _, err := os.Stat(sp.log.file(startName(0))); err != nil {
 		sp.log.trimUnsealed()
@@ -113,12 +112,22 @@ func (sp *sparePool) takeStartReserve() bool {
 	var taken []*spare
 	for {
 		for i := range startFiles {
-			if s := sp.takeStartFile(sp.log.file(startName(i)), size, max(need, minStartReserve)); s != nil {
+			if s := sp.takeStartFile(sp.log.file(startName(i)), size, least); s != nil {
 				taken = append(taken, s)
 			}
 		}
 		if len(taken) > 0 || sp.log.cfg.GiveRoom == nil || !sp.log.cfg.GiveRoom() {
 			break
+		}
+	}
+	// Without fallocate the files hold zeros, and overwriting those may need new blocks. Deleting the second file provides them.
+	// A single file has taken all the free space, so it must give some back. Truncation may not free part of an extent.
+	if platform.Portable && len(taken) == 1 && taken[0].size >= 2*least+2*segment.HeaderSize {
+		only := taken[0]
+		only.discard()
+		taken = nil
+		if s := sp.takeStartFile(only.path, only.size/2&^(segment.HeaderSize-1), least); s != nil {
+			taken = append(taken, s)
 		}
 	}
 	sp.log.mu.Lock()
