@@ -12,35 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/tools/command"
 )
-
-// listen stands where a broker is expected, and does to each connection what it is told.
-func listen(t *testing.T, serve func(net.Conn)) (host string) {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var serving sync.WaitGroup
-	serving.Go(func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			serving.Go(func() {
-				defer conn.Close()
-				serve(conn)
-			})
-		}
-	})
-	t.Cleanup(func() {
-		listener.Close()
-		serving.Wait()
-	})
-	return listener.Addr().String()
-}
 
 // silence reads until the other side gives up.
 func silence(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
@@ -60,13 +34,13 @@ func TestUnreachableBrokerEndsARunAtOnce(t *testing.T) {
 		"refused": {"amqp://127.0.0.1:1", "connection refused"},
 		// A name with too long a part has no address, and no server is asked for it.
 		"no name":          {"amqp://" + strings.Repeat("x", 64), "no such host"},
-		"silent":           {"amqp://" + listen(t, silence), "no response within 3s"},
-		"silent by TLS":    {"amqps://" + listen(t, silence), "no response within 3s"},
-		"hangs up":         {"amqp://" + listen(t, func(net.Conn) {}), "the server may not speak AMQP"},
-		"web server":       {"amqp://" + listen(t, greeting("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")), "the server does not speak AMQP 0-9-1"},
-		"mail server":      {"amqp://" + listen(t, greeting("220 mail.example ESMTP\r\n")), "the server does not speak AMQP 0-9-1"},
-		"shell":            {"amqp://" + listen(t, greeting("SSH-2.0-OpenSSH_9.2\r\n")), "the server does not speak AMQP 0-9-1"},
-		"another AMQP":     {"amqp://" + listen(t, greeting("AMQP\x00\x01\x00\x00")), "the server does not speak AMQP 0-9-1"},
+		"silent":           {"amqp://" + brokertest.Serve(t, silence), "no response within 3s"},
+		"silent by TLS":    {"amqps://" + brokertest.Serve(t, silence), "no response within 3s"},
+		"hangs up":         {"amqp://" + brokertest.Serve(t, func(net.Conn) {}), "the server may not speak AMQP"},
+		"web server":       {"amqp://" + brokertest.Serve(t, greeting("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")), "the server does not speak AMQP 0-9-1"},
+		"mail server":      {"amqp://" + brokertest.Serve(t, greeting("220 mail.example ESMTP\r\n")), "the server does not speak AMQP 0-9-1"},
+		"shell":            {"amqp://" + brokertest.Serve(t, greeting("SSH-2.0-OpenSSH_9.2\r\n")), "the server does not speak AMQP 0-9-1"},
+		"another AMQP":     {"amqp://" + brokertest.Serve(t, greeting("AMQP\x00\x01\x00\x00")), "the server does not speak AMQP 0-9-1"},
 		"TLS without TLS":  {"amqps://" + host, "connect to"},
 		"wrong password":   {"amqp://guest:wrong@" + host, "ACCESS_REFUSED"},
 		"no such vhost":    {"amqp://" + host + "/nowhere", "nowhere"},
@@ -136,7 +110,7 @@ func dying(t *testing.T, broker string, after int64, hangsUp bool) (host string)
 			}
 		}
 	}
-	return listen(t, func(near net.Conn) {
+	return brokertest.Serve(t, func(near net.Conn) {
 		far, err := net.Dial("tcp", broker)
 		if err != nil {
 			t.Error(err)

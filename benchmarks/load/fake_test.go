@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -41,29 +42,11 @@ type fakeConnection struct {
 
 func (b *fakeBroker) start(t *testing.T) client.Address {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var serving sync.WaitGroup
-	serving.Go(func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			serving.Go(func() {
-				defer conn.Close()
-				c := &fakeConnection{broker: b, net: conn}
-				_ = c.serve() // the generator tells what went wrong
-			})
-		}
+	host := brokertest.Serve(t, func(conn net.Conn) {
+		c := &fakeConnection{broker: b, net: conn}
+		_ = c.serve() // the generator reports the failure
 	})
-	t.Cleanup(func() {
-		listener.Close()
-		serving.Wait()
-	})
-	a, err := client.ParseURL("amqp://"+listener.Addr().String(), client.TLS{})
+	a, err := client.ParseURL("amqp://"+host, client.TLS{})
 	if err != nil {
 		t.Fatal(err)
 	}

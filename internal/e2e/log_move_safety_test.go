@@ -19,16 +19,10 @@ import (
 // RabbitMQ.
 func otherAddress(t *testing.T, b *brokertest.Broker, foreign bool) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
 	address := b.Address(t)
 	var running sync.WaitGroup
-	t.Cleanup(func() {
-		listener.Close()
-		running.Wait()
-	})
+	t.Cleanup(running.Wait)
 	relay := func(client net.Conn) {
-		defer client.Close()
 		server, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Error(err)
@@ -46,12 +40,7 @@ func otherAddress(t *testing.T, b *brokertest.Broker, foreign bool) string {
 		}
 		_, _ = io.Copy(client, io.MultiReader(bytes.NewReader(start), server))
 	}
-	running.Go(func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			running.Go(func() { relay(client) })
-		}
-	})
-	return strings.Replace(b.URL, address, listener.Addr().String(), 1)
+	return strings.Replace(b.URL, address, brokertest.Serve(t, relay), 1)
 }
 
 // twoBrokers starts two brokers. The first has the messages 1, 2 and 3 in a quorum queue q, which drops them at their first failed delivery.

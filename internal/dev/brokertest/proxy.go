@@ -210,3 +210,25 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 	_, err := io.ReadFull(r, payload)
 	return payload[:len(payload)-1], err
 }
+
+// Serve listens on loopback and returns the address. It calls serve for each connection, in a new goroutine, and then closes the
+// connection. The end of the test waits for those calls.
+func Serve(t testing.TB, serve func(net.Conn)) (address string) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			serving.Go(func() {
+				defer conn.Close()
+				serve(conn)
+			})
+		}
+	})
+	t.Cleanup(func() {
+		_ = listener.Close()
+		serving.Wait()
+	})
+	return listener.Addr().String()
+}
