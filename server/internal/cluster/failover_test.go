@@ -207,7 +207,8 @@ func TestRolledBackDiskIsReplaced(t *testing.T) {
 	})
 }
 
-// flip damages the first place in the machine's log that has a text.
+// flip damages the first occurrence of text in the machine's segments. Compaction may replace a closed segment that is mostly
+// empty, so text must be in the newest segment or among the messages of a backlog.
 func (m *machine) flip(text string) {
 	m.sim.Helper()
 	paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*.seg")) // the pattern is valid
@@ -359,13 +360,12 @@ func TestNodeWithAHungDiskIsNotElected(t *testing.T) {
 func TestDamagedLeaderLetsAnotherNodeSendTheCopy(t *testing.T) {
 	running(t, func(s *sim) {
 		leader := s.leader()
-		leader.send("precious", strings.Repeat("x", int(leader.segmentSize)), "later")
-		pass(2 * time.Second) // a checkpoint, so that the leader can reopen its folder and vote
+		leader.sendBacklog() // its checkpoint lets the leader reopen its folder and vote
 		want := s.contents()
 		emptied := s.others(leader)[0]
 		emptied.kill()
 		emptied.empty()
-		leader.flip("precious")
+		leader.flip("order 7 ")
 		emptied.start()
 		leader.awaitSetAside()
 		s.awaitEqual()
