@@ -58,6 +58,7 @@ type Move struct {
 	Left       int      `json:"left"`
 	Moved      int      `json:"moved"`
 	Overflowed []string `json:"overflowed,omitempty"` // queues that have exceeded their length limit
+	Superseded int      `json:"superseded,omitzero"`  // those of Left that would replace a last value in their origin
 }
 
 // QueueMatches is the answer to POST /api/queue-matches/{vhost}.

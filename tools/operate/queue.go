@@ -315,8 +315,12 @@ func queueMove() *cobra.Command {
 				"To restore dropped messages, make room and run: %s", name, command.Suggest(c, "undo", "--queue", name, "--kind", "drop"))
 		}
 		if done.Left > 0 {
-			if refused := done.Left - done.HeldBack; refused > 0 {
+			if refused := done.Left - done.HeldBack - done.Superseded; refused > 0 {
 				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(refused))
+			}
+			if done.Superseded > 0 {
+				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: the origin has another value for the same last-value key; "+
+					"to replace that value, name the queue instead of --to-origin\n", messages(done.Superseded))
 			}
 			if done.HeldBack > 0 {
 				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: an earlier message of the same group is unacked, retrying or not accepted; "+

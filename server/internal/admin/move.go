@@ -108,7 +108,9 @@ func moveMessages(r *request) (any, error) {
 		return nil, &f
 	}
 	left := result.Unrouted + result.Refused + result.HeldBack
-	return api.Move{Moved: result.Moved, Left: left, HeldBack: result.HeldBack, Overflowed: result.Overflowed, Full: result.Full}, nil
+	return api.Move{
+		Moved: result.Moved, Left: left, HeldBack: result.HeldBack, Superseded: result.Superseded, Overflowed: result.Overflowed, Full: result.Full,
+	}, nil
 }
 
 // moveBytes is the memory that a move or a replay needs for its batch. It needs twice the size of its largest message as well.
@@ -119,6 +121,7 @@ type addresser struct {
 	to      *destination
 	client  *connection
 	heirs   *topology.Heirs
+	values  broker.LastValues
 	reserve func(bytes int) error
 	typed   bool  // a person has typed the routing key
 	largest int   // the size of the largest message so far
@@ -127,7 +130,7 @@ type addresser struct {
 
 // addresser returns an addresser, which the caller must close. The connection gives its memory back.
 func (r *request) addresser(c *connection, to *destination) (*addresser, error) {
-	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Memory.Reserve, typed: r.typesTopics()}
+	a := &addresser{to: to, client: c, heirs: c.Heirs(), values: broker.LastValues{}, reserve: c.Memory.Reserve, typed: r.typesTopics()}
 	if r.local { // the operator must be able to move messages when clients have used up the memory
 		a.reserve = func(int) error { return nil }
 	}
@@ -161,6 +164,7 @@ func (a *addresser) find(m *message.Message) (to broker.Address, ok bool, err er
 		return to, true, nil
 	}
 	to, ok = origin(m)
+	to.Protects = a.values
 	if q := a.client.VHost().QueueNamed(router.CleanName(to.Queue)); ok && q != nil {
 		ok, err = a.heirs.Inherits(q, m.Link.Original)
 	}

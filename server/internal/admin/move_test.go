@@ -92,6 +92,31 @@ func TestDeadLettersGoBackWithTheirRoutingKey(t *testing.T) {
 	}
 }
 
+func TestDeadLetterReplacesALastValueOnlyInANamedQueue(t *testing.T) {
+	f := newFixture(t)
+	f.want(201, "PUT", "/api/queues/%2F/dead", "")
+	f.want(201, "PUT", "/api/queues/%2F/prices", `{"arguments":{"x-last-value-key":"n","x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"}}`)
+	wantValue := func(mode, want string) {
+		t.Helper()
+		if got := f.getMessages("prices", mode); len(got) != 1 || got[0].Payload != want {
+			t.Fatalf("the queue has %v, want %s", got, want)
+		}
+	}
+	reject := func() {
+		wantValue("reject_requeue_false", "old")
+		f.eventually("a dead letter", func() bool { return len(f.getMessages("dead", "browse")) == 1 })
+	}
+	f.publish("prices", "old")
+	reject()
+	f.wantMove("dead", `{"to_origin":true}`, 200, `{"left":0,"moved":1}`)
+	reject()
+	f.publish("prices", "new")
+	f.wantMove("dead", `{"to_origin":true}`, 200, `{"left":1,"moved":0,"superseded":1}`)
+	wantValue("browse", "new")
+	f.wantMove("dead", `{"to_queue":"prices"}`, 200, `{"left":0,"moved":1}`)
+	wantValue("ack_requeue_false", "old")
+}
+
 func TestMovesAndReplaysDoNotFollowCopies(t *testing.T) {
 	for _, way := range []string{`"to_queue":"parked"`, `"to_exchange":"amq.direct"`} {
 		f := newFixture(t)

@@ -27,6 +27,8 @@ type Address struct {
 	Bridged bool
 	// FollowsCopies routes the message by its CC and BCC headers too.
 	FollowsCopies bool
+	// Protects is set for dead letters that return to their queue. All addresses of a move or replay must share it.
+	Protects LastValues
 }
 
 // Addresser returns the address of a message, or false if it has none.
@@ -68,7 +70,8 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 // MoveResult counts the messages of a move or a replay.
 type MoveResult struct {
 	Moved      int
-	Unrouted   int      // had no address, or no queue at it
+	Unrouted   int      // had no address, or no queue at it; includes Superseded
+	Superseded int      // would have replaced a last value: see [LastValues]
 	Refused    int      // were for one of the queues in Full
 	HeldBack   int      // follow a message of their group that stays
 	Gone       int      // had left their queue, or the log
@@ -95,6 +98,7 @@ type mover struct {
 	// full are the queues that have refused a message. They get no later ones, which would overtake it.
 	full    []*queue.Queue
 	staying stayingGroups
+	values  LastValues // from the addresses; usually nil
 
 	batch  state.Batch
 	claims []queue.Claim // of the batch's messages, if there is a source
@@ -108,7 +112,7 @@ type mover struct {
 // movedAtOnce is the most messages in one batch of a move.
 const movedAtOnce = 256
 
-// errDestinationChanged refuses a batch: one of its queues has filled up or been deleted since the batch was staged.
+// errDestinationChanged refuses a batch: one of its queues has filled up, got a new last value or been deleted since it was staged.
 var errDestinationChanged = errors.New("destination has changed")
 
 // Move moves a queue's ready messages in order. The argument most limits how many it tries. A message leaves the queue and enters all
@@ -207,6 +211,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 		}
 	}
 	last, err := m.commit(&staged)
+	m.values.endBatch(last)
 	if errors.Is(err, errDestinationChanged) {
 		m.result.Full = staged.Full
 		return 0, nil
@@ -262,6 +267,13 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		r.Unrouted++
 		m.staying.add(m.record)
 		return nil
+	}
+	m.values = to.Protects
+	if ok, err := m.values.stage(c.vhost, view, route, m.record); !ok {
+		r.Unrouted++
+		r.Superseded++
+		m.staying.add(m.record)
+		return err
 	}
 	switch a := m.admit(&p, route, r); {
 	case a.Refused:
@@ -436,6 +448,9 @@ func (m *mover) checkQueues() error {
 		if q.Deleted() {
 			return errDestinationChanged
 		}
+	}
+	if m.values.changedLocked() {
+		return errDestinationChanged
 	}
 	return nil
 }

@@ -161,3 +161,30 @@ func TestATransactionLogsNoReturnsOfATransferringConsumer(t *testing.T) {
 		t.Errorf("after a crash the queue delivers %+v", got)
 	}
 }
+
+func TestReturningDeadLettersReplaceNoCurrentValue(t *testing.T) {
+	f := coretest.Open(t)
+	c, other := f.Client(), f.Client()
+	c.DurableWith("prices", amqp.Table{"x-last-value-key": "k"})
+	c.Durable("dead")
+	other.SendWith("prices", "unacked", amqp.Table{"k": "unacked"})
+	other.TakeOne("prices")
+	other.SendWith("prices", "ready", amqp.Table{"k": "ready"})
+	other.Send("prices", "plain")
+	for _, key := range []string{"late", "unacked", "ready"} {
+		c.SendWith("dead", "old-"+key, amqp.Table{"k": key})
+	}
+	c.Send("dead", "old-plain")
+	const series = 300 // more than a batch
+	for n := range series {
+		c.SendWith("dead", fmt.Sprint("free", n), amqp.Table{"k": "free"})
+	}
+	// The first dead letter is staged when a value arrives for its key.
+	publish := atCall(2, func() { other.SendWith("prices", "late", amqp.Table{"k": "late"}) })
+	c.WantMove("dead", broker.Address{Queue: "prices", Protects: broker.LastValues{}}, publish, broker.MoveResult{Moved: series + 1, Unrouted: 3, Superseded: 3})
+	for name, want := range map[string]string{"prices": "ready plain late old-plain free299", "dead": "old-late old-unacked old-ready"} {
+		if got := c.InOrder(name); got != want {
+			t.Errorf("queue %s has %q, want %q", name, got, want)
+		}
+	}
+}

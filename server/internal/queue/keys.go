@@ -57,6 +57,26 @@ func (q *Queue) PushKeyed(m Message, key Key) {
 	}
 }
 
+// Keyed is a message with its key.
+type Keyed struct {
+	LSN segment.LSN
+	Key Key
+}
+
+// KeysFrom returns some messages of any state from a record on, with their keys for a header as far as the index knows them. done reports
+// that no more follow, or that [Queue.Err] has an error.
+func (q *Queue) KeysFrom(from segment.LSN, header string) (found []Keyed, done bool) {
+	rule := xxhash.Sum64String(header)
+	for !q.deleted && len(found) < scanBatch {
+		l, e, _ := q.lanes.seek(from, index.StatesAll)
+		if l == nil {
+			break
+		}
+		found, from = append(found, Keyed{e.LSN, Key(l.Key(e.Position, rule))}), e.LSN+1
+	}
+	return found, len(found) < scanBatch
+}
+
 func (k *keys) of(e entry) Key { return Key(k.q.lanes.of(e.level).Key(e.position, k.rule)) }
 
 // reset restarts the scan under q's current rules, and returns nil if q needs no keys. k may be nil. It resets k and its groups in place,

@@ -29,3 +29,18 @@ func (q *Queue) dropReplaced() {
 		q.noteRemoval(Replacement, e)
 	}
 }
+
+type lastValue struct{ queue, color string }
+
+// lastValues returns the values that no returning dead letter may replace.
+func (h *Host) lastValues() map[lastValue]bool {
+	values := map[lastValue]bool{}
+	for name, q := range h.Queues {
+		if q.keepsLastValue() {
+			for _, e := range q.All() {
+				values[lastValue{name, e.Color}] = e.Color != ""
+			}
+		}
+	}
+	return values
+}

@@ -15,6 +15,7 @@ type Destination struct {
 // heldBack more stay behind another message of their group.
 func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 	h, ready, staying := q.host, q.Ready(), q.busyGroups()
+	values := h.lastValues()
 	for len(ready) > 0 && moved+left < count {
 		e := q.firstOfRank(ready, ready[0])
 		if q.Grouped() {
@@ -33,7 +34,7 @@ func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
 		var queues []*Queue
 		if to.Exchange != "" {
 			queues = h.route(&m)
-		} else if h.Queues[name] != nil && (!to.Origin || h.Queues[name].inherits(e.Message)) {
+		} else if h.Queues[name] != nil && (!to.Origin || h.Queues[name].inherits(e.Message) && !values[lastValue{name, e.Color}]) {
 			queues = append(queues, h.Queues[name])
 		}
 		h.unspecifiedIf(len(queues) > 1 && slices.Contains(queues, q), "the source is one of several destinations")
