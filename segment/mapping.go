@@ -1,8 +1,10 @@
 package segment
 
 import (
+	"container/list"
 	"fmt"
 	"os"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -13,18 +15,32 @@ import (
 // Mapping is a segment file seen through memory, read only. Its maker owns one lease; readers take
 // and release their own. The memory goes away with the last lease, never by force. What the file's
 // owner writes with pwrite is seen through the mapping at once.
+//
+// A Mapping in a [MappingCache] is mapped again on demand, at the same addresses.
 type Mapping struct {
 	data   []byte
-	leases atomic.Int64 // 0 = unmapped, for ever
+	leases atomic.Int64  // 0 = unmapped; it rises from 0 only under mu
+	cached *list.Element // guarded by the cache's lock
+
+	mu     sync.Mutex // guards the rest; held while the file is mapped or unmapped
+	owners int        // they share one lease, unless the cache has taken it
+	mapped bool
+	freed  bool // the addresses may belong to another file
+	cache  *MappingCache
+	open   func() (*os.File, error)
 }
 
 // Map maps the first size bytes of file, which may be closed afterwards.
 func Map(file *os.File, size int64) (*Mapping, error) {
-	data, err := unix.Mmap(int(file.Fd()), 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
+	data, err := takeAddresses(int(size))
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", file.Name(), err)
 	}
-	m := &Mapping{data: data}
+	if err := mapAt(data, file); err != nil {
+		freeAddresses(data)
+		return nil, fmt.Errorf("map %s: %w", file.Name(), err)
+	}
+	m := &Mapping{data: data, owners: 1, mapped: true}
 	m.leases.Store(1)
 	return m, nil
 }
@@ -32,7 +48,7 @@ func Map(file *os.File, size int64) (*Mapping, error) {
 // Bytes is the mapped memory; it holds while the caller has a lease.
 func (m *Mapping) Bytes() []byte { return m.data }
 
-// Acquire takes a lease; false when the mapping is gone.
+// Acquire takes a lease; false when the file is not mapped.
 func (m *Mapping) Acquire() bool {
 	for {
 		n := m.leases.Load()
@@ -43,6 +59,66 @@ func (m *Mapping) Acquire() bool {
 			return true
 		}
 	}
+}
+
+// Lease is Acquire, but maps the file again if its cache has let it go. The error is [os.ErrClosed] if the mapping is gone for good.
+func (m *Mapping) Lease() error {
+	if m.Acquire() {
+		return nil
+	}
+	grown, err := m.mapAgain()
+	if grown != nil {
+		grown.trim()
+	}
+	return err
+}
+
+// mapAgain takes a lease, and returns the cache if that got one too.
+func (m *Mapping) mapAgain() (*MappingCache, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case m.Acquire():
+		return nil, nil
+	case m.cache == nil || m.owners == 0:
+		return nil, os.ErrClosed
+	case !m.mapped:
+		file, err := m.open()
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		if err := mapAt(m.data, file); err != nil {
+			return nil, fmt.Errorf("map %s: %w", file.Name(), err)
+		}
+		m.mapped = true
+	}
+	m.leases.Store(2)
+	m.cache.push(m)
+	return m.cache, nil
+}
+
+// Share adds an owner. Only an owner may call it, and each must then end with Close.
+func (m *Mapping) Share() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.owners++
+}
+
+// Close ends an ownership. After the last one the file is never mapped again, but readers keep their leases. Close reports whether
+// no goroutine can read the memory any more, so that the file's bytes may be reused.
+func (m *Mapping) Close() (unused bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.owners--
+	if m.owners < 0 {
+		panic("segment: mapping closed by more than its owners")
+	}
+	if m.owners == 0 && (m.cache == nil || m.cache.remove(m)) {
+		m.leases.Add(-1)
+	}
+	m.unmapLocked()
+	return m.freed
 }
 
 // Release gives a lease back; the last one unmaps.
@@ -56,7 +132,7 @@ func (m *Mapping) Release() {
 }
 
 // ReleaseLast gives the caller's lease back only when it is the last, and unmaps then; true means that no goroutine can read
-// the memory any more, so the file's bytes may be reused.
+// the memory any more, so the file's bytes may be reused. It is not for a Mapping in a cache.
 func (m *Mapping) ReleaseLast() bool {
 	if !m.leases.CompareAndSwap(1, 0) {
 		return false
@@ -102,7 +178,22 @@ func (m *Mapping) ReadAhead(on bool) error {
 }
 
 func (m *Mapping) unmap() {
-	if err := munmap(m.data); err != nil {
-		panic(fmt.Sprintf("segment: munmap of our own mapping: %v", err))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unmapLocked()
+}
+
+// unmapLocked unmaps the file unless it is leased, and frees its addresses unless it may be mapped again.
+func (m *Mapping) unmapLocked() {
+	if m.leases.Load() > 0 || m.freed {
+		return
+	}
+	if m.mapped {
+		reserve(m.data)
+		m.mapped = false
+	}
+	if m.cache == nil || m.owners == 0 {
+		freeAddresses(m.data)
+		m.owners, m.freed = 0, true
 	}
 }

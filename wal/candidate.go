@@ -25,6 +25,7 @@ type candidate struct {
 	headless bool  // the header is all zeros
 	zeros    bool  // header and first batch header are all zeros
 	mapping  *segment.Mapping
+	pinned   bool // see pin
 	footer   *segment.Footer
 	scan     *segment.Scan // without footer
 	old      *oldCandidate // an old-generation file; it has neither footer nor scan
@@ -64,7 +65,7 @@ func (l *Log) readDir() ([]*candidate, error) {
 	if files, l.found.retired, err = withoutRetired(files); err != nil {
 		return nil, err
 	}
-	candidates, errs := openFiles(files, l.cfg.Shard, l.cache.decoder)
+	candidates, errs := openFiles(files, l.cfg.Shard, l.cache.decoder, logMappings)
 	candidates = slices.DeleteFunc(candidates, func(c *candidate) bool { return c == nil })
 	sortByBase(candidates)
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
@@ -86,8 +87,8 @@ type namedFile struct {
 // openers is how many files are opened at once: without the kernel's cache, each costs a few reads in sequence.
 const openers = 16
 
-// openFiles opens files of the log, and returns for each of them a candidate, an error, or both.
-func openFiles(files []namedFile, shard uint32, decoder *segment.OldDecoder) ([]*candidate, []error) {
+// openFiles opens files of the log, and returns for each of them a candidate or an error. Sealed files are then mapped on demand.
+func openFiles(files []namedFile, shard uint32, decoder *segment.OldDecoder, cache *segment.MappingCache) ([]*candidate, []error) {
 	candidates, errs := make([]*candidate, len(files)), make([]error, len(files))
 	var next atomic.Int64
 	var running sync.WaitGroup
@@ -95,6 +96,12 @@ func openFiles(files []namedFile, shard uint32, decoder *segment.OldDecoder) ([]
 		running.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(files)); i = next.Add(1) - 1 {
 				candidates[i], errs[i] = openFile(files[i].path, files[i].name, shard, decoder)
+				if c := candidates[i]; c != nil && errs[i] != nil {
+					releaseAll([]*candidate{c})
+					candidates[i] = nil
+				} else if c != nil {
+					c.mapOnDemand(cache)
+				}
 			}
 		})
 	}

@@ -109,10 +109,9 @@ func (s *segmentFile) readFarAhead(on bool) {
 	platform.PreferHugePages(s.mapping.Bytes(), on) // a kernel without huge pages reads ahead as usual
 }
 
-// forgetWarm is called by the page releaser, when the file was read since its last round. The caller holds a lease.
+// forgetWarm is called by the page releaser, when the file was read since its last round.
 func (s *segmentFile) forgetWarm() {
 	s.warmed.clear()
 	s.tableWarmed.clear()
-	s.readFarAhead(false)
 	s.demand.bulk.Store(false)
 }

@@ -115,17 +115,18 @@ func (l *Log) leaseInputs(from, to segment.LSN) (inputs []*segmentFile, err erro
 		}
 	}()
 	next := from
-	for _, s := range l.list() {
-		if s.lastLSN() < from || s.base > to {
-			continue
+	for _, s := range l.listFrom(from) {
+		if s.base > to {
+			break
 		}
 		switch {
 		case s.base != next:
 			return inputs, fmt.Errorf("%s does not begin with record %d", s.path, next)
 		case !s.sealed() || s.lastLSN() > to || l.Durable() < s.lastLSN():
 			return inputs, fmt.Errorf("%s is not sealed, or continues after record %d", s.path, to)
-		case !s.mapping.Acquire():
-			return inputs, fmt.Errorf("%s: %w", s.path, ErrGone)
+		}
+		if err := l.lease(s); err != nil {
+			return inputs, err
 		}
 		inputs = append(inputs, s)
 		next = s.lastLSN() + 1
@@ -388,6 +389,7 @@ func (l *Log) replaceFiles(inputs []*segmentFile, fresh *segmentFile, temporary 
 	l.segments.Store(&list)
 	l.mu.Unlock()
 	l.markRead(fresh)
+	fresh.mapOnDemand()
 	release()
 	for _, s := range inputs {
 		if err := l.discard(s, s.path == fresh.path); err != nil {

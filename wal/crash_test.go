@@ -113,16 +113,11 @@ func vouchedFor(t *testing.T, dir string) segment.LSN {
 	v := survey{}
 	candidates := v.open(files)
 	for _, c := range candidates {
-		c.checkTables(nil)
+		must(t, c.use(func(c *candidate) { c.checkTables(nil) }))
 	}
 	scanUnsealed(candidates)
-	synced := watermark(candidates)
-	for _, c := range candidates {
-		if c.mapping != nil {
-			c.mapping.Release()
-		}
-	}
-	return synced
+	defer releaseAll(candidates)
+	return watermark(candidates)
 }
 
 func TestCloseEndsAnAppendThatWaitsForASpare(t *testing.T) {

@@ -155,7 +155,7 @@ func (c *Cursor) skipUnreadable(cause error) {
 
 // nextBase returns the first record number of the next file behind lsn.
 func (f *fileList) nextBase(lsn segment.LSN) segment.LSN {
-	for _, s := range f.list() {
+	for _, s := range f.listFrom(lsn) {
 		if s.base > lsn {
 			return s.base
 		}

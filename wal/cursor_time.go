@@ -42,13 +42,21 @@ func (c *Cursor) Time() time.Time {
 
 // seekBatch finds the batch of the present record, or the last sound one before it.
 func (c *Cursor) seekBatch(s *segmentFile) {
-	lsn, at := c.LSN(), segment.HeaderSize
+	lsn := c.LSN()
 	if c.batch.file == s && lsn >= c.batch.First {
-		at = c.batch.at + c.batch.Length
-	} else {
-		c.batch = batchPlace{}
+		c.walkBatches(s, c.batch.at+c.batch.Length)
+		return
 	}
-	data := s.mapping.Bytes()[:s.end.Load()]
+	c.batch = batchPlace{}
+	c.walkBatches(s, s.skipBatches(func(h segment.BatchHeader) bool { return h.Last() >= lsn }))
+	if c.batch.file == nil { // the record's own batch is damaged
+		c.walkBatches(s, segment.HeaderSize)
+	}
+}
+
+// walkBatches is seekBatch from an offset on.
+func (c *Cursor) walkBatches(s *segmentFile, at int) {
+	lsn, data := c.LSN(), s.mapping.Bytes()[:s.end.Load()]
 	for at < len(data) {
 		header, ok := segment.PeekBatch(data, at, s.epoch)
 		if ok && header.First > lsn {

@@ -2,6 +2,8 @@ package wal
 
 import (
 	"log/slog"
+	"slices"
+	"sort"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -20,9 +22,10 @@ type fileList struct {
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner
 	retiring         longLock                       // one Retire, release of pages or end of Compact at a time
-	usage            unix.Rusage                    // see faultedSince
-	wakePageReleaser chan struct{}                  // nil = there is none
-	wakeUncacher     chan struct{}                  // asks the page releaser for uncacheDrained
+	read             readFiles
+	usage            unix.Rusage   // see faultedSince
+	wakePageReleaser chan struct{} // nil = there is none
+	wakeUncacher     chan struct{} // asks the page releaser for uncacheDrained
 }
 
 // Last is the number of the last record written.
@@ -38,9 +41,26 @@ func (f *fileList) First() segment.LSN {
 
 func (f *fileList) list() []*segmentFile { return *f.segments.Load() }
 
+// listFrom returns the files that have record lsn or later ones, or will have.
+func (f *fileList) listFrom(lsn segment.LSN) []*segmentFile {
+	list := f.list()
+	return list[sort.Search(len(list), func(i int) bool { return max(list[i].base, list[i].lastLSN()) >= lsn }):]
+}
+
+// has reports whether a file is in the list.
+func (f *fileList) has(s *segmentFile) bool {
+	for _, other := range f.listFrom(s.base) {
+		if other == s || other.base > s.base {
+			return other == s
+		}
+	}
+	return false
+}
+
 func (f *fileList) infos() []SegmentInfo {
-	var infos []SegmentInfo
-	for _, s := range f.list() {
+	list := f.list()
+	infos := slices.Grow([]SegmentInfo(nil), len(list))
+	for _, s := range list {
 		infos = append(infos, s.info())
 	}
 	return infos

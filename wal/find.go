@@ -29,15 +29,15 @@ func (f *fileList) search(t time.Time, skipUnreadable bool) (segment.LSN, error)
 	i := sort.Search(len(list), func(i int) bool { return list[i].maxTime.Load() >= ms })
 	for ; i < len(list); i++ {
 		s := list[i]
-		if !s.mapping.Acquire() {
-			continue
-		}
 		var lsn segment.LSN
 		var ok bool
-		err := s.guarded(func() (err error) { lsn, ok, err = s.findTime(ms, last); return err })
-		f.markRead(s)
-		s.mapping.Release()
-		if errors.Is(err, ErrGone) && f.refreshFor(s) {
+		err := f.lease(s)
+		if err == nil {
+			err = s.guarded(func() (err error) { lsn, ok, err = s.findTime(ms, last); return err })
+			f.markRead(s)
+			s.mapping.Release()
+		}
+		if errors.Is(err, ErrGone) && (!f.has(s) || f.refreshFor(s)) {
 			return f.search(t, skipUnreadable)
 		}
 		if errors.Is(err, ErrUnreadable) && !skipUnreadable {
@@ -64,7 +64,12 @@ func (f *fileList) HasAny(r segment.Range) bool {
 			next = f.nextBase(next)
 		case s.old == nil:
 			return true
-		case s.mapping.Acquire(): // else the list is another by now
+		default:
+			if err := f.lease(s); errors.Is(err, ErrGone) {
+				continue // the list is another by now
+			} else if err != nil {
+				return true
+			}
 			_ = s.guarded(func() error { next = s.seek(next); return nil })
 			s.mapping.Release()
 			if next <= s.lastLSN() {
@@ -75,16 +80,19 @@ func (f *fileList) HasAny(r segment.Range) bool {
 	return false
 }
 
-// findTime walks the batch headers, a page or less each.
+// findTime returns the file's first record from a time on, unless that is after last. The caller holds a lease.
 func (s *segmentFile) findTime(ms int64, last segment.LSN) (segment.LSN, bool, error) {
 	if s.old != nil {
 		return s.findOldTime(ms)
 	}
+	start := s.skipBatches(func(h segment.BatchHeader) bool { return h.Time >= ms })
 	// The order matters: what lies before an end seen now is fully written.
 	data := s.mapping.Bytes()[:s.end.Load()]
 	sound := true
-	for at := segment.HeaderSize; at < len(data); {
-		s.warm(int64(at), int64(at))
+	for at := start; at < len(data); {
+		if at > start { // only after damage
+			s.warm(int64(at), int64(at))
+		}
 		batch, ok := segment.PeekBatch(data, at, s.epoch)
 		if !ok {
 			at += 8 // damaged; the next header is found by looking

@@ -151,14 +151,13 @@ func lockDir(path string) (*filelock.Lock, error) {
 
 // release closes everything that Open has opened.
 func (l *Log) release() {
-	if list := l.segments.Load(); list != nil {
+	if list := l.segments.Swap(&[]*segmentFile{}); list != nil {
 		for _, s := range *list {
-			s.mapping.Release()
+			s.mapping.Close()
 			if s.file != nil {
 				s.file.Close()
 			}
 		}
-		l.segments.Store(&[]*segmentFile{})
 	}
 	l.snapshots.dropPreparedLocked()
 	l.spares.close()

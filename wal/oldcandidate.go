@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sort"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -133,8 +134,8 @@ type overlaps struct {
 }
 
 // resolveOverlaps handles a crash in the middle of a compaction, when the new old-generation file and the files that it replaces
-// both exist. The new file counts if it is sound. Else the old ones count, if they are all there.
-func resolveOverlaps(candidates []*candidate, decoder *segment.OldDecoder) overlaps {
+// both exist. The new file counts if it is sound. Else the old ones count, if they are all there. The candidates are sorted by base.
+func resolveOverlaps(candidates []*candidate, decoder *segment.OldDecoder) (overlaps, error) {
 	g := overlaps{kept: slices.Clone(candidates)}
 	var olds []*candidate
 	for _, c := range candidates {
@@ -148,12 +149,25 @@ func resolveOverlaps(candidates []*candidate, decoder *segment.OldDecoder) overl
 	})
 	for _, old := range olds {
 		inner := g.inside(old)
+		if len(inner) == 0 {
+			continue
+		}
+		sound := false
+		err := old.use(func(c *candidate) { sound = c.sound(decoder) })
+		for _, c := range inner {
+			if err == nil && !sound && !old.unused && c.old != nil {
+				err = c.use(func(c *candidate) { c.checkTables(decoder) })
+			}
+		}
 		switch {
-		case len(inner) == 0:
-		case old.sound(decoder):
+		case errors.Is(err, os.ErrNotExist): // a running log has finished this compaction meanwhile
+			g.drop(inner)
+		case err != nil:
+			return g, err
+		case sound:
 			g.superseded = append(g.superseded, inner...)
 			g.drop(inner)
-		case old.unused || complete(inner, old, decoder):
+		case old.unused || complete(inner, old):
 			g.aside = append(g.aside, old)
 			g.drop([]*candidate{old})
 		default:
@@ -161,15 +175,19 @@ func resolveOverlaps(candidates []*candidate, decoder *segment.OldDecoder) overl
 			g.drop(inner)
 		}
 	}
-	return g
+	return g, nil
 }
 
 // inside returns the kept files that lie wholly in the range of old.
 func (g *overlaps) inside(old *candidate) []*candidate {
 	var inner []*candidate
-	for _, c := range g.kept {
+	from := sort.Search(len(g.kept), func(i int) bool { return g.kept[i].base >= old.base })
+	for _, c := range g.kept[from:] {
+		if c.base > old.old.last {
+			break
+		}
 		last, ok := c.lastLSN()
-		if c != old && c.base >= old.base && c.base <= old.old.last && (!ok || last <= old.old.last) {
+		if c != old && (!ok || last <= old.old.last) {
 			inner = append(inner, c)
 		}
 	}
@@ -180,13 +198,10 @@ func (g *overlaps) drop(files []*candidate) {
 	g.kept = slices.DeleteFunc(g.kept, func(c *candidate) bool { return slices.Contains(files, c) })
 }
 
-// complete reports whether files, sorted by base, hold the whole range of old.
-func complete(files []*candidate, old *candidate, decoder *segment.OldDecoder) bool {
+// complete reports whether files, sorted by base, hold the whole range of old. The tables of compacted ones must be checked.
+func complete(files []*candidate, old *candidate) bool {
 	next := old.base
 	for _, c := range files {
-		if c.old != nil {
-			c.checkTables(decoder)
-		}
 		last, ok := c.lastLSN()
 		if !ok || c.unused || c.fault != nil || c.base != next || c.old != nil && len(c.old.damages) > 0 {
 			return false

@@ -1,6 +1,9 @@
 package wal
 
 import (
+	"cmp"
+	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,21 +25,46 @@ const (
 	sharedRounds = 3         // after the last such read
 )
 
+// readFiles lists the files whose wasRead is set, so that the page releaser visits no others.
+type readFiles struct {
+	mu    sync.Mutex // a leaf lock
+	files []*segmentFile
+	spare []*segmentFile // the last result of take
+}
+
+func (r *readFiles) add(s *segmentFile) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.files = append(r.files, s)
+}
+
+// take empties the list and returns its files, oldest first. The result is valid until the next call.
+func (r *readFiles) take() []*segmentFile {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.spare)
+	r.files, r.spare = r.spare[:0], r.files
+	slices.SortFunc(r.spare, func(a, b *segmentFile) int { return cmp.Compare(a.base, b.base) })
+	return r.spare
+}
+
 // markRead notes that a segment was read.
 func (f *fileList) markRead(s *segmentFile) {
-	if !s.wasRead.Load() {
-		s.wasRead.Store(true)
+	if !s.wasRead.Load() && !s.wasRead.Swap(true) {
+		f.read.add(s)
 		wake(f.wakePageReleaser)
 	}
 	if s.readCold.Load() >= uncacheStep {
+		s.readCold.Store(1) // uncacheDrained must still know that the file came from the disk
 		wake(f.wakeUncacher)
 	}
 }
 
 // pageReleaser gives the pages of consumed records back to the kernel.
 type pageReleaser struct {
-	log       *Log
-	drainedTo segment.LSN // see uncacheDrained; owned by the goroutine
+	log        *Log
+	drainedTo  segment.LSN // see uncacheDrained; owned by the goroutine
+	consumedTo segment.LSN // uncacheConsumed is done with the files before it; guarded by the log's retiring
 }
 
 // run is the page releaser's goroutine. It sleeps while the log is not being read.
@@ -83,10 +111,7 @@ func (f *fileList) tryReleaseRead() {
 
 func (f *fileList) releaseReadLocked() {
 	kept, faulted := int64(0), f.faultedSince()
-	for _, s := range f.list() {
-		if !s.wasRead.Load() {
-			continue
-		}
+	for _, s := range f.read.take() {
 		if s.coldFor.Load() > 0 {
 			s.coldFor.Add(-1)
 		}
@@ -94,14 +119,18 @@ func (f *fileList) releaseReadLocked() {
 			if kept += s.size; faulted { // the kernel may be evicting pages that count as warm
 				s.warmed.clear()
 			}
+			f.read.add(s)
 			wake(f.wakePageReleaser)
 			continue
 		}
+		s.wasRead.Store(false) // first: pages that are read from here on are for the next call
 		if !s.mapping.Acquire() {
+			s.farAhead.Store(false) // the advice went with the mapping
+			s.forgetWarm()
 			continue
 		}
-		s.wasRead.Store(false) // first: pages that are read from here on are for the next call
 		s.forgetWarm()
+		s.readFarAhead(false)
 		if err := s.mapping.ReleasePages(); err != nil {
 			f.logger.Warn("memory of a segment not released", "file", s.path, "cause", err)
 		}

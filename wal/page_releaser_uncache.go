@@ -31,11 +31,12 @@ func (pr *pageReleaser) uncacheConsumed(bytes int64) {
 	needed := pr.neededFrom()
 	pr.log.retiring.Lock()
 	defer pr.log.retiring.Unlock()
-	for _, s := range pr.log.list() {
-		if bytes <= 0 || s.lastLSN() >= needed {
+	for _, s := range pr.log.listFrom(pr.consumedTo) {
+		if bytes <= 0 || s.lastLSN() >= needed || !s.sealed() {
 			return
 		}
-		if !s.uncached && s.old == nil && s.sealed() {
+		pr.consumedTo = s.lastLSN() + 1
+		if !s.uncached && s.old == nil {
 			s.uncache(s.size)
 			bytes -= s.size
 		}
@@ -47,20 +48,24 @@ func (pr *pageReleaser) uncacheConsumed(bytes int64) {
 func (pr *pageReleaser) uncacheDrained(needed segment.LSN) {
 	pr.log.retiring.Lock()
 	defer pr.log.retiring.Unlock()
-	for _, s := range pr.log.list() {
-		read := s.readCold.Swap(0) > 0
-		if read && s.base >= needed {
-			s.readCold.Add(1) // a later call must know that it came from the disk
+	for _, s := range pr.log.listFrom(pr.drainedTo) {
+		if s.base >= needed {
+			break
 		}
-		if s.old != nil || s.base >= needed || s.lastLSN() < pr.drainedTo || !read && s.base >= pr.drainedTo {
+		read := s.readCold.Swap(0) > 0
+		if s.old != nil || !read && s.base >= pr.drainedTo {
 			continue
 		}
 		if s.lastLSN() < needed && s.sealed() {
 			s.uncache(s.size)
 			continue
 		}
+		if !s.mapping.Acquire() { // nobody is draining it
+			continue
+		}
 		var at int64
 		_ = s.guarded(func() error { at = s.places.Load().at(int(min(needed, s.lastLSN()) - s.base)); return nil })
+		s.mapping.Release()
 		s.uncache(roundDown(min(at, s.size), hugePage))
 	}
 	pr.drainedTo = needed
@@ -78,8 +83,11 @@ func (s *segmentFile) uncache(to int64) {
 }
 
 func (s *segmentFile) dropPages(to int64) error {
-	if err := unix.Madvise(s.mapping.Bytes()[:to], unix.MADV_DONTNEED); err != nil { // mapped pages would stay
-		return fmt.Errorf("release pages: %w", err)
+	if s.mapping.Acquire() {
+		defer s.mapping.Release()
+		if err := unix.Madvise(s.mapping.Bytes()[:to], unix.MADV_DONTNEED); err != nil { // mapped pages would stay
+			return fmt.Errorf("release pages: %w", err)
+		}
 	}
 	file, err := os.Open(s.path)
 	if err != nil {

@@ -32,7 +32,7 @@ type Reader struct {
 		tail   *readFile            // the newest file, which may grow; nil = none does
 		listed time.Time            // modification time of the directory when it was listed; zero = list it again
 		faults []Fault              // of the last listing
-		// Leases to release once the list has changed.
+		// Mappings to close once the list has changed.
 		dropped []*segment.Mapping
 	}
 	passed struct { // a leaf

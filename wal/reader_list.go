@@ -97,6 +97,7 @@ func (r *Reader) settleLocked() {
 			}
 			return nil
 		})
+		f.mapOnDemand(readerMappings)
 	}
 	if t := r.mu.tail; t != nil && t.footer != nil {
 		r.mu.tail = nil
@@ -219,17 +220,19 @@ func (r *Reader) dropLocked(path string) {
 	}
 	r.forgetLocked(f)
 	if f.mapping != nil {
+		f.unpin()
 		r.mu.dropped = append(r.mu.dropped, f.mapping)
 	}
 	delete(r.mu.known, path)
 }
 
-// releaseDroppedLocked releases the leases on files that have left the list. A view that can no longer lease a file looks for the
+// releaseDroppedLocked closes the mappings of files that have left the list. A view that can no longer lease a file looks for the
 // record in the new list.
 func (r *Reader) releaseDroppedLocked() {
 	for _, m := range r.mu.dropped {
-		m.Release()
+		m.Close()
 	}
+	r.tryReleaseRead() // or the list of read files would keep them
 	r.mu.dropped = nil
 }
 
@@ -243,7 +246,7 @@ func (f *fileList) refreshFor(gone *segmentFile) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if gone != nil {
-		if !slices.Contains(r.list(), gone) {
+		if !r.has(gone) {
 			return !r.mu.closed // another caller has refreshed already
 		}
 		r.dropLocked(gone.path)

@@ -73,7 +73,9 @@ func (l *Log) recover() error {
 	var g overlaps
 	var end logEnd
 	if err := guarded(mappingsOf(candidates), func() error {
-		g = resolveOverlaps(candidates, l.cache.decoder)
+		if g, err = resolveOverlaps(candidates, l.cache.decoder); err != nil {
+			return err
+		}
 		l.found.newest = checkNewestFooter(g.kept)
 		scanUnsealed(g.kept)
 		if err := checkCachedTail(g.kept, l.found.newest); err != nil {
@@ -110,11 +112,8 @@ func checkNewestFooter(candidates []*candidate) (newest *candidate) {
 		if c.footer == nil || c.unused {
 			continue
 		}
-		if err := guarded(mappingsOf([]*candidate{c}), func() error { c.checkTables(nil); return nil }); err != nil {
-			return c
-		}
-		_ = c.mapping.ReleasePages() // the page releaser will try again
-		if c.tableFault != nil {
+		_ = c.use(func(c *candidate) { c.checkTables(nil); c.releasePages() })
+		if c.tableFault != nil && c.pin() == nil { // a file without a footer stays mapped
 			c.torn, c.footer = c.footer, nil
 		}
 		return c
@@ -322,7 +321,7 @@ func (f *fileList) fileOf(c *candidate, mapping *segment.Mapping, size int64) *s
 	}
 }
 
-// take makes a segmentFile of a candidate, with a lease of its own on the mapping.
+// take makes a segmentFile of a candidate, which shares the mapping.
 func (f *fileList) take(c *candidate) (*segmentFile, error) {
 	s := f.fileOf(c, c.mapping, c.size)
 	if c.old != nil {
@@ -343,9 +342,7 @@ func (f *fileList) take(c *candidate) (*segmentFile, error) {
 		}
 		s.adoptFooter(found)
 	}
-	if !c.mapping.Acquire() {
-		panic("wal: mapping lost before its first use")
-	}
+	c.mapping.Share()
 	return s, nil
 }
 

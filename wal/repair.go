@@ -128,6 +128,10 @@ func (m *repairer) clampTime(ms int64, next *segmentFile) int64 {
 
 // file copies the sound records of a file to a new one.
 func (m *repairer) file(s, next *segmentFile) error {
+	if err := m.log.lease(s); err != nil { // the cursor would skip the whole file
+		return err
+	}
+	defer s.mapping.Release()
 	header := m.header(s.base, s.lastLSN(), s.epoch, next)
 	if s.continues || m.begun && !m.snapshotReadable(s) {
 		header.Required |= segment.FeatureContinues

@@ -21,6 +21,10 @@ func (l *Log) resume(size int64) error {
 		return fmt.Errorf("%w: the batch continues a segment that this log does not have", ErrDiverged)
 	}
 	sealed := list[len(list)-1]
+	if err := l.lease(sealed); err != nil {
+		return asFull(err)
+	}
+	defer sealed.mapping.Release()
 	l.mu.Lock()
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	epoch := l.mu.epoch
@@ -97,6 +101,6 @@ func (l *Log) install(s *segmentFile, ready *spare, sealed *segmentFile) error {
 	}
 	l.replaceNewestLocked(s)
 	l.tail.beginLocked(ready)
-	sealed.mapping.Release()
+	sealed.mapping.Close()
 	return nil
 }

@@ -74,11 +74,10 @@ func (l *Log) retirable(floor segment.LSN) []*segmentFile {
 
 // retire removes one file. Until its name is gone the file stays part of the log.
 func (l *Log) retire(s *segmentFile) error {
-	path, err := l.renameToSpare(s, s.path)
-	if err != nil {
+	var path string
+	if err := l.dropOldest(1, func() (err error) { path, err = l.renameToSpare(s, s.path); return err }); err != nil {
 		return err
 	}
-	l.dropOldest(1)
 	return l.recycle(s, path)
 }
 
@@ -88,10 +87,9 @@ func (l *Log) retire(s *segmentFile) error {
 func (l *Log) retireTogether(files []*segmentFile) error {
 	first, last := files[0], files[len(files)-1]
 	marker := l.file(retiredName(first.base, last.lastLSN()))
-	if err := l.spares.rename(first.path, marker); err != nil {
+	if err := l.dropOldest(len(files), func() error { return l.spares.rename(first.path, marker) }); err != nil {
 		return fmt.Errorf("retire: %w", err)
 	}
-	l.dropOldest(len(files))
 	err := l.disk.sync(l.dir)
 	if err != nil {
 		l.fail(err) // the disk may have either name
@@ -115,12 +113,19 @@ func (l *Log) retireTogether(files []*segmentFile) error {
 	return errors.Join(err, l.recycle(first, path))
 }
 
-// dropOldest takes the oldest files from the list. The caller holds l.retiring.
-func (l *Log) dropOldest(n int) {
+// dropOldest takes the oldest files from the list, once rename has taken the first one's name. The caller holds l.retiring.
+func (l *Log) dropOldest(n int, rename func() error) error {
+	if first := l.list()[0]; l.lease(first) == nil { // a reader that finds it in the list could not map it without its name
+		defer first.mapping.Release()
+	}
+	if err := rename(); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := l.list()[n:]
 	l.segments.Store(&list)
+	return nil
 }
 
 // discard removes a file that has left the list. replaced says that another file has its name already.
@@ -145,7 +150,7 @@ func (l *Log) renameToSpare(s *segmentFile, from string) (path string, err error
 	return path, nil
 }
 
-// recycle releases the log's lease on a file that has left the list. The file at path, if there is one, becomes a spare or is
+// recycle closes the mapping of a file that has left the list. The file at path, if there is one, becomes a spare or is
 // deleted.
 func (l *Log) recycle(s *segmentFile, path string) error {
 	l.mu.Lock()
@@ -155,10 +160,7 @@ func (l *Log) recycle(s *segmentFile, path string) error {
 		l.fail(err)
 	}
 	// Only a file that no reader can see any more may be overwritten.
-	reuse := s.mapping.ReleaseLast()
-	if !reuse {
-		s.mapping.Release()
-	}
+	reuse := s.mapping.Close()
 	if s.old != nil {
 		l.cache.forget(s)
 	}

@@ -107,12 +107,12 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	if err != nil {
 		return fmt.Errorf("begin segment at record %d: %w", base, err)
 	}
-	list := slices.Clone(l.list())
+	list := l.list()
 	if old := l.mu.active; old != nil && old.lastLSN() < old.base {
 		// The old segment is empty, so the new one begins with the same record, and the rename has just taken its name. No
 		// reader, syncer or preallocator uses it.
-		list = list[:len(list)-1]
-		old.mapping.Release()
+		list = slices.Clone(list[:len(list)-1])
+		old.mapping.Close()
 		old.file.Close()
 	} else if old != nil {
 		l.sealer.addLocked(old)
@@ -120,7 +120,7 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	l.mu.active = s
 	l.tail.beginLocked(ready)
 	clear(l.mu.sets)
-	list = append(list, s)
+	list = append(list, s) // no copy: readers do not look beyond the length that they know
 	l.segments.Store(&list)
 	wake(l.wakePreallocator)
 	return nil

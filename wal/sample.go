@@ -19,8 +19,11 @@ const (
 // The sample leaves out batch headers, so all members of a cluster get the same result.
 func (l *Log) CompressedSize(base segment.LSN) (int64, error) {
 	s := l.find(base)
-	if s == nil || s.base != base || s.old != nil || !s.sealed() || !s.mapping.Acquire() {
+	if s == nil || s.base != base || s.old != nil || !s.sealed() {
 		return 0, fmt.Errorf("sample segment %d: %w", base, ErrGone)
+	}
+	if err := l.lease(s); err != nil {
+		return 0, fmt.Errorf("sample segment %d: %w", base, err)
 	}
 	defer s.mapping.Release()
 	defer l.markRead(s)

@@ -28,7 +28,7 @@ type Scrubbed struct {
 // Scrub reads about limit bytes of one file's synced records from the disk, and checks them. It holds nothing between two calls. An error
 // means that the check could not be made, and says nothing about the file.
 func (l *Log) Scrub(p ScrubPosition, limit int64) (Scrubbed, error) {
-	durable, list := l.Durable(), l.list()
+	durable, list := l.Durable(), l.listFrom(p.Next)
 	if p.Until == 0 {
 		p.Until = durable
 	}
@@ -37,8 +37,13 @@ func (l *Log) Scrub(p ScrubPosition, limit int64) (Scrubbed, error) {
 		return Scrubbed{}, nil
 	}
 	s := list[i]
-	if !s.mapping.Acquire() { // it has just left the list
+	switch err := l.lease(s); {
+	case errors.Is(err, ErrGone):
 		return Scrubbed{Next: p}, nil
+	case errors.Is(err, fs.ErrNotExist):
+		return Scrubbed{Next: ScrubPosition{Next: s.lastLSN() + 1, Until: p.Until}, Path: s.path, Damage: err}, nil
+	case err != nil:
+		return Scrubbed{Next: p}, err
 	}
 	defer s.mapping.Release()
 	defer l.markRead(s)
@@ -63,7 +68,7 @@ func (l *Log) Scrub(p ScrubPosition, limit int64) (Scrubbed, error) {
 	return done, nil
 }
 
-// MissingFiles returns the paths of the log's files that another program has removed. The log can read them until it is closed.
+// MissingFiles returns the paths of the log's files that another program has removed. The log can read them while they stay mapped.
 func (l *Log) MissingFiles() (paths []string) {
 	for _, s := range l.list() {
 		if s.removed() && s.base <= l.Durable() && l.stillHas(s) {
@@ -77,7 +82,7 @@ func (l *Log) MissingFiles() (paths []string) {
 func (l *Log) stillHas(s *segmentFile) bool {
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
-	return slices.Contains(l.list(), s)
+	return l.has(s)
 }
 
 // fileCheck is one step of the check of a file. It moves its position past what it finds sound.

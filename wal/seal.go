@@ -121,6 +121,7 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 	}
 	s.places.Store(&places{footer: &footer})
 	se.log.markRead(s)
+	s.mapOnDemand()
 	if err := s.file.Close(); err != nil {
 		return fmt.Errorf("close %s: %w", s.path, err)
 	}

@@ -41,6 +41,9 @@ func checkCachedTail(candidates []*candidate, newest *candidate) (err error) {
 }
 
 func (c *candidate) dropIfStale(from, to int64) error {
+	if err := c.pin(); err != nil {
+		return err
+	}
 	file, err := platform.OpenDirect(c.path, os.O_RDONLY)
 	if errors.Is(err, unix.EINVAL) { // the file system cannot bypass its cache
 		return nil

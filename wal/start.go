@@ -217,7 +217,8 @@ func (l *Log) replaceSealed(c *candidate, file *os.File, size int64) error {
 		if s.path == c.path {
 			list[i] = fresh
 			l.segments.Store(&list)
-			s.mapping.Release()
+			s.mapping.Close()
+			fresh.mapOnDemand()
 			return nil
 		}
 	}

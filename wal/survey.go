@@ -16,11 +16,20 @@ type survey struct {
 	decoder    *segment.OldDecoder
 	faults     []Fault
 	superseded []string // files that an old-generation file replaces
-	vanished   bool     // a file was removed between listing and opening it
+	vanished   bool     // a file was removed between listing and reading it
 }
 
 func (v *survey) fault(path string, offset int64, lsn segment.LSN, reason string) {
 	v.faults = append(v.faults, Fault{Path: path, Offset: offset, LSN: lsn, Reason: reason})
+}
+
+// failed notes that a file could not be read.
+func (v *survey) failed(path string, err error) {
+	if errors.Is(err, os.ErrNotExist) {
+		v.vanished = true
+	} else {
+		v.fault(path, 0, 0, err.Error())
+	}
 }
 
 func quarantineReason(q Quarantine) string {
@@ -76,18 +85,11 @@ func withoutRetired(files []namedFile) (kept, gone []namedFile, err error) {
 
 // open opens files. It reports those that cannot be opened, and leaves out those that are gone since they were listed.
 func (v *survey) open(files []namedFile) []*candidate {
-	found, errs := openFiles(files, anyShard, v.decoder)
+	found, errs := openFiles(files, anyShard, v.decoder, readerMappings)
 	var candidates []*candidate
 	for i, c := range found {
 		if err := errs[i]; err != nil {
-			if errors.Is(err, os.ErrNotExist) {
-				v.vanished = true
-			} else {
-				v.fault(files[i].path, 0, 0, err.Error())
-			}
-			if c != nil {
-				releaseAll([]*candidate{c})
-			}
+			v.failed(files[i].path, err)
 			continue
 		}
 		candidates = append(candidates, c)
@@ -99,7 +101,9 @@ func (v *survey) open(files []namedFile) []*candidate {
 // readable calls read with each file. It reports files where that fails on an unreadable page, and returns the others.
 func (v *survey) readable(candidates []*candidate, read func(*candidate)) (rest []*candidate) {
 	for _, c := range candidates {
-		if err := guarded(mappingsOf([]*candidate{c}), func() error { read(c); return nil }); err != nil {
+		if err := c.use(read); errors.Is(err, os.ErrNotExist) {
+			v.vanished = true // it is kept, or its records would seem to be missing
+		} else if err != nil {
 			v.fault(c.path, 0, 0, err.Error())
 			continue
 		}
@@ -129,8 +133,11 @@ func (v *survey) end(dir string, candidates []*candidate) (end logEnd) {
 			v.fault(c.path, 0, 0, fmt.Sprintf("shard %d among segments of shard %d", c.header.Shard, candidates[0].header.Shard))
 		}
 	}
-	find := func() (err error) {
-		kept := v.resolveOverlaps(candidates)
+	find := func() error {
+		kept, err := v.resolveOverlaps(candidates)
+		if err != nil {
+			return err
+		}
 		checkNewestFooter(kept)
 		scanUnsealed(kept)
 		end, err = findEnd(kept)
@@ -151,8 +158,11 @@ func (v *survey) end(dir string, candidates []*candidate) (end logEnd) {
 }
 
 // resolveOverlaps returns the files that count when several hold the same records, and reports the others.
-func (v *survey) resolveOverlaps(candidates []*candidate) []*candidate {
-	g := resolveOverlaps(candidates, v.decoder)
+func (v *survey) resolveOverlaps(candidates []*candidate) ([]*candidate, error) {
+	g, err := resolveOverlaps(candidates, v.decoder)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range g.superseded {
 		v.superseded = append(v.superseded, c.path)
 	}
@@ -163,13 +173,14 @@ func (v *survey) resolveOverlaps(candidates []*candidate) []*candidate {
 		}
 		v.fault(c.path, 0, 0, reason)
 	}
-	return g.kept
+	return g.kept, nil
 }
 
 func releaseAll(candidates []*candidate) {
 	for _, c := range candidates {
 		if c.mapping != nil {
-			c.mapping.Release()
+			c.unpin()
+			c.mapping.Close()
 		}
 	}
 }

@@ -47,8 +47,8 @@ func (r Report) Err() error {
 }
 
 // Verify reads every byte of the log in dir and reports every fault; it changes nothing. It may run
-// beside an open log, whose end it then sees as of some moment. The error is for a directory that
-// cannot be read.
+// beside an open log, whose end it then sees as of some moment; files which that log removes meanwhile may be left out.
+// The error is for a directory that cannot be read.
 func Verify(dir string) (Report, error) {
 	return VerifyWatched(dir, func(int64) error { return nil })
 }
@@ -77,10 +77,9 @@ func VerifyWatched(dir string, read func(bytes int64) error) (Report, error) {
 		if c.old != nil {
 			check = v.old
 		}
-		if err := guarded(mappingsOf(end.kept), func() error { check(c); return nil }); err != nil {
-			v.fault(c.path, 0, 0, err.Error())
+		if err := c.use(func(c *candidate) { defer c.releasePages(); check(c) }); err != nil {
+			v.failed(c.path, err)
 		}
-		c.releasePages()
 		if err := read(c.size); err != nil {
 			return v.report, err
 		}
@@ -89,7 +88,7 @@ func VerifyWatched(dir string, read func(bytes int64) error) (Report, error) {
 	return v.report, nil
 }
 
-// run keeps resident memory from growing with the log.
+// releasePages keeps resident memory from growing with the log.
 func (c *candidate) releasePages() {
 	if c.mapping != nil {
 		_ = c.mapping.ReleasePages() // the kernel can reclaim them anyway

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sort"
 
@@ -102,15 +103,18 @@ func (v *View) enter(lsn segment.LSN) (*segmentFile, error) {
 			return nil, fmt.Errorf("record %d: %w (first is %d)", lsn, ErrGone, v.files.First())
 		case lsn > s.lastLSN():
 			return nil, s.damaged(lsn, 0, "segment that held the record is missing")
-		case s.mapping.Acquire():
-			if s.sealed() { // the readers of the newest file must not contend for this field
-				s.lastRead.Store(uint64(lsn))
-			}
-			v.held = append(v.held, s)
-			v.current = s
-			return s, nil
 		}
-		// The segment left the list before its mapping went, so the list is another by now.
+		if err := v.files.lease(s); errors.Is(err, ErrGone) {
+			continue // the list is another by now
+		} else if err != nil {
+			return nil, fmt.Errorf("record %d: %w", lsn, err)
+		}
+		if s.sealed() { // the readers of the newest file must not contend for this field
+			s.lastRead.Store(uint64(lsn))
+		}
+		v.held = append(v.held, s)
+		v.current = s
+		return s, nil
 	}
 }
 

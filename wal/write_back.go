@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A file that another program removes lives on in the log's mapping, until the log is closed. The log writes a copy under the same name,
+// A file that another program removes lives on in the log's mapping, if it has one. The log writes a copy under the same name,
 // and goes on reading the mapping. So the file must not change after it is copied: it is sealed, or the log has ended.
 
 const (
@@ -61,7 +61,7 @@ func (l *Log) sealAndWriteBack(s *segmentFile) error {
 	}
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
-	if !slices.Contains(l.list(), s) || !s.removed() {
+	if !l.has(s) || !s.removed() {
 		return nil
 	}
 	l.mu.Lock()
@@ -123,6 +123,10 @@ func (l *Log) writeBackAtClose() (err error) {
 // writeCopy writes the first size bytes of a mapping to its file's path. The copy has the name of a spare until it is synced, so a crash
 // leaves no partial file in the log. The caller holds l.retiring.
 func (l *Log) writeCopy(s *segmentFile, size int64) error {
+	if err := l.lease(s); err != nil {
+		return err
+	}
+	defer s.mapping.Release()
 	temporary := l.spares.nextName()
 	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {
