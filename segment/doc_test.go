@@ -134,7 +134,12 @@ func TestDocumentedOffsetsMatchTheCode(t *testing.T) {
 		{"Block entry", oldBlockIndex, "u32 | records in earlier blocks |"},
 		{"Record entry", oldRecordLSN, "u32 | record's number minus"},
 		{"Record entry", oldRecordTime, "u32 | append time in ms"},
-		{"Record entry", oldRecordPlace, "u32 | position in the raw bytes"},
+		{"Record entry", oldRecordPlace, "u16 | position in the raw bytes"},
+		{"Record entry", oldRecordBlock, "u16 | its block"},
+		{"Block entry", oldBlockMember, "u16 | earlier blocks of its window |"},
+		{"Block entry", oldBlockFlags, "u16 | flags"},
+		{"Trailer", trailerDigest, "u64 | digest"},
+		{"Trailer", trailerDigestCRC, "u32 | checksum of the digest"},
 	} {
 		want := fmt.Sprintf("\n| %d | %s", row.offset, row.rest)
 		if !strings.Contains(sections[row.section], want) {

@@ -19,22 +19,26 @@ const (
 	footerMax    = 48                    // i64 ms
 	footerSynced = 56                    // u64
 	footerEnd    = 64                    // u64
-	footerFlags  = 72                    // u32, bit 0: closed in good order
+	footerFlags  = 72                    // u32
 	footerTables = 76                    // u32 checksum of the tables, to the end of the footer
 	footerHead   = 80
 
-	footerClosed = 1 // of footerFlags; unknown flags are ignored
+	// Bits of footerFlags. Unknown ones are ignored.
+	footerClosed  = 1 // the log was closed cleanly
+	footerFlagged = 2 // the places have EntryFlags
 )
 
 // Layout of the trailer: the last TrailerSize bytes of a sealed file.
 const (
-	trailerMagic  = 0x325F_4C49_4152_544D // "MTRAIL_2"
-	formerMagic   = 0x315F_4C49_4152_544D // "MTRAIL_1": of a footer that had one checksum for head and tables
-	trailerEpoch  = 8                     // u64
-	trailerFooter = 16                    // u64 offset
-	trailerLength = 24                    // u64 of the footer
-	trailerCRC    = 32                    // u32 of the footer's head
-	trailerSelf   = 36                    // u32 of the trailer up to here
+	trailerMagic     = 0x325F_4C49_4152_544D // "MTRAIL_2"
+	formerMagic      = 0x315F_4C49_4152_544D // "MTRAIL_1": of a footer that had one checksum for head and tables
+	trailerEpoch     = 8                     // u64
+	trailerFooter    = 16                    // u64 offset
+	trailerLength    = 24                    // u64 of the footer
+	trailerCRC       = 32                    // u32 of the footer's head
+	trailerSelf      = 36                    // u32 of the trailer up to here
+	trailerDigest    = 40                    // u64, see OldFooter.Digest
+	trailerDigestCRC = 48                    // u32 of the digest
 
 	// TrailerSize is the length of the trailer.
 	TrailerSize = 64
@@ -62,6 +66,8 @@ type Footer struct {
 	tables tables
 	table  []byte
 	sets   []byte
+
+	flagBits uint32 // the bits of a place that are EntryFlags
 }
 
 // tables are the bytes behind a footer's head.
@@ -78,7 +84,7 @@ func (t tables) check() error {
 	return nil
 }
 
-// FooterSize returns the bytes that footer and trailer take for so many records and route sets.
+// FooterSize returns the bytes that footer and trailer take for these numbers of records and route sets.
 func FooterSize(records, sets int) int64 {
 	return int64(align(footerHead+4*records+4*sets) + TrailerSize)
 }
@@ -86,15 +92,15 @@ func FooterSize(records, sets int) int64 {
 // AppendFooter appends footer and trailer for a segment written through offsets; at is the offset in
 // the file where they will stand. sets holds the route-set records' numbers minus first.
 func AppendFooter(dst []byte, s Summary, offsets *Offsets, sets []uint32, at int64) []byte {
-	return appendFooter(dst, s, sets, at, offsets.appendTable)
+	return appendFooter(dst, s, 0, sets, at, offsets.appendTable)
 }
 
 // AppendScannedFooter is AppendFooter for places found by a scan.
 func AppendScannedFooter(dst []byte, s Summary, places, sets []uint32, at int64) []byte {
-	return appendFooter(dst, s, sets, at, func(dst []byte) []byte { return appendUint32s(dst, places) })
+	return appendFooter(dst, s, 0, sets, at, func(dst []byte) []byte { return appendUint32s(dst, places) })
 }
 
-func appendFooter(dst []byte, s Summary, sets []uint32, at int64, table func([]byte) []byte) []byte {
+func appendFooter(dst []byte, s Summary, flags uint32, sets []uint32, at int64, table func([]byte) []byte) []byte {
 	start := len(dst)
 	dst = slices.Grow(dst, int(FooterSize(s.Count(), len(sets))))
 	dst = append(dst, make([]byte, footerHead)...)
@@ -110,8 +116,9 @@ func appendFooter(dst []byte, s Summary, sets []uint32, at int64, table func([]b
 	binary.LittleEndian.PutUint64(p[footerSynced:], uint64(s.Synced))
 	binary.LittleEndian.PutUint64(p[footerEnd:], uint64(s.End))
 	if s.Closed {
-		binary.LittleEndian.PutUint32(p[footerFlags:], footerClosed)
+		flags |= footerClosed
 	}
+	binary.LittleEndian.PutUint32(p[footerFlags:], flags)
 	dst = appendUint32s(table(dst), sets)
 	for (len(dst)-start)&7 != 0 {
 		dst = append(dst, 0)
@@ -197,6 +204,9 @@ func parseFooter(p []byte, offset int, epoch uint64) (Footer, error) {
 	case align(footerHead+4*count+4*sets) != len(p):
 		return Footer{}, corrupt(offset, 0, "footer length does not match its counts")
 	}
+	if binary.LittleEndian.Uint32(p[footerFlags:])&footerFlagged != 0 {
+		f.flagBits = ^uint32(1<<entryFlagsShift - 1)
+	}
 	f.table = p[footerHead : footerHead+4*count]
 	f.sets = p[footerHead+4*count : footerHead+4*count+4*sets]
 	return f, nil
@@ -212,7 +222,7 @@ func (f *Footer) Check() error { return f.tables.check() }
 
 // At returns the place of record number First+i, 0 when the record is lost; i must be below Count.
 func (f *Footer) At(i int) int64 {
-	return int64(binary.LittleEndian.Uint32(f.table[4*i:])) << 3
+	return int64(binary.LittleEndian.Uint32(f.table[4*i:])&^f.flagBits) << 3
 }
 
 // EntryOffset is where in the file At reads.

@@ -49,8 +49,13 @@ const FeatureReplicated uint64 = 1 << 5
 // does not know the bit would drop them, and its tools would print their passwords.
 const FeatureBridges uint64 = 1 << 6
 
+// FeatureSelective is the required feature bit of a file that is laid out for reading only some of its records. The footer of such a
+// segment may have [EntryFlags], and the blocks of such an old-generation file are grouped by queue. A reader that does not know the bit
+// would take the tables for damaged.
+const FeatureSelective uint64 = 1 << 7
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
-// FeatureContinues, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly.
+// FeatureContinues and FeatureSelective, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly.
 const (
 	RequiredInSegments = SegmentFeatures | FeatureWholeState | FeatureBridges
 	RequiredInOldFiles = OldFeatures | FeatureWholeState | FeatureBridges
@@ -63,7 +68,7 @@ const (
 )
 
 // segmentHeader describes the header of a segment; constant after start.
-var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues | FeatureReplicated, end: headerFileSize + 8}
+var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues | FeatureReplicated | FeatureSelective, end: headerFileSize + 8}
 
 // Header is what the first page of a segment says.
 type Header struct {

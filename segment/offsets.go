@@ -14,46 +14,53 @@ const offsetsChunk = 4096
 // atomic store of its own. A reader asks only for published numbers. Chunks never move, and the directory has its full
 // size from the start.
 type Offsets struct {
-	chunks []atomic.Pointer[[offsetsChunk]uint32]
+	chunks []atomic.Pointer[placeChunk]
 	n      int // owned by the writer
+}
+
+type placeChunk struct {
+	places [offsetsChunk]uint32
+	flags  [offsetsChunk]EntryFlags
 }
 
 // NewOffsets makes a table for a segment of fileSize bytes.
 func NewOffsets(fileSize int64) *Offsets {
 	most := fileSize/RecordHeaderSize + 1
-	return &Offsets{chunks: make([]atomic.Pointer[[offsetsChunk]uint32], most/offsetsChunk+1)}
+	return &Offsets{chunks: make([]atomic.Pointer[placeChunk], most/offsetsChunk+1)}
 }
 
 // Len is the number of places; for the writer only.
 func (o *Offsets) Len() int { return o.n }
 
-// AppendBatch adds the places of b's records, b being written at offset at.
+// AppendBatch adds the places of the records of a sealed batch, which is written at offset at.
 func (o *Offsets) AppendBatch(b *Batch, at int64) {
+	begins := BeginsBatch
 	for _, built := range b.records {
-		o.append(at + int64(built.start))
+		o.append(at+int64(built.start), begins|entryFlagsOf(b.buf[built.start:], o.n))
+		begins = 0
 	}
 }
 
 // AppendPlaces adds places as a scan has found them, in units of eight bytes; 0 = lost.
 func (o *Offsets) AppendPlaces(places ...uint32) {
 	for _, at := range places {
-		o.append(int64(at) << 3)
+		o.append(int64(at)<<3, 0)
 	}
 }
 
 // At returns the place of the i-th record, which must have been published.
 func (o *Offsets) At(i int) int64 {
-	return int64(o.chunks[i/offsetsChunk].Load()[i%offsetsChunk]) << 3
+	return int64(o.chunks[i/offsetsChunk].Load().places[i%offsetsChunk]) << 3
 }
 
-func (o *Offsets) append(offset int64) {
+func (o *Offsets) append(offset int64, flags EntryFlags) {
 	slot := &o.chunks[o.n/offsetsChunk]
 	chunk := slot.Load()
 	if chunk == nil {
-		chunk = new([offsetsChunk]uint32)
+		chunk = new(placeChunk)
 		slot.Store(chunk)
 	}
-	chunk[o.n%offsetsChunk] = uint32(offset >> 3)
+	chunk.places[o.n%offsetsChunk], chunk.flags[o.n%offsetsChunk] = uint32(offset>>3), flags
 	o.n++
 }
 

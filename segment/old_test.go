@@ -240,6 +240,10 @@ func FuzzOldFile(f *testing.F) {
 			f.Add(sound[HeaderSize:], uint32(footer.End)+uint32(at), value)
 		}
 	}
+	grouped := oldImage(f, groupedHeader(), interleaved(12, 3, 3000))
+	for at := len(grouped) - TrailerSize - 12*oldRecordSize - 3*oldBlockSize; at < len(grouped)-TrailerSize; at += 4 {
+		f.Add(grouped[HeaderSize:], uint32(at), uint64(1<<16|1))
+	}
 	f.Fuzz(func(t *testing.T, data []byte, at uint32, value uint64) {
 		file := append(AppendOldHeader(nil, h), data...)
 		if n := int(at); n >= HeaderSize && n <= len(file)-8 {

@@ -3,6 +3,7 @@ package segment
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -20,11 +21,15 @@ const (
 	blockRaw        = 52          // u32
 	blockRawCRC     = 56          // u32
 	blockCount      = 60          // u32
-	blockFlags      = 64          // u32, bit 0: the last block
+	blockFlags      = 64          // u32
 	blockUnused     = 68          // u32, zero
 
 	blockHeaderSize = 72
-	blockFinal      = 1 // of blockFlags; unknown flags are ignored
+
+	// Bits of blockFlags. Unknown ones are ignored.
+	blockFinal  = 1 // no block follows
+	blockJoins  = 2 // the previous block is in the same window
+	blockJoined = 4 // the next block is in the same window
 
 	blockTarget = 256 << 10 // raw bytes after which a block is closed
 	maxRatio    = 1 << 16   // zstd cannot do better; a greater one is damage
@@ -39,15 +44,30 @@ type OldBlock struct {
 	Raw        int
 	CRC        uint32 // of the raw bytes
 	Count      int    // records in it
-	Index      int    // how many records stand in blocks before it
+	Index      int    // records in earlier blocks
 }
 
-// blockHeader is a block with what only its header says.
+// blockHeader is a block with the fields that only its header has.
 type blockHeader struct {
 	OldBlock
 	last    LSN
 	maxTime int64
-	final   bool // no block comes behind it
+	flags   uint32
+}
+
+func (h *blockHeader) put(p []byte, epoch uint64) {
+	binary.LittleEndian.PutUint32(p, blockMagic)
+	binary.LittleEndian.PutUint64(p[blockEpoch:], epoch)
+	binary.LittleEndian.PutUint64(p[blockFirst:], uint64(h.First))
+	binary.LittleEndian.PutUint64(p[blockLast:], uint64(h.last))
+	binary.LittleEndian.PutUint64(p[blockMin:], uint64(h.MinTime))
+	binary.LittleEndian.PutUint64(p[blockMax:], uint64(h.maxTime))
+	binary.LittleEndian.PutUint32(p[blockCompressed:], uint32(h.Compressed))
+	binary.LittleEndian.PutUint32(p[blockRaw:], uint32(h.Raw))
+	binary.LittleEndian.PutUint32(p[blockRawCRC:], h.CRC)
+	binary.LittleEndian.PutUint32(p[blockCount:], uint32(h.Count))
+	binary.LittleEndian.PutUint32(p[blockFlags:], h.flags)
+	binary.LittleEndian.PutUint32(p[blockCRC:], checksum(p[blockEpoch:blockHeaderSize]))
 }
 
 // parseBlockHeader reads the block header at offset at; false when none of the file's is there.
@@ -73,7 +93,7 @@ func parseBlockHeader(data []byte, at int, epoch uint64) (blockHeader, bool) {
 		OldBlock: b,
 		last:     LSN(binary.LittleEndian.Uint64(p[blockLast:])),
 		maxTime:  int64(binary.LittleEndian.Uint64(p[blockMax:])),
-		final:    binary.LittleEndian.Uint32(p[blockFlags:])&blockFinal != 0,
+		flags:    binary.LittleEndian.Uint32(p[blockFlags:]),
 	}
 	return h, b.sound(int64(len(data))) && h.last >= b.First && uint64(h.last-b.First) >= uint64(b.Count-1)
 }
@@ -82,6 +102,19 @@ func parseBlockHeader(data []byte, at int, epoch uint64) (blockHeader, bool) {
 func (b OldBlock) sound(end int64) bool {
 	return b.First > 0 && b.Count > 0 && b.Compressed > 0 && b.Offset >= HeaderSize && b.Offset <= end-int64(b.Compressed) &&
 		b.Raw <= MaxBatch && b.Count <= b.Raw/RecordHeaderSize && b.Raw/maxRatio <= b.Compressed
+}
+
+// BlockRecords yields the records in the raw bytes of a block, with their places. It stops at a malformed record, and checks no checksum.
+func BlockRecords(raw []byte) iter.Seq2[int, Record] {
+	return func(yield func(int, Record) bool) {
+		for at := 0; at < len(raw); {
+			record, err := RecordAt(raw, at)
+			if err != nil || !yield(at, record) {
+				return
+			}
+			at += align(len(record))
+		}
+	}
 }
 
 // OldDecoder decompresses blocks; any number of goroutines may use it at once.

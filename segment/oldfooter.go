@@ -2,12 +2,15 @@ package segment
 
 import (
 	"encoding/binary"
+	"iter"
 	"sort"
 )
 
 // Layout of the footer of an old-generation file, which ends where the trailer begins. Its head has the length of a
-// segment footer's head, and the tables' checksum at the same place. Behind it are the blocks and then the records, each
-// in the order of their numbers.
+// segment footer's head, and the tables' checksum at the same place. The blocks follow in the order of their first
+// records, and then the records in the order of their numbers.
+//
+// A window is a run of blocks whose ranges of records overlap. Without FeatureSelective, each block is a window by itself.
 const (
 	oldFooterMagic   = 0x315F_4446_444C_4F4D // "MOLDFD_1"
 	oldFooterEpoch   = 8                     // u64
@@ -29,71 +32,18 @@ const (
 	oldBlockCRC        = 32 // u32
 	oldBlockCount      = 36 // u32
 	oldBlockIndex      = 40 // u32
+	oldBlockMember     = 44 // u16, earlier blocks of its window
+	oldBlockFlags      = 46 // u16
 	oldBlockSize       = 48
 
-	oldRecordLSN   = 0 // u32, minus the block's first
-	oldRecordTime  = 4 // u32 ms, minus the block's
-	oldRecordPlace = 8 // u32, in the raw block, in units of eight bytes
+	oldOnlyPublishes = 1 // of oldBlockFlags; unknown flags are ignored
+
+	oldRecordLSN   = 0  // u32, minus the window's first
+	oldRecordTime  = 4  // u32 ms, minus the window's
+	oldRecordPlace = 8  // u16, in the raw block, in units of eight bytes
+	oldRecordBlock = 10 // u16, minus the window's first
 	oldRecordSize  = 12
 )
-
-// oldTable is the contents of a footer while a file is written or scanned.
-type oldTable struct {
-	blocks  []OldBlock
-	entries []byte // of records, as they will stand in the footer
-}
-
-func (t *oldTable) records() int { return len(t.entries) / oldRecordSize }
-
-// begin opens a block, whose place and size are filled in once they are known.
-func (t *oldTable) begin(first LSN, timeMs int64) {
-	t.blocks = append(t.blocks, OldBlock{First: first, MinTime: timeMs, Index: t.records()})
-}
-
-// add adds a record of the open block, at offset place of its raw bytes.
-func (t *oldTable) add(lsn LSN, timeMs int64, place int) {
-	block := &t.blocks[len(t.blocks)-1]
-	t.entries = binary.LittleEndian.AppendUint32(t.entries, uint32(lsn-block.First))
-	t.entries = binary.LittleEndian.AppendUint32(t.entries, uint32(timeMs-block.MinTime))
-	t.entries = binary.LittleEndian.AppendUint32(t.entries, uint32(place>>3))
-}
-
-// appendFooter appends footer and trailer; at is where they will stand in the file.
-func (t *oldTable) appendFooter(dst []byte, h OldHeader, minTime, maxTime, at int64) []byte {
-	start := len(dst)
-	dst = append(dst, make([]byte, footerHead)...)
-	raw := uint64(0)
-	for _, b := range t.blocks {
-		raw += uint64(b.Raw)
-		entry := len(dst)
-		dst = append(dst, make([]byte, oldBlockSize)...)
-		p := dst[entry:]
-		binary.LittleEndian.PutUint64(p[oldBlockOffset:], uint64(b.Offset))
-		binary.LittleEndian.PutUint64(p[oldBlockFirst:], uint64(b.First))
-		binary.LittleEndian.PutUint64(p[oldBlockMin:], uint64(b.MinTime))
-		binary.LittleEndian.PutUint32(p[oldBlockCompressed:], uint32(b.Compressed))
-		binary.LittleEndian.PutUint32(p[oldBlockRaw:], uint32(b.Raw))
-		binary.LittleEndian.PutUint32(p[oldBlockCRC:], b.CRC)
-		binary.LittleEndian.PutUint32(p[oldBlockCount:], uint32(b.Count))
-		binary.LittleEndian.PutUint32(p[oldBlockIndex:], uint32(b.Index))
-	}
-	p := dst[start:]
-	binary.LittleEndian.PutUint64(p, oldFooterMagic)
-	binary.LittleEndian.PutUint64(p[oldFooterEpoch:], h.Epoch)
-	binary.LittleEndian.PutUint64(p[oldFooterFirst:], uint64(h.First))
-	binary.LittleEndian.PutUint64(p[oldFooterLast:], uint64(h.Last))
-	binary.LittleEndian.PutUint64(p[oldFooterMin:], uint64(minTime))
-	binary.LittleEndian.PutUint64(p[oldFooterMax:], uint64(maxTime))
-	binary.LittleEndian.PutUint64(p[oldFooterRaw:], raw)
-	binary.LittleEndian.PutUint64(p[oldFooterEnd:], uint64(at))
-	binary.LittleEndian.PutUint32(p[oldFooterBlocks:], uint32(len(t.blocks)))
-	binary.LittleEndian.PutUint32(p[oldFooterRecords:], uint32(t.records()))
-	dst = append(dst, t.entries...)
-	for (len(dst)-start)&7 != 0 {
-		dst = append(dst, 0)
-	}
-	return appendTrailer(dst, dst[start:], h.Epoch, at)
-}
 
 // OldFooter is a view of an old-generation file's tables. Only their sizes are checked until Check succeeds. It borrows the bytes that it
 // was parsed from.
@@ -105,6 +55,9 @@ type OldFooter struct {
 	MaxTime  int64
 	RawBytes int64 // of all records, before compression
 	End      int64 // where the last block ends
+	// Digest is the sum of a hash of each record's number and queues, or 0 if it is unknown. Runs of files with the same range and the
+	// same sum of digests hold the same records, however these are divided among the files.
+	Digest uint64
 
 	tables  tables
 	blocks  []byte
@@ -126,7 +79,11 @@ func ParseOldFooter(data []byte, epoch uint64) (OldFooter, error) {
 	if err != nil {
 		return OldFooter{}, err
 	}
-	return parseOldFooter(p, offset, epoch)
+	f, err := parseOldFooter(p, offset, epoch)
+	if t := data[len(data)-TrailerSize:]; err == nil && checksum(t[trailerDigest:trailerDigestCRC]) == binary.LittleEndian.Uint32(t[trailerDigestCRC:]) {
+		f.Digest = binary.LittleEndian.Uint64(t[trailerDigest:])
+	}
+	return f, err
 }
 
 func parseOldFooter(p []byte, offset int, epoch uint64) (OldFooter, error) {
@@ -172,27 +129,32 @@ func (f *OldFooter) Check() error {
 
 // disorder checks the contents of tables whose checksum is right. It returns the first contradiction, or "".
 func (f *OldFooter) disorder() string {
-	next, index, raw, previous := f.First, 0, int64(0), int64(-1<<63)
+	index, raw := 0, int64(0)
 	for i := range f.Blocks() {
 		b := f.block(i)
 		if !b.sound(f.End) || b.Index != index || b.Count > f.Records()-index {
 			return "footer's block out of bounds"
 		}
-		for n := range b.Count {
-			r := f.recordOf(index+n, i, b)
-			if r.LSN < next || r.LSN > f.Last || r.Time < previous || r.Place > b.Raw-RecordHeaderSize {
-				return "footer's record out of bounds"
-			}
-			next, previous = r.LSN+1, r.Time
-		}
-		if f.recordOf(index, i, b).LSN != b.First {
-			return "footer's block begins with another record"
+		if i > 0 && b.First <= f.firstOf(i-1) || f.member(i) > 0 && (i == 0 || f.member(i) != f.member(i-1)+1) {
+			return "footer's blocks out of order"
 		}
 		index += b.Count
 		raw += int64(b.Raw)
 	}
 	if index != f.Records() || raw != f.RawBytes {
 		return "footer's blocks do not make up its counts"
+	}
+	next, previous, counts := f.First, int64(-1<<63), make([]int, f.Blocks())
+	for r := range f.All() {
+		b := f.block(r.Block)
+		if r.LSN < next || r.LSN > f.Last || r.Time < previous || r.Place > b.Raw-RecordHeaderSize || counts[r.Block] == b.Count {
+			return "footer's record out of bounds"
+		}
+		if counts[r.Block] == 0 && r.LSN != b.First {
+			return "footer's block begins with another record"
+		}
+		counts[r.Block]++
+		next, previous = r.LSN+1, r.Time
 	}
 	return ""
 }
@@ -226,30 +188,81 @@ func (f *OldFooter) block(i int) OldBlock {
 	}
 }
 
-// Record returns where the i-th record is; i must be below Records.
-func (f *OldFooter) Record(i int) OldRecord {
-	block := max(0, sort.Search(f.Blocks(), func(n int) bool { return f.Block(n).Index > i })-1)
-	return f.recordOf(i, block, f.Block(block))
+func (f *OldFooter) firstOf(block int) LSN {
+	return LSN(binary.LittleEndian.Uint64(f.blocks[oldBlockSize*block+oldBlockFirst:]))
 }
 
-func (f *OldFooter) recordOf(i, block int, b OldBlock) OldRecord {
-	p := f.records[oldRecordSize*i:]
-	return OldRecord{
-		LSN:   b.First + LSN(binary.LittleEndian.Uint32(p[oldRecordLSN:])),
-		Time:  b.MinTime + int64(binary.LittleEndian.Uint32(p[oldRecordTime:])),
-		Block: block,
-		Place: int(binary.LittleEndian.Uint32(p[oldRecordPlace:])) << 3,
+// indexOf returns the number of records before a block, which may be Blocks.
+func (f *OldFooter) indexOf(block int) int {
+	if block == f.Blocks() {
+		return f.Records()
+	}
+	return min(int(binary.LittleEndian.Uint32(f.blocks[oldBlockSize*block+oldBlockIndex:])), f.Records())
+}
+
+func (f *OldFooter) member(block int) int {
+	return int(binary.LittleEndian.Uint16(f.blocks[oldBlockSize*block+oldBlockMember:]))
+}
+
+// Window returns the first block of the window that a block belongs to. A reader in log order needs the blocks of one window at a time.
+func (f *OldFooter) Window(block int) int { return max(block-f.member(block), 0) }
+
+// OnlyPublishes reports whether a block is known to hold no other kind of record.
+func (f *OldFooter) OnlyPublishes(block int) bool {
+	return binary.LittleEndian.Uint16(f.blocks[oldBlockSize*block+oldBlockFlags:])&oldOnlyPublishes != 0
+}
+
+// BlockTable returns the range of the file that Block and SeekBlock read.
+func (f *OldFooter) BlockTable() (from, to int64) {
+	return int64(f.tables.at), int64(f.tables.at + len(f.blocks))
+}
+
+// SeekBlock returns the last block that begins with lsn or an earlier record, or -1.
+func (f *OldFooter) SeekBlock(lsn LSN) int {
+	return sort.Search(f.Blocks(), func(n int) bool { return f.firstOf(n) > lsn }) - 1
+}
+
+// Record returns where the i-th record is; i must be below Records.
+func (f *OldFooter) Record(i int) OldRecord {
+	block := max(0, sort.Search(f.Blocks(), func(n int) bool { return f.indexOf(n) > i })-1)
+	return f.recordOf(i, f.Window(block))
+}
+
+// All yields the places of all records, in the order of their numbers.
+func (f *OldFooter) All() iter.Seq[OldRecord] {
+	return func(yield func(OldRecord) bool) {
+		for block := range f.Blocks() {
+			for i, end, window := f.indexOf(block), f.indexOf(block+1), f.Window(block); i < end; i++ {
+				if !yield(f.recordOf(i, window)) {
+					return
+				}
+			}
+		}
 	}
 }
 
-// Seek returns the index of the first record that is lsn or behind it; Records when there is none.
+func (f *OldFooter) recordOf(i, window int) OldRecord {
+	p, start := f.records[oldRecordSize*i:], int64(binary.LittleEndian.Uint64(f.blocks[oldBlockSize*window+oldBlockMin:]))
+	return OldRecord{
+		LSN:   f.firstOf(window) + LSN(binary.LittleEndian.Uint32(p[oldRecordLSN:])),
+		Time:  start + int64(binary.LittleEndian.Uint32(p[oldRecordTime:])),
+		Block: min(window+int(binary.LittleEndian.Uint16(p[oldRecordBlock:])), f.Blocks()-1),
+		Place: int(binary.LittleEndian.Uint16(p[oldRecordPlace:])) << 3,
+	}
+}
+
+// Seek returns the index of the first record from lsn on, or Records if there is none.
 func (f *OldFooter) Seek(lsn LSN) int {
-	block := sort.Search(f.Blocks(), func(n int) bool { return f.Block(n).First > lsn }) - 1
+	block := f.SeekBlock(lsn)
 	if block < 0 {
 		return 0
 	}
-	b := f.Block(block)
-	return b.Index + sort.Search(b.Count, func(n int) bool { return f.recordOf(b.Index+n, block, b).LSN >= lsn })
+	window := f.Window(block)
+	end := block + sort.Search(f.Blocks()-block, func(n int) bool { return f.Window(block+n) > window })
+	first, distance := f.indexOf(window), lsn-f.firstOf(window)
+	return first + sort.Search(f.indexOf(end)-first, func(n int) bool {
+		return LSN(binary.LittleEndian.Uint32(f.records[oldRecordSize*(first+n)+oldRecordLSN:])) >= distance
+	})
 }
 
 // SeekTime returns the index of the first record taken in at ms or later; Records when there is none.

@@ -14,7 +14,7 @@ const (
 )
 
 // oldHeader describes the header of an old-generation file; constant after start.
-var oldHeader = headerKind{magic: "MILLROLD", version: OldVersion, required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly, end: oldFields}
+var oldHeader = headerKind{magic: "MILLROLD", version: OldVersion, required: RequiredInOldFiles | FeatureContinues | FeatureMessagesOnly | FeatureSelective, end: oldFields}
 
 // OldHeader is what the first page of an old-generation file says.
 type OldHeader struct {

@@ -4,8 +4,8 @@ import "encoding/binary"
 
 // OldScan is what the blocks of an old-generation file hold, found without its footer.
 type OldScan struct {
-	Footer  OldFooter // rebuilt in memory of its own; all records of a block have the time of its first
-	Damages []Damage  // records From to To may be lost; it is unknown which of them the file had
+	Footer  OldFooter // rebuilt in memory of its own; a record has the time at which the latest block before it began
+	Damages []Damage  // records From to To may be lost, unless Footer has them
 }
 
 // ScanOld reads every block of a file whose footer is damaged. The error is for blocks that contradict each
@@ -21,12 +21,15 @@ func ScanOld(data []byte, h OldHeader, decoder *OldDecoder) (OldScan, error) {
 			at = len(data)
 		default:
 			if s.damaged < 0 {
-				s.damaged = int64(at)
+				s.beginDamage(int64(at))
 			}
 			at += 8
 		}
 	}
-	if !s.final && s.next <= h.Last {
+	if s.damaged < 0 && !s.final && s.next <= h.Last {
+		s.beginDamage(s.end)
+	}
+	if s.damaged >= 0 && s.lostFrom <= h.Last {
 		s.lose(h.Last)
 	}
 	footer := s.table.appendFooter(nil, h, s.minTime, s.maxTime, s.end)
@@ -44,12 +47,14 @@ type oldScanner struct {
 	decoder *OldDecoder
 	out     OldScan
 	table   oldTable
+	records []OldRecord // scratch
 
 	next             LSN   // the least that the next block may begin with
 	previous         int64 // time of the last block's records, ms
 	minTime, maxTime int64
 	end              int64 // where the last sound block ends
 	damaged          int64 // where damage began that no sound block has ended yet; -1 = none
+	lostFrom         LSN   // the first record that this damage may have taken
 	final            bool  // the last block was found
 }
 
@@ -60,51 +65,45 @@ func (s *oldScanner) take(at int) bool {
 		return false
 	}
 	raw, err := s.decoder.Block(s.data, b.OldBlock)
-	if err != nil || !s.table.addScanned(b, raw) {
+	joins := b.flags&blockJoins != 0
+	if err != nil || !joins && s.table.overlaps(b.First) || !s.list(b, raw) {
 		return false
 	}
-	if s.damaged >= 0 {
+	if s.damaged >= 0 && !joins { // a lost block may reach to the end of its window
 		s.lose(b.First - 1)
 	}
-	if len(s.table.blocks) == 1 {
-		s.minTime = b.MinTime
+	if len(s.table.blocks) == 0 {
+		s.minTime, s.maxTime = b.MinTime, b.MinTime
 	}
-	s.maxTime, s.previous, s.next = max(b.maxTime, b.MinTime), b.MinTime, b.last+1
-	s.end, s.final = int64(align(int(b.Offset)+b.Compressed)), b.final
+	s.table.add(b.OldBlock, 0, s.records)
+	s.maxTime, s.previous, s.next = max(s.maxTime, b.maxTime, b.MinTime), b.MinTime, s.table.last+1
+	if b.flags&blockJoined != 0 {
+		s.next = b.First + 1
+	}
+	s.end, s.final = int64(align(int(b.Offset)+b.Compressed)), b.flags&blockFinal != 0
 	return true
 }
 
-// lose notes that records up to to may be lost.
+func (s *oldScanner) beginDamage(at int64) { s.damaged, s.lostFrom = at, s.next }
+
+// lose ends the damage, and notes that records up to to may be lost.
 func (s *oldScanner) lose(to LSN) {
-	at := s.damaged
-	if at < 0 {
-		at = s.end
-	}
 	s.out.Damages = append(s.out.Damages, Damage{
-		Offset: at, Batch: s.next, From: s.next, To: to, Reason: "damaged blocks; the records that compaction had kept are lost",
+		Offset: s.damaged, Batch: s.lostFrom, From: s.lostFrom, To: to, Reason: "damaged blocks; the records that compaction had kept are lost",
 	})
 	s.damaged = -1
 }
 
-// addScanned adds a block whose raw bytes are sound, and its records; false when they are not what its header
-// says.
-func (t *oldTable) addScanned(b blockHeader, raw []byte) bool {
-	entries, previous, count := len(t.entries), b.First-1, 0
-	block := b.OldBlock
-	block.Index = t.records()
-	t.blocks = append(t.blocks, block)
-	for at := 0; at < len(raw); count++ {
-		record, err := RecordAt(raw, at)
-		if err != nil || record.LSN() <= previous || count == 0 && record.LSN() != b.First {
-			break
+// list puts the records of a block into s.records, and reports whether they agree with its header.
+func (s *oldScanner) list(b blockHeader, raw []byte) bool {
+	s.records = s.records[:0]
+	previous := LSN(0)
+	for place, record := range BlockRecords(raw) {
+		if record.LSN() <= previous {
+			return false
 		}
-		t.add(record.LSN(), b.MinTime, at)
 		previous = record.LSN()
-		at += align(len(record))
+		s.records = append(s.records, OldRecord{LSN: previous, Time: b.MinTime, Place: place})
 	}
-	if count != b.Count || previous != b.last {
-		t.blocks, t.entries = t.blocks[:len(t.blocks)-1], t.entries[:entries]
-		return false
-	}
-	return true
+	return len(s.records) == b.Count && s.records[0].LSN == b.First && previous == b.last
 }

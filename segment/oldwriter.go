@@ -10,65 +10,122 @@ import (
 )
 
 // OldWriter builds an old-generation file. Records are added in the order of their numbers. Take returns the finished
-// bytes, which the caller appends to the file. Finish adds the footer. It keeps twelve bytes a record and a block or two
-// in memory. One user at a time.
+// bytes, which the caller appends to the file. Finish adds the footer. The writer keeps twelve bytes for each record in memory, and one
+// run of records: a block, or with FeatureSelective in the header up to 8 MiB. It is not safe for concurrent use.
 type OldWriter struct {
 	header  OldHeader
 	encoder *zstd.Encoder
 	at      int64  // where out begins in the file
 	out     []byte // finished, not taken
-	raw     []byte // records of the open block
 	table   oldTable
+	digest  uint64
 	last    LSN   // added last
 	lastMs  int64 // its time
-	open    int   // records of the table before the open block
-	scratch []QueueID
+
+	run    recordGroup // the records that are not in a block yet
+	spaces [][]byte    // the memory of run; each has a capacity of blockTarget
+	space  int         // the one that is being filled
+
+	// Scratch.
+	queues   []QueueID
+	rerouted []byte
+	raw      []byte
+	places   []OldRecord
 }
 
 // NewOldWriter starts a file; its header is the first thing to take.
 func NewOldWriter(h OldHeader) (*OldWriter, error) {
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-		zstd.WithEncoderLevel(zstd.SpeedDefault))
+		zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(4*blockTarget))
 	if err != nil {
 		return nil, fmt.Errorf("zstd encoder: %w", err)
 	}
 	return &OldWriter{header: h, encoder: encoder, out: AppendOldHeader(nil, h)}, nil
 }
 
+func (w *OldWriter) groups() bool { return w.header.Required&FeatureSelective != 0 }
+
 // Add adds a record as it is. timeMs is when the log took it in, which must not decrease.
 func (w *OldWriter) Add(r Record, timeMs int64) error {
-	if err := w.begin(r, timeMs); err != nil {
-		return err
+	lsn := r.LSN()
+	if lsn <= w.last || lsn < w.header.First || lsn > w.header.Last || timeMs < w.lastMs {
+		return fmt.Errorf("old-generation file: record %d of %d ms cannot follow record %d of %d ms", lsn, timeMs, w.last, w.lastMs)
 	}
-	start := len(w.raw)
-	w.raw = append(w.raw, r...)
-	w.end(start, r.LSN(), timeMs)
+	if len(w.run.records) > 0 && !w.fitsRun(r, timeMs) {
+		w.closeRun(0)
+	}
+	w.run.add(runRecord{w.copyOf(r), timeMs})
+	w.addToDigest(r)
+	w.last, w.lastMs = lsn, timeMs
 	return nil
 }
 
-// AddPublish adds a publish with the queues that it is left for written into it.
+// fitsRun reports whether the run has room for a record, and the footer can express its distance from the first.
+func (w *OldWriter) fitsRun(r Record, timeMs int64) bool {
+	limit := blockTarget
+	if w.groups() {
+		limit = groupedRun
+	}
+	return w.run.bytes+len(r) <= limit && r.LSN()-w.run.first() <= math.MaxUint32 && timeMs-w.run.records[0].timeMs <= math.MaxUint32
+}
+
+// copyOf returns a copy that is valid until the run is closed. Its padding lies within its capacity.
+func (w *OldWriter) copyOf(r Record) Record {
+	if len(r) > blockTarget/4 {
+		return append(make([]byte, 0, align(len(r))), r...)
+	}
+	if w.space < len(w.spaces) && len(w.spaces[w.space])+len(r) > blockTarget {
+		w.space++
+	}
+	if w.space == len(w.spaces) {
+		w.spaces = append(w.spaces, make([]byte, 0, blockTarget))
+	}
+	var padding [7]byte
+	start := len(w.spaces[w.space])
+	w.spaces[w.space] = append(append(w.spaces[w.space], r...), padding[:-len(r)&7]...)
+	return w.spaces[w.space][start : start+len(r)]
+}
+
+func (w *OldWriter) addToDigest(r Record) {
+	hash := mix(uint64(r.LSN()))
+	w.digest += hash
+	if r.Kind() != KindPublish {
+		return
+	}
+	publish, _ := r.Publish() // a malformed publish counts without its queues
+	w.queues, _ = publish.AppendQueues(w.queues[:0])
+	for _, id := range w.queues {
+		w.digest += mix(hash + uint64(id))
+	}
+}
+
+// mix is the finalizer of SplitMix64.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xBF58476D1CE4E5B9
+	x = (x ^ x>>27) * 0x94D049BB133111EB
+	return x ^ x>>31
+}
+
+// AddPublish adds a publish, and replaces its route with the queues that still need it.
 func (w *OldWriter) AddPublish(r Record, queues []QueueID, timeMs int64) error {
 	publish, err := r.Publish()
 	if err != nil {
 		return err
 	}
-	if w.scratch, err = publish.AppendQueues(w.scratch[:0]); err != nil {
+	if w.queues, err = publish.AppendQueues(w.queues[:0]); err != nil {
 		return err
 	}
-	if _, interned := publish.Set(); !interned && slices.Equal(w.scratch, queues) {
+	if _, interned := publish.Set(); !interned && slices.Equal(w.queues, queues) {
 		return w.Add(r, timeMs)
 	}
-	if err := w.begin(r, timeMs); err != nil {
-		return err
-	}
-	start := len(w.raw)
-	w.raw = appendRerouted(w.raw, r, publish, queues)
-	if len(w.raw)-start > MaxRecord {
-		w.raw = w.raw[:start]
+	rerouted := appendRerouted(w.rerouted[:0], r, publish, queues)
+	if len(rerouted) > MaxRecord {
 		return fmt.Errorf("%w: record %d with %d queues", ErrTooLarge, r.LSN(), len(queues))
 	}
-	w.end(start, r.LSN(), timeMs)
-	return nil
+	if cap(rerouted) <= keepBytes {
+		w.rerouted = rerouted
+	}
+	return w.Add(rerouted, timeMs)
 }
 
 // appendRerouted appends a publish record with another route, and a new checksum.
@@ -91,64 +148,63 @@ func appendRerouted(dst []byte, r Record, p Publish, queues []QueueID) []byte {
 	return dst
 }
 
-// begin checks that r can come next, and opens a new block when the open one is full or cannot express it.
-func (w *OldWriter) begin(r Record, timeMs int64) error {
-	lsn := r.LSN()
-	if lsn <= w.last || lsn < w.header.First || lsn > w.header.Last || timeMs < w.lastMs {
-		return fmt.Errorf("old-generation file: record %d of %d ms cannot follow record %d of %d ms", lsn, timeMs, w.last, w.lastMs)
+// closeRun writes the run's blocks. lastFlags are for the last of them.
+func (w *OldWriter) closeRun(lastFlags uint32) {
+	blocks := []recordGroup{w.run}
+	if w.groups() {
+		blocks = groupBlocks(w.run.records)
 	}
-	if w.table.records() == w.open {
-		w.table.begin(lsn, timeMs)
-		return nil
+	for i, block := range blocks {
+		start := len(w.out)
+		h := w.appendBlock(block)
+		if i == len(blocks)-1 {
+			h.flags |= lastFlags
+		} else if w.table.overlaps(blocks[i+1].first()) {
+			h.flags |= blockJoined
+		}
+		h.put(w.out[start:], w.header.Epoch)
 	}
-	block := w.table.blocks[len(w.table.blocks)-1]
-	if len(w.raw)+len(r) > blockTarget || lsn-block.First > math.MaxUint32 || timeMs-block.MinTime > math.MaxUint32 {
-		w.closeBlock(false)
-		w.table.begin(lsn, timeMs)
+	clear(w.run.records)
+	w.run, w.space = recordGroup{records: w.run.records[:0]}, 0
+	for i := range w.spaces {
+		w.spaces[i] = w.spaces[i][:0]
 	}
-	return nil
 }
 
-func (w *OldWriter) end(start int, lsn LSN, timeMs int64) {
-	for len(w.raw)&7 != 0 {
-		w.raw = append(w.raw, 0)
-	}
-	w.table.add(lsn, timeMs, start)
-	w.last, w.lastMs = lsn, timeMs
-}
-
-// closeBlock compresses the open block; final says that it is the file's last.
-func (w *OldWriter) closeBlock(final bool) {
-	start := len(w.out)
+// appendBlock compresses a block into out, after room for its header, and adds it to the table.
+func (w *OldWriter) appendBlock(block recordGroup) blockHeader {
+	raw, first, last := w.layOut(block), block.records[0], block.records[len(block.records)-1]
 	w.out = append(w.out, make([]byte, blockHeaderSize)...)
-	w.out = w.encoder.EncodeAll(w.raw, w.out)
-	block := &w.table.blocks[len(w.table.blocks)-1]
-	block.Offset = w.at + int64(start+blockHeaderSize)
-	block.Compressed = len(w.out) - start - blockHeaderSize
-	block.Raw, block.CRC = len(w.raw), checksum(w.raw)
-	block.Count = w.table.records() - w.open
-	p := w.out[start:]
-	binary.LittleEndian.PutUint32(p, blockMagic)
-	binary.LittleEndian.PutUint64(p[blockEpoch:], w.header.Epoch)
-	binary.LittleEndian.PutUint64(p[blockFirst:], uint64(block.First))
-	binary.LittleEndian.PutUint64(p[blockLast:], uint64(w.last))
-	binary.LittleEndian.PutUint64(p[blockMin:], uint64(block.MinTime))
-	binary.LittleEndian.PutUint64(p[blockMax:], uint64(w.lastMs))
-	binary.LittleEndian.PutUint32(p[blockCompressed:], uint32(block.Compressed))
-	binary.LittleEndian.PutUint32(p[blockRaw:], uint32(block.Raw))
-	binary.LittleEndian.PutUint32(p[blockRawCRC:], block.CRC)
-	binary.LittleEndian.PutUint32(p[blockCount:], uint32(block.Count))
-	if final {
-		binary.LittleEndian.PutUint32(p[blockFlags:], blockFinal)
+	start := len(w.out)
+	w.out = w.encoder.EncodeAll(raw, w.out)
+	h := blockHeader{last: last.record.LSN(), maxTime: last.timeMs, OldBlock: OldBlock{
+		Offset: w.at + int64(start), First: block.first(), MinTime: first.timeMs,
+		Compressed: len(w.out) - start, Raw: len(raw), CRC: checksum(raw), Count: len(block.records),
+	}}
+	w.out = append(w.out, make([]byte, -len(w.out)&7)...)
+	if w.table.overlaps(h.First) {
+		h.flags = blockJoins
 	}
-	binary.LittleEndian.PutUint32(p[blockCRC:], checksum(p[blockEpoch:blockHeaderSize]))
-	for len(w.out)&7 != 0 {
-		w.out = append(w.out, 0)
+	flags := uint16(0)
+	if w.groups() && first.record.Kind() == KindPublish {
+		flags = oldOnlyPublishes
 	}
-	w.raw, w.open = w.raw[:0], w.table.records()
-	if cap(w.raw) > keepBytes {
-		w.raw = nil
+	w.table.add(h.OldBlock, flags, w.places)
+	return h
+}
+
+// layOut returns the raw bytes of a block, and lists its records in w.places.
+func (w *OldWriter) layOut(block recordGroup) []byte {
+	w.raw, w.places = w.raw[:0], w.places[:0]
+	for _, r := range block.records {
+		w.places = append(w.places, OldRecord{LSN: r.record.LSN(), Time: r.timeMs, Place: len(w.raw)})
+		padded := r.record[:align(len(r.record))]
+		if len(block.records) == 1 { // it may be very large
+			return padded
+		}
+		w.raw = append(w.raw, padded...)
 	}
+	return w.raw
 }
 
 // Take returns the bytes that are finished, and where they belong in the file. They hold until the writer is
@@ -157,18 +213,22 @@ func (w *OldWriter) Take() (bytes []byte, at int64) {
 	bytes, at = w.out, w.at
 	w.at += int64(len(bytes))
 	w.out = w.out[:0]
-	if cap(w.out) > keepBytes {
+	if cap(w.out) > 2*groupedRun {
 		w.out = nil
 	}
 	return bytes, at
 }
 
 // Finish closes the last block and adds footer and trailer. The times are those of the batches that the file
-// stands for, ms. Nothing may be added behind it.
+// stands for, ms. Nothing may be added afterwards.
 func (w *OldWriter) Finish(minTime, maxTime int64) {
-	if w.table.records() > w.open {
-		w.closeBlock(true)
+	if len(w.run.records) > 0 {
+		w.closeRun(blockFinal)
 	}
 	at := w.at + int64(len(w.out))
 	w.out = w.table.appendFooter(w.out, w.header, minTime, maxTime, at)
+	if t := w.out[len(w.out)-TrailerSize:]; w.groups() {
+		binary.LittleEndian.PutUint64(t[trailerDigest:], w.digest)
+		binary.LittleEndian.PutUint32(t[trailerDigestCRC:], checksum(t[trailerDigest:trailerDigestCRC]))
+	}
 }
