@@ -60,7 +60,8 @@
 // # Reading
 //
 // Reads go through read-only mappings, except for small records far apart (scattered.go, fetch.go). sparse.go decides
-// how much is read from the disk.
+// how much is read from the disk. Sealed files are mapped on demand, and may be read only under a lease: see mappings.go.
+// A file that cannot be mapped is unreadable for now, like one on a failing disk; it never counts as retired.
 //
 // A failed read is not cached: when a file was skipped for a second after an error,
 // a brief fault cost thousands of messages. Checksums are skipped only for records in the write buffer and for recent,
@@ -115,7 +116,7 @@
 // CopyTo copies a live log, with hard links where files no longer change. No file is deleted between Hold and its
 // release. A retired file with a second link is unlinked instead of reused, so a copy never changes.
 //
-// If another program removes a file, [Log.WriteBack] and Close restore it from its mapping.
+// If another program removes a file, [Log.WriteBack] and Close restore it from its mapping. If it has none, the log stops.
 //
 // # Crash safety
 //

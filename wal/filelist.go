@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"iter"
 	"log/slog"
 	"slices"
 	"sort"
@@ -23,6 +24,7 @@ type fileList struct {
 	last             atomic.Uint64                  // last record; moved by the owner
 	retiring         longLock                       // one Retire, release of pages or end of Compact at a time
 	read             readFiles
+	sums             runningTotals
 	usage            unix.Rusage   // see faultedSince
 	wakePageReleaser chan struct{} // nil = there is none
 	wakeUncacher     chan struct{} // asks the page releaser for uncacheDrained
@@ -55,6 +57,35 @@ func (f *fileList) has(s *segmentFile) bool {
 		}
 	}
 	return false
+}
+
+// indexOf returns the index of the last file that begins at or before a record, or else 0.
+func indexOf(list []*segmentFile, lsn segment.LSN) int {
+	return max(sort.Search(len(list), func(i int) bool { return list[i].base > lsn })-1, 0)
+}
+
+// SegmentsFrom describes the last file that begins at or before a record, if there is one, and all later files.
+func (f *fileList) SegmentsFrom(lsn segment.LSN) iter.Seq[SegmentInfo] {
+	return func(yield func(SegmentInfo) bool) {
+		list := f.list()
+		for _, s := range list[indexOf(list, lsn):] {
+			if !yield(s.info()) {
+				return
+			}
+		}
+	}
+}
+
+// SegmentsBackward describes the last file that begins at or before a record, or else the oldest, and then all earlier files.
+func (f *fileList) SegmentsBackward(lsn segment.LSN) iter.Seq[SegmentInfo] {
+	return func(yield func(SegmentInfo) bool) {
+		list := f.list()
+		for _, s := range slices.Backward(list[:min(indexOf(list, lsn)+1, len(list))]) {
+			if !yield(s.info()) {
+				return
+			}
+		}
+	}
 }
 
 func (f *fileList) infos() []SegmentInfo {

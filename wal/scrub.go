@@ -78,6 +78,25 @@ func (l *Log) MissingFiles() (paths []string) {
 	return paths
 }
 
+// LookForMissing checks so many of the newest files, and so many others.
+const (
+	lookedAlways = 64
+	lookedAtOnce = 512
+)
+
+// LookForMissing reports whether MissingFiles or WriteBack, which visit every file, have work to do. It checks only the newest files and
+// some from a record on. next is where the following call should continue.
+func (l *Log) LookForMissing(from segment.LSN) (next segment.LSN, found bool) {
+	list := l.list()
+	older, newest := list[:max(len(list)-lookedAlways, 0)], list[max(len(list)-lookedAlways, 0):]
+	older = older[indexOf(older, from):]
+	if len(older) > lookedAtOnce {
+		older, next = older[:lookedAtOnce], older[lookedAtOnce].base
+	}
+	missing := func(s *segmentFile) bool { return s.removed() && l.stillHas(s) }
+	return next, slices.ContainsFunc(newest, missing) || slices.ContainsFunc(older, missing)
+}
+
 // stillHas reports whether a file is part of the log. It waits for a removal that is under way, which renames the file first.
 func (l *Log) stillHas(s *segmentFile) bool {
 	l.retiring.Lock()

@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory mappings"
-          description: Each log file takes one. Raise vm.max_map_count with sysctl.
+          description: The broker fails at the limit. Raise vm.max_map_count with sysctl.
 
       - alert: MillraceSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, job, le) (rate(millrace_log_fdatasync_duration_seconds_bucket{job="millrace"}[5m]))) > 0.5

@@ -49,7 +49,7 @@ func parts(rounds int) []part {
 		test("full disk", "FullDisk", again, []string{"./wal", "./index", broker, session, black}),
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),
 		test("relocation", "Relocat|Victims|OldFile", again, []string{"./wal", broker}),
-		// This build never unmaps files, so deleting one frees no space. Full disks are therefore tested in a separate part.
+		// This build never reuses the addresses of a file. Full disks are tested in a separate part.
 		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session), true},
 	}
 }

@@ -269,7 +269,7 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		return nil
 	}
 	m.values = to.Protects
-	if ok, err := m.values.stage(c.vhost, view, route, m.record); !ok {
+	if ok, err := m.values.stage(c.vhost, route, m.record); !ok {
 		r.Unrouted++
 		r.Superseded++
 		m.staying.add(m.record)

@@ -66,6 +66,7 @@ func (m *mover) findHeldGroups() error {
 			if err := m.passOver(view, lsn); err != nil {
 				return err
 			}
+			view.Release() // the records may be spread over all files of the log
 			from = lsn + 1
 		}
 	}

@@ -34,7 +34,8 @@ func (h *heldKeys) add(lsn segment.LSN, key queue.Key) {
 }
 
 // catchUp scans to the end of the queue.
-func (h *heldKeys) catchUp(vh *VHost, view *wal.View, q *queue.Queue) error {
+func (h *heldKeys) catchUp(vh *VHost, q *queue.Queue) error {
+	view := vh.broker.NewView()
 	for {
 		vh.LockQueues()
 		found, done := q.KeysFrom(h.next, h.header)
@@ -49,6 +50,7 @@ func (h *heldKeys) catchUp(vh *VHost, view *wal.View, q *queue.Queue) error {
 					m.Key = state.KeyOf(record, h.header)
 					return nil
 				})
+				view.Release() // the records may be spread over all files of the log
 				if err != nil && !errors.Is(err, wal.ErrGone) {
 					return fmt.Errorf("read record %d: %w", m.LSN, err)
 				}
@@ -62,7 +64,7 @@ func (h *heldKeys) catchUp(vh *VHost, view *wal.View, q *queue.Queue) error {
 }
 
 // stage reports whether a dead letter may join the current batch. v may be nil.
-func (v LastValues) stage(vh *VHost, view *wal.View, route *state.Route, letter segment.Record) (ok bool, err error) {
+func (v LastValues) stage(vh *VHost, route *state.Route, letter segment.Record) (ok bool, err error) {
 	if v == nil {
 		return true, nil
 	}
@@ -80,7 +82,7 @@ func (v LastValues) stage(vh *VHost, view *wal.View, route *state.Route, letter 
 			h = &heldKeys{header: rules.KeyHeader, keys: make(map[queue.Key]bool)}
 			v[q] = h
 		}
-		if err := h.catchUp(vh, view, q); err != nil || h.has(key) {
+		if err := h.catchUp(vh, q); err != nil || h.has(key) {
 			return false, err
 		}
 		h.staged = append(h.staged, key)

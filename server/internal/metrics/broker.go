@@ -257,7 +257,7 @@ var nodeMetrics = []metric{
 	{heading{"node_metrics", "rabbitmq_disk_space_available_limit_bytes", "Free disk space below which publishers are blocked.", gauge}, number(func(s *scrape) float64 { return float64(s.node.DiskFreeLimit) })},
 	{heading{"node_coarse_metrics", "rabbitmq_process_open_fds", "Open file descriptors.", gauge}, number(func(s *scrape) float64 { return float64(s.node.Files) })},
 	{heading{"node_metrics", "rabbitmq_process_max_fds", "File descriptor limit.", gauge}, number(func(s *scrape) float64 { return float64(s.node.FileLimit) })},
-	{heading{"", "millrace_process_mappings", "Memory mappings; each log file takes one.", gauge}, number(func(*scrape) float64 { return float64(monitor.CountMappings().Used) })},
+	{heading{"", "millrace_process_mappings", "Memory mappings of the process.", gauge}, number(func(*scrape) float64 { return float64(monitor.CountMappings().Used) })},
 	{heading{"", "millrace_process_max_mappings", "Memory mapping limit, vm.max_map_count; 0 if unknown.", gauge}, number(func(*scrape) float64 { return float64(monitor.CountMappings().Limit) })},
 	{heading{"node_coarse_metrics", "rabbitmq_process_open_tcp_sockets", "Open client connections.", gauge}, number(func(s *scrape) float64 { return float64(s.node.Connections) })},
 	{heading{"node_metrics", "rabbitmq_process_max_tcp_sockets", "Socket limit.", gauge}, number(func(s *scrape) float64 { return float64(s.node.FileLimit) })},

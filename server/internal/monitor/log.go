@@ -60,25 +60,31 @@ func (m *Monitor) Log() Log {
 	l.Unsynced = m.LagFrom(b.Log().Durable() + 1)
 	l.Unsaved = m.LagFrom(b.Checkpointed() + 1)
 	l.Last = b.Log().Last()
-	files := b.Log().Segments()
-	for i, f := range files {
-		state := Sealed
-		switch {
-		case f.Old:
-			state = CompactedFile
-		case f.Sealed:
-		case i == len(files)-1:
-			state = Active
-		default:
-			state = Full
-		}
-		l.add(state, 1, f.Size)
-	}
+	l.addFiles(b.Log())
 	l.add(Spare, l.Spares, l.SpareBytes)
 	c := b.CompactionStats()
 	l.Compacted = Compacted{Runs: c.Runs, Files: c.Files, Read: c.Read, Written: c.Written, Returned: c.Returned, Amplification: c.Amplification()}
 	l.Needed = c.Needed
 	return l
+}
+
+// addFiles visits only the files without a footer, which are the newest.
+func (l *Log) addFiles(log *wal.Log) {
+	state := Active
+	for f := range log.SegmentsBackward(log.Last() + 1) {
+		if f.Sealed {
+			break
+		}
+		l.add(state, 1, f.Size)
+		state = Full
+	}
+	all, active, full := log.TotalsFrom(0), l.Files[Active], l.Files[Full]
+	if all.OldFiles > 0 {
+		l.add(CompactedFile, all.OldFiles, all.OldBytes)
+	}
+	if sealed := all.Files - all.OldFiles - active.Number - full.Number; sealed > 0 {
+		l.add(Sealed, sealed, all.Bytes-all.OldBytes-active.Bytes-full.Bytes)
+	}
 }
 
 func (l *Log) add(state FileState, number int, bytes int64) {

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/platform"
 )
 
-// Mappings counts the memory mappings of the process. Each log file of each group takes one. A figure that is unknown is 0.
+// Mappings counts the memory mappings of the process. Log files take about 8,000 at most. A figure that is unknown is 0.
 type Mappings struct {
 	Used  int
 	Limit int // vm.max_map_count
@@ -58,7 +58,7 @@ func (m Mappings) finding() (Finding, bool) {
 	}
 	return Finding{
 		Kind: MappingsLow, Urgent: m.Used*100 >= m.Limit*95,
-		Text:   fmt.Sprintf("%d of %d memory mappings are in use; each log file takes one, and the broker fails at the limit", m.Used, m.Limit),
+		Text:   fmt.Sprintf("%d of %d memory mappings are in use, and the broker fails at the limit", m.Used, m.Limit),
 		Advice: fmt.Sprintf("raise the limit with 'sysctl -w vm.max_map_count=%d', and keep that setting in /etc/sysctl.d", 4*m.Limit),
 	}, true
 }

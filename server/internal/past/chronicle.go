@@ -56,6 +56,7 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 		if r.Kind() == segment.KindSettle && r.LSN() >= complete {
 			if s, err := r.Settle(); err == nil && c.hasSeries(s.Queue) {
 				c.extend(seriesKey{s.Queue, seriesKind(view, &s, query)}, r)
+				view.Release() // the records may be spread over all files of the log
 			}
 		}
 		return h.changes(r, func(change *state.Change) { c.apply(change, r) }, name, "exchange.", "stream.")

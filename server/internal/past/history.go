@@ -40,12 +40,10 @@ type History struct {
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
 // passes the history floor, because other nodes may lack older records; a reader that changes nothing may pass 0.
 func Complete(log *wal.Log, floor segment.LSN) (from segment.LSN, since time.Time) {
-	from = max(log.First(), floor)
-	for _, f := range log.Segments() {
-		if f.Old { // only what was needed is left of it
-			from = max(from, f.Last+1)
-		} else if f.Base <= from {
-			since = f.MinTime
+	from = max(log.First(), floor, log.TotalsFrom(0).LastOld+1) // compaction has left only what was needed
+	for f := range log.SegmentsBackward(from) {
+		if !f.Old {
+			return from, f.MinTime
 		}
 	}
 	return from, since

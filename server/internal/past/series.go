@@ -95,11 +95,11 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	found, kept, covered := &Lost{}, h.Host.History(), true
 	letters := &found.letters
 	view := h.Log.NewView()
-	defer view.Release()
 	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
 		if !l.series.Contains(uint64(r.LSN())) {
 			return nil
 		}
+		defer view.Release() // the records may be spread over all files of the log
 		s, err := r.Settle()
 		for at := range s.Ranges() {
 			spanned.AddRange(uint64(at.From), uint64(at.To)+1)

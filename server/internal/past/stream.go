@@ -58,6 +58,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 				}); err != nil {
 					return s, fmt.Errorf("offset of record %d: %w", m.LSN, err)
 				}
+				view.Release() // the records may be spread over all files of the log
 			}
 			if !known || len(s.Marks) == maxMarks {
 				return s, refusal.Errorf(refusal.Precondition, "%s cannot be undone: %d of its %d messages are no longer in the log, so the others would get different offsets. %s",
@@ -68,7 +69,6 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			}
 			next, last = offset+1+uint64(m.More), max(last, m.LSN)
 		}
-		view.Release()
 	}
 	next = max(next, s.End.First, s.First+uint64(removal.Messages), l.Stream.MarkBefore(l.Records.To).First)
 	s.End = queue.Mark{After: last, First: next}

@@ -3,7 +3,6 @@ package past
 import (
 	"bytes"
 	"errors"
-	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -20,7 +19,7 @@ var errFound = errors.New("found")
 
 // lastAbsence returns the newest topology snapshot from a record on that lacks the host, or 0 if there is none.
 func (h History) lastAbsence(from segment.LSN) (segment.LSN, error) {
-	for _, f := range slices.Backward(h.Log.Segments()) {
+	for f := range h.Log.SegmentsBackward(h.Log.Last() + 1) {
 		if f.Base < from {
 			break
 		}

@@ -103,10 +103,7 @@ func (s *Store) Term() *group.Term { return s.cfg.Term }
 // decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record
 // of a file, so logging one does not call for the next. s.deciding is held.
 func (s *Store) decideFloor() (f state.Floor, due bool) {
-	files, kept := s.logFiles(), s.History()
-	if len(files) == 0 { // the log is closed
-		return f, false
-	}
+	kept := s.History()
 	r, _ := s.retention()
 	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
 		r.most = min(r.most, historyAllowance(cluster.Room(), s.cfg.DiskFree()))
@@ -114,7 +111,11 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	if s.cfg.Uploads {
 		r.from = max(segment.LSN(s.uploaded.Load()), 1)
 	}
-	f.Record = max(kept.Floor, r.floor(files, time.UnixMilli(s.cfg.Now())))
+	floor, files := r.floorIn(s.Log, &kept, time.UnixMilli(s.cfg.Now()))
+	if len(files) == 0 { // the log is closed
+		return f, false
+	}
+	f.Record = floor
 	due = f.Record > max(kept.Floor, files[0].first)
 	kept.Raise(f)
 	markKept(files, &kept)

@@ -92,7 +92,7 @@ func (r *TTLUpdater) read(lsn segment.LSN) (e queue.Entered, ok bool) {
 // LatestTimeOf returns an upper bound for the time of a record, in ms, without reading it. Times never decrease in the log, so a
 // later file serves if the record's own file is missing.
 func (s *Store) LatestTimeOf(lsn segment.LSN) int64 {
-	for _, file := range s.Log.Segments() {
+	for file := range s.Log.SegmentsFrom(lsn) {
 		if file.Last >= lsn {
 			return file.MaxTime.UnixMilli()
 		}

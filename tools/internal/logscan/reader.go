@@ -99,15 +99,11 @@ func (r *Reader) BeginAt(lsn segment.LSN) {
 
 // SnapshotBefore returns the first record of the last file, up to that of at, that begins with a topology snapshot.
 func (r *Reader) SnapshotBefore(at segment.LSN) segment.LSN {
-	files := r.Log.Files()
-	for i, file := range slices.Backward(files) {
-		if file.Base > at && i > 0 {
-			continue
-		}
+	for file := range r.Log.SegmentsBackward(at) {
 		first := r.Log.Cursor(file.Base)
 		found := first.Next() && first.Record().Kind() == segment.KindTopologySnapshot
 		first.Close()
-		if found || i == 0 {
+		if found || file.Base <= r.Log.First() {
 			return file.Base
 		}
 	}
@@ -169,7 +165,7 @@ func (r *Reader) Next() bool {
 // applyLaterSnapshot is called on entering a compacted file without topology records. It applies the next snapshot early, which is correct for the
 // queues that hold the file's messages. The snapshot is applied again when the cursor reaches it.
 func (r *Reader) applyLaterSnapshot() {
-	for _, info := range r.Log.Files() {
+	for info := range r.Log.SegmentsFrom(max(r.LSN(), r.LaterSnapshot)) {
 		if info.Base <= r.LSN() || info.MessagesOnly || info.Continues {
 			continue
 		}
@@ -238,8 +234,11 @@ func (r *Reader) Missed() uint64 {
 
 // File describes the file that has a record. The result is zero if there is none.
 func (r *Reader) File(lsn segment.LSN) wal.SegmentInfo {
-	for _, info := range r.Log.Files() {
-		if info.Base <= lsn && lsn <= info.Last {
+	for info := range r.Log.SegmentsFrom(lsn) {
+		if info.Base > lsn {
+			break
+		}
+		if lsn <= info.Last {
 			return info
 		}
 	}

@@ -102,6 +102,7 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 				}
 				return nil, fmt.Errorf("session %q: %w", id, err)
 			}
+			view.Release() // the records may be spread over all files of the log
 		}
 	}
 	return sessions, nil
