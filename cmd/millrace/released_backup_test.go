@@ -76,12 +76,12 @@ func (w backupWriter) takeOneOff(b *releasedBroker) {
 }
 
 // finish packs the backups, and describes a restore of the first.
-func (w backupWriter) finish(to string, describe func(t *testing.T, binary, archive string) string) {
+func (w backupWriter) finish(to string, describe func(t *testing.T, binary, archive string, wanted wantedSections) string) {
 	check(w.t, os.MkdirAll(to, 0o755))
 	for _, kind := range releasedBackups {
 		check(w.t, pack(filepath.Join(w.dir, kind), filepath.Join(to, kind+".tar.gz")))
 	}
-	text := describe(w.t, w.binary, filepath.Join(to, releasedBackups[0]+".tar.gz"))
+	text := describe(w.t, w.binary, filepath.Join(to, releasedBackups[0]+".tar.gz"), allSections)
 	check(w.t, os.WriteFile(filepath.Join(to, "contents.txt"), []byte(text), 0o644))
 }
 
@@ -104,7 +104,7 @@ func writeNodeBackups(t *testing.T, to, binary string) {
 
 func writeClusterBackups(t *testing.T, to, binary string) {
 	w := newBackupWriter(t, binary)
-	c := newReleasedCluster(t, binary, "", w.flags()...)
+	c := newReleasedCluster(t, binary, "", allSections, w.flags()...)
 	hosts := createHosts(t, c)
 	tick := func() {
 		for _, b := range hosts {
@@ -131,21 +131,21 @@ func restoreReleased(t *testing.T, binary, archive, dir string) {
 	mustRun(t, binary, args...)
 }
 
-func describeNodeBackup(t *testing.T, binary, archive string) string {
+func describeNodeBackup(t *testing.T, binary, archive string, wanted wantedSections) string {
 	dir := filepath.Join(t.TempDir(), "data")
 	restoreReleased(t, binary, archive, dir)
 	b := startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os")
 	b.run("bridge resume")
-	return describeBroker(b, func(string) bool { return true })
+	return describeBroker(b, wanted)
 }
 
-func describeClusterBackup(t *testing.T, binary, archive string) string {
-	c := newReleasedCluster(t, binary, "")
+func describeClusterBackup(t *testing.T, binary, archive string, wanted wantedSections) string {
+	c := newReleasedCluster(t, binary, "", wanted)
 	restoreReleased(t, binary, archive, c.Nodes[0].Dir)
 	hosts := startHosts(t, c)
 	hosts[0].run("bridge resume")
 	defer c.Kill()
-	return describeHosts(hosts)
+	return describeHosts(hosts, wanted)
 }
 
 // TestReleasedBackupsRestoreWhole checks that the current code restores all that a release put into its backups.
@@ -156,7 +156,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 		writeClusterBackups(t, filepath.Join(releasedFolders, name, "backups", "cluster"), released)
 	}
 	t.Parallel()
-	for pattern, describe := range map[string]func(*testing.T, string, string) string{
+	for pattern, describe := range map[string]func(*testing.T, string, string, wantedSections) string{
 		"*/backups/*.tar.gz": describeNodeBackup, "*/backups/cluster/*.tar.gz": describeClusterBackup,
 	} {
 		archives, err := filepath.Glob(filepath.Join(releasedFolders, pattern))
@@ -169,7 +169,7 @@ func TestReleasedBackupsRestoreWhole(t *testing.T) {
 				contents := filepath.Join(filepath.Dir(archive), "contents.txt")
 				want, err := os.ReadFile(contents)
 				check(t, err)
-				wantSameAfterRewind(t, contents, string(want), describe(t, binary, archive))
+				wantSameAfterRewind(t, contents, string(want), describe(t, binary, archive, sectionsOf(want)))
 			})
 		}
 	}

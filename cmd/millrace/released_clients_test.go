@@ -57,7 +57,7 @@ const century = "876000h"
 func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
 	t.Helper()
 	process, err := brokertest.Launch(binary, dir, append([]string{
-		"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0",
+		"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--stream", "127.0.0.1:0",
 		"--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century,
 	}, flags...)...)
 	b := &releasedBroker{Broker: process, t: t}

@@ -34,16 +34,23 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 	if out := brokertest.RunBinary(t, binary, "cluster", "recover", "--accept-data-loss", "--data", heir.Dir); out.Code != 0 {
 		t.Fatalf("cluster recover: %+v", out)
 	}
-	got := describeFolder(t, binary, heir.Dir, func(heading string) bool { return strings.Contains(string(want), heading) })
+	got := describeFolder(t, binary, heir.Dir, sectionsOf(want))
 	wantSameAfterRewind(t, name+".txt", string(want), got)
 }
 
-// releasedGroups is the number of raft groups of a released cluster. Group N has the virtual host group-N.
-const releasedGroups = 2
+// releasedCluster has two raft groups, or three if it has a sharded host. Group N has the virtual host group-N.
+type releasedCluster struct {
+	*brokertest.Cluster
+	groups int
+}
 
 // newReleasedCluster configures three nodes, with the folders in dir unless it is empty.
-func newReleasedCluster(t *testing.T, binary, dir string, flags ...string) *brokertest.Cluster {
-	c := brokertest.NewCluster(t, append(flags, "--cluster-groups", fmt.Sprint(releasedGroups), "--segment-size", "256KiB", "--retain-time", century,
+func newReleasedCluster(t *testing.T, binary, dir string, wanted wantedSections, flags ...string) releasedCluster {
+	groups := 2
+	if wanted(shardsHeading) {
+		groups, flags = 3, append(flags, "--stream", "127.0.0.1:0")
+	}
+	c := brokertest.NewCluster(t, append(flags, "--cluster-groups", fmt.Sprint(groups), "--segment-size", "256KiB", "--retain-time", century,
 		"--cluster-election-timeout", "3s")...) // an election would close the test's connections
 	for _, n := range c.Nodes {
 		n.Binary = binary
@@ -51,11 +58,11 @@ func newReleasedCluster(t *testing.T, binary, dir string, flags ...string) *brok
 			check(t, unpack(filepath.Join(dir, n.Name+".tar.gz"), n.Dir))
 		}
 	}
-	return c
+	return releasedCluster{c, groups}
 }
 
 // startHosts starts the nodes that are not running, waits until no leader will move, and returns a client for each virtual host.
-func startHosts(t *testing.T, c *brokertest.Cluster) (hosts []*releasedBroker) {
+func startHosts(t *testing.T, c releasedCluster) (hosts []*releasedBroker) {
 	for _, n := range c.Nodes {
 		if !n.Running() {
 			n.Launch(t)
@@ -63,7 +70,7 @@ func startHosts(t *testing.T, c *brokertest.Cluster) (hosts []*releasedBroker) {
 	}
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the preferred leaders", func() bool {
 		hosts = nil
-		for _, g := range c.AwaitGroups(t, releasedGroups) {
+		for _, g := range c.AwaitGroups(t, c.groups) {
 			if g.Preferred != "" && g.Leader != g.Preferred {
 				_ = c.Nodes[0].Request("POST", "/api/cluster/transfer", map[string]any{"group": g.Group, "node": g.Preferred}, nil) // the next round checks
 				return false
@@ -76,7 +83,7 @@ func startHosts(t *testing.T, c *brokertest.Cluster) (hosts []*releasedBroker) {
 	return hosts
 }
 
-func describeHosts(hosts []*releasedBroker) string {
+func describeHosts(hosts []*releasedBroker, wanted wantedSections) string {
 	var text strings.Builder
 	printf := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
 	for _, b := range hosts {
@@ -85,11 +92,15 @@ func describeHosts(hosts []*releasedBroker) string {
 			section.describe(b, printf)
 		}
 	}
+	if wanted(shardsHeading) {
+		text.WriteString(shardsHeading)
+		describeShards(hosts[0], printf)
+	}
 	return text.String()
 }
 
 // createHosts starts a new cluster, and fills a virtual host in each group.
-func createHosts(t *testing.T, c *brokertest.Cluster) []*releasedBroker {
+func createHosts(t *testing.T, c releasedCluster) []*releasedBroker {
 	hosts := startHosts(t, c)
 	check(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
 	for group, b := range hosts {
@@ -98,10 +109,12 @@ func createHosts(t *testing.T, c *brokertest.Cluster) []*releasedBroker {
 			section.create(b)
 		}
 	}
+	createShards(hosts[0])
 	return hosts
 }
 
 func changeHosts(hosts []*releasedBroker) {
+	changeShards(hosts)
 	for _, b := range hosts {
 		for _, section := range workSections {
 			section.change(b)
@@ -113,7 +126,7 @@ func changeHosts(hosts []*releasedBroker) {
 // writeReleasedCluster records a cluster that was killed some time after a checkpoint.
 func writeReleasedCluster(t *testing.T, dir, binary string) {
 	check(t, os.MkdirAll(dir, 0o755))
-	c := newReleasedCluster(t, binary, "")
+	c := newReleasedCluster(t, binary, "", allSections)
 	createHosts(t, c)
 	c.Stop(t)
 	changeHosts(startHosts(t, c))
@@ -121,7 +134,7 @@ func writeReleasedCluster(t *testing.T, dir, binary string) {
 	for _, n := range c.Nodes {
 		check(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
 	}
-	check(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c))), 0o644))
+	check(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c), allSections)), 0o644))
 	c.Kill()
 }
 
@@ -138,7 +151,10 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 		t.Fatalf("%d clusters, %v", len(dirs), err)
 	}
 	for _, dir := range testsize.Pick(dirs[len(dirs)-1:], dirs, dirs) {
-		c := newReleasedCluster(t, binary, dir)
+		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
+		check(t, err)
+		wanted := sectionsOf(want)
+		c := newReleasedCluster(t, binary, dir, wanted)
 		indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
 		for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
 			check(t, os.RemoveAll(index))
@@ -147,25 +163,28 @@ func TestReleasedClusterOpensWhole(t *testing.T) {
 			upgradeNodeByNode(t, c, binary)
 		}
 		hosts := startHosts(t, c)
-		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
-		check(t, err)
-		if got := describeHosts(hosts); got != string(want) {
+		if got := describeHosts(hosts, wanted); got != string(want) {
 			t.Errorf("the contents differ:\n%s", diff.Diff(dir, want, "today", []byte(got)))
 		}
 
 		today, b := promises{}, hosts[0]
+		list, requests := "cluster.txt", []string{"GET /api/cluster", "GET /api/queues/quorum/group-0/parking/status"}
+		if wanted(shardsHeading) {
+			list, requests = "shards.txt", append(requests, "GET /api/vhosts/sharded?columns=name,shards", "GET /api/queues/sharded?columns=name,shard")
+		}
 		listFields(t, "json millrace cluster status", b.run("cluster status --json"), today.add)
-		for _, request := range []string{"GET /api/cluster", "GET /api/queues/quorum/group-0/parking/status"} {
+		for _, request := range requests {
 			listFields(t, "json "+request, b.api().must(request), today.add)
 		}
 		listMetrics(b, "/metrics", func(name string) bool { return strings.Contains(name, "cluster") || strings.Contains(name, "raft") }, today)
-		today.check(t, "cluster.txt")
+		today.check(t, list)
+		c.Kill()
 	}
 }
 
 var upgradeFrom = flag.String("released.upgrade", "", "start the released cluster with this `binary`, and upgrade it node by node")
 
-func upgradeNodeByNode(t *testing.T, c *brokertest.Cluster, binary string) {
+func upgradeNodeByNode(t *testing.T, c releasedCluster, binary string) {
 	for _, n := range c.Nodes {
 		n.Binary = *upgradeFrom
 	}

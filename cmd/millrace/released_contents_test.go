@@ -21,13 +21,26 @@ type printLine func(format string, args ...any)
 // releasedSections are the kinds of content that data folders have besides queues and exchanges. A folder is checked
 // for the sections that its description has, so a new kind of content needs a new section. One scene takes a
 // checkpoint between create and change.
-var releasedSections = append([]releasedSection{
+var releasedSections = slices.Concat([]releasedSection{
 	{"streams and stored offsets", createStreams, changeStreams, describeStreams},
 	{"undo and rescue", createRestores, changeRestores, describeRestores},
 	{"MQTT sessions", createSessions, changeSessions, describeSessions},
 	{"retained messages", createRetained, changeRetained, describeRetained},
 	{"users, permissions and policies made through the API", createAccess, changeAccess, describeAccess},
-}, workSections...)
+}, workSections, []releasedSection{
+	{"bundles, with offsets and ids of the stream protocol", createBundles, changeBundles, describeBundles},
+	{"file pieces", createFiles, changeFiles, describeFiles},
+	{"an MQTT bridge", createMQTTBridge, changeMQTTBridge, describeMQTTBridge},
+})
+
+// wantedSections reports whether a description has the section with a heading.
+type wantedSections func(heading string) bool
+
+func allSections(string) bool { return true }
+
+func sectionsOf(description []byte) wantedSections {
+	return func(heading string) bool { return strings.Contains(string(description), heading) }
+}
 
 type releasedSection struct {
 	name           string
@@ -363,6 +376,10 @@ func changeSessions(b *releasedBroker) {
 }
 
 func describeSessions(b *releasedBroker, printf printLine) {
+	brokertest.Eventually(b.t, "an MQTT bridge to have subscribed and left", func() bool {
+		bridges := b.api().must("GET /api/bridges")
+		return !strings.Contains(bridges, "uplink") || strings.Contains(bridges, "no such host")
+	})
 	describeList(b, printf, "/api/mqtt-sessions", "vhost", "client_id", "connected", "queue", "subscriptions")
 	describeList(b, printf, "/api/mqtt-subscriptions", "client_id", "filter", "qos")
 

@@ -115,13 +115,13 @@ func killWithUnacked(b *releasedBroker) {
 
 // describeFolder starts a broker on a folder and describes the contents, consuming them as it goes. It leaves out the
 // sections for whose heading wanted returns false.
-func describeFolder(t *testing.T, binary, dir string, wanted func(heading string) bool) string {
+func describeFolder(t *testing.T, binary, dir string, wanted wantedSections) string {
 	t.Helper()
 	return describeBroker(startReleased(t, binary, dir, "--login-wait", "0", "--sync", "os"), wanted)
 }
 
 // describeBroker is describeFolder for a running broker, which it then stops.
-func describeBroker(b *releasedBroker, wanted func(heading string) bool) string {
+func describeBroker(b *releasedBroker, wanted wantedSections) string {
 	b.t.Helper()
 	var text strings.Builder
 	printf := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
@@ -163,7 +163,7 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 				if out := brokertest.RunBinary(t, binary, "log", "verify", "--data", dir); out.Code != 0 {
 					t.Errorf("log verify: exit code %d\n%s%s", out.Code, out.Stdout, out.Stderr)
 				}
-				got := describeFolder(t, binary, dir, func(heading string) bool { return strings.Contains(string(want), heading) })
+				got := describeFolder(t, binary, dir, sectionsOf(want))
 				if got != string(want) {
 					t.Errorf("the contents differ:\n%s", diff.Diff(name+".txt", want, "today", []byte(got)))
 				}
@@ -185,7 +185,7 @@ func writeReleasedFolders(t *testing.T, to, binary string) {
 	for name := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
 		check(t, unpack(filepath.Join(to, name+".tar.gz"), dir))
-		text := describeFolder(t, binary, dir, func(string) bool { return true })
+		text := describeFolder(t, binary, dir, allSections)
 		check(t, os.WriteFile(filepath.Join(to, name+".txt"), []byte(text), 0o644))
 	}
 }

@@ -42,6 +42,8 @@ var releasedQueries = map[string][]string{
 	"/api/queues/{}/{}/waiting":                 {"/api/queues/%2F/reminders/waiting", "/api/queues/%2F/retrying/waiting", "/api/queues/%2F/parking/waiting"},
 	"/api/queues/quorum/{}/{}/status":           {"/api/queues/quorum/%2F/quorum/status"},
 	"/api/shovels/vhost/{}/{}":                  {"/api/shovels/vhost/%2F/mail"},
+	"/api/stream/publishers/{}/{}":              {"/api/stream/publishers/%2F/bundled"},
+	"/api/stream/{}/{}/tracking":                {"/api/stream/%2F/bundled/tracking"},
 	"/api/search":                               {"/api/search?text=poison"},
 	"/api/log-commands/{}":                      {"/api/log-commands/cat?json=true", "/api/log-commands/nothing"},
 	"/api/digest":                               {}, // its status depends on whether the log is at rest
@@ -98,6 +100,16 @@ var releasedWrites = []string{
 	`DELETE /api/cluster/members/unknown`,
 	`DELETE /api/reset`,
 	`DELETE /api/reset/{node}`,
+
+	`POST /api/queues/%2F/dead/messages/list {}`,
+	`POST /api/queues/%2F/dead/messages/groups {}`,
+	`POST /api/queues/%2F/dead/messages/download {}`,
+	`POST /api/queues/%2F/dead/messages/discard {}`,
+	`POST /api/queues/%2F/dead/messages/undo {}`,
+	`POST /api/queues/%2F/dead/messages/retry {}`,
+	`PUT /api/stream/super-streams/%2F/super {"partitions":2}`,
+	`DELETE /api/stream/super-streams/%2F/super`,
+	`DELETE /api/stream/connections/%2F/{stream-connection}`,
 
 	`PUT /api/vhosts/v {}`,
 	`POST /api/vhosts/v/start/{node} {}`,
@@ -188,6 +200,7 @@ func apiRequests(b *releasedBroker, api releasedAPI, found func(route string)) (
 
 // exampleNames fills path parameters with objects of startBusyBroker. listResponses fills those that differ between runs.
 var exampleNames = strings.NewReplacer(
+	"/stream/connections/{vhost}/{connection}", "/stream/connections/%2F/{stream-connection}",
 	"{vhost}", "%2F", "{name}", "shop", "{user}", "ann", "{queue}", "classic", "{exchange}", "direct", "{kind}", "q",
 	"{destination}", "classic", "{binding}", "k", "{component}", "vhost-limits", "{parameter}", "owner", "{password}", "secret",
 	"{protocol}", "amqp", "{within}", "1", "{unit}", "days", "{pattern}", "q",
@@ -207,6 +220,11 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 	check(b.t, json.Unmarshal([]byte(api.must("GET /api/consumers")), &consumers))
 	_, port, _ := net.SplitHostPort(b.Address(b.t))
 	names := []string{"{node}", nodes[0].Name, "{port}", port, "{record}", fmt.Sprint(openTransactions(b)[0].Record)}
+	var streams []struct {
+		Connection struct{ Name string } `json:"connection_details"`
+	}
+	check(b.t, json.Unmarshal([]byte(api.must("GET /api/stream/publishers")), &streams))
+	names = append(names, "{stream-connection}", url.PathEscape(streams[0].Connection.Name))
 	for _, c := range consumers {
 		if c.Tag == "busy" {
 			names = append(names, "{connection}", url.PathEscape(c.Channel.Connection), "{channel}", url.PathEscape(c.Channel.Name))

@@ -21,6 +21,7 @@ import (
 	main "github.com/millrace-mq/millrace/cmd/millrace"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/platform"
+	wire "github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -206,6 +207,17 @@ var releasedLines = []string{
 	"log export --queue classic -o DIR/remote-archive --json --url API",
 	"replay --queue priority --to-queue replayed --flat-out --json --url API",
 	"audit --json --url API",
+	"queue show bundled --json --data LIVE",
+	"log cat --queue bundled --json --data LIVE",
+	"queue messages dead --json --data LIVE",
+	"queue groups dead --json --data LIVE",
+	"queue download dead --data LIVE",
+	"queue retry dead --dry-run --json --data LIVE",
+	"queue discard dead --cause rejected --json --data LIVE",
+	"file send parcels DIR/definitions.json --url URL",
+	"file receive parcels DIR/received --url URL",
+	"file clean parcels --data LIVE",
+	"bridge add mqtt second mqtt://no..host second/# --data LIVE",
 }
 
 func TestReleasedCommandLineStays(t *testing.T) {
@@ -236,6 +248,11 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	for _, section := range workSections {
 		section.create(b)
 	}
+	createMQTTBridge(b)
+	createBundles(b)
+	streams := b.dialStreams("/")
+	streams.Must(wire.DeclarePublisher, uint8(0), "meter", "bundled")
+	streams.Read("bundled", 0, 4, map[string]string{"name": "billing"})
 	c := b.dialAdmin()
 	c.awaitReady("late", 1)
 	c.declare("stamped", nil)

@@ -13,6 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/dev/amqp010test"
 	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+	"github.com/millrace-mq/millrace/internal/dev/mqtttest"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // workSections have unfinished work. Unlike the other sections, they can be created in any virtual host.
@@ -221,5 +223,36 @@ func describeBridges(b *releasedBroker, printf printLine) {
 			printf("%s gets %q", queue, m.Body)
 			check(b.t, m.Ack(false))
 		}
+	}
+}
+
+func putMQTTBridge(b *releasedBroker, address string) {
+	b.inHost(`PUT /api/parameters/shovel/HOST/uplink {"value":{"uri":"mqtt://other%3Aann:secret@` + address +
+		`","mqtt-client-id":"uplink","mqtt-topics":["# out 2 site/ cloud/"]}}`)
+}
+
+// createMQTTBridge makes a bridge whose messages wait in its local session. The host name is malformed, so it is never looked up or dialled.
+func createMQTTBridge(b *releasedBroker) {
+	putMQTTBridge(b, "no..host")
+	brokertest.Eventually(b.t, "the bridge's subscription", func() bool {
+		return strings.Contains(b.inHost("GET /api/mqtt-subscriptions"), "site/#")
+	})
+	b.dialMQTT("gauge", mqtt.V5).BeginPublish(mqttMessage("site/level", "first", 1, 1))
+}
+
+func changeMQTTBridge(b *releasedBroker) {
+	c := b.dialMQTT("gauge", mqtt.V5)
+	c.BeginPublish(mqttMessage("site/level", "second", 2, 2))
+	c.Release(2)
+}
+
+// describeMQTTBridge points the bridge at the virtual host other, and prints the messages that have waited. describeBridges prints its settings.
+func describeMQTTBridge(b *releasedBroker, printf printLine) {
+	cloud := mqtttest.DialClient(b.t, b.mqttAddr, mqtt.V5, brokertest.Timeout)
+	cloud.Connect("cloud", mqtttest.Login("other:ann", "secret"))
+	cloud.Subscribe(mqtttest.Filter("cloud/#", 1))
+	putMQTTBridge(b, b.mqttAddr)
+	for range 2 {
+		printf("%s", describePublish(cloud.Message()))
 	}
 }
