@@ -58,6 +58,8 @@ var parts = []struct {
 	{"groups", (*bench).groups},
 	{"shards", (*bench).shards},
 	{"backup", (*bench).backup},
+	{"aged", (*bench).aged},
+	{"aged-streams", (*bench).agedStreams},
 	{"micro", (*bench).micro},
 	{"console", fromBrowser("figures.mjs", "result")},
 }
@@ -73,6 +75,7 @@ type bench struct {
 	rounds, messages, backlog, open, failovers, queued, behind int
 	rate, catchUpRate, groupsRate, shardsRate, groupsRounds    int
 	runTime, watch, pacedTime, loadTime, idleTime, groupsTime  time.Duration
+	age                                                        agedSize
 
 	given    map[string]bool // the flags on the command line
 	origin   origin
@@ -122,8 +125,8 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.Float64Var(&b.scale, "scale", 1, "suites, limit: multiply the usual size; below 1, the scale tests run at their smallest")
 	flags.IntVar(&b.rounds, "rounds", 3, "suites, stomp, cpu, transactions, throughput, backup: number of rounds; some suites have their own default")
 	flags.DurationVar(&b.runTime, "run-time", 5*time.Second, "throughput, serial: duration of each run; suites: its limit, 3s by default")
-	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, stomp, throughput, rolling: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
-	flags.StringVar(&b.serve, "serve", "", "clusters: more flags of millrace serve, separated by spaces")
+	flags.BoolVar(&b.withRabbitMQ, "rabbitmq", true, "suites, stomp, throughput, rolling, aged-streams: also measure the RabbitMQ whose rabbitmq-server is on the PATH")
+	flags.StringVar(&b.serve, "serve", "", "clusters, aged: more flags of millrace serve, separated by spaces")
 	flags.StringVar(&b.testFlags, "test-flags", "", "scale tests, shovels: more flags of the tests in internal/e2e")
 	flags.IntVar(&b.messages, "messages", 500_000, "cpu, transactions, backup: messages in each run")
 	flags.IntVar(&b.backlog, "backlog", 10_000_000, "memory, due, selector: messages in the queue")
@@ -142,6 +145,10 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.StringVar(&b.to, "to", "", "back up below this s3://bucket/prefix or folder, instead of a temporary folder")
 	flags.IntVar(&b.rate, "rate", 200, "backup: messages per second; at a low rate, no chunk fills before it is due")
 	flags.DurationVar(&b.pacedTime, "paced-time", 12*time.Second, "backup: duration of the paced load")
+	flags.IntVar(&b.age.megabytes, "aged-disk", fullAgedDisk, "aged, aged-streams: size of the disk in MB")
+	flags.IntVar(&b.age.livePercent, "aged-live", 70, "aged, aged-streams: sum of all retention limits and backlogs, in percent of the disk")
+	flags.IntVar(&b.age.passes, "aged-passes", 10, "aged, aged-streams: publish this many times the size of the disk")
+	flags.IntVar(&b.age.rate, "aged-rate", 0, "aged, aged-streams: publish at most this many MB per second")
 	return flags
 }
 
@@ -152,6 +159,8 @@ func (b *bench) checkFlags(flags *flag.FlagSet) (err error) {
 		return nil
 	case b.backlog < leastBacklog:
 		return fmt.Errorf("-backlog must be at least %d", leastBacklog)
+	case b.age.megabytes*b.age.livePercent/100 < leastAgedLive:
+		return fmt.Errorf("-aged-disk and -aged-live must give at least %d MB of live data", leastAgedLive)
 	case b.store && (b.match != "" || b.commit == ""):
 		return errors.New("-store needs -commit, and whole parts without -match")
 	}

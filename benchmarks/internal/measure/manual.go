@@ -95,6 +95,8 @@ func (m manual) render(name, number string) (text string, err error) {
 		r.Tables[0].relativeToW3("millrace µs")
 	case "throughput":
 		r.Tables[0].relativeToW3("messages/s")
+	case "aged":
+		text = "![Rate, confirm p99, disk use, and bytes written and read per byte, over time](results/" + agedChart + ")\n\n"
 	case "bare":
 		r.Tables[0].without("^millrace") // the part apps has these
 		r.Beside = nil                   // the program has no version

@@ -173,6 +173,15 @@ device=$(findmnt -n -o SOURCE "$1") && exec 3<"$device" && umount "$1" && mount 
 	return nil
 }
 
+// BypassCache makes the device use direct I/O on its file. Otherwise the machine's page cache holds the whole disk.
+func (v *Volume) BypassCache() error {
+	const script = `losetup --direct-io=on "$(findmnt -n -o SOURCE "$1")"`
+	if out, err := exec.Command("sh", "-c", script, "sh", v.Folder).CombinedOutput(); err != nil {
+		return fmt.Errorf("use direct I/O for the small %s: %w: %s", v.Name, err, out)
+	}
+	return nil
+}
+
 // Freeze makes all writes wait until Thaw, like a disk that hangs. A process blocked in such a write cannot be killed.
 func (v *Volume) Freeze() error {
 	const freeze = 0xc0045877 // FIFREEZE
@@ -233,7 +242,13 @@ func (v *Volume) control(verb string, do func(fd int) error) error {
 
 // Written returns the bytes that the device has been asked to write, the file system's journal included. A process's write_bytes is no
 // substitute: it counts a whole folio of the page cache, up to 2 MiB, whenever one block of it becomes dirty.
-func (v *Volume) Written() (int64, error) {
+func (v *Volume) Written() (int64, error) { return v.deviceBytes(6) }
+
+// BytesRead returns the bytes that the device has been asked to read.
+func (v *Volume) BytesRead() (int64, error) { return v.deviceBytes(2) }
+
+// deviceBytes converts a field of the device's statistics from sectors.
+func (v *Volume) deviceBytes(field int) (int64, error) {
 	var info unix.Stat_t
 	if err := unix.Stat(v.Folder, &info); err != nil {
 		return 0, err
@@ -243,6 +258,6 @@ func (v *Volume) Written() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	sectors, err := strconv.ParseInt(strings.Fields(string(counters))[6], 10, 64)
+	sectors, err := strconv.ParseInt(strings.Fields(string(counters))[field], 10, 64)
 	return sectors * 512, err
 }
