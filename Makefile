@@ -190,6 +190,10 @@ fuzz-once: ## 2,000 inputs for every fuzz target, guided only by the coverage of
 crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
 	go run ./internal/dev/crash -rounds $(CRASH) $(ARGS)
 
+.PHONY: aged
+aged: plain-build ## the aged run on a disk of 500 MB: no message may be missing, and no disk alarm raised; needs root
+	$(FIGURES) -only aged -aged-disk 500 -serve=--disk-free-limit=10MB $(ARGS)
+
 .PHONY: chaos
 chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of network, DNS and disks, and clock jumps for CHAOS; ARGS="-fault DNS -seed 7"
 	go run ./internal/dev/chaos -duration $(CHAOS) $(ARGS)
@@ -204,7 +208,7 @@ backups: ## chaos for CHAOS with a backup folder that is emptied, swapped and un
 	go test -count=1 -run SeaweedFS ./internal/bucket -seaweedfs
 	go run ./internal/dev/chaos -backup -duration $(CHAOS) $(ARGS)
 
-RELEASE     = c7c9e271
+RELEASE     = 32308c4f
 RELEASE_DIR = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/millrace/$(RELEASE)
 FROM        = $(RELEASE_DIR)/millrace
 
@@ -322,6 +326,10 @@ bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ,
 bench-backup: build ## compression of cold backlogs; a continuous backup's seconds at risk, cost and restore speed; ARGS="-to s3://bucket/prefix"
 	go test -run '^$$' -bench ColdBacklog -benchtime 1x ./server/internal/broker
 	$(FIGURES) -only backup $(ARGS)
+
+.PHONY: bench-aged
+bench-aged: build ## pass 100 GB through a 10 GB disk that is 70% live, then the streams alone beside RabbitMQ 4; needs root; ARGS="-only aged -aged-passes 4"
+	$(FIGURES) -only aged,aged-streams $(ARGS)
 
 .PHONY: bench-groups
 bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
