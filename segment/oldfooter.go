@@ -241,6 +241,31 @@ func (f *OldFooter) All() iter.Seq[OldRecord] {
 	}
 }
 
+// SizeOf returns how many bytes of the file some records take, with their share of the tables. It assumes that the records of a block
+// compress equally well.
+func (f *OldFooter) SizeOf(counts func(LSN) bool) (bytes int64) {
+	// A record reaches to the next of its block, so each block sums up the places at which counted runs begin and end.
+	raw, inRun := make([]int64, f.Blocks()), make([]bool, f.Blocks())
+	for r := range f.All() {
+		if inRun[r.Block] {
+			raw[r.Block] += int64(r.Place)
+		}
+		inRun[r.Block] = counts(r.LSN)
+		if inRun[r.Block] {
+			raw[r.Block] -= int64(r.Place)
+			bytes += oldRecordSize
+		}
+	}
+	for i := range raw {
+		b := f.block(i)
+		if inRun[i] {
+			raw[i] += int64(b.Raw)
+		}
+		bytes += int64(blockHeaderSize+align(b.Compressed)+oldBlockSize) * raw[i] / int64(max(b.Raw, 1))
+	}
+	return bytes
+}
+
 func (f *OldFooter) recordOf(i, window int) OldRecord {
 	p, start := f.records[oldRecordSize*i:], int64(binary.LittleEndian.Uint64(f.blocks[oldBlockSize*window+oldBlockMin:]))
 	return OldRecord{

@@ -144,7 +144,7 @@ func (l *Log) distrustSnapshot(s *segmentFile) error {
 
 func (l *Log) headerOf(s *segmentFile) []byte {
 	return segment.AppendHeader(nil, segment.Header{
-		Shard: l.cfg.Shard, Required: l.requiredFeatures(s.continues), Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
+		Shard: l.cfg.Shard, Required: l.requiredFeatures(s.continues) | l.cfg.layout(), Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
 	})
 }
 

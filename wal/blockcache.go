@@ -1,17 +1,19 @@
 package wal
 
 import (
+	"cmp"
 	"container/list"
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
 
 // cachedBytes bounds the decompressed blocks that a log keeps for a few readers. Those that views hold come on top; see
-// View.Record for their bound.
+// viewBlocks for their bound.
 const cachedBytes = 16 << 20
 
 // growthLasts is how long a cache stays larger than cachedBytes. Growing again costs each reader one more decompression.
@@ -50,8 +52,33 @@ type cachedBlock struct {
 	key  blockKey
 	size int
 	once sync.Once
-	raw  []byte
-	err  error
+
+	loaded atomic.Bool // the fields below are final
+	raw    []byte
+	places []uint32 // of its records
+	err    error
+}
+
+// search returns the block's bytes from a record on, or nil if the block lacks the record or is not loaded yet.
+func (b *cachedBlock) search(lsn segment.LSN) []byte {
+	if !b.loaded.Load() {
+		return nil
+	}
+	i, found := slices.BinarySearchFunc(b.places, lsn, func(place uint32, lsn segment.LSN) int {
+		return cmp.Compare(segment.Record(b.raw[place:]).LSN(), lsn)
+	})
+	if !found {
+		return nil
+	}
+	return b.raw[b.places[i]:]
+}
+
+// find returns a checked record of a file, or nil if it is not in this block.
+func (b *cachedBlock) find(s *segmentFile, lsn segment.LSN) segment.Record {
+	if p := b.search(lsn); p != nil && b.key.file == s {
+		return checkedCopy(p, lsn)
+	}
+	return nil
 }
 
 func newBlockCache() (*blockCache, error) {
@@ -64,22 +91,51 @@ func newBlockCache() (*blockCache, error) {
 	return c, nil
 }
 
-// block returns the raw bytes of a file's block. The caller holds a lease on the file while it asks; the bytes
-// are memory of their own.
-func (c *blockCache) block(s *segmentFile, at segment.OldBlock) ([]byte, error) {
+// block returns a block of a file, which v reads from the disk if necessary. The caller holds a lease on the file during the call; the
+// block's bytes need none.
+func (c *blockCache) block(s *segmentFile, at segment.OldBlock, v *View) *cachedBlock {
 	b := c.entry(blockKey{s, at.Offset, at.Compressed, at.Raw, at.CRC}, at.Raw)
 	b.once.Do(func() {
-		s.warm(at.Offset, at.Offset+int64(at.Compressed))
+		v.loadBlock(s, at)
 		// Once does not know of panics, and others wait.
 		b.err = s.guarded(func() (err error) {
 			b.raw, err = c.decoder.Block(s.mapping.Bytes(), at)
 			return err
 		})
+		for place := range segment.BlockRecords(b.raw) {
+			b.places = append(b.places, uint32(place))
+		}
+		b.loaded.Store(true)
 	})
 	if errors.Is(b.err, ErrUnreadable) {
 		c.drop(b) // the disk may be repaired
 	}
-	return b.raw, b.err
+	return b
+}
+
+// findAmong looks for a record in those of some blocks that are cached.
+func (c *blockCache) findAmong(keys []blockKey, s *segmentFile, lsn segment.LSN) (*cachedBlock, segment.Record) {
+	for _, key := range keys {
+		if key.file != s {
+			continue
+		}
+		if b := c.touchIfHas(key, lsn); b != nil {
+			return b, b.find(s, lsn)
+		}
+	}
+	return nil, nil
+}
+
+// touchIfHas returns a block and marks it as used, if it is cached and has a record.
+func (c *blockCache) touchIfHas(key blockKey, lsn segment.LSN) *cachedBlock {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e, ok := c.mu.blocks[key]
+	if !ok || e.Value.(*cachedBlock).search(lsn) == nil {
+		return nil
+	}
+	c.mu.used.MoveToFront(e)
+	return e.Value.(*cachedBlock)
 }
 
 // drop removes one block, if it is still cached.

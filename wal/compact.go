@@ -22,10 +22,25 @@ type CompactionFilter func(r segment.Record, queues []segment.QueueID) (live []s
 // Compacted counts what a compaction did.
 type Compacted struct {
 	Files        int   // that were replaced
-	ReadBytes    int64 // in them
+	ReadBytes    int64 // of those files that were read
 	WrittenBytes int64 // of the new file
-	Records      int   // read
+	Records      int   // in those files
 	Survivors    int   // written
+}
+
+// Compaction describes a call of [Log.Compact] that need not read every record.
+type Compaction struct {
+	From, To segment.LSN
+	Filter   CompactionFilter
+	Ready    func() error
+
+	// Needed, if set, reports whether Filter may keep a publish. Other publishes may be dropped unread. Before [Log.SnapshotLSN], so may
+	// all other records that lack the flag [segment.AffectsMessages].
+	Needed func(segment.LSN) bool
+	// AllSettles has those with [segment.RemovesLocally] read too.
+	AllSettles bool
+	// Urgent lifts Config.RelocationPace.
+	Urgent bool
 }
 
 // Compact replaces adjacent sealed files by one old-generation file, which holds the records that filter keeps. from is the first
@@ -40,24 +55,30 @@ type Compacted struct {
 // Views keep what they hold. The order makes a crash safe: the new file is complete on disk before it has its name, and its name is
 // on disk before any of the others is touched. In between both exist, and Open uses the new one if it is sound.
 func (l *Log) Compact(ctx context.Context, from, to segment.LSN, filter CompactionFilter, ready func() error) (Compacted, error) {
+	return l.RunCompaction(ctx, Compaction{From: from, To: to, Filter: filter, Ready: ready})
+}
+
+// RunCompaction is Compact with all options.
+func (l *Log) RunCompaction(ctx context.Context, c Compaction) (Compacted, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.backgroundCtx, cancel)()
 
-	done, err := l.compact(ctx, from, to, filter, ready)
+	done, err := l.compact(ctx, c)
 	if err != nil {
 		if l.backgroundCtx.Err() != nil {
 			err = errors.Join(ErrClosed, err)
 		}
-		return Compacted{}, fmt.Errorf("compact records %d to %d: %w", from, to, err)
+		return Compacted{}, fmt.Errorf("compact records %d to %d: %w", c.From, c.To, err)
 	}
 	l.saveInventory()
 	return done, nil
 }
 
-func (l *Log) compact(ctx context.Context, from, to segment.LSN, filter CompactionFilter, ready func() error) (Compacted, error) {
+func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
+	from, to := c.From, c.To
 	if to >= l.KeptFrom() {
 		return Compacted{}, ErrKept
 	}
@@ -82,10 +103,10 @@ func (l *Log) compact(ctx context.Context, from, to segment.LSN, filter Compacti
 		return Compacted{}, err
 	}
 	defer file.Close()
-	r := compaction{log: l, ctx: ctx, filter: filter, file: file, messagesOnly: to < snapshot}
+	r := compaction{Compaction: c, log: l, ctx: ctx, file: file, messagesOnly: to < snapshot}
 	fresh, err := r.run(inputs, path)
 	if err == nil {
-		err = ready()
+		err = c.Ready()
 	}
 	if err == nil {
 		err = l.replaceFiles(inputs, fresh, temporary, release)
@@ -142,9 +163,9 @@ func (l *Log) leaseInputs(from, to segment.LSN) (inputs []*segmentFile, err erro
 
 // compaction is the state of one Compact.
 type compaction struct {
+	Compaction
 	log    *Log
 	ctx    context.Context
-	filter CompactionFilter
 	file   *os.File
 	writer *segment.OldWriter
 	done   Compacted
@@ -159,7 +180,7 @@ type compaction struct {
 func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, error) {
 	l, newest := r.log, inputs[len(inputs)-1]
 	header := segment.OldHeader{
-		Shard: l.cfg.Shard, Required: segment.RequiredInOldFiles, Epoch: newEpoch(newest.epoch >> 32),
+		Shard: l.cfg.Shard, Required: segment.RequiredInOldFiles | l.cfg.layout(), Epoch: newEpoch(newest.epoch >> 32),
 		First: inputs[0].base, Last: newest.lastLSN(), Created: time.Now().UnixMilli(),
 	}
 	switch {
@@ -174,18 +195,13 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 	}
 	for i, s := range inputs {
 		r.firstFile = i == 0
-		read := r.segment
-		if s.old != nil {
-			read = r.old
-		}
-		if err := s.guarded(func() error { return read(s) }); err != nil {
+		if err := s.guarded(func() error { return r.read(s) }); err != nil {
 			return nil, fmt.Errorf("%s: %w", s.path, err)
 		}
 		if err := s.mapping.ReleasePages(); err != nil { // the page releaser does not know of this read
 			return nil, err
 		}
 		r.done.Files++
-		r.done.ReadBytes += s.end.Load()
 	}
 	r.writer.Finish(inputs[0].minTime.Load(), newest.maxTime.Load())
 	if err := r.write(); err != nil {
@@ -221,79 +237,8 @@ func (r *compaction) open(path string, header segment.OldHeader) (*segmentFile, 
 	return s, nil
 }
 
-// segment filters all batches of a segment. Each must be sound and follow the one before.
-func (r *compaction) segment(s *segmentFile) error {
-	data := s.mapping.Bytes()[:s.end.Load()]
-	next := s.base
-	r.sets = map[uint64][]segment.QueueID{}
-	for at := segment.HeaderSize; at < len(data); {
-		s.warm(int64(at), int64(at+blockSize))
-		batch, err := segment.ParseBatch(data, at, s.epoch)
-		if err != nil {
-			return err
-		}
-		s.warm(int64(at), int64(at+batch.Length))
-		for place, record := range batch.Records() {
-			if record.LSN() != next || !record.Valid() {
-				return &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or misplaced"}
-			}
-			next++
-			if err := r.record(record, batch.Time); err != nil {
-				return err
-			}
-		}
-		at += batch.Length
-		if err := r.step(int64(batch.Length)); err != nil {
-			return err
-		}
-	}
-	if next != s.lastLSN()+1 {
-		return &segment.CorruptError{Offset: int64(len(data)), LSN: next, Reason: "records are missing"}
-	}
-	return nil
-}
-
-// old filters all blocks of an old-generation file. It bypasses the cache, which is for readers.
-func (r *compaction) old(s *segmentFile) error {
-	t := s.oldTables()
-	if _, err := t.unreadable(s, s.base, s.lastLSN()); err != nil {
-		return err
-	}
-	footer := &t.footer
-	if len(t.damages) > 0 {
-		d := t.damages[0]
-		return &segment.CorruptError{Offset: d.Offset, LSN: d.From, Reason: d.Reason}
-	}
-	if err := footer.Check(); err != nil { // again: the disk may have failed since, and records that are missed here are lost
-		return err
-	}
-	for i := range footer.Blocks() {
-		block := footer.Block(i)
-		s.warm(block.Offset, block.Offset+int64(block.Compressed))
-		raw, err := s.old.cache.decoder.Block(s.mapping.Bytes(), block)
-		if err != nil {
-			return err
-		}
-		for n := range block.Count {
-			at := footer.Record(block.Index + n)
-			record, err := footer.RecordIn(raw, at)
-			if err != nil {
-				return err
-			}
-			if err := r.record(record, at.Time); err != nil {
-				return err
-			}
-		}
-		if err := r.step(int64(block.Compressed)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // record writes one record if it is to be kept.
 func (r *compaction) record(record segment.Record, timeMs int64) error {
-	r.done.Records++
 	switch record.Kind() {
 	case segment.KindRouteSet:
 		id, err := record.RouteSetID()
@@ -314,7 +259,7 @@ func (r *compaction) record(record segment.Record, timeMs int64) error {
 	case segment.KindPublish:
 		return r.publish(record, timeMs)
 	}
-	if _, survives := r.filter(record, nil); !survives {
+	if _, survives := r.Filter(record, nil); !survives {
 		return nil
 	}
 	r.done.Survivors++
@@ -336,7 +281,7 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 	} else if r.queues, err = publish.AppendQueues(r.queues); err != nil {
 		return err
 	}
-	live, survives := r.filter(record, r.queues)
+	live, survives := r.Filter(record, r.queues)
 	if !survives {
 		return nil
 	}
@@ -350,7 +295,12 @@ func (r *compaction) step(read int64) error {
 	if err := r.write(); err != nil {
 		return err
 	}
-	return r.log.compactionLimiter.take(r.ctx, read+r.done.WrittenBytes-before, r.log.Written, func() bool { return false })
+	r.done.ReadBytes += read
+	moved := read + r.done.WrittenBytes - before
+	if moved == 0 {
+		return nil
+	}
+	return r.log.compactionLimiter.take(r.ctx, moved, r.log.Written, func() bool { return r.Urgent })
 }
 
 // write appends finished blocks to the file.

@@ -401,9 +401,9 @@ func TestAViewBoundsTheBlocksItHolds(t *testing.T) {
 			t.Fatalf("record %d is wrong", i)
 		}
 		if cap(r) == len(r) {
-			raw, err := l.cache.block(l.list()[0], footer.Block(i/2))
-			must(t, err)
-			if at := footer.Record(footer.Seek(r.LSN())); &raw[at.Place] == &r[0] {
+			block := l.cache.block(l.list()[0], footer.Block(i/2), v)
+			must(t, block.err)
+			if at := footer.Record(footer.Seek(r.LSN())); &block.raw[at.Place] == &r[0] {
 				shared++
 			}
 		}

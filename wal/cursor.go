@@ -22,7 +22,7 @@ type Cursor struct {
 	numbers              []segment.LSN
 	skipped              int
 	missed               uint64
-	withoutTopology      *segmentFile // the last such file, to count each once
+	withoutTopology      *segmentFile // the last file counted in filesWithoutTopology
 	filesWithoutTopology int          // see FilesWithoutTopology
 	relisted             segment.LSN  // record whose file seemed to be missing, so that the directory was listed again
 	batch                batchPlace   // of the record that Time was called for last
@@ -38,7 +38,7 @@ func (l *Log) Cursor(from segment.LSN) *Cursor { return l.cursor(from, l) }
 func (r *Reader) Cursor(from segment.LSN) *Cursor { return r.cursor(from, nil) }
 
 func (f *fileList) cursor(from segment.LSN, l *Log) *Cursor {
-	return &Cursor{files: f, view: View{files: f, log: l}, next: max(from, f.First())}
+	return &Cursor{files: f, view: View{files: f, log: l, oldView: oldView{inOrder: true}}, next: max(from, f.First())}
 }
 
 // Next moves to the next record. It returns false if there is none yet, or after an error: see Err.

@@ -41,13 +41,17 @@ func (l *Log) rewriteHeader(c *candidate) error {
 	}
 	defer file.Close()
 	header := segment.AppendHeader(nil, segment.Header{
-		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
+		Shard: l.cfg.Shard, Required: segment.RequiredInSegments | l.cfg.layout() | c.header.Required&(segment.FeatureContinues|segment.FeatureReplicated),
 		Epoch: c.header.Epoch, Base: c.base,
 		Created: time.Now().UnixMilli(), FileSize: c.size,
 	})
 	if c.old != nil {
+		required := segment.RequiredInOldFiles | c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly|segment.FeatureSelective)
+		if c.old.footer.Digest != 0 { // only that layout has one
+			required |= segment.FeatureSelective
+		}
 		header = segment.AppendOldHeader(nil, segment.OldHeader{
-			Shard: l.cfg.Shard, Required: segment.RequiredInOldFiles | c.header.Required&(segment.FeatureContinues|segment.FeatureMessagesOnly),
+			Shard: l.cfg.Shard, Required: required,
 			Epoch: c.header.Epoch, First: c.base, Last: c.old.last, Created: time.Now().UnixMilli(),
 		})
 	}

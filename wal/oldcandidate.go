@@ -101,28 +101,19 @@ func (c *candidate) sound(decoder *segment.OldDecoder) bool {
 		return false
 	}
 	sound := true
-	c.eachOldBlock(decoder, func(_ segment.OldRecord, _ segment.Record, err error) {
+	c.eachOldRecord(c.mapping.Bytes(), decoder, func(_ segment.OldRecord, _ segment.Record, err error) {
 		sound = sound && err == nil
 	})
 	return sound
 }
 
-// eachOldBlock calls yield for every record that the footer names, with the error that keeps it from being
-// read.
-func (c *candidate) eachOldBlock(decoder *segment.OldDecoder, yield func(segment.OldRecord, segment.Record, error)) {
-	footer := &c.old.footer
-	for i := range footer.Blocks() {
-		block := footer.Block(i)
-		raw, err := decoder.Block(c.mapping.Bytes(), block)
-		for n := range block.Count {
-			at := footer.Record(block.Index + n)
-			var record segment.Record
-			fault := err
-			if fault == nil {
-				record, fault = footer.RecordIn(raw, at)
-			}
-			yield(at, record, fault)
-		}
+// eachOldRecord calls yield for every record that the footer names, in order, with the error that keeps it from being read. data is the file.
+func (c *candidate) eachOldRecord(data []byte, decoder *segment.OldDecoder, yield func(segment.OldRecord, segment.Record, error)) {
+	var window openWindow
+	load := func(b segment.OldBlock) ([]byte, error) { return decoder.Block(data, b) }
+	for at := range c.old.footer.All() {
+		record, err := window.record(&c.old.footer, at, load)
+		yield(at, record, err)
 	}
 }
 

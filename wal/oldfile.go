@@ -30,31 +30,30 @@ func (s *segmentFile) adoptOld(old *oldFile) {
 	s.maxTime.Store(old.head.MaxTime)
 }
 
-// oldRecord returns a record and the raw bytes of its block, which are the caller's to keep. The caller holds a
-// lease.
-func (s *segmentFile) oldRecord(lsn segment.LSN) (record segment.Record, raw []byte, err error) {
+// oldRecord finds a record through the record table, for v. The caller holds a lease.
+func (s *segmentFile) oldRecord(lsn segment.LSN, v *View) (record segment.Record, err error) {
 	t := s.oldTables()
-	record, raw, err = s.oldRecordIn(t, lsn)
+	record, err = s.oldRecordIn(t, lsn, v)
 	if err == nil || errors.Is(err, ErrUnreadable) {
-		return record, raw, err
+		return record, err
 	}
 	// Removed records are seldom requested. So the tables may have been damaged since they were checked.
 	if now, cause := s.repairOldTables(t); cause != nil {
 		if first, _ := t.unreadable(s, lsn, lsn); first == 0 {
-			return nil, nil, err
+			return nil, err
 		}
-		return nil, nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, cause)
+		return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, cause)
 	} else if now != t {
-		record, raw, err = s.oldRecordIn(now, lsn)
+		record, err = s.oldRecordIn(now, lsn, v)
 		if _, cause := now.unreadable(s, lsn, lsn); err != nil && cause != nil {
-			return nil, nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, cause)
+			return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, cause)
 		}
 	}
-	return record, raw, err
+	return record, err
 }
 
 // oldRecordIn is oldRecord with given tables, which are taken for sound.
-func (s *segmentFile) oldRecordIn(t *oldTables, lsn segment.LSN) (record segment.Record, raw []byte, err error) {
+func (s *segmentFile) oldRecordIn(t *oldTables, lsn segment.LSN, v *View) (record segment.Record, err error) {
 	var at segment.OldRecord
 	if i := t.footer.Seek(lsn); i < t.footer.Records() {
 		at = t.footer.Record(i)
@@ -62,18 +61,15 @@ func (s *segmentFile) oldRecordIn(t *oldTables, lsn segment.LSN) (record segment
 	if at.LSN != lsn {
 		for _, d := range t.damages {
 			if lsn >= d.From && lsn <= d.To {
-				return nil, nil, s.damaged(lsn, d.Offset, d.Reason)
+				return nil, s.damaged(lsn, d.Offset, d.Reason)
 			}
 		}
-		return nil, nil, fmt.Errorf("record %d: %w (removed by compaction, see %s)", lsn, ErrGone, s.path)
+		return nil, fmt.Errorf("record %d: %w (removed by compaction, see %s)", lsn, ErrGone, s.path)
 	}
-	if raw, err = s.old.cache.block(s, t.footer.Block(at.Block)); err != nil {
-		return nil, nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, err)
+	if record, err = v.recordInBlock(s, &t.footer, at); err != nil {
+		return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, err)
 	}
-	if record, err = t.footer.RecordIn(raw, at); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", s.path, err)
-	}
-	return record, raw, nil
+	return record, nil
 }
 
 // seek returns the number of the first record from lsn on that the file has, or last+1 if there is none. If records before that

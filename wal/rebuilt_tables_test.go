@@ -45,12 +45,11 @@ func manyRelocated(t testing.TB) (l *Log, all []string, said func() string) {
 func readEach(t testing.TB, l *Log, s *segmentFile, all []string) (failed map[segment.LSN]error) {
 	t.Helper()
 	failed = map[segment.LSN]error{}
-	v := l.NewView()
-	defer v.Release()
 	for lsn := s.base; lsn <= s.lastLSN(); lsn++ {
 		if s.old != nil && lsn%2 != 0 {
 			continue
 		}
+		v := l.NewView() // a used one would find the record in its last block, without the tables
 		if err := v.Read(lsn, func(r segment.Record) error {
 			if got := body(t, r); got != all[lsn-1] {
 				t.Fatalf("record %d is %q", lsn, got)
@@ -59,6 +58,7 @@ func readEach(t testing.TB, l *Log, s *segmentFile, all []string) (failed map[se
 		}); err != nil {
 			failed[lsn] = err
 		}
+		v.Release()
 	}
 	return failed
 }

@@ -9,7 +9,8 @@ import (
 // repairOld writes an old-generation file again, with the records of its damaged blocks from other members. That fails if they have removed
 // one of those records, or store it with other queues.
 func repairOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([]byte, error) {
-	if c.checkTables(decoder); c.fault != nil || len(c.old.damages) > 0 {
+	c.checkTables(decoder)
+	if c.fault != nil || len(c.old.damages) > 0 {
 		return nil, errors.New("the file no longer says which records it had")
 	}
 	data, footer, changed := c.readableBytes(), &c.old.footer, c.old.footerFault != nil
@@ -21,28 +22,17 @@ func repairOld(c *candidate, decoder *segment.OldDecoder, source PieceSource) ([
 	if err != nil {
 		return nil, err
 	}
-	for i := range footer.Blocks() {
-		block := footer.Block(i)
-		raw, damage := decoder.Block(data, block)
-		changed = changed || damage != nil
-		for n := range block.Count {
-			var record segment.Record
-			at := footer.Record(block.Index + n)
-			if damage == nil {
-				record, err = footer.RecordIn(raw, at)
-			} else {
-				record, err = source.firstRecord(at.LSN)
-			}
-			if err == nil {
-				err = w.Add(record, at.Time)
-			}
-			if err != nil {
-				return nil, err
-			}
+	c.eachOldRecord(data, decoder, func(at segment.OldRecord, record segment.Record, damage error) {
+		if err == nil && damage != nil {
+			changed = true
+			record, err = source.firstRecord(at.LSN)
 		}
-	}
-	if !changed {
-		return nil, nil
+		if err == nil {
+			err = w.Add(record, at.Time)
+		}
+	})
+	if err != nil || !changed {
+		return nil, err
 	}
 	w.Finish(footer.MinTime, footer.MaxTime)
 	repaired, _ := w.Take()

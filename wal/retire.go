@@ -10,7 +10,8 @@ import (
 )
 
 // Retire removes the oldest segments whose records all lie below floor. It never removes one in the middle, one without a footer,
-// or the newest. If the log has topology snapshots, the oldest remaining file begins with one: files before it go only together.
+// or the newest. If the log has topology snapshots, the oldest remaining file begins with one, or is a compacted file that needs none.
+// Files before it go only together.
 //
 // The files become spares, or are deleted if a reader holds a lease. Readers keep what they hold. While the log is held (Hold)
 // nothing is removed.
@@ -55,14 +56,17 @@ func (l *Log) retirable(floor segment.LSN) []*segmentFile {
 	if l.held {
 		return nil
 	}
-	list, n := l.list(), 0
+	list, n, snapshot := l.list(), 0, segment.LSN(0)
+	if len(list) > 0 && list[0].lastLSN() < floor {
+		snapshot = l.SnapshotLSN()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.stopped != nil { // the last write, a topology snapshot perhaps, may be incomplete
 		return nil
 	}
 	for i, s := range list {
-		if !s.continues && s.snapshotEnd <= l.Durable() { // else a crash could lose the only snapshot
+		if !s.continues && s.snapshotEnd <= l.Durable() || s.messagesOnly && s.base < snapshot { // else a crash could lose the only snapshot
 			n = i
 		}
 		if s.lastLSN() >= floor || !s.sealed() {

@@ -18,26 +18,25 @@ const (
 // CompressedSize estimates the bytes that all records of a sealed segment would take in an old-generation file. base is its first record.
 // The sample leaves out batch headers, so all members of a cluster get the same result.
 func (l *Log) CompressedSize(base segment.LSN) (int64, error) {
-	s := l.find(base)
-	if s == nil || s.base != base || s.old != nil || !s.sealed() {
-		return 0, fmt.Errorf("sample segment %d: %w", base, ErrGone)
-	}
-	if err := l.lease(s); err != nil {
-		return 0, fmt.Errorf("sample segment %d: %w", base, err)
-	}
-	defer s.mapping.Release()
-	defer l.markRead(s)
 	var sample []byte
-	if err := s.guarded(func() (err error) { sample, err = s.sample(); return err }); err != nil {
-		return 0, fmt.Errorf("sample %s: %w", s.path, err)
+	var info SegmentInfo
+	if err := l.withSealed(base, func(s *segmentFile) (err error) {
+		if s.old != nil {
+			return ErrGone
+		}
+		info = s.info()
+		sample, err = s.sample()
+		return err
+	}); err != nil {
+		return 0, fmt.Errorf("sample segment %d: %w", base, err)
 	}
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(sampleParts*samplePartBytes))
 	if err != nil {
-		return 0, fmt.Errorf("sample %s: %w", s.path, err)
+		return 0, fmt.Errorf("sample %s: %w", info.Path, err)
 	}
 	const tableEntry = 12 // bytes of the footer for each record
-	blocks := (s.end.Load() - segment.HeaderSize) * int64(len(encoder.EncodeAll(sample, nil))) / int64(max(len(sample), 1))
-	return blocks + tableEntry*int64(s.lastLSN()+1-base), nil
+	blocks := (info.End - segment.HeaderSize) * int64(len(encoder.EncodeAll(sample, nil))) / int64(max(len(sample), 1))
+	return blocks + tableEntry*int64(info.Last+1-base), nil
 }
 
 // sample chooses its parts by offset, so that a few large records count for as much as they take. The caller holds a lease.
@@ -48,7 +47,7 @@ func (s *segmentFile) sample() (sample []byte, err error) {
 	for part := range int64(sampleParts) {
 		from := segment.HeaderSize + part*stride
 		to := from + min(stride, samplePartBytes)
-		s.warm(from, to)
+		s.pages(from, to).fetch()
 		for i := max(sort.Search(count, func(i int) bool { return place(i) > from })-1, 0); i < count && place(i) < to; i++ {
 			at := place(i)
 			record, err := segment.RecordAt(s.mapping.Bytes()[:end], int(at))

@@ -101,7 +101,11 @@ func (se *sealer) writeFooter(s *segmentFile, mapped []byte, at int64, closed bo
 	if known := s.sets.Load(); known != nil {
 		sets = *known
 	}
-	bytes := segment.AppendFooter(nil, summary, s.places.Load().offsets, sets, at)
+	appendFooter := segment.AppendFooter
+	if se.log.cfg.layout() == segment.FeatureSelective {
+		appendFooter = segment.AppendFlaggedFooter
+	}
+	bytes := appendFooter(nil, summary, s.places.Load().offsets, sets, at)
 	if err := se.log.disk.writeFull(s.file, bytes, at); noRoom(err) {
 		return full(err)
 	} else if err != nil {

@@ -149,7 +149,7 @@ func (s *segmentFile) oldTables() *oldTables {
 	if t := s.old.tables.Load(); t != nil {
 		return t
 	}
-	s.warm(s.end.Load(), s.size)
+	s.pages(s.end.Load(), s.size).fetch()
 	t := &oldTables{footer: s.old.head}
 	if err := s.guarded(t.footer.Check); err != nil {
 		return s.rebuildOldLocked(err)
@@ -226,6 +226,9 @@ func (s *segmentFile) lastUnknown(lsn segment.LSN) segment.LSN {
 				if d.From <= lsn && d.To >= lsn {
 					to = d.To
 				}
+			}
+			if i := t.footer.Seek(lsn + 1); i < t.footer.Records() { // other blocks of the window may be readable
+				to = min(to, t.footer.Record(i).LSN-1)
 			}
 		}
 	} else if p := s.places.Load(); p.rebuilt.hasUnread() {

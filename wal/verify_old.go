@@ -19,7 +19,7 @@ func (v *verifier) old(c *candidate) {
 	v.timeMs = max(v.timeMs, footer.MaxTime)
 	lost := 0
 	var queues []segment.QueueID
-	c.eachOldBlock(v.decoder, func(at segment.OldRecord, r segment.Record, err error) {
+	c.eachOldRecord(c.mapping.Bytes(), v.decoder, func(at segment.OldRecord, r segment.Record, err error) {
 		switch {
 		case err != nil:
 			lost++

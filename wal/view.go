@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"sort"
@@ -20,15 +19,10 @@ type View struct {
 	prefetcher
 	fetcher
 	copier
+	oldView
 
-	block  []byte // of an old-generation file, that the record given last is in
-	blocks int    // that records given since Release keep in memory
 	copied []byte // the record given last, of a file that another process may use again at any time
 }
-
-// viewBlocks is how many decompressed blocks a view may keep in memory through its records. Further records are copied: a view with
-// small records from many places must not keep a block for each.
-const viewBlocks = 8
 
 // NewView returns a view; it costs nothing until it is used.
 func (l *Log) NewView() *View { return &View{files: &l.fileList, log: l} }
@@ -54,23 +48,6 @@ func (v *View) at(lsn segment.LSN) (*segmentFile, error) {
 	return v.enter(lsn)
 }
 
-// oldRecord returns a record of an old-generation file.
-func (v *View) oldRecord(s *segmentFile, lsn segment.LSN) (segment.Record, error) {
-	record, raw, err := s.oldRecord(lsn)
-	if err != nil {
-		return nil, err
-	}
-	if len(v.block) > 0 && &v.block[0] == &raw[0] {
-		return record, nil
-	}
-	if v.blocks == viewBlocks {
-		return bytes.Clone(record), nil
-	}
-	v.block = raw
-	v.blocks++
-	return record, nil
-}
-
 // Release gives all leases back. Records that the view gave are invalid from then on.
 func (v *View) Release() {
 	for i, s := range v.held {
@@ -79,8 +56,10 @@ func (v *View) Release() {
 		v.held[i] = nil
 	}
 	v.held, v.current = v.held[:0], nil
-	v.block, v.blocks, v.loaded = nil, 0, pageRange{}
-	if v.releaseCopies(); len(v.spaces) > 0 {
+	v.loaded = pageRange{}
+	v.releaseBlocks()
+	v.releaseCopies()
+	if len(v.spaces) > 0 {
 		v.releaseFetched()
 	}
 }

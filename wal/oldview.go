@@ -1,0 +1,139 @@
+package wal
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A compacted file has two kinds of readers. A consumer reads the blocks of one queue. It must not use the record table, which has
+// entries for all queues and can be many times larger than those blocks. A cursor reads in log order, and so needs all blocks of a window
+// at once, however busy the cache is.
+
+// viewBlocks is how many decompressed blocks a view may keep in memory through its records. Further records are copied: a view with
+// small records from many places must not keep a block for each.
+const viewBlocks = 8
+
+// oldView is a view's state for reading old-generation files.
+type oldView struct {
+	inOrder bool       // the view is a cursor's
+	window  openWindow // if inOrder
+
+	recent []blockKey     // the blocks that were used last, the latest first; at most viewBlocks
+	blocks []*cachedBlock // those that the records given since Release are in
+}
+
+func (o *oldView) releaseBlocks() {
+	clear(o.blocks)
+	o.blocks, o.window = o.blocks[:0], openWindow{}
+}
+
+// oldRecord returns a record of an old-generation file.
+func (v *View) oldRecord(s *segmentFile, lsn segment.LSN) (segment.Record, error) {
+	if v.inOrder {
+		return s.oldRecord(lsn, v)
+	}
+	for _, b := range slices.Backward(v.blocks) {
+		if record := b.find(s, lsn); record != nil {
+			return record, nil
+		}
+	}
+	if b, record := s.old.cache.findAmong(v.recent, s, lsn); record != nil {
+		return v.borrow(b, record), nil
+	}
+	if b := v.blockBeginningWith(s, lsn); b != nil {
+		if record := b.find(s, lsn); record != nil {
+			return v.borrow(b, record), nil
+		}
+	}
+	return s.oldRecord(lsn, v)
+}
+
+// blockBeginningWith returns the block whose first record is lsn, or nil. The block table need not be checked, because the record's
+// number and checksum prove the result.
+func (v *View) blockBeginningWith(s *segmentFile, lsn segment.LSN) *cachedBlock {
+	footer := &s.old.head
+	if t := s.old.tables.Load(); t != nil && (t.rebuilt != nil || len(t.damages) > 0) {
+		return nil
+	}
+	s.pages(footer.BlockTable()).fetch()
+	var block segment.OldBlock
+	_ = s.guarded(func() error { // the record table's reader handles a fault
+		if i := footer.SeekBlock(lsn); i >= 0 {
+			block = footer.Block(i)
+		}
+		return nil
+	})
+	if block.First != lsn {
+		return nil
+	}
+	return s.old.cache.block(s, block, v)
+}
+
+// recordInBlock returns the record that an entry of the record table names.
+func (v *View) recordInBlock(s *segmentFile, footer *segment.OldFooter, at segment.OldRecord) (segment.Record, error) {
+	if v.inOrder {
+		return v.window.record(footer, at, func(block segment.OldBlock) ([]byte, error) {
+			b := s.old.cache.block(s, block, v)
+			return b.raw, b.err
+		})
+	}
+	b := s.old.cache.block(s, footer.Block(at.Block), v)
+	if b.err != nil {
+		return nil, b.err
+	}
+	record, err := footer.RecordIn(b.raw, at)
+	if err != nil {
+		return nil, err
+	}
+	return v.borrow(b, record), nil
+}
+
+// borrow notes the use of a block, and returns its record or a copy.
+func (o *oldView) borrow(b *cachedBlock, record segment.Record) segment.Record {
+	o.recent = slices.DeleteFunc(o.recent, func(key blockKey) bool { return key == b.key })
+	o.recent = slices.Insert(o.recent[:min(len(o.recent), viewBlocks-1)], 0, b.key)
+	if len(o.blocks) == viewBlocks {
+		return bytes.Clone(record)
+	}
+	o.blocks = append(o.blocks, b)
+	return record
+}
+
+// loadBlock brings the compressed bytes of a block into memory.
+func (v *View) loadBlock(s *segmentFile, b segment.OldBlock) {
+	if b.Offset > 0 && b.Offset < s.size && b.Compressed > 0 { // a damaged table may name any place
+		v.load(s.pages(b.Offset, b.Offset+int64(b.Compressed)))
+		v.sparse = false // Prefetch is only for segments
+	}
+}
+
+// openWindow keeps the blocks of one window for a reader in log order.
+type openWindow struct {
+	footer *segment.OldFooter
+	first  int
+	blocks map[int]openBlock
+}
+
+type openBlock struct {
+	raw []byte
+	err error
+}
+
+// record returns the record that at names. It calls load once for each block, unless the block could not be read.
+func (w *openWindow) record(footer *segment.OldFooter, at segment.OldRecord, load func(segment.OldBlock) ([]byte, error)) (segment.Record, error) {
+	if first := footer.Window(at.Block); footer != w.footer || first != w.first {
+		*w = openWindow{footer: footer, first: first, blocks: map[int]openBlock{}}
+	}
+	b, known := w.blocks[at.Block]
+	if !known || b.err != nil && errors.Is(b.err, ErrUnreadable) {
+		b.raw, b.err = load(footer.Block(at.Block))
+		w.blocks[at.Block] = b
+	}
+	if b.err != nil {
+		return nil, b.err
+	}
+	return footer.RecordIn(b.raw, at)
+}
