@@ -25,10 +25,7 @@ func (q *Queue) Spread(ends []segment.LSN, shares []Share) {
 		if c.live == 0 {
 			continue
 		}
-		first := c.base
-		if !c.loaded() {
-			first = c.lowest
-		}
+		first := c.lowestLive()
 		from += sort.Search(len(ends)-from, func(i int) bool { return ends[from+i] >= first })
 		if from == len(ends) {
 			return

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -52,7 +53,7 @@ func withColdFiles(t *testing.T, cfg broker.Config, test func(*coldFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &coldFixture{}
 		f.free.Store(1 << 40)
-		cfg.SegmentSize, cfg.CheckpointEvery = 64<<10, time.Second
+		cfg.SegmentSize, cfg.CheckpointEvery = cmp.Or(cfg.SegmentSize, 64<<10), time.Second
 		cfg.Replicate = func(committed func()) { go committed() }
 		cfg.Alarms = alarm.Config{Every: time.Hour, Sources: alarm.Sources{Free: func(string) (uint64, error) { return f.free.Load(), nil }}}
 		cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
@@ -159,15 +160,21 @@ func TestColdHistoryIsCompressedOnlyOnceItHasExpired(t *testing.T) {
 	})
 }
 
-func TestColdInterleavedQueuesAreNotCompressed(t *testing.T) {
+func TestColdInterleavedQueuesAreCompressed(t *testing.T) {
 	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
-		fillInTurn(f.Fixture, 20, jsonOrders(500))
+		bodies := jsonOrders(1000)
+		fillInTurn(f.Fixture, 20, bodies)
+		size := logBytes(f.Fixture)
 		coretest.Elapse(untilCold)
-		wantNoCompaction(f.Fixture, "with room on the disk")
-		fillInTurn(f.Fixture, 20, jsonOrders(500))
-		f.free.Store(500 << 10)
-		coretest.Elapse(time.Minute)
-		wantNoCompaction(f.Fixture, "on a tight disk")
+		wantThirdOf(f.Fixture, size)
+		f.Crash(coretest.LoseIndex)
+		var want []string
+		for i := 7; i < len(bodies); i += 20 {
+			want = append(want, bodies[i])
+		}
+		c := f.Client()
+		c.MustConsume("q7", queue.Consumer{Tag: "c"})
+		wantBodies(c, want)
 	})
 }
 
@@ -245,7 +252,7 @@ func TestColdFilesComeOutEqualOnAFollowerThatWasDown(t *testing.T) {
 			coretest.Want(f, name, wal.Fingerprint(filepath.Join(r.cfg.Data, "log", name)), wal.Fingerprint(file.Path))
 		}
 		r.compare()
-		r.wantRepairOf("*.old", func(file []byte) int { return len(file) / 2 })
+		r.wantRepairOf("*.old", func(file []byte) int { return len(file) / 3 })
 	})
 }
 

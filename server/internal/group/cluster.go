@@ -32,6 +32,9 @@ const LevelShards = 7
 // LevelDenials is the feature level at which topic permissions can have deny entries, and variables within a level.
 const LevelDenials = 7
 
+// LevelLayouts is the feature level from which on log files have the layouts of segment.FeatureSelective.
+const LevelLayouts = 8
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

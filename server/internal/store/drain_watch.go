@@ -20,18 +20,24 @@ type drainWatch struct {
 }
 
 type watchedFile struct {
-	live     int64 // estimated bytes
-	liveUpTo int64 // in this and all older files, which stays comparable when those are merged or retired
+	liveUpTo int64 // estimated bytes in this and all older files, which stays comparable when those are merged or retired
 	lastRead segment.LSN
 	quiet    bool // between the last two looks
 }
 
-// look compares files, which have their estimates, with those of the previous look.
+// look compares files, which have their estimates, with those of the previous look, and marks the quiet ones. A file that has not been
+// watched for long enough is not quiet.
 func (w *drainWatch) look(files []logFile, now time.Time) {
-	elapsed := now.Sub(w.at)
-	if elapsed < watchTime {
-		return
+	if now.Sub(w.at) >= watchTime {
+		w.compare(files, now)
 	}
+	for i := range files {
+		files[i].quiet = w.files[files[i].last].quiet
+	}
+}
+
+func (w *drainWatch) compare(files []logFile, now time.Time) {
+	elapsed := now.Sub(w.at)
 	seen := make(map[segment.LSN]watchedFile, len(files))
 	var upTo, ahead int64 // ahead is the part of upTo that lies ahead of the consumers
 	for _, f := range files {
@@ -42,10 +48,7 @@ func (w *drainWatch) look(files []logFile, now time.Time) {
 			ahead = 0
 		}
 		emptiedSoon := float64(drained)/elapsed.Seconds() > float64(ahead)/drainHorizon.Seconds()
-		seen[f.last] = watchedFile{live: f.estimate, liveUpTo: upTo, lastRead: f.lastRead, quiet: known && was.lastRead == f.lastRead && !emptiedSoon}
+		seen[f.last] = watchedFile{liveUpTo: upTo, lastRead: f.lastRead, quiet: known && was.lastRead == f.lastRead && !emptiedSoon}
 	}
 	w.at, w.files = now, seen
 }
-
-// isBusy is also true of a file that has not been watched for long enough.
-func (w *drainWatch) isBusy(f logFile) bool { return !w.files[f.last].quiet }

@@ -108,6 +108,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
 		r.most = min(r.most, historyAllowance(cluster.Room(), s.cfg.DiskFree()))
 	}
+	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
 		r.from = max(segment.LSN(s.uploaded.Load()), 1)
 	}
@@ -134,8 +135,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 func (s *Store) estimateDead(files []logFile) {
 	s.estimateLive(files)
 	for i := range files {
-		f := &files[i]
-		f.needed = int64(float64(f.size) * min(1, float64(f.estimate)/float64(max(f.raw, 1))))
+		files[i].needed = files[i].estimateOnDisk()
 	}
 }
 
@@ -148,7 +148,7 @@ type deadFile struct {
 // markOverdue marks the held files from which no message has left since before the floor. No undo needs such a file: a hold covers it
 // only because it lies between two removed messages. The result is for [state.Floor.AsOf].
 func (s *Store) markOverdue(files []logFile, floor segment.LSN) (asOf segment.LSN) {
-	isDead := func(f logFile) bool { return f.kept && f.last < floor && f.gain() > 0 }
+	isDead := func(f logFile) bool { return f.kept && f.last < floor && f.gain(maxLivePercentTight) > 0 }
 	before, restored, began := s.deadSince, s.TakeOldestRestored(), s.Log.Last()
 	s.deadSince = make(map[segment.LSN]deadFile)
 	first := slices.IndexFunc(files, isDead)

@@ -1,9 +1,12 @@
 package store
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
@@ -11,22 +14,52 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// The compactor finds the live bytes of a file in up to three steps, each more exact and more expensive than the one before:
+// The compactor finds the live bytes of a file in two steps:
 //
-//  1. It estimates them for all files without reading anything. The estimate is far off if messages differ in size or come in bursts.
-//  2. It measures them in the index, for the files that the estimate would have it rewrite.
-//  3. It reads an old-generation file that it would rewrite alone, until it finds a dead record. Such a file is already compressed, and
-//     the index knows only the sizes of bodies, so nothing else proves a gain.
+//  1. It estimates them for all files without reading anything, as a sum over the queues. The estimate is far off if messages differ in
+//     size, come in bursts, have large headers or are in several queues.
+//  2. It measures them: the index says which records are live, and the file's tables say how large they are. It does that before it
+//     rewrites a file. The other files are measured a few at a time, because a high estimate may hide a dead file.
 
 // overhead is roughly the size of a record without its body.
 const overhead = 96
 
 func bytesOf(share index.Share) int64 { return share.Bytes + overhead*share.Records }
 
-// measurement is the result of step 2. It holds while the file's estimate stays the same.
-type measurement struct {
-	last           segment.LSN
-	estimate, live int64
+// fileNotes is what the compactor has learned about a file since the start.
+type fileNotes struct {
+	last      segment.LSN // of the file
+	cleanAsOf segment.LSN // the file has no message that was settled up to this record; 0 for a segment
+	suspicion suspicion
+
+	// The last measurement: the bytes on disk of the live messages, and the estimate at that time. The latter is 0 if there was none.
+	messages, estimate int64
+	// The bytes of settlements and other records that compaction has had to keep. They count as needed for coldAge.
+	others    int64
+	compacted time.Time
+
+	compressed int64 // the estimated size of a segment after compression, or 0
+}
+
+// isMeasured reports whether the last measurement still holds. An estimate of 0 does not change when the last message leaves.
+func (f *logFile) isMeasured() bool { return f.estimate > 0 && f.estimate == f.notes.estimate }
+
+// isDoubtful reports whether much more of a file may be dead than its estimate suggests.
+func (f *logFile) isDoubtful(urgent bool) bool {
+	if f.kept || f.estimate == 0 || f.isMeasured() {
+		return false
+	}
+	change := max(f.notes.estimate-f.estimate, f.estimate-f.notes.estimate)
+	return f.notes.estimate == 0 || change > f.raw/8 || urgent && change > f.raw/64
+}
+
+// estimateOnDisk returns the estimated bytes that the live messages take in the file.
+func (f *logFile) estimateOnDisk() int64 {
+	onDisk, per := f.size, max(f.raw, 1)
+	if f.notes != nil && f.notes.estimate > 0 {
+		onDisk, per = f.notes.messages, f.notes.estimate
+	}
+	return int64(min(float64(f.size), float64(onDisk)*(float64(f.estimate)/float64(per))))
 }
 
 // estimateLive sets the estimate of each file, and returns the lowest live record.
@@ -52,69 +85,109 @@ func endsOf(files []logFile) []segment.LSN {
 }
 
 // estimateNeeded estimates the space that each file needs, and returns the lowest live record.
-func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segment.LSN {
-	lowest := r.store.estimateLive(files)
-	disk, all := int64(0), int64(0)
-	known, measured := make(map[segment.LSN]compactedFile), make(map[segment.LSN]measurement)
-	for i := range files {
-		f, live := &files[i], files[i].estimate
-		if was, ok := r.files[f.first]; ok && was.last == f.last {
-			known[f.first] = was
+func (p *pass) estimateNeeded() segment.LSN {
+	lowest := p.store.estimateLive(p.files)
+	maps.DeleteFunc(p.notes, func(first segment.LSN, _ *fileNotes) bool { return first < p.files[0].first })
+	var disk, needed int64
+	for i := range p.files {
+		f := &p.files[i]
+		if f.notes = p.notes[f.first]; f.notes == nil || f.notes.last != f.last {
+			f.notes = &fileNotes{last: f.last}
+			if f.old { // from before the start
+				f.notes.cleanAsOf = f.last
+			}
+			p.notes[f.first] = f.notes
 		}
-		// An estimate of 0 does not change when the last message leaves.
-		if m, ok := r.measured[f.first]; ok && m.last == f.last && m.estimate == f.estimate && m.estimate > 0 {
-			measured[f.first], live = m, m.live
-		}
-		f.needed, f.suspicion = r.needed(f, live, snapshot), r.suspects[f.first]
-		disk += f.size
-		all += f.estimate
+		f.suspicion = f.notes.suspicion
+		p.setNeeded(f, f.estimateOnDisk())
+		disk, needed = disk+f.size, needed+f.estimateOnDisk()
 	}
-	r.files, r.measured = known, measured
-	r.mu.Lock()
-	r.mu.stats.Disk, r.mu.stats.Needed = disk, all
-	r.mu.Unlock()
+	p.mu.Lock()
+	p.mu.stats.Disk, p.mu.stats.Needed = disk, needed
+	p.mu.Unlock()
 	return lowest
 }
 
-// needed returns the disk space that a file needs for its live bytes. The header does not count, because merged files share one.
+// setNeeded sets the disk space that a file needs, given that of its messages. The header does not count, because merged files share one.
 // Otherwise files with little more than a header would look fully live, and would pile up.
-func (r *Compactor) needed(f *logFile, live int64, snapshot segment.LSN) int64 {
-	was, ok := r.files[f.first]
-	records := f.size - segment.HeaderSize
-	switch {
-	case !ok || was.last != f.last || f.hasDeadTopology(snapshot):
-		return min(live, f.size)
-	case was.needed == 0: // it holds no message
-		return records
+func (p *pass) setNeeded(f *logFile, messages int64) {
+	if f.notes.others > 0 && !f.hasDeadTopology(p.picker.snapshot) && time.Since(f.notes.compacted) < coldAge {
+		messages += f.notes.others
 	}
-	return int64(float64(records) * min(1, float64(live)/float64(was.needed)))
+	f.needed = min(messages, f.size-segment.HeaderSize)
 }
 
-// pickMeasured returns the groups that are worth compacting according to the measured live bytes of all their files.
-func (r *Compactor) pickMeasured(picker *filePicker, files []logFile) ([]fileGroup, error) {
-	unmeasured := func(f logFile) bool { _, ok := r.measured[f.first]; return !ok }
-	for {
-		groups, final := picker.pick(files), true
-		for _, v := range groups {
-			group := within(files, v.from, v.to)
-			if !slices.ContainsFunc(group, unmeasured) {
-				continue
-			}
-			shares, err := r.store.measureLive(group)
-			if err != nil {
-				return nil, err
-			}
-			for i := range group {
-				f, live := &group[i], bytesOf(shares[i])
-				f.needed = r.needed(f, live, picker.snapshot)
-				r.measured[f.first] = measurement{last: f.last, estimate: f.estimate, live: live}
-			}
-			final = false
-		}
-		if final {
-			return groups, nil
-		}
+// measure makes the needed space of some neighbouring files exact. It returns how many entries of the index it has read.
+func (p *pass) measure(files []logFile) (entries int, err error) {
+	if !slices.ContainsFunc(files, func(f logFile) bool { return !f.isMeasured() }) {
+		return 0, nil
 	}
+	live, err := p.store.findLive(&liveRecords{from: files[0].first, to: files[len(files)-1].last})
+	if err != nil {
+		return 0, err
+	}
+	for i := range files {
+		f, messages := &files[i], int64(0)
+		if live.entries > 0 {
+			if messages, err = p.store.Log.NeededSize(f.first, live.needs); err != nil {
+				messages = f.estimateOnDisk() // the file is gone, or a compaction or the scrubber will report it
+			}
+		}
+		f.notes.messages, f.notes.estimate = messages, f.estimate
+		p.setNeeded(f, messages)
+	}
+	return live.entries, nil
+}
+
+// doubtChecks paces the measuring of files that look live, so that neither a start nor a wide fan-out causes a burst of reads.
+type doubtChecks struct {
+	notBefore time.Time
+	segments  uint64      // that the log had begun at the last check
+	resume    segment.LSN // the next check goes backwards from this record; 0 = from the newest file
+}
+
+const (
+	checksPerPass = 8 // files, and two more for each new segment
+	checkPause    = time.Second
+	pausePerEntry = time.Microsecond // about fifty times as long as reading it
+)
+
+// measureDoubtful measures some of the doubtful files, and returns when to go on.
+func (p *pass) measureDoubtful(ctx context.Context) (time.Duration, error) {
+	c, urgent, files := &p.checks, p.pressure.urgent(), p.candidates()
+	doubtful := func(f logFile) bool { return f.isDoubtful(urgent) }
+	if !slices.ContainsFunc(files, doubtful) {
+		return never, nil
+	}
+	if wait := time.Until(c.notBefore); wait > 0 && !urgent {
+		return wait, nil
+	}
+	if older := within(files, 0, c.resume); slices.ContainsFunc(older, doubtful) {
+		files = older
+	}
+	segments := uint64(p.store.Segments.Load())
+	budget, pause := checksPerPass+2*int(min(segments-c.segments, maxGroupFiles)), time.Duration(0)
+	for end := len(files); end > 0 && budget > 0 && ctx.Err() == nil; {
+		begin := end
+		for begin > 0 && end-begin < min(budget, segmentsPerGroup) && doubtful(files[begin-1]) {
+			begin--
+		}
+		entries, err := p.measure(files[begin:end])
+		if err != nil {
+			return never, err
+		}
+		budget, pause = budget-(end-begin), pause+time.Duration(entries)*pausePerEntry
+		end = min(begin, end-1)
+		c.resume = files[end].first - 1
+	}
+	if budget <= 0 {
+		pause = max(pause, checkPause)
+	}
+	c.segments, c.notBefore = segments, time.Now().Add(pause)
+	if urgent {
+		return 0, nil
+	}
+	return pause, nil
 }
 
 // measureLive returns the queues' exact share of each of some neighbouring files. It holds a state lock for one index chunk at a time.
@@ -141,37 +214,4 @@ func (s *Store) measureLive(files []logFile) ([]index.Share, error) {
 		}
 	}
 	return shares, nil
-}
-
-// skipIfAllLive reports whether the range of live is one old-generation file from which compaction would drop nothing. The file is then
-// not picked again until messages have left it.
-func (r *Compactor) skipIfAllLive(files []logFile, live *liveRecords) bool {
-	s, group := r.store, within(files, live.from, live.to)
-	if len(group) != 1 || !group[0].old || group[0].hasDeadTopology(s.Log.SnapshotLSN()) {
-		return false
-	}
-	defer live.rewind()
-	cursor := s.Log.Cursor(live.from)
-	defer cursor.Close()
-	var queues []segment.QueueID
-	keeps := true
-	check := func(record segment.Record) (err error) {
-		if queues = queues[:0]; record.Kind() == segment.KindPublish {
-			queues, err = cursor.Queues(queues)
-		}
-		_, keeps = live.filter(record, queues)
-		return err
-	}
-	for cursor.LSN() < live.to && cursor.Next() && cursor.LSN() <= live.to {
-		if err := cursor.Use(check); err != nil || !keeps {
-			return false // the compaction meets the same error, and reports it
-		}
-	}
-	if cursor.Err() != nil || cursor.Skipped() > 0 || live.missing() > 0 {
-		return false
-	}
-	// Its records may still name queues that the messages have left, so it is no cleaner than before.
-	asOf := max(live.to, r.files[live.from].asOf)
-	r.files[live.from] = compactedFile{last: live.to, asOf: asOf, needed: live.needed}
-	return true
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -26,7 +28,8 @@ type liveRecords struct {
 	entries int                              // live entries within the range
 	queues  map[segment.QueueID][]*liveRange // for every existing queue, one range for each level that has entries
 	sent    []segment.Range                  // handed to connections, which may not have sent them yet
-	clean   []cleanRange                     // ascending
+	union   roaring64.Bitmap                 // the records of all entries
+	files   []logFile                        // of the log, with their notes
 
 	// A restored message's record does not name the queue. Each replay restores it again for as long as the log has it, whichever queue
 	// keeps it there. The restore record and the message's settlement must therefore stay live just as long.
@@ -39,16 +42,8 @@ type liveRecords struct {
 	hosts        []*state.Host
 	droppedMarks bool
 
-	found  int   // entries whose records were found
-	needed int64 // their size, computed as in bytesOf
-	live   []segment.QueueID
-}
-
-// cleanRange is a part of the log that no longer holds the messages settled by record asOf. Settlements up to asOf that refer only to this
-// range are dead.
-type cleanRange struct {
-	segment.Range
-	asOf segment.LSN
+	found int // entries whose records were found
+	live  []segment.QueueID
 }
 
 // liveRange holds the LSNs of a queue's entries as uvarint deltas. They are added and looked up in ascending order.
@@ -78,22 +73,13 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 	return l.at == lsn
 }
 
-// partsReached divides the log from a record on into parts of width records, and counts those that have an entry.
-func (l *liveRange) partsReached(from, width segment.LSN) (parts int64) {
-	var lsn, nextPart segment.LSN
-	for rest := l.deltas; len(rest) > 0; {
-		distance, n := binary.Uvarint(rest)
-		if lsn, rest = lsn+segment.LSN(distance), rest[n:]; lsn >= nextPart {
-			parts++
-			nextPart = lsn + width - (lsn-from)%width
-		}
-	}
-	return parts
-}
-
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
 func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
-	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
+	return s.findLive(&liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)})
+}
+
+// findLive fills a set that has only its range. Without a map of queues it takes less memory, and cannot filter.
+func (s *Store) findLive(set *liveRecords) (*liveRecords, error) {
 	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
 	set.asOf = s.Applied()
 	set.hosts = s.Hosts()
@@ -105,7 +91,7 @@ func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	}
 	// This follows the queues, so a message delivered meanwhile was either live in its queue or is found here.
 	for _, h := range set.hosts {
-		set.sent = h.Leader().AppendSending(set.sent, from, to)
+		set.sent = h.Leader().AppendSending(set.sent, set.from, set.to)
 	}
 	slices.SortFunc(set.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
 	return set, nil
@@ -117,7 +103,7 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 	var levels []*index.Queue
 	for q := range h.QueuesInTurn {
 		id := q.ID
-		set.queues[id] = nil
+		var ranges []*liveRange
 		levels = slices.AppendSeq(levels[:0], q.Levels())
 		for _, level := range levels {
 			live := &liveRange{}
@@ -131,15 +117,22 @@ func (set *liveRecords) gatherQueues(h *state.Host) error {
 				}
 				h.UnlockQuiet()
 				live.add(lsns)
+				for _, lsn := range lsns {
+					set.union.Add(uint64(lsn))
+				}
 				set.entries += len(lsns)
 				h.LockQueues()
 			}
 			if live.last != 0 {
-				set.queues[id] = append(set.queues[id], live)
+				ranges = append(ranges, live)
 			}
 		}
+		if set.queues != nil {
+			set.queues[id] = ranges
+		}
 		if at := q.Restores().Last(); at != 0 {
-			if set.restored[id] = at; at > set.from && len(set.queues[id]) > 0 {
+			set.restored[id] = at
+			if at > set.from && len(ranges) > 0 {
 				set.unnamed = append(set.unnamed, id)
 			}
 		}
@@ -165,9 +158,6 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 			}
 		}
 		set.found += holders
-		if p, err := r.Publish(); err == nil {
-			set.needed += int64(holders) * int64(overhead+len(p.Body))
-		}
 		return set.live, holders > 0 || set.beingSent(r.LSN())
 	case segment.KindRestore:
 		restore, err := r.Restore()
@@ -198,7 +188,7 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 
 // rewind prepares for another series of calls to filter.
 func (set *liveRecords) rewind() {
-	set.found, set.needed = 0, 0
+	set.found = 0
 	for _, levels := range set.queues {
 		for _, live := range levels {
 			live.rest, live.at = live.deltas, 0
@@ -258,20 +248,36 @@ func (set *liveRecords) needsMark(vhost uint32, settle *segment.Settle) bool {
 	return false
 }
 
-// covers reports whether the span lies entirely in ranges that are clean as of record by.
+// covers reports whether compaction has removed all messages of a span that were settled up to record by, or is about to.
 func (set *liveRecords) covers(span segment.Range, by segment.LSN) bool {
-	next := span.From
-	for _, c := range set.clean {
-		if c.From > next {
+	if set.from <= span.From && span.To <= set.to {
+		return true
+	}
+	if len(set.files) == 0 {
+		return false
+	}
+	next := max(span.From, set.files[0].first) // earlier files are retired
+	for _, f := range within(set.files, span.From, span.To) {
+		clean := f.notes.cleanAsOf >= by || set.from <= f.first && f.first <= set.to
+		if f.first > next || !clean && set.inLog(segment.Range{From: next, To: min(span.To, f.last)}) {
 			return false
 		}
-		if c.To < next || c.asOf < by {
-			continue
-		}
-		if c.To >= span.To {
+		next = f.last + 1
+	}
+	return next > span.To
+}
+
+// needs reports whether a publish of the range is live.
+func (set *liveRecords) needs(lsn segment.LSN) bool {
+	return set.union.Contains(uint64(lsn)) || set.beingSent(lsn)
+}
+
+// restoredSince reports whether a queue has had a restore after a record.
+func (set *liveRecords) restoredSince(lsn segment.LSN) bool {
+	for _, at := range set.restored {
+		if at > lsn {
 			return true
 		}
-		next = c.To + 1
 	}
 	return false
 }

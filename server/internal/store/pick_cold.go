@@ -17,10 +17,8 @@ const (
 
 // appraisal says what compression would do to a segment.
 type appraisal struct {
-	compressed  int64 // estimated bytes
-	shrinks     bool  // by half or more
-	interleaved bool  // see isInterleaved
-	live        int64 // the file's estimate when interleaved was set
+	compressed int64 // estimated bytes
+	shrinks    bool  // by half, or by as little as the pressure on the disk calls for
 }
 
 // coldPicker picks live segments to compress. A segment is rewritten only once, so it is merged with its neighbours at the same time.
@@ -72,9 +70,8 @@ func (c *coldPicker) groupLength(files []logFile) (n int, pending time.Duration)
 		if !ok {
 			return 0, samplePause
 		}
-		worthwhile := a.shrinks && !a.interleaved // on a tight disk too, which only a fast drain relieves for good
-		filler := n > 0 && f.size <= c.target/16  // restarts and elections leave such files, which need not split a group
-		if compressed += a.compressed; !worthwhile && !filler || n > 0 && compressed > c.target {
+		filler := n > 0 && f.size <= c.target/16 // restarts and elections leave such files, which need not split a group
+		if compressed += a.compressed; !a.shrinks && !filler || n > 0 && compressed > c.target {
 			return n, 0
 		}
 	}

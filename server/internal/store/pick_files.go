@@ -21,19 +21,21 @@ type logFile struct {
 	old         bool  // an old-generation file
 	messages    bool  // it has no topology records
 	continues   bool  // it does not begin with a topology snapshot
-	kept        bool  // the history covers some of it
+	kept        bool  // the history covers some of it, or the pass is done with it
 	overdue     bool  // it is held, but no message has left it since before the floor
 	newest      time.Time
 	lastRead    segment.LSN // see wal.Log.LastRead
+	quiet       bool        // see drainWatch
 	suspicion   suspicion
+	notes       *fileNotes // set by a pass
 }
 
 // hasDeadTopology reports whether the file has topology records that the snapshot at this record makes unnecessary.
 func (f *logFile) hasDeadTopology(snapshot segment.LSN) bool { return !f.messages && f.last < snapshot }
 
-// gain returns the space that compacting the file would free, or 0 if too much of it is live for that.
-func (f *logFile) gain() int64 {
-	if f.needed*100 > f.size*maxLivePercentTight {
+// gain returns the space that compacting the file would free, or 0 if more than a percentage of it is live.
+func (f *logFile) gain(maxLive int64) int64 {
+	if f.needed*100 > f.size*maxLive {
 		return 0
 	}
 	return f.size - f.needed
@@ -67,41 +69,66 @@ type filePicker struct {
 	snapshot segment.LSN // the newest topology snapshot, which must begin a file
 	maxLive  int64       // a file with at most this percentage of live bytes is mostly dead
 	target   int64       // approximate limit for the size of a new file, in bytes
+	maxInput int64       // limit for the size of a group, in bytes; 0 = none
 	minGain  int64       // minimum bytes that a group must free
 }
 
-// The highest percentage of live bytes at which a file is compacted. At 25, compaction writes at most a third of the bytes that it frees,
-// and so at most a third of all bytes appended. On a nearly full disk, more writing is worthwhile.
 const (
-	maxLivePercent      = 25
-	maxLivePercentTight = 50
-	// anyPercent is for offline compaction, where even a fully live file is worth compressing.
-	anyPercent = 100
+	// segmentsPerGroup bounds the input of one compaction, so that space comes back in steps.
+	segmentsPerGroup = 8
+	// maxGroupFiles bounds its number of files, which are all mapped at once.
+	maxGroupFiles = 256
 )
 
-// pick returns the groups of files worth compacting, oldest first. Each group includes a mostly dead file.
+// setMaxLive sets the percentage, and the gain that goes with it.
+func (c *filePicker) setMaxLive(percent int64) {
+	switch c.maxLive = percent; {
+	case percent == anyPercent:
+		c.minGain = 1
+	case percent > maxLivePercentTight: // compressed files are smaller than segments
+		c.minGain = 2*segment.HeaderSize + c.target*(100-percent)/1000
+	default:
+		c.minGain = c.target / 2
+	}
+}
+
+// retiredBelow returns the record below which a checkpoint can retire the files, given the oldest needed one: see wal.Log.Retire.
+func retiredBelow(files []logFile, needed segment.LSN) segment.LSN {
+	for _, f := range slices.Backward(within(files, 0, needed)) {
+		if !f.continues || f.messages {
+			return f.first
+		}
+	}
+	return 0
+}
+
+// candidates returns the part of files that lies between from and below.
+func (c *filePicker) candidates(files []logFile) []logFile {
+	files = files[:sort.Search(len(files), func(i int) bool { return files[i].last >= c.below })]
+	return within(files, c.from, ^segment.LSN(0))
+}
+
+// pick returns the groups of files worth compacting, oldest first. Each group includes a mostly dead file, and frees minGain or merges
+// many small files.
 //
 // An old-generation file that is not mostly dead joins its newer neighbours on two conditions. It is not much larger than their live bytes,
 // so old files merge like the levels of a merge tree. And the whole group stays within maxLive, which keeps the bound on write
 // amplification.
 func (c *filePicker) pick(files []logFile) []fileGroup {
-	first := slices.IndexFunc(files, func(f logFile) bool { return f.last >= c.from })
-	if first < 0 {
-		return nil
-	}
+	files = c.candidates(files)
 	var groups []fileGroup
-	for i := len(files) - 1; i >= first; i-- {
-		if files[i].last >= c.below || !c.mostlyDead(&files[i]) {
+	for i := len(files) - 1; i >= 0; i-- {
+		if !c.mostlyDead(&files[i]) {
 			continue
 		}
 		size, needed, newest, plain := files[i].size, files[i].needed, i, !files[i].old
-		for i > first && files[i].first != c.snapshot && files[newest].suspicion == 0 && c.joins(&files[i-1], size, needed) {
+		for i > 0 && newest-i+1 < maxGroupFiles && files[i].first != c.snapshot && files[newest].suspicion == 0 && c.joins(&files[i-1], size, needed) {
 			i--
 			size += files[i].size
 			needed += files[i].needed
 			plain = plain || !files[i].old
 		}
-		if size-needed >= c.minGain || plain && c.maxLive == anyPercent {
+		if size-needed >= c.minGain || newest-i+1 >= segmentsPerGroup || plain && c.maxLive == anyPercent {
 			groups = append(groups, fileGroup{files[i].first, files[newest].last, size})
 		}
 	}
@@ -110,12 +137,16 @@ func (c *filePicker) pick(files []logFile) []fileGroup {
 }
 
 func (c *filePicker) mostlyDead(f *logFile) bool {
-	return f.needed*100 <= f.size*c.maxLive && f.suspicion != damaged && !f.kept
+	maxLive := c.maxLive
+	if f.quiet {
+		maxLive = max(maxLive, maxLivePercentTight)
+	}
+	return f.needed*100 <= f.size*maxLive && f.suspicion != damaged && !f.kept
 }
 
 // joins reports whether a file joins a group of newer ones.
 func (c *filePicker) joins(f *logFile, size, needed int64) bool {
-	if needed+f.needed > c.target || f.suspicion != 0 || f.kept {
+	if needed+f.needed > c.target || c.maxInput > 0 && size+f.size > c.maxInput || f.suspicion != 0 || f.kept {
 		return false
 	}
 	if c.mostlyDead(f) {
@@ -132,6 +163,8 @@ type retention struct {
 	time  time.Duration // and files younger than this; 0 = none
 	from  segment.LSN   // and the files from this record on; 0 = none
 	most  int64         // but never more than this many bytes, the disk's allowance
+
+	maxLive int64 // of the pressure: a hold costs space if compaction would otherwise take its file
 }
 
 // floor returns the first record of the oldest file kept complete. The newest file is always kept.
@@ -177,7 +210,7 @@ func (r *retention) release(files []logFile, floor segment.LSN, worstCase bool) 
 		if !f.kept {
 			continue
 		}
-		cost, overdue := f.gain(), f.overdue
+		cost, overdue := f.gain(max(r.maxLive, maxLivePercentTight)), f.overdue
 		if worstCase || !r.allowsHolds() {
 			cost, overdue = f.size, true
 		}

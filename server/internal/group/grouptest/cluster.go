@@ -88,7 +88,7 @@ func (c *Cluster) Level() int {
 	if c.Outdated && !c.upgraded.Load() {
 		return 1
 	}
-	return group.LevelAudit
+	return group.LevelLayouts
 }
 
 // Room implements group.Cluster.

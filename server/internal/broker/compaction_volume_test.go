@@ -1,0 +1,116 @@
+package broker_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/coretest"
+)
+
+// atTwoSizes runs a test with a number of bytes, and with four times as many. The smaller number fills 32 segments.
+func atTwoSizes(t *testing.T, bytes int64, test func(f *coldFixture, c *coretest.Client, bytes int64)) {
+	cfg := coretest.WithoutSyncs(broker.Config{SegmentSize: bytes / 32})
+	for _, bytes := range []int64{bytes, 4 * bytes} {
+		t.Run(fmt.Sprint(bytes), func(t *testing.T) {
+			withColdFiles(t, cfg, func(f *coldFixture) { test(f, f.Client(), bytes) })
+		})
+	}
+}
+
+func randomBody(size int) string {
+	body := make([]byte, size)
+	rand.Read(body)
+	return string(body)
+}
+
+func streamOf(bytes int64) amqp.Table {
+	return amqp.Table{"x-max-length-bytes": bytes, "x-stream-max-segment-size-bytes": int64(32 << 10)}
+}
+
+func TestExpiredDataIsFreedInStepsWithoutBeingRead(t *testing.T) {
+	atTwoSizes(t, 2<<20, func(f *coldFixture, c *coretest.Client, bytes int64) {
+		c.Durable("audit")
+		c.Send("audit", "older")
+		c.Stream("clicks", amqp.Table{"x-stream-max-segment-size-bytes": int64(32 << 10)})
+		for range bytes / 4000 {
+			c.Send("clicks", randomBody(4000))
+		}
+		coretest.Elapse(time.Minute)
+		f.Policy("^clicks$", amqp.Table{"max-length-bytes": int64(32 << 10)})
+		coretest.Elapse(time.Minute)
+		stats, files := f.Broker.CompactionStats(), len(f.Broker.Log().Segments())
+		if left := logBytes(f.Fixture); left > 400<<10 || files > 12 || stats.Read > bytes/20 || int64(stats.Runs) < bytes/(8*64<<10) {
+			f.Errorf("%d bytes are left in %d files: %+v", left, files, stats)
+		}
+		f.Crash(coretest.LoseIndex)
+		coretest.Want(f, "audit", f.Client().InOrder("audit"), "older")
+	})
+}
+
+func TestBroadcastsToIdleQueuesCountOnce(t *testing.T) {
+	atTwoSizes(t, 2<<20, func(f *coldFixture, c *coretest.Client, bytes int64) {
+		c.Stream("telemetry", streamOf(64<<10))
+		for i := range 100 {
+			c.DurableBound("amq.fanout", fmt.Sprint("device-", i), "")
+		}
+		broadcasts := bytes / 40_000
+		for range broadcasts {
+			c.SendNow("amq.fanout", "", coretest.Persistent, randomBody(1000))
+			for range 10 {
+				c.Send("telemetry", randomBody(4000))
+			}
+		}
+		coretest.Elapse(time.Minute)
+		if left := logBytes(f.Fixture); left > 2000*broadcasts+512<<10 {
+			f.Errorf("%d broadcasts of 1000 bytes keep a log of %d", broadcasts, left)
+		}
+		f.Crash(coretest.LoseIndex)
+		coretest.Want(f, "broadcasts", f.Client().Ready("device-7"), int(broadcasts))
+	})
+}
+
+func TestQuietFilesAreAtLeastHalfLive(t *testing.T) {
+	atTwoSizes(t, 2<<20, func(f *coldFixture, c *coretest.Client, bytes int64) {
+		c.Stream("kept", nil)
+		c.Stream("busy", streamOf(32<<10))
+		for range bytes / 5000 {
+			c.Send("kept", randomBody(2000))
+			c.Send("busy", randomBody(3000))
+		}
+		coretest.Elapse(time.Minute)
+		if left := logBytes(f.Fixture); left > bytes/2+256<<10 {
+			f.Errorf("%d live bytes keep a log of %d", bytes*2/5, left)
+		}
+	})
+}
+
+func TestRetentionOfFourFifthsOfTheDiskFits(t *testing.T) {
+	for _, percent := range []int{60, 90} { // of the traffic is kept for long
+		t.Run(fmt.Sprint(percent), func(t *testing.T) {
+			atTwoSizes(t, 8<<20, func(f *coldFixture, c *coretest.Client, disk int64) {
+				c.Stream("orders", streamOf(disk*4/5-32<<10))
+				c.Stream("metrics", streamOf(32<<10))
+				for i := range 2 * disk / 16_000 {
+					c.Send("orders", randomBody(160*percent))
+					c.Send("metrics", randomBody(160*(100-percent)))
+					if i%16 > 0 {
+						continue
+					}
+					free := disk - logBytes(f.Fixture)
+					if free < 0 {
+						f.Fatalf("the disk is full after %d bytes: %+v", i*16_000, f.Broker.CompactionStats())
+					}
+					f.free.Store(uint64(free))
+					coretest.Elapse(2 * time.Second)
+				}
+				if stats := f.Broker.CompactionStats(); stats.Amplification() > 2.5 {
+					f.Errorf("%.2f bytes were written per byte", stats.Amplification())
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,111 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// pass is one survey of the log's files, and the compactions that follow from it.
+type pass struct {
+	*Compactor
+	files    []logFile   // all, as they were when the pass began
+	unlogged state.Floor // the result of raiseFloor
+	kept     state.History
+	picker   filePicker
+	pressure pressure
+
+	replaced int // groups
+	faults   []error
+}
+
+// beginPass lists the files. The caller must hold r.passing.
+func (r *Compactor) beginPass() *pass {
+	s := r.store
+	s.checkPeers()
+	p := &pass{Compactor: r, unlogged: s.raiseFloor()}
+	p.files, p.kept, p.pressure = s.logFiles(), s.protected(p.unlogged), s.pressure()
+	markKept(p.files, &p.kept)
+	p.picker = filePicker{
+		below: s.compactableBelow(&p.kept), snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
+	}
+	if s.cfg.Offline { // small steps would only be merged again
+		p.picker.maxInput = 0
+	}
+	return p
+}
+
+// compactDead compacts the files that are dead enough for the pressure on the disk. It returns when the next pass is due.
+func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
+	if len(p.files) == 0 || p.files[0].last >= p.picker.below { // a closed log has no files
+		return never, nil
+	}
+	if err := p.survey(ctx); err != nil {
+		return never, err
+	}
+	wait, err := p.measureDoubtful(ctx)
+	for _, maxLive := range p.pressure {
+		if err == nil && p.replaced == 0 {
+			err = p.compactUpTo(ctx, maxLive)
+		}
+	}
+	switch {
+	case p.replaced > 0: // small results may merge, and the pressure has changed
+		wait = 0
+	case slices.ContainsFunc(p.candidates(), func(f logFile) bool { return !f.kept && !f.quiet && f.gain(maxLivePercentTight) >= p.picker.target/2 }):
+		wait = min(wait, watchTime)
+	}
+	return wait, errors.Join(append(p.faults, err)...)
+}
+
+// survey estimates how much of each file is needed. It reads nothing from the disk.
+func (p *pass) survey(ctx context.Context) error {
+	s := p.store
+	if p.files[len(p.files)-1].first != p.picker.snapshot {
+		// The newest file may begin with a topology snapshot that is not synced yet. Once it is, older topology can go.
+		if err := s.cfg.Term.AwaitSafeAndSynced(ctx, s.Log.Last()); err != nil {
+			return err
+		}
+		p.picker.snapshot = s.Log.SnapshotLSN()
+	}
+	p.picker.from = retiredBelow(p.files, min(p.estimateNeeded(), p.kept.Oldest()))
+	p.watch.look(p.files, time.Now())
+	p.pressure = s.pressure()
+	return nil
+}
+
+// candidates returns the files that the next checkpoint will not retire, and that lie below the history.
+func (p *pass) candidates() []logFile { return p.picker.candidates(p.files) }
+
+// compactUpTo compacts the files of which at most a percentage is live. Each group frees its space before the next is measured. It
+// returns only an error that the next group would meet too.
+func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
+	p.picker.setMaxLive(maxLive)
+	groups := p.picker.pick(p.files)
+	costly := maxLive > maxLivePercent && maxLive < anyPercent
+	if costly { // the oldest files are the next to expire by themselves
+		slices.Reverse(groups)
+	}
+	for _, estimated := range groups {
+		// Cheaper files may turn up meanwhile. The next survey takes longer in a larger log, so its passes do more.
+		if ctx.Err() != nil || costly && (p.replaced > len(p.files)/256 || p.store.pressure().maxLive() < maxLive) {
+			break
+		}
+		files := within(p.files, estimated.from, estimated.to)
+		if _, err := p.measure(files); err != nil {
+			return err
+		}
+		for _, v := range p.picker.pick(files) {
+			switch err := p.replace(ctx, v, func() {}); {
+			case errors.Is(err, errJournalBlocked):
+				return err
+			case err != nil && ctx.Err() == nil && !isOutdatedGroup(err):
+				p.faults = append(p.faults, err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// replace compacts one group of files, in the steps that [Compactor] lists. onRecord is called for each record read, and may end ctx.
+func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error {
+	s, group := p.store, within(p.files, v.from, v.to)
+	s.compacting.Lock()
+	defer s.compacting.Unlock()
+	live, err := s.FindLive(v.from, v.to)
+	if err != nil {
+		return err
+	}
+	live.files = within(p.files, s.Log.First(), ^segment.LSN(0))
+	settled, err := s.AwaitSettlements()
+	if err != nil {
+		return err
+	}
+	// Messages may have been removed since the group was picked. Those that live lacks have their holds by now.
+	if kept := s.protected(p.unlogged); kept.Covers(segment.Range{From: v.from, To: v.to}) {
+		return nil
+	}
+	if p.isAllLive(group, live) { // its records may still name queues that the messages have left, so it is no cleaner than before
+		p.noteCompacted(group, live, group[0].size, group[0].notes.cleanAsOf)
+		return nil
+	}
+	c := wal.Compaction{From: v.from, To: v.to, AllSettles: live.restoredSince(v.from), Urgent: s.pressure().urgent()}
+	if !s.cfg.Offline { // the command reports damage to dead records too
+		c.Needed = live.needs
+	}
+	c.Filter = func(record segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
+		onRecord()
+		return live.filter(record, queues)
+	}
+	c.Ready = func() error { return s.awaitReplaceable(ctx, live, settled) }
+	got, err := s.Log.RunCompaction(ctx, c)
+	if err != nil {
+		p.noteFailure(group, err)
+		return err
+	}
+	p.noteCompacted(group, live, got.WrittenBytes, live.asOf)
+	p.replaced++
+	p.report(v, got)
+	return nil
+}
+
+// awaitReplaceable waits until a file that was filtered by live may replace its inputs. settled is the result of AwaitSettlements.
+func (s *Store) awaitReplaceable(ctx context.Context, live *liveRecords, settled segment.LSN) (err error) {
+	if n := live.missing(); n > 0 {
+		return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
+	}
+	if live.droppedMarks {
+		if settled, err = s.AwaitSettlements(); err != nil {
+			return err
+		}
+	}
+	return s.cfg.Term.AwaitSafeAndSynced(ctx, settled)
+}
+
+// isAllLive reports whether a group is one old-generation file from which compaction would drop nothing.
+func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
+	if len(group) != 1 || !group[0].old || group[0].hasDeadTopology(p.store.Log.SnapshotLSN()) {
+		return false
+	}
+	defer live.rewind()
+	cursor := p.store.Log.Cursor(live.from)
+	defer cursor.Close()
+	var queues []segment.QueueID
+	keeps := true
+	check := func(record segment.Record) (err error) {
+		if queues = queues[:0]; record.Kind() == segment.KindPublish {
+			queues, err = cursor.Queues(queues)
+		}
+		_, keeps = live.filter(record, queues)
+		return err
+	}
+	for cursor.LSN() < live.to && cursor.Next() && cursor.LSN() <= live.to {
+		if err := cursor.Use(check); err != nil || !keeps {
+			return false // the compaction meets the same error, and reports it
+		}
+	}
+	return cursor.Err() == nil && cursor.Skipped() == 0 && live.missing() == 0
+}
+
+// noteCompacted records that one file of some size now holds the live records of a group. This pass leaves the group alone from now on.
+func (p *pass) noteCompacted(group []logFile, live *liveRecords, size int64, cleanAsOf segment.LSN) {
+	notes := &fileNotes{last: live.to, cleanAsOf: cleanAsOf, compacted: time.Now()}
+	notes.messages, _ = p.store.Log.NeededSize(live.from, live.needs) // after an error, all bytes count as others
+	notes.others = size - segment.HeaderSize - notes.messages
+	for i := range group {
+		f := &group[i]
+		notes.estimate += f.estimate
+		delete(p.notes, f.first)
+		f.notes, f.kept = notes, true
+	}
+	p.notes[live.from] = notes
+}
+
+// noteFailure leaves a group alone for the rest of the pass, and prevents endless retries of damaged or unreadable files. After a group
+// has failed, each of its files is tried once on its own.
+func (p *pass) noteFailure(group []logFile, err error) {
+	corrupt := errors.Is(err, segment.ErrCorrupt)
+	for i := range group {
+		f := &group[i]
+		f.kept = true
+		switch {
+		case !corrupt && !errors.Is(err, wal.ErrUnreadable):
+		case len(group) > 1:
+			f.notes.suspicion = suspected
+		default:
+			f.notes.suspicion = damaged
+		}
+	}
+	if c := p.store.cfg.Term.Cluster(); c != nil && corrupt { // a read error may be temporary
+		c.Damaged(err)
+	}
+}
+
+// report counts and logs a compaction.
+func (r *Compactor) report(v fileGroup, got wal.Compacted) {
+	returned := v.size - got.WrittenBytes
+	r.mu.Lock()
+	stats := &r.mu.stats
+	stats.Runs++
+	stats.Files += got.Files
+	stats.Read += got.ReadBytes
+	stats.Written += got.WrittenBytes
+	stats.Returned += returned
+	stats.Disk -= returned
+	stats.Records += got.Records
+	stats.Survivors += got.Survivors
+	r.mu.Unlock()
+	all := r.store.CompactionStats()
+	r.store.cfg.Logger.Info("log files compacted", "from", uint64(v.from), "to", uint64(v.to), "returned_bytes", returned,
+		"log_bytes", all.Disk, "needed_bytes", all.Needed, "write_amplification", fmt.Sprintf("%.2f", all.Amplification()))
+}
+
+// errMissing reports that the log lacks records that queues need.
+var errMissing = fmt.Errorf("%w: records that queues need are missing; see 'millrace log verify'", segment.ErrCorrupt)
+
+var errJournalBlocked = errors.New("acknowledgements cannot be written to the log")
+
+// AwaitSettlements waits until the log has a settlement for every message that has left its queue, and returns the last record. That record
+// must be synced before a compacted file is installed. Otherwise an older or rebuilt index could refer to messages that the file omits.
+//
+// The compactor calls it before writing the file rather than after, to avoid waiting for a sync of newer records.
+func (s *Store) AwaitSettlements() (segment.LSN, error) {
+	const timeout = time.Minute // the journal may be waiting for a sync
+	if !s.cfg.Journal.Await(timeout) || s.cfg.Journal.Err() != nil {
+		return 0, errJournalBlocked
+	}
+	return s.Log.Last(), nil
+}
