@@ -60,8 +60,10 @@ func (r Record) Valid() bool {
 	return r.checksum() == binary.LittleEndian.Uint32(r[recordCRC:])
 }
 
-func (r Record) checksum() uint32 {
-	crc := checksum(r[recordTime:])
+func (r Record) checksum() uint32 { return r.finishChecksum(checksum(r[recordTime:])) }
+
+// finishChecksum adds the record's number and length to the checksum of the rest.
+func (r Record) finishChecksum(crc uint32) uint32 {
 	crc = extend(crc, r[recordLSN:recordTime])
 	return extend(crc, r[recordLength:recordCRC])
 }

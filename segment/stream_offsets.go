@@ -1,6 +1,10 @@
 package segment
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/millrace-mq/millrace/internal/crc"
+)
 
 // A publish to streams states the offset that it has in each of them, so that the loss of other records cannot change it. The offsets
 // stand before the rest of the route: the byte routeOffsets, their length in bytes as a uvarint, and for each stream its id as a uvarint
@@ -42,17 +46,32 @@ func (o *StreamOffsets) Seek(stream QueueID) (offset uint64, ok bool) {
 	return 0, false
 }
 
-// SetStreamOffsets fills in the offsets of the publish at a place, one for each of its [PublishHead.Streams]. It hashes the record again.
+// patchFrom is the size of a body from which patching a checksum is faster than hashing the body.
+const patchFrom = 512
+
+// SetStreamOffsets fills in the offsets of the publish at a place, one for each of its [PublishHead.Streams]. It runs under the append
+// lock, so it patches the checksum instead of hashing a large body again.
 func (b *Batch) SetStreamOffsets(place int, offsets []uint64) {
 	record := b.Record(place)
 	p, _ := record.Publish() // built by this batch
-	room := p.StreamOffsets().rest
+	if len(p.Body) < patchFrom {
+		p.StreamOffsets().fill(offsets)
+		b.records[place].crc = checksum(record[recordTime:])
+		return
+	}
+	head := record[recordTime : RecordHeaderSize+publishFixed+len(p.Route)]
+	before := checksum(head)
+	p.StreamOffsets().fill(offsets)
+	b.records[place].crc ^= crc.Castagnoli.Shift(before^checksum(head), len(record)-recordTime-len(head))
+}
+
+func (o StreamOffsets) fill(offsets []uint64) {
+	room := o.rest
 	for _, offset := range offsets {
 		_, used := binary.Uvarint(room)
 		binary.LittleEndian.PutUint64(room[used:], offset)
 		room = room[used+offsetSize:]
 	}
-	b.records[place].crc = checksum(record[recordTime:])
 }
 
 // appendOffsets begins a route with room for the offsets in some streams.
