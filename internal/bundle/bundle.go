@@ -83,6 +83,25 @@ func (b *Bundle) HasAny(wanted []string, unfiltered bool) bool {
 	return unfiltered && (len(b.choices) == 0 || slices.Contains(b.choices, 0))
 }
 
+// UnfilteredMayContain reports whether an entry without a filter value may contain a text. A compressed one always may.
+func (b *Bundle) UnfilteredMayContain(text []byte) bool {
+	if len(b.choices) > 0 && !slices.Contains(b.choices, 0) {
+		return false
+	}
+	rest := b.Body
+	for i := range b.Entries {
+		var entry []byte
+		if entry, rest = CutEntry(rest); entry == nil {
+			return true
+		}
+		unfiltered := len(b.choices) == 0 || b.choices[i] == 0
+		if unfiltered && (IsSubEntry(entry) && codecOf(entry) != codecNone || bytes.Contains(entry, text)) {
+			return true
+		}
+	}
+	return false
+}
+
 // description reads the fields of a bundle's description. After a fault it is empty.
 type description struct {
 	rest []byte

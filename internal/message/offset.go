@@ -1,6 +1,10 @@
 package message
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import (
+	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
 
 // The headers of streams (chapter 22).
 const (
@@ -50,4 +54,11 @@ func FilterValue(h *amqp.Header) (value string, ok bool) {
 	}
 	text, ok := found.Longstr()
 	return string(text), ok
+}
+
+// BundleMayPass reports whether a message of a bundle may have a wanted [FilterValue], or none if unfiltered is set. It decodes no message.
+// A value that was sent beside a message is in the bundle's description. Without one, a value inside the message counts.
+func BundleMayPass(record segment.Record, wanted []string, unfiltered bool) bool {
+	b, err := bundle.Of(record)
+	return err != nil || b.HasAny(wanted, unfiltered) || b.UnfilteredMayContain([]byte(headerFilterValue))
 }

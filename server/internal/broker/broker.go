@@ -207,6 +207,7 @@ type Broker struct {
 	clock            *clock
 	syncedDispatcher *syncedDispatcher
 	streamReader     *streamReader
+	retention        *retentionWorker
 	stop             chan struct{} // closed by Stop
 	stopOnce         sync.Once
 	stopping         atomic.Bool                       // set by Stop
@@ -256,6 +257,7 @@ func Open(cfg Config) (*Broker, error) {
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
 		b.store.TTLUpdater.Run, b.store.Scrubber.Run, b.store.Timeline.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
+		b.retention.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
@@ -348,7 +350,7 @@ func newBroker(cfg Config) *Broker {
 	b.connected.init()
 	b.failures.Longest = cfg.LoginWait
 	b.clock = newClock(b)
-	b.streamReader = newStreamReader(b)
+	b.streamReader, b.retention = newStreamReader(b), newRetentionWorker(b)
 	return b
 }
 

@@ -83,6 +83,7 @@
 //   - the recorder of package timeline, which samples the queues that change;
 //   - the synced dispatcher, which delivers messages that waited for a sync;
 //   - the stream reader, which reads from the log what streams need to know about their messages;
+//   - the retention worker, which removes the oldest messages of streams;
 //   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;
 //   - the alarm watcher, which also retries work that a full disk postponed.
 //

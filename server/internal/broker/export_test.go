@@ -135,9 +135,9 @@ func (vh *VHost) OldestSegment(name string) queue.Shed {
 	return shed
 }
 
-// AgesAt returns when the stream reader would drop a segment.
+// AgesAt returns when retention would drop a segment.
 func (b *Broker) AgesAt(shed *queue.Shed) int64 {
-	r := streamReader{broker: b, view: b.NewView()}
+	r := retentionWorker{broker: b, view: b.NewView()}
 	return r.agesAt(shed)
 }
 
@@ -167,4 +167,20 @@ func (vh *VHost) DeclareUnchecked(name string, arguments map[string]any) error {
 	defer vh.Topology.Unlock()
 	_, err := vh.Commit(vh.broker.term, nil, &state.Change{Op: schema.DeclareQueue, Queue: queue.Declaration{Name: name, Durable: true, Arguments: arguments}})
 	return err
+}
+
+// slowFinder stands for a long turn of the stream reader.
+type slowFinder func()
+
+func (f slowFinder) find([]queue.Message, *streamReader) ([]queue.Message, bool, error) {
+	f()
+	return nil, false, errCaughtUp
+}
+
+// OccupyStreamReader has the stream reader call turn, for an observer of a queue.
+func (vh *VHost) OccupyStreamReader(name string, session *queue.Session, turn func()) error {
+	q := vh.QueueNamed(name)
+	vh.LockQueues()
+	defer vh.UnlockAndDispatch()
+	return q.Consume(&queue.Consumer{Tag: "slow", Session: session, Reading: &queue.Reading{Finder: slowFinder(turn)}})
 }

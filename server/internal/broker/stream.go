@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -78,18 +77,19 @@ func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 	return b.AwaitAllSafe() // also if another consumer of the tag has just logged the place
 }
 
-// streamReader reads the data that only the log has, such as the filter values and ages of a stream's messages. It has its own goroutine,
+// streamReader reads the data that only the log has, such as the filter values of a stream's messages. It has its own goroutine,
 // because the log must not be read under a state lock.
 type streamReader struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
 
 	// Owned by the goroutine.
-	choice queue.Choice
-	sizes  queue.SizeRequest
-	wanted []bool
-	view   *wal.View
-	bundle message.Unbundler
+	choice  queue.Choice
+	sizes   queue.SizeRequest
+	wanted  []bool
+	view    *wal.View
+	bundle  message.Unbundler
+	skipped segment.LSN // the last bundle of the choice in which no message can pass the filter
 
 	observers []observed // waiting for messages
 	found     []queue.Message
@@ -111,7 +111,6 @@ func (r *streamReader) run(stop <-chan struct{}) {
 			for vh := range r.broker.hosts {
 				more = r.choose(vh) || more
 				more = r.measure(vh) || more
-				more = r.shed(vh) || more
 				more = r.readKeys(vh) || more
 			}
 			more = r.observe() || more
@@ -144,14 +143,16 @@ func (r *streamReader) choose(vh *VHost) bool {
 	}
 	r.wanted = r.wanted[:0]
 	t := turn{now: r.broker.Now()}
-	for i := range r.choice.Messages {
-		if r.wanted = append(r.wanted, r.wants(i, &t)); t.over() {
+	r.skipped = 0
+	for i, m := range r.choice.Messages {
+		if r.wanted = append(r.wanted, m.LSN != r.skipped && r.wants(i, &t)); t.over() {
 			break
 		}
 	}
 	r.view.Release()
 	vh.LockQueues()
 	r.choice.Keep(len(r.wanted))
+	r.choice.SkipRestOf(r.skipped)
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
 	vh.UnlockAndDispatch()
 	return true
@@ -185,9 +186,24 @@ func (r *streamReader) wants(i int, t *turn) bool {
 	}
 	if r.choice.Consumer.Chunks {
 		_ = r.view.Read(lsn, test)
-	} else {
-		_ = readMessage(r.view, &r.bundle, lsn, r.choice.Offset(i), test)
+		return wanted
 	}
+	if !r.bundle.Has(lsn) {
+		err := r.view.Read(lsn, func(record segment.Record) error {
+			switch {
+			case !record.IsBundle():
+				return test(record)
+			case of.Filter == nil || message.BundleMayPass(record, of.Filter, of.Unfiltered):
+				return r.bundle.Load(record)
+			}
+			r.skipped, wanted = lsn, false
+			return nil
+		})
+		if err != nil || !r.bundle.Has(lsn) {
+			return wanted
+		}
+	}
+	_ = readMessage(r.view, &r.bundle, lsn, r.choice.Offset(i), test)
 	return wanted
 }
 
@@ -208,56 +224,4 @@ func readMessage(view *wal.View, u *message.Unbundler, lsn segment.LSN, offset u
 		return err
 	}
 	return read(record)
-}
-
-// shedRetry is the delay in ms before a failed removal of a stream's messages is retried. The usual cause is a full disk.
-const shedRetry = 5000
-
-// shed removes a stream's oldest messages if they exceed its size or age limit. It returns false when there is nothing to do.
-func (r *streamReader) shed(vh *VHost) bool {
-	vh.LockQueues()
-	q := vh.Queues.Agenda.TakeShedding()
-	if q == nil {
-		vh.UnlockQuiet()
-		return false
-	}
-	again := int64(0)
-	for again == 0 {
-		shed, ok := q.AsStream().OldestSegment()
-		if !ok {
-			break
-		}
-		vh.UnlockQuiet()
-		if !shed.Over {
-			again = r.agesAt(&shed)
-		}
-		if now := r.broker.Now(); again <= now {
-			again = 0
-			if err := vh.ShedStream(r.broker.term, q, &shed); err != nil {
-				if !errors.Is(err, ErrNotLeader) {
-					r.broker.logger.Warn("stream retention failed to remove old messages", "queue", q.Name, "vhost", vh.Name, "error", err)
-				}
-				again = now + shedRetry
-			}
-		}
-		vh.LockQueues()
-	}
-	q.AsStream().Examined(again)
-	vh.UnlockAndDispatch()
-	return true
-}
-
-// agesAt returns when the last message of a segment is too old. If that message cannot be read, the result may be late but is never
-// early: the other messages of the segment depend on it.
-func (r *streamReader) agesAt(shed *queue.Shed) int64 {
-	defer r.view.Release()
-	var published int64
-	if err := r.view.Read(shed.To, func(record segment.Record) error {
-		published = record.Time()
-		return nil
-	}); err != nil {
-		r.broker.historyAwaitsRepair(shed.To)
-		published = r.broker.store.LatestTimeOf(shed.To)
-	}
-	return published + shed.MaxAge
 }

@@ -127,7 +127,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 		connectionOf(report.Consumer.Session).sink.(Creditor).ReportCredit(report)
 	}
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
-	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()
+	reading, shedding, urgent := s.Agenda.HasReading(), s.Agenda.HasShedding(), s.Agenda.TakeUrgent()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.wakeAt(s.Agenda.NextTimeoutCheck())
@@ -146,6 +146,9 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	}
 	if reading {
 		vh.broker.streamReader.wake()
+	}
+	if shedding {
+		vh.broker.retention.wake()
 	}
 	if untimed {
 		vh.broker.store.TTLUpdater.Wake()

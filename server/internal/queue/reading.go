@@ -158,12 +158,20 @@ func (c *Choice) placeOf(i int) index.Reader {
 	return index.ReadInside(lsn, i-slices.IndexFunc(c.Messages, func(m Message) bool { return m.LSN == lsn }))
 }
 
+// SkipRestOf moves a stream's consumer to the end of a bundle, if the choice has ended inside it.
+func (c *Choice) SkipRestOf(bundle segment.LSN) {
+	q, r := c.Consumer.queue, c.Consumer.Reading
+	for lsn := bundle; q != nil && lsn != 0 && r.place.Next() == bundle; {
+		lsn, _, _ = q.stream.step(r, bundle)
+	}
+}
+
 // scanBatch is how many messages are examined before the state lock is yielded.
 const scanBatch = 512
 
-// HasReading reports whether TakeChoosing, TakeShedding, TakeKeyRequest or TakeSizeRequest has something to be read from the log.
+// HasReading reports whether TakeChoosing, TakeKeyRequest or TakeSizeRequest has something to be read from the log.
 func (a *Agenda) HasReading() bool {
-	return len(a.choosing)+len(a.shedding)+len(a.keyless)+len(a.measuring) > 0
+	return len(a.choosing)+len(a.keyless)+len(a.measuring) > 0
 }
 
 // TakeChoosing fills in the next choice, and reports whether there is one. Choose or Show must follow.

@@ -19,6 +19,9 @@ func (s *Stream) checkRetention(now int64) {
 	}
 }
 
+// HasShedding reports whether TakeShedding has a stream.
+func (a *Agenda) HasShedding() bool { return len(a.shedding) > 0 }
+
 // TakeShedding returns a stream that needs a retention check, or nil. [Stream.Examined] must follow.
 func (a *Agenda) TakeShedding() *Queue {
 	if len(a.shedding) == 0 {

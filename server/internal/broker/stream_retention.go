@@ -1,0 +1,88 @@
+package broker
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// retentionWorker applies the retention limits of streams. It does not share the stream reader's goroutine: one turn of a filter can read
+// hundreds of records from the disk, and the disk would fill while each stream waits for such a turn.
+type retentionWorker struct {
+	broker *Broker
+	kick   chan struct{} // capacity 1
+	view   *wal.View     // owned by the goroutine
+}
+
+func newRetentionWorker(b *Broker) *retentionWorker {
+	return &retentionWorker{broker: b, kick: make(chan struct{}, 1)}
+}
+
+func (r *retentionWorker) wake() { chans.Signal(r.kick) }
+
+func (r *retentionWorker) run(stop <-chan struct{}) {
+	r.view = r.broker.log.NewView()
+	for chans.Woken(r.kick, stop) {
+		for more := true; more && !chans.Closed(stop); {
+			more = false
+			for vh := range r.broker.hosts {
+				more = r.shed(vh) || more
+			}
+		}
+	}
+}
+
+// shedRetry is the delay in ms before a failed removal of a stream's messages is retried. The usual cause is a full disk.
+const shedRetry = 5000
+
+// shed removes a stream's oldest messages if they exceed its size or age limit. It returns false when there is nothing to do.
+func (r *retentionWorker) shed(vh *VHost) bool {
+	vh.LockQueues()
+	q := vh.Queues.Agenda.TakeShedding()
+	if q == nil {
+		vh.UnlockQuiet()
+		return false
+	}
+	again := int64(0)
+	for again == 0 {
+		shed, ok := q.AsStream().OldestSegment()
+		if !ok {
+			break
+		}
+		vh.UnlockQuiet()
+		if !shed.Over {
+			again = r.agesAt(&shed)
+		}
+		if now := r.broker.Now(); again <= now {
+			again = 0
+			if err := vh.ShedStream(r.broker.term, q, &shed); err != nil {
+				if !errors.Is(err, ErrNotLeader) {
+					r.broker.logger.Warn("stream retention failed to remove old messages", "queue", q.Name, "vhost", vh.Name, "error", err)
+				}
+				again = now + shedRetry
+			}
+		}
+		vh.LockQueues()
+	}
+	q.AsStream().Examined(again)
+	vh.UnlockAndDispatch()
+	return true
+}
+
+// agesAt returns when the last message of a segment is too old. If that message cannot be read, the result may be late but is never
+// early: the other messages of the segment depend on it.
+func (r *retentionWorker) agesAt(shed *queue.Shed) int64 {
+	defer r.view.Release()
+	var published int64
+	if err := r.view.Read(shed.To, func(record segment.Record) error {
+		published = record.Time()
+		return nil
+	}); err != nil {
+		r.broker.historyAwaitsRepair(shed.To)
+		published = r.broker.store.LatestTimeOf(shed.To)
+	}
+	return published + shed.MaxAge
+}
