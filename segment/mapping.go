@@ -6,6 +6,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -25,7 +26,8 @@ type Mapping struct {
 	mu     sync.Mutex // guards the rest; held while the file is mapped or unmapped
 	owners int        // they share one lease, unless the cache has taken it
 	mapped bool
-	freed  bool // the addresses may belong to another file
+	file   fileID // changes only while there is no lease
+	freed  bool   // the addresses may belong to another file
 	cache  *MappingCache
 	open   func() (*os.File, error)
 }
@@ -40,13 +42,30 @@ func Map(file *os.File, size int64) (*Mapping, error) {
 		freeAddresses(data)
 		return nil, fmt.Errorf("map %s: %w", file.Name(), err)
 	}
-	m := &Mapping{data: data, owners: 1, mapped: true}
+	m := &Mapping{data: data, owners: 1, mapped: true, file: idOf(file.Stat())}
 	m.leases.Store(1)
 	return m, nil
 }
 
 // Bytes is the mapped memory; it holds while the caller has a lease.
 func (m *Mapping) Bytes() []byte { return m.data }
+
+// Maps reports whether info describes the mapped file. Another may have taken its name. The caller has a lease.
+func (m *Mapping) Maps(info os.FileInfo) bool { return m.file != fileID{} && m.file == idOf(info, nil) }
+
+// fileID identifies a file while it is mapped or open. The zero value means unknown.
+type fileID struct{ device, inode uint64 }
+
+func idOf(info os.FileInfo, err error) fileID {
+	if err != nil {
+		return fileID{}
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return fileID{}
+	}
+	return fileID{uint64(stat.Dev), stat.Ino} // Dev is narrower on macOS
+}
 
 // Acquire takes a lease; false when the file is not mapped.
 func (m *Mapping) Acquire() bool {
@@ -91,7 +110,7 @@ func (m *Mapping) mapAgain() (*MappingCache, error) {
 		if err := mapAt(m.data, file); err != nil {
 			return nil, fmt.Errorf("map %s: %w", file.Name(), err)
 		}
-		m.mapped = true
+		m.mapped, m.file = true, idOf(file.Stat())
 	}
 	m.leases.Store(2)
 	m.cache.push(m)

@@ -72,7 +72,7 @@ func shorten(path string, n name, from segment.LSN) error {
 	}); err != nil || !found {
 		return err
 	}
-	if hasOtherNames(c.identity) { // a backup shares the file
+	if !mayOverwrite(c.identity) {
 		temporary := filepath.Join(filepath.Dir(path), spareName(1<<62)) // after a crash it is an ordinary spare
 		_ = os.Remove(temporary)                                         // if it is there and stays, the copy fails
 		if err := (part{path: path, size: int64(at)}).copyBytes(context.Background(), temporary); err != nil {

@@ -114,7 +114,8 @@
 //	00000000000000000900.seg.dropped-<epoch>   set aside by recovery: it lay past the end of the log
 //
 // CopyTo copies a live log, with hard links where files no longer change. No file is deleted between Hold and its
-// release. A retired file with a second link is unlinked instead of reused, so a copy never changes.
+// release. A retired file with a second link is unlinked instead of reused, so a copy never changes. So is a file with
+// the sticky bit, whose pages a socket may still hold: see send.go.
 //
 // If another program removes a file, [Log.WriteBack] and Close restore it from its mapping. If it has none, the log stops.
 //

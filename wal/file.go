@@ -45,6 +45,7 @@ type segmentFile struct {
 	farAhead    atomic.Bool  // see readFarAhead
 	wasFarAhead atomic.Bool
 	piecemeal   atomic.Int64 // bytes that were read from the disk page by page
+	replayed    atomic.Int64 // bytes of bodies that could have been sent from the file
 	uncached    bool         // see uncacheConsumed; guarded by fileList.retiring
 	bypassed    atomic.Bool  // a part of it was written past the page cache
 	buffered    bufferedRange
@@ -132,7 +133,7 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 		return nil, s.damaged(lsn, at, "a different record is at this position")
 	}
 	inMemory := s.buffered.has(at, at+int64(len(record))) || v.log != nil && end-at <= recent && v.log.dirty(lsn)
-	if !inMemory && !record.Valid() {
+	if !inMemory && !v.verify(record, s, at) {
 		return nil, s.damaged(lsn, at, "record checksum mismatch")
 	}
 	return record, nil

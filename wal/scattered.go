@@ -29,6 +29,8 @@ var copySpaces = sync.Pool{New: func() any { return new([copySpace]byte) }}
 
 // copier is a view's state for copying scattered records.
 type copier struct {
+	sender
+
 	position int64 // the end of the previous record from the disk, in whichever file
 	jumps    bool  // that record is in a mapping, and does not follow the one before it
 	run      int   // scattered records in a row
@@ -127,6 +129,11 @@ func (v *View) fileToCopy(s *segmentFile, at, end int64) *descriptor {
 	if v.jumps = false; v.used+end-at > copySpace || v.log == nil || !s.sealed() || s.buffered.to.Load() > 0 {
 		return nil
 	}
+	return v.descriptorOf(s)
+}
+
+// descriptorOf returns a segment's open file, or nil. The file may be closed at any time.
+func (v *View) descriptorOf(s *segmentFile) *descriptor {
 	if file := s.reading.Load(); file != nil {
 		return file
 	}
@@ -145,9 +152,13 @@ func (c *copier) readCached(fd uintptr) { c.filled = platform.ReadCached(fd, c.i
 type descriptor struct {
 	*os.File
 	raw syscall.RawConn
+
+	marking sync.Once
+	marked  os.FileInfo // the result of markSent
 }
 
-// descriptors lists the segments that are open for copying. The page releaser closes them in each round, so none keeps a deleted file's space.
+// descriptors lists the segments that are open for copying or sending. The page releaser closes them in each round, so none keeps a
+// deleted file's space.
 type descriptors struct {
 	mu       sync.Mutex // a leaf lock
 	segments []*segmentFile

@@ -118,7 +118,7 @@ func (sp *sparePool) planLocked(enough int) (size int64, recycled string, number
 }
 
 // create wipes a recycled file or makes a new one. It returns nil if the recycled file is gone. One that has the wrong size,
-// or a second name, is deleted, and nil returned too.
+// or must not be overwritten, is deleted, and nil returned too.
 func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare, error) {
 	path, flags := recycled, os.O_RDWR
 	if recycled == "" {
@@ -158,16 +158,17 @@ func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare,
 	} else {
 		// Under another name the file may be part of a copy (CopyTo). It cannot get one from now on: its name as a file
 		// of the log is gone, and CopyTo does not copy spares.
-		if info, err := file.Stat(); err != nil || info.Size() != size || hasOtherNames(info) {
+		if info, err := file.Stat(); err != nil || info.Size() != size || !mayOverwrite(info) {
+			if err == nil && wasSent(info) && !hasOtherNames(info) {
+				sp.oweReserve()
+			}
 			return discard(err)
 		}
 		if sp.wiped[path] {
 			delete(sp.wiped, path)
 		} else if err := sp.wipe(file); err != nil {
-			if noSpace(err) { // it is deleted, and the next spare takes its place
-				sp.log.mu.Lock()
-				sp.reserveOwed = true
-				sp.log.mu.Unlock()
+			if noSpace(err) {
+				sp.oweReserve()
 				err = nil
 			}
 			return discard(err)
@@ -178,6 +179,13 @@ func (sp *sparePool) create(size int64, recycled string, number uint64) (*spare,
 		return discard(err)
 	}
 	return &spare{path: path, size: size, file: file, mapping: mapping, unwrittenFrom: firstUnwritten(file, size)}, nil
+}
+
+// oweReserve is called when a recycled file is deleted. If it was to become the reserve, the next spare may take its blocks.
+func (sp *sparePool) oweReserve() {
+	sp.log.mu.Lock()
+	defer sp.log.mu.Unlock()
+	sp.reserveOwed = true
 }
 
 func hasOtherNames(info os.FileInfo) bool {

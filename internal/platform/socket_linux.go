@@ -45,6 +45,21 @@ func Discard(fd uintptr) (int, unix.Errno) {
 	return int(n), errno
 }
 
+// HasSendFile says that [SendFile] is supported.
+const HasSendFile = true
+
+// SendFile passes a part of a file to a non-blocking socket. The socket refers to the file's pages until the peer has the bytes.
+func SendFile(socket, file uintptr, offset int64, n int) (int, error) {
+	sent, err := unix.Sendfile(int(socket), int(file), &offset, n)
+	return max(sent, 0), err
+}
+
+// Cork makes a TCP socket send only full segments, until [Uncork].
+func Cork(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 1) }
+
+// Uncork sends what [Cork] has held back.
+func Uncork(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 0) }
+
 // QuickAck makes a TCP socket acknowledge its input now.
 func QuickAck(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) }
 

@@ -39,6 +39,18 @@ func Discard(fd uintptr) (int, unix.Errno) {
 	return Receive(fd, buf[:])
 }
 
+// HasSendFile says that [SendFile] is supported.
+const HasSendFile = false
+
+// SendFile is unsupported.
+func SendFile(_, _ uintptr, _ int64, _ int) (int, error) { return 0, errors.ErrUnsupported }
+
+// Cork does nothing.
+func Cork(uintptr) {}
+
+// Uncork does nothing.
+func Uncork(uintptr) {}
+
 // QuickAck does nothing.
 func QuickAck(uintptr) {}
 

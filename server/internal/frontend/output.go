@@ -36,6 +36,8 @@ type Output struct {
 	Buf []byte
 	// View reads the records of deliveries. They stay valid until the next flush.
 	View *wal.View
+	// Body may describe the body of the record that is being encoded for a consumer of chunks.
+	Body wal.Body
 
 	conn    *Conn
 	splices []splice
@@ -52,6 +54,8 @@ type Output struct {
 	traced      bool
 	unreadables int // deliveries that the disk could not read, since the last log line about them
 
+	fromFiles *fileWriter // nil until a body is sent from its file
+
 	vectors, unsent net.Buffers
 	send            func(fd uintptr) bool // created once, because each closure is an allocation
 	sent            int                   // by the last call of send
@@ -62,6 +66,7 @@ type splice struct {
 	at    int
 	piece []byte
 	of    *queue.Delivery // nil if the piece is not from the log
+	body  wal.Body        // the piece, if it is sent from its file
 }
 
 // Bind makes the output write to c. A pooled Output can be bound again, or to nil, once it is flushed.
@@ -93,7 +98,7 @@ func (o *Output) ShouldSplice(size int) bool {
 
 // Splice adds piece, a part of d's body, without copying it.
 func (o *Output) Splice(piece []byte, d *queue.Delivery) {
-	o.splices = append(o.splices, splice{len(o.Buf), piece, d})
+	o.splices = append(o.splices, splice{at: len(o.Buf), piece: piece, of: d})
 	o.spliced += len(piece)
 }
 
@@ -201,6 +206,7 @@ func (o *Output) beginWrite() {
 // Finish reports the gathered deliveries as sent, and drops any bytes that are left. It does not write or sleep.
 func (o *Output) Finish() {
 	clear(o.splices)
+	o.Body = wal.Body{}
 	o.Buf, o.splices, o.spliced = o.Buf[:0], o.splices[:0], 0
 	if o.View.Release(); o.messages > 0 {
 		o.conn.Client.Outlet.Sent(o.messages, o.bytes)
@@ -276,12 +282,20 @@ func (o *Output) writePieces() (n int, err error) {
 	if len(o.splices) == 0 {
 		return c.net.Write(o.Buf)
 	}
-	from := 0
-	for _, s := range o.splices {
+	if o.fromFiles != nil && slices.ContainsFunc(o.splices, splice.inFile) {
+		return o.fromFiles.write()
+	}
+	return o.writeVectors(0, len(o.Buf), o.splices)
+}
+
+// writeVectors writes a range of Buf, and the splices that lie in it.
+func (o *Output) writeVectors(from, to int, splices []splice) (n int, err error) {
+	c := o.conn
+	for _, s := range splices {
 		o.vectors = append(o.vectors, o.Buf[from:s.at], s.piece)
 		from = s.at
 	}
-	o.vectors = append(o.vectors, o.Buf[from:])
+	o.vectors = append(o.vectors, o.Buf[from:to])
 	var written int64
 	switch o.unsent = o.vectors; { // writing consumes unsent
 	case c.socket.direct:

@@ -248,7 +248,7 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 	} else if view.Jumps() && soon < len(w.taken.items) && w.fault == 0 { // only this delivery's own fault may count twice
 		view.Hint(w.taken.items[soon].delivery.LSN)
 	}
-	record, err := w.out.View.Record(d.LSN)
+	record, err := w.read(d)
 	if err != nil {
 		return err
 	}
@@ -258,6 +258,15 @@ func (w *Writer) delivery(d *queue.Delivery) error {
 		return w.deliverFromBundle(d, record)
 	}
 	return w.encoder.AppendDelivery(&w.out, d, record)
+}
+
+// read returns the record of a delivery.
+func (w *Writer) read(d *queue.Delivery) (record segment.Record, err error) {
+	if d.Returns == 0 || d.Consumer == nil || !d.Consumer.Chunks {
+		return w.out.View.Record(d.LSN)
+	}
+	record, w.out.Body, err = w.out.View.RecordToSend(d.LSN)
+	return record, err
 }
 
 // upcoming yields the records of the deliveries that are not encoded yet.

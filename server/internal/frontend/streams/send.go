@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 
 	"github.com/millrace-mq/millrace/internal/bundle"
+	"github.com/millrace-mq/millrace/internal/crc"
 	"github.com/millrace-mq/millrace/internal/message"
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 	"github.com/millrace-mq/millrace/segment"
@@ -44,11 +45,20 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 		head = len(out.Buf) - wire.ChunkHeadSize
 	}
 	for i, piece := range pieces {
-		chunk.CRC, chunk.Size = crc32.Update(chunk.CRC, crc32.IEEETable, piece), chunk.Size+len(piece)
-		if i == bodyPiece && out.ShouldSplice(len(piece)) {
-			out.Splice(piece, d)
+		chunk.Size += len(piece)
+		stored := out.Body.Size > 0 && len(piece) == out.Body.Size && &piece[0] == &record[len(record)-len(piece)]
+		if stored {
+			chunk.CRC = crc.IEEE.Shift(chunk.CRC, len(piece)) ^ out.Body.CRC
 		} else {
+			chunk.CRC = crc32.Update(chunk.CRC, crc32.IEEETable, piece)
+		}
+		switch {
+		case i != bodyPiece || !out.ShouldSplice(len(piece)):
 			out.Buf = append(out.Buf, piece...)
+		case stored:
+			out.SpliceBody(piece, d)
+		default:
+			out.Splice(piece, d)
 		}
 	}
 	chunk.Entries, chunk.Messages, chunk.Time = chunk.Entries+entries, chunk.Messages+messages, record.Time()
