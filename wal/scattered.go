@@ -29,8 +29,6 @@ var copySpaces = sync.Pool{New: func() any { return new([copySpace]byte) }}
 
 // copier is a view's state for copying scattered records.
 type copier struct {
-	sender
-
 	position int64 // the end of the previous record from the disk, in whichever file
 	jumps    bool  // that record is in a mapping, and does not follow the one before it
 	run      int   // scattered records in a row

@@ -19,6 +19,7 @@ type View struct {
 	prefetcher
 	fetcher
 	copier
+	sender
 	oldView
 
 	copied []byte // the record given last, of a file that another process may use again at any time
