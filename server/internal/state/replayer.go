@@ -22,6 +22,8 @@ type Replayer struct {
 	WithoutQueue int
 	// Unresolved counts messages whose list of queues is damaged.
 	Unresolved int
+	// Routed counts each message once for each of its queues.
+	Routed int
 
 	state   *State
 	decoder recordDecoder
@@ -141,6 +143,7 @@ func (r *Replayer) run(cursor Cursor, errPrefix string, filter Filter) (records 
 				return nil
 			}
 		}
+		r.Routed += len(queues)
 		return r.Apply(record, queues)
 	}
 	for cursor.Next() {

@@ -68,7 +68,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 		return Backup{}, ctx.Err()
 	}
 	ix := s.Index
-	if s.indexDamaged.Load() {
+	if s.indexDamaged.Load() || s.Checkpoints.spilled.Load() {
 		ix = nil
 	}
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
@@ -212,6 +212,11 @@ func (s *Store) CopyIndex(name string) error {
 	}
 	if s.indexDamaged.Load() {
 		return notStarted{errors.New("the index is damaged; the next start rebuilds it")}
+	}
+	if s.Checkpoints.spilled.Load() {
+		if err := s.Checkpoints.WriteNow(); err != nil {
+			return err
+		}
 	}
 	to := filepath.Join(s.cfg.Data, name)
 	if _, err := os.Lstat(to); err == nil {

@@ -34,7 +34,8 @@ type Checkpointer struct {
 	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
 
-	last atomic.Uint64 // the mark of the last checkpoint
+	last    atomic.Uint64 // the mark of the last checkpoint
+	spilled atomic.Bool   // a replay has written to the index since then: see spill.go
 }
 
 // A failed checkpoint is retried with exponential backoff.
@@ -202,6 +203,9 @@ func (c *Checkpointer) Write() error {
 		return err
 	}
 	s.Timeline.Committed()
+	if err := s.unmarkSpilled(); err != nil {
+		return err
+	}
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
 	after := s.protected(unlogged)

@@ -42,6 +42,9 @@ func (s *Store) discardDamagedIndex() error {
 	if err != nil {
 		return ignoreNotExist(err)
 	}
+	if string(why) == spillMarker {
+		return s.undoSpills()
+	}
 	s.cfg.Logger.Warn("the index was marked as damaged; rebuilding it from the log", "why", strings.TrimSpace(string(why)))
 	if err := ignoreNotExist(s.setIndexAside(index.ErrCorrupt)); err != nil {
 		return err

@@ -26,12 +26,12 @@ func (s *Store) recover() error {
 	}
 	var err error = indexTooOld{}
 	if !s.compactedPastIndex() {
-		err = s.replay()
+		err = s.replay(&spiller{store: s})
 	}
 	if s.Index.Mark() > 0 && (errors.Is(err, index.ErrCorrupt) || errors.Is(err, indexTooOld{})) {
 		s.Forget()
 		if err = s.resetIndex(err); err == nil {
-			err = s.replay()
+			err = s.replay(&spiller{store: s})
 		}
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func (indexTooOld) Error() string {
 }
 
 // replay builds the state from the index, which may be empty, and the records after its mark.
-func (s *Store) replay() (err error) {
+func (s *Store) replay(spill *spiller) (err error) {
 	r := s.NewReplayer()
 	defer r.Close()
 	if err := r.LoadIndex(s.Checkpoints.found); err != nil {
@@ -96,7 +96,7 @@ func (s *Store) replay() (err error) {
 		r.ReserveHostIDs(s.Log.Last())
 	}
 	s.Timeline.BeginReplay()
-	if err := s.replayTail(r); err != nil {
+	if err := s.replayTail(r, spill); err != nil {
 		return err
 	}
 	if reservesLater {
@@ -135,13 +135,15 @@ func (s *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
 }
 
 // replayTail applies the records after the index's mark.
-func (s *Store) replayTail(r *state.Replayer) (err error) {
+func (s *Store) replayTail(r *state.Replayer, spill *spiller) (err error) {
 	// The log never deletes the file with the snapshot that its first file continues from, so someone else removed it. Records before
 	// the next snapshot cannot be applied.
-	files, skipped := s.Log.Segments(), 0
+	files, applied, skipped := s.Log.Segments(), 0, 0
 	needsSnapshot := !r.HasTopology() && len(files) > 0 && files[0].Continues
 	filter := state.Filter{Record: func(record segment.Record) (bool, error) {
 		if needsSnapshot = needsSnapshot && record.Kind() != segment.KindTopologySnapshot; !needsSnapshot {
+			applied++
+			spill.step(applied + r.Routed)
 			s.Timeline.Replay(record.Time())
 			return true, nil
 		}

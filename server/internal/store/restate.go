@@ -49,7 +49,7 @@ func (s *Store) replayForRestating() (err error) {
 	if err := s.checkIndexFitsLog(); err != nil {
 		return err
 	}
-	if err := s.replay(); err != nil {
+	if err := s.replay(&spiller{off: true}); err != nil { // a repair that is run again would discard a marked index
 		return err
 	}
 	inLog := func(lsn segment.LSN) bool { return s.Log.HasAny(segment.Range{From: lsn, To: lsn}) }
