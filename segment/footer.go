@@ -149,16 +149,24 @@ func ParseFooter(data []byte, epoch uint64) (Footer, error) {
 	if err != nil {
 		return Footer{}, err
 	}
-	return parseFooter(p, offset, epoch)
+	return parseFooter(p, p, offset, epoch)
 }
 
 // footerOf follows the trailer of a file to the footer and checks the trailer and the footer's head.
 func footerOf(data []byte, epoch uint64) (footer []byte, offset int, err error) {
+	t := data[max(len(data)-TrailerSize, 0):]
+	if footer, offset, err = followTrailer(t, data, epoch); err == nil {
+		err = checkFooterHead(footer, t, offset)
+	}
+	return footer, offset, err
+}
+
+// followTrailer checks trailer t of a file, and returns the footer without reading it.
+func followTrailer(t, data []byte, epoch uint64) (footer []byte, offset int, err error) {
 	at := len(data) - TrailerSize
 	if at < HeaderSize {
 		return nil, 0, corrupt(max(at, 0), 0, "no room for a trailer")
 	}
-	t := data[at:]
 	magic := binary.LittleEndian.Uint64(t)
 	if magic != trailerMagic && magic != formerMagic ||
 		binary.LittleEndian.Uint32(t[trailerSelf:]) != checksum(t[:trailerSelf]) {
@@ -174,14 +182,18 @@ func footerOf(data []byte, epoch uint64) (footer []byte, offset int, err error) 
 	if start < HeaderSize || start > uint64(at) || length != uint64(at)-start || length < footerHead {
 		return nil, 0, corrupt(at, 0, "footer out of bounds")
 	}
-	footer = data[start:at]
-	if checksum(footer[:footerHead]) != binary.LittleEndian.Uint32(t[trailerCRC:]) {
-		return nil, 0, corrupt(int(start), 0, "footer checksum mismatch")
-	}
-	return footer, int(start), nil
+	return data[start:at], int(start), nil
 }
 
-func parseFooter(p []byte, offset int, epoch uint64) (Footer, error) {
+func checkFooterHead(head, trailer []byte, offset int) error {
+	if checksum(head[:footerHead]) != binary.LittleEndian.Uint32(trailer[trailerCRC:]) {
+		return corrupt(offset, 0, "footer checksum mismatch")
+	}
+	return nil
+}
+
+// parseFooter reads only p, which begins with the head of the whole footer.
+func parseFooter(p, whole []byte, offset int, epoch uint64) (Footer, error) {
 	count := int(binary.LittleEndian.Uint32(p[footerCount:]))
 	sets := int(binary.LittleEndian.Uint32(p[footerSets:]))
 	f := Footer{Summary: Summary{
@@ -193,7 +205,7 @@ func parseFooter(p []byte, offset int, epoch uint64) (Footer, error) {
 		Synced:  LSN(binary.LittleEndian.Uint64(p[footerSynced:])),
 		End:     int64(binary.LittleEndian.Uint64(p[footerEnd:])),
 		Closed:  binary.LittleEndian.Uint32(p[footerFlags:])&footerClosed != 0,
-	}, tables: tablesOf(p, offset)}
+	}, tables: tablesOf(p, whole, offset)}
 	switch {
 	case binary.LittleEndian.Uint64(p) != footerMagic || f.Epoch != epoch:
 		return Footer{}, corrupt(offset, 0, "not this segment's footer")
@@ -201,20 +213,20 @@ func parseFooter(p []byte, offset int, epoch uint64) (Footer, error) {
 		return Footer{}, corrupt(offset, 0, "footer's numbers do not match its count")
 	case f.End < HeaderSize || f.End > int64(offset):
 		return Footer{}, corrupt(offset, 0, "footer's data end out of bounds")
-	case align(footerHead+4*count+4*sets) != len(p):
+	case align(footerHead+4*count+4*sets) != len(whole):
 		return Footer{}, corrupt(offset, 0, "footer length does not match its counts")
 	}
 	if binary.LittleEndian.Uint32(p[footerFlags:])&footerFlagged != 0 {
 		f.flagBits = ^uint32(1<<entryFlagsShift - 1)
 	}
-	f.table = p[footerHead : footerHead+4*count]
-	f.sets = p[footerHead+4*count : footerHead+4*count+4*sets]
+	f.table = whole[footerHead : footerHead+4*count]
+	f.sets = whole[footerHead+4*count : footerHead+4*count+4*sets]
 	return f, nil
 }
 
-// tablesOf returns the tables behind the head of footer p, which is at an offset of its file.
-func tablesOf(p []byte, offset int) tables {
-	return tables{p[footerHead:], binary.LittleEndian.Uint32(p[footerTables:]), offset + footerHead}
+// tablesOf returns the tables after head p of a whole footer, which is at an offset of its file.
+func tablesOf(p, whole []byte, offset int) tables {
+	return tables{whole[footerHead:], binary.LittleEndian.Uint32(p[footerTables:]), offset + footerHead}
 }
 
 // Check reads the tables, on which At and Set rely. The error matches ErrCorrupt.

@@ -207,7 +207,7 @@ func FuzzParseFooterFields(f *testing.F) {
 		if len(p) < footerHead {
 			return
 		}
-		footer, err := parseFooter(p, HeaderSize, testEpoch)
+		footer, err := parseFooter(p, p, HeaderSize, testEpoch)
 		if err != nil {
 			return
 		}

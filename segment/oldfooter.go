@@ -79,14 +79,21 @@ func ParseOldFooter(data []byte, epoch uint64) (OldFooter, error) {
 	if err != nil {
 		return OldFooter{}, err
 	}
-	f, err := parseOldFooter(p, offset, epoch)
-	if t := data[len(data)-TrailerSize:]; err == nil && checksum(t[trailerDigest:trailerDigestCRC]) == binary.LittleEndian.Uint32(t[trailerDigestCRC:]) {
-		f.Digest = binary.LittleEndian.Uint64(t[trailerDigest:])
-	}
+	f, err := parseOldFooter(p, p, offset, epoch)
+	f.Digest = digestIn(data[len(data)-TrailerSize:])
 	return f, err
 }
 
-func parseOldFooter(p []byte, offset int, epoch uint64) (OldFooter, error) {
+// digestIn returns the digest in a trailer, or 0 if that is missing or damaged.
+func digestIn(t []byte) uint64 {
+	if checksum(t[trailerDigest:trailerDigestCRC]) != binary.LittleEndian.Uint32(t[trailerDigestCRC:]) {
+		return 0
+	}
+	return binary.LittleEndian.Uint64(t[trailerDigest:])
+}
+
+// parseOldFooter reads only p, which begins with the head of the whole footer.
+func parseOldFooter(p, whole []byte, offset int, epoch uint64) (OldFooter, error) {
 	f := OldFooter{
 		Epoch:    binary.LittleEndian.Uint64(p[oldFooterEpoch:]),
 		First:    LSN(binary.LittleEndian.Uint64(p[oldFooterFirst:])),
@@ -95,7 +102,7 @@ func parseOldFooter(p []byte, offset int, epoch uint64) (OldFooter, error) {
 		MaxTime:  int64(binary.LittleEndian.Uint64(p[oldFooterMax:])),
 		RawBytes: int64(binary.LittleEndian.Uint64(p[oldFooterRaw:])),
 		End:      int64(binary.LittleEndian.Uint64(p[oldFooterEnd:])),
-		tables:   tablesOf(p, offset),
+		tables:   tablesOf(p, whole, offset),
 	}
 	blocks := int(binary.LittleEndian.Uint32(p[oldFooterBlocks:]))
 	records := int(binary.LittleEndian.Uint32(p[oldFooterRecords:]))
@@ -107,11 +114,11 @@ func parseOldFooter(p []byte, offset int, epoch uint64) (OldFooter, error) {
 		return OldFooter{}, corrupt(offset, 0, "footer's numbers out of bounds")
 	case f.End < HeaderSize || f.End > int64(offset):
 		return OldFooter{}, corrupt(offset, 0, "footer's data end out of bounds")
-	case align(behind+oldRecordSize*records) != len(p):
+	case align(behind+oldRecordSize*records) != len(whole):
 		return OldFooter{}, corrupt(offset, 0, "footer length does not match its counts")
 	}
-	f.blocks = p[footerHead:behind]
-	f.records = p[behind : behind+oldRecordSize*records]
+	f.blocks = whole[footerHead:behind]
+	f.records = whole[behind : behind+oldRecordSize*records]
 	return f, nil
 }
 

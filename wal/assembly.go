@@ -19,6 +19,7 @@ import (
 // Assembly builds a copy of another member's log from files that this member has already, and from received ones. The former are never
 // written to, so they may be hard links. The latter get epochs and watermarks that fit between them. The caller syncs the files.
 type Assembly struct {
+	heads *Heads
 	dir   string
 	names []string
 	slots []assemblySlot // one for each name
@@ -26,7 +27,8 @@ type Assembly struct {
 
 // assemblySlot is a file's place in the order of the log. A generation is the high half of an epoch.
 type assemblySlot struct {
-	kept bool
+	kept    bool
+	trusted bool // it was kept without being read
 	stamps
 
 	// The limits that the kept files set for a missing one.
@@ -37,19 +39,29 @@ type assemblySlot struct {
 // Assemble begins a log in dir that will have the named files, which are sorted. The files that dir has already must have the [Fingerprint]
 // of their originals. Assemble reads them, and removes those that are damaged or out of order.
 func Assemble(ctx context.Context, dir string, names []string) (*Assembly, error) {
-	a := &Assembly{dir: dir, names: names, slots: make([]assemblySlot, len(names))}
+	return (*Heads)(nil).Assemble(ctx, dir, names)
+}
+
+// Assemble is like [Assemble], but does not read the files that h knows. They were part of the member's log, and the scrubber goes on
+// checking them.
+func (h *Heads) Assemble(ctx context.Context, dir string, names []string) (*Assembly, error) {
+	a := &Assembly{heads: h, dir: dir, names: names, slots: make([]assemblySlot, len(names))}
 	generation, synced := uint64(0), segment.LSN(0)
+	proven := synced // without the upper bounds of trusted files, which are in order among themselves
 	for i, name := range names {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		path, newest := filepath.Join(dir, name), parseName(names[len(names)-1]).base
-		s, err := verifyAlone(path)
+		s, trusted, err := h.stampsOf(path)
 		generation++
-		inOrder := s.epoch>>32 >= generation && (s.compacted || s.firstSynced >= synced)
+		inOrder := s.epoch>>32 >= generation && (s.compacted || s.firstSynced >= synced || trusted && s.firstSynced >= proven)
 		// A start may write to the newest file, and no footer may promise records beyond the end of the copy.
 		if err == nil && inOrder && i < len(names)-1 && s.sealedSynced < newest {
-			a.slots[i] = assemblySlot{kept: true, stamps: s}
+			a.slots[i] = assemblySlot{kept: true, trusted: trusted, stamps: s}
+			if !trusted {
+				proven = max(proven, s.lastSynced)
+			}
 			generation, synced = s.epoch>>32, max(synced, s.lastSynced)
 		} else if err := os.RemoveAll(path); err != nil {
 			return nil, err
@@ -68,6 +80,31 @@ func Assemble(ctx context.Context, dir string, names []string) (*Assembly, error
 		generation--
 	}
 	return a, nil
+}
+
+// stampsOf verifies a file unless h knows it. Cached pages may hide damage on the disk, so they are dropped first.
+func (h *Heads) stampsOf(path string) (s stamps, trusted bool, err error) {
+	if head := h.lookup(path); head != nil {
+		return head.stamps(), true, nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return s, false, err
+	}
+	_ = platform.DropCache(file, 0) // best effort
+	file.Close()
+	s, err = verifyAlone(path)
+	return s, false, err
+}
+
+// Unsynced returns the names of the kept files that the caller must sync, since an interrupted copy may have left them.
+func (a *Assembly) Unsynced() (names []string) {
+	for i, name := range a.names {
+		if a.slots[i].kept && !a.slots[i].trusted {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // Kept returns the sorted names of the files that need not be received.
@@ -90,8 +127,10 @@ func (a *Assembly) Add(file *os.File) error {
 	slot, least := &a.slots[i], uint64(1)
 	if i > 0 {
 		least += a.slots[i-1].epoch >> 32
+		slot.minSynced = max(slot.minSynced, a.slots[i-1].lastSynced)
 	}
 	s, err := verifyAlone(file.Name())
+	slot.lastSynced = min(max(s.lastSynced, slot.minSynced), slot.maxSynced)
 	slot.epoch = min(max(s.epoch>>32, least), slot.maxGeneration)<<32 | s.epoch&math.MaxUint32
 	if err != nil || slot.epoch == s.epoch && (s.compacted || s.firstSynced >= slot.minSynced && s.lastSynced <= slot.maxSynced) {
 		return err
@@ -101,13 +140,40 @@ func (a *Assembly) Add(file *os.File) error {
 
 // Check returns a [Fault] if the files do not continue each other.
 func (a *Assembly) Check() error {
-	r, err := OpenReader(a.dir)
+	r, err := a.heads.OpenReader(a.dir)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	if faults := r.Faults(); len(faults) > 0 {
 		return faults[0]
+	}
+	return nil
+}
+
+// Restamp puts the epochs and watermarks of a closed log in order, when its files come from several members. It changes them in place, so
+// they must have no other links, and a crash may damage them. It leaves damaged files as they are.
+func Restamp(ctx context.Context, dir string) error {
+	files, _, err := logFiles(dir)
+	if err != nil {
+		return err
+	}
+	a := &Assembly{dir: dir}
+	for _, f := range files {
+		a.names = append(a.names, filepath.Base(f.path))
+		a.slots = append(a.slots, assemblySlot{maxGeneration: math.MaxUint32, maxSynced: math.MaxUint64})
+	}
+	for _, f := range files {
+		file, err := os.OpenFile(f.path, os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		if err = a.Add(file); errors.As(err, new(Fault)) {
+			err = nil
+		}
+		if err := errors.Join(err, platform.Datasync(file), file.Close(), ctx.Err()); err != nil {
+			return err
+		}
 	}
 	return nil
 }

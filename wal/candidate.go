@@ -65,7 +65,7 @@ func (l *Log) readDir() ([]*candidate, error) {
 	if files, l.found.retired, err = withoutRetired(files); err != nil {
 		return nil, err
 	}
-	candidates, errs := openFiles(files, l.cfg.Shard, l.cache.decoder, logMappings)
+	candidates, errs := l.cfg.heads().openFiles(files, l.cfg.Shard, l.cache.decoder, logMappings)
 	candidates = slices.DeleteFunc(candidates, func(c *candidate) bool { return c == nil })
 	sortByBase(candidates)
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
@@ -88,14 +88,14 @@ type namedFile struct {
 const openers = 16
 
 // openFiles opens files of the log, and returns for each of them a candidate or an error. Sealed files are then mapped on demand.
-func openFiles(files []namedFile, shard uint32, decoder *segment.OldDecoder, cache *segment.MappingCache) ([]*candidate, []error) {
+func (h *Heads) openFiles(files []namedFile, shard uint32, decoder *segment.OldDecoder, cache *segment.MappingCache) ([]*candidate, []error) {
 	candidates, errs := make([]*candidate, len(files)), make([]error, len(files))
 	var next atomic.Int64
 	var running sync.WaitGroup
 	for range min(openers, len(files)) {
 		running.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(files)); i = next.Add(1) - 1 {
-				candidates[i], errs[i] = openFile(files[i].path, files[i].name, shard, decoder)
+				candidates[i], errs[i] = h.openFile(files[i].path, files[i].name, shard, decoder)
 				if c := candidates[i]; c != nil && errs[i] != nil {
 					releaseAll([]*candidate{c})
 					candidates[i] = nil
@@ -115,6 +115,11 @@ const anyShard = 1<<32 - 1
 // openFile maps a segment or an old-generation file, and reads its header and the head of its footer. A file of a newer version or
 // another shard is an error. Damage is only noted.
 func openFile(path string, n name, shard uint32, decoder *segment.OldDecoder) (*candidate, error) {
+	return (*Heads)(nil).openFile(path, n, shard, decoder)
+}
+
+// openFile is like the function, but does not read a file that h knows.
+func (h *Heads) openFile(path string, n name, shard uint32, decoder *segment.OldDecoder) (*candidate, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -134,6 +139,9 @@ func openFile(path string, n name, shard uint32, decoder *segment.OldDecoder) (*
 	}
 	if c.mapping, err = segment.Map(file, c.size); err != nil {
 		return c, err
+	}
+	if h.lookupInfo(path, info).restore(c, shard) {
+		return c, nil
 	}
 	// Only three pages are needed, so the kernel must not read more.
 	if err := c.mapping.ReadAhead(false); err != nil {

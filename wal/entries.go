@@ -137,6 +137,8 @@ func (e *Entries) read(s *segmentFile, dst *[]byte) (Entry, error) {
 	at, extended := segment.HeaderSize, *dst
 	if e.epoch == s.epoch {
 		at = e.at
+	} else if e.next > s.base {
+		at = s.skipBatches(func(h segment.BatchHeader) bool { return h.Last() >= e.next })
 	}
 	err := s.guarded(func() error {
 		data := s.mapping.Bytes()[:s.end.Load()]

@@ -33,18 +33,26 @@ func inspect(path string, fn func(*candidate, *segment.OldDecoder) error) error 
 	return guarded(mappingsOf([]*candidate{c}), func() error { return fn(c, decoder) })
 }
 
+// FileOf returns the path of the last file in dir that begins at or before a record, or "" if it finds none.
+func FileOf(dir string, lsn segment.LSN) (path string) {
+	files, _, _ := logFiles(dir)
+	for _, f := range files {
+		if f.name.base <= lsn {
+			path = f.path
+		}
+	}
+	return path
+}
+
 // Fingerprint identifies the records of a sealed file, without reading them. Files of two members of a cluster that have the same name and
 // fingerprint can replace each other. It returns "" if the file is not sealed or cannot be read.
 //
 // A segment belongs to one term, so its term and its range determine its records. Members compact independently, so compacted files match
 // only if they have kept exactly the same: a message in one member's file may have lost its acknowledgement in the other's later files.
-func Fingerprint(path string) (fingerprint string) {
-	_ = inspect(path, func(c *candidate, _ *segment.OldDecoder) error { // the result stays empty
-		fingerprint = c.fingerprint()
-		return nil
-	})
-	return fingerprint
-}
+func Fingerprint(path string) string { return (*Heads)(nil).Contents(path).Fingerprint }
+
+// fingerprintSize is the number of a hash's bytes in a fingerprint.
+const fingerprintSize = 12
 
 func (c *candidate) fingerprint() string {
 	hash := sha256.New()
@@ -68,7 +76,7 @@ func (c *candidate) fingerprint() string {
 	default:
 		return ""
 	}
-	return hex.EncodeToString(hash.Sum(nil)[:12])
+	return hex.EncodeToString(hash.Sum(nil)[:fingerprintSize])
 }
 
 // stamps are the values of a file that differ between members, and that must not decrease within a log.
@@ -79,7 +87,21 @@ type stamps struct {
 	sealedSynced            segment.LSN // of its footer
 }
 
-// verifyAlone is Verify for one file. Damage is returned as a Fault.
+// stamps returns the file's stamps. A footer does not have the watermark of the last batch, so that is an upper bound.
+func (f *fileHead) stamps() stamps {
+	if f.Key.OldLast != 0 {
+		return stamps{epoch: f.Epoch, compacted: true}
+	}
+	return stamps{epoch: f.Epoch, firstSynced: f.Batch.Synced, lastSynced: f.Last - 1, sealedSynced: f.Last}
+}
+
+// VerifyFile is [Verify] for one file. Damage is returned as a [Fault].
+func VerifyFile(path string) error {
+	_, err := verifyAlone(path)
+	return err
+}
+
+// verifyAlone is VerifyFile, and also returns the file's stamps.
 func verifyAlone(path string) (s stamps, err error) {
 	err = inspect(path, func(c *candidate, decoder *segment.OldDecoder) error {
 		v := verifier{survey: survey{decoder: decoder}}

@@ -53,7 +53,7 @@ func (l *Log) saveInventory() {
 	known, now := before.byName(), make(inventory, len(list))
 	for i, s := range list {
 		if now[i] = known[filepath.Base(s.path)]; now[i].Epoch != s.epoch || now[i].Fingerprint == "" {
-			now[i] = describeFile(s.path)
+			now[i] = l.cfg.heads().describeFile(s.path)
 			now[i].Epoch, now[i].Last = s.epoch, s.lastLSN()
 		}
 	}
@@ -67,8 +67,12 @@ func (l *Log) saveInventory() {
 }
 
 // describeFile returns only the name of a file that no longer says which records it had.
-func describeFile(path string) listedFile {
+func (h *Heads) describeFile(path string) listedFile {
 	f := listedFile{Name: filepath.Base(path)}
+	if head := h.lookup(path); head != nil {
+		f.Epoch, f.Synced, f.Fingerprint = head.Epoch, head.Batch.Synced, string(head.Fingerprint[:])
+		return f
+	}
 	_ = inspect(path, func(c *candidate, _ *segment.OldDecoder) error { // only the name is set
 		if c.old != nil && (c.fault != nil || len(c.old.damages) > 0) {
 			return nil
@@ -84,7 +88,7 @@ func describeFile(path string) listedFile {
 
 // lost returns the listed files from record first on that are missing or unrecognisable. It returns none if the inventory does not match
 // the files that are present.
-func (v inventory) lost(present []namedFile, first segment.LSN) (lost []listedFile) {
+func (v inventory) lost(heads *Heads, present []namedFile, first segment.LSN) (lost []listedFile) {
 	if len(v) == 0 {
 		return nil
 	}
@@ -93,7 +97,7 @@ func (v inventory) lost(present []namedFile, first segment.LSN) (lost []listedFi
 		if f.name.kind != oldKind && f.name.base > v[len(v)-1].Last {
 			continue
 		}
-		found := describeFile(f.path)
+		found := heads.describeFile(f.path)
 		if listed, ok := absent[found.Name]; !ok || found.Epoch != 0 && found.Epoch != listed.Epoch {
 			return nil
 		}

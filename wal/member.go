@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -26,8 +27,18 @@ type Member struct {
 	Retiring func(first, reached segment.LSN) error
 	// Inventory, if set, is the path of a file in which the log lists its older files, for [Refill].
 	Inventory string
+	// Heads, if set, spares Open the reading of sealed files. The log keeps it up to date.
+	Heads *Heads
 	// Failed is called like Config.OnFailure.
 	Failed func(error)
+}
+
+// heads returns Member.Heads, or nil on a single node.
+func (c *Config) heads() *Heads {
+	if c.Member == nil {
+		return nil
+	}
+	return c.Member.Heads
 }
 
 // Stored describes a batch in a member's log.
@@ -113,22 +124,39 @@ func (l *Log) KeptFrom() segment.LSN {
 
 // Starts describes the first batch of each segment from record origin on, oldest first. It leaves out those before a compacted file.
 func (l *Log) Starts(origin segment.LSN) (starts []Stored, err error) {
-	for _, s := range slices.Backward(l.list()) {
-		if s.old != nil || s.base < origin || !s.mapping.Acquire() {
-			break
-		}
-		_, err = s.walk(func(first Stored) bool { starts = append(starts, first); return false })
-		if s.mapping.Release(); err != nil {
-			return nil, err
-		}
+	if err := l.walkStarts(origin, func(start Stored) bool { starts = append(starts, start); return true }); err != nil {
+		return nil, err
 	}
 	slices.Reverse(starts)
 	return starts, nil
 }
 
+// walkStarts calls fn for the batches that Starts returns, newest first, until fn returns false.
+func (l *Log) walkStarts(origin segment.LSN, fn func(Stored) bool) (err error) {
+	list, more := l.list(), true
+	for i := len(list) - 1; i >= 0 && list[i].old == nil && list[i].base >= origin && more && err == nil; i-- {
+		s := list[i]
+		if head := l.cfg.heads().lookup(s.path); head != nil && !head.Batch.HasMembers {
+			b := head.Batch
+			more = fn(Stored{Term: b.Term, Index: b.Index, First: s.base, Last: b.Last, Length: int(b.Length)})
+		} else if s.lastLSN() >= s.base {
+			err = l.Walk(s.base, func(start Stored) bool { more = fn(start); return false })
+		}
+	}
+	if errors.Is(err, ErrGone) {
+		return nil
+	}
+	return err
+}
+
 // Walk calls fn for each batch, from the one that has record from, until fn returns false. It reads only headers. The error matches
 // ErrGone if a batch was retired or compacted.
 func (l *Log) Walk(from segment.LSN, fn func(Stored) bool) error {
+	return l.walk(from, func(segment.BatchHeader) bool { return true }, fn)
+}
+
+// walk is like Walk, but skips the batches before the first wanted one. All later ones must be wanted too.
+func (l *Log) walk(from segment.LSN, wanted func(segment.BatchHeader) bool, fn func(Stored) bool) error {
 	v := l.NewView()
 	defer v.Release()
 	for more := true; more && from <= l.Last(); v.Release() {
@@ -139,31 +167,33 @@ func (l *Log) Walk(from segment.LSN, fn func(Stored) bool) error {
 		if s.old != nil {
 			return fmt.Errorf("record %d: %w (%s is compacted)", from, ErrGone, s.path)
 		}
-		more, err = s.walk(func(b Stored) bool {
-			if b.Last < from {
-				return true
-			}
-			from = b.Last + 1
-			return fn(b)
-		})
-		if err != nil {
+		last := s.lastLSN() // read before the end, which is stored first
+		if more, err = s.walk(last, func(h segment.BatchHeader) bool { return h.Last() >= from && wanted(h) }, fn); err != nil {
 			return err
 		}
+		from = last + 1
 	}
 	return nil
 }
 
-// walk calls fn for each batch of a segment, and reports whether fn wanted more. The caller holds a lease.
-func (s *segmentFile) walk(fn func(Stored) bool) (more bool, err error) {
-	last := s.lastLSN() // read before the end, which is stored first
+// walk calls fn for each wanted batch of a segment up to record last, and reports whether fn wanted more. The caller holds a lease.
+func (s *segmentFile) walk(last segment.LSN, wanted func(segment.BatchHeader) bool, fn func(Stored) bool) (more bool, err error) {
+	at, next := s.skipBatches(func(h segment.BatchHeader) bool { return h.Last() >= last || wanted(h) }), s.base
 	err = s.guarded(func() error {
 		data := s.mapping.Bytes()[:s.end.Load()]
-		for at, next := segment.HeaderSize, s.base; next <= last; {
+		if at > segment.HeaderSize {
+			if batch, err := segment.ParseBatch(data, at, s.epoch); err == nil {
+				next = batch.First
+			} else { // only the batches before a damaged one tell its number
+				at = segment.HeaderSize
+			}
+		}
+		for next <= last {
 			h, ok := segment.PeekBatch(data, at, s.epoch)
 			if !ok || h.First != next {
 				return s.damaged(next, int64(at), "no batch")
 			}
-			if !fn(storedOf(data, at, h)) {
+			if wanted(h) && !fn(storedOf(data, at, h)) {
 				return nil
 			}
 			at, next = at+h.Length, h.Last()+1
@@ -177,24 +207,26 @@ func (s *segmentFile) walk(fn func(Stored) bool) (more bool, err error) {
 // Locate returns the first record of the batch with an index. Batches before record origin are not entries. The error matches ErrGone or
 // ErrNotWritten if the log does not have it.
 func (l *Log) Locate(origin segment.LSN, index uint64) (first segment.LSN, err error) {
-	starts, err := l.Starts(origin)
-	if err != nil {
+	var from segment.LSN
+	if err := l.walkStarts(origin, func(start Stored) bool {
+		if start.Index <= index {
+			from = start.First
+		}
+		return from == 0
+	}); err != nil {
 		return 0, err
 	}
-	for _, start := range slices.Backward(starts) {
-		if start.Index > index {
-			continue
-		}
-		err = l.Walk(start.First, func(b Stored) bool {
-			if b.Index == index {
-				first = b.First
-			}
-			return first == 0
-		})
-		if err == nil && first == 0 {
-			err = fmt.Errorf("entry %d: %w", index, ErrNotWritten)
-		}
-		return first, err
+	if from == 0 {
+		return 0, fmt.Errorf("entry %d: %w", index, ErrGone)
 	}
-	return 0, fmt.Errorf("entry %d: %w", index, ErrGone)
+	err = l.walk(from, func(h segment.BatchHeader) bool { return h.Index >= index }, func(b Stored) bool {
+		if b.Index == index {
+			first = b.First
+		}
+		return first == 0
+	})
+	if err == nil && first == 0 {
+		err = fmt.Errorf("entry %d: %w", index, ErrNotWritten)
+	}
+	return first, err
 }

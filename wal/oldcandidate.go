@@ -24,9 +24,7 @@ func (c *candidate) readOld(n name, shard uint32, decoder *segment.OldDecoder) e
 	path := c.path
 	data := c.mapping.Bytes()
 	header, err := segment.ParseOldHeader(data)
-	c.header = segment.Header{
-		Version: header.Version, Shard: header.Shard, Required: header.Required, Epoch: header.Epoch, Base: n.base, Created: header.Created,
-	}
+	c.header = headerOfOld(header, n.base)
 	switch {
 	case errors.Is(err, segment.ErrVersion), errors.Is(err, segment.ErrFeature):
 		return fmt.Errorf("%s: %w", path, err)
@@ -46,6 +44,11 @@ func (c *candidate) readOld(n name, shard uint32, decoder *segment.OldDecoder) e
 	}
 	c.readOldFooter(decoder)
 	return nil
+}
+
+// headerOfOld returns the fields that an old-generation file's header shares with a segment's.
+func headerOfOld(h segment.OldHeader, base segment.LSN) segment.Header {
+	return segment.Header{Version: h.Version, Shard: h.Shard, Required: h.Required, Epoch: h.Epoch, Base: base, Created: h.Created}
 }
 
 // readOldFooter reads the footer's head, or rebuilds the footer from the blocks.

@@ -23,7 +23,8 @@ import (
 // Its methods may be called by any goroutine; a Cursor has one user at a time.
 type Reader struct {
 	fileList
-	dir string
+	dir   string
+	heads *Heads // may be nil
 
 	mu struct { // orders refreshes; held while files are opened and scanned
 		sync.Mutex
@@ -48,8 +49,11 @@ type readFile struct {
 }
 
 // OpenReader opens the log in dir for reading. Faults lists the damage; an error means that the directory cannot be read.
-func OpenReader(dir string) (*Reader, error) {
-	r := &Reader{dir: dir}
+func OpenReader(dir string) (*Reader, error) { return (*Heads)(nil).OpenReader(dir) }
+
+// OpenReader is like [OpenReader], but does not read the headers and footers that h knows.
+func (h *Heads) OpenReader(dir string) (*Reader, error) {
+	r := &Reader{dir: dir, heads: h}
 	r.reader, r.logger, r.retiring = r, slog.New(slog.DiscardHandler), make(longLock, 1)
 	var err error
 	if r.cache, err = newBlockCache(); err != nil {

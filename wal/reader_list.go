@@ -55,7 +55,7 @@ func (e *logEnd) whole() bool {
 
 // surveyLocked opens new files, releases those that are gone, and finds the end of the log.
 func (r *Reader) surveyLocked(files []namedFile) (v *survey, end logEnd, fresh []*candidate) {
-	v = &survey{decoder: r.cache.decoder}
+	v = &survey{heads: r.heads, decoder: r.cache.decoder}
 	named := map[string]bool{}
 	var unknown []namedFile
 	for _, file := range files {

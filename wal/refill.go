@@ -16,13 +16,18 @@ import (
 // Two logs that have a batch with the same term and number agree in all earlier ones, so the segment after a gap proves what was in it.
 // Before a compacted file that is not enough, and only the files in the inventory are accepted.
 func Refill(dir, inventory string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
+	return (*Heads)(nil).Refill(dir, inventory, first, source, store)
+}
+
+// Refill is like [Refill], but does not read the files that h knows.
+func (h *Heads) Refill(dir, inventory string, first segment.LSN, source PieceSource, store func(path string, data []byte) error) error {
 	files, _, err := logFiles(dir)
 	if err != nil || len(files) == 0 {
 		return err
 	}
 	var failures []error
 	var restored listedFile // the newest compacted file that was fetched
-	for _, f := range loadInventory(inventory).lost(files, cmp.Or(first, files[0].name.base)) {
+	for _, f := range loadInventory(inventory).lost(h, files, cmp.Or(first, files[0].name.base)) {
 		data, err := f.fetch(source)
 		if err == nil {
 			err = store(filepath.Join(dir, f.Name), data)
@@ -34,12 +39,13 @@ func Refill(dir, inventory string, first segment.LSN, source PieceSource, store 
 	if restored.Last != 0 {
 		files, first = slices.DeleteFunc(files, func(f namedFile) bool { return f.name.base <= restored.Last }), restored.Last+1
 	}
-	r := refiller{dir: dir, source: source, store: store}
+	r := refiller{heads: h, dir: dir, source: source, store: store}
 	return errors.Join(append(failures, r.fillGaps(files, first, restored.Epoch))...)
 }
 
 // refiller is the state of one Refill, which goes from the newest file to the oldest.
 type refiller struct {
+	heads  *Heads
 	dir    string
 	source PieceSource
 	store  func(string, []byte) error
@@ -50,14 +56,7 @@ type refiller struct {
 // before that record.
 func (r *refiller) fillGaps(files []namedFile, first segment.LSN, epoch uint64) error {
 	for _, f := range slices.Backward(files) {
-		err := inspect(f.path, func(c *candidate, _ *segment.OldDecoder) (err error) {
-			if last, known := c.lastLSN(); known {
-				err = r.fillBackTo(last+1, c.header.Epoch)
-			}
-			batch, _ := segment.ParseBatch(c.mapping.Bytes(), segment.HeaderSize, c.header.Epoch) // zero if it is damaged
-			r.next = batch.BatchHeader
-			return err
-		})
+		err := r.fillAfter(f.path)
 		if err != nil && !errors.As(err, new(Fault)) && !errors.Is(err, ErrUnreadable) {
 			return err
 		}
@@ -69,6 +68,23 @@ func (r *refiller) fillGaps(files []namedFile, first segment.LSN, epoch uint64) 
 		return nil
 	}
 	return r.fillBackTo(first, epoch)
+}
+
+// fillAfter fetches the segments between a file and r.next, and moves r.next to that file.
+func (r *refiller) fillAfter(path string) error {
+	if head := r.heads.lookup(path); head != nil {
+		err := r.fillBackTo(head.Last+1, head.Epoch)
+		r.next = segment.BatchHeader{Epoch: head.Epoch, First: head.Key.Base, Term: head.Batch.Term, Synced: head.Batch.Synced}
+		return err
+	}
+	return inspect(path, func(c *candidate, _ *segment.OldDecoder) (err error) {
+		if last, known := c.lastLSN(); known {
+			err = r.fillBackTo(last+1, c.header.Epoch)
+		}
+		batch, _ := segment.ParseBatch(c.mapping.Bytes(), segment.HeaderSize, c.header.Epoch) // zero if it is damaged
+		r.next = batch.BatchHeader
+		return err
+	})
 }
 
 // fillBackTo fetches the segments from record first up to r.next. epoch is that of the file before them.

@@ -80,6 +80,7 @@ func (l *Log) Start() error {
 		}
 	}
 	l.found = found{}
+	l.noteHeads()
 	l.background.Go(l.pages.run)
 	return nil
 }

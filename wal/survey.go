@@ -14,6 +14,7 @@ import (
 // survey reads the files of a log as Open does, but without a lock, and reports faults where Open would fail. Verify and Reader use it.
 type survey struct {
 	decoder    *segment.OldDecoder
+	heads      *Heads // may be nil
 	faults     []Fault
 	superseded []string // files that an old-generation file replaces
 	vanished   bool     // a file was removed between listing and reading it
@@ -85,7 +86,7 @@ func withoutRetired(files []namedFile) (kept, gone []namedFile, err error) {
 
 // open opens files. It reports those that cannot be opened, and leaves out those that are gone since they were listed.
 func (v *survey) open(files []namedFile) []*candidate {
-	found, errs := openFiles(files, anyShard, v.decoder, readerMappings)
+	found, errs := v.heads.openFiles(files, anyShard, v.decoder, readerMappings)
 	var candidates []*candidate
 	for i, c := range found {
 		if err := errs[i]; err != nil {
