@@ -20,6 +20,9 @@ type Base struct {
 	Groups  int         `json:"groups"`  // in the cluster at that time; 1 on a single node
 	Whole   bool        `json:"whole"`   // its log has every record from record 1 on
 	Files   []File      `json:"files"`
+
+	KeyID string `json:"key_id,omitempty"` // of the key that has sealed its parts; older versions did not record it
+	Mixed bool   `json:"mixed,omitempty"`  // its log has files of several members, and needs [wal.Restamp]
 }
 
 // File is a file of a base.
@@ -28,6 +31,11 @@ type File struct {
 	Size   int64    `json:"size"`
 	Parts  []string `json:"parts"`            // names in the group's folder of parts
 	Stored []int64  `json:"stored,omitempty"` // the sizes of those objects; older versions did not record them
+
+	// These let the next base share the file without reading it. Each may be missing.
+	Source      string `json:"source,omitempty"`      // inode, size and modification time of the uploaded file
+	Fingerprint string `json:"fingerprint,omitempty"` // see [wal.Contents]; only of a file that was found sound
+	Digest      uint64 `json:"digest,omitempty"`
 }
 
 // Bytes returns the size of the base's files.

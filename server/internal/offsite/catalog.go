@@ -20,7 +20,11 @@ func New(b bucket.Bucket, keys Keys) *Catalog { return &Catalog{b, keys} }
 
 // put uploads the encoder's content, followed by a last piece. It returns the object's size.
 func (c *Catalog) put(ctx context.Context, name string, e *encoder, last []byte) (int64, error) {
-	object := e.encode(c.keys.sealing(), name, last)
+	return c.send(ctx, name, e, e.encode(c.keys.sealing(), name, last))
+}
+
+// send uploads an object that is in the encoder's buffer.
+func (c *Catalog) send(ctx context.Context, name string, e *encoder, object []byte) (int64, error) {
 	err := c.bucket.Put(ctx, name, object)
 	if err != nil || cap(e.buf) > 2*chunkStoredBytes { // after an error, an HTTP client may still be reading the buffer
 		e.buf = nil
@@ -30,12 +34,20 @@ func (c *Catalog) put(ctx context.Context, name string, e *encoder, last []byte)
 
 // ensure is put for an object that another node, or a request whose reply was lost, may have written already.
 func (c *Catalog) ensure(ctx context.Context, name string, content []byte) error {
+	return c.prepare(name, content)(ctx)
+}
+
+// prepare encodes an object, and returns the rest of ensure, which may be called once.
+func (c *Catalog) prepare(name string, content []byte) func(context.Context) error {
 	e := encoders.Get().(*encoder)
-	defer encoders.Put(e)
-	if _, err := c.put(ctx, name, e, content); !errors.Is(err, bucket.ErrExists) {
-		return err
+	object := e.encode(c.keys.sealing(), name, content)
+	return func(ctx context.Context) error {
+		defer encoders.Put(e)
+		if _, err := c.send(ctx, name, e, object); !errors.Is(err, bucket.ErrExists) {
+			return err
+		}
+		return nil
 	}
-	return nil
 }
 
 func (c *Catalog) ensureJSON(ctx context.Context, name string, value any) error {

@@ -1,5 +1,5 @@
 // Package offsite reads and writes a continuous backup in a bucket. It knows the names and formats of the objects, but no store: package
-// shipper decides what to upload, and package restorer fills a data folder. It runs no goroutines.
+// shipper decides what to upload, and package restorer fills a data folder. Its only goroutines put the parts of a base.
 //
 //	group := offsite.New(bucket, keys).Group(line, 0)
 //	bases, err := group.Bases(ctx)
@@ -33,6 +33,12 @@
 //	4 bytes   CRC-32C of the name and all the above, which tells damage from a wrong key
 //
 // A chunk's content is a sequence of entries. Each has 8 bytes with FileSize<<2 | Continues<<1 | Begins, and then the batch as in the log.
+//
+// # Sharing
+//
+// A base takes over the newest base's entry for a file that has not changed, and does not read that file. In a cluster it also takes the
+// entries of another member's log files that have the same records: see [wal.Substitute]. Members stamp their files differently, so a
+// restore restamps such a log. Nothing is shared between lines or keys.
 //
 // # Checking
 //

@@ -6,9 +6,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/bucket"
@@ -18,26 +18,36 @@ import (
 
 const partBytes = 4 << 20
 
-// UploadFiles uploads a folder that Store.Backup has made. It skips the parts that the newest base or an unfinished attempt has uploaded.
+// UploadFiles uploads a folder that Store.Backup has made. It does not read the files that the newest base has, and skips the parts
+// that this base or an unfinished attempt has uploaded.
+//
 // The caller sets the result's Created, Groups and Whole, and passes it to [Group.PutBase], which does not need the folder.
-func (g *Group) UploadFiles(ctx context.Context, dir string) (Base, error) {
+func (g *Group) UploadFiles(ctx context.Context, dir string, member Member) (Base, error) {
 	base, err := describeLog(filepath.Join(dir, "log"))
 	if err != nil {
 		return Base{}, err
 	}
-	u := upload{group: g, last: base.Last}
-	if err := u.findParts(ctx); err != nil {
+	base.KeyID = fmt.Sprintf("%x", g.catalog.keys.sealing().id)
+	if base.Files, err = listFiles(dir, member.Heads); err != nil {
 		return Base{}, err
 	}
-	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
+	u := upload{group: g, last: base.Last, parts: newPartWriter(g.catalog)}
+	newest, err := u.findParts(ctx)
+	if err != nil {
+		return Base{}, err
+	}
+	if newest.KeyID == base.KeyID {
+		base.shareUnchanged(newest.Files)
+		if member.Mixes {
+			base.shareEqual(newest.Files)
 		}
-		f, err := u.file(ctx, dir, path)
-		base.Files = append(base.Files, f)
-		return err
-	})
-	return base, err
+	}
+	for i := 0; i < len(base.Files) && err == nil; i++ {
+		if f := &base.Files[i]; f.Parts == nil {
+			err = u.file(ctx, filepath.Join(dir, f.Path), f)
+		}
+	}
+	return base, cmp.Or(err, u.parts.wait())
 }
 
 // PutBase completes a base by writing its list. The base's last record must be safe and synced. It does nothing if the bucket has a newer
@@ -112,49 +122,53 @@ type upload struct {
 	last   segment.LSN
 	stored map[string]string // the names of parts, by hash
 	listed map[string]string // the names in the newest base, by hash. A lost part is uploaded under its old name, so older bases work again
+	parts  *partWriter
 	buf    [partBytes]byte
 }
 
-func (u *upload) file(ctx context.Context, dir, path string) (File, error) {
-	f, c := File{Path: path}, u.group.catalog
-	file, err := os.Open(filepath.Join(dir, path))
+// file starts the uploads of a file's missing parts, and completes its entry.
+func (u *upload) file(ctx context.Context, path string, f *File) error {
+	if f.Fingerprint != "" && wal.VerifyFile(path) != nil { // otherwise later bases would take it for a sound copy
+		f.Fingerprint, f.Digest = "", 0
+	}
+	file, err := os.Open(path)
 	if err != nil {
-		return f, err
+		return err
 	}
 	defer file.Close()
 	for ctx.Err() == nil {
 		n, err := file.ReadAt(u.buf[:], f.Size)
 		if err != nil && err != io.EOF {
-			return f, err
+			return err
 		}
 		if n == 0 {
-			return f, nil
+			return nil
 		}
-		hash := hex.EncodeToString(mac(c.keys.sealing().naming, u.buf[:n]))
+		hash := hex.EncodeToString(mac(u.group.catalog.keys.sealing().naming, u.buf[:n]))
 		if u.stored[hash] == "" {
 			u.stored[hash] = cmp.Or(u.listed[hash], formatLSN(u.last)+"-"+hash)
-			if err := c.ensure(ctx, u.group.partName(u.stored[hash]), u.buf[:n]); err != nil {
-				return f, err
+			if err := u.parts.put(ctx, u.group.partName(u.stored[hash]), u.buf[:n]); err != nil {
+				return err
 			}
 		}
 		f.Parts, f.Size = append(f.Parts, u.stored[hash]), f.Size+int64(n)
 	}
-	return f, ctx.Err()
+	return ctx.Err()
 }
 
-// findParts notes the parts that no cleaning deletes, and that can therefore be shared.
-func (u *upload) findParts(ctx context.Context) error {
+// findParts notes the parts that no cleaning deletes, and that can therefore be shared. It returns the newest base, without the files
+// that have lost a part.
+func (u *upload) findParts(ctx context.Context) (base Base, err error) {
 	g := u.group
 	bases, err := g.list(ctx, baseFolder)
 	if err != nil {
-		return err
+		return base, err
 	}
 	newest, used := segment.LSN(0), map[string]bool{}
 	if len(bases) > 0 {
 		newest = bases[len(bases)-1]
-		base, err := g.base(ctx, newest)
-		if err != nil && !Unreadable(err) {
-			return err
+		if base, err = g.base(ctx, newest); err != nil && !Unreadable(err) {
+			return base, err
 		}
 		base.addParts(used)
 	}
@@ -170,7 +184,9 @@ func (u *upload) findParts(ctx context.Context) error {
 			u.stored[hash] = part
 		}
 	}
-	return err
+	isLost := func(part string) bool { _, exists := parts[part]; return !exists }
+	base.Files = slices.DeleteFunc(base.Files, func(f File) bool { return slices.ContainsFunc(f.Parts, isLost) })
+	return base, err
 }
 
 // parts lists the stored parts, each with the last record of the base that it was uploaded for.

@@ -91,6 +91,9 @@ func (j *job) download(ctx context.Context, base offsite.Base) error {
 			return err
 		}
 	}
+	if base.Mixed {
+		return wal.Restamp(ctx, filepath.Join(j.dir, "log"))
+	}
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/chans"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/offsite"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -130,12 +131,20 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 			}
 		}
 	})
-	base, err = w.group.UploadFiles(ctx, dir)
+	base, err = w.group.UploadFiles(ctx, dir, w.member())
 	if err == nil && base.Last < min(copied.Last, w.progress.get().gapEnd) { // it would not close the gap, and be due again at once
 		err = cmp.Or(w.store.Log.EndSegment(base.Last+1), fmt.Errorf("the log is damaged after record %d", base.Last))
 	}
 	base.Created, base.Whole = copied.Time.UTC(), whole
 	return base, cmp.Or(context.Cause(ctx), err) // after a cancellation, files may have been missed
+}
+
+func (w *lineWriter) member() offsite.Member {
+	cluster := w.store.Term().Cluster()
+	if cluster == nil {
+		return offsite.Member{}
+	}
+	return offsite.Member{Heads: cluster.Member().Heads, Mixes: cluster.Level() >= group.LevelLayouts}
 }
 
 func (w *lineWriter) copyTo(ctx context.Context, dir string) (store.Backup, error) {

@@ -28,7 +28,7 @@ type Target struct {
 	pageObjects int // in one reply to a listing
 
 	checked               atomic.Bool // the bucket has passed bucket.Check
-	chunkSlots, baseSlots semaphore   // while in use, a chunk takes up to 14 MiB and a base 8 MiB
+	chunkSlots, baseSlots semaphore   // while in use, a chunk takes up to 14 MiB and a base 36 MiB
 	chunks                builders
 }
 
