@@ -35,7 +35,8 @@ type copyFile struct {
 	Name string `json:"name"` // relative to the data folder
 	Size int64  `json:"size"`
 
-	Fingerprint string `json:"fingerprint,omitempty"` // see wal.Fingerprint
+	Fingerprint string `json:"fingerprint,omitempty"` // see wal.Contents
+	Digest      uint64 `json:"digest,omitempty"`
 }
 
 // copyResult answers the head, and again the files.
@@ -90,7 +91,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	allow := func(bytes int64) {
 		c.SetDeadline(time.Now().Add(time.Minute + time.Duration(bytes/slowestCopy)*time.Second))
 	}
-	total := head.bytes() // the follower also checks the files that it has
+	total := head.bytes() // a damaged follower also checks the files that it has
 	allow(total)
 	if err := errors.Join(c.writeJSON(&head), answered()); err != nil {
 		return head, err
@@ -168,7 +169,8 @@ func (s *sender) makeCopy(dir string) (head copyHead, err error) {
 			if err != nil {
 				return head, err
 			}
-			head.Files = append(head.Files, copyFile{part + "/" + entry.Name(), info.Size(), wal.Fingerprint(filepath.Join(dir, part, entry.Name()))})
+			c := r.node.heads.Contents(filepath.Join(dir, part, entry.Name()))
+			head.Files = append(head.Files, copyFile{part + "/" + c.Name, info.Size(), c.Fingerprint, c.Digest})
 		}
 	}
 	return head, nil

@@ -22,16 +22,14 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) error {
 	if err := errors.Join(os.RemoveAll(f.join(incomingIndex)), os.MkdirAll(f.join(incomingLog), 0o750), os.MkdirAll(f.join(incomingIndex), 0o750)); err != nil {
 		return err
 	}
-	names, err := r.linkOwnFiles(head)
+	want, err := f.logOf(head)
 	if err != nil {
 		return err
 	}
-	f.uncache(incomingLog)
-	log, err := wal.Assemble(r.ctx, f.join(incomingLog), names)
+	log, kept, err := r.assemble(want, r.trustedHeads(), true)
 	if err != nil {
 		return err
 	}
-	kept := log.Kept()
 	head.omit(kept)
 	if err := r.makeRoom(uint64(head.bytes())); err != nil {
 		return err
@@ -42,7 +40,7 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) error {
 	if err := f.storeFiles(head.Files, c, log); err != nil {
 		return err
 	}
-	for _, name := range kept { // an interrupted copy may have left it unsynced
+	for _, name := range log.Unsynced() {
 		file, err := os.Open(f.join(incomingLog, name))
 		if err == nil {
 			err = errors.Join(f.sync(file), file.Close())
@@ -54,17 +52,73 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) error {
 	return errors.Join(log.Check(), groupdir.Sync(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path))
 }
 
-// linkOwnFiles leaves in incomingLog just those files of a copy that this node has: from an interrupted copy, in its log, or set aside. It
-// returns the names of all log files of the copy.
-func (r *replica) linkOwnFiles(head *copyHead) (names []string, err error) {
-	f, wanted := r.node.folder, make(map[string]string)
+// logOf checks the names in a copy, and returns its log files.
+func (f folder) logOf(head *copyHead) (log []wal.Contents, err error) {
 	for _, file := range head.Files {
 		if _, err := f.incomingPath(file.Name); err != nil {
 			return nil, err
 		}
 		if name, ok := file.logName(); ok {
-			names, wanted[name] = append(names, name), file.Fingerprint
+			log = append(log, wal.Contents{Name: name, Fingerprint: file.Fingerprint, Digest: file.Digest})
 		}
+	}
+	return log, nil
+}
+
+// trustedHeads returns the node's heads, or nil if it has found damage, so that a copy verifies every file that it keeps.
+func (r *replica) trustedHeads() *wal.Heads {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.damage != nil {
+		return nil
+	}
+	return r.node.heads
+}
+
+// assemble begins the log of a copy with this node's own files, and returns the names of the leader's files that it does not need. With
+// substitutes, it also uses compacted files that have the same records as the leader's, but other boundaries.
+func (r *replica) assemble(want []wal.Contents, heads *wal.Heads, substitutes bool) (log *wal.Assembly, spared []string, err error) {
+	f, plan := r.node.folder, want
+	if substitutes {
+		names, _ := logFiles(f.join(logDir)) // linkOwnFiles reports an error
+		var own []wal.Contents
+		for _, name := range names {
+			own = append(own, heads.Contents(f.join(logDir, name)))
+		}
+		plan = wal.Substitute(want, own)
+	}
+	names, err := r.linkOwnFiles(plan, heads)
+	if err != nil {
+		return nil, nil, err
+	}
+	if log, err = heads.Assemble(r.ctx, f.join(incomingLog), names); err != nil {
+		return nil, nil, err
+	}
+	missing := make(map[string]bool)
+	for _, name := range names {
+		missing[name] = true
+	}
+	for _, name := range log.Kept() {
+		delete(missing, name)
+	}
+	for _, file := range want {
+		if !missing[file.Name] {
+			spared = append(spared, file.Name)
+		}
+		delete(missing, file.Name)
+	}
+	if len(missing) > 0 { // a substitute is damaged or gone, and the leader has no such file
+		return r.assemble(want, heads, false)
+	}
+	return log, spared, nil
+}
+
+// linkOwnFiles leaves in incomingLog just those files of a log that this node has: from an interrupted copy, in its own log, or set aside.
+// It returns the names of all files.
+func (r *replica) linkOwnFiles(log []wal.Contents, heads *wal.Heads) (names []string, err error) {
+	f, wanted := r.node.folder, make(map[string]string)
+	for _, file := range log {
+		names, wanted[file.Name] = append(names, file.Name), file.Fingerprint
 	}
 	release, err := r.holdLog()
 	if err != nil {
@@ -74,7 +128,7 @@ func (r *replica) linkOwnFiles(head *copyHead) (names []string, err error) {
 	for _, dir := range []string{incomingLog, logDir, filepath.Join(damagedDir, logDir)} {
 		found, err := logFiles(f.join(dir))
 		for _, name := range found {
-			switch matches := wanted[name] != "" && wal.Fingerprint(f.join(dir, name)) == wanted[name]; {
+			switch matches := wanted[name] != "" && heads.Contents(f.join(dir, name)).Fingerprint == wanted[name]; {
 			case !matches && dir == incomingLog:
 				err = errors.Join(err, os.Remove(f.join(dir, name)))
 			case matches && (dir == incomingLog || os.Link(f.join(dir, name), f.join(incomingLog, name)) == nil):

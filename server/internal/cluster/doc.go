@@ -11,7 +11,7 @@
 // A leader's folder is open as a broker, and any other node's as a follower. Raft keeps running while it is reopened. So to the broker
 // each term is a start, and to clients each change of leader is a restart. Each term begins a segment, which makes the first batch
 // headers of the segments a table of terms. An uncommitted suffix is cut while the log is closed. The index's database stays open, which
-// saves most of the syncs: see store.Carryover.
+// saves most of the syncs: see store.Carryover. No page of the older log files is read: see wal.Heads.
 //
 // Both roles apply a batch when they write it, and store a checkpoint only once all that it reflects is committed. A state with
 // uncommitted batches is simply dropped, and replayed from the last checkpoint. Applying only committed batches on followers was
@@ -42,6 +42,12 @@
 // id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. form.go has the rules for
 // founding, and members.go those for changes.
 //
+// # A returning follower
+//
+// The leader keeps the segments that an absent follower lacks for as long as a copy could cost more: see absent.go. After that the follower
+// gets a copy. It keeps its own files that have the same records as the leader's, and reads them only if it has found damage. Other files
+// cannot stay, even if they have every live message: the leader may have dropped the settlements of their dead ones.
+//
 // # Repair
 //
 // A damaged node first fetches just the damaged records, from any member, and keeps its id: see repair.go. If that fails, it sets its files
@@ -60,6 +66,7 @@
 //	synced           the last entry that the log has synced: see sync_mark.go
 //	cut              the batches that the latest cuts have removed
 //	inventory        the log's files up to the newest compacted one: see wal/inventory.go
+//	heads            a cache of the sealed log files' headers and footers: see wal/heads.go
 //	outgoing         hard links to the files that are being sent
 //	damaged          the log and the index that were set aside last, and the original of the last repaired file
 //

@@ -25,6 +25,7 @@ const (
 	incomingIndex = "index.incoming"
 	damagedDir    = "damaged"
 	inventoryName = "inventory"
+	headsName     = "heads"
 )
 
 // lock keeps other nodes out of the folder, also while its store is closed for a change of role.

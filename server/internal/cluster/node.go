@@ -24,6 +24,7 @@ type Node struct {
 	cfg    Config
 	logger *slog.Logger
 	folder folder
+	heads  *wal.Heads
 	ctx    context.Context // its cause is why the node ends
 	cancel context.CancelCauseFunc
 	done   chan struct{} // closed when the folder is closed
@@ -31,8 +32,9 @@ type Node struct {
 	err    error         // set before done is closed
 	guided chan struct{} // signalled by Guide
 
-	hasTurn   bool      // the node's goroutine holds a place in cfg.Joins
-	repairDue time.Time // when the next replica may first try to repair its log; owned by the node's goroutine
+	hasTurn    bool      // the node's goroutine holds a place in cfg.Joins
+	repairDue  time.Time // when the next replica may first try to repair its log; owned by the node's goroutine
+	repairedAt time.Time // when a file was last repaired; owned by the node's goroutine
 
 	// mu is a leaf lock.
 	mu struct {
@@ -71,6 +73,7 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.heads = wal.LoadHeads(n.folder.join(headsName))
 	s, err := n.load()
 	if parent := filepath.Dir(n.folder.path); err == nil && cfg.Group > 0 { // lock may have made both
 		err = groupdir.Sync(parent, filepath.Dir(parent))
@@ -125,6 +128,7 @@ func (n *Node) load() (*memberState, error) {
 		return nil, err
 	case s == nil:
 		hasData, err := n.folder.hasData()
+		err = errors.Join(err, n.heads.Clear()) // files that were set aside are not trusted
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.mu.cluster, n.mu.hasData, n.mu.joined = "", hasData, true

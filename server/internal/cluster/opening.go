@@ -49,7 +49,7 @@ func (r *replica) newOpening(term uint64) *opening {
 	o.member = wal.Member{
 		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel, Opened: o.checkExtent, Retiring: o.moveExtent,
 		Committed: func() segment.LSN { return segment.LSN(r.safe.Load()) },
-		Inventory: r.node.folder.join(inventoryName),
+		Inventory: r.node.folder.join(inventoryName), Heads: r.node.heads,
 	}
 	if term != 0 {
 		o.leadership.init()
@@ -152,27 +152,43 @@ func (o *opening) HandOver(why string) {
 	o.unfit, o.unfitAt = why, time.Now()
 }
 
-// keepFor is how long the leader keeps files for a follower that makes no progress.
+// keepFor is how long the leader keeps files for a follower that makes no progress. After that, worthKeeping decides.
 const keepFor = 10 * time.Second
 
 // needed returns the oldest record that a follower is waiting for. Without this a node that gets a copy under load might never catch
 // up, because the files after the copy would be gone by the time it has it.
-func (o *opening) needed() (oldest segment.LSN) {
+func (o *opening) needed() segment.LSN {
+	oldest, absent, free := o.followerPositions()
+	for _, synced := range absent {
+		allowance := int64((free - min(free, o.replica.cfg.DiskFree())) / 2) // as for the history
+		if worthKeeping(o.log.Segments(), synced, allowance) {
+			oldest = min(oldest, synced)
+		}
+	}
+	return oldest
+}
+
+// followerPositions returns the oldest record that an active follower needs, the last records of the others, and this disk's free bytes.
+func (o *opening) followerPositions() (oldest segment.LSN, absent []segment.LSN, free uint64) {
 	r := o.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if o != r.leading || r.own.DiskFull {
-		return 0
+		return 0, nil, 0
 	}
 	oldest = math.MaxUint64
 	for id, s := range o.senders {
-		if s.copying != 0 {
+		switch p := r.peers[id]; {
+		case s.copying != 0:
 			oldest = min(oldest, s.copying)
-		} else if p := r.peers[id]; p != nil && p.synced != 0 && time.Since(p.movedAt) < keepFor {
+		case p == nil || p.synced == 0:
+		case time.Since(p.movedAt) < keepFor:
 			oldest = min(oldest, p.synced)
+		default:
+			absent = append(absent, p.synced)
 		}
 	}
-	return oldest
+	return oldest, absent, r.own.DiskFree
 }
 
 // close ends the term and closes the folder.

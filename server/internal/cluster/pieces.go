@@ -16,7 +16,7 @@ const pieceTimeout = 30 * time.Second
 
 // servePieces answers a node that repairs its log. It reads the files and needs no replica, so two damaged nodes can repair each other.
 func (n *Node) servePieces(c *conn) {
-	log, err := wal.OpenReader(n.folder.join(logDir))
+	log, err := n.heads.OpenReader(n.folder.join(logDir))
 	if err != nil {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -17,6 +18,8 @@ import (
 // neither a leader nor a spare voter. The goroutine of repairLocked owns it while the replica runs, and then the node's goroutine.
 type repairer struct {
 	node     *Node
+	cause    error // the damage that was found first
+	recurs   bool  // the node has repaired a file recently
 	searched bool
 	damaged  []string // paths
 	pieces   pieceCache
@@ -27,6 +30,9 @@ type repairer struct {
 // longestRepairPause is the longest time between two attempts.
 const longestRepairPause = 30 * time.Second
 
+// recurrence is the time after a repair in which further damage puts the whole disk in doubt.
+const recurrence = 24 * time.Hour
+
 // errRepairable ends a replica whose damage the others can repair. Files are replaced only while the folder is closed.
 var errRepairable = errors.New("the replica starts over with a repaired log")
 
@@ -35,7 +41,7 @@ func (r *replica) repairLocked() {
 	if r.damage == nil || r.repairing {
 		return
 	}
-	r.repairing = true
+	r.repairing, r.repairer.cause = true, r.damage
 	r.spawnLocked(func() {
 		for chans.Sleep(r.ctx, time.Until(r.repairer.due)) {
 			r.mu.Lock()
@@ -80,6 +86,7 @@ func (r *replica) repairEnded(cause error) error {
 	}
 	if damage, ok := errors.AsType[*damageError](cause); ok && !damage.lost && !r.state.Lost && !errors.Is(cause, errOutdated) {
 		r.logger.Error(announcement, "error", cause)
+		m.cause = cause
 		if damage.repair = repair; repair() {
 			return errStartOver
 		}
@@ -126,7 +133,7 @@ func (m *repairer) refill(s *memberState, others wal.PieceSource, use func(strin
 	if !binding {
 		e = extent{}
 	}
-	err = wal.Refill(m.node.folder.join(logDir), m.node.folder.join(inventoryName), e.First, others, func(path string, data []byte) error {
+	err = m.node.heads.Refill(m.node.folder.join(logDir), m.node.folder.join(inventoryName), e.First, others, func(path string, data []byte) error {
 		err := use(path, data)
 		if err == nil {
 			done = append(done, path)
@@ -162,12 +169,17 @@ func (m *repairer) attempt(ctx context.Context, s *memberState, use func(string,
 	return done, errors.Join(failure, ctx.Err())
 }
 
-// search reads the whole log once, since a disk that has damaged one file may have damaged more.
+// search finds the damaged files once. If the cause names one, the scrubber is left to check the others. It reads the whole log only if
+// the cause names none, or if damage recurs.
 func (m *repairer) search(ctx context.Context) error {
 	if m.searched {
 		return nil
 	}
 	m.node.folder.uncache(logDir)
+	if path := m.suspect(); path != "" && !m.recurs && wal.VerifyFile(path) != nil {
+		m.damaged, m.searched = []string{path}, true
+		return nil
+	}
 	report, err := wal.VerifyWatched(m.node.folder.join(logDir), func(int64) error { return ctx.Err() })
 	for _, fault := range report.Faults {
 		if _, absent := os.Stat(fault.Path); absent == nil && !slices.Contains(m.damaged, fault.Path) {
@@ -176,6 +188,22 @@ func (m *repairer) search(ctx context.Context) error {
 	}
 	m.searched = err == nil
 	return err
+}
+
+// suspect returns the path of the sealed file that the cause names, or "".
+func (m *repairer) suspect() (path string) {
+	if fault, ok := errors.AsType[wal.Fault](m.cause); ok {
+		path = fault.Path
+	} else if failed, ok := errors.AsType[*fs.PathError](m.cause); ok {
+		path = failed.Path
+	} else if corrupt, ok := errors.AsType[*segment.CorruptError](m.cause); ok {
+		path = wal.FileOf(m.node.folder.join(logDir), corrupt.LSN)
+	}
+	path = m.node.folder.join(logDir, filepath.Base(path)) // the damage may have shown in a hard link
+	if m.node.heads.Contents(path).Fingerprint == "" {
+		return ""
+	}
+	return path
 }
 
 func (m *repairer) checkRoom(path string, repaired []byte) error {
@@ -195,6 +223,7 @@ func (m *repairer) replace(path string, repaired []byte) error {
 	if err := wal.ReplaceFile(path, repaired); err != nil {
 		return err
 	}
+	m.node.repairedAt = time.Now()
 	m.node.logger.Warn("a damaged file was repaired with records from the other nodes; check this node's disk", "file", path)
 	return nil
 }

@@ -132,6 +132,9 @@ func TestCopyReusesTheSoundFilesOfItsReceiver(t *testing.T) {
 				m.flip("order 7 ")
 				needCopy(m)
 				m.start()
+				if name == "beyond the history" { // the copy trusts the node's log, and the scrubber finds the damage
+					s.awaitLogged("was repaired")
+				}
 				s.awaitEqual()
 				m.verify()
 				before, err := os.Stat(link)

@@ -146,7 +146,7 @@ func newReplica(n *Node, s *memberState) *replica {
 	r.raft = consensus.New(consensus.Config{
 		ID: uint64(r.id), ElectionTimeout: r.cfg.ElectionTimeout, MaxMessageSize: 1024 * entrySize, Host: raftHost{r}, Logger: r.logger, Steps: &n.steps,
 	})
-	r.repairer = repairer{node: n, due: n.repairDue}
+	r.repairer = repairer{node: n, due: n.repairDue, recurs: time.Since(n.repairedAt) < recurrence}
 	r.mark = loadSyncMark(n.folder, s.ID, n.logger)
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
 	return r

@@ -30,7 +30,7 @@ const (
 	frameBeat    byte = 'B' // a heartbeat or its answer, on a trunk
 
 	frameHeader   = 5
-	maxSmallFrame = 16 << 20 // the head of a copy lists all files
+	maxSmallFrame = 32 << 20 // the head of a copy lists all files
 	maxFrame      = segment.MaxBatch + 2*frameTarget
 	// frameTarget is the length at which a sender ends a frame of entries.
 	frameTarget = 512 << 10

@@ -238,7 +238,7 @@ func (r *replica) reopen(o *opening, keep uint64) error {
 // cut removes the entries after an index from the closed log.
 func (r *replica) cut(keep uint64) error {
 	dir := r.node.folder.join(logDir)
-	log, err := wal.Open(wal.Config{Dir: dir})
+	log, err := wal.Open(wal.Config{Dir: dir, Member: &wal.Member{Heads: r.node.heads}})
 	if err != nil {
 		return err
 	}

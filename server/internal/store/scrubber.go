@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"sync"
@@ -144,7 +145,7 @@ func (c *Scrubber) report(path string, damage error) {
 		c.store.cfg.Logger.Error("a log file is damaged; see 'millrace log verify'", "file", path, "error", damage)
 	}
 	if cluster := c.store.cfg.Term.Cluster(); cluster != nil {
-		cluster.Damaged(fmt.Errorf("%s: %w", path, damage))
+		cluster.Damaged(&fs.PathError{Op: "check", Path: path, Err: damage})
 	}
 }
 
