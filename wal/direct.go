@@ -275,9 +275,9 @@ func (s *segmentFile) footerAt() int64 {
 	return s.size - segment.FooterSize(s.places.Load().offsets.Len(), s.setCount())
 }
 
-// readParts reports whether it has read the parts. It learns from a refusal that sectors are larger, or that the system cannot fetch.
-func (d *direct) readParts(parts []aio.Part, sector int64) bool {
-	err := aio.Read(parts)
+// awaitRead reports whether a read has succeeded. It learns from a refusal that sectors are larger, or that the system cannot fetch.
+func (d *direct) awaitRead(read *aio.Read, sector int64) bool {
+	err := read.Wait()
 	switch {
 	case errors.Is(err, unix.EINVAL) && sector < blockSize:
 		d.sector.CompareAndSwap(sector, blockSize)

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +19,8 @@ const (
 	// One record in cacheCheckEvery is looked up in the page cache. Its neighbours in a queue are about as old.
 	cacheCheckEvery = 8
 	minSector       = 512
+	// minAhead is the fewest records that are worth a call before they are needed.
+	minAhead = 32
 )
 
 var fetchSpaces = sync.Pool{New: func() any { return new([fetchSpace]byte) }} // Go aligns such large objects to pages
@@ -26,36 +29,93 @@ var fetchSpaces = sync.Pool{New: func() any { return new([fetchSpace]byte) }} //
 type fetcher struct {
 	fetched [][]byte            // for each prefetched record, or empty
 	spaces  []*[fetchSpace]byte // that records given since Release may be in; the last has those of fetched
-	parts   []aio.Part
+	ahead   *fetchBatch         // is read while the prefetched records are used, or nil
 }
+
+// fetchBatch is the records of one call. Reading it needs no lease: the parts name their files, and each copy is checked when it is used.
+type fetchBatch struct {
+	records []segment.LSN
+	copies  [][]byte // for each record, in space
+	space   *[fetchSpace]byte
+	parts   []aio.Part
+	sector  int64
+	read    aio.Read
+}
+
+var fetchBatches = sync.Pool{New: func() any { return new(fetchBatch) }}
+
+// free must not be called while the batch is being read. A batch that nobody waits for is left to the garbage collector.
+func (b *fetchBatch) free() {
+	if b.space != nil {
+		fetchSpaces.Put(b.space)
+	}
+	clear(b.copies)
+	clear(b.parts)
+	*b = fetchBatch{records: b.records[:0], copies: b.copies[:0], parts: b.parts[:0]}
+	fetchBatches.Put(b)
+}
+
+// FetchesAhead reports whether the view has begun to read the records of its next Prefetch.
+func (v *View) FetchesAhead() bool { return v.ahead != nil }
 
 // fetch reads the first of the prefetched records, and forgets the others. It reports false if it has read none.
 func (v *View) fetch() bool {
+	if b := v.ahead; b != nil {
+		v.ahead = nil
+		if v.adopt(b, v.log.direct.awaitRead(&b.read, b.sector) && len(v.prefetched) > 0 && b.records[0] == v.prefetched[0]) {
+			return true
+		}
+	}
+	b := fetchBatches.Get().(*fetchBatch)
+	b.records = append(b.records, v.prefetched...)
+	return v.adopt(b, v.start(b) && v.log.direct.awaitRead(&b.read, b.sector))
+}
+
+// adopt frees a batch. If that is usable, its records become the prefetched ones.
+func (v *View) adopt(b *fetchBatch, usable bool) bool {
+	if usable {
+		v.prefetched, v.fetched = append(v.prefetched[:0], b.records...), append(v.fetched, b.copies...)
+		v.spaces, b.space = append(v.spaces, b.space), nil
+	}
+	b.free()
+	return usable
+}
+
+// fetchAhead starts to read the records that follow the prefetched ones.
+func (v *View) fetchAhead(records iter.Seq[segment.LSN]) {
+	b := fetchBatches.Get().(*fetchBatch)
+	b.records = appendPrefetch(b.records, records, len(v.prefetched))
+	if len(b.records) < minAhead || !v.start(b) {
+		b.free()
+		return
+	}
+	v.ahead = b
+}
+
+// start shortens a batch to the records that should be fetched, and starts to read them. It reports whether there are any.
+func (v *View) start(b *fetchBatch) bool {
 	if v.log == nil || len(v.spaces) == maxSpaces {
 		return false
 	}
-	sector := v.log.direct.sectorSize()
-	if sector == 0 {
+	if b.sector = v.log.direct.sectorSize(); b.sector == 0 {
 		return false
 	}
-	space := fetchSpaces.Get().(*[fetchSpace]byte)
-	_ = v.use(nil, func(segment.Record) error { v.planFetch(space[:], sector); return nil })
-	defer func() { v.parts = slices.Delete(v.parts, 0, len(v.parts)) }()
-	if len(v.parts) == 0 || !v.log.direct.readParts(v.parts, sector) {
-		v.forgetFetched()
-		fetchSpaces.Put(space)
+	b.space = fetchSpaces.Get().(*[fetchSpace]byte)
+	_ = v.use(nil, func(segment.Record) error { v.planParts(b); return nil })
+	if b.records = b.records[:len(b.copies)]; len(b.records) == 0 {
 		return false
 	}
-	v.prefetched, v.spaces = v.prefetched[:len(v.fetched)], append(v.spaces, space)
+	b.read.Start(b.parts)
 	return true
 }
 
-// planFetch fills parts and fetched. It may fault.
-func (v *View) planFetch(space []byte, sector int64) {
+// planParts fills a batch's parts and copies. It may fault.
+func (v *View) planParts(b *fetchBatch) {
+	space, sector := b.space, b.sector
 	var file *segmentFile
 	var used, partFrom, partTo, wantedTo int64
 	now := time.Now()
-	for i, lsn := range v.prefetched {
+	for i, lsn := range b.records {
 		s, at, end := v.locate(lsn)
 		from, to := roundDown(at, sector), roundUp(end, sector)
 		if s == nil || to-from > min(maxFetched, fetchSpace-used) {
@@ -73,11 +133,11 @@ func (v *View) planFetch(space []byte, sector int64) {
 			break
 		}
 		if s.coldFor.Store(coldRounds); !extends {
-			v.parts, partFrom, partTo = append(v.parts, aio.Part{Path: s.path, Offset: from, Into: space[used:used]}), from, from
+			b.parts, partFrom, partTo = append(b.parts, aio.Part{Path: s.path, Offset: from, Into: space[used:used]}), from, from
 		}
-		part := &v.parts[len(v.parts)-1]
+		part := &b.parts[len(b.parts)-1]
 		part.Into = part.Into[:to-partFrom]
-		v.fetched = append(v.fetched, part.Into[at-partFrom:end-partFrom])
+		b.copies = append(b.copies, part.Into[at-partFrom:end-partFrom])
 		file, used, partTo, wantedTo = s, used+to-partTo, to, pages.to
 	}
 }

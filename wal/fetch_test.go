@@ -127,3 +127,57 @@ func TestScatteredReadersStopBulkReadsThatAreEvicted(t *testing.T) {
 		t.Error("a sequential reader has given them up too")
 	}
 }
+
+func TestNextRecordsAreFetchedWhileTheFirstAreUsed(t *testing.T) {
+	t.Parallel()
+	for _, skip := range []int{0, 3} { // a caller may change its mind
+		l, wanted := coldLog(t)
+		v := l.NewView()
+		v.Prefetch(slices.Values(wanted))
+		if l.direct.sector.Load() == minSector && !v.FetchesAhead() { // otherwise the system has refused a fetch
+			t.Fatal("nothing is read ahead")
+		}
+		first, next := slices.Clone(v.prefetched), wanted[len(v.prefetched)+skip:]
+		read := func(records []segment.LSN) {
+			for _, lsn := range records {
+				if r, err := v.Record(lsn); err != nil || r.LSN() != lsn || !r.Valid() {
+					t.Fatalf("record %d is wrong: %v", lsn, err)
+				}
+			}
+			v.Release()
+		}
+		read(first)
+		if skip == 0 && v.FetchesAhead() {
+			l.direct.sector.Store(0) // no further fetch begins
+			v.Prefetch(slices.Values(next))
+			if len(v.fetched) == 0 {
+				t.Error("the records that were read ahead are not used")
+			}
+		} else {
+			v.Prefetch(slices.Values(next))
+		}
+		read(next)
+	}
+}
+
+func TestStalledViewsHoldUpNoFetch(t *testing.T) {
+	t.Parallel()
+	l, wanted := coldLog(t)
+	views := make([]*View, 10) // more than there are I/O contexts
+	for i := range views {
+		for _, s := range l.list() {
+			s.demand.bytes.Store(0) // so that the files stay sparse
+		}
+		views[i] = l.NewView()
+		views[i].Prefetch(slices.Values(wanted))
+	}
+	for _, v := range views {
+		v.Prefetch(slices.Values(wanted[len(v.prefetched):]))
+		for i, p := range v.fetched {
+			if checkedCopy(p, v.prefetched[i]) == nil {
+				t.Fatalf("record %d was not read", v.prefetched[i])
+			}
+		}
+		v.Release()
+	}
+}

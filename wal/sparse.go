@@ -180,16 +180,12 @@ func (v *View) want(r pageRange, now time.Time) (bulk bool) {
 func (v *View) WantsPrefetch() bool { return v.sparse && v.taken == len(v.prefetched) }
 
 // Prefetch has the disk read the first of these records together, and waits for them. The caller should then read them in this order.
-// Errors are left to those reads.
+// Errors are left to those reads. It may iterate a second time, to have the following records read meanwhile.
 func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
 	v.forgetFetched()
-	v.prefetched, v.taken = v.prefetched[:0], 0
-	for lsn := range records {
-		if v.prefetched = append(v.prefetched, lsn); len(v.prefetched) == prefetchRecords {
-			break
-		}
-	}
+	v.prefetched, v.taken = appendPrefetch(v.prefetched[:0], records, 0), 0
 	if v.fetch() {
+		v.fetchAhead(records)
 		return
 	}
 	ranges := v.request()
@@ -198,6 +194,18 @@ func (v *View) Prefetch(records iter.Seq[segment.LSN]) {
 			r.await()
 		}
 	}
+}
+
+// appendPrefetch appends as many records as one Prefetch requests, after skipping some.
+func appendPrefetch(dst []segment.LSN, records iter.Seq[segment.LSN], skip int) []segment.LSN {
+	for lsn := range records {
+		if skip > 0 {
+			skip--
+		} else if dst = append(dst, lsn); len(dst) == prefetchRecords {
+			break
+		}
+	}
+	return dst
 }
 
 // ReadAhead starts to bring the first of these records into the page cache, for whichever view will read them. It waits only for the
@@ -273,7 +281,7 @@ func (v *View) locate(lsn segment.LSN) (_ *segmentFile, at, end int64) {
 // the rest are forgotten.
 func (v *View) takePrefetched(lsn segment.LSN) (fetched segment.Record, requested bool) {
 	if v.prefetched[v.taken] != lsn {
-		v.taken = len(v.prefetched)
+		v.taken, v.ahead = len(v.prefetched), nil
 		return nil, false
 	}
 	if v.taken++; len(v.fetched) == 0 {

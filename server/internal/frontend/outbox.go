@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/chans"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -207,6 +208,29 @@ func (o *Outbox) take(out *sequence) (open bool) {
 	o.mu.Unlock()
 	chans.Signal(o.drained)
 	return open
+}
+
+// eachWaiting yields the records of the deliveries that the writer will take next.
+func (o *Outbox) eachWaiting(yield func(segment.LSN) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	eachRecord(o.mu.items, yield)
+}
+
+// eachRecord yields the records of the deliveries among items, and reports whether yield wants more. It yields a bundle once.
+func eachRecord(items []item, yield func(segment.LSN) bool) bool {
+	var last *queue.Delivery
+	for i := range items {
+		d := &items[i].delivery
+		if items[i].frames != 0 || last != nil && d.LSN == last.LSN && d.Consumer == last.Consumer {
+			continue
+		}
+		if !yield(d.LSN) {
+			return false
+		}
+		last = d
+	}
+	return true
 }
 
 // takeLocked swaps the contents with out, whose memory the outbox reuses.

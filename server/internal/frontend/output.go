@@ -105,11 +105,16 @@ func (o *Output) Splice(piece []byte, d *queue.Delivery) {
 // Prefetch reads the records of the upcoming deliveries together. d is the first of them, and taken is how many the writer got at once. If
 // those are few, the client has a small prefetch limit or uses basic.get, so the next records of its queue are read ahead too.
 func (o *Output) Prefetch(d *queue.Delivery, taken int, upcoming iter.Seq[segment.LSN]) {
-	if taken > InlineItems || d.Session == nil {
+	if taken > InlineItems || d.Session == nil || o.View.FetchesAhead() {
 		o.View.Prefetch(upcoming)
 		return
 	}
-	records := slices.AppendSeq(make([]segment.LSN, 0, readAhead), upcoming)
+	records := make([]segment.LSN, 0, readAhead)
+	for lsn := range upcoming {
+		if records = append(records, lsn); len(records) == readAhead {
+			break
+		}
+	}
 	o.View.ReadAhead(o.conn.Client.FillWithNext(records, d))
 }
 

@@ -269,12 +269,10 @@ func (w *Writer) read(d *queue.Delivery) (record segment.Record, err error) {
 	return record, err
 }
 
-// upcoming yields the records of the deliveries that are not encoded yet.
+// upcoming yields the records of the deliveries that are not encoded yet, including those in the outbox. yield must not block.
 func (w *Writer) upcoming(yield func(segment.LSN) bool) {
-	for i := w.next; i < len(w.taken.items); i++ {
-		if it := &w.taken.items[i]; it.frames == 0 && !yield(it.delivery.LSN) {
-			return
-		}
+	if eachRecord(w.taken.items[w.next:], yield) {
+		w.eachWaiting(yield)
 	}
 }
 

@@ -35,7 +35,9 @@ type event struct {
 // queue is a kernel I/O context. It lasts as long as the process, because destroying one takes tens of milliseconds.
 type queue struct {
 	mu       sync.Mutex
-	context  uintptr // 0 until its first use
+	context  uintptr        // 0 until its first use
+	current  *Read          // in flight, or nil
+	pinner   runtime.Pinner // of its memory
 	requests [MaxParts]request
 	pointers [MaxParts]*request
 	events   [MaxParts]event
@@ -47,27 +49,55 @@ var (
 	turn   atomic.Uint32
 )
 
-// Read reads the parts and waits for all of them. The error is EINVAL if they are not aligned, and matches
-// [errors.ErrUnsupported] if the system gives no I/O context.
-func Read(parts []Part) (err error) {
+// Read is a read of several parts. It may be started again after Wait.
+type Read struct {
+	queue *queue
+	// Guarded by the queue's lock.
+	started int
+	err     error
+}
+
+// Start begins to read the parts. Their memory must not be reused before Wait returns. The caller may wait late or never, and holds up
+// nobody: the next user of the queue finishes the read.
+func (r *Read) Start(parts []Part) {
 	q := &queues[turn.Add(1)%uint32(len(queues))]
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.finish()
+	*r = Read{queue: q}
 	if q.context == 0 {
 		if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, MaxParts, uintptr(unsafe.Pointer(&q.context)), 0); errno != 0 {
-			return errors.ErrUnsupported
+			r.err = errors.ErrUnsupported
+			return
 		}
 	}
-	var pinner runtime.Pinner
-	defer pinner.Unpin()
+	q.current = r
 	for _, p := range parts {
-		pinner.Pin(&p.Into[0])
+		q.pinner.Pin(&p.Into[0])
 	}
-	started := 0
-	for n := 0; started < len(parts) && err == nil; started += n {
-		n, err = q.submit(parts[started:])
+	for n := 0; r.started < len(parts) && r.err == nil; r.started += n {
+		n, r.err = q.submit(parts[r.started:])
 	}
-	return cmp.Or(q.await(uintptr(started)), err)
+}
+
+// Wait waits for all parts. The error is EINVAL if they are not aligned, and matches [errors.ErrUnsupported] if the system gives no I/O
+// context.
+func (r *Read) Wait() error {
+	q := r.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.current == r {
+		q.finish()
+	}
+	return r.err
+}
+
+// finish waits for the current read, if there is one.
+func (q *queue) finish() {
+	if r := q.current; r != nil {
+		r.err, q.current = cmp.Or(q.await(uintptr(r.started)), r.err), nil
+		q.pinner.Unpin()
+	}
 }
 
 // submit starts to read the first parts, which are in one file. The kernel copies the requests, and keeps the file open for them.

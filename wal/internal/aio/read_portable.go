@@ -5,4 +5,10 @@ package aio
 import "errors"
 
 // Read is unsupported.
-func Read([]Part) error { return errors.ErrUnsupported }
+type Read struct{}
+
+// Start does nothing.
+func (*Read) Start([]Part) {}
+
+// Wait fails.
+func (*Read) Wait() error { return errors.ErrUnsupported }
