@@ -35,8 +35,12 @@ type OldWriter struct {
 
 // NewOldWriter starts a file; its header is the first thing to take.
 func NewOldWriter(h OldHeader) (*OldWriter, error) {
+	level := zstd.SpeedDefault
+	if h.Required&FeatureSelective != 0 { // the messages of one queue are so alike that this level compresses them as well
+		level = zstd.SpeedFastest
+	}
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-		zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(4*blockTarget))
+		zstd.WithEncoderLevel(level), zstd.WithWindowSize(4*blockTarget))
 	if err != nil {
 		return nil, fmt.Errorf("zstd encoder: %w", err)
 	}

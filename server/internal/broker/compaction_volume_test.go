@@ -114,3 +114,28 @@ func TestRetentionOfFourFifthsOfTheDiskFits(t *testing.T) {
 		})
 	}
 }
+
+func TestPublishersSlowDownOnlyWhileCompactionIsBehind(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		c := f.Client()
+		pause := func() time.Duration {
+			if !c.Quota.Limited() || !c.Quota.Spend(20<<20) {
+				return 0
+			}
+			return c.Quota.Pay()
+		}
+		fillInTurn(f.Fixture, 1, jsonOrders(500))
+		coretest.Want(f, "pause with room on the disk", pause(), 0)
+		writing, resume := make(chan struct{}), make(chan struct{})
+		f.onWrite.Store(new(func() error { close(writing); <-resume; return nil }))
+		f.free.Store(100 << 10)
+		<-writing
+		f.onWrite.Store(nil)
+		if got := pause().Round(time.Second); got != 4*time.Second || !c.Quota.StillPaused() {
+			f.Errorf("20 MiB cause a pause of %v", got)
+		}
+		close(resume)
+		coretest.Elapse(time.Minute)
+		coretest.Want(f, "paused with nothing left to compact", c.Quota.StillPaused() || pause() > 0, false)
+	})
+}

@@ -24,6 +24,7 @@ type connected struct {
 	rates       map[rateKey]*rateLimit
 	ratesAsOf   uint64 // the generation of access at which removed limits were last pruned from rates
 
+	disk  rateLimit // all connections share it while compaction is behind; it needs no lock
 	since time.Time // immutable; rate limits count time from then
 }
 

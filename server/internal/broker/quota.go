@@ -24,12 +24,17 @@ const (
 	forever = time.Duration(math.MaxInt64 / 2)
 	// ratePortion is how much of its limit a connection may use between payments, which have a cost of their own.
 	ratePortion = 10 * time.Millisecond
+	// diskPortion is the same in bytes for the limit of a nearly full disk.
+	diskPortion = 256 << 10
 	// shortestPause is the shortest pause. A smaller debt is carried over to the next payment.
 	shortestPause = 5 * time.Millisecond
 	// pauseShownFor is how long a connection is still reported as throttled after a pause, in ms, as in RabbitMQ. A throttled
 	// connection alternates between reading and pausing, so its reported state would otherwise flicker.
 	pauseShownFor = 5000
 )
+
+// DiskLimit is the result of [Quota.PausedBy] while publishers wait for compaction.
+const DiskLimit = "the compaction of a nearly full disk"
 
 // rateLimit limits the publish rate of a user or virtual host, or the bytes that a virtual host stores. It is safe for concurrent use.
 type rateLimit struct {
@@ -41,8 +46,13 @@ type rateLimit struct {
 	paid atomic.Int64 // time at which the debt is paid off
 }
 
-// String names the limit and its owner.
-func (l *rateLimit) String() string { return fmt.Sprintf("%s %d of %s", l.name, l.rate, l.of) }
+// String names the limit and its owner. Only the disk's limit has no owner.
+func (l *rateLimit) String() string {
+	if l.of == "" {
+		return DiskLimit
+	}
+	return fmt.Sprintf("%s %d of %s", l.name, l.rate, l.of)
+}
 
 // take pays for n messages or bytes and returns the delay until the limit allows the next one. now may be relative to
 // any fixed time.
@@ -50,9 +60,14 @@ func (l *rateLimit) take(n int64, now time.Duration) time.Duration {
 	if l.rate == 0 {
 		return forever
 	}
+	return l.takeAt(l.rate, n, now)
+}
+
+// takeAt is take for a rate that changes.
+func (l *rateLimit) takeAt(rate, n int64, now time.Duration) time.Duration {
 	for {
 		before := l.paid.Load()
-		after := max(before, int64(now-rateCredit)) + int64(min(float64(n)/float64(l.rate)*float64(time.Second), float64(rateDebt)))
+		after := max(before, int64(now-rateCredit)) + int64(min(float64(n)/float64(rate)*float64(time.Second), float64(rateDebt)))
 		after = min(after, int64(now+rateDebt))
 		if l.paid.CompareAndSwap(before, after) {
 			return time.Duration(after) - now
@@ -139,13 +154,13 @@ type Quota struct {
 	pausedUntil atomic.Int64              // end of that pause, in ms
 }
 
-// Limited reports whether the connection has a publish rate limit, or its virtual host's index is full. If so, the front end
-// must report each publish with [Quota.Spend]. A changed limit takes effect at the next call.
+// Limited reports whether the connection has a publish rate limit, its virtual host's index is full, or compaction is behind. If so, the front
+// end must report each publish with [Quota.Spend]. A changed limit takes effect at the next call.
 func (q *Quota) Limited() bool {
 	if generation := q.conn.Permits.Generation(); generation != q.generation {
 		q.refresh(generation)
 	}
-	return len(q.messages)+len(q.bytes) > 0 || q.stored != nil || q.IndexFull()
+	return len(q.messages)+len(q.bytes) > 0 || q.stored != nil || q.IndexFull() || q.conn.vhost.broker.store.Compactor.MayLimitPublishers()
 }
 
 // IndexFull reports whether the connection must pause after its next publish, until the virtual host's index has room. Unlike the other
@@ -179,8 +194,12 @@ func (q *Quota) Spend(bytes int) bool { return q.SpendMany(1, bytes) }
 func (q *Quota) SpendMany(messages, bytes int) bool {
 	q.unpaid.messages += int64(messages)
 	q.unpaid.bytes += int64(bytes)
-	return q.unpaid.messages >= q.portion.messages || q.unpaid.bytes >= q.portion.bytes || q.IndexFull()
+	return q.unpaid.messages >= q.portion.messages || q.unpaid.bytes >= q.portion.bytes || q.IndexFull() ||
+		q.unpaidOnDisk() >= diskPortion && q.conn.vhost.broker.store.Compactor.MayLimitPublishers()
 }
+
+// unpaidOnDisk returns roughly how much of the log the unpaid messages take.
+func (q *Quota) unpaidOnDisk() int64 { return q.unpaid.bytes + 96*q.unpaid.messages }
 
 // Pay charges recent publishes to the limits and returns how long the connection must pause before it publishes more.
 func (q *Quota) Pay() time.Duration {
@@ -196,6 +215,10 @@ func (q *Quota) Pay() time.Duration {
 	if q.unpaid.messages > 0 { // a connection that published nothing does not wait for the debt of others
 		pay(q.messages, q.unpaid.messages)
 		pay(q.bytes, q.unpaid.bytes)
+		if w := q.payDisk(now); w > wait && w >= shortestPause {
+			wait = w
+			q.pausedBy.Store(&q.conn.vhost.broker.connected.disk)
+		}
 		if q.stored != nil {
 			q.payStored(q.unpaid.bytes)
 		}
@@ -209,9 +232,22 @@ func (q *Quota) Pay() time.Duration {
 	return wait
 }
 
+// payDisk charges recent publishes to the rate that compaction sustains, if it is behind.
+func (q *Quota) payDisk(now time.Duration) time.Duration {
+	b := q.conn.vhost.broker
+	rate := b.store.Compactor.PublishRate()
+	if rate == 0 {
+		return 0
+	}
+	return b.connected.disk.takeAt(rate, q.unpaidOnDisk(), now)
+}
+
 // StillPaused reports whether the limit that made the last call to Pay return a delay still applies unchanged.
 func (q *Quota) StillPaused() bool {
 	l := q.pausedBy.Load()
+	if b := q.conn.vhost.broker; l == &b.connected.disk {
+		return b.store.Compactor.PublishRate() > 0
+	}
 	if l != nil && l.name == access.MaxObjectMemory {
 		return q.conn.host.IndexMemory.Check()
 	}

@@ -301,9 +301,12 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 		})
 	}
 	for _, by := range slices.Sorted(maps.Keys(byLimit)) {
+		advice := "'millrace connection ls' lists them; to allow more, raise the limit with 'millrace limits set'"
+		if by == broker.DiskLimit {
+			advice = "add disk space, or lower the retention of large streams and queues"
+		}
 		limited = append(limited, Finding{
-			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", units.Count(byLimit[by], "connection"), by),
-			Advice: "'millrace connection ls' lists them; to allow more, raise the limit with 'millrace limits set'",
+			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", units.Count(byLimit[by], "connection"), by), Advice: advice,
 		})
 	}
 	return slices.Concat(blocked, some(late), some(limited))

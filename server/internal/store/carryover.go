@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/filelock"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -18,7 +19,8 @@ import (
 type Carryover struct {
 	lock  *filelock.Lock
 	index *index.Store
-	log   *wal.CleanClose // may be nil
+	log   *wal.CleanClose            // may be nil
+	notes map[segment.LSN]*fileNotes // or each change of role would measure and sample all files again
 }
 
 // Carrier is a group.Cluster whose stores use a Carryover.
@@ -51,6 +53,9 @@ func (s *Store) takeCarryover() bool {
 	}
 	held := carrier.Carryover().take()
 	s.lock, s.Index, s.cfg.Log.After = held.lock, held.index, held.log
+	if held.notes != nil {
+		s.Compactor.notes = held.notes
+	}
 	return held.lock != nil
 }
 
@@ -67,6 +72,6 @@ func (s *Store) leaveCarryover() bool {
 	if next == nil {
 		return false
 	}
-	*carrier.Carryover() = Carryover{lock: s.lock, index: next, log: s.Log.CleanClose()}
+	*carrier.Carryover() = Carryover{lock: s.lock, index: next, log: s.Log.CleanClose(), notes: s.Compactor.notes}
 	return true
 }

@@ -32,6 +32,9 @@ func (r *Compactor) beginPass() *pass {
 	p.picker = filePicker{
 		below: s.compactableBelow(&p.kept), snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
 	}
+	if p.pressure.urgent() && s.Index.Mark()+1 < p.kept.Floor { // only a checkpoint frees the files in between for compaction
+		s.CheckpointWanted.Store(true)
+	}
 	if s.cfg.Offline { // small steps would only be merged again
 		p.picker.maxInput = 0
 	}
@@ -73,7 +76,6 @@ func (p *pass) survey(ctx context.Context) error {
 	}
 	p.picker.from = retiredBelow(p.files, min(p.estimateNeeded(), p.kept.Oldest()))
 	p.watch.look(p.files, time.Now())
-	p.pressure = s.pressure()
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -39,6 +40,8 @@ type Compactor struct {
 	store *Store
 	kick  chan struct{} // capacity 1; requests a pass
 	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
+
+	freeingUntil atomic.Int64 // in ms; see PublishRate
 
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record
@@ -214,7 +217,7 @@ func (s *Store) logFiles() []logFile {
 	files := make([]logFile, 0, s.Log.TotalsFrom(0).Files)
 	for info := range s.Log.SegmentsFrom(0) {
 		f := logFileOf(info)
-		f.lastRead = s.Log.LastRead(info.Base)
+		f.epoch, f.lastRead = info.Epoch, s.Log.LastRead(info.Base)
 		files = append(files, f)
 	}
 	return files

@@ -25,8 +25,9 @@
 //
 //   - A checkpoint stores only the changes to a large topology, until they reach a quarter of its size. Otherwise, with 100,000 queues,
 //     one client connecting per second would cost 15% of a CPU and 9 MB/s of writes.
-//   - Compaction picks files by their live share alone. It does not need the age-and-benefit rule of log-structured file systems,
-//     because a file that is left alone empties as its queues are consumed.
+//   - Compaction picks files by their live share, and accepts fuller ones as the disk fills: see pressure.go. Among equals it then takes
+//     the newest, because the oldest are the next to empty by themselves.
+//   - A dead file in the middle of the log is compacted, never just deleted: its settlements must outlive the messages in older files.
 //   - Live segments are compressed only once they are cold, so the write path and the drain of a recent backlog pay nothing for it.
 //   - Files with removed messages are held whole, not compacted down to those messages. A compacted file then still has no message that
 //     had left its queue, which the rules for dropping settlements rely on. Compaction had already bounded their size.

@@ -26,9 +26,9 @@ const overhead = 96
 
 func bytesOf(share index.Share) int64 { return share.Bytes + overhead*share.Records }
 
-// fileNotes is what the compactor has learned about a file since the start.
+// fileNotes is what the compactor has learned about a file since the start. A change of role keeps it: see Carryover.
 type fileNotes struct {
-	last      segment.LSN // of the file
+	epoch     uint64      // identifies the file
 	cleanAsOf segment.LSN // the file has no message that was settled up to this record; 0 for a segment
 	suspicion suspicion
 
@@ -91,8 +91,8 @@ func (p *pass) estimateNeeded() segment.LSN {
 	var disk, needed int64
 	for i := range p.files {
 		f := &p.files[i]
-		if f.notes = p.notes[f.first]; f.notes == nil || f.notes.last != f.last {
-			f.notes = &fileNotes{last: f.last}
+		if f.notes = p.notes[f.first]; f.notes == nil || f.notes.epoch != f.epoch {
+			f.notes = &fileNotes{epoch: f.epoch}
 			if f.old { // from before the start
 				f.notes.cleanAsOf = f.last
 			}

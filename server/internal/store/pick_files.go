@@ -13,6 +13,7 @@ import (
 // logFile describes a file of the log.
 type logFile struct {
 	first, last segment.LSN
+	epoch       uint64
 	size        int64 // on disk
 	written     int64 // bytes of batches or blocks
 	raw         int64 // size before compression
@@ -39,6 +40,11 @@ func (f *logFile) gain(maxLive int64) int64 {
 		return 0
 	}
 	return f.size - f.needed
+}
+
+// work returns how many bytes a compaction of the file has to compress.
+func (f *logFile) work() int64 {
+	return int64(float64(f.needed) * max(1, float64(f.raw)/float64(max(f.size, 1))))
 }
 
 // within returns the part of files that holds the records from one to another.
@@ -112,7 +118,7 @@ func (c *filePicker) candidates(files []logFile) []logFile {
 // many small files.
 //
 // An old-generation file that is not mostly dead joins its newer neighbours on two conditions. It is not much larger than their live bytes,
-// so old files merge like the levels of a merge tree. And the whole group stays within maxLive, which keeps the bound on write
+// so old files merge like the levels of a merge tree. And the whole group stays within maxLivePercent, which keeps the bound on write
 // amplification.
 func (c *filePicker) pick(files []logFile) []fileGroup {
 	files = c.candidates(files)
@@ -137,11 +143,15 @@ func (c *filePicker) pick(files []logFile) []fileGroup {
 }
 
 func (c *filePicker) mostlyDead(f *logFile) bool {
-	maxLive := c.maxLive
-	if f.quiet {
-		maxLive = max(maxLive, maxLivePercentTight)
+	switch {
+	case f.suspicion == damaged || f.kept:
+		return false
+	case f.needed*100 <= f.size*maxLivePercent, f.quiet && f.needed*100 <= f.size*maxLivePercentTight:
+		return true
+	case c.maxLive < lastResortPercent: // a compressed file takes more CPU time for each byte that it frees
+		return f.work()*100 <= (f.work()+f.size-f.needed)*c.maxLive
 	}
-	return f.needed*100 <= f.size*maxLive && f.suspicion != damaged && !f.kept
+	return f.needed*100 <= f.size*c.maxLive
 }
 
 // joins reports whether a file joins a group of newer ones.
@@ -154,7 +164,7 @@ func (c *filePicker) joins(f *logFile, size, needed int64) bool {
 	}
 	const growth = 4
 	little := c.target / 64
-	return f.old && f.needed <= growth*max(needed, little) && (needed+f.needed)*100 <= (size+f.size)*c.maxLive
+	return f.old && f.work() <= growth*max(needed, little) && (needed+f.work())*100 <= (size+f.size)*maxLivePercent
 }
 
 // retention says how much of the log is kept complete as history.

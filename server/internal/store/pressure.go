@@ -1,6 +1,10 @@
 package store
 
-import "slices"
+import (
+	"math"
+	"slices"
+	"time"
+)
 
 // A file is compacted when at most a certain percentage of it is live. At p percent, compaction writes up to p/(100-p) bytes for each
 // byte that it frees. So the percentage starts low, and rises as the disk fills.
@@ -8,6 +12,8 @@ const (
 	maxLivePercent = 25
 	// maxLivePercentTight applies when the disk has too little room for the history, and to files that no consumer is about to empty.
 	maxLivePercentTight = 50
+	// lastResortPercent is the percentage from which the CPU time of a compaction no longer matters.
+	lastResortPercent = 90
 	// anyPercent is for offline compaction, where even a fully live file is worth compressing.
 	anyPercent = 100
 )
@@ -22,9 +28,8 @@ type pressure []int64
 // on a large, nearly full disk is under no pressure.
 func pressureOf(size, room, segmentSize int64, tight bool) pressure {
 	p := pressure{maxLivePercent}
-	usable := float64(room - 2*segmentSize) // the next segment and a compaction's output need room
 	for _, step := range pressureSteps {
-		if usable*100 < float64(step.freePercent)*(float64(size)+float64(room)) {
+		if float64(usableRoom(room, segmentSize))*100 < float64(step.freePercent)*(float64(size)+float64(room)) {
 			p = append(p, step.maxLive)
 		}
 	}
@@ -34,16 +39,54 @@ func pressureOf(size, room, segmentSize int64, tight bool) pressure {
 	return p
 }
 
+// usableRoom leaves out the room for the next segment and for a compaction's output.
+func usableRoom(room, segmentSize int64) int64 { return room - 2*segmentSize }
+
 func (p pressure) maxLive() int64 { return p[len(p)-1] }
 
 // urgent reports whether freeing space matters more than leaving the disk to clients.
 func (p pressure) urgent() bool { return p.maxLive() > maxLivePercentTight }
 
-// pressure returns the present pressure, for the log's size as of the last pass.
+// pressure returns the present pressure.
 func (s *Store) pressure() pressure {
 	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
 		return pressure{anyPercent}
 	}
 	history, tight := s.retention()
-	return pressureOf(s.CompactionStats().Disk, 2*min(history.most, 1<<61), s.cfg.SegmentSize, tight) // see historyAllowance
+	return pressureOf(s.Log.TotalsFrom(0).Bytes, roomOf(history.most), s.cfg.SegmentSize, tight)
+}
+
+// roomOf is the inverse of historyAllowance: it returns the free bytes above the log's limit.
+func roomOf(allowance int64) int64 { return 2 * min(allowance, 1<<61) }
+
+// Publishers can fill a disk faster than compaction frees it. The disk alarm would then stop and release them about once a second. So
+// while compaction is urgent, they may use only a part of the remaining room each second, and settle at the rate that compaction sustains.
+// If there is nothing to compact, they are not slowed down, and the alarm tells the operator.
+const (
+	roomLasts        = 4       // seconds, at the permitted rate
+	leastPublishRate = 4 << 20 // bytes per second
+	// freeingLasts bridges the gaps between urgent compactions.
+	freeingLasts = 10 * time.Second
+)
+
+// beginFreeing notes an urgent compaction, which lasts until end is called.
+func (r *Compactor) beginFreeing() (end func()) {
+	r.freeingUntil.Store(math.MaxInt64)
+	return func() { r.freeingUntil.Store(r.store.cfg.Now() + freeingLasts.Milliseconds()) }
+}
+
+// MayLimitPublishers reports whether PublishRate may return a limit. It is cheap.
+func (r *Compactor) MayLimitPublishers() bool { return r.freeingUntil.Load() != 0 }
+
+// PublishRate returns how many bytes per second all publishers together may send now, or 0 if there is no limit.
+func (r *Compactor) PublishRate() int64 {
+	s := r.store
+	if until := r.freeingUntil.Load(); until < s.cfg.Now() {
+		r.freeingUntil.CompareAndSwap(until, 0)
+		return 0
+	}
+	if !s.pressure().urgent() {
+		return 0
+	}
+	return max(usableRoom(roomOf(s.Allowance()), s.cfg.SegmentSize)/roomLasts, leastPublishRate)
 }

@@ -13,6 +13,10 @@ import (
 // replace compacts one group of files, in the steps that [Compactor] lists. onRecord is called for each record read, and may end ctx.
 func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error {
 	s, group := p.store, within(p.files, v.from, v.to)
+	urgent := s.pressure().urgent()
+	if urgent {
+		defer p.beginFreeing()()
+	}
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
 	live, err := s.FindLive(v.from, v.to)
@@ -32,7 +36,7 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		p.noteCompacted(group, live, group[0].size, group[0].notes.cleanAsOf)
 		return nil
 	}
-	c := wal.Compaction{From: v.from, To: v.to, AllSettles: live.restoredSince(v.from), Urgent: s.pressure().urgent()}
+	c := wal.Compaction{From: v.from, To: v.to, AllSettles: live.restoredSince(v.from), Urgent: urgent}
 	if !s.cfg.Offline { // the command reports damage to dead records too
 		c.Needed = live.needs
 	}
@@ -92,7 +96,11 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
 
 // noteCompacted records that one file of some size now holds the live records of a group. This pass leaves the group alone from now on.
 func (p *pass) noteCompacted(group []logFile, live *liveRecords, size int64, cleanAsOf segment.LSN) {
-	notes := &fileNotes{last: live.to, cleanAsOf: cleanAsOf, compacted: time.Now()}
+	notes := &fileNotes{cleanAsOf: cleanAsOf, compacted: time.Now()}
+	for info := range p.store.Log.SegmentsFrom(live.from) {
+		notes.epoch = info.Epoch
+		break
+	}
 	notes.messages, _ = p.store.Log.NeededSize(live.from, live.needs) // after an error, all bytes count as others
 	notes.others = size - segment.HeaderSize - notes.messages
 	for i := range group {
