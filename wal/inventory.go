@@ -1,8 +1,12 @@
 package wal
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +18,8 @@ import (
 // compaction drops the acknowledgements of messages that earlier files no longer have. So in that part of the log, only a file with
 // exactly the same records can replace a lost one.
 //
-// The inventory is stored as JSON and never synced. One that is torn or does not match the log is ignored.
+// The inventory is stored as JSON lists, to which each compaction appends one, and is never synced. One that is torn or does not
+// match the log is ignored.
 type inventory []listedFile
 
 type listedFile struct {
@@ -25,10 +30,31 @@ type listedFile struct {
 	Fingerprint string      `json:"fingerprint"`
 }
 
-func loadInventory(path string) (v inventory) {
-	if data, err := os.ReadFile(path); err != nil || json.Unmarshal(data, &v) != nil {
-		return nil
+func loadInventory(path string) inventory {
+	data, _ := os.ReadFile(path) // one that cannot be read is empty
+	return parseInventory(data)
+}
+
+// parseInventory joins the lists. A file replaces the earlier ones in its range.
+func parseInventory(data []byte) (v inventory) {
+	var all inventory
+	for lists := json.NewDecoder(bytes.NewReader(data)); ; {
+		var list inventory
+		if err := lists.Decode(&list); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return nil
+		}
+		all = append(all, list...)
 	}
+	slices.SortStableFunc(all, func(a, b listedFile) int { return cmp.Compare(a.Last, b.Last) })
+	before := ^segment.LSN(0)
+	for _, f := range slices.Backward(all) {
+		if f.Last < before {
+			v, before = append(v, f), min(parseName(f.Name).base, f.Last)
+		}
+	}
+	slices.Reverse(v)
 	return v
 }
 
@@ -40,30 +66,72 @@ func (v inventory) byName() map[string]listedFile {
 	return files
 }
 
+// savedInventory is what a log has stored in its inventory. The zero value has the next save write all of it.
+type savedInventory struct {
+	files   []*segmentFile
+	entries int // outdated ones too
+}
+
 // saveInventory brings a member's inventory up to date. No compaction may run meanwhile.
 func (l *Log) saveInventory() {
+	if l.cfg.Member == nil || l.cfg.Member.Inventory == "" {
+		return
+	}
 	list := l.list()
 	for len(list) > 0 && list[len(list)-1].old == nil {
 		list = list[:len(list)-1]
 	}
-	if len(list) == 0 || l.cfg.Member == nil || l.cfg.Member.Inventory == "" {
+	if len(list) == 0 || l.inventory.files != nil && l.inventory.entries < 2*len(list) && l.extendInventory(list) {
 		return
 	}
-	before := loadInventory(l.cfg.Member.Inventory)
-	known, now := before.byName(), make(inventory, len(list))
+	l.inventory = savedInventory{list, len(list)}
+	before, _ := os.ReadFile(l.cfg.Member.Inventory) // it only saves work
+	known, now := parseInventory(before).byName(), make(inventory, len(list))
 	for i, s := range list {
 		if now[i] = known[filepath.Base(s.path)]; now[i].Epoch != s.epoch || now[i].Fingerprint == "" {
-			now[i] = l.cfg.heads().describeFile(s.path)
-			now[i].Epoch, now[i].Last = s.epoch, s.lastLSN()
+			now[i] = l.listed(s)
 		}
 	}
-	if slices.Equal(now, before) {
+	data, _ := json.Marshal(now) // plain structs
+	if bytes.Equal(data, before) {
 		return
 	}
-	data, _ := json.Marshal(now) // plain structs
-	if err := os.WriteFile(l.cfg.Member.Inventory, data, 0o640); err != nil && !noRoom(err) {
-		l.logger.Warn("the list of the log's files could not be written", "cause", err)
+	if err := os.WriteFile(l.cfg.Member.Inventory, data, 0o640); err != nil {
+		l.inventory = savedInventory{}
+		if !noRoom(err) {
+			l.logger.Warn("the list of the log's files could not be written", "cause", err)
+		}
 	}
+}
+
+// extendInventory appends the files that the stored inventory lacks, and reports whether it could.
+func (l *Log) extendInventory(list []*segmentFile) bool {
+	var added inventory
+	saved := l.inventory.files
+	l.inventory.files = list
+	for _, s := range list {
+		for len(saved) > 0 && saved[0] != s && saved[0].base <= s.base {
+			saved = saved[1:]
+		}
+		if len(saved) > 0 && saved[0] == s {
+			saved = saved[1:]
+		} else {
+			added = append(added, l.listed(s))
+		}
+	}
+	l.inventory.entries += len(added)
+	file, err := os.OpenFile(l.cfg.Member.Inventory, os.O_WRONLY|os.O_APPEND, 0)
+	return err == nil && errors.Join(json.NewEncoder(file).Encode(added), file.Close()) == nil
+}
+
+// listed returns a file's entry. If the file cannot be read, the next save tries again.
+func (l *Log) listed(s *segmentFile) listedFile {
+	f := l.cfg.heads().describeFile(s.path)
+	f.Epoch, f.Last = s.epoch, s.lastLSN()
+	if f.Fingerprint == "" {
+		l.inventory.files = nil
+	}
+	return f
 }
 
 // describeFile returns only the name of a file that no longer says which records it had.

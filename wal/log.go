@@ -66,10 +66,11 @@ type Log struct {
 	sealer    sealer
 	pages     pageReleaser
 
-	compacting        longLock     // one Compact or Hold at a time; before retiring
-	held              bool         // nothing is retired; guarded by retiring
-	compactionLimiter rateLimiter  // guarded by compacting
-	holds             atomic.Int32 // see HoldWanted
+	compacting        longLock       // one Compact or Hold at a time; before retiring
+	held              bool           // nothing is retired; guarded by retiring
+	compactionLimiter rateLimiter    // guarded by compacting
+	inventory         savedInventory // guarded by compacting
+	holds             atomic.Int32   // see HoldWanted
 	wakePreallocator  chan struct{}
 	backgroundCtx     context.Context // ends with Close
 	stopBackground    context.CancelFunc

@@ -17,9 +17,10 @@ import (
 // Scrubber reads the whole log again and again, so that damage is found while a sound copy still exists. It reports damage to the
 // operator, and in a cluster to the node, which is then repaired. On a single node, it has the log write back removed files.
 type Scrubber struct {
-	store  *Store
-	grown  chan struct{} // capacity 1; signalled by a checkpoint, so never while the broker is idle
-	looked time.Time     // when grown last led to a look for removed files; owned by Run
+	store    *Store
+	grown    chan struct{} // capacity 1; signalled by a checkpoint, so never while the broker is idle
+	looked   time.Time     // when grown last led to a look for removed files; owned by Run
+	lookFrom segment.LSN   // where the next look continues; owned by Run
 
 	mu      sync.Mutex
 	damaged map[string]bool // by path
@@ -79,13 +80,23 @@ func (c *Scrubber) sleep(stop <-chan struct{}, d time.Duration) bool {
 			return c.store.cfg.Failed() == nil
 		case <-c.grown:
 			if time.Since(c.looked) >= lookPause {
-				c.store.Log.WriteBack()
+				if c.lookForMissing() {
+					c.store.Log.WriteBack()
+				}
 				c.looked = time.Now()
 			}
 		case <-look:
-			c.findMissing()
+			if c.lookForMissing() {
+				c.findMissing()
+			}
 		}
 	}
+}
+
+// lookForMissing reports whether one of the next files has been removed.
+func (c *Scrubber) lookForMissing() (found bool) {
+	c.lookFrom, found = c.store.Log.LookForMissing(c.lookFrom)
+	return found
 }
 
 // step checks the next scrubStep bytes, and returns where to continue.
