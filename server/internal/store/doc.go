@@ -15,7 +15,8 @@
 //  1. Open the index. An unusable one is set aside, since the log has everything.
 //  2. Open the log, which finds its end, and check that the index belongs to it.
 //  3. Load the topology from the last checkpoint, or without one from the log's newest topology snapshot.
-//  4. Replay the records after the checkpoint. Drop transient messages, and requeue those that were in flight.
+//  4. Replay the records after the checkpoint. Drop transient messages, and requeue those that were in flight. A long replay
+//     moves its entries to the index as it goes: see spill.go.
 //  5. Begin a new segment with a topology snapshot. The log now accepts appends.
 //
 // A follower's store requeues nothing and begins no segment: see package follower. After a change of role the index is open already:
