@@ -20,7 +20,6 @@ import (
 // The aged run passes many times a disk's size through a broker whose disk stays mostly live. benchmarks/README.md describes the load.
 
 const (
-	agedChart    = "aged.svg" // in resultsFolder
 	agedMemory   = 512 << 20
 	fullAgedDisk = 10_000 // MB
 	// leastAgedLive leaves the shortest stream several batches between its lagging reader and its retention limit.
@@ -30,7 +29,7 @@ const (
 // agedSize holds the flags of the aged run.
 type agedSize struct {
 	megabytes, livePercent, passes int
-	rate                           int // in MB/s; 0 is no limit
+	rate                           int // in MB/s
 }
 
 func (s agedSize) disk() int64 { return int64(s.megabytes) * 1e6 }
@@ -56,7 +55,7 @@ func (b *bench) aged(ctx context.Context) error {
 	if !b.store {
 		return nil
 	}
-	return r.draw(filepath.Join(resultsFolder, agedChart))
+	return r.draw()
 }
 
 // agedStreams runs only the streams, on Millrace and then on RabbitMQ.

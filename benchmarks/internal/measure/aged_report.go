@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -122,11 +124,7 @@ func (r *agedRun) figures() [][2]string {
 }
 
 func (s agedSize) title() string {
-	pace := "at full speed"
-	if s.rate > 0 {
-		pace = fmt.Sprintf("at up to %d MB/s", s.rate)
-	}
-	return fmt.Sprintf("%g GB through a disk of %g GB, %s", float64(s.megabytes*s.passes)/1000, float64(s.megabytes)/1000, pace)
+	return fmt.Sprintf("%g GB through a disk of %g GB, at up to %d MB/s", float64(s.megabytes*s.passes)/1000, float64(s.megabytes)/1000, s.rate)
 }
 
 func (b *bench) tabulateAged(runs ...*agedRun) {
@@ -147,28 +145,38 @@ func (b *bench) tabulateAged(runs ...*agedRun) {
 	}
 }
 
-// draw writes a chart of the periods.
-func (r *agedRun) draw(path string) error {
-	lines := chart.Lines{
-		Title: "The aged run", Subtitle: r.title(), Across: "minutes; each point covers a twentieth of the data",
-		Series: []string{"MB/s", "confirm p99, ms", "% of disk", "written per byte", "read per byte"},
-		Format: func(v float64) string {
-			if v < 10 {
-				return fmt.Sprintf("%.2g", v)
-			}
-			return fmt.Sprintf("%.0f", v)
-		},
-	}
-	lines.Values = make([][]float64, len(lines.Series))
-	for _, p := range r.periods {
-		lines.Places = append(lines.Places, fmt.Sprintf("%.1f", p.to.at.Sub(r.periods[0].from.at).Minutes()))
-		for i, v := range []float64{p.rate(), p.p99(), p.fullest, p.written(), p.read()} {
-			lines.Values[i] = append(lines.Values[i], v)
+// agedCharts are stored in resultsFolder.
+var agedCharts = []struct {
+	file, title string
+	series      []string
+	values      func(period) []float64
+}{
+	{"aged-rate.svg", "Rate and latency", []string{"MB/s", "confirm p99, ms"}, func(p period) []float64 { return []float64{p.rate(), p.p99()} }},
+	{"aged-disk.svg", "Disk use", []string{"% full", "written/byte", "read/byte"}, func(p period) []float64 { return []float64{p.fullest, p.written(), p.read()} }},
+}
+
+// draw writes agedCharts.
+func (r *agedRun) draw() (err error) {
+	for _, c := range agedCharts {
+		lines := chart.Lines{
+			Title: c.title, Subtitle: r.title(), Across: "minutes; each point covers a twentieth of the data",
+			Series: c.series, Values: make([][]float64, len(c.series)),
+			Format: func(v float64) string {
+				if v < 10 {
+					return fmt.Sprintf("%.2f", v)
+				}
+				return fmt.Sprintf("%.0f", v)
+			},
 		}
+		for _, p := range r.periods {
+			lines.Places = append(lines.Places, fmt.Sprintf("%.1f", p.to.at.Sub(r.periods[0].from.at).Minutes()))
+			for i, v := range c.values(p) {
+				lines.Values[i] = append(lines.Values[i], math.Round(v*100)/100) // tiny values would stretch the logarithmic axis
+			}
+		}
+		var picture bytes.Buffer
+		err = errors.Join(err, lines.Write(&picture, chart.SVG))
+		err = errors.Join(err, os.WriteFile(filepath.Join(resultsFolder, c.file), picture.Bytes(), 0o644))
 	}
-	var picture bytes.Buffer
-	if err := lines.Write(&picture, chart.SVG); err != nil {
-		return err
-	}
-	return os.WriteFile(path, picture.Bytes(), 0o644)
+	return err
 }

@@ -96,7 +96,9 @@ func (m manual) render(name, number string) (text string, err error) {
 	case "throughput":
 		r.Tables[0].relativeToW3("messages/s")
 	case "aged":
-		text = "![Rate, confirm p99, disk use, and bytes written and read per byte, over time](results/" + agedChart + ")\n\n"
+		for _, c := range agedCharts {
+			text += fmt.Sprintf("![%s over time](results/%s)\n\n", c.title, c.file)
+		}
 	case "bare":
 		r.Tables[0].without("^millrace") // the part apps has these
 		r.Beside = nil                   // the program has no version
