@@ -59,7 +59,9 @@ func (l *Log) readDir() ([]*candidate, error) {
 			l.logger.Info("segment set aside by an earlier recovery", "file", entry.Name())
 		case startFile: // a start without room looks for it
 		case unknownFile:
-			l.logger.Warn("ignoring an unknown file in the log folder", "file", entry.Name())
+			if !entry.IsDir() { // copies are staged in folders here
+				l.logger.Warn("ignoring an unknown file in the log folder", "file", entry.Name())
+			}
 		}
 	}
 	if files, l.found.retired, err = withoutRetired(files); err != nil {

@@ -39,8 +39,8 @@ func CheckRestored(data string) error {
 	return fmt.Errorf("data folder %s holds an unfinished restore; run 'millrace restore' again", data)
 }
 
-// Outgoing names the only place in a group's folder that may hold backups. They are hard links that wait to be sent, and a node's start
-// removes them.
+// Outgoing names the only place in a group's folder, or in its log, that may hold backups. They are hard links that wait to be sent, and a
+// node's start removes them.
 const Outgoing = "outgoing"
 
 // OutgoingPath returns the absolute path for a new backup in [Outgoing]. The caller removes that backup.
@@ -49,6 +49,21 @@ func OutgoingPath(folder string) (string, error) {
 		return "", err
 	}
 	return filepath.Abs(filepath.Join(folder, Outgoing, rand.Text()))
+}
+
+// OutgoingPathNearLog is like OutgoingPath, but the path is on the log's file system even if the log has its own. So the backup links the
+// log's files instead of copying them.
+func OutgoingPathNearLog(folder string) (string, error) {
+	var outer, inner syscall.Stat_t
+	if log := filepath.Join(folder, "log"); errors.Join(syscall.Stat(folder, &outer), syscall.Stat(log, &inner)) == nil && outer.Dev != inner.Dev {
+		folder = log
+	}
+	return OutgoingPath(folder)
+}
+
+// RemoveOutgoing removes all backups from a group's folder.
+func RemoveOutgoing(folder string) error {
+	return errors.Join(os.RemoveAll(filepath.Join(folder, Outgoing)), os.RemoveAll(filepath.Join(folder, "log", Outgoing)))
 }
 
 // systemEntries are created by file systems, file servers and desktops, as are many hidden names.

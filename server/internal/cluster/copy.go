@@ -65,7 +65,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		return head, err
 	}
 	defer c.close()
-	dir, err := filepath.Abs(r.node.folder.join(groupdir.Outgoing, newID().String()))
+	dir, err := groupdir.OutgoingPathNearLog(r.node.folder.path)
 	if err != nil {
 		return head, err
 	}
@@ -133,9 +133,6 @@ func (s *sender) makeCopy(dir string) (head copyHead, err error) {
 	o, r := s.opening, s.opening.replica
 	o.copying <- struct{}{}
 	defer func() { <-o.copying }()
-	if err := os.MkdirAll(filepath.Dir(dir), 0o750); err != nil {
-		return head, err
-	}
 	r.mu.Lock()
 	s.copying = segment.LSN(r.safe.Load())
 	r.mu.Unlock()

@@ -218,7 +218,7 @@ func Recover(data string) error {
 			return err
 		}
 		// The member file becomes the mark of the rewind. That is one step, and needs no disk space.
-		return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(groupdir.Outgoing)), os.Rename(f.join(memberName), f.join(groupdir.Rewound)), groupdir.Sync(data))
+		return errors.Join(f.discardIncoming(), groupdir.RemoveOutgoing(data), os.Rename(f.join(memberName), f.join(groupdir.Rewound)), groupdir.Sync(data))
 	})
 }
 

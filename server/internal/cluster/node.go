@@ -146,7 +146,7 @@ func (n *Node) load() (*memberState, error) {
 	}
 	n.setCluster(s.Cluster)
 	n.noteMembership(&s.Membership)
-	_ = os.RemoveAll(n.folder.join(groupdir.Outgoing)) // a killed backup of root's must not prevent the start
+	_ = groupdir.RemoveOutgoing(n.folder.path) // a killed backup of root's must not prevent the start
 	return s, os.RemoveAll(n.folder.join(incomingIndex))
 }
 

@@ -40,7 +40,7 @@ func ClearOutgoing(data string) error {
 	if err != nil {
 		return nil // the folder is new, or Open will report the cause
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(data, groupdir.Outgoing)), lock.Close())
+	return errors.Join(groupdir.RemoveOutgoing(data), lock.Close())
 }
 
 // ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
@@ -159,7 +159,7 @@ func MakeTarget(data, to string) (remove func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if groupdir.Contains(filepath.Join(data, groupdir.Outgoing), parent) {
+	if groupdir.Contains(filepath.Join(data, groupdir.Outgoing), parent) || groupdir.Contains(filepath.Join(data, "log", groupdir.Outgoing), parent) {
 		err = checkRoom(filepath.Join(data, "log"), parent)
 	} else if groupdir.Contains(data, filepath.Join(parent, filepath.Base(to))) {
 		err = fmt.Errorf("%s is inside the data folder %s", to, data)

@@ -110,7 +110,7 @@ func (w *lineWriter) uploadCopy(ctx context.Context) (base offsite.Base, err err
 		return base, err
 	}
 	defer w.target.baseSlots.release()
-	dir, err := groupdir.OutgoingPath(groupdir.Path(w.cfg.Data, w.cfg.Group))
+	dir, err := groupdir.OutgoingPathNearLog(groupdir.Path(w.cfg.Data, w.cfg.Group))
 	if err != nil {
 		return base, err
 	}
