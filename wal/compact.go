@@ -73,7 +73,7 @@ func (l *Log) RunCompaction(ctx context.Context, c Compaction) (Compacted, error
 		}
 		return Compacted{}, fmt.Errorf("compact records %d to %d: %w", c.From, c.To, err)
 	}
-	l.noteHead(l.file(oldName(c.From, c.To)))
+	l.cfg.heads().add(l, l.file(oldName(c.From, c.To)))
 	l.saveInventory()
 	return done, nil
 }

@@ -173,9 +173,8 @@ func (f *fileHead) restore(c *candidate, shard uint32) bool {
 	return true
 }
 
-// noteHead adds a sealed and synced file to the log's Heads.
-func (l *Log) noteHead(path string) {
-	h := l.cfg.heads()
+// add notes a sealed and synced file of a log.
+func (h *Heads) add(l *Log, path string) {
 	if h == nil || h.lookup(path) != nil {
 		return
 	}
@@ -196,11 +195,11 @@ func (l *Log) noteHead(path string) {
 	}
 }
 
-// noteHeads is noteHead for the files that Start has found.
-func (l *Log) noteHeads() {
+// addAll notes the files that Start has found.
+func (h *Heads) addAll(l *Log) {
 	for _, s := range l.list() {
 		if s.sealed() {
-			l.noteHead(s.path)
+			h.add(l, s.path)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func (l *Log) KeptFrom() segment.LSN {
 
 // Starts describes the first batch of each segment from record origin on, oldest first. It leaves out those before a compacted file.
 func (l *Log) Starts(origin segment.LSN) (starts []Stored, err error) {
-	if err := l.walkStarts(origin, func(start Stored) bool { starts = append(starts, start); return true }); err != nil {
+	if err := l.cfg.heads().walkStarts(l, origin, func(start Stored) bool { starts = append(starts, start); return true }); err != nil {
 		return nil, err
 	}
 	slices.Reverse(starts)
@@ -132,11 +132,11 @@ func (l *Log) Starts(origin segment.LSN) (starts []Stored, err error) {
 }
 
 // walkStarts calls fn for the batches that Starts returns, newest first, until fn returns false.
-func (l *Log) walkStarts(origin segment.LSN, fn func(Stored) bool) (err error) {
+func (h *Heads) walkStarts(l *Log, origin segment.LSN, fn func(Stored) bool) (err error) {
 	list, more := l.list(), true
 	for i := len(list) - 1; i >= 0 && list[i].old == nil && list[i].base >= origin && more && err == nil; i-- {
 		s := list[i]
-		if head := l.cfg.heads().lookup(s.path); head != nil && !head.Batch.HasMembers {
+		if head := h.lookup(s.path); head != nil && !head.Batch.HasMembers {
 			b := head.Batch
 			more = fn(Stored{Term: b.Term, Index: b.Index, First: s.base, Last: b.Last, Length: int(b.Length)})
 		} else if s.lastLSN() >= s.base {
@@ -152,14 +152,13 @@ func (l *Log) walkStarts(origin segment.LSN, fn func(Stored) bool) (err error) {
 // Walk calls fn for each batch, from the one that has record from, until fn returns false. It reads only headers. The error matches
 // ErrGone if a batch was retired or compacted.
 func (l *Log) Walk(from segment.LSN, fn func(Stored) bool) error {
-	return l.walk(from, func(segment.BatchHeader) bool { return true }, fn)
+	return l.NewView().walk(from, func(segment.BatchHeader) bool { return true }, fn)
 }
 
-// walk is like Walk, but skips the batches before the first wanted one. All later ones must be wanted too.
-func (l *Log) walk(from segment.LSN, wanted func(segment.BatchHeader) bool, fn func(Stored) bool) error {
-	v := l.NewView()
+// walk is like Log.Walk, but skips the batches before the first wanted one. All later ones must be wanted too.
+func (v *View) walk(from segment.LSN, wanted func(segment.BatchHeader) bool, fn func(Stored) bool) error {
 	defer v.Release()
-	for more := true; more && from <= l.Last(); v.Release() {
+	for more := true; more && from <= v.log.Last(); v.Release() {
 		s, err := v.at(from)
 		if err != nil {
 			return err
@@ -208,7 +207,7 @@ func (s *segmentFile) walk(last segment.LSN, wanted func(segment.BatchHeader) bo
 // ErrNotWritten if the log does not have it.
 func (l *Log) Locate(origin segment.LSN, index uint64) (first segment.LSN, err error) {
 	var from segment.LSN
-	if err := l.walkStarts(origin, func(start Stored) bool {
+	if err := l.cfg.heads().walkStarts(l, origin, func(start Stored) bool {
 		if start.Index <= index {
 			from = start.First
 		}
@@ -219,7 +218,7 @@ func (l *Log) Locate(origin segment.LSN, index uint64) (first segment.LSN, err e
 	if from == 0 {
 		return 0, fmt.Errorf("entry %d: %w", index, ErrGone)
 	}
-	err = l.walk(from, func(h segment.BatchHeader) bool { return h.Index >= index }, func(b Stored) bool {
+	err = l.NewView().walk(from, func(h segment.BatchHeader) bool { return h.Index >= index }, func(b Stored) bool {
 		if b.Index == index {
 			first = b.First
 		}

@@ -83,7 +83,7 @@ func (se *sealer) sealNext() bool {
 	se.log.mu.Lock()
 	se.waiting = se.waiting[1:]
 	se.log.mu.Unlock()
-	se.log.noteHead(s.path)
+	se.log.cfg.heads().add(se.log, s.path)
 	return true
 }
 

@@ -80,7 +80,7 @@ func (l *Log) Start() error {
 		}
 	}
 	l.found = found{}
-	l.noteHeads()
+	l.cfg.heads().addAll(l)
 	l.background.Go(l.pages.run)
 	return nil
 }
