@@ -11,6 +11,12 @@ import (
 // errFollows refuses an append to a follower's log.
 var errFollows = errors.New("append: a follower writes no record of its own")
 
+// adopter writes a leader's batches to a follower's log. It is owned by the caller of Adopt.
+type adopter struct {
+	log   *Log
+	batch segment.Batch // scratch
+}
+
 // Adopt is a follower's append: it writes the next batch of its leader's log, and asks for a sync. Records, their numbers and the batch's
 // time stay the leader's; the epoch and the sync watermark are this log's. The log must have Config.Follows.
 //
@@ -30,8 +36,8 @@ func (l *Log) Adopt(e Entry) error {
 	if e.FileSize < segment.HeaderSize+int64(batch.Length) || e.FileSize > 2*maxSegmentSize {
 		return fmt.Errorf("adopt: %w: a batch of %d bytes in a segment of %d", segment.ErrCorrupt, batch.Length, e.FileSize)
 	}
-	if err = l.enterSegment(&e, &batch); err == nil {
-		err = l.writeAdopted(&batch)
+	if err = l.adopter.enterSegment(&e, &batch); err == nil {
+		err = l.adopter.writeAdopted(&batch)
 	}
 	if errors.Is(err, ErrStopped) {
 		l.fail(err)
@@ -44,9 +50,10 @@ func (l *Log) Adopt(e Entry) error {
 }
 
 // enterSegment makes the entry's segment the active one.
-func (l *Log) enterSegment(e *Entry, batch *segment.BatchView) error {
+func (a *adopter) enterSegment(e *Entry, batch *segment.BatchView) error {
+	l := a.log
 	l.mu.Lock()
-	active, err := l.mu.active, l.adoptingLocked()
+	active, err := l.mu.active, a.adoptingLocked()
 	inDoubt, newTerm := active != nil && active.snapshotEnd == snapshotIncomplete, batch.Term != l.mu.term
 	l.mu.Unlock()
 	size := max(l.cfg.SegmentSize, (e.FileSize+segment.HeaderSize-1)&^(segment.HeaderSize-1))
@@ -54,21 +61,22 @@ func (l *Log) enterSegment(e *Entry, batch *segment.BatchView) error {
 	case err != nil:
 		return err
 	case !e.Begins && active == nil:
-		return l.resume(size)
+		return a.resume(size)
 	case !e.Begins, active != nil && active.base == batch.First: // a full disk has refused the batch before
 		return nil
 	case inDoubt && (!e.Continues || newTerm):
-		if err := l.distrustSnapshot(active); err != nil {
+		if err := a.distrustSnapshot(active); err != nil {
 			return err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.beginAdoptedLocked(size, e.Continues, batch.Time)
+	return a.beginAdoptedLocked(size, e.Continues, batch.Time)
 }
 
 // adoptingLocked returns why the log takes no entry, or nil.
-func (l *Log) adoptingLocked() error {
+func (a *adopter) adoptingLocked() error {
+	l := a.log
 	if l.mu.stopped == nil && (l.mu.closed || !l.mu.started) {
 		return ErrClosed
 	}
@@ -76,7 +84,8 @@ func (l *Log) adoptingLocked() error {
 }
 
 // beginAdoptedLocked begins a segment where the leader did.
-func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error {
+func (a *adopter) beginAdoptedLocked(size int64, continues bool, timeMs int64) error {
+	l := a.log
 	ready, err := l.spares.takeToAdoptLocked(size)
 	if err != nil {
 		return err
@@ -108,7 +117,8 @@ func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error
 
 // distrustSnapshot marks the active segment as one without a topology snapshot. It holds nothing but a snapshot, and the next segment
 // has another, or belongs to another term: so the leader may have crashed before the first was complete. Open does the same on the leader.
-func (l *Log) distrustSnapshot(s *segmentFile) error {
+func (a *adopter) distrustSnapshot(s *segmentFile) error {
+	l := a.log
 	l.mu.Lock()
 	err := l.direct.finishRunLocked()
 	if err == nil {
@@ -126,7 +136,7 @@ func (l *Log) distrustSnapshot(s *segmentFile) error {
 	marked.last.Store(s.last.Load())
 	marked.minTime.Store(s.minTime.Load())
 	marked.maxTime.Store(s.maxTime.Load())
-	err = l.disk.writeFull(s.file, l.headerOf(marked), 0)
+	err = l.disk.writeFull(s.file, a.headerOf(marked), 0)
 	if noRoom(err) {
 		return full(err)
 	}
@@ -138,26 +148,29 @@ func (l *Log) distrustSnapshot(s *segmentFile) error {
 	if err != nil {
 		return l.stopLocked(err)
 	}
-	l.replaceNewestLocked(marked)
+	a.replaceNewestLocked(marked)
 	return nil
 }
 
-func (l *Log) headerOf(s *segmentFile) []byte {
+func (a *adopter) headerOf(s *segmentFile) []byte {
+	l := a.log
 	return segment.AppendHeader(nil, segment.Header{
-		Shard: l.cfg.Shard, Required: l.requiredFeatures(s.continues) | l.cfg.layout(), Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
+		Shard: l.cfg.Shard, Required: l.requiredFeatures(s.continues), Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
 	})
 }
 
 // replaceNewestLocked makes s the active segment, in place of the newest file.
-func (l *Log) replaceNewestLocked(s *segmentFile) {
+func (a *adopter) replaceNewestLocked(s *segmentFile) {
+	l := a.log
 	list := slices.Clone(l.list())
 	list[len(list)-1], l.mu.active = s, s
 	l.segments.Store(&list)
 }
 
 // writeAdopted writes a batch to the active segment.
-func (l *Log) writeAdopted(batch *segment.BatchView) error {
-	b := &l.adopted
+func (a *adopter) writeAdopted(batch *segment.BatchView) error {
+	l := a.log
+	b := &a.batch
 	b.CopyFrom(batch)
 	defer b.Reset()
 	l.mu.Lock()

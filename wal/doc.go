@@ -148,7 +148,8 @@
 // retireTogether. A snapshot counts once it is synced. If nothing follows it, a crash may have truncated it, so its file
 // is marked as depending on an older snapshot.
 //
-// Compaction writes and syncs its file under a temporary name, which recovery removes. It asks the caller whether to
+// Compaction reads only the records that may survive (compact_input.go), and groups them by queue (oldview.go).
+// It writes and syncs its file under a temporary name, which recovery removes. It asks the caller whether to
 // proceed, renames the file and syncs the directory. Only then does it delete the replaced files. A crash leaves the old
 // files, the new one, or both. If Open finds both, it reads the whole new file and uses it if it is intact, otherwise the
 // old ones. A failed write or sync of the temporary file aborts only that compaction.

@@ -81,7 +81,7 @@ func (l *Log) saveInventory() {
 	for len(list) > 0 && list[len(list)-1].old == nil {
 		list = list[:len(list)-1]
 	}
-	if len(list) == 0 || l.inventory.files != nil && l.inventory.entries < 2*len(list) && l.extendInventory(list) {
+	if len(list) == 0 || l.inventory.files != nil && l.inventory.entries < 2*len(list) && l.inventory.extend(l.cfg.Member, list) {
 		return
 	}
 	l.inventory = savedInventory{list, len(list)}
@@ -89,7 +89,7 @@ func (l *Log) saveInventory() {
 	known, now := parseInventory(before).byName(), make(inventory, len(list))
 	for i, s := range list {
 		if now[i] = known[filepath.Base(s.path)]; now[i].Epoch != s.epoch || now[i].Fingerprint == "" {
-			now[i] = l.listed(s)
+			now[i] = l.inventory.listed(l.cfg.Member.Heads, s)
 		}
 	}
 	data, _ := json.Marshal(now) // plain structs
@@ -104,11 +104,11 @@ func (l *Log) saveInventory() {
 	}
 }
 
-// extendInventory appends the files that the stored inventory lacks, and reports whether it could.
-func (l *Log) extendInventory(list []*segmentFile) bool {
+// extend appends the files that the stored inventory lacks, and reports whether it could.
+func (v *savedInventory) extend(m *Member, list []*segmentFile) bool {
 	var added inventory
-	saved := l.inventory.files
-	l.inventory.files = list
+	saved := v.files
+	v.files = list
 	for _, s := range list {
 		for len(saved) > 0 && saved[0] != s && saved[0].base <= s.base {
 			saved = saved[1:]
@@ -116,20 +116,20 @@ func (l *Log) extendInventory(list []*segmentFile) bool {
 		if len(saved) > 0 && saved[0] == s {
 			saved = saved[1:]
 		} else {
-			added = append(added, l.listed(s))
+			added = append(added, v.listed(m.Heads, s))
 		}
 	}
-	l.inventory.entries += len(added)
-	file, err := os.OpenFile(l.cfg.Member.Inventory, os.O_WRONLY|os.O_APPEND, 0)
+	v.entries += len(added)
+	file, err := os.OpenFile(m.Inventory, os.O_WRONLY|os.O_APPEND, 0)
 	return err == nil && errors.Join(json.NewEncoder(file).Encode(added), file.Close()) == nil
 }
 
 // listed returns a file's entry. If the file cannot be read, the next save tries again.
-func (l *Log) listed(s *segmentFile) listedFile {
-	f := l.cfg.heads().describeFile(s.path)
+func (v *savedInventory) listed(h *Heads, s *segmentFile) listedFile {
+	f := h.describeFile(s.path)
 	f.Epoch, f.Last = s.epoch, s.lastLSN()
 	if f.Fingerprint == "" {
-		l.inventory.files = nil
+		v.files = nil
 	}
 	return f
 }

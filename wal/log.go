@@ -65,6 +65,7 @@ type Log struct {
 	syncer    syncer
 	sealer    sealer
 	pages     pageReleaser
+	adopter   adopter
 
 	compacting        longLock       // one Compact or Hold at a time; before retiring
 	held              bool           // nothing is retired; guarded by retiring
@@ -76,8 +77,7 @@ type Log struct {
 	stopBackground    context.CancelFunc
 	background        sync.WaitGroup
 
-	adopted segment.Batch // scratch, owned by the caller of Adopt
-	stats   stats         // immutable but for its atomics
+	stats stats // immutable but for its atomics
 }
 
 // Open finds the segments in cfg.Dir, checks them and finds the end of the log by the tail rule. It
@@ -95,7 +95,7 @@ func Open(cfg Config) (*Log, error) {
 	}
 	l.mu.Account = &l.stats.lock
 	l.retiring = make(longLock, 1)
-	l.snapshots.log, l.tail.log, l.direct.log, l.sealer.log, l.pages.log = l, l, l, l, l
+	l.snapshots.log, l.tail.log, l.direct.log, l.sealer.log, l.pages.log, l.adopter.log = l, l, l, l, l, l
 	l.spares.init(l)
 	l.syncer.init(l)
 	l.stats.opened = time.Now()
@@ -160,6 +160,8 @@ func (l *Log) release() {
 			}
 		}
 	}
+	l.read.forget()
+	l.sums.forget()
 	l.snapshots.dropPreparedLocked()
 	l.spares.close()
 	l.descriptors.closeAll(true)

@@ -99,7 +99,7 @@ func (l *Log) announceRetiring(n int) error {
 
 // requiredFeatures returns the feature bits of a new segment.
 func (l *Log) requiredFeatures(continues bool) uint64 {
-	required := segment.RequiredInSegments
+	required := segment.RequiredInSegments | l.cfg.layout()
 	if continues {
 		required |= segment.FeatureContinues
 	}

@@ -38,6 +38,13 @@ func (r *readFiles) add(s *segmentFile) {
 	r.files = append(r.files, s)
 }
 
+// forget drops the references to the files of a closed log.
+func (r *readFiles) forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.files, r.spare = nil, nil
+}
+
 // take empties the list and returns its files, oldest first. The result is valid until the next call.
 func (r *readFiles) take() []*segmentFile {
 	r.mu.Lock()

@@ -15,7 +15,8 @@ import (
 const resumeBuffer = 1 << 20
 
 // resume replaces the newest file by a copy of at least size bytes, which becomes the active segment.
-func (l *Log) resume(size int64) error {
+func (a *adopter) resume(size int64) error {
+	l := a.log
 	list := l.list()
 	if len(list) == 0 || list[len(list)-1].old != nil {
 		return fmt.Errorf("%w: the batch continues a segment that this log does not have", ErrDiverged)
@@ -41,12 +42,12 @@ func (l *Log) resume(size int64) error {
 	s.last.Store(sealed.last.Load())
 	s.minTime.Store(sealed.minTime.Load())
 	s.maxTime.Store(sealed.maxTime.Load())
-	err = sealed.guarded(func() error { return l.copyBatches(s, sealed) })
+	err = sealed.guarded(func() error { return a.copyBatches(s, sealed) })
 	if err == nil {
 		err = l.disk.sync(s.file)
 	}
 	if err == nil {
-		err = l.install(s, ready, sealed)
+		err = a.install(s, ready, sealed)
 	}
 	if err != nil {
 		ready.discard()
@@ -56,10 +57,11 @@ func (l *Log) resume(size int64) error {
 }
 
 // copyBatches writes the header of s, and the batches of from under the epoch of s.
-func (l *Log) copyBatches(s, from *segmentFile) error {
-	data, b := from.mapping.Bytes()[:from.end.Load()], &l.adopted
+func (a *adopter) copyBatches(s, from *segmentFile) error {
+	l := a.log
+	data, b := from.mapping.Bytes()[:from.end.Load()], &a.batch
 	defer b.Reset()
-	pending, written, next := l.headerOf(s), int64(0), s.base
+	pending, written, next := a.headerOf(s), int64(0), s.base
 	for at := segment.HeaderSize; at < len(data); {
 		batch, err := parseWhole(data, at, from.epoch)
 		if err != nil {
@@ -89,7 +91,8 @@ func (l *Log) copyBatches(s, from *segmentFile) error {
 
 // install gives the copy s the name of the sealed file, and its place in the list. The syncer syncs the directory before it declares a
 // later record synced, because s has a new epoch.
-func (l *Log) install(s *segmentFile, ready *spare, sealed *segmentFile) error {
+func (a *adopter) install(s *segmentFile, ready *spare, sealed *segmentFile) error {
+	l := a.log
 	l.compacting.Lock() // a copy of the log must not link a file that changes: see Hold
 	defer l.compacting.Unlock()
 	l.retiring.Lock()
@@ -99,7 +102,7 @@ func (l *Log) install(s *segmentFile, ready *spare, sealed *segmentFile) error {
 	if err := l.spares.renameLocked(ready.path, s.path); err != nil {
 		return err
 	}
-	l.replaceNewestLocked(s)
+	a.replaceNewestLocked(s)
 	l.tail.beginLocked(ready)
 	sealed.mapping.Close()
 	return nil

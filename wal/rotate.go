@@ -89,7 +89,7 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	l.tickLocked()
 	l.mu.header = segment.AppendHeader(l.mu.header[:0], segment.Header{
-		Shard: l.cfg.Shard, Required: l.requiredFeatures(continues) | l.cfg.layout(), Epoch: l.mu.epoch, Base: base, Created: l.mu.timeMs, FileSize: ready.size,
+		Shard: l.cfg.Shard, Required: l.requiredFeatures(continues), Epoch: l.mu.epoch, Base: base, Created: l.mu.timeMs, FileSize: ready.size,
 	})
 	s := &segmentFile{
 		path: l.file(segmentName(base)), base: base, epoch: l.mu.epoch, size: ready.size,

@@ -37,6 +37,13 @@ type runningTotals struct {
 	before []Totals // of the files before each one, and last of all; retired files may be included
 }
 
+// forget drops the references to the files of a closed log.
+func (r *runningTotals) forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.files, r.before = nil, nil
+}
+
 // followLocked brings the sums up to date. Rotation and retirement keep the list's array, whose elements never change. So the sums begin
 // anew only if the list itself was copied.
 func (r *runningTotals) followLocked(list []*segmentFile) {

@@ -203,7 +203,7 @@ func (c *Checkpointer) Write() error {
 		return err
 	}
 	s.Timeline.Committed()
-	if err := s.unmarkSpilled(); err != nil {
+	if err := c.unmarkSpilled(); err != nil {
 		return err
 	}
 	c.last.Store(uint64(mark))

@@ -122,8 +122,8 @@ func (p *pass) measure(files []logFile) (entries int, err error) {
 	if !slices.ContainsFunc(files, func(f logFile) bool { return !f.isMeasured() }) {
 		return 0, nil
 	}
-	live, err := p.store.findLive(&liveRecords{from: files[0].first, to: files[len(files)-1].last})
-	if err != nil {
+	live := &liveRecords{from: files[0].first, to: files[len(files)-1].last}
+	if err := live.gather(p.store); err != nil {
 		return 0, err
 	}
 	for i := range files {

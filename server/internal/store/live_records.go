@@ -75,18 +75,19 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
 func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
-	return s.findLive(&liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)})
+	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
+	return set, set.gather(s)
 }
 
-// findLive fills a set that has only its range. Without a map of queues it takes less memory, and cannot filter.
-func (s *Store) findLive(set *liveRecords) (*liveRecords, error) {
+// gather fills a set that has only its range. Without a map of queues it takes less memory, and cannot filter.
+func (set *liveRecords) gather(s *Store) error {
 	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
 	set.asOf = s.Applied()
 	set.hosts = s.Hosts()
 	for _, h := range set.hosts {
 		if err := set.gatherQueues(h); err != nil {
 			s.MarkIndexDamaged(err)
-			return nil, fmt.Errorf("virtual host %q: %w", h.Name, err)
+			return fmt.Errorf("virtual host %q: %w", h.Name, err)
 		}
 	}
 	// This follows the queues, so a message delivered meanwhile was either live in its queue or is found here.
@@ -94,7 +95,7 @@ func (s *Store) findLive(set *liveRecords) (*liveRecords, error) {
 		set.sent = h.Leader().AppendSending(set.sent, set.from, set.to)
 	}
 	slices.SortFunc(set.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
-	return set, nil
+	return nil
 }
 
 // gatherQueues collects the entries of a host's queues. It holds the state lock for one chunk at a time, to keep waits short.

@@ -44,7 +44,7 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		onRecord()
 		return live.filter(record, queues)
 	}
-	c.Ready = func() error { return s.awaitReplaceable(ctx, live, settled) }
+	c.Ready = func() error { return p.awaitReplaceable(ctx, live, settled) }
 	got, err := s.Log.RunCompaction(ctx, c)
 	if err != nil {
 		p.noteFailure(group, err)
@@ -57,7 +57,8 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 }
 
 // awaitReplaceable waits until a file that was filtered by live may replace its inputs. settled is the result of AwaitSettlements.
-func (s *Store) awaitReplaceable(ctx context.Context, live *liveRecords, settled segment.LSN) (err error) {
+func (p *pass) awaitReplaceable(ctx context.Context, live *liveRecords, settled segment.LSN) (err error) {
+	s := p.store
 	if n := live.missing(); n > 0 {
 		return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
 	}

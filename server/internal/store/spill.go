@@ -77,7 +77,7 @@ func (p *spiller) measure() (bytes int64) {
 
 func (p *spiller) spill() error {
 	s := p.store
-	if err := s.markSpilled(); err != nil {
+	if err := p.markSpilled(); err != nil {
 		return err
 	}
 	ck := s.Index.Checkpoint()
@@ -93,7 +93,8 @@ func (p *spiller) spill() error {
 func (c *Config) beforeSpillDir() string { return filepath.Join(c.indexDir(), beforeSpill) }
 
 // markSpilled saves the last checkpoint, and then makes the marker durable.
-func (s *Store) markSpilled() error {
+func (p *spiller) markSpilled() error {
+	s := p.store
 	if !s.Checkpoints.spilled.Load() {
 		if err := os.RemoveAll(s.cfg.beforeSpillDir()); err != nil {
 			return err
@@ -112,8 +113,9 @@ func (s *Store) markSpilled() error {
 }
 
 // unmarkSpilled is called after each checkpoint, before the log loses records that the saved checkpoint would need.
-func (s *Store) unmarkSpilled() error {
-	if !s.Checkpoints.spilled.Load() {
+func (c *Checkpointer) unmarkSpilled() error {
+	s := c.store
+	if !c.spilled.Load() {
 		return nil
 	}
 	if !s.indexDamaged.Load() { // otherwise the marker is that of the damage
@@ -121,7 +123,7 @@ func (s *Store) unmarkSpilled() error {
 			return err
 		}
 	}
-	s.Checkpoints.spilled.Store(false)
+	c.spilled.Store(false)
 	return os.RemoveAll(s.cfg.beforeSpillDir())
 }
 
