@@ -192,7 +192,7 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 
 .PHONY: aged
 aged: plain-build ## the aged run on a disk of 500 MB: no message may be missing, and no disk alarm raised; needs root
-	$(FIGURES) -only aged -aged-disk 500 -aged-passes 3 -aged-rate 12 -serve=--disk-free-limit=10MB $(ARGS)
+	$(FIGURES) -only aged -aged-disk 500 -aged-passes 4 -serve=--disk-free-limit=10MB $(ARGS)
 
 .PHONY: chaos
 chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, faults of network, DNS and disks, and clock jumps for CHAOS; ARGS="-fault DNS -seed 7"

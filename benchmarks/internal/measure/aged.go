@@ -29,7 +29,7 @@ const (
 // agedSize holds the flags of the aged run.
 type agedSize struct {
 	megabytes, livePercent, passes int
-	rate                           int // in MB/s
+	rate                           int // in MB/s; 0 is no limit
 }
 
 func (s agedSize) disk() int64 { return int64(s.megabytes) * 1e6 }

@@ -162,6 +162,9 @@ func (r *agedRun) drive(ctx context.Context, loads []agedLoad) error {
 
 // pause returns how long a client must wait after a batch to keep to the rate. Clients make up for at most a second.
 func (r *agedRun) pause(messages int) time.Duration {
+	if r.rate <= 0 {
+		return 0
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wait := max(time.Until(r.due), -time.Second) + time.Duration(messages)*agedBodySize*time.Microsecond/time.Duration(r.rate)

@@ -124,7 +124,11 @@ func (r *agedRun) figures() [][2]string {
 }
 
 func (s agedSize) title() string {
-	return fmt.Sprintf("%g GB through a disk of %g GB, at up to %d MB/s", float64(s.megabytes*s.passes)/1000, float64(s.megabytes)/1000, s.rate)
+	pace := "at full speed"
+	if s.rate > 0 {
+		pace = fmt.Sprintf("at up to %d MB/s", s.rate)
+	}
+	return fmt.Sprintf("%g GB through a disk of %g GB, %s", float64(s.megabytes*s.passes)/1000, float64(s.megabytes)/1000, pace)
 }
 
 func (b *bench) tabulateAged(runs ...*agedRun) {

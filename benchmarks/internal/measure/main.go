@@ -148,7 +148,7 @@ func (b *bench) flags() *flag.FlagSet {
 	flags.IntVar(&b.age.megabytes, "aged-disk", fullAgedDisk, "aged, aged-streams: size of the disk in MB")
 	flags.IntVar(&b.age.livePercent, "aged-live", 70, "aged, aged-streams: sum of all retention limits and backlogs, in percent of the disk")
 	flags.IntVar(&b.age.passes, "aged-passes", 10, "aged, aged-streams: publish this many times the size of the disk")
-	flags.IntVar(&b.age.rate, "aged-rate", 40, "aged, aged-streams: publish at most this many MB per second")
+	flags.IntVar(&b.age.rate, "aged-rate", 0, "aged, aged-streams: publish at most this many MB per second; 0 is full speed")
 	return flags
 }
 

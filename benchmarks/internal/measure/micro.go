@@ -56,7 +56,7 @@ var microPackages = []struct {
 		{"compression of a cold backlog of JSON orders", "ColdBacklog/queues=1/old", "ratio"},
 		{"its drain, uncompressed", "ColdBacklog/queues=1/fresh", "drain-cpu-µs/msg"},
 		{"its drain, compressed", "ColdBacklog/queues=1/old", "drain-cpu-µs/msg"},
-		{"drain of 100 interleaved queues, which stay uncompressed", "ColdBacklog/queues=100/tight", "drain-cpu-µs/msg"},
+		{"drain of 100 interleaved queues, compressed", "ColdBacklog/queues=100/tight", "drain-cpu-µs/msg"},
 	}},
 	{"benchmarks/load", "300000x", []micro{
 		{"allocations per persistent message, whole broker", "WholePath/confirm-1k", "allocs/msg"},
