@@ -14,14 +14,14 @@
 //	0        header, one page: magic, version, features, shard, epoch, base LSN, checksum
 //	4096     batches: a 72-byte header, then records, each padded to eight bytes
 //	end      zeros, or stale bytes from an earlier use of the file
-//	n        footer: offsets of all records, route-set records, summary
+//	n        footer: offsets and flags of all records, route-set records, summary
 //	size-64  trailer: offset of the footer, checksums
 //
 // Compaction writes old-generation files (OldWriter, OldFooter, ScanOld), which hold the still needed records of an LSN
 // range:
 //
 //	0        header, one page: magic, version, features, shard, epoch, first and last LSN, checksum
-//	4096     blocks: a 72-byte header, then records compressed together
+//	4096     blocks: a 72-byte header, then records of the same queues compressed together
 //	n        footer: offsets of all blocks and records, summary
 //	size-64  trailer
 //
