@@ -147,7 +147,11 @@ func (l *Log) leaseInputs(from, to segment.LSN) (inputs []*segmentFile, err erro
 		case !s.sealed() || s.lastLSN() > to || l.Durable() < s.lastLSN():
 			return inputs, fmt.Errorf("%s is not sealed, or continues after record %d", s.path, to)
 		}
-		if err := l.lease(s); err != nil {
+		err := l.lease(s)
+		if failure, ok := errors.AsType[mapError](err); ok && noRoom(err) {
+			err = failure.error // not ErrUnreadable, or the caller would give up on a sound file
+		}
+		if err != nil {
 			return inputs, err
 		}
 		inputs = append(inputs, s)
