@@ -131,7 +131,7 @@ func TestPublishersSlowDownOnlyWhileCompactionIsBehind(t *testing.T) {
 		f.free.Store(100 << 10)
 		<-writing
 		f.onWrite.Store(nil)
-		if got := pause().Round(time.Second); got != 4*time.Second || !c.Quota.StillPaused() {
+		if got := pause(); got < 4*time.Second || got > 6*time.Second || !c.Quota.StillPaused() { // at 4 MiB/s, after a burst
 			f.Errorf("20 MiB cause a pause of %v", got)
 		}
 		close(resume)

@@ -175,11 +175,11 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
-			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelAudit {
+			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelLayouts {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()
-			m.level = group.LevelAudit + 1
+			m.level = group.LevelLayouts + 1
 			m.start()
 			s.awaitHealthy()
 			s.leader().send(m.name)
@@ -187,8 +187,8 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		m := s.machines[0]
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
-		m.level = group.LevelAudit
-		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelAudit+1), "upgrade")
+		m.level = group.LevelLayouts
+		s.wantError(m.launch(), fmt.Sprint("feature level ", group.LevelLayouts+1), "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }

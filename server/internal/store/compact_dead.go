@@ -58,7 +58,7 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 	switch {
 	case p.replaced > 0: // small results may merge, and the pressure has changed
 		wait = 0
-	case slices.ContainsFunc(p.candidates(), func(f logFile) bool { return !f.kept && !f.quiet && f.gain(maxLivePercentTight) >= p.picker.target/2 }):
+	case slices.ContainsFunc(p.candidates(), func(f logFile) bool { return !f.kept && !f.quiet && f.isHalfDead() }):
 		wait = min(wait, watchTime)
 	}
 	return wait, errors.Join(append(p.faults, err)...)

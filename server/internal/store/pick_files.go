@@ -42,6 +42,15 @@ func (f *logFile) gain(maxLive int64) int64 {
 	return f.size - f.needed
 }
 
+// isHalfDead reports whether at most maxLivePercentTight of the file's records are live. The unused end of a segment does not count,
+// because its size differs between the members of a cluster.
+func (f *logFile) isHalfDead() bool {
+	if f.old {
+		return f.needed*100 <= f.size*maxLivePercentTight
+	}
+	return f.needed*100 <= f.written*maxLivePercentTight
+}
+
 // work returns how many bytes a compaction of the file has to compress.
 func (f *logFile) work() int64 {
 	return int64(float64(f.needed) * max(1, float64(f.raw)/float64(max(f.size, 1))))
@@ -146,7 +155,7 @@ func (c *filePicker) mostlyDead(f *logFile) bool {
 	switch {
 	case f.suspicion == damaged || f.kept:
 		return false
-	case f.needed*100 <= f.size*maxLivePercent, f.quiet && f.needed*100 <= f.size*maxLivePercentTight:
+	case f.needed*100 <= f.size*maxLivePercent, f.quiet && f.isHalfDead():
 		return true
 	case c.maxLive < lastResortPercent: // a compressed file takes more CPU time for each byte that it frees
 		return f.work()*100 <= (f.work()+f.size-f.needed)*c.maxLive
