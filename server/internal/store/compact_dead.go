@@ -74,7 +74,7 @@ func (p *pass) survey(ctx context.Context) error {
 		}
 		p.picker.snapshot = s.Log.SnapshotLSN()
 	}
-	p.picker.from = retiredBelow(p.files, min(p.estimateNeeded(), p.kept.Oldest()))
+	p.picker.from = min(p.estimateNeeded(), p.kept.Oldest())
 	p.watch.look(p.files, time.Now())
 	return nil
 }

@@ -107,16 +107,6 @@ func (c *filePicker) setMaxLive(percent int64) {
 	}
 }
 
-// retiredBelow returns the record below which a checkpoint can retire the files, given the oldest needed one: see wal.Log.Retire.
-func retiredBelow(files []logFile, needed segment.LSN) segment.LSN {
-	for _, f := range slices.Backward(within(files, 0, needed)) {
-		if !f.continues || f.messages {
-			return f.first
-		}
-	}
-	return 0
-}
-
 // candidates returns the part of files that lies between from and below.
 func (c *filePicker) candidates(files []logFile) []logFile {
 	files = files[:sort.Search(len(files), func(i int) bool { return files[i].last >= c.below })]
