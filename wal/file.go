@@ -244,6 +244,12 @@ type SegmentInfo struct {
 	Lost         int   // records lost to corruption; counted by Verify only
 }
 
+// IsShared reports whether a file has a second link, such as a backup's. Removing it from the log then frees no space.
+func IsShared(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && hasOtherNames(info)
+}
+
 func (s *segmentFile) info() SegmentInfo {
 	info := SegmentInfo{
 		Path: s.path, Base: s.base, Last: s.lastLSN(), Epoch: s.epoch, Size: s.size, End: s.end.Load(),

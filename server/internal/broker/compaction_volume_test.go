@@ -3,6 +3,8 @@ package broker_test
 import (
 	"crypto/rand"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -137,5 +139,21 @@ func TestPublishersSlowDownOnlyWhileCompactionIsBehind(t *testing.T) {
 		close(resume)
 		coretest.Elapse(time.Minute)
 		coretest.Want(f, "paused with nothing left to compact", c.Quota.StillPaused() || pause() > 0, false)
+	})
+}
+
+func TestFullDiskIsNotSpentOnFilesThatABackupShares(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		fillInTurn(f.Fixture, 1, jsonOrders(1000))
+		size, backup := logBytes(f.Fixture), f.TempDir()
+		for _, file := range f.Broker.Log().Segments() {
+			f.Succeeds(os.Link(file.Path, filepath.Join(backup, filepath.Base(file.Path))))
+		}
+		f.free.Store(150 << 10)
+		coretest.Elapse(time.Minute)
+		wantNoCompaction(f.Fixture, "beside the backup")
+		f.Succeeds(os.RemoveAll(backup))
+		coretest.Elapse(time.Minute)
+		wantThirdOf(f.Fixture, size)
 	})
 }

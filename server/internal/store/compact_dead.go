@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // pass is one survey of the log's files, and the compactions that follow from it.
@@ -82,6 +83,9 @@ func (p *pass) survey(ctx context.Context) error {
 // candidates returns the files that the next checkpoint will not retire, and that lie below the history.
 func (p *pass) candidates() []logFile { return p.picker.candidates(p.files) }
 
+// waitsForBackup reports whether rewriting a file would only take the last of the disk's room, because a backup keeps the original.
+func (p *pass) waitsForBackup(f logFile) bool { return p.pressure.urgent() && wal.IsShared(f.path) }
+
 // compactUpTo compacts the files of which at most a percentage is live. Each group frees its space before the next is measured. It
 // returns only an error that the next group would meet too.
 func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
@@ -97,6 +101,9 @@ func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
 			break
 		}
 		files := within(p.files, estimated.from, estimated.to)
+		for i := range files {
+			files[i].kept = files[i].kept || p.waitsForBackup(files[i])
+		}
 		if _, err := p.measure(files); err != nil {
 			return err
 		}

@@ -217,7 +217,7 @@ func (s *Store) logFiles() []logFile {
 	files := make([]logFile, 0, s.Log.TotalsFrom(0).Files)
 	for info := range s.Log.SegmentsFrom(0) {
 		f := logFileOf(info)
-		f.epoch, f.lastRead = info.Epoch, s.Log.LastRead(info.Base)
+		f.path, f.epoch, f.lastRead = info.Path, info.Epoch, s.Log.LastRead(info.Base)
 		files = append(files, f)
 	}
 	return files

@@ -62,7 +62,9 @@ func (p *pass) newColdPicker() coldPicker {
 	c.floor = p.kept.Floor
 	return coldPicker{
 		now: time.UnixMilli(s.cfg.Now()), tight: p.pressure.maxLive() > maxLivePercent, tailWait: coldAge - time.Since(c.floorRose),
-		isBusy: func(f logFile) bool { return !f.quiet && p.pressure.maxLive() < lastResortPercent },
+		isBusy: func(f logFile) bool {
+			return !f.quiet && p.pressure.maxLive() < lastResortPercent || p.waitsForBackup(f)
+		},
 		target: min(s.cfg.SegmentSize, s.Allowance()), // the new file needs room before the others go
 		appraise: func(f *logFile) (appraisal, bool) {
 			if f.notes.compressed == 0 {

@@ -13,6 +13,7 @@ import (
 // logFile describes a file of the log.
 type logFile struct {
 	first, last segment.LSN
+	path        string
 	epoch       uint64
 	size        int64 // on disk
 	written     int64 // bytes of batches or blocks
