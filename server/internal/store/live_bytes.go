@@ -129,7 +129,7 @@ func (p *pass) measure(files []logFile) (entries int, err error) {
 	for i := range files {
 		f, messages := &files[i], int64(0)
 		if live.entries > 0 {
-			if messages, err = p.store.Log.NeededSize(f.first, live.needs); err != nil {
+			if messages, err = p.store.Log.NeededSize(f.first, live.isQueued); err != nil {
 				messages = f.estimateOnDisk() // the file is gone, or a compaction or the scrubber will report it
 			}
 		}

@@ -268,9 +268,13 @@ func (set *liveRecords) covers(span segment.Range, by segment.LSN) bool {
 	return next > span.To
 }
 
+// isQueued reports whether a queue has a publish of the range. Measurements count only those: they are kept until the queues change, which
+// the end of a send does not do.
+func (set *liveRecords) isQueued(lsn segment.LSN) bool { return set.union.Contains(uint64(lsn)) }
+
 // needs reports whether a publish of the range is live.
 func (set *liveRecords) needs(lsn segment.LSN) bool {
-	return set.union.Contains(uint64(lsn)) || set.beingSent(lsn)
+	return set.isQueued(lsn) || set.beingSent(lsn)
 }
 
 // restoredSince reports whether a queue has had a restore after a record.

@@ -102,7 +102,7 @@ func (p *pass) noteCompacted(group []logFile, live *liveRecords, size int64, cle
 		notes.epoch = info.Epoch
 		break
 	}
-	notes.messages, _ = p.store.Log.NeededSize(live.from, live.needs) // after an error, all bytes count as others
+	notes.messages, _ = p.store.Log.NeededSize(live.from, live.isQueued) // after an error, all bytes count as others
 	notes.others = size - segment.HeaderSize - notes.messages
 	for i := range group {
 		f := &group[i]
