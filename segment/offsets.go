@@ -36,15 +36,17 @@ func (o *Offsets) Len() int { return o.n }
 func (o *Offsets) AppendBatch(b *Batch, at int64) {
 	begins := BeginsBatch
 	for _, built := range b.records {
-		o.append(at+int64(built.start), begins|entryFlagsOf(b.buf[built.start:], o.n))
-		begins = 0
+		chunk, i := o.append(at + int64(built.start))
+		if p := b.buf[built.start:]; begins != 0 || Record(p).Kind() != KindPublish { // most records have no flags
+			chunk.flags[i], begins = begins|entryFlagsOf(p, o.n-1), 0
+		}
 	}
 }
 
 // AppendPlaces adds places as a scan has found them, in units of eight bytes; 0 = lost.
 func (o *Offsets) AppendPlaces(places ...uint32) {
 	for _, at := range places {
-		o.append(int64(at)<<3, 0)
+		o.append(int64(at) << 3)
 	}
 }
 
@@ -53,15 +55,18 @@ func (o *Offsets) At(i int) int64 {
 	return int64(o.chunks[i/offsetsChunk].Load().places[i%offsetsChunk]) << 3
 }
 
-func (o *Offsets) append(offset int64, flags EntryFlags) {
+// append adds a place without flags, and returns where it is stored.
+func (o *Offsets) append(offset int64) (*placeChunk, uint) {
 	slot := &o.chunks[o.n/offsetsChunk]
 	chunk := slot.Load()
 	if chunk == nil {
 		chunk = new(placeChunk)
 		slot.Store(chunk)
 	}
-	chunk.places[o.n%offsetsChunk], chunk.flags[o.n%offsetsChunk] = uint32(offset>>3), flags
+	i := uint(o.n) % offsetsChunk
+	chunk.places[i] = uint32(offset >> 3)
 	o.n++
+	return chunk, i
 }
 
 // appendTable appends all places as a footer's table.
