@@ -47,16 +47,12 @@ type size struct {
 	large  int64
 }
 
-// sizeOn returns the sizes for a disk of this many bytes. The reserve should leave most of the disk to the log; the smallest disks have
-// none.
+// sizeOn returns the sizes for a disk of this many bytes. The reserve takes 1.75 to 20.5 MiB, and from 100 MiB on less than 2% of the
+// disk, so that the log can have the rest. The smallest disks have none.
 func sizeOn(disk uint64) (s size, reserves bool) {
-	switch {
-	case disk < 16<<20:
-		return size{256 << 10, 320 << 10}, false
-	case disk < 100<<20:
-		return size{256 << 10, 320 << 10}, true // 1.75 MiB
-	}
-	return size{4 << 20, 5 << 20}, true // 20.5 MiB
+	const least, most, diskPerStep = 256 << 10, 4 << 20, 100 << 20
+	memory := min(max(disk/diskPerStep, 1), most/least) * least
+	return size{memory, int64(memory + memory/4)}, disk >= 16<<20
 }
 
 func newReserve(cfg Config) *reserve {
