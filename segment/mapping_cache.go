@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// MappingCache bounds the number of files that are mapped while nobody reads them. It holds a lease on those that were mapped last.
+// MappingCache bounds the number of files that are mapped without a reader. It holds a lease on those that were mapped last.
 // Reads do not change that order: this keeps them free of locks, and mapping a busy file once more costs only microseconds.
 type MappingCache struct {
 	// Limit is the number of files. It must not change after the first use.

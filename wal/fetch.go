@@ -44,7 +44,7 @@ type fetchBatch struct {
 
 var fetchBatches = sync.Pool{New: func() any { return new(fetchBatch) }}
 
-// free must not be called while the batch is being read. A batch that nobody waits for is left to the garbage collector.
+// free must not be called while the batch is being read. An abandoned batch is left to the garbage collector.
 func (b *fetchBatch) free() {
 	if b.space != nil {
 		fetchSpaces.Put(b.space)

@@ -66,7 +66,7 @@ func (f *fileList) HasAny(r segment.Range) bool {
 			return true
 		default:
 			if err := f.lease(s); errors.Is(err, ErrGone) {
-				continue // the list is another by now
+				continue // the list has changed
 			} else if err != nil {
 				return true
 			}

@@ -60,7 +60,7 @@ func (pr *pageReleaser) uncacheDrained(needed segment.LSN) {
 			s.uncache(s.size)
 			continue
 		}
-		if !s.mapping.Acquire() { // nobody is draining it
+		if !s.mapping.Acquire() { // it is unmapped, so it has no reader
 			continue
 		}
 		var at int64

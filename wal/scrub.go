@@ -78,10 +78,10 @@ func (l *Log) MissingFiles() (paths []string) {
 	return paths
 }
 
-// LookForMissing checks so many of the newest files, and so many others.
+// The files that one call of LookForMissing checks.
 const (
-	lookedAlways = 64
-	lookedAtOnce = 512
+	lookedAlways = 64  // the newest
+	lookedAtOnce = 512 // of the others
 )
 
 // LookForMissing reports whether MissingFiles or WriteBack, which visit every file, have work to do. It checks only the newest files and

@@ -44,8 +44,8 @@ func (r *runningTotals) forget() {
 	r.files, r.before = nil, nil
 }
 
-// followLocked brings the sums up to date. Rotation and retirement keep the list's array, whose elements never change. So the sums begin
-// anew only if the list itself was copied.
+// followLocked brings the sums up to date. Rotation and retirement keep the list's array, whose elements never change. So the sums are
+// recomputed only if the list itself was copied.
 func (r *runningTotals) followLocked(list []*segmentFile) {
 	if i := indexOf(r.files, list[0].base); i < len(r.files) && &r.files[i] == &list[0] {
 		r.before = r.before[i:]

@@ -85,7 +85,7 @@ func (v *View) enter(lsn segment.LSN) (*segmentFile, error) {
 			return nil, s.damaged(lsn, 0, "segment that held the record is missing")
 		}
 		if err := v.files.lease(s); errors.Is(err, ErrGone) {
-			continue // the list is another by now
+			continue // the list has changed
 		} else if err != nil {
 			return nil, fmt.Errorf("record %d: %w", lsn, err)
 		}

@@ -57,8 +57,8 @@ type Read struct {
 	err     error
 }
 
-// Start begins to read the parts. Their memory must not be reused before Wait returns. The caller may wait late or never, and holds up
-// nobody: the next user of the queue finishes the read.
+// Start begins to read the parts. Their memory must not be reused before Wait returns. The caller may wait late or never: the next
+// user of the queue finishes the read.
 func (r *Read) Start(parts []Part) {
 	q := &queues[turn.Add(1)%uint32(len(queues))]
 	q.mu.Lock()
