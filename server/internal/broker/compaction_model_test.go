@@ -5,28 +5,31 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/dev/testsize"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// relocationModel works on a broker at random and knows what each queue must hold: a slice of bodies, those that
+// compactionModel works on a broker at random and knows what each queue must hold: a slice of bodies, those that
 // a consumer holds among them.
-type relocationModel struct {
+type compactionModel struct {
 	*coretest.Fixture
 	*rand.Rand
-	c       *coretest.Client
-	queues  []string
-	holds   map[string][]string
-	taken   []takenMessage // unsettled
-	next    int
-	relocs  int
-	ends    int
-	looked  int      // for messages
-	history []string // what was done, for a failure
+	c           *coretest.Client
+	queues      []string
+	holds       map[string][]string
+	taken       []takenMessage // unsettled
+	free        atomic.Uint64  // bytes that the disk reports
+	next        int
+	compactions int
+	ends        int
+	looked      int      // for messages
+	history     []string // what was done, for a failure
 }
 
 type takenMessage struct {
@@ -34,11 +37,11 @@ type takenMessage struct {
 	tag         queue.Tag
 }
 
-func newRelocationModel(t *testing.T, seed uint64) *relocationModel {
-	m := &relocationModel{
-		Fixture: coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10}), Rand: rand.New(rand.NewPCG(seed, 1)),
-		holds: make(map[string][]string),
-	}
+func newCompactionModel(t *testing.T, seed uint64) *compactionModel {
+	m := &compactionModel{Rand: rand.New(rand.NewPCG(seed, 1)), holds: make(map[string][]string)}
+	m.free.Store(1 << 40)
+	free := func(string) (uint64, error) { return m.free.Load(), nil }
+	m.Fixture = coretest.OpenWith(t, broker.Config{SegmentSize: 16 << 10, Alarms: alarm.Config{Sources: alarm.Sources{Free: free}}})
 	m.c = m.Client()
 	for i := range 20 {
 		name := fmt.Sprint("q", i)
@@ -48,21 +51,21 @@ func newRelocationModel(t *testing.T, seed uint64) *relocationModel {
 	return m
 }
 
-func (m *relocationModel) declare(name string) {
+func (m *compactionModel) declare(name string) {
 	m.c.Durable(name)
 	m.c.Bind("amq.fanout", name, "")
 	m.holds[name] = nil
 }
 
 // pick chooses a queue: the first few are busy, the others slow.
-func (m *relocationModel) pick() string {
+func (m *compactionModel) pick() string {
 	if m.IntN(10) > 0 {
 		return m.queues[m.IntN(3)]
 	}
 	return m.queues[m.IntN(len(m.queues))]
 }
 
-func (m *relocationModel) publish() {
+func (m *compactionModel) publish() {
 	for range 1 + m.IntN(8) {
 		m.next++
 		body := fmt.Sprintf("m%d-%s", m.next, strings.Repeat("x", m.IntN(800)))
@@ -79,7 +82,7 @@ func (m *relocationModel) publish() {
 }
 
 // take gets messages of a queue and leaves them unsettled.
-func (m *relocationModel) take() {
+func (m *compactionModel) take() {
 	name := m.pick()
 	for range m.IntN(30) {
 		found, err := m.c.Take(name, m.c.Ch, false)
@@ -102,7 +105,7 @@ func (m *relocationModel) take() {
 }
 
 // settle acknowledges or requeues messages that are held.
-func (m *relocationModel) settle() {
+func (m *compactionModel) settle() {
 	for range m.IntN(40) {
 		if len(m.taken) == 0 {
 			break
@@ -120,7 +123,7 @@ func (m *relocationModel) settle() {
 	m.c.MustFlush()
 }
 
-func (m *relocationModel) purge() {
+func (m *compactionModel) purge() {
 	name := m.pick()
 	m.c.MustPurge(name)
 	m.holds[name] = slices.DeleteFunc(slices.Clone(m.holds[name]), func(body string) bool {
@@ -128,7 +131,7 @@ func (m *relocationModel) purge() {
 	})
 }
 
-func (m *relocationModel) redeclare() {
+func (m *compactionModel) redeclare() {
 	name := m.pick()
 	m.c.DiscardQueue(name)
 	for i := len(m.taken) - 1; i >= 0; i-- { // settling them does nothing now, but frees the channel
@@ -141,9 +144,14 @@ func (m *relocationModel) redeclare() {
 	m.declare(name)
 }
 
+// resizeDisk leaves room for two segments and up to half of the log, which reaches every level of pressure.
+func (m *compactionModel) resizeDisk() {
+	m.free.Store(uint64(32<<10 + m.Int64N(logBytes(m.Fixture)/2)))
+}
+
 // end stops the broker in some way, and checks what is there afterwards.
-func (m *relocationModel) end() {
-	m.relocs += m.Broker.CompactionStats().Runs
+func (m *compactionModel) end() {
+	m.compactions += m.Broker.CompactionStats().Runs
 	m.ends++
 	switch m.IntN(4) {
 	case 0:
@@ -158,7 +166,7 @@ func (m *relocationModel) end() {
 }
 
 // check drains each queue and gives everything back.
-func (m *relocationModel) check() {
+func (m *compactionModel) check() {
 	m.Helper()
 	look := m.Client()
 	defer look.Disconnect()
@@ -180,7 +188,7 @@ func TestRelocationAgreesWithAModel(t *testing.T) {
 	for seed := range testsize.Pick[uint64](1, 12, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			m := newRelocationModel(t, seed)
+			m := newCompactionModel(t, seed)
 			steps := []struct {
 				name   string
 				weight int
@@ -193,11 +201,12 @@ func TestRelocationAgreesWithAModel(t *testing.T) {
 				{"redeclare", 1, m.redeclare},
 				{"checkpoint", 4, m.Checkpoint},
 				{"pass", 8, m.Fixture.Pass},
-				{"relocate", 4, func() {
+				{"compact", 4, func() {
 					if err := m.Compact(); err != nil {
 						m.Fatal(err)
 					}
 				}},
+				{"resize", 3 * int(1-seed%2), m.resizeDisk},
 				{"end", 1, m.end},
 			}
 			total := 0
@@ -215,10 +224,10 @@ func TestRelocationAgreesWithAModel(t *testing.T) {
 				}
 			}
 			m.end()
-			if m.relocs == 0 {
-				t.Error("nothing was relocated")
+			if m.compactions == 0 {
+				t.Error("nothing was compacted")
 			}
-			t.Logf("crash: %d rounds, 0 cut points, %d faults, %d looked for, 0 lost", m.relocs, m.ends, m.looked)
+			t.Logf("crash: %d rounds, 0 cut points, %d faults, %d looked for, 0 lost", m.compactions, m.ends, m.looked)
 		})
 	}
 }

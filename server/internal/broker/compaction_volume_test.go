@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // atTwoSizes runs a test with a number of bytes, and with four times as many. The smaller number fills 32 segments.
@@ -155,5 +156,24 @@ func TestFullDiskIsNotSpentOnFilesThatABackupShares(t *testing.T) {
 		f.Succeeds(os.RemoveAll(backup))
 		coretest.Elapse(time.Minute)
 		wantThirdOf(f.Fixture, size)
+	})
+}
+
+func TestFilesAreFreedOnceTheirLastDeliveriesAreSent(t *testing.T) {
+	withColdFiles(t, broker.Config{}, func(f *coldFixture) {
+		const messages = 200
+		c := f.Client()
+		c.Durable("idle")
+		c.MustConsume(c.Durable("busy"), queue.Consumer{Tag: "c", NoAck: true})
+		for range messages {
+			c.Send("idle", "kept")
+			c.Send("busy", randomBody(4000))
+		}
+		coretest.Elapse(time.Minute)
+		c.Received(messages)
+		coretest.Elapse(time.Minute)
+		if left := logBytes(f.Fixture); left > 300<<10 {
+			f.Errorf("the log still has %d bytes: %+v", left, f.Broker.CompactionStats())
+		}
 	})
 }

@@ -10,17 +10,10 @@ import (
 //
 // Without the segments the follower needs a copy. That may include every compacted file, since members compact independently. So the
 // segments stay until they outweigh those files, and a return costs about as much as the follower has missed.
-func worthKeeping(files []wal.SegmentInfo, synced segment.LSN, allowance int64) bool {
-	var compacted, missed int64
-	for _, f := range files {
-		switch {
-		case f.Last > synced && f.Old: // the follower needs a copy anyway
-			return false
-		case f.Last > synced:
-			missed += f.Size
-		case f.Old:
-			compacted += f.Size
-		}
+func worthKeeping(log *wal.Log, synced segment.LSN, allowance int64) bool {
+	all := log.TotalsFrom(0)
+	if all.OldFiles == 0 || all.LastOld > synced { // a copy has only the missed segments, or is needed anyway
+		return false
 	}
-	return compacted > 0 && missed <= min(compacted, allowance)
+	return log.TotalsFrom(synced+1).Bytes <= min(all.OldBytes, allowance)
 }

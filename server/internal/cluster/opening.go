@@ -160,8 +160,7 @@ const keepFor = 10 * time.Second
 func (o *opening) needed() segment.LSN {
 	oldest, absent, free := o.followerPositions()
 	for _, synced := range absent {
-		allowance := int64((free - min(free, o.replica.cfg.DiskFree())) / 2) // as for the history
-		if worthKeeping(o.log.Segments(), synced, allowance) {
+		if worthKeeping(o.log, synced, store.HistoryAllowance(free, o.replica.cfg.DiskFree())) {
 			oldest = min(oldest, synced)
 		}
 	}

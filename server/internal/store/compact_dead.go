@@ -19,8 +19,9 @@ type pass struct {
 	picker   filePicker
 	pressure pressure
 
-	replaced int // groups
-	faults   []error
+	replaced    int  // groups
+	awaitsSends bool // unsent deliveries count for some file
+	faults      []error
 }
 
 // beginPass lists the files. The caller must hold r.passing.
@@ -59,6 +60,8 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 	switch {
 	case p.replaced > 0: // small results may merge, and the pressure has changed
 		wait = 0
+	case p.awaitsSends:
+		wait = min(wait, sendTime)
 	case slices.ContainsFunc(p.candidates(), func(f logFile) bool { return !f.kept && !f.quiet && f.isHalfDead() }):
 		wait = min(wait, watchTime)
 	}

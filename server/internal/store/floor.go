@@ -106,7 +106,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	kept := s.History()
 	r, _ := s.retention()
 	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
-		r.most = min(r.most, historyAllowance(cluster.Room(), s.cfg.DiskFree()))
+		r.most = min(r.most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))
 	}
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
@@ -191,7 +191,7 @@ func (s *Store) retention() (r retention, tight bool) {
 	const room = 8 // segments
 	r = retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: math.MaxInt64}
 	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
-		r.most = historyAllowance(free, s.cfg.DiskFree())
+		r.most = HistoryAllowance(free, s.cfg.DiskFree())
 		tight = r.most < max(s.cfg.RetainBytes, room*s.cfg.SegmentSize)
 	}
 	return r, tight

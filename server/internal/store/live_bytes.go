@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // The compactor finds the live bytes of a file in two steps:
@@ -34,6 +35,9 @@ type fileNotes struct {
 
 	// The last measurement: the bytes on disk of the live messages, and the estimate at that time. The latter is 0 if there was none.
 	messages, estimate int64
+	// The bytes that had left their queues then, but were not sent yet. The end of a send changes no estimate, so they count for sendTime.
+	sending  int64
+	measured time.Time
 	// The bytes of settlements and other records that compaction has had to keep. They count as needed for coldAge.
 	others    int64
 	compacted time.Time
@@ -41,8 +45,29 @@ type fileNotes struct {
 	compressed int64 // the estimated size of a segment after compression, or 0
 }
 
+// sendTime is how long a measurement counts unsent deliveries as needed.
+const sendTime = 2 * time.Second
+
+// measure sets the bytes of the messages in the file that begins with record first. After an error the notes are unchanged.
+func (n *fileNotes) measure(log *wal.Log, first segment.LSN, live *liveRecords) (err error) {
+	var queued int64
+	if live.entries > 0 {
+		queued, err = log.NeededSize(first, live.isQueued)
+	}
+	needed := queued
+	if len(live.sent) > 0 && err == nil {
+		needed, err = log.NeededSize(first, live.needs)
+	}
+	if err == nil {
+		n.messages, n.sending, n.measured = queued, needed-queued, time.Now()
+	}
+	return err
+}
+
 // isMeasured reports whether the last measurement still holds. An estimate of 0 does not change when the last message leaves.
-func (f *logFile) isMeasured() bool { return f.estimate > 0 && f.estimate == f.notes.estimate }
+func (f *logFile) isMeasured() bool {
+	return f.estimate > 0 && f.estimate == f.notes.estimate && f.notes.sending == 0
+}
 
 // isDoubtful reports whether much more of a file may be dead than its estimate suggests.
 func (f *logFile) isDoubtful(urgent bool) bool {
@@ -114,6 +139,9 @@ func (p *pass) setNeeded(f *logFile, messages int64) {
 	if f.notes.others > 0 && !f.hasDeadTopology(p.picker.snapshot) && time.Since(f.notes.compacted) < coldAge {
 		messages += f.notes.others
 	}
+	if f.notes.sending > 0 && time.Since(f.notes.measured) < sendTime {
+		messages, p.awaitsSends = messages+f.notes.sending, true
+	}
 	f.needed = min(messages, f.size-segment.HeaderSize)
 }
 
@@ -127,14 +155,12 @@ func (p *pass) measure(files []logFile) (entries int, err error) {
 		return 0, err
 	}
 	for i := range files {
-		f, messages := &files[i], int64(0)
-		if live.entries > 0 {
-			if messages, err = p.store.Log.NeededSize(f.first, live.isQueued); err != nil {
-				messages = f.estimateOnDisk() // the file is gone, or a compaction or the scrubber will report it
-			}
+		f := &files[i]
+		if err := f.notes.measure(p.store.Log, f.first, live); err != nil {
+			f.notes.messages = f.estimateOnDisk() // the file is gone, or a compaction or the scrubber will report it
 		}
-		f.notes.messages, f.notes.estimate = messages, f.estimate
-		p.setNeeded(f, messages)
+		f.notes.estimate = f.estimate
+		p.setNeeded(f, f.notes.messages)
 	}
 	return live.entries, nil
 }

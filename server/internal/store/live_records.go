@@ -268,8 +268,7 @@ func (set *liveRecords) covers(span segment.Range, by segment.LSN) bool {
 	return next > span.To
 }
 
-// isQueued reports whether a queue has a publish of the range. Measurements count only those: they are kept until the queues change, which
-// the end of a send does not do.
+// isQueued reports whether a queue has a publish of the range.
 func (set *liveRecords) isQueued(lsn segment.LSN) bool { return set.union.Contains(uint64(lsn)) }
 
 // needs reports whether a publish of the range is live.

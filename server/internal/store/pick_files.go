@@ -242,9 +242,9 @@ func (r *retention) release(files []logFile, floor segment.LSN, worstCase bool) 
 	return released
 }
 
-// historyAllowance returns the bytes of history that a disk allows: half of the free space above the log's own limit. History therefore
+// HistoryAllowance returns the bytes of history that a disk allows: half of the free space above the log's own limit. History therefore
 // shrinks long before the disk is full.
-func historyAllowance(free, limit uint64) int64 {
+func HistoryAllowance(free, limit uint64) int64 {
 	if free <= limit {
 		return 0
 	}

@@ -183,7 +183,7 @@ func TestHistoryLeavesHalfOfTheFreeDisk(t *testing.T) {
 		free, limit uint64
 		want        int64
 	}{{0, 0, 0}, {100, 0, 50}, {100, 50, 25}, {100, 100, 0}, {100, 1 << 62, 0}, {1<<64 - 1, 0, 1 << 62}} {
-		if got := historyAllowance(c.free, c.limit); got != c.want {
+		if got := HistoryAllowance(c.free, c.limit); got != c.want {
 			t.Errorf("%d free, %d not to be touched: %d, want %d", c.free, c.limit, got, c.want)
 		}
 	}

@@ -56,7 +56,7 @@ func (s *Store) pressure() pressure {
 	return pressureOf(s.Log.TotalsFrom(0).Bytes, roomOf(history.most), s.cfg.SegmentSize, tight)
 }
 
-// roomOf is the inverse of historyAllowance: it returns the free bytes above the log's limit.
+// roomOf is the inverse of HistoryAllowance: it returns the free bytes above the log's limit.
 func roomOf(allowance int64) int64 { return 2 * min(allowance, 1<<61) }
 
 // Publishers can fill a disk faster than compaction frees it. The disk alarm would then stop and release them about once a second. So

@@ -75,6 +75,9 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
 	if len(group) != 1 || !group[0].old || group[0].hasDeadTopology(p.store.Log.SnapshotLSN()) {
 		return false
 	}
+	if n := group[0].notes; !n.compacted.IsZero() && n.messages+n.sending+n.others < group[0].size-segment.HeaderSize { // messages have left since
+		return false
+	}
 	defer live.rewind()
 	cursor := p.store.Log.Cursor(live.from)
 	defer cursor.Close()
@@ -102,8 +105,8 @@ func (p *pass) noteCompacted(group []logFile, live *liveRecords, size int64, cle
 		notes.epoch = info.Epoch
 		break
 	}
-	notes.messages, _ = p.store.Log.NeededSize(live.from, live.isQueued) // after an error, all bytes count as others
-	notes.others = size - segment.HeaderSize - notes.messages
+	_ = notes.measure(p.store.Log, live.from, live) // after an error, all bytes count as others
+	notes.others = size - segment.HeaderSize - notes.messages - notes.sending
 	for i := range group {
 		f := &group[i]
 		notes.estimate += f.estimate
