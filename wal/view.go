@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -15,6 +16,7 @@ type View struct {
 	log     *Log         // whose records just appended are not checked; nil = another process writes
 	current *segmentFile // of the record given last; holds a lease
 	held    []*segmentFile
+	pinned  int // the first files of held; see Pin
 
 	prefetcher
 	fetcher
@@ -51,18 +53,35 @@ func (v *View) at(lsn segment.LSN) (*segmentFile, error) {
 
 // Release gives all leases back. Records that the view gave are invalid from then on.
 func (v *View) Release() {
-	for i, s := range v.held {
-		v.files.markRead(s)
-		s.mapping.Release()
-		v.held[i] = nil
-	}
-	v.held, v.current = v.held[:0], nil
-	v.loaded = pageRange{}
+	v.pinned = 0
+	v.ReleaseUnpinned()
 	v.releaseBlocks()
 	v.releaseCopies()
 	if len(v.spaces) > 0 {
 		v.releaseFetched()
 	}
+}
+
+// Pin keeps the record given last valid through ReleaseUnpinned, until Release.
+func (v *View) Pin() {
+	if i := slices.Index(v.held, v.current); i >= v.pinned {
+		v.held[i], v.held[v.pinned] = v.held[v.pinned], v.current
+		v.pinned++
+	}
+}
+
+// PinnedFiles returns the number of files with pinned records.
+func (v *View) PinnedFiles() int { return v.pinned }
+
+// ReleaseUnpinned is Release for the records that are not pinned. Call it before a wait that a client controls: a leased file keeps its
+// disk space even after compaction has deleted it.
+func (v *View) ReleaseUnpinned() {
+	for _, s := range v.held[v.pinned:] {
+		v.files.markRead(s)
+		s.mapping.Release()
+	}
+	clear(v.held[v.pinned:])
+	v.held, v.current, v.loaded = v.held[:v.pinned], nil, pageRange{}
 }
 
 // enter makes the segment of lsn the current one.

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -39,14 +38,11 @@ type Outlet struct {
 	bytes, messages atomic.Int64
 	starved         atomic.Bool // a consumer was skipped for lack of room
 
-	mu     sync.Mutex
-	unsent []unsentBatch // oldest first; the log must keep these records, although no-ack deliveries have left their queues
-}
-
-// unsentBatch describes one batch of deliveries passed to a connection.
-type unsentBatch struct {
-	messages       int
-	floor, ceiling segment.LSN // lowest and highest LSN in the batch
+	// The log must keep the records of unsent deliveries, although no-ack deliveries have left their queues. They are listed one by one,
+	// because a range would also keep all the dead messages of other queues that lie between them.
+	mu      sync.Mutex
+	records []segment.LSN // in the order of delivery
+	sent    int           // how many of records are sent
 }
 
 func (o *Outlet) init(c *Connection) {
@@ -106,12 +102,12 @@ func (o *Outlet) passOn() {
 	if o.autoAcks != nil {
 		o.autoAcks.passed += uint64(len(o.pending))
 	}
-	floor, ceiling := o.pending[0].LSN, o.pending[0].LSN
-	for i := range o.pending {
-		floor, ceiling = min(floor, o.pending[i].LSN), max(ceiling, o.pending[i].LSN)
-	}
 	o.mu.Lock()
-	o.unsent = append(o.unsent, unsentBatch{len(o.pending), floor, ceiling})
+	records := o.records
+	for i := range o.pending {
+		records = append(records, o.pending[i].LSN)
+	}
+	o.records = records
 	o.mu.Unlock()
 	added := int64(len(o.pending))
 	messages, bytes := o.messages.Add(added), o.bytes.Add(o.pendingBytes) // before the sink can report them as sent
@@ -140,19 +136,23 @@ func (o *Outlet) SentSome(messages int, bytes int64) (resume bool) {
 	if o.autoAcks != nil {
 		o.autoAcks.sent.Add(uint64(messages))
 	}
-	o.mu.Lock()
-	n, rest := 0, messages
-	for ; n < len(o.unsent) && o.unsent[n].messages <= rest; n++ {
-		rest -= o.unsent[n].messages
-	}
-	o.unsent = slices.Delete(o.unsent, 0, n)
-	if rest > 0 && len(o.unsent) > 0 {
-		o.unsent[0].messages -= rest
-	}
-	o.mu.Unlock()
+	o.forgetRecords(messages)
 	left := o.messages.Add(-int64(messages))
 	leftBytes := o.bytes.Add(-bytes)
 	return left <= maxOutletMessages/2 && leftBytes <= maxOutletBytes/2 && o.starved.Swap(false)
+}
+
+// forgetRecords removes the records of the oldest deliveries. It moves the others only when that costs no more than has been sent.
+func (o *Outlet) forgetRecords(deliveries int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sent = min(o.sent+deliveries, len(o.records))
+	switch unsent := o.records[o.sent:]; {
+	case len(unsent) == 0 && cap(o.records) > 4*maxOutletMessages:
+		o.records, o.sent = nil, 0
+	case len(unsent) <= o.sent:
+		o.records, o.sent = append(o.records[:0], unsent...), 0
+	}
 }
 
 // Resume resumes the consumers that were skipped because the outlet was full.
@@ -166,34 +166,18 @@ func (o *Outlet) Resume() {
 
 func (o *Outlet) countUnsent() int { return int(o.messages.Load()) }
 
-// eachUnsent visits the deliveries that the connections have yet to send.
-func (vh *VHost) eachUnsent(visit func(unsentBatch)) {
+// EachUnsent implements [state.Leader].
+func (vh *VHost) EachUnsent(visit func([]segment.LSN)) {
 	vh.connections.Lock()
 	defer vh.connections.Unlock()
 	for c := range vh.connections.open {
-		c.Outlet.mu.Lock()
-		for _, b := range c.Outlet.unsent {
-			visit(b)
+		o := &c.Outlet
+		o.mu.Lock()
+		if o.sent < len(o.records) {
+			visit(o.records[o.sent:])
 		}
-		c.Outlet.mu.Unlock()
+		o.mu.Unlock()
 	}
-}
-
-// AppendSending implements [state.Leader].
-func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	vh.eachUnsent(func(b unsentBatch) {
-		if b.floor <= to && b.ceiling >= from {
-			dst = append(dst, segment.Range{From: max(b.floor, from), To: min(b.ceiling, to)})
-		}
-	})
-	return dst
-}
-
-// SendingFloor implements [state.Leader].
-func (vh *VHost) SendingFloor() segment.LSN {
-	floor := ^segment.LSN(0)
-	vh.eachUnsent(func(b unsentBatch) { floor = min(floor, b.floor) })
-	return floor
 }
 
 // connectionOf returns the connection that a session delivers to.

@@ -28,6 +28,9 @@ const (
 	copyStep = 128 << 10
 	// readAhead is the number of records that are read ahead of a consumer.
 	readAhead = 64
+	// maxSplicedFiles is the number of log files after which a write copies further bodies, up to copyStep. A client that does not read
+	// keeps those files on the disk.
+	maxSplicedFiles = 3
 )
 
 // Output gathers bytes for one write, and accounts for the deliveries among them. One goroutine at a time may use it.
@@ -65,7 +68,7 @@ type Output struct {
 type splice struct {
 	at    int
 	piece []byte
-	of    *queue.Delivery // nil if the piece is not from the log
+	of    *queue.Delivery // nil if the piece belongs to no delivery
 	body  wal.Body        // the piece, if it is sent from its file
 }
 
@@ -93,11 +96,12 @@ func (o *Output) Fail() {
 // ShouldSplice reports whether a body of the given size should go to [Output.Splice] rather than to Buf. WebSocket copies anyway, and
 // makes a frame of each piece. It splices only large bodies, so that a client that does not read pins no copy of one.
 func (o *Output) ShouldSplice(size int) bool {
-	return size >= SpliceFrom && !o.copies && (size > copyStep || o.conn.NonBlocking())
+	return size >= SpliceFrom && !o.copies && (size > copyStep || o.conn.NonBlocking() && o.View.PinnedFiles() < maxSplicedFiles)
 }
 
-// Splice adds piece, a part of d's body, without copying it.
+// Splice adds piece, a part of d's body, without copying it. A piece from the log must be in the record that View has given last.
 func (o *Output) Splice(piece []byte, d *queue.Delivery) {
+	o.View.Pin()
 	o.splices = append(o.splices, splice{at: len(o.Buf), piece: piece, of: d})
 	o.spliced += len(piece)
 }
@@ -188,6 +192,7 @@ func (o *Output) Flush() (n int) {
 	}
 	if !o.failed && len(o.Buf)+o.spliced+o.sealed > 0 {
 		o.beginWrite()
+		o.View.ReleaseUnpinned()
 		var err error
 		if n, err = o.write(); err != nil {
 			if errors.Is(err, syscall.EFAULT) {

@@ -95,9 +95,8 @@ type Leader interface {
 	ClientState(key string, lsn segment.LSN)
 	// WakeAt asks for a call of [Windows.Sweep] at the given time. The state lock is held.
 	WakeAt(ms int64)
-	// SendingFloor returns the oldest record not yet sent to a client. AppendSending appends the parts of a range that may be unsent.
-	SendingFloor() segment.LSN
-	AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range
+	// EachUnsent calls visit for each connection that has records to send. visit must not block, or keep the slice.
+	EachUnsent(visit func([]segment.LSN))
 }
 
 // Leader returns the host's leader. It is never nil: a host without clients has one that does nothing.
@@ -119,9 +118,7 @@ func (n noLeader) UnlockAndDispatchAt(int64) { n.UnlockAndDispatch() }
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
 func (noLeader) ClientState(string, segment.LSN)           {}
 func (noLeader) WakeAt(int64)                              {}
-func (noLeader) SendingFloor() segment.LSN                 { return ^segment.LSN(0) }
-
-func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.Range { return dst }
+func (noLeader) EachUnsent(func([]segment.LSN))            {}
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -305,7 +306,7 @@ func (s *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Que
 			}
 			visit(h, q)
 		}
-		floor = min(floor, h.Leader().SendingFloor())
+		h.Leader().EachUnsent(func(records []segment.LSN) { floor = min(floor, slices.Min(records)) })
 	}
 	return floor
 }

@@ -55,7 +55,7 @@ func (n *fileNotes) measure(log *wal.Log, first segment.LSN, live *liveRecords) 
 		queued, err = log.NeededSize(first, live.isQueued)
 	}
 	needed := queued
-	if len(live.sent) > 0 && err == nil {
+	if !live.sent.IsEmpty() && err == nil {
 		needed, err = log.NeededSize(first, live.needs)
 	}
 	if err == nil {

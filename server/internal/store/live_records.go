@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -27,7 +26,7 @@ type liveRecords struct {
 	asOf    segment.LSN
 	entries int                              // live entries within the range
 	queues  map[segment.QueueID][]*liveRange // for every existing queue, one range for each level that has entries
-	sent    []segment.Range                  // handed to connections, which may not have sent them yet
+	sent    roaring64.Bitmap                 // handed to connections, which may not have sent them yet
 	union   roaring64.Bitmap                 // the records of all entries
 	files   []logFile                        // of the log, with their notes
 
@@ -92,9 +91,14 @@ func (set *liveRecords) gather(s *Store) error {
 	}
 	// This follows the queues, so a message delivered meanwhile was either live in its queue or is found here.
 	for _, h := range set.hosts {
-		set.sent = h.Leader().AppendSending(set.sent, set.from, set.to)
+		h.Leader().EachUnsent(func(records []segment.LSN) {
+			for _, lsn := range records {
+				if set.from <= lsn && lsn <= set.to {
+					set.sent.Add(uint64(lsn))
+				}
+			}
+		})
 	}
-	slices.SortFunc(set.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
 	return nil
 }
 
@@ -206,9 +210,7 @@ func (set *liveRecords) holds(id segment.QueueID, lsn segment.LSN) bool {
 	return false
 }
 
-func (set *liveRecords) beingSent(lsn segment.LSN) bool {
-	return slices.ContainsFunc(set.sent, func(r segment.Range) bool { return r.From <= lsn && lsn <= r.To })
-}
+func (set *liveRecords) beingSent(lsn segment.LSN) bool { return set.sent.Contains(uint64(lsn)) }
 
 // needsSettle reports whether the log still has a message that this settlement removes from its queue.
 func (set *liveRecords) needsSettle(r segment.Record) bool {

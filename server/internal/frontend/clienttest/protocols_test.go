@@ -294,7 +294,7 @@ type fixture struct {
 func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 	t.Helper()
 	const anyPort = "127.0.0.1:0"
-	cfg.Data, cfg.SegmentSize = t.TempDir(), segmentSize
+	cfg.Data, cfg.SegmentSize = t.TempDir(), cmp.Or(cfg.SegmentSize, segmentSize)
 	cfg.NoHeartbeat = true // the clients send none, and those of AMQP 1.0 cannot decline them
 	cfg.Listen, cfg.MQTT.Listen, cfg.STOMP.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort, anyPort
 	if tr == overTLS || tr == overProxyTLS {
