@@ -73,27 +73,13 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 	if head, err = s.makeCopy(dir); err != nil {
 		return head, err
 	}
-	answered := func() error {
-		var result copyResult
-		if err := c.readJSON(&result); err != nil || result.Error == "" {
-			head.omit(result.Has)
-			return err
-		}
-		if result.Damaged { // on either node's disk
-			if report, err := wal.Verify(filepath.Join(dir, logDir)); err == nil && len(report.Faults) > 0 {
-				s.opening.Damaged(report.Faults[0])
-				return fmt.Errorf("%s; the leader's log is damaged: if no node has a sound copy, see 'Damage on every node' in docs/troubleshooting.md", result.Error)
-			}
-		}
-		return errors.New(result.Error)
-	}
 	// The log keeps its files meanwhile, so a follower that hangs must not hold them for ever.
 	allow := func(bytes int64) {
 		c.SetDeadline(time.Now().Add(time.Minute + time.Duration(bytes/slowestCopy)*time.Second))
 	}
 	total := head.bytes() // a damaged follower also checks the files that it has
 	allow(total)
-	if err := errors.Join(c.writeJSON(&head), answered()); err != nil {
+	if err := errors.Join(c.writeJSON(&head), s.readCopyResult(c, dir, &head)); err != nil {
 		return head, err
 	}
 	buf := make([]byte, frameTarget)
@@ -109,9 +95,37 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 			return head, err
 		}
 		s.unsent.Add(-f.Size)
+		s.unlinkCopied(dir, f)
 	}
 	allow(total)
-	return head, answered()
+	return head, s.readCopyResult(c, dir, &head)
+}
+
+// readCopyResult reads an answer about the copy in dir, and leaves in head only the files that the follower lacks.
+func (s *sender) readCopyResult(c *conn, dir string, head *copyHead) error {
+	var result copyResult
+	if err := c.readJSON(&result); err != nil || result.Error == "" {
+		s.unlinkCopied(dir, head.omit(result.Has)...)
+		return err
+	}
+	if result.Damaged && s.verifiesCopy { // the damage may be on either node's disk
+		if report, err := wal.Verify(filepath.Join(dir, logDir)); err == nil && len(report.Faults) > 0 {
+			s.opening.Damaged(report.Faults[0])
+			return fmt.Errorf("%s; the leader's log is damaged: if no node has a sound copy, see 'Damage on every node' in docs/troubleshooting.md", result.Error)
+		}
+	}
+	s.verifiesCopy = s.verifiesCopy || result.Damaged
+	return errors.New(result.Error)
+}
+
+// unlinkCopied removes the links to files that the follower has, so that compaction can free their space during a long copy.
+func (s *sender) unlinkCopied(dir string, files ...copyFile) {
+	if s.verifiesCopy {
+		return
+	}
+	for _, f := range files {
+		_ = os.Remove(filepath.Join(dir, f.Name)) // the whole folder is removed later
+	}
 }
 
 // copyBytes is io.CopyN with a buffer.

@@ -229,6 +229,7 @@ func (r *replica) makeRoom(bytes uint64) error {
 	defer r.mu.Unlock()
 	if free+replaceable >= needed && r.state.Origin != 0 && spareVoters(r.viewLocked(), r.id.String()) >= 0 {
 		r.cancel(&damageError{error: errOutdated, usable: true})
+		return errOutdated
 	}
 	return fmt.Errorf("it needs %d bytes, and node %s has %d free; make room there, or empty its data folder", bytes, r.cfg.Name, free)
 }
@@ -280,10 +281,14 @@ func (r *replica) dropIncomingLocked() {
 func (f copyFile) logName() (string, bool) { return strings.CutPrefix(f.Name, logDir+"/") }
 
 // omit removes log files from the list. names is sorted.
-func (h *copyHead) omit(names []string) {
+func (h *copyHead) omit(names []string) (omitted []copyFile) {
 	h.Files = slices.DeleteFunc(h.Files, func(f copyFile) bool {
 		name, inLog := f.logName()
 		_, found := slices.BinarySearch(names, name)
+		if inLog && found {
+			omitted = append(omitted, f)
+		}
 		return inLog && found
 	})
+	return omitted
 }

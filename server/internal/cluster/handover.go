@@ -215,11 +215,13 @@ func (o *opening) checkFitLocked() {
 	case time.Since(o.since) < shortestTerm:
 	case time.Since(o.unfitAt) < unfitFor:
 		why = o.unfit
+	case o.needsRoomOfLocked(successor):
+		why = "its disk is full"
 	case r.state.Membership.spare(func(m member) bool { return m.ID != r.id && of(m.ID).caughtUp }) < 0:
 		// The others are no majority, so the cluster depends on this disk whoever leads.
 	case o.opened == nil && time.Since(o.since) > slowOpen:
 		why = "its data folder does not open"
-	case r.own.DiskFull:
+	case o.opened == nil && r.own.DiskFull: // an open broker calls LowOnDisk
 		why = "its disk is full"
 	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && r.pauses.since(r.unsynced[0].at) > limit:
 		why, r.gaveWayAt = "its disk is slow", time.Now()
@@ -227,7 +229,8 @@ func (o *opening) checkFitLocked() {
 		why, r.gaveWayAt = "its disk does not answer", time.Now()
 	}
 	if why != "" {
-		if o.handOverLocked(successor, why); blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain
+		o.handOverLocked(successor, why)
+		if blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain
 			o.endTerm()
 		}
 	}

@@ -156,7 +156,8 @@ func (o *opening) HandOver(why string) {
 const keepFor = 10 * time.Second
 
 // needed returns the oldest record that a follower is waiting for. Without this a node that gets a copy under load might never catch
-// up, because the files after the copy would be gone by the time it has it.
+// up, because the files after the copy would be gone by the time it has it. That holds on a full disk too: publishers are blocked then,
+// so the follower soon catches up.
 func (o *opening) needed() segment.LSN {
 	oldest, absent, free := o.followerPositions()
 	for _, synced := range absent {
@@ -172,7 +173,7 @@ func (o *opening) followerPositions() (oldest segment.LSN, absent []segment.LSN,
 	r := o.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if o != r.leading || r.own.DiskFull {
+	if o != r.leading {
 		return 0, nil, 0
 	}
 	oldest = math.MaxUint64
@@ -235,6 +236,7 @@ type leadership struct {
 	handingOver  bool
 	unfit        string // why the node wants to hand over
 	unfitAt      time.Time
+	lowDisk      lowDisk
 	barrierSince time.Time // when the pending check of the append lock began
 }
 

@@ -33,11 +33,12 @@ type sender struct {
 	copying   segment.LSN // the log is needed from here on, for a copy that is under way
 
 	// Owned by the goroutine.
-	link      link
-	next      uint64       // the index that continues what was sent
-	entries   *wal.Entries // at next; nil if that has to be located
-	frame     []byte
-	copyPause time.Duration
+	link         link
+	next         uint64       // the index that continues what was sent
+	entries      *wal.Entries // at next; nil if that has to be located
+	frame        []byte
+	copyPause    time.Duration
+	verifiesCopy bool // the last copy arrived damaged, so the next one stays whole until it is answered
 }
 
 func (o *opening) senderLocked(id memberID) *sender {
@@ -198,8 +199,8 @@ func (s *sender) copyFolder() {
 	sent, err := s.sendCopy()
 	if err == nil {
 		r.logger.Info("a copy of the data folder was sent", "to", s.link.name, "bytes", sent.bytes(), "duration", time.Since(start))
-		s.next, s.entries, s.copyPause = sent.Index+1, nil, 0
-	} else if result = raft.SnapshotFailure; s.ctx.Err() == nil {
+		s.next, s.entries, s.copyPause, s.verifiesCopy = sent.Index+1, nil, 0, false
+	} else if result = raft.SnapshotFailure; s.ctx.Err() == nil && !errors.Is(err, errNotOpen) {
 		r.logger.Warn("a copy of the data folder could not be sent; it will be tried again", "to", s.link.name, "error", err)
 	}
 	r.mu.Lock()

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type sim struct {
 
 // machine is one node's folder, settings and disk. Tests change the settings while it is stopped.
 type machine struct {
+	free atomic.Uint64 // bytes on its disk unless that is full; 0 is plenty
+
 	sim         *sim
 	name, data  string
 	peers       []string
@@ -258,7 +261,7 @@ func (m *machine) disk() wal.Disk {
 			if m.full.Load() {
 				return 0, nil
 			}
-			return 1 << 40, nil
+			return cmp.Or(m.free.Load(), 1<<40), nil
 		},
 	}
 }

@@ -50,10 +50,11 @@ func (m *Monitor) DiskLeft(n Node) (time.Duration, bool) {
 func (m *Monitor) diskFills(n Node) (Finding, bool) {
 	const advice = "free up disk space, consume or purge backlogs, shorten the retention of streams, or lower --retain-bytes"
 	if n.Alarms&alarm.Disk != 0 {
-		return Finding{
-			Kind: DiskFills, Urgent: true, Advice: advice,
-			Text: fmt.Sprintf("disk alarm: %s free in %s, minimum %s; publishers are blocked", units.RoundSize(n.DiskFree), n.Folder, units.RoundSize(n.DiskFreeLimit)),
-		}, true
+		text := fmt.Sprintf("disk alarm: %s free in %s, minimum %s; publishers are blocked", units.RoundSize(n.DiskFree), n.Folder, units.RoundSize(n.DiskFreeLimit))
+		if n.DiskFree >= n.DiskFreeLimit {
+			text += " until another log file fits here, and on a majority of a cluster's nodes"
+		}
+		return Finding{Kind: DiskFills, Urgent: true, Advice: advice, Text: text}, true
 	}
 	left, fills := m.DiskLeft(n)
 	if !fills || left > fillsWithin {

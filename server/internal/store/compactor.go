@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -41,7 +40,7 @@ type Compactor struct {
 	kick  chan struct{} // capacity 1; requests a pass
 	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
 
-	freeingUntil atomic.Int64 // in ms; see PublishRate
+	freeing freeing // see PublishRate
 
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record

@@ -1,10 +1,6 @@
 package store
 
-import (
-	"math"
-	"slices"
-	"time"
-)
+import "slices"
 
 // A file is compacted when at most a certain percentage of it is live. At p percent, compaction writes up to p/(100-p) bytes for each
 // byte that it frees. So the percentage starts low, and rises as the disk fills.
@@ -58,35 +54,3 @@ func (s *Store) pressure() pressure {
 
 // roomOf is the inverse of HistoryAllowance: it returns the free bytes above the log's limit.
 func roomOf(allowance int64) int64 { return 2 * min(allowance, 1<<61) }
-
-// Publishers can fill a disk faster than compaction frees it. The disk alarm would then stop and release them about once a second. So
-// while compaction is urgent, they may use only a part of the remaining room each second, and settle at the rate that compaction sustains.
-// If there is nothing to compact, they are not slowed down, and the alarm tells the operator.
-const (
-	roomLasts        = 4       // seconds, at the permitted rate
-	leastPublishRate = 4 << 20 // bytes per second
-	// freeingLasts bridges the gaps between urgent compactions.
-	freeingLasts = 10 * time.Second
-)
-
-// beginFreeing notes an urgent compaction, which lasts until end is called.
-func (r *Compactor) beginFreeing() (end func()) {
-	r.freeingUntil.Store(math.MaxInt64)
-	return func() { r.freeingUntil.Store(r.store.cfg.Now() + freeingLasts.Milliseconds()) }
-}
-
-// MayLimitPublishers reports whether PublishRate may return a limit. It is cheap.
-func (r *Compactor) MayLimitPublishers() bool { return r.freeingUntil.Load() != 0 }
-
-// PublishRate returns how many bytes per second all publishers together may send now, or 0 if there is no limit.
-func (r *Compactor) PublishRate() int64 {
-	s := r.store
-	if until := r.freeingUntil.Load(); until < s.cfg.Now() {
-		r.freeingUntil.CompareAndSwap(until, 0)
-		return 0
-	}
-	if !s.pressure().urgent() {
-		return 0
-	}
-	return max(usableRoom(roomOf(s.Allowance()), s.cfg.SegmentSize)/roomLasts, leastPublishRate)
-}

@@ -34,3 +34,15 @@ func TestSurveysVisitNoMoreFilesPerSecondInALongerLog(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishersWithoutRoomAreSlowerThanCompaction(t *testing.T) {
+	var f freeing
+	for _, perSecond := range []int64{500 << 20, 2 << 20, 200 << 10, 6 << 20} {
+		for range 100 {
+			f.end(0, 100, perSecond/10)
+		}
+		if got := f.publishRate(0); got >= perSecond || got < min(perSecond/3, maxRateWithoutRoom) {
+			t.Errorf("compaction frees %d bytes per second, and publishers get %d", perSecond, got)
+		}
+	}
+}

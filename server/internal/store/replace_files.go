@@ -13,9 +13,10 @@ import (
 // replace compacts one group of files, in the steps that [Compactor] lists. onRecord is called for each record read, and may end ctx.
 func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error {
 	s, group := p.store, within(p.files, v.from, v.to)
-	urgent := s.pressure().urgent()
+	urgent, began, freed := s.pressure().urgent(), s.cfg.Now(), int64(0)
 	if urgent {
-		defer p.beginFreeing()()
+		p.freeing.begin()
+		defer func() { p.freeing.end(began, s.cfg.Now(), freed) }()
 	}
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
@@ -51,7 +52,7 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		return err
 	}
 	p.noteCompacted(group, live, got.WrittenBytes, live.asOf)
-	p.replaced++
+	p.replaced, freed = p.replaced+1, v.size-got.WrittenBytes
 	p.report(v, got)
 	return nil
 }

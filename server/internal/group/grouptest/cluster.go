@@ -114,6 +114,9 @@ func (c *Cluster) HandOver(why string) {
 	c.asked.handOvers = append(c.asked.handOvers, why)
 }
 
+// LowOnDisk implements group.Cluster.
+func (c *Cluster) LowOnDisk() { c.HandOver("its disk is full") }
+
 // SetLease gives or takes the lease.
 func (c *Cluster) SetLease(leased bool) {
 	if c.unleased.Store(!leased); leased {

@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// The members of a cluster store the same records, so their disks tend to fill together. A handover between such nodes gains nothing. It
+// disconnects all clients, and restarts every copy that is being sent. So a leader whose disk blocks publishers first waits for compaction,
+// unless its successor has much more room.
+const (
+	ampleRoomPercent = 5 // of the log's size, above the limit for free space
+	lowDiskPatience  = time.Minute
+)
+
+// lowDisk is the latest period in which the leader's disk has blocked publishers.
+type lowDisk struct{ since, until time.Time }
+
+func (d *lowDisk) note(now time.Time) {
+	if now.After(d.until) {
+		d.since = now
+	}
+	d.until = now.Add(unfitFor)
+}
+
+// LowOnDisk implements group.Cluster.
+func (o *opening) LowOnDisk() {
+	o.replica.mu.Lock()
+	defer o.replica.mu.Unlock()
+	o.lowDisk.note(time.Now())
+}
+
+// needsRoomOfLocked reports whether this node should hand over to a successor for lack of disk space.
+func (o *opening) needsRoomOfLocked(successor member) bool {
+	r, now := o.replica, time.Now()
+	if now.After(o.lowDisk.until) {
+		return false
+	}
+	if o.log == nil || r.peers[successor.ID].report.DiskFree >= r.cfg.DiskFree()+uint64(o.log.TotalsFrom(0).Bytes*ampleRoomPercent/100) {
+		return true
+	}
+	getsCopy := func(m member) bool { return o.sendsCopyLocked(m.ID) }
+	return now.Sub(o.lowDisk.since) >= lowDiskPatience && !slices.ContainsFunc(r.state.Membership.Members, getsCopy)
+}
