@@ -30,6 +30,7 @@ func (b *Broker) watchAlarms() {
 		if b.alarms.Active()&alarm.Disk != 0 || b.voterIsFull() {
 			b.store.DiskIsLow()
 		}
+		b.store.Compactor.CheckPressure()
 		b.noticeGrowth()
 		before := written
 		written = b.log.Written()

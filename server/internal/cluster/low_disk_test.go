@@ -1,12 +1,13 @@
 package cluster_test
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
 
 func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
-	const limit = 1 << 20
 	for name, c := range map[string]struct {
 		room            uint64
 		atLeast, atMost time.Duration
@@ -21,10 +22,10 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 					leader.send(noise(9 << 10))
 				}
 				for _, m := range s.others(leader) {
-					m.free.Store(limit + c.room)
+					m.free.Store(freeLimit + c.room)
 				}
 				pass(15 * time.Second)
-				leader.free.Store(limit - 1)
+				leader.free.Store(freeLimit - 1)
 				began := time.Now()
 				for s.leader() == leader && time.Since(began) <= c.atMost {
 					pass(time.Second)
@@ -35,4 +36,35 @@ func TestFullLeaderHandsOverAtOnceOnlyToANodeWithAmpleRoom(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (m *machine) logBytes() (total int64) {
+	paths, _ := filepath.Glob(filepath.Join(m.data, "log", "0*")) // the pattern is valid
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			total += info.Size()
+		}
+	}
+	return total
+}
+
+// Another group, or another program, fills the disk.
+func TestIdleNodeCompactsWhenItsDiskFills(t *testing.T) {
+	evenCluster(t, func(s *sim) {
+		const messages, size = 200, 4000
+		leader := s.leader()
+		for range messages {
+			leader.send(noise(size))
+			s.must(leader.connect(func(c *client) error { return c.publish("churn", noise(size/2), time.Second) }))
+		}
+		pass(time.Minute)
+		for _, m := range append(s.others(leader), leader) {
+			before := m.logBytes()
+			m.free.Store(freeLimit + 80<<10)
+			pass(10 * time.Second)
+			if freed := before - m.logBytes(); freed < messages*size/3 {
+				t.Errorf("%s has freed %d of %d bytes", m.name, freed, before)
+			}
+		}
+	})
 }

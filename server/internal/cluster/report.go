@@ -67,6 +67,9 @@ func (r *replica) measure() {
 			o.log.SetKeepFree(keep) // the limit may have been reloaded
 		}
 		r.mu.Unlock()
+		if _, f := r.node.open(); f != nil {
+			f.CheckPressure()
+		}
 	}
 }
 

@@ -274,12 +274,15 @@ func (m *machine) resume() {
 	}
 }
 
+// freeLimit is the free disk space that each machine keeps.
+const freeLimit = 1 << 20
+
 func (m *machine) brokerConfig() broker.Config {
 	cfg := broker.Config{
 		Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second, Logger: m.logger(), Disk: m.disk(), IndexFS: store.UnsyncedFS(),
 		Clock: broker.Clock{Wall: m.wall},
 	}
-	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = 1<<20, cfg.Disk.Free
+	cfg.Alarms.DiskFree, cfg.Alarms.Sources.Free = freeLimit, cfg.Disk.Free
 	return cfg
 }
 

@@ -293,7 +293,7 @@ func (r *replica) keepFree() uint64 { return r.cfg.DiskFree() / 2 }
 
 func (r *replica) openFollower(o *opening) error {
 	cfg := r.cfg.Follower
-	cfg.Cluster, cfg.DiskFree = o, r.keepFree()
+	cfg.Cluster, cfg.DiskFree, cfg.AlarmFree = o, r.keepFree(), r.cfg.DiskFree
 	f, err := follower.Open(cfg)
 	if err != nil {
 		o.cancel()

@@ -30,6 +30,7 @@ func (r *Compactor) beginPass() *pass {
 	s.checkPeers()
 	p := &pass{Compactor: r, unlogged: s.raiseFloor()}
 	p.files, p.kept, p.pressure = s.logFiles(), s.protected(p.unlogged), s.pressure()
+	r.maxLive.Store(p.pressure.maxLive())
 	markKept(p.files, &p.kept)
 	p.picker = filePicker{
 		below: s.compactableBelow(&p.kept), snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -40,7 +41,8 @@ type Compactor struct {
 	kick  chan struct{} // capacity 1; requests a pass
 	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
 
-	freeing freeing // see PublishRate
+	freeing freeing      // see PublishRate
+	maxLive atomic.Int64 // of the pressure when the last pass began
 
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record
@@ -76,6 +78,15 @@ func newCompactor(s *Store) *Compactor {
 
 func (r *Compactor) wake() { chans.Signal(r.kick) }
 
+// CheckPressure asks for a pass if the disk has become nearly full since the last one. Call it regularly: other groups and other programs
+// fill the disk while this log is idle.
+func (r *Compactor) CheckPressure() {
+	if p := r.store.pressure(); p.urgent() && p.maxLive() > r.maxLive.Load() {
+		r.wake()
+	}
+}
+
+// Run makes passes until stop is closed.
 func (r *Compactor) Run(stop <-chan struct{}) {
 	ctx, cancel := contextUntil(context.Background(), stop)
 	defer cancel()

@@ -60,8 +60,8 @@ func (r *Compactor) PublishRate() int64 {
 	}
 	room := roomOf(s.Allowance())
 	if cluster := s.cfg.Term.Cluster(); cluster != nil {
-		// A voter without room for a segment has fallen behind, and must not hold up the others.
-		if least := roomOf(HistoryAllowance(cluster.Room(), s.cfg.DiskFree())); least > s.cfg.SegmentSize {
+		// A full voter falls behind, and must not hold up the others.
+		if least := roomOf(HistoryAllowance(cluster.Room(), s.cfg.DiskFree())); least > 0 {
 			room = min(room, least)
 		}
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	CheckpointBytes int64
 	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull.
 	DiskFree uint64
+	// AlarmFree returns the free bytes below which the node counts as full, and which compaction defends. The default is DiskFree.
+	AlarmFree func() uint64
 	// Direct and WriteBuffer are those of wal.Config.
 	Direct      wal.DirectWrites
 	WriteBuffer int64
@@ -58,6 +60,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Disk.Free == nil {
 		c.Disk.Free = wal.Free
+	}
+	if c.AlarmFree == nil {
+		c.AlarmFree = func() uint64 { return c.DiskFree }
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
@@ -126,7 +131,7 @@ func newFollower(cfg Config) *Follower {
 	f.store = store.New(st, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, SkipsDamage: cfg.SkipsDamage,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, IndexFS: cfg.IndexFS,
-		Free: cfg.Disk.Free, DiskFree: func() uint64 { return cfg.DiskFree },
+		Free: cfg.Disk.Free, DiskFree: cfg.AlarmFree,
 		Term: f.term, Journal: noJournal{f}, Logger: cfg.Logger, Now: now, Stop: f.stop, Failed: f.Err,
 		Deleting: new(sync.Mutex), // a virtual host is emptied within its batch
 		LogOpened: func(log *wal.Log) {
@@ -234,6 +239,9 @@ func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
 
 // KeepAll calls [store.Store.KeepAll].
 func (f *Follower) KeepAll() { f.store.KeepAll() }
+
+// CheckPressure lets compaction notice a disk that has filled while no records arrived.
+func (f *Follower) CheckPressure() { f.store.Compactor.CheckPressure() }
 
 // Backup calls [store.Store.Backup].
 func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) {
