@@ -68,3 +68,31 @@ func TestIdleNodeCompactsWhenItsDiskFills(t *testing.T) {
 		}
 	})
 }
+
+func TestLongCopyOutlastsAFullLeaderAndReleasesSentFiles(t *testing.T) {
+	evenCluster(t, func(s *sim) {
+		leader := s.leader()
+		for range 150 {
+			leader.send(noise(9 << 10))
+		}
+		emptied, other := s.others(leader)[0], s.others(leader)[1]
+		emptied.kill()
+		emptied.empty()
+		emptied.receiveTime.Store(int64(100 * time.Second / time.Duration(leader.logBytes())))
+		links := func() int {
+			paths, _ := filepath.Glob(filepath.Join(leader.data, "outgoing", "*", "log", "*")) // the pattern is valid
+			return len(paths)
+		}
+		emptied.start()
+		s.await("the copy to begin", func() bool { return links() > 0 })
+		all, copies := links(), s.copies()
+		other.free.Store(freeLimit + 40<<10)
+		pass(3 * time.Second)
+		leader.free.Store(freeLimit - 1)
+		pass(75 * time.Second)
+		if left := links(); s.leader() != leader || left == 0 || left > all/2 {
+			t.Errorf("%s leads; %s has %d of the copy's %d links", s.leader().name, leader.name, left, all)
+		}
+		s.await("the copy to be installed", func() bool { return s.copies() > copies })
+	})
+}
