@@ -84,7 +84,8 @@ func newTurnRows(w load.Workload, samples []sample) (rows []*turnRow) {
 	ids := strings.Split(w.ID, "/")
 	ids = append(ids, strings.Join(ids, "+"))
 	for i, s := range samples {
-		rows = append(rows, &turnRow{cpu: row{id: ids[i], title: strings.TrimSpace(w.Name + " " + s.phase)}, bodyMiB: s.bodyMiB})
+		id := ids[min(i, len(ids)-1)] // the phases may share one id
+		rows = append(rows, &turnRow{cpu: row{id: id, title: strings.TrimSpace(w.Name + " " + s.phase)}, bodyMiB: s.bodyMiB})
 	}
 	return rows
 }

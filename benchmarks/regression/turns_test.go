@@ -40,6 +40,13 @@ func TestTurnsAlternateAndSumThePhases(t *testing.T) {
 	}
 }
 
+func TestPhasesOfATurnMayShareAnID(t *testing.T) {
+	rows := newTurnRows(load.Workload{ID: "S3"}, withSum([]sample{{phase: "publish"}, {phase: "drain"}}))
+	if len(rows) != 3 || rows[2].cpu.id != "S3" {
+		t.Errorf("rows %+v, want three for S3", rows)
+	}
+}
+
 func TestTurnsDropAnIncompletePair(t *testing.T) {
 	w, _ := load.Find("W1")
 	ctx, cancel := context.WithCancel(t.Context())
