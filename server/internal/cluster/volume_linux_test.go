@@ -54,14 +54,14 @@ func (s *sim) coldBytes(event func()) int64 {
 }
 
 func TestRoutineEventsDoNotReadTheRetainedLog(t *testing.T) {
-	measure := func(files int) map[string]int64 {
+	measure := func(files int, pause time.Duration) map[string]int64 {
 		read := make(map[string]int64)
 		evenCluster(t, func(s *sim) {
 			first := s.leader()
 			for range files {
 				first.send(noise(24 << 10))
 			}
-			settle := func() { s.awaitEqual(); pass(15 * time.Second) } // the scrubbers end their pass
+			settle := func() { s.awaitEqual(); pass(pause) } // the scrubbers end their pass
 			settle()
 			read["fail-over"] = s.coldBytes(func() { first.kill(); s.leader().send("m") })
 			s.leader().outrun()
@@ -82,11 +82,13 @@ func TestRoutineEventsDoNotReadTheRetainedLog(t *testing.T) {
 		return read
 	}
 	const newest = 3 * 32 << 10 // how much of the newest files is cached depends on timing
-	small, large := measure(10), measure(100)
+	// The scrubbers and compactors read on timers, and the page cache does not tell who has read. The pauses avoid the scrubbers' period of
+	// 30 seconds, and differ so that no timer falls into the same event twice.
+	small, large, shifted := measure(10, 20*time.Second), measure(100, 20*time.Second), measure(100, 25*time.Second)
 	for event := range small {
-		t.Logf("%s: %d and %d bytes", event, small[event], large[event])
-		if large[event] > 2*max(small[event], newest) {
-			t.Errorf("%s reads %d bytes, and %d with ten times the data", event, small[event], large[event])
+		t.Logf("%s: %d bytes, then %d and %d", event, small[event], large[event], shifted[event])
+		if least := min(large[event], shifted[event]); least > 2*max(small[event], newest) {
+			t.Errorf("%s reads %d bytes, and %d with ten times the data", event, small[event], least)
 		}
 	}
 }
