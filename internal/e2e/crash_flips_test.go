@@ -77,15 +77,18 @@ func (r *flipRun) round(where string) (flips, lost int) {
 		r.b = r.start()
 	}
 	came, _ := readWhole(r.t, r.b)
-	text := r.b.Stderr.String()
 	lost = flipSent - len(came)
+	var text string
+	// The broker's stderr comes through a pipe, and may arrive after its last reply.
+	brokertest.Eventually(r.t, "the broker names the file of a lost message", func() bool {
+		text = r.b.Stderr.String()
+		return lost <= 0 || strings.Contains(text, ".seg") || strings.Contains(text, ".old")
+	})
 	// A block of an old-generation file is compressed as a whole.
 	const inBlock = flipSent
 	switch {
 	case lost > flips+r.old*inBlock, lost > 0 && where == "index":
 		r.t.Errorf("%d messages did not come, %d bytes were flipped in the %s", lost, flips, where)
-	case lost > 0 && !strings.Contains(text, ".seg") && !strings.Contains(text, ".old"):
-		r.t.Errorf("%d messages did not come, and nothing was said:\n%s", lost, text)
 	case lost > 0 && !r.relocated: // with compaction, the unneeded file may already be released
 		if got := brokertest.Run(r.t, "log", "verify", "--data", r.b.Dir); got.Code == 0 {
 			r.t.Errorf("%d messages did not come, and log verify finds nothing", lost)
