@@ -7,6 +7,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -21,7 +22,7 @@ type ledger struct {
 	// Restores up to this record are ignored, except for their due times.
 	restoresAfter segment.LSN
 
-	links        []link // ascending by copy
+	links        copies.Links
 	restored     map[segment.QueueID]*roaring64.Bitmap
 	rescued      roaring64.Bitmap
 	sought       map[segment.LSN]*roaring64.Bitmap // what each seek has added to restored, by the seek's record
@@ -113,12 +114,11 @@ func (l *ledger) ackLate(s *segment.Settle) error {
 	return l.history.Meter.add(size)
 }
 
-// link notes a copy, unless it is known. An original precedes its copy, so every chain of links ends.
+// link notes a copy, unless it is known.
 func (l *ledger) link(copied, original segment.LSN) error {
-	if original == 0 || original >= copied || len(l.links) > 0 && l.links[len(l.links)-1].copy >= copied {
+	if !l.links.Add(copied, original) {
 		return nil
 	}
-	l.links = append(l.links, link{copied, original})
 	return l.history.Meter.add(linkBytes)
 }
 
@@ -222,20 +222,6 @@ func (l *ledger) takeBack(removed *segment.Settle, seek segment.LSN) {
 	}
 	gone.And(sought)
 	restored.AndNot(&gone)
-}
-
-// original returns the record that a record is a copy of, or 0.
-func (l *ledger) original(of segment.LSN) segment.LSN {
-	i, found := slices.BinarySearchFunc(l.links, of, func(l link, of segment.LSN) int { return cmp.Compare(l.copy, of) })
-	if !found {
-		return 0
-	}
-	return l.links[i].original
-}
-
-// reachesBefore reports whether a copy has its original before a record.
-func (l *ledger) reachesBefore(lsn segment.LSN) bool {
-	return slices.ContainsFunc(l.links, func(l link) bool { return l.original < lsn })
 }
 
 // lineage returns the ids of a queue and of all deleted queues that it continues, in ascending order.

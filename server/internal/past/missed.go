@@ -146,7 +146,7 @@ func (m *Missed) CatchUp() (records int, err error) {
 		if !m.matches(p) || m.had.hasMessage(p) {
 			return nil
 		}
-		m.had.add(p.LSN)
+		m.had.Add(p.LSN)
 		return cmp.Or(m.history.Meter.add(messageBytes), p.addTo(&m.Messages))
 	})
 }
@@ -203,7 +203,7 @@ func (m *Missed) learn(from, to segment.LSN) error {
 	}
 	slices.SortFunc(m.pending, func(a, b pendingBinding) int { return cmp.Compare(a.made, b.made) })
 	// The queue may have had the original of a copy before the range. Only then is the rest of the history read.
-	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restores().Last() != 0) && ledger.reachesBefore(from) {
+	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restores().Last() != 0) && ledger.links.ReachesBefore(from) {
 		from, ledger = complete, m.history.newLedger()
 		if err := ledger.read(from, to); err != nil {
 			return err

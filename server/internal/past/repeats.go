@@ -72,7 +72,7 @@ func (r *repeats) has(p *published) bool {
 		return true
 	}
 	if r.inSeries { // the message itself may have arrived during the series
-		return r.byRestore.has(p.LSN) || r.all.hasCopyOf(p.LSN)
+		return r.byRestore.Has(p.LSN) || r.all.HasCopyOf(p.LSN)
 	}
 	return r.all.hasMessage(p)
 }

@@ -53,20 +53,15 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	}
 
 	// Of the older records, those return that were scheduled at the cut, or came by a restore since and are due late enough.
-	gone := roaring64.Or(&had.records, &c.scheduled)
+	gone := roaring64.Or(had.Records(), &c.scheduled)
 	gone.AndNot(live)
 	gone.RemoveRange(0, uint64(complete))
 	start := Start{Record: from, Time: to.UnixMilli()}
 
 	has := ledger.received(nil) // after the seek
-	has.records.Or(roaring64.And(live, &c.scheduled))
+	has.AddAll(roaring64.And(live, &c.scheduled))
 	live.RemoveRange(0, uint64(cut))
-	has.records.Or(live)
-	for _, link := range ledger.links {
-		if live.Contains(uint64(link.copy)) {
-			has.add(link.copy)
-		}
-	}
+	has.AddAll(live)
 	found := &Sought{}
 	if gone.IsEmpty() {
 		return found, nil
@@ -81,7 +76,7 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 		case expired(&p.Restored):
 			found.Expired++
 		default:
-			has.add(p.LSN)
+			has.Add(p.LSN)
 			p.Redelivered = true
 			return p.addTo(&found.Messages)
 		}
@@ -102,7 +97,7 @@ func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *
 		return nil
 	}
 	if segment.LSN(had.lineage[0]) >= complete {
-		if gone := roaring64.AndNot(&had.records, live); gone.IsEmpty() || segment.LSN(gone.Minimum()) >= complete {
+		if gone := roaring64.AndNot(had.Records(), live); gone.IsEmpty() || segment.LSN(gone.Minimum()) >= complete {
 			return nil // the history has everything that the queue has received
 		}
 	}

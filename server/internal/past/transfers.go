@@ -81,7 +81,7 @@ func (u *loggedUndo) reverses(t transfer) bool {
 // findTakenBack finds the copies whose transfer has been undone since a loss. That undo would have removed them if they had not been
 // lost, so restoring them would double their messages. A stream keeps its copies.
 func (r *repeats) findTakenBack(l *Loss) error {
-	if len(r.undos) == 0 || len(r.links) == 0 || l.Queue.Stream {
+	if len(r.undos) == 0 || r.links.Len() == 0 || l.Queue.Stream {
 		return nil
 	}
 	from := l.Records.To

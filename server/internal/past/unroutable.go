@@ -83,14 +83,14 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors())), new(state.Messages)
 			}
 			if letter || !had[q].hasMessage(p) {
-				had[q].add(p.LSN)
+				had[q].Add(p.LSN)
 				found.ByQueue[q].Add(p.Restored)
 				total++
 			}
 		}
 		return nil
 	})
-	if err == nil && (len(ledger.links) > 0 || !found.letters.IsEmpty()) {
+	if err == nil && (ledger.links.Len() > 0 || !found.letters.IsEmpty()) {
 		err = found.dropRouted(ledger, from, last)
 	}
 	maps.DeleteFunc(found.ByQueue, func(_ *queue.Queue, m *state.Messages) bool { return m.Count == 0 })
@@ -188,9 +188,9 @@ func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
 	for q, all := range u.ByQueue {
 		all.Edit(func(m *segment.Restored) bool {
 			if u.letters.Contains(uint64(m.LSN)) { // a retry returns to a queue that has had its original
-				return !had[q].records.Contains(uint64(m.LSN))
+				return !had[q].Records().Contains(uint64(m.LSN))
 			}
-			return !had[q].has(m.LSN)
+			return !had[q].Has(m.LSN)
 		})
 	}
 	return err
