@@ -73,6 +73,7 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	c, faults, wrong := newConfiguration(given)
 	c.MQTT.Optional = c.MQTT.Optional || c.places["mqtt"] == image.Default
 	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, environ), c.doubts())
+	c.notes = append(c.notes, settings.EmptySecrets(c.flags, given, os.LookupEnv)...)
 	return c, errors.Join(fileErr, secretErr, temporaryErr, wrong, blame(given, faults))
 }
 

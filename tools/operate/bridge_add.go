@@ -81,6 +81,9 @@ func withPassword(c *cobra.Command, uri, file string) (string, error) {
 	} else {
 		password, err = passwordIn(file)
 	}
+	if err == nil && password == "" {
+		err = command.Usagef("the password is empty")
+	}
 	u.User = url.UserPassword(u.User.Username(), password)
 	return u.String(), err
 }

@@ -220,11 +220,15 @@ func (r *Registry) FirstStart() error {
 	for range r.Access().Users() {
 		return nil
 	}
-	if first, guest := r.cfg.FirstStart, access.DefaultFirstStart(); r.cfg.State.Used.Users && first.User == guest.User && first.Password == guest.Password {
+	first, guest := r.cfg.FirstStart, access.DefaultFirstStart()
+	if r.cfg.State.Used.Users && first.User == guest.User && first.Password == guest.Password {
 		r.cfg.Logger.Warn("all users have been deleted; add one with 'millrace user add', or start with --default-user")
 		return nil
 	}
-	changes, err := r.cfg.FirstStart.Changes(rand.Reader)
+	if first.User != guest.User && first.Password == guest.Password { // unlike guest, this user is not confined to localhost by default
+		r.cfg.Logger.Warn("the first administrator has the well-known password guest; change it with 'millrace user password'", "user", first.User)
+	}
+	changes, err := first.Changes(rand.Reader)
 	if err != nil {
 		return err
 	}
