@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+
+	"github.com/millrace-mq/millrace/internal/api"
 )
 
 // logTool runs the API's queries (api.LogQuery) on a data folder. Each is a separate process with a low priority, so a search through a
@@ -29,9 +31,13 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		}
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // best effort: the command also works at normal priority
 		err = c.Wait()
-		if _, exited := errors.AsType[*exec.ExitError](err); exited && told.Len() > 0 {
-			lines := strings.Split(strings.TrimSpace(told.String()), "\n")
-			return errors.New(strings.TrimPrefix(lines[0], "millrace log "+args[1]+": "))
+		if _, exited := errors.AsType[*exec.ExitError](err); exited {
+			for line := range strings.Lines(told.String()) {
+				line = strings.TrimPrefix(strings.TrimSpace(line), "millrace log "+args[1]+": ")
+				if !strings.HasPrefix(line, api.HistoryGapWarning) {
+					return errors.New(line)
+				}
+			}
 		}
 		return err
 	}

@@ -122,6 +122,9 @@ type LogLine struct {
 	Percent  int64 `json:"percent"`
 	Searched int64 `json:"searched"` // messages
 	Next     int64 `json:"next"`     // the record at which the search would continue; 0 if it is complete
+
+	// Kind end:
+	Gap *HistoryGap `json:"history_gap,omitempty"`
 }
 
 // LogView is a command whose JSON lines the API passes on unchanged.

@@ -36,6 +36,7 @@ type mergedSearch struct {
 	percent  map[int]int64
 	searched map[int]int64
 	found    int
+	gap      *api.HistoryGap
 
 	waiting map[int][]searchLine // each group's results and its last line
 	reached map[int]time.Time    // how far back each running group has searched; zero if it has not said
@@ -151,7 +152,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 			ended[group] = true
 			faults = append(faults, fmt.Sprintf("group %d: %v", group, known.Reason))
 		case known.Kind == "end":
-			ended[group] = true
+			ended[group], s.gap = true, s.gap.Later(known.Gap)
 			s.percent[group], s.searched[group] = 100, known.Searched
 			s.waiting[group] = append(s.waiting[group], line)
 		case known.Kind == "progress":
@@ -256,6 +257,9 @@ func (s *mergedSearch) summary(kind string) object {
 		o["found"] = s.found
 	} else {
 		o["percent"] = percent
+	}
+	if s.gap != nil {
+		o["history_gap"] = s.gap
 	}
 	if searched > 0 { // only administrators learn it
 		o["searched"] = searched

@@ -76,7 +76,7 @@ func errNUL(parameter string) error {
 
 // restrictedSearch is the search of a user who is not an administrator. It covers the messages that the user could get with
 // x-replay-from: those that were routed to an existing queue that the user may read. Its answer has no other queue's name, and no
-// count or time that comes from other messages.
+// count or time that comes from other messages, except for the start of the history.
 //
 // It shares the turns and [readableQueues] with [logCommand], but not the output. A search has JSON lines, so it can leave out a queue
 // whose permission is withdrawn and go on. A command's output is already formatted, so the command must stop.
@@ -166,6 +166,9 @@ func (s *restrictedSearch) forward(text []byte) error {
 		end := object{"kind": line.Kind, "found": s.found}
 		if line.Next != 0 { // the record before the last result
 			end["next"] = line.Next
+		}
+		if line.Gap != nil {
+			end["history_gap"] = line.Gap
 		}
 		return s.out.send(end)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -43,6 +44,8 @@ needs the administrator tag.`,
 	asJSON := logscan.JSONFlag(c)
 	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
 	limit := c.Flags().UintP("limit", "n", 0, "stop after this `number` of changes; 0 lists all")
+	c.Flags().Bool("gap-line", false, "begin with an empty entry for history_gap, which the API needs even if there is no change")
+	c.Flag("gap-line").Hidden = true
 	command.OnlyLooks(c)
 	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *since, *limit, *asJSON) }
 	return c
@@ -59,6 +62,9 @@ type auditEntry struct {
 	Object    string      `json:"what"`
 	VHost     string      `json:"vhost,omitempty"`
 	Detail    string      `json:"detail,omitempty"`
+	Undoes    [2]int64    `json:"undoes,omitzero"` // see [api.AuditChange]
+
+	Gap *api.HistoryGap `json:"history_gap,omitempty"` // in the first entry of a group
 
 	removal removalNote // of a [schema.NoteRemoval]
 }
@@ -122,6 +128,13 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 	if err != nil {
 		return err
 	}
+	gap := l.AuditGap(filter)
+	logscan.WarnGap(c, gap)
+	if c.Flags().Changed("gap-line") {
+		if err := display.JSON(c.OutOrStdout(), auditEntry{Gap: gap}); err != nil {
+			return err
+		}
+	}
 	var pending auditEntry // the next record may add to it
 	for l.Begin(filter.Start(l.Log.Find)); l.Next(); {
 		if !filter.Match(l.Record(), l.Time, l.Queues) {
@@ -135,6 +148,7 @@ func auditGroup(c *cobra.Command, logs *logscan.Logs, group int, since string, y
 			return nil
 		}
 		pending = e
+		pending.Gap, gap = gap, nil
 		pending.LSN, pending.Time.Time = uint64(l.LSN()), l.Time
 	}
 	if pending.By != "" && !yield(pending) {
@@ -244,6 +258,10 @@ func entryOf(t amqp.Table) auditEntry {
 	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = text("cause") + ", " + units.Count(n, "message")
+		if t["incomplete"] != true {
+			d.Undoes[0], _ = amqp.Int(t["undoes"])
+			d.Undoes[1], _ = amqp.Int(t["undoes_to"])
+		}
 		if removed, ok := amqp.Int(t["messages_removed"]); ok {
 			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), units.Count(n, "message"), removed)
 		}

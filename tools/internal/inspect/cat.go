@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
@@ -50,6 +51,7 @@ func cat(c *cobra.Command, data string, selected *selection.Selection, o *output
 	if err != nil {
 		return err
 	}
+	s.warnGap(c)
 	from := s.filter.Start(reader.Log.Find)
 	reader.IncludeRestored(from, selected.Queues)
 	reader.Begin(from)
@@ -70,13 +72,17 @@ type recordPrinter struct {
 	filter   *selection.Filter
 	out      *bufio.Writer
 	renderer *render.Renderer
+	first    display.FirstLine // below out
+	asJSON   bool
+	gap      *api.HistoryGap
 
 	caller  *remote.Caller // nil for a local command
 	reached segment.LSN    // the last record that a remote tail has confirmed to its caller
 }
 
 func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *selection.Selection, o *output) (*recordPrinter, error) {
-	s := &recordPrinter{log: reader, out: bufio.NewWriterSize(c.OutOrStdout(), 64<<10), caller: remote.CallerOf(c)}
+	s := &recordPrinter{log: reader, first: display.FirstLine{Out: c.OutOrStdout()}, caller: remote.CallerOf(c)}
+	s.out = bufio.NewWriterSize(&s.first, 64<<10)
 	var err error
 	if s.filter, err = reader.Filter(selected, time.Now()); err != nil {
 		return nil, err
@@ -84,11 +90,21 @@ func newRecordPrinter(c *cobra.Command, reader *logscan.Reader, selected *select
 	if s.renderer, err = o.renderer(s.out, reader); err != nil {
 		return nil, err
 	}
+	format, _ := o.parse() // the renderer has checked it
+	s.asJSON, s.gap = format == render.JSON, reader.Gap(s.filter, selected)
 	if s.caller != nil && s.caller.After != 0 { // a queue may have been deleted since the tail began
 		s.reached = segment.LSN(s.caller.After)
 		return s, nil
 	}
 	return s, reader.CheckNames(selected)
+}
+
+// warnGap says so if the range begins before the history. It must precede the first record.
+func (s *recordPrinter) warnGap(c *cobra.Command) {
+	logscan.WarnGap(c, s.gap)
+	if s.gap != nil && s.asJSON {
+		s.first.Add("history_gap", s.gap)
+	}
 }
 
 // printIfSelected prints the current record if it matches the filter.

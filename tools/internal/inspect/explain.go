@@ -170,7 +170,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		return nil, logscan.ErrEmpty
 	}
 	if first, last := reader.Log.First(), reader.Log.Last(); lsn < first || lsn > last {
-		return nil, fmt.Errorf("record %d is not in the log, which has records %d to %d", lsn, first, last)
+		return nil, fmt.Errorf("record %d is not in the log, which has records %d to %d%s", lsn, first, last, reachOf(reader))
 	}
 	reader.Begin(reader.SnapshotBefore(lsn) - 1) // a settlement may name a consumer of the file before its own
 	reader.ShowProgress("follow", lsn)
@@ -221,7 +221,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		if err := reader.End(); err != nil {
 			return nil, err
 		}
-		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted", lsn)
+		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted%s", lsn, reachOf(reader))
 	}
 	e.names = reader.Topology
 	if p, in := reader.PublisherOf(lsn); p != nil {

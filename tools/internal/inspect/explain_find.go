@@ -55,9 +55,17 @@ func findSelected(reader *logscan.Reader, selector string) (found []messageRef, 
 		return nil, err
 	}
 	if err = s.run(); err == nil && len(found) == 0 {
-		err = fmt.Errorf("a matching message was %w", remote.ErrNoSuchMessage)
+		err = fmt.Errorf("a matching message was %w%s", remote.ErrNoSuchMessage, reachOf(reader))
 	}
 	return found, err
+}
+
+// reachOf returns a remark for a message that was not found, or "" if the log is complete.
+func reachOf(reader *logscan.Reader) string {
+	if gap := reader.Gap(nil, new(selection.Selection)); gap != nil {
+		return fmt.Sprintf(" (the history reaches back only to %s)", gap.Since)
+	}
+	return ""
 }
 
 // findID finds the first messages that have an id.
@@ -92,7 +100,7 @@ func findID(reader *logscan.Reader, id string) (found []messageRef, err error) {
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage)
+		return nil, fmt.Errorf("message-id %q %w%s; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, remote.ErrNoSuchMessage, reachOf(reader))
 	}
 	return found, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -16,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -39,6 +41,7 @@ type (
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 
 		Publisher *explainPublisher `json:"publisher,omitempty"`
+		Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
 	}
 	explainPublisher struct {
 		User       string      `json:"user"`
@@ -133,7 +136,7 @@ func (e *explanation) message() explainMessage {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher,
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Gap: e.gap(),
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -404,6 +407,22 @@ func consumerText(c *history.Consumer) string {
 	return fmt.Sprintf("%s (user %s%s, channel %d)", who, display.Name(c.User), from, c.Channel)
 }
 
+// gap is nil unless the message is older than the history of its queues.
+func (e *explanation) gap() *api.HistoryGap {
+	if !e.compacted {
+		return nil
+	}
+	of := selection.Selection{VHosts: []string{e.host}}
+	for _, id := range e.queues {
+		name, _ := e.names.QueueName(id)
+		of.Queues = append(of.Queues, name)
+	}
+	if gap := e.log.Gap(nil, &of); gap != nil && uint64(e.record.LSN()) < gap.From {
+		return gap
+	}
+	return nil
+}
+
 // notes returns remarks, mostly on gaps in the log.
 func (e *explanation) notes() (notes []string) {
 	if notes = e.transactionNotes(); e.onlyTransaction {
@@ -413,7 +432,8 @@ func (e *explanation) notes() (notes []string) {
 	if e.publisher == nil && !e.log.SeesAllPublishers() {
 		notes = append(notes, "to see who published another user's message, you need the tag monitoring.")
 	}
-	if e.compacted {
+	if gap := e.gap(); gap != nil {
+		notes = append(notes, gap.String()+".")
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
 	}
 	if e.laterSnapshot != 0 {

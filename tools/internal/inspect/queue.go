@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -81,7 +83,8 @@ type queueState struct {
 	Left      map[string]uint64 `json:"left,omitzero"`       // in the log, by reason; absent with it
 	// Complete is set with --at. Messages before this record
 	// may be missing if they have since left the queue.
-	Complete segment.LSN `json:"complete_from,omitempty"`
+	Complete segment.LSN     `json:"complete_from,omitempty"`
+	Gap      *api.HistoryGap `json:"history_gap,omitempty"`
 }
 
 // showQueue prints a queue's state and messages at a position.
@@ -130,7 +133,10 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		state.Published, state.Left = nil, nil
 	}
 	if at != (logscan.Position{}) {
-		state.Complete = reader.CompleteFrom()
+		state.Complete, state.Gap = 1, reader.Gap(nil, &selection.Selection{VHosts: []string{q.Host}, Queues: []string{q.Name}})
+		if state.Gap != nil {
+			state.Complete = segment.LSN(state.Gap.From)
+		}
 	}
 	switch format {
 	case render.JSON:
@@ -185,8 +191,9 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue,
 		fmt.Fprintf(&b, "\n  in the log: %s published%s", units.Count(*s.Published, "message"), s.left())
 	}
 	b.WriteByte('\n')
-	if s.Complete > 1 {
-		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue\n", t.Paint(terminal.Yellow, "Note:"), s.Complete)
+	if s.Gap != nil {
+		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue; the history reaches back to %s\n",
+			t.Paint(terminal.Yellow, "Note:"), s.Complete, s.Gap.Since)
 	}
 	if unsure > 0 && !q.Durable {
 		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))

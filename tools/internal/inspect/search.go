@@ -113,7 +113,8 @@ func searchFolder(c *cobra.Command, data, text string, selected selection.Select
 	if err := logscan.ReportFilter(c, s.filter); err != nil {
 		return err
 	}
-	if err := emit(searchEvent{end: &searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next}}); err != nil {
+	end := &searchEnd{Kind: "end", Found: s.found, Searched: s.searched, Next: s.next, Gap: s.log.Gap(s.filter, &selected)}
+	if err := emit(searchEvent{end: end}); err != nil {
 		return err
 	}
 	return s.log.End()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -156,12 +157,13 @@ func readSearchEvent(lines *json.Decoder) (e searchEvent, err error) {
 		Percent         int64
 		Found, Searched uint64
 		Next            segment.LSN
+		Gap             *api.HistoryGap `json:"history_gap,omitempty"`
 	}
 	switch err = lines.Decode(&line); line.Kind {
 	case "progress":
 		e.progress = &searchProgress{Kind: line.Kind, Percent: line.Percent, Searched: line.Searched, Next: line.Next, Time: line.Time}
 	case "end":
-		e.end = &searchEnd{Kind: line.Kind, Found: line.Found, Searched: line.Searched, Next: line.Next}
+		e.end = &searchEnd{Kind: line.Kind, Found: line.Found, Searched: line.Searched, Next: line.Next, Gap: line.Gap}
 	default:
 		e.message = &line.searchLine
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -77,6 +78,8 @@ type searchEnd struct {
 	Found    uint64      `json:"found"`
 	Searched uint64      `json:"searched"`
 	Next     segment.LSN `json:"next,omitempty"` // for --to, if the limit has ended the search
+
+	Gap *api.HistoryGap `json:"history_gap,omitempty"`
 }
 
 // newSearchLine describes a message. With asDelivered it omits the headers that consumers do not get.
@@ -219,13 +222,18 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	o.closeBar()
 	var searched uint64
 	var next segment.LSN
+	var gap *api.HistoryGap
 	for _, g := range searches {
+		gap = gap.Later(g.totals.Gap)
 		searched, next = searched+g.totals.Searched, max(next, g.totals.Next)
 		if o.flags.asJSON {
 			if err := o.json(g.group, g.totals); err != nil {
 				return err
 			}
 		}
+	}
+	if !o.flags.asJSON {
+		logscan.WarnGap(o.command, gap)
 	}
 	switch {
 	case o.flags.asJSON || len(searches) == 0:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -107,6 +108,8 @@ func stat(c *cobra.Command, data string, selected *selection.Selection, f statFl
 		return err
 	}
 	t.buildRows(reader.Topology)
+	t.gap = reader.Gap(filter, selected)
+	logscan.WarnGap(c, t.gap)
 	if err := t.print(c, f); err != nil {
 		return err
 	}
@@ -138,6 +141,7 @@ func counter[K comparable](counts map[K]*count, key K) *count {
 // queue, exchange and key as the one before.
 type totals struct {
 	flags     statFlags
+	gap       *api.HistoryGap
 	all       count
 	records   count             // of all kinds; the bytes are those of the records
 	kinds     map[string]*count // JSON has the log's names of kinds, people get theirs

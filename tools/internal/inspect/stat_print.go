@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/internal/display"
@@ -28,6 +29,8 @@ type statTotal struct {
 	Last        segment.LSN `json:"last"`
 	From        render.Time `json:"from"`
 	To          render.Time `json:"to"`
+
+	Gap *api.HistoryGap `json:"history_gap,omitempty"`
 }
 
 type statLine struct {
@@ -177,7 +180,7 @@ func writeTable(b *strings.Builder, out terminal.Terminal, table string) {
 func (t *totals) printJSON(out io.Writer, f statFlags) error {
 	lines := []any{statTotal{
 		Kind: "total", By: "total", Records: t.records.Messages, RecordBytes: t.records.Bytes, Messages: t.all.Messages, Bytes: t.all.Bytes,
-		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to},
+		First: t.first, Last: t.last, From: render.Time{Time: t.from}, To: render.Time{Time: t.to}, Gap: t.gap,
 	}}
 	for _, by := range f.by {
 		for _, l := range t.rows[by] {

@@ -64,7 +64,7 @@ func tail(c *cobra.Command, data string, selected *selection.Selection, o *outpu
 	if follow && s.reached != 0 {
 		return s.resume(c)
 	}
-	ended, err := s.printLast(n)
+	ended, err := s.printLast(c, n)
 	if err == nil {
 		err = s.flush(reader.LastRead())
 	}
@@ -79,7 +79,7 @@ func tail(c *cobra.Command, data string, selected *selection.Selection, o *outpu
 
 // printLast prints the last n selected records. It searches the last file, then twice as many files until it has enough. ended reports
 // whether the selection ends before the log does.
-func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
+func (s *recordPrinter) printLast(c *cobra.Command, n uint64) (ended bool, err error) {
 	reader := s.log
 	first, files := s.filter.Start(reader.Log.Find), reader.Log.Files()
 	var last []tailRecord
@@ -94,6 +94,9 @@ func (s *recordPrinter) printLast(n uint64) (ended bool, err error) {
 		if uint64(len(last)) >= n || from == first || reader.Interrupted() != nil {
 			break
 		}
+	}
+	if s.gap != nil && n > 0 && (uint64(len(last)) < n || uint64(last[0].record.LSN()) < s.gap.From) {
+		s.warnGap(c)
 	}
 	for _, k := range last {
 		if err := s.print(k.record, k.when, k.queues); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
@@ -195,6 +196,7 @@ type sentMessages struct {
 	Moved     uint64            `json:"moved_copies_left_out,omitempty"`
 	Complete  bool              `json:"complete"`
 	Unbound   []missingBinding  `json:"unbound,omitempty"` // bindings that the queues have lost
+	Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
 }
 
 func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error) error {
@@ -202,6 +204,7 @@ func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error)
 		return display.JSON(out, sentMessages{
 			"sent",
 			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, missingBindings(r.Unbound),
+			gapOf(d.source),
 		})
 	}
 	var text strings.Builder

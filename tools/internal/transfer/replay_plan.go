@@ -106,6 +106,7 @@ func (p *plan) print(out io.Writer, d *delivery) error {
 			}
 		}
 		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, Moved: d.movedCopies, archiveTotals: newArchiveTotals("", p.totals)}
+		total.Gap = gapOf(d.source)
 		if seconds := takes.Seconds(); known {
 			total.Seconds = &seconds
 		}

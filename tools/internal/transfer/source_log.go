@@ -12,6 +12,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
@@ -44,6 +45,7 @@ type logSource struct {
 
 	current *history.Topology // at the end of the log, once it has been opened
 	former  logscan.FormerHosts
+	gap     *api.HistoryGap // nil if the history covers the selection
 
 	reader        *logscan.Reader
 	unread        bool // the reader was opened for the next call of each
@@ -123,6 +125,7 @@ func (s *logSource) open() (err error) {
 		}
 	}
 	s.reader.Restores, s.reader.Former = s.restores, s.former.WithoutCounts()
+	s.noteGap()
 	return nil
 }
 

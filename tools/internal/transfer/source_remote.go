@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -23,6 +24,7 @@ type exportFacts struct {
 	Unbound    []republish.Unbound
 	HeldAt     segment.LSN // the record as of which the queues held the messages; 0 without --held
 	FormerHost string      // why the messages must not go to the virtual host that now has their host's name
+	Gap        *api.HistoryGap
 }
 
 // answerExport is the export that a broker runs for a remote caller.
@@ -32,7 +34,7 @@ func answerExport(c *cobra.Command, caller *remote.Caller, s *logSource) error {
 		_ = s.finish() // err says more
 		return err
 	}
-	facts := exportFacts{Declared: s.declared, Unbound: s.unbound(), HeldAt: s.heldAt()}
+	facts := exportFacts{Declared: s.declared, Unbound: s.unbound(), HeldAt: s.heldAt(), Gap: s.gap}
 	for name := range s.queues {
 		if d, ok := s.declaration(name); ok && !s.held {
 			facts.Declared = append(facts.Declared, d)
@@ -52,6 +54,7 @@ type remoteSource struct {
 	stream *remote.Stream // nil between two groups
 	reader *archive.Reader
 	facts  exportFacts
+	gap    *api.HistoryGap // of all groups
 	faults error
 }
 
@@ -131,10 +134,13 @@ func (s *remoteSource) read(fn func(*archive.Message) error) (messages uint64, _
 	case err != nil:
 		return 0, err
 	}
-	if messages == 0 { // a replay takes its messages, and so its facts, from one virtual host
-		return 0, nil
+	var facts exportFacts
+	err := json.Unmarshal(s.stream.Result, &facts)
+	s.gap = s.gap.Later(facts.Gap)
+	if messages > 0 { // a replay takes its messages, and so its facts, from one virtual host
+		s.facts = facts
 	}
-	return messages, json.Unmarshal(s.stream.Result, &s.facts)
+	return messages, err
 }
 
 func (s *remoteSource) close() {

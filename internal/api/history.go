@@ -1,0 +1,34 @@
+package api
+
+import (
+	"fmt"
+	"time"
+)
+
+// HistoryGap says that a range begins before the history does, so the result may lack older records. Answers have it in the field
+// history_gap, which is absent if the history covers the range.
+type HistoryGap struct {
+	From  uint64 `json:"complete_from"`  // the record from which on nothing is missing
+	Since string `json:"complete_since"` // its time
+}
+
+// HistoryGapWarning begins the text of a [HistoryGap].
+const HistoryGapWarning = "the result may be incomplete"
+
+// NewHistoryGap describes a history that is complete from a record on.
+func NewHistoryGap[LSN ~uint64](from LSN, since time.Time) *HistoryGap {
+	return &HistoryGap{uint64(from), since.UTC().Format("2006-01-02T15:04:05.000Z")}
+}
+
+// String returns the warning for people.
+func (g *HistoryGap) String() string {
+	return fmt.Sprintf("%s: the history reaches back only to %s (record %d)", HistoryGapWarning, g.Since, g.From)
+}
+
+// Later returns the gap that ends later, for a result from several logs. Either may be nil.
+func (g *HistoryGap) Later(other *HistoryGap) *HistoryGap {
+	if g == nil || other != nil && other.Since > g.Since {
+		return other
+	}
+	return g
+}

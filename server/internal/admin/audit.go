@@ -1,0 +1,150 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+const (
+	auditPageLength = 100
+	maxAuditDetail  = 1000 // characters
+)
+
+// auditPage is a response with the newest changes of 'millrace audit' that match a filter. Users who are not administrators get only
+// their own changes, in the virtual hosts and queues that they may still read.
+type auditPage struct {
+	query           api.LogQuery
+	by, vhost, name string // empty is any
+	before          uint64
+
+	r       *request
+	changes []api.AuditChange // oldest first; one more than a page shows that there are older ones
+}
+
+func showAudit(r *request) (any, error) {
+	if r.api.LogTool == nil {
+		return nil, notFound
+	}
+	query, err := r.groupOfLog()
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range query {
+		switch {
+		case hasNUL(values):
+			return nil, errNUL(name)
+		case !slices.Contains([]string{"since", "before", "by", "vhost", "name"}, name):
+			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
+		}
+	}
+	before, err := wholeNumber(query, "before", math.MaxInt64)
+	return &auditPage{
+		query: api.LogQuery{Command: "audit", Flags: url.Values{"since": query["since"], "gap-line": {"true"}}, Scope: wholeLog},
+		by:    query.Get("by"), vhost: query.Get("vhost"), name: query.Get("name"), before: uint64(before), r: r,
+	}, cmp.Or(err, r.memory.reserve(streamCost))
+}
+
+// write implements list. It answers in one line, because the scan may outlast the deadline of an ordinary request.
+func (p *auditPage) write(w http.ResponseWriter, r *request) (err error) {
+	ctx, out, end := r.streamLines(w)
+	defer end()
+	if !r.user.MayAdminister() {
+		var release func()
+		if ctx, release, err = r.api.takeSearchTurn(ctx); err != nil {
+			return err
+		}
+		defer release()
+	}
+	answer := api.Audit{Changes: []api.AuditChange{}}
+	err = r.api.runLogTool(ctx, &lineReader{each: func(text []byte) error {
+		var line struct {
+			api.AuditChange
+			Gap *api.HistoryGap `json:"history_gap"`
+		}
+		err := json.Unmarshal(text, &line)
+		answer.Gap = answer.Gap.Later(line.Gap)
+		p.add(&line.AuditChange)
+		return err
+	}}, p.query)
+	if err != nil {
+		return p.failure(cmp.Or(context.Cause(ctx), err))
+	}
+	answer.More = len(p.changes) > auditPageLength
+	for _, c := range slices.Backward(p.changes) {
+		if len(answer.Changes) < auditPageLength && p.maySee(&c) { // a permission may have been withdrawn during the scan
+			answer.Changes = append(answer.Changes, c)
+		}
+	}
+	return out.send(answer)
+}
+
+// failure hides the command's error from ordinary users, because it may name files and other users' objects.
+func (p *auditPage) failure(err error) error {
+	if p.r.user.MayAdminister() || err == errSearchTurnOver || err == context.Canceled || strings.HasPrefix(err.Error(), "--since") {
+		return badRequest(err.Error())
+	}
+	p.r.api.Logger.Warn("audit trail incomplete", "user", p.r.user.Name, "error", err)
+	return badRequest("part of the audit trail could not be read; the broker's log has the details")
+}
+
+// add takes the next change of the trail.
+func (p *auditPage) add(c *api.AuditChange) {
+	if c.Operation == schema.RestoreQueue {
+		for i := range p.changes {
+			p.changes[i].Undone = p.changes[i].Undone || undoes(c, &p.changes[i])
+		}
+	}
+	if user := &p.r.user; !user.MayAdminister() {
+		c.From = "" // the trail has only names, and a user of another back end may have the same one
+		switch {
+		case c.Operation == schema.DeleteUser && c.Object == user.Name:
+			p.changes = nil
+		case c.Operation == schema.DeleteVHost:
+			p.changes = slices.DeleteFunc(p.changes, func(old api.AuditChange) bool { return old.VHost == c.Object })
+		}
+	}
+	matches := func(wanted, value string) bool { return wanted == "" || wanted == value }
+	if c.By != "" && c.LSN < p.before && matches(p.by, c.By) && matches(p.vhost, c.VHost) && matches(p.name, c.Object) && p.maySee(c) {
+		c.Detail = fmt.Sprintf("%.*s", maxAuditDetail, c.Detail)
+		p.changes = append(p.changes[max(len(p.changes)-auditPageLength, 0):], *c)
+	}
+}
+
+func (p *auditPage) maySee(c *api.AuditChange) bool {
+	switch r := p.r; {
+	case r.user.MayAdminister():
+		return true
+	case c.By != r.user.Name || c.VHost == "" || !r.mayEnter(c.VHost):
+		return false
+	case strings.HasPrefix(c.Operation, "queue."), strings.HasPrefix(c.Operation, "waiting."):
+		return r.permits(c.VHost).Check(access.Read, access.Queue(c.Object)) == nil
+	}
+	return true
+}
+
+// undoes reports whether a restore has undone a change. The records of a series are its settlements, which follow the note of a move,
+// retry or discard and precede that of a cancellation.
+func undoes(restore, c *api.AuditChange) bool {
+	first, last := restore.Undoes[0], restore.Undoes[1]
+	if first == 0 || restore.VHost != c.VHost || restore.Object != c.Object {
+		return false
+	}
+	switch c.Operation {
+	case string(schema.Retried), string(schema.Discarded), string(schema.Moved):
+		return c.LSN+1 == first || c.Operation == string(schema.Moved) && first < c.LSN && c.LSN < last
+	case schema.CancelWaiting:
+		return c.LSN == last+1
+	}
+	return c.LSN == first
+}

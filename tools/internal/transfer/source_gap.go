@@ -1,0 +1,31 @@
+package transfer
+
+import (
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
+)
+
+// noteGap warns, once, if the selection begins before the history. The history may move on between two passes.
+func (s *logSource) noteGap() {
+	if s.held && !s.command.Flags().Changed("at") { // the log has all that queues hold now
+		return
+	}
+	gap := s.reader.Gap(s.filter, &s.selected)
+	if s.gap == nil {
+		logscan.WarnGap(s.command, gap)
+	}
+	s.gap = s.gap.Later(gap)
+}
+
+// gapOf returns the gap of a source that has been read. Only a log can have one.
+func gapOf(s source) *api.HistoryGap {
+	switch s := s.(type) {
+	case *logSource:
+		return s.gap
+	case *remoteSource:
+		return s.gap
+	case *spooledSource:
+		return gapOf(s.source)
+	}
+	return nil
+}
