@@ -142,7 +142,8 @@ func undoes(restore, c *api.AuditChange) bool {
 	}
 	switch c.Operation {
 	case string(schema.Retried), string(schema.Discarded), string(schema.Moved):
-		return c.LSN+1 == first || c.Operation == string(schema.Moved) && first < c.LSN && c.LSN < last
+		// The record that names the mover as a consumer may lie between. Successive moves make one series.
+		return c.LSN < last && first <= c.LSN+2 && (c.LSN < first || c.Operation == string(schema.Moved))
 	case schema.CancelWaiting:
 		return c.LSN == last+1
 	}

@@ -26,8 +26,9 @@ func (r *Reader) AuditGap(filter *selection.Filter) *api.HistoryGap {
 // gapBefore is Gap for a history that is complete from a record on. The log cannot find a time whose records are gone, so times are
 // compared as times.
 func gapBefore(filter *selection.Filter, from segment.LSN, since time.Time) *api.HistoryGap {
+	since = since.Truncate(time.Millisecond).Add(time.Millisecond) // earlier records of the same millisecond may be gone
 	find := func(start time.Time) segment.LSN {
-		if start.Before(since.Truncate(time.Millisecond)) {
+		if start.Before(since) {
 			return 1
 		}
 		return from

@@ -1,0 +1,75 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+func auditPage(t *testing.T, url string) (page api.Audit) {
+	t.Helper()
+	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url, "")), &page))
+	return page
+}
+
+func TestUsersFindAndUndoOnlyTheirOwnChanges(t *testing.T) {
+	t.Parallel()
+	b, c, address := startWithPayroll(t)
+	admin, clerk := "http://guest:guest@"+address+"/api/", "http://clerk:secret@"+address+"/api/"
+	want := func(url, want string) []api.AuditChange {
+		t.Helper()
+		var got []string
+		changes := auditPage(t, url).Changes
+		for _, c := range changes {
+			got = append(got, fmt.Sprint(c.By, " ", c.Operation, map[bool]string{true: " undone"}[c.Undone]))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Fatalf("%s: got %q, want %s", url, got, want)
+		}
+		return changes
+	}
+	b.Operate(t, "permission", "set", "clerk", "", ".*", "^billing")
+	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/discard", "{}")
+	c.SendConfirmed("", "billing", brokertest.Persistent("second"))
+	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/retry", `{"to_queue":"payroll"}`)
+	c.SendConfirmed("", "billing", brokertest.Persistent("third"))
+	answerOf(t, "DELETE", admin+"queues/%2F/billing/contents", "")
+
+	own := want(clerk+"audit", "clerk queue.retry, clerk queue.discard")
+	want(clerk+"audit?by=guest", "")
+	answerOf(t, "POST", clerk+"queues/%2F/billing/messages/undo", fmt.Sprintf(`{"record":%d}`, own[1].LSN))
+	want(clerk+"audit", "clerk queue.restore, clerk queue.retry, clerk queue.discard undone")
+	purge := want(admin+"audit?by=guest", "guest queue.purge")[0]
+	for _, change := range []api.AuditChange{own[0], purge} {
+		answerOf(t, "POST", admin+"undo/%2F", fmt.Sprintf(`{"record":%d}`, change.LSN))
+	}
+	c.WantReady("billing", 3)
+	want(fmt.Sprint(admin, "audit?name=billing&before=", purge.LSN+1), "guest queue.purge undone, clerk queue.retry undone, clerk queue.discard undone")
+
+	b.Operate(t, "permission", "set", "clerk", "", "", "^$")
+	want(clerk+"audit", "")
+	answerOf(t, "DELETE", admin+"users/clerk", "")
+	answerOf(t, "PUT", admin+"users/clerk", `{"password":"secret","tags":"management"}`)
+	b.Operate(t, "permission", "set", "clerk", ".*", ".*", ".*")
+	want(clerk+"audit", "")
+}
+
+func TestAuditTrailComesInPages(t *testing.T) {
+	t.Parallel()
+	_, _, address := startWithPayroll(t)
+	admin := "http://guest:guest@" + address + "/api/"
+	for n := range 105 {
+		answerOf(t, "PUT", fmt.Sprint(admin, "users/", n), `{"password":"secret","tags":""}`)
+	}
+	first := auditPage(t, admin+"audit?by=guest")
+	if len(first.Changes) != 100 || !first.More || first.Changes[0].Object != "104" {
+		t.Fatalf("the first page is %+v", first)
+	}
+	if last := auditPage(t, fmt.Sprint(admin, "audit?by=guest&before=", first.Changes[99].LSN)); len(last.Changes) != 5 || last.More {
+		t.Errorf("the last page is %+v", last)
+	}
+}

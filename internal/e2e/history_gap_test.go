@@ -1,0 +1,104 @@
+package e2e_test
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+// answerOf returns the body of a successful request.
+func answerOf(t *testing.T, method, url, body string) string {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	check(t, err)
+	response, err := http.DefaultClient.Do(request)
+	check(t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode >= 300 {
+		t.Fatalf("%s %s: %s, %v: %s", method, url, response.Status, err, text)
+	}
+	return string(text)
+}
+
+// outliveHistory consumes other messages until one that was consumed just now has left the log.
+func outliveHistory(t *testing.T, b *brokertest.Broker, c *brokertest.Client) {
+	c.Declare("flood", brokertest.QueueSpec{Durable: true})
+	body := []byte("landmark")
+	for range 80 {
+		c.SendConfirmed("", "flood", brokertest.Persistent(string(body)))
+		c.Must(c.Fetch("flood").Ack(false))
+		body = make([]byte, 100_000)
+		rand.Read(body)
+	}
+	brokertest.Eventually(t, "the history to move on", func() bool {
+		return !strings.Contains(brokertest.Run(t, "log", "cat", "--body", "landmark", "--data", b.Dir).Stdout, "landmark")
+	})
+}
+
+func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, t.TempDir(), "--http", "127.0.0.1:0", "--segment-size=256KiB", "--retain-bytes=1MiB", "--checkpoint-every=250ms")
+	url, c := "http://guest:guest@"+b.Announced(t, "^management API"), b.Connect(t)
+	c.ConfirmMode()
+	c.Declare("billing", brokertest.QueueSpec{Durable: true})
+	consume := func(body string) {
+		c.SendConfirmed("", "billing", brokertest.Persistent(body))
+		c.Must(c.Fetch("billing").Ack(false))
+	}
+	everywhere := func(selection string, wantGap bool) {
+		t.Helper()
+		for _, line := range []string{
+			"log cat", "log tail --lines 1000", "log search order", "log stat", "log export -f -o " + filepath.Join(t.TempDir(), "archive"),
+			"replay --dry-run", "replay --flat-out --to-queue copies",
+		} {
+			for _, source := range []string{"--data=" + b.Dir, "--url=" + url} {
+				if line == "log stat" && strings.HasPrefix(source, "--url") { // it reads only folders
+					continue
+				}
+				args := append(strings.Fields(line+" "+selection), source)
+				if got := brokertest.Run(t, args...); got.Code != 0 || (strings.Count(got.Stderr, api.HistoryGapWarning) == 1) != wantGap {
+					t.Errorf("%q: want a warning: %t, got %+v", args, wantGap, got)
+				}
+				got := brokertest.Run(t, append(args, "--json")...)
+				malformed := slices.ContainsFunc(slices.Collect(strings.Lines(got.Stdout)), func(l string) bool { return !json.Valid([]byte(l)) })
+				if got.Code != 0 || malformed || strings.Contains(got.Stdout, `"history_gap"`) != wantGap {
+					t.Errorf("%q: want a gap in JSON: %t, got %+v", args, wantGap, got)
+				}
+			}
+		}
+	}
+	c.Declare("copies", brokertest.QueueSpec{Durable: true})
+	consume("old order")
+	everywhere("--queue billing --since 1h", false)
+	outliveHistory(t, b, c)
+	consume("new order")
+	everywhere("--queue billing --since 1h", true)
+
+	var newest api.LogLine
+	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url+"/api/log/tail?lines=1&queue=billing&kind=publish", "")), &newest))
+	everywhere("--queue billing --from "+newest.Time, false)
+
+	for _, route := range [][3]string{
+		{"GET", "/api/search?text=nothing"},
+		{"GET", "/api/log/stat?since=1h"},
+		{"GET", fmt.Sprint("/api/log/queue?name=billing&at=", newest.LSN)},
+	} {
+		if got := answerOf(t, route[0], url+route[1], route[2]); !strings.Contains(got, `"history_gap"`) {
+			t.Errorf("%s: no gap in %s", route, got)
+		}
+	}
+	brokertest.Run(t, "log", "explain", "--message-id", "old", "--url", url).WantRefusal(t, 1, "the history reaches back only to")
+	if got := brokertest.Run(t, "replay", "--held", "--queue", "copies", "--dry-run", "--url", url); strings.Contains(got.Stderr, "history") {
+		t.Errorf("a queue's present contents are complete, but got %+v", got)
+	}
+}
