@@ -70,7 +70,7 @@ func (q *Queue) Restore(messages *segment.RestoreList) {
 	q.byLane(messages, func(l *lane, entries []index.Entry) {
 		l.Insert(entries)
 		for i := range entries {
-			if entries[i].Wait != 0 {
+			if wasScheduled(&entries[i]) {
 				q.waits.noteWaiter(entries[i].LSN)
 			}
 		}
@@ -90,13 +90,16 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 		return
 	}
 	byLevel := [256][]index.Entry{0: make([]index.Entry, 0, messages.Len())}
+	var latestDue int64
 	for r := range messages.All {
 		m := messageOf(&r)
-		level := q.lane(&m).Level()
+		l := q.lane(&m)
+		level := l.Level()
 		byLevel[level] = append(byLevel[level], index.Entry{
-			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.schedule(&m),
+			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: q.waits.restoredWait(l, &m, latestDue),
 			Transient: r.Transient && !q.keepsTransient(r.LSN), Redelivered: r.Redelivered,
 		})
+		latestDue = max(latestDue, m.Due)
 	}
 	for l := range q.lanes.each {
 		do(l, byLevel[l.Level()])

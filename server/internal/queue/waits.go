@@ -103,6 +103,14 @@ func (ws *Waits) firstWait(l *lane, m *Message) segment.Wait {
 	return 0
 }
 
+// restoredWait is firstWait for restored messages, which come in log order. latestDue is the latest due time of those before m.
+func (ws *Waits) restoredWait(l *lane, m *Message, latestDue int64) segment.Wait {
+	if m.Due == 0 && latestDue != 0 && m.Time <= latestDue && ws.q.allowsScheduling() {
+		return segment.NewWait(segment.WaitNone, m.Time)
+	}
+	return ws.firstWait(l, m)
+}
+
 // allowsScheduling reports whether the queue honours the due times of messages.
 func (q *Queue) allowsScheduling() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
 
