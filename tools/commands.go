@@ -41,7 +41,7 @@ and verify --repair, which need a stopped broker.`,
 		c.AddCommand(acrossGroups(readOnly))
 	}
 	c.AddCommand(acrossGroups(maintain.VerifyCommand(offline)), acrossGroups(maintain.CompactCommand(offline)), acrossGroups(maintain.RebuildCommand(offline)))
-	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand())
+	c.AddCommand(acrossGroups(transfer.ExportCommand()), transfer.ImportCommand(), acrossGroups(transfer.PlanCommand()))
 	for _, child := range c.Commands() {
 		if api.LogCommands[child.Name()] != nil {
 			remote.Answer(child)

@@ -96,7 +96,7 @@ var commandUses = map[use][]string{
 	},
 	replays:       {"replay: --queue q --to-queue sink --flat-out"},
 	backsUp:       {"backup: -"},
-	readsFolder:   {"log bindings", "log ls: --quick", "log queue: q", "log stat: --queue q", "log verify"},
+	readsFolder:   {"log bindings", "log ls: --quick", "log plan: --queue q", "log queue: q", "log stat: --queue q", "log verify"},
 	changesFolder: {"cluster recover", "log compact", "log rebuild-index", "log verify: --repair", "restore: -"},
 	noBroker: {
 		"bench list", "cluster secret", "completion: bash", "context add: x nonsense", "context delete: x", "context ls", "context use: x",

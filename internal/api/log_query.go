@@ -11,7 +11,7 @@ import (
 )
 
 // LogQuery is a 'millrace log' command that the broker runs in a child process, which keeps an expensive scan away from its clients.
-// Together with [LogLine] and [LogFrame], it is all that the two processes know of each other.
+// Together with [LogLine], [PlanLine] and [LogFrame], it is all that the two processes know of each other.
 type LogQuery struct {
 	Command string
 	Flags   url.Values // by name, without dashes
@@ -102,21 +102,16 @@ const (
 	LogWasTrimmed  = "no longer goes back"
 )
 
-// LogLine has the fields that the broker reads from the JSON lines of search, cat and queue.
+// LogLine has the fields that the broker reads from the JSON lines of search and cat.
 type LogLine struct {
-	Kind string `json:"kind"` // publish, queue, progress, end, or another kind of record
-	LSN  uint64 `json:"lsn"`  // for kind queue, the last record applied
+	Kind string `json:"kind"` // publish, progress, end, or another kind of record
+	LSN  uint64 `json:"lsn"`
 	Time string `json:"time"` // for kind progress, how far back the search is complete
 
 	// Kind publish:
-	Size     int64    `json:"size"`   // of the body, in bytes
-	Offset   *uint64  `json:"offset"` // if it went to one stream only
 	Queues   []string `json:"queues"`
 	QueueIDs []uint64 `json:"queue_ids"` // only from search
 	More     bool     `json:"more"`      // only from search: the record has further matches
-
-	// Kind queue:
-	ID uint64 `json:"id"`
 
 	// Kinds progress and end:
 	Percent  int64 `json:"percent"`
@@ -125,6 +120,27 @@ type LogLine struct {
 
 	// Kind end:
 	Gap *HistoryGap `json:"history_gap,omitempty"`
+}
+
+// PlanLine is a JSON line of the command plan. Each message of a replay has a line of the kind send, in order, and the last line has the
+// kind end. Lines of the kind publish show the oldest messages as cat does.
+type PlanLine struct {
+	Kind string `json:"kind"`
+	PlannedMessage
+
+	// Kind end:
+	Time    string      `json:"time,omitzero"` // as of which the queue held the messages
+	Letters uint64      `json:"dead_letters_left_out,omitzero"`
+	Moved   uint64      `json:"moved_copies_left_out,omitzero"`
+	Gap     *HistoryGap `json:"history_gap,omitzero"`
+}
+
+// PlannedMessage is a message that a replay sends.
+type PlannedMessage struct {
+	LSN    uint64 `json:"lsn,omitzero"`
+	Offset uint64 `json:"offset,omitzero"` // tells the messages of a bundle apart
+	Size   int64  `json:"size,omitzero"`   // of the body, in bytes
+	Due    int64  `json:"due_ms,omitzero"` // 0 unless it is scheduled and not released
 }
 
 // LogView is a command whose JSON lines the API passes on unchanged.

@@ -171,7 +171,7 @@ func TestExportOfHeldMessagesLacksThoseConsumedWithoutARecord(t *testing.T) {
 	}
 }
 
-func TestDelayedMessagesAreCopiedOnceAndKeepTheirRescuedDueTime(t *testing.T) {
+func TestCopyOfARescuedDelayedMessageKeepsItsDueTime(t *testing.T) {
 	t.Parallel()
 	s := startTenantSite(t)
 	s.durable("due", "copies")
@@ -179,18 +179,8 @@ func TestDelayedMessagesAreCopiedOnceAndKeepTheirRescuedDueTime(t *testing.T) {
 		s.Must(s.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
 		s.Bind("due", "", "later", nil)
 	}
-	send := func(body string, delay time.Duration) {
-		s.SendConfirmed("later", "", amqp.Publishing{DeliveryMode: 2, Body: []byte(body), Headers: amqp.Table{"x-delay": delay.Milliseconds()}})
-	}
 	declare()
-	send("soon", time.Millisecond)
-	s.Must(s.Fetch("due").Ack(false))
-	run(t, "replay", "--url", s.admin, "--exchange", "later", "--to-queue", "copies", "--flat-out")
-	if got := s.drain("copies"); len(got) != 1 {
-		t.Errorf("the replay has sent %q", got)
-	}
-
-	send("tomorrow", 24*time.Hour)
+	s.SendConfirmed("later", "", amqp.Publishing{DeliveryMode: 2, Headers: amqp.Table{"x-delay": (24 * time.Hour).Milliseconds()}})
 	s.Must(s.ExchangeDelete("later", false, false))
 	declare()
 	s.Operate(t, "rescue", "--yes")

@@ -21,12 +21,14 @@ type Message struct {
 	Body     []byte
 	// Released names those of Queues in which the message does not wait, whatever its headers say.
 	Released []string
-	// Original is the record of which a moved or forwarded message is a copy; 0 if there is none in its log.
+	// Original is the record of which a moved, forwarded or dead-lettered message is a copy, perhaps through others; 0 if none is known.
 	Original segment.LSN
 	// Due is when the message is due, if its headers do not say: it was rescued from a deleted delayed exchange. Otherwise it is zero.
 	Due time.Time
 	// Following is how many messages follow it in its record. Only those of the stream protocol share one.
 	Following int
+	// Ready is when a scheduled message takes its place in its queue: when it is due, or was released. Otherwise it is zero.
+	Ready time.Time
 }
 
 // The fields of a message, in the order in which they are written; docs/spec/archive.md.
@@ -44,7 +46,17 @@ const (
 	messageOriginal  protowire.Number = 11
 	messageDue       protowire.Number = 12
 	messageFollowing protowire.Number = 13
+	messageReady     protowire.Number = 14
 )
+
+// AppendMessage appends a message as it is encoded in an archive.
+func AppendMessage(dst []byte, m *Message) []byte { return m.append(dst) }
+
+// ParseMessage reads the result of [AppendMessage]. The message borrows its header and body from data.
+func ParseMessage(data []byte) (*Message, error) {
+	m := new(Message)
+	return m, m.decode(data, names{})
+}
 
 // append appends the message's fields. What is zero or empty is left out.
 func (m *Message) append(dst []byte) []byte {
@@ -65,12 +77,13 @@ func (m *Message) append(dst []byte) []byte {
 	}
 	dst = appendNumber(dst, messageOriginal, uint64(m.Original))
 	dst = appendTime(dst, messageDue, m.Due)
-	return appendNumber(dst, messageFollowing, uint64(m.Following))
+	dst = appendNumber(dst, messageFollowing, uint64(m.Following))
+	return appendTime(dst, messageReady, m.Ready)
 }
 
 // size is about how many bytes append appends, and no fewer.
 func (m *Message) size() int {
-	const fields = 108 // tags, lengths and numbers
+	const fields = 120 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
 		n += len(name) + 8
@@ -107,6 +120,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Original = segment.LSN(f.uint())
 		case messageFollowing:
 			m.Following = int(f.uint())
+		case messageReady:
+			m.Ready = f.time()
 		case messageDue:
 			m.Due = f.time()
 		case messageHeader:

@@ -33,6 +33,15 @@ type Progress struct {
 	HeldAt segment.LSN `json:"held_at,omitempty"`
 	// Newest is the latest time of a message up to End.
 	Newest time.Time `json:"newest,omitzero"`
+	// Scheduled is nil if messages are sent in log order. Otherwise those with a Ready time are sent later, in the order of their places.
+	// LSN then says nothing about them, and this is the last that is confirmed.
+	Scheduled *Place `json:"scheduled,omitempty"`
+}
+
+// Place orders scheduled messages: by [archive.Message.Ready], and then by record.
+type Place struct {
+	Ready time.Time   `json:"ready,omitzero"`
+	LSN   segment.LSN `json:"lsn,omitzero"`
 }
 
 // CheckHistory fails for a message that has got its record number after the first run, as happens after a restore or a recovery. The
@@ -52,6 +61,9 @@ func (p *Progress) Excludes(m *archive.Message) bool {
 
 // Covers reports whether an earlier run has dealt with a message.
 func (p *Progress) Covers(m *archive.Message) bool {
+	if last := p.Scheduled; last != nil && !m.Ready.IsZero() {
+		return m.Ready.Before(last.Ready) || m.Ready.Equal(last.Ready) && m.LSN <= last.LSN
+	}
 	return m.LSN != 0 && (m.LSN < p.LSN || m.LSN == p.LSN && m.Following >= p.Following)
 }
 

@@ -90,6 +90,7 @@ type Sender struct {
 	target    *target
 	publisher *client.Publisher
 	schedule  schedule
+	paced     time.Time // the last time given to schedule
 	probes    probes
 
 	waiting  []sent // for their confirm, in order
@@ -112,7 +113,8 @@ type Sender struct {
 type sent struct {
 	tag       uint64 // of its last publish
 	lsn       segment.LSN
-	following int // see [archive.Message.Following]
+	following int       // see [archive.Message.Following]
+	ready     time.Time // see [archive.Message.Ready]
 }
 
 const (
@@ -185,7 +187,10 @@ func (s *Sender) Send(ctx context.Context, m *archive.Message) error {
 		s.result.Letters++
 		return nil
 	}
-	if err := s.rest(ctx, m.Time); err != nil {
+	if m.Ready.IsZero() || m.Time.After(s.paced) { // a scheduled message may follow newer ones
+		s.paced = m.Time
+	}
+	if err := s.rest(ctx, s.paced); err != nil {
 		return err
 	}
 	return s.prepareAndPublish(ctx, m)
@@ -292,7 +297,7 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 		tag = s.result.Publishes // it counts as confirmed with the one before
 	}
 	s.result.BodyBytes += uint64(len(m.Body))
-	s.waiting = append(s.waiting, sent{tag, m.LSN, m.Following})
+	s.waiting = append(s.waiting, sent{tag, m.LSN, m.Following, m.Ready})
 	if s.since++; s.since < lookEvery {
 		return nil
 	}
@@ -430,8 +435,14 @@ func (s *Sender) note(now bool) error {
 	s.since = 0
 	confirmed, n := s.publisher.Confirmed(), 0
 	for n < len(s.waiting) && s.waiting[n].tag <= confirmed {
-		s.result.Last = max(s.result.Last, s.waiting[n].lsn)
-		s.progress.Following = s.waiting[n].following
+		m := &s.waiting[n]
+		if m.lsn >= max(s.result.Last, s.config.Begin.LSN) {
+			s.progress.Following = m.following
+		}
+		if !m.ready.IsZero() && s.progress.Scheduled != nil {
+			s.progress.Scheduled = &Place{m.ready.UTC(), m.lsn}
+		}
+		s.result.Last = max(s.result.Last, m.lsn)
 		n++
 	}
 	if n > 0 {

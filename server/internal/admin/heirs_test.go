@@ -54,17 +54,10 @@ func TestUndoIntoAnotherUsersQueueNeedsForce(t *testing.T) {
 	}
 }
 
-func TestReplayLeavesOutClientStateAndUnreadableQueues(t *testing.T) {
+func TestReplayRefusesAnUnreadableQueue(t *testing.T) {
 	f := newFixture(t)
 	f.declareAs("guest", "q", "")
-	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
-		_, err := io.WriteString(out, `{"kind":"internal","lsn":1,"subject":"MQTT session state"}`+"\n"+
-			`{"kind":"publish","lsn":2,"exchange":"amq.topic","routing_key":"retained","queues":["client state"]}`+"\n")
-		return err
-	}
-	if text := f.want(200, "POST", "/api/replay/%2F", `{"select":{},"to_queue":"q","dry_run":true}`); strings.Contains(text, "internal") || !strings.Contains(text, `"messages":1`) {
-		t.Errorf("found %s", text)
-	}
+	f.api.LogTool = func(context.Context, io.Writer, ...string) error { return nil }
 	if err := f.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: "/", Write: ".*", Read: "^q$"}}); err != nil {
 		t.Fatal(err)
 	}

@@ -77,18 +77,20 @@ func TestMessagesAreReplayed(t *testing.T) {
 	f.want(http.StatusNoContent, "DELETE", "/api/queues/%2F/orders/contents", "")
 	publish("orders", 3)
 	all := f.published()
-	now := all[3:]
 	var ran [][]string
 	f.api.LogTool = func(_ context.Context, out io.Writer, args ...string) error {
 		ran = append(ran, args)
-		held := now
-		if slices.Contains(args, "--at=17") || args[0] == "cat" {
-			held = all
+		planned := all
+		if slices.Contains(args, "--missing=true") {
+			planned = then
 		}
-		fmt.Fprintln(out, `{"kind":"queue","lsn":99,"time":"then"}`)
-		for _, lsn := range held {
-			fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)
+		for _, lsn := range planned {
+			if slices.Contains(args, "--show=5") {
+				fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)
+			}
+			fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"send\",\"size\":1}\n", lsn)
 		}
+		fmt.Fprintln(out, `{"kind":"end","time":"then"}`)
 		return nil
 	}
 	found := func(of []segment.LSN) string {
@@ -122,7 +124,7 @@ func TestMessagesAreReplayed(t *testing.T) {
 	if got := got("copy"); got != "0123" {
 		t.Errorf("the copy has %q", got)
 	}
-	if last := ran[len(ran)-1]; !slices.Contains(last, "--kind=publish") || !slices.Contains(last, "--key=orders") || !slices.Contains(last, "--vhost=/") {
+	if last := ran[len(ran)-1]; last[0] != "plan" || !slices.Contains(last, "--key=orders") || !slices.Contains(last, "--vhost=/") {
 		t.Errorf("ran %q", last)
 	}
 
@@ -174,27 +176,5 @@ func (f *fixture) published() (all []segment.LSN) {
 		if err != nil {
 			return all
 		}
-	}
-}
-
-func TestReplayLeavesOutADeletedHostOfTheSameName(t *testing.T) {
-	f := newFixture(t)
-	for _, method := range []string{"PUT", "DELETE", "PUT"} {
-		f.ask(method, "/api/vhosts/tenant", "")
-		if method == "PUT" {
-			f.ask("PUT", "/api/queues/tenant/q", "")
-			f.want(http.StatusOK, "POST", "/api/exchanges/tenant/amq.default/publish", `{"properties":{},"routing_key":"q","payload":"m","payload_encoding":"string"}`)
-		}
-	}
-	all := f.published()
-	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
-		for _, lsn := range all {
-			fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)
-		}
-		return nil
-	}
-	text := f.want(http.StatusOK, "POST", "/api/replay/tenant", `{"select":{},"to_queue":"q","dry_run":true}`)
-	if len(all) != 2 || !strings.Contains(text, fmt.Sprintf(`"first":%d`, all[1])) {
-		t.Errorf("of the messages %v the replay finds\n%s", all, text)
 	}
 }

@@ -128,7 +128,7 @@ func TestMovesAndReplaysDoNotFollowCopies(t *testing.T) {
 			`{"properties":{"headers":{"CC":["audit"],"BCC":["blind"]}},"routing_key":"source","payload":"m","payload_encoding":"string"}`)
 		lsn := f.published()[0]
 		f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
-			_, err := fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\"}\n", lsn)
+			_, err := fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"send\"}\n", lsn)
 			return err
 		}
 		f.want(200, "POST", "/api/replay/%2F", `{"queue":"source",`+way+`}`)

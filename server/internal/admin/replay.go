@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"time"
-
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
@@ -23,17 +21,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
-// replay publishes messages again in log order: those that match a filter, or those that a queue held at some time. It runs as long as
+// replay publishes messages again: those that match a filter, or those that a queue held at some time. It runs as long as
 // its request, and reports its progress.
 type replay struct {
-	find    api.LogQuery  // lists the messages
-	without *api.LogQuery // lists the messages to skip; nil skips none
-	queue   string        // whose messages are replayed; empty for a search
-	to      destination
-	rate    int64 // messages per second; 0 is unlimited
-	dryRun  bool
-	// The commands select a virtual host by name. Records before this one belong to a deleted host of that name.
-	created segment.LSN
+	plan   api.LogQuery // chooses the messages and their order
+	queue  string       // whose messages are replayed; empty for a search
+	to     destination
+	rate   int64 // messages per second; 0 is unlimited
+	dryRun bool
 }
 
 const (
@@ -61,44 +56,39 @@ func replayMessages(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := replay{created: created, rate: b.number("rate", 0), dryRun: b.flag("dry_run", false)}
+	p := replay{rate: b.number("rate", 0), dryRun: b.flag("dry_run", false)}
 	if p.to, err = r.destination(b); err != nil {
 		return nil, err
 	}
-	host := r.names["vhost"]
+	missing := b.flag("missing", false)
+	flags := url.Values{
+		"vhost": {r.names["vhost"]}, "created": {fmt.Sprintf("%d", created)}, "to-queue": {p.to.Queue},
+		"to-origin": {strconv.FormatBool(p.to.origin)}, "missing": {strconv.FormatBool(missing)},
+	}
 	if b.has("queue") {
 		p.queue = b.text("queue")
-		p.find = queryQueue(host, p.queue)
-		p.find.Flags.Set("at", b.text("at"))
+		maps.Copy(flags, url.Values{"queue": {p.queue}, "held": {"true"}})
+		if at := b.text("at"); at != "" {
+			flags.Set("at", at)
+		}
 	} else {
-		p.find = queryPublishes(host, b.selection("select"))
+		maps.Copy(flags, b.selection("select"))
 	}
-	if b.flag("missing", false) {
-		p.without = new(queryQueue(host, p.to.Queue))
+	if p.dryRun {
+		flags.Set("show", strconv.Itoa(shownFirst))
 	}
+	p.plan = api.LogQuery{Command: "plan", Flags: flags, Scope: wholeLog}
 	switch {
 	case b.fault != nil:
 		return nil, b.fault
 	case b.has("queue") == b.has("select"):
 		return nil, badRequest("specify either queue or select")
-	case p.without != nil && !b.has("to_queue"):
+	case missing && !b.has("to_queue"):
 		return nil, badRequest("missing requires to_queue: it skips the messages that are already in that queue")
 	case p.rate < 0:
 		return nil, badRequest("rate must not be negative")
 	}
 	return p, p.mayRead(r.permits(h.Name))
-}
-
-// queryQueue lists all messages in a queue.
-func queryQueue(vhost, name string) api.LogQuery {
-	return api.LogQuery{Command: "queue", Flags: url.Values{"vhost": {vhost}, "limit": {"0"}}, Args: []string{name}, Scope: wholeLog}
-}
-
-// queryPublishes lists the messages of a virtual host that match filters.
-func queryPublishes(vhost string, filters url.Values) api.LogQuery {
-	q := api.LogQuery{Command: "cat", Flags: url.Values{"vhost": {vhost}, "kind": {"publish"}}, Scope: wholeLog}
-	maps.Copy(q.Flags, filters)
-	return q
 }
 
 // mayRead refuses to replay a queue that the user may not read. A search needs only the tag, like the log views.
@@ -136,107 +126,26 @@ func (b *body) selection(name string) url.Values {
 func (p replay) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
 	defer end()
-	var without foundMessages
-	if p.without != nil {
-		if err := r.api.findMessages(ctx, &without, nil, *p.without); err != nil {
-			return err
-		}
-	}
-	found := foundMessages{from: p.created}
-	if err := r.api.findMessages(ctx, &found, &without.lsns, p.find); err != nil {
+	plan := replayPlan{found: replayFound{Kind: "found"}}
+	if err := r.api.readLogLines(ctx, p.plan, plan.read); err != nil {
 		return err
 	}
-	if p.dryRun {
-		for _, line := range found.first {
-			_, _ = out.Write(line)
-		}
+	for _, line := range plan.shown {
+		_, _ = out.Write(line)
 	}
-	out.tell(found.totals())
+	out.tell(plan.found)
 	if p.dryRun {
 		return nil
 	}
-	if err := p.publish(ctx, r, &found, out); err != nil && ctx.Err() == nil {
+	if err := p.publish(ctx, r, &plan, out); err != nil && ctx.Err() == nil {
 		out.tell(object{"kind": "error", "reason": r.api.failureOf(r, err).reason})
 	}
 	return nil
 }
 
-// foundMessages are the messages that a 'millrace log' command has listed.
-type foundMessages struct {
-	from  segment.LSN // older ones are skipped
-	lsns  roaring64.Bitmap
-	runs  []offsetRun // of the messages that have an offset, in log order
-	count uint64
-	bytes int64    // of their bodies
-	first [][]byte // the first lines
-	time  string   // as of which a queue held them
-
-	schedule replaySchedule
-}
-
-// offsetRun names consecutive messages of a record, which may be a bundle.
-type offsetRun struct{ lsn, first, end uint64 }
-
-func (f *foundMessages) add(line *api.LogLine) {
-	f.lsns.Add(line.LSN)
-	f.count, f.bytes = f.count+1, f.bytes+line.Size
-	switch last := len(f.runs) - 1; {
-	case line.Offset == nil:
-	case last >= 0 && f.runs[last].lsn == line.LSN && f.runs[last].end == *line.Offset:
-		f.runs[last].end++
-	default:
-		f.runs = append(f.runs, offsetRun{line.LSN, *line.Offset, *line.Offset + 1})
-	}
-}
-
-// take removes the first n messages, and returns their records and offsets.
-func (f *foundMessages) take(n int) (lsns []segment.LSN, offsets []uint64) {
-	for len(lsns) < n && !f.lsns.IsEmpty() {
-		lsn, offset := f.lsns.Minimum(), uint64(0)
-		if len(f.runs) > 0 && f.runs[0].lsn == lsn {
-			offset = f.runs[0].first
-			if f.runs[0].first++; f.runs[0].first == f.runs[0].end {
-				f.runs = f.runs[1:]
-			}
-		}
-		if len(f.runs) == 0 || f.runs[0].lsn != lsn {
-			f.lsns.Remove(lsn)
-		}
-		lsns, offsets = append(lsns, segment.LSN(lsn)), append(offsets, offset)
-	}
-	return lsns, offsets
-}
-
-func (f *foundMessages) totals() object {
-	o := object{"kind": "found", "messages": f.count, "bytes": f.bytes}
-	if !f.lsns.IsEmpty() {
-		o["first"], o["last"] = f.lsns.Minimum(), f.lsns.Maximum()
-	}
-	if f.time != "" {
-		o["time"] = f.time
-	}
-	return o
-}
-
-// findMessages runs a command that prints one line per message, and collects those that are not in without.
-func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, q api.LogQuery) error {
-	out := lineReader{each: func(line []byte) error {
-		var record api.LogLine
-		if err := json.Unmarshal(line, &record); err != nil {
-			return err
-		}
-		if record.Kind == "queue" {
-			found.time, found.schedule = record.Time, replaySchedule{queue: segment.QueueID(record.ID), asOf: segment.LSN(record.LSN)}
-		}
-		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
-			return nil
-		}
-		found.add(&record)
-		if len(found.first) < shownFirst {
-			found.first = append(found.first, append(bytes.Clone(line), '\n'))
-		}
-		return nil
-	}}
+// readLogLines runs a command, and passes each line of its output to a function.
+func (a *API) readLogLines(ctx context.Context, q api.LogQuery, each func(line []byte) error) error {
+	out := lineReader{each: each}
 	err := a.runLogTool(ctx, &out, q)
 	if out.fault != nil {
 		return out.fault
@@ -278,7 +187,7 @@ type replayed struct {
 }
 
 // publish sends the messages at the requested rate. It waits while publishers are blocked.
-func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, out *lines) error {
+func (p *replay) publish(ctx context.Context, r *request, plan *replayPlan, out *lines) error {
 	atOnce := replayedAtOnce
 	if p.rate > 0 {
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
@@ -293,7 +202,7 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 		due := time.Now()
 		reported := due
 		for {
-			lsns, offsets := found.take(atOnce)
+			lsns, offsets, dueTimes := plan.take(atOnce, r.api.Broker.Now())
 			taken := len(lsns)
 			if n.Done = taken == 0; n.Done || time.Since(reported) >= reportEvery {
 				out.tell(n)
@@ -311,11 +220,7 @@ func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, 
 			if err := cmp.Or(p.mayRead(c.Permits), c.Rights.MayStay()); err != nil {
 				return err
 			}
-			dueTimes, err := found.schedule.dueTimes(ctx, r.api.Broker, lsns)
-			if err == nil {
-				err = c.republish(address, lsns, offsets, dueTimes, &n)
-			}
-			if err != nil {
+			if err := c.republish(address, lsns, offsets, dueTimes, &n); err != nil {
 				out.tell(n)
 				return err
 			}

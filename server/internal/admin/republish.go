@@ -110,20 +110,19 @@ func (r *request) queuesOfMessage(lsn segment.LSN) ([]string, error) {
 	if err != nil || r.api.LogTool == nil {
 		return nil, cmp.Or[error](err, notFound)
 	}
-	var found foundMessages
-	if found.from, err = (past.History{Log: r.api.Broker.Log(), Host: h, Stop: r.Context().Done()}).Created(); err != nil {
+	created, err := past.History{Log: r.api.Broker.Log(), Host: h, Stop: r.Context().Done()}.Created()
+	if err != nil {
 		return nil, err
 	}
 	record := []string{fmt.Sprintf("%d", lsn)}
-	find := queryPublishes(h.Name, url.Values{"from": record, "to": record})
-	if err := r.api.findMessages(r.Context(), &found, nil, find); err != nil {
-		return nil, err
-	}
-	if len(found.first) == 0 {
-		return nil, noMessage(lsn)
-	}
+	flags := url.Values{"vhost": {h.Name}, "kind": {"publish"}, "from": record, "to": record, "limit": {"1"}}
 	var line api.LogLine
-	err = json.Unmarshal(found.first[0], &line)
+	err = r.api.readLogLines(r.Context(), api.LogQuery{Command: "cat", Flags: flags, Scope: wholeLog}, func(text []byte) error {
+		return json.Unmarshal(text, &line)
+	})
+	if err == nil && (line.Kind != "publish" || segment.LSN(line.LSN) < created) {
+		err = noMessage(lsn)
+	}
 	return line.Queues, err
 }
 

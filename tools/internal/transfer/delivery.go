@@ -47,7 +47,7 @@ type delivery struct {
 	checkedUpTo segment.LSN       // its last; the log may have grown since
 	newest      time.Time         // the latest time of a message that each has read
 	shards      map[string]string // by queue: see shardOf
-	movedCopies uint64            // that the last call of each has skipped
+	skipped     skippedCopies     // by the last call of each
 }
 
 // deliveryFlags gives a command the flags for the destination. broker is the name of the flag for its URL.
@@ -63,7 +63,7 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")
 	f.BoolVar(&d.config.Declare, "declare", false, "when sending directly to queues, create missing ones with their known arguments and bindings")
 	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
-	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, also send dead letters and moved copies, which would repeat their originals")
+	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "also send dead letters and moved copies, which would repeat their originals")
 	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
 	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys or apply CC headers again")
 	f.BoolVar(&d.config.AllowUnrouted, "allow-unrouted", false, "continue, and exit with 0, even if messages are unroutable")
@@ -140,7 +140,8 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	if err != nil {
 		return err
 	}
-	compared := false
+	compared, ordered := false, orderedSending{config: &d.config}
+	defer ordered.stash.close()
 	err = d.each(ctx, func(m *archive.Message) error {
 		if m.LSN > d.checkedUpTo {
 			return nil
@@ -155,11 +156,18 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		if err != nil {
 			return err
 		}
-		return sender.Send(ctx, m)
+		return ordered.send(ctx, sender, m)
 	})
+	if err == nil {
+		err = ordered.flush()
+	}
 	result, finished := all.finish(ctx)
 	if err == nil || errors.Is(finished, err) {
 		err = finished
+	}
+	result.Letters += d.skipped.letters
+	if err != nil && ordered.firstPostponed != 0 { // later records may have been sent before it
+		result.Last = min(result.Last, ordered.firstPostponed-1)
 	}
 	progress.Close()
 	for _, b := range unbound {
@@ -203,7 +211,7 @@ func (d *delivery) printResult(out io.Writer, r *republish.Result, failed error)
 	if d.asJSON {
 		return display.JSON(out, sentMessages{
 			"sent",
-			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, missingBindings(r.Unbound),
+			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.skipped.moved, failed == nil, missingBindings(r.Unbound),
 			gapOf(d.source),
 		})
 	}
@@ -232,8 +240,8 @@ func (d *delivery) printSkipped(out io.Writer, letters uint64) (err error) {
 	if letters > 0 {
 		err = display.Printf(out, line, "dead letters", letters)
 	}
-	if d.movedCopies > 0 && err == nil {
-		err = display.Printf(out, line, "moved copies", d.movedCopies)
+	if d.skipped.moved > 0 && err == nil {
+		err = display.Printf(out, line, "moved copies", d.skipped.moved)
 	}
 	return err
 }

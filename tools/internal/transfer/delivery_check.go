@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"time"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
@@ -38,25 +36,20 @@ func (d *delivery) takeHost(name string) error {
 }
 
 // each is source.each, with the route set for the archive that a message comes from: each of several joined archives goes where it would
-// go alone. It skips a copy that would repeat an original that is sent, and what an earlier run has sent. That part is read all the
+// go alone. It skips the repeats that a planner finds, and what an earlier run has sent. That part is read all the
 // same, because it has the originals of later copies.
 func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
-	var covered roaring64.Bitmap // the records that are sent, and their copies
-	var last segment.LSN
-	part, earlier := 0, &d.config.Begin
-	d.movedCopies = 0
+	plan, log, earlier := newPlanner(&d.config), 0, &d.config.Begin
+	d.skipped = skippedCopies{}
 	return d.source.each(ctx, func(m *archive.Message) error {
 		if d.archive != nil {
 			d.setDefaultRoute(&d.archive.head)
-			if part != d.archive.part { // it may come from another log
-				part = d.archive.part
-				covered.Clear()
+			if log != d.archive.log {
+				log = d.archive.log
+				plan.forgetCopies()
 			}
 		}
-		if m.LSN < last { // the next shard's log
-			covered.Clear()
-		}
-		if last = m.LSN; earlier.Excludes(m) {
+		if earlier.Excludes(m) {
 			return nil
 		}
 		if err := earlier.CheckHistory(m); err != nil {
@@ -65,25 +58,19 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 		if m.Time.After(d.newest) {
 			d.newest = m.Time
 		}
-		repeats, leftOut := m.Original != 0 && covered.Contains(uint64(m.Original)), d.config.LeavesOut(m)
-		if repeats || !leftOut {
-			covered.Add(uint64(m.LSN))
+		isNew := plan.add(m)
+		if d.config.Progress != "" && earlier.Scheduled == nil { // an older version has begun in log order
+			m.Ready = time.Time{}
 		}
 		switch {
 		case earlier.Covers(m):
-		case repeats && !leftOut && d.skipsRepeat(m):
-			d.movedCopies++
+		case !isNew:
+			d.skipped.add(m)
 		default:
 			return fn(m)
 		}
 		return nil
 	})
-}
-
-// skipsRepeat reports whether a copy is left out if its original is sent. An exchange's copy has the keys of its original, so a selection
-// has both; only their own queues tell them apart.
-func (d *delivery) skipsRepeat(m *archive.Message) bool {
-	return d.config.SkipsCopies() || m.Flags&segment.FlagForwarded != 0 && !d.config.Route.Queues && !d.config.DeadLetters
 }
 
 // rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.

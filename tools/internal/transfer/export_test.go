@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-func TestClientStateIsNotExportedAsMessages(t *testing.T) {
+func TestClientStateIsNeitherExportedNorReplayed(t *testing.T) {
 	data := logtest.Write(t, func(w *logtest.Writer) {
 		state := w.Change(amqp.Table{"op": "keeper.declare", "exchange": "", "keeps": "client-state"})
 		w.Publish("", "wdevice", "\x01a will", segment.QueueID(state))
@@ -18,6 +18,10 @@ func TestClientStateIsNotExportedAsMessages(t *testing.T) {
 	})
 	code, out, errOut := logtest.Run(t, "export", "--output", filepath.Join(t.TempDir(), "archive"), "--data", data)
 	if code != 0 || !strings.Contains(out+errOut, "1 message") {
+		t.Errorf("exit code %d: %s%s", code, out, errOut)
+	}
+	code, out, errOut = logtest.Run(t, "plan", "--data", data)
+	if code != 0 || strings.Count(out, `"send"`) != 1 {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
 }

@@ -60,8 +60,8 @@ more than a second, the replay does not speed up to catch up. --dry-run counts t
 
 Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
 Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
-headers; it skips dead letters and the copies made by delayed and recent-history exchanges, because the broker
-creates those again. It also skips moved copies of the messages that it sends.
+headers, and skips dead letters. A message that was retried, moved or delayed has several records, but is sent
+once; --dead-letters sends all. Scheduled messages are sent in the order in which they were due.
 
 --progress-file records which messages are selected and confirmed, so that the same command can resume. After a crash
 it may send the last second again, but it skips none. Ctrl-C waits for outstanding confirms, saves the file and
@@ -232,6 +232,7 @@ func (r *replay) run(c *cobra.Command) error {
 	if err := r.prepare(c); err != nil {
 		return err
 	}
+	r.warnIfComplete(c, uint64(d.total))
 	if err := r.saveSelection(); err != nil {
 		return errors.Join(err, d.source.finish())
 	}
@@ -246,17 +247,22 @@ func (r *replay) loadProgress(c *cobra.Command) (err error) {
 		return nil
 	}
 	begin := republish.Progress{Source: d.source.String(), Selection: selectionText(c.Flags(), "held", "at"), Target: d.target(), Begun: r.log.now}
+	begin.Scheduled = new(republish.Place)
 	if *p, err = republish.LoadProgress(d.config.Progress, begin); err != nil {
 		return err
 	}
 	if p.End != 0 && !namesHost(d.url) { // also if no message is left
 		d.config.Address.VHost = p.VHost
 	}
-	if p.End != 0 && p.LSN >= p.End && p.Following == 0 {
-		display.Warn(c, "%s says that this replay is complete; remove the file to start another", d.config.Progress)
-	}
 	r.archive.now, r.archive.ordered = p.Begun, true
 	return r.log.resume(p)
+}
+
+// warnIfComplete explains why a resumed replay has no message left.
+func (r *replay) warnIfComplete(c *cobra.Command, left uint64) {
+	if config := &r.delivery.config; left == 0 && config.Begin.End != 0 && config.Begin.LSN >= config.Begin.End {
+		display.Warn(c, "%s says that this replay is complete; remove the file to start another", config.Progress)
+	}
 }
 
 // saveSelection writes what the first run has selected from a log to the progress file. That must precede the first publish: after a
@@ -293,6 +299,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 		return nil
 	})
 	if err == nil {
+		r.warnIfComplete(c, plan.totals.Messages)
 		err = plan.print(c.OutOrStdout(), d)
 	}
 	if r.remote != nil && f.basis != "" {

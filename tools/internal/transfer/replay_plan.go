@@ -97,6 +97,7 @@ type plannedTotal struct {
 
 func (p *plan) print(out io.Writer, d *delivery) error {
 	takes, known := p.duration(d.config.Pace)
+	letters := p.letters + d.skipped.letters
 	if d.asJSON {
 		encoder := render.NewEncoder(out)
 		for _, g := range p.sorted() {
@@ -105,7 +106,7 @@ func (p *plan) print(out io.Writer, d *delivery) error {
 				return err
 			}
 		}
-		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, Moved: d.movedCopies, archiveTotals: newArchiveTotals("", p.totals)}
+		total := plannedTotal{Kind: "total", Target: d.target(), Letters: letters, Moved: d.skipped.moved, archiveTotals: newArchiveTotals("", p.totals)}
 		total.Gap = gapOf(d.source)
 		if seconds := takes.Seconds(); known {
 			total.Seconds = &seconds
@@ -123,7 +124,7 @@ func (p *plan) print(out io.Writer, d *delivery) error {
 	if err := display.Printf(out, "%s\nto %s\n", totalsText(p.totals), terminal.Safe(d.target())); err != nil {
 		return err
 	}
-	if err := d.printSkipped(out, p.letters); err != nil || !known {
+	if err := d.printSkipped(out, letters); err != nil || !known {
 		return err
 	}
 	return display.Printf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", units.RoundDuration(takes))

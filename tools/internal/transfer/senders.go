@@ -21,6 +21,10 @@ func (all senders) open(ctx context.Context, d *delivery, shard string) (*republ
 			config.Address.VHost = shard
 		}
 		s, err := republish.Open(ctx, config)
+		if errors.Is(err, republish.ErrOtherShard) { // --to-queue names a partition, so all messages go to its shard
+			config.Address.VHost, _ = schema.ShardToOpen(err.Error())
+			s, err = republish.Open(ctx, config)
+		}
 		if err != nil {
 			return nil, d.explain(err)
 		}

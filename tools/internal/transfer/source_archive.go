@@ -36,6 +36,7 @@ type archiveSource struct {
 	reader  *archive.Reader
 	head    archive.Head // of the archive that the current message comes from
 	part    int          // its number in the file, from 1
+	log     int          // changes whenever the messages begin to come from another log
 	atStart bool         // the reader has read only the head
 	faults  []error
 	names   archiveNames
@@ -86,6 +87,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		s.seen = logscan.NewNames()
 	}
 	var last republish.Progress
+	var copies ancestry
 	for n := 0; ; n++ {
 		if n%logscan.CheckEvery == 0 && ctx.Err() != nil {
 			return ctx.Err()
@@ -111,8 +113,8 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		case err != nil:
 			return fmt.Errorf("%s: %w", s.path, err)
 		}
-		if now := s.reader.Archives(); now != s.part {
-			s.part, s.head = now, s.reader.Head()
+		if s.entersAnotherLog(m, last.LSN) {
+			s.log, copies = s.log+1, ancestry{}
 		}
 		s.seen.AddMessage(m)
 		if s.ordered && last.Covers(m) {
@@ -120,16 +122,30 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last.LSN)
 		}
 		last.LSN, last.Following = m.LSN, m.Following
+		if s.filtered {
+			m.Original = copies.follow(m.LSN, m.Original, m.Flags)
+		}
 		if s.filtered && !s.match(m) {
 			if err := cmp.Or(s.filter.Err(), ctx.Err()); err != nil {
 				return err
 			}
 			continue
 		}
+		copies.selected.Add(uint64(m.LSN))
 		if err := fn(m); err != nil {
 			return err
 		}
 	}
+}
+
+// entersAnotherLog takes the head of a message's archive, and reports whether its record number cannot be compared with the last one. That
+// happens at the next shard, and at a joined archive that does not continue the one before.
+func (s *archiveSource) entersAnotherLog(m *archive.Message, last segment.LSN) bool {
+	source := s.head.Source
+	if part := s.reader.Archives(); part != s.part {
+		s.part, s.head = part, s.reader.Head()
+	}
+	return m.LSN < last || s.head.Source != source
 }
 
 // match applies the filter, for which it rebuilds the message's record.

@@ -1,33 +1,41 @@
 package transfer
 
 import (
-	"cmp"
-
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/message/copies"
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// ancestry leads from a copy to the selected message that it stems from, through copies that need not be selected. A message that was
-// dead-lettered or moved, and then moved back, is in its queue twice but only linked through the other queue. The zero value is empty.
+// ancestry shortens the links between copies so that they survive a selection. A message that was dead-lettered or moved, and has come back,
+// is in its queue twice but only linked through the other queue. The zero value is empty.
 type ancestry struct {
 	selected roaring64.Bitmap
-	roots    map[segment.LSN]segment.LSN // by copy
+	nearest  copies.Links // from a copy to its nearest selected original
 }
 
-// follow reads the next publish. It returns the selected message that the record is a copy of, or else its original, or 0.
-func (a *ancestry) follow(r segment.Record) segment.LSN {
+// follow takes the next message, selected or not, and returns the value for [archive.Message.Original].
+func (a *ancestry) follow(lsn, original segment.LSN, flags segment.Flags) segment.LSN {
+	if original == 0 {
+		return 0
+	}
+	nearest := original
+	if !a.selected.Contains(uint64(original)) {
+		nearest = a.nearest.Original(original)
+	}
+	a.nearest.Add(lsn, nearest)
+	if nearest == 0 && flags&(segment.FlagMoved|segment.FlagForwarded) != 0 {
+		return original
+	}
+	return nearest
+}
+
+// originalOf returns the record that a publish is a direct copy of, or 0.
+func originalOf(r segment.Record) segment.LSN {
 	if r.Flags()&(segment.FlagMoved|segment.FlagForwarded|segment.FlagDeadLettered) == 0 {
 		return 0
 	}
 	publish, _ := r.Publish() // a malformed one has no link
 	link, _ := publish.Link()
-	root := cmp.Or(a.roots[link.Original], link.Original)
-	if a.selected.Contains(uint64(root)) {
-		if a.roots == nil {
-			a.roots = make(map[segment.LSN]segment.LSN)
-		}
-		a.roots[r.LSN()] = root
-	}
-	return root
+	return link.Original
 }

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -176,13 +174,11 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
-		original := copies.follow(r)
+		original := copies.follow(r.LSN(), originalOf(r), r.Flags())
 		if s.reader.IsInternal() || !s.filter.Match(r, s.reader.Time, s.reader.Queues) {
 			continue
 		}
-		if r.Flags()&(segment.FlagDeadLettered|segment.FlagForwarded) == 0 { // a replay may leave these out
-			copies.selected.Add(uint64(r.LSN()))
-		}
+		copies.selected.Add(uint64(r.LSN()))
 		if err := s.emit(fn, original, nil); err != nil {
 			return err
 		}
@@ -219,8 +215,9 @@ type heldMessages struct {
 	queues map[segment.QueueID]*history.Held
 	all    *roaring64.Bitmap
 	last   segment.LSN // the record as of which they were held
+	time   time.Time   // of that record
 
-	released map[segment.QueueID]*roaring64.Bitmap // nil until isReleased needs it
+	released map[queuedMessage]int64 // when, in ms; nil until schedule needs it
 }
 
 // contents returns the messages in the selected queues at the position.
@@ -233,7 +230,7 @@ func (s *logSource) contents() (*heldMessages, error) {
 	if err != nil {
 		return nil, err
 	}
-	found := &heldMessages{queues: map[segment.QueueID]*history.Held{}, all: roaring64.New(), last: last.LSN}
+	found := &heldMessages{queues: map[segment.QueueID]*history.Held{}, all: roaring64.New(), last: last.LSN, time: last.Time}
 	oldest := last.LSN
 	for _, q := range queues {
 		held := contents.Queue(q.ID)
@@ -290,10 +287,7 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 	}
 	m := archive.Message{
 		LSN: r.LSN(), Time: s.reader.Time, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
-		Header: publish.Header, Body: publish.Body, Following: s.reader.Following(),
-	}
-	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 {
-		m.Original = original
+		Header: publish.Header, Body: publish.Body, Following: s.reader.Following(), Original: original,
 	}
 	m.VHost, _ = s.reader.VHostName(r.VHost())
 	s.host = m.VHost
@@ -313,6 +307,9 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 			s.addQueue(&m, q.ID, q.Name, max(publish.Due(), q.Due[m.LSN]), held)
 		}
 	}
+	if len(m.Queues) == 0 && publish.Due() != 0 {
+		m.Ready = time.UnixMilli(publish.Due())
+	}
 	return fn(&m)
 }
 
@@ -324,9 +321,7 @@ func (s *logSource) addQueue(m *archive.Message, id segment.QueueID, name string
 	if m.Queues = append(m.Queues, name); s.queues != nil {
 		s.queues[name] = true
 	}
-	if due == 0 && !m.Due.IsZero() || s.isReleased(m, due, id, held) {
-		m.Released = append(m.Released, name)
-	}
+	s.schedule(m, id, name, due, held)
 }
 
 // finish reports the log's faults and closes it.
@@ -343,46 +338,4 @@ func (s *logSource) finish() error {
 		display.Warn(s.command, "%s skipped: removed by the broker in the meantime", units.Count(missed, "record"))
 	}
 	return s.reader.Finish()
-}
-
-// isReleased reports whether a message does not wait in a queue, although its headers may say so. due is its due time there. held is nil
-// if messages are wanted as they were published.
-func (s *logSource) isReleased(m *archive.Message, due int64, queue segment.QueueID, held *heldMessages) bool {
-	if due == 0 {
-		return m.Flags&(segment.FlagMoved|segment.FlagDeadLettered) != 0 && bytes.Contains(m.Header, []byte(message.HeaderDeliveryTime))
-	}
-	if held == nil || due <= s.now.UnixMilli() {
-		return false
-	}
-	if held.released == nil {
-		held.findReleases(s.reader, m.LSN)
-	}
-	return held.released[queue].Contains(uint64(m.LSN))
-}
-
-// findReleases reads the log from the first scheduled message on. A retry counts as a release, whose record compaction may have dropped.
-func (h *heldMessages) findReleases(reader *logscan.Reader, from segment.LSN) {
-	h.released = make(map[segment.QueueID]*roaring64.Bitmap)
-	for id := range h.queues {
-		h.released[id] = roaring64.New()
-	}
-	cursor := reader.Log.Cursor(from)
-	defer cursor.Close()
-	for reader.Interrupted() == nil && cursor.Next() && cursor.LSN() <= h.last {
-		r := cursor.Record()
-		if r.Kind() != segment.KindSettle {
-			continue
-		}
-		s, err := r.Settle()
-		if err != nil || s.Reason != segment.SettleWait || h.released[s.Queue] == nil {
-			continue
-		}
-		for at := range s.Ranges() {
-			if history.WaitOf(r, &s).What == history.Scheduled {
-				h.released[s.Queue].RemoveRange(uint64(at.From), uint64(at.To)+1)
-			} else {
-				h.released[s.Queue].AddRange(uint64(at.From), uint64(at.To)+1)
-			}
-		}
-	}
 }

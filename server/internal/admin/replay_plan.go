@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// replayPlan is the output of 'millrace log plan': the messages of a replay, in order.
+type replayPlan struct {
+	found replayFound
+	shown [][]byte // whole lines, for a dry run
+
+	// steps has three varints for each message: its record, offset and due time, less those of the message before. That is about three
+	// bytes, and the broker holds the whole plan.
+	steps        []byte
+	added, taken [3]int64 // the last message of each
+}
+
+// replayFound is the line with a replay's totals.
+type replayFound struct {
+	Kind     string          `json:"kind"` // found
+	Messages uint64          `json:"messages"`
+	Bytes    int64           `json:"bytes"` // of their bodies
+	First    uint64          `json:"first,omitzero"`
+	Last     uint64          `json:"last,omitzero"`
+	Time     string          `json:"time,omitzero"` // as of which a queue held them
+	Letters  uint64          `json:"dead_letters_left_out,omitzero"`
+	Moved    uint64          `json:"moved_copies_left_out,omitzero"`
+	Gap      *api.HistoryGap `json:"history_gap,omitzero"`
+}
+
+// read takes the command's next line.
+func (p *replayPlan) read(text []byte) error {
+	var line api.PlanLine
+	if err := json.Unmarshal(text, &line); err != nil {
+		return err
+	}
+	switch f := &p.found; line.Kind {
+	case "publish":
+		p.shown = append(p.shown, append(bytes.Clone(text), '\n'))
+	case "send":
+		f.Messages, f.Bytes = f.Messages+1, f.Bytes+line.Size
+		f.First, f.Last = min(cmp.Or(f.First, line.LSN), line.LSN), max(f.Last, line.LSN)
+		for i, n := range [...]int64{int64(line.LSN), int64(line.Offset), line.Due} {
+			p.steps, p.added[i] = binary.AppendVarint(p.steps, n-p.added[i]), n
+		}
+	case "end":
+		f.Time, f.Letters, f.Moved, f.Gap = line.Time, line.Letters, line.Moved, line.Gap
+	}
+	return nil
+}
+
+// take removes the first n messages. It returns their records and offsets, and the due times that are after now.
+func (p *replayPlan) take(n int, now int64) (lsns []segment.LSN, offsets []uint64, dueTimes map[segment.LSN]int64) {
+	dueTimes = make(map[segment.LSN]int64)
+	for len(lsns) < n && len(p.steps) > 0 {
+		for i := range p.taken {
+			step, size := binary.Varint(p.steps)
+			p.steps, p.taken[i] = p.steps[size:], p.taken[i]+step
+		}
+		lsn, offset, due := segment.LSN(p.taken[0]), uint64(p.taken[1]), p.taken[2]
+		lsns, offsets = append(lsns, lsn), append(offsets, offset)
+		if due > now {
+			dueTimes[lsn] = due
+		}
+	}
+	return lsns, offsets, dueTimes
+}
