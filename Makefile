@@ -28,7 +28,7 @@ PART      =
 ARGS      =
 
 # These rigs have targets of their own.
-RIGS       = ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
+RIGS       = ./internal/e2e ./internal/e2e/contract ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
 SLOWEST    = ./cmd/millrace $(addprefix ./server/internal/,broker cluster frontend/... queue) ./server ./wal
 PACKAGES   = $$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(RIGS)))
@@ -161,6 +161,10 @@ portable: ## 'make unit' and the smoke tests with the fallbacks for macOS
 matrix-cluster: ## the permission matrix through a follower, and on several raft groups
 	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.relay
 	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.groups
+
+.PHONY: contract
+contract: plain-build ## check that every way to bring messages back keeps one promise, on a node and a cluster; ARGS are more flags of go test
+	$(PREBUILT) go test -count=1 -timeout 10m -parallel 6 ./internal/e2e/contract $(ARGS)
 
 .PHONY: floods
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test

@@ -1,0 +1,15 @@
+// Package contract checks that all ways to do one thing keep the same promise. It has only tests.
+//
+// A table has a row for each way, a column for each case, and one function that states the promise. Each cell plays a way and a case in its
+// own virtual host of the built program: on a node, and in a sharded host of a cluster. A cell passes, or the table says why it does not apply.
+//
+//	make contract ARGS='-v -run TestBringBack/node/seek/retry_loop'
+//
+// The table "bring back" is in the back_*_test.go files. Its ways are undo, seek, backfill, rescue, move, retry, replay and import, and its
+// cases are the histories that messages can have. Each message must come back once and in order, and the dry run, the report and the queue
+// must agree. back_coverage_test.go fails if the product has a command or a POST route with neither a row nor a reason. It cannot find a new
+// flag or argument: add a row if that changes which messages come back.
+//
+// Add a new fault as a case, so that every way meets it. Take the expected result from what a user wants, not from the reference.
+// site_test.go has the brokers and the cells, which know nothing of any table.
+package contract

@@ -1,0 +1,187 @@
+package contract
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
+
+// site is a node or a cluster that all cells of a table share.
+type site struct {
+	broker *brokertest.Broker // the node, or one of the cluster's
+	api    string             // its URL, with a login
+	shards int                // of each virtual host; 0 on a node
+	hosts  atomic.Int32       // made so far
+}
+
+func startNode(t *testing.T) *site {
+	s := brokertest.StartSite(t, nil, "--stream", "127.0.0.1:0")
+	return &site{broker: s.Millrace, api: "http://guest:guest@" + s.HTTP}
+}
+
+func startCluster(t *testing.T) *site {
+	const shards = 2
+	// The long timeout keeps a busy machine from moving the leaders.
+	n := brokertest.StartGroups(t, 3, shards+1, "--stream", "127.0.0.1:0", "--cluster-election-timeout", "3s").Nodes[0]
+	return &site{broker: n.Broker, api: "http://guest:guest@" + n.HTTP, shards: shards}
+}
+
+// onEverySite runs a table on a node, and then on a cluster.
+func onEverySite(t *testing.T, table func(*testing.T, *site)) {
+	brokertest.NeedsProcess(t)
+	t.Run("node", func(t *testing.T) { table(t, startNode(t)) })
+	t.Run("cluster", func(t *testing.T) { table(t, startCluster(t)) })
+}
+
+// cell is a virtual host with a client. Commands, paths and bodies may have $vhost and the other variables.
+type cell struct {
+	*brokertest.Client
+	t         *testing.T
+	site      *site
+	vhost     string
+	variables map[string]string
+	socket    *corkedConn
+}
+
+func (s *site) newCell(t *testing.T) *cell {
+	c := &cell{t: t, site: s, vhost: fmt.Sprint("cell", s.hosts.Add(1))}
+	c.variables = map[string]string{"vhost": c.vhost, "api": s.api}
+	settings := "{}"
+	if s.shards > 0 {
+		settings = fmt.Sprintf(`{"shards":%d}`, s.shards)
+	}
+	c.must("PUT /api/vhosts/$vhost " + settings)
+	c.must(`PUT /api/permissions/$vhost/guest {"configure":".*","write":".*","read":".*"}`)
+	c.connect(c.vhost)
+	return c
+}
+
+// connect gives the cell a new client in confirm mode.
+func (c *cell) connect(vhost string) {
+	c.Client = c.site.broker.As("guest", "guest", vhost).ConnectWith(c.t, amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		c.socket = &corkedConn{Conn: conn}
+		return c.socket, err
+	}})
+	c.ConfirmMode()
+}
+
+func isRequest(line string) bool { return strings.Contains(line, " /api/") }
+
+// do runs a command line, or sends a request that is written as "METHOD /path body". It returns the output.
+func (c *cell) do(line string) (string, error) {
+	line = os.Expand(line, func(name string) string { return c.variables[name] })
+	if isRequest(line) {
+		return c.request(line)
+	}
+	args := append(strings.Fields(line), "--vhost", c.vhost)
+	switch {
+	case strings.Contains(line, " --url "):
+	case c.site.shards > 0: // a follower's folder may lack the latest records
+		args = append(args, "--url", c.site.api)
+	default:
+		args = append(args, "--data", c.site.broker.Dir)
+	}
+	result := brokertest.Run(c.t, args...)
+	if result.Code != 0 {
+		return "", fmt.Errorf("%s: exit code %d: %s%s", line, result.Code, result.Stdout, result.Stderr)
+	}
+	return result.Stdout, nil
+}
+
+func (c *cell) request(line string) (string, error) {
+	method, rest, _ := strings.Cut(line, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	request, err := http.NewRequestWithContext(c.t.Context(), method, c.site.api+path, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	if response.StatusCode >= http.StatusMultipleChoices || bytes.Contains(answer, []byte(`"kind":"error"`)) {
+		return "", fmt.Errorf("%s: %s: %s", line, response.Status, answer)
+	}
+	return string(answer), err
+}
+
+// must is do for a line that must succeed.
+func (c *cell) must(line string) string {
+	c.t.Helper()
+	out, err := c.do(line)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return out
+}
+
+// number returns a field, such as "queues.orders", of the last JSON value in an output. A missing field is 0.
+func (c *cell) number(output, field string) int {
+	c.t.Helper()
+	var value any
+	for values := json.NewDecoder(strings.NewReader(output)); values.More(); {
+		c.Must(values.Decode(&value))
+	}
+	for name := range strings.SplitSeq(field, ".") {
+		object, _ := value.(map[string]any)
+		value = object[name]
+	}
+	n, _ := value.(float64)
+	return int(n)
+}
+
+// markTime sets a variable to a time between all earlier and all later records.
+func (c *cell) markTime(variable string) {
+	const tick = 2 * time.Millisecond // the log's times are in ms
+	brokertest.LetRealTimePass(tick)
+	c.variables[variable] = time.Now().UTC().Format("2006-01-02T15:04:05.000Z")
+	brokertest.LetRealTimePass(tick)
+}
+
+// corkedConn can join writes, so that messages reach the broker at the same time however busy the machine is.
+type corkedConn struct {
+	net.Conn
+	mu      sync.Mutex
+	pending *bytes.Buffer // nil unless corked
+}
+
+func (c *corkedConn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending != nil {
+		return c.pending.Write(p)
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *corkedConn) cork() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending = new(bytes.Buffer)
+}
+
+func (c *corkedConn) uncork() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, err := c.pending.WriteTo(c.Conn)
+	c.pending = nil
+	return err
+}
