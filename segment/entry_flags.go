@@ -9,10 +9,11 @@ type EntryFlags uint8
 const (
 	// BeginsBatch marks the first record of a batch.
 	BeginsBatch EntryFlags = 1 << iota
-	// RemovesLocally marks a settle that removes only messages of its own segment.
-	RemovesLocally
-	// AffectsMessages marks every other record that changes the state of earlier messages: settles, restores, starts and unknown kinds.
-	AffectsMessages
+	// Local marks a record that matters only while the messages around it are kept: a settle that removes only messages of its own
+	// segment, a consumer, or a list of publishers.
+	Local
+	// Lasting marks a record that may matter without them: other settles, restores, starts, topology, moved copies and unknown kinds.
+	Lasting
 )
 
 const (
@@ -24,19 +25,35 @@ const (
 // in its segment.
 func entryFlagsOf(p []byte, before int) EntryFlags {
 	switch Record(p).Kind() {
-	case KindPublish, KindHorizon, KindTopology, KindTopologySnapshot, KindRouteSet, KindConsumer, KindMembers, KindPublishers:
+	case KindPublish:
+		if Record(p).Flags()&FlagMoved == 0 || !isMovedCopy(p[:binary.LittleEndian.Uint32(p[recordLength:])]) {
+			return 0
+		}
+	case KindHorizon, KindTopologySnapshot, KindRouteSet, KindMembers:
 		return 0
+	case KindConsumer, KindPublishers:
+		return Local
 	case KindSettle:
 		if r := Record(p[:binary.LittleEndian.Uint32(p[recordLength:])]); removesOnlyFrom(r, r.LSN()-LSN(before)) {
-			return RemovesLocally
+			return Local
 		}
 	}
-	return AffectsMessages
+	return Lasting
+}
+
+// isMovedCopy reports whether a move has made a publish. An undo must know that the original has come back that way.
+func isMovedCopy(r Record) bool {
+	if r.Flags()&FlagMoved == 0 {
+		return false
+	}
+	p, _ := r.Publish() // a malformed one has no link
+	link, _ := p.Link()
+	return link.Original != 0
 }
 
 func removesOnlyFrom(r Record, base LSN) bool {
 	settle, err := r.Settle()
-	if err != nil || !settle.Reason.Removes() {
+	if err != nil || !settle.Reason.Removes() || settle.Mark == RemovedUndo.Mark() { // the audit trail lists the latter
 		return false
 	}
 	for span := range settle.Ranges() {

@@ -32,8 +32,8 @@ const FeatureTakers = FeatureSettleReferences
 const FeatureContinues uint64 = 1 << 2
 
 // FeatureMessagesOnly is the required feature bit of an old-generation file from which compaction has removed the topology: topology
-// records, topology snapshots and horizons. The newest topology snapshot of the log, which is in a newer file, has what exists. A reader
-// that does not know the bit would take the messages for those of unknown queues.
+// records, topology snapshots and horizons. The newest topology snapshot of the log, which is in a newer file, has what exists; any topology
+// records that remain are only history. A reader that does not know the bit would take the messages for those of unknown queues.
 const FeatureMessagesOnly uint64 = 1 << 3
 
 // FeatureWholeState is the required feature bit of a file, of either kind, whose records may hold state that earlier versions kept

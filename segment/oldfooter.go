@@ -214,7 +214,7 @@ func (f *OldFooter) member(block int) int {
 // Window returns the first block of the window that a block belongs to. A reader in log order needs the blocks of one window at a time.
 func (f *OldFooter) Window(block int) int { return max(block-f.member(block), 0) }
 
-// OnlyPublishes reports whether a block is known to hold no other kind of record.
+// OnlyPublishes reports whether a block is known to hold no other kind of record, and no publish with the flag [Lasting].
 func (f *OldFooter) OnlyPublishes(block int) bool {
 	return binary.LittleEndian.Uint16(f.blocks[oldBlockSize*block+oldBlockFlags:])&oldOnlyPublishes != 0
 }

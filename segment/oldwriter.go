@@ -146,10 +146,21 @@ func appendRerouted(dst []byte, r Record, p Publish, queues []QueueID) []byte {
 	dst = append(dst, p.Keys...)
 	dst = append(dst, p.Header...)
 	dst = append(dst, p.Body...)
-	record := dst[start:]
-	binary.LittleEndian.PutUint32(record[recordLength:], uint32(len(record)))
-	binary.LittleEndian.PutUint32(record[recordCRC:], Record(record).checksum())
+	Record(dst[start:]).reseal()
 	return dst
+}
+
+// WithPayload returns a copy of a record other than a publish, with another payload.
+func (r Record) WithPayload(payload []byte) Record {
+	changed := slices.Concat(r[:RecordHeaderSize], payload)
+	changed.reseal()
+	return changed
+}
+
+// reseal sets the length and the checksum of a record that has been changed.
+func (r Record) reseal() {
+	binary.LittleEndian.PutUint32(r[recordLength:], uint32(len(r)))
+	binary.LittleEndian.PutUint32(r[recordCRC:], r.checksum())
 }
 
 // closeRun writes the run's blocks. lastFlags are for the last of them.
@@ -190,7 +201,7 @@ func (w *OldWriter) appendBlock(block recordGroup) blockHeader {
 		h.flags = blockJoins
 	}
 	flags := uint16(0)
-	if w.groups() && first.record.Kind() == KindPublish {
+	if w.groups() && first.record.Kind() == KindPublish && !slices.ContainsFunc(block.records, func(r runRecord) bool { return isMovedCopy(r.record) }) {
 		flags = oldOnlyPublishes
 	}
 	w.table.add(h.OldBlock, flags, w.places)

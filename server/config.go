@@ -103,6 +103,8 @@ type Config struct {
 	// RetainBytes and RetainTime keep consumed history.
 	RetainBytes int64
 	RetainTime  time.Duration
+	// UndoTime is how long a purge, discard or deletion can be undone, even after that history has passed it. It needs one of the two.
+	UndoTime time.Duration
 	// CheckpointEvery limits what a restart has to replay.
 	CheckpointEvery time.Duration
 	// MaxMessageSize is the largest body accepted, in bytes.
@@ -172,6 +174,9 @@ func (c Config) Validate() error {
 	}
 	if c.RetainBytes < 0 {
 		faults = append(faults, fmt.Errorf("retained bytes %d are negative", c.RetainBytes))
+	}
+	if c.UndoTime < 0 {
+		faults = append(faults, fmt.Errorf("undo time %v is negative", c.UndoTime))
 	}
 	if c.RetainTime < 0 {
 		faults = append(faults, fmt.Errorf("retained time %v is negative", c.RetainTime))

@@ -35,12 +35,17 @@ type Compaction struct {
 	Ready    func() error
 
 	// Needed, if set, reports whether Filter may keep a publish. Other publishes may be dropped unread. Before [Log.SnapshotLSN], so may
-	// all other records that lack the flag [segment.AffectsMessages].
+	// all other records that lack the flag [segment.Lasting].
 	Needed func(segment.LSN) bool
-	// AllSettles has those with [segment.RemovesLocally] read too.
-	AllSettles bool
+	// ReadsLocal has those with [segment.Local] read too.
+	ReadsLocal bool
+	// History, if set, gets the topology records before [Log.SnapshotLSN]. It returns the record to keep, or nil. Such a record is only
+	// history: a replay must skip it.
+	History func(segment.Record) segment.Record
 	// Urgent lifts Config.RelocationPace.
 	Urgent bool
+	// DryRun only passes the records to Filter and History.
+	DryRun bool
 }
 
 // Compact replaces adjacent sealed files by one old-generation file, which holds the records that filter keeps. from is the first
@@ -73,8 +78,10 @@ func (l *Log) RunCompaction(ctx context.Context, c Compaction) (Compacted, error
 		}
 		return Compacted{}, fmt.Errorf("compact records %d to %d: %w", c.From, c.To, err)
 	}
-	l.cfg.heads().add(l, l.file(oldName(c.From, c.To)))
-	l.saveInventory()
+	if !c.DryRun {
+		l.cfg.heads().add(l, l.file(oldName(c.From, c.To)))
+		l.saveInventory()
+	}
 	return done, nil
 }
 
@@ -99,12 +106,15 @@ func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
 	if from < snapshot && snapshot <= to { // this snapshot must stay at the beginning of a file
 		return Compacted{}, fmt.Errorf("%w: record %d", ErrSnapshotInside, snapshot)
 	}
-	file, err := l.spares.createOld(temporary)
-	if err != nil {
+	r := compaction{Compaction: c, log: l, ctx: ctx, messagesOnly: to < snapshot}
+	if c.DryRun {
+		err := r.readAll(inputs)
+		return r.done, err
+	}
+	if r.file, err = l.spares.createOld(temporary); err != nil {
 		return Compacted{}, err
 	}
-	defer file.Close()
-	r := compaction{Compaction: c, log: l, ctx: ctx, file: file, messagesOnly: to < snapshot}
+	defer r.file.Close()
 	fresh, err := r.run(inputs, path)
 	if err == nil {
 		err = c.Ready()
@@ -121,7 +131,7 @@ func (l *Log) compact(ctx context.Context, c Compaction) (Compacted, error) {
 		}
 		return Compacted{}, err
 	}
-	l.logger.Info("records compacted", "first", uint64(from), "last", uint64(to), "files", r.done.Files,
+	l.logger.Debug("records compacted", "first", uint64(from), "last", uint64(to), "files", r.done.Files,
 		"records", r.done.Records, "survivors", r.done.Survivors, "bytes_read", r.done.ReadBytes, "bytes_written", r.done.WrittenBytes)
 	return r.done, nil
 }
@@ -198,15 +208,8 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 	if r.writer, err = segment.NewOldWriter(header); err != nil {
 		return nil, err
 	}
-	for i, s := range inputs {
-		r.firstFile = i == 0
-		if err := s.guarded(func() error { return r.read(s) }); err != nil {
-			return nil, fmt.Errorf("%s: %w", s.path, err)
-		}
-		if err := s.mapping.ReleasePages(); err != nil { // the page releaser does not know of this read
-			return nil, err
-		}
-		r.done.Files++
+	if err := r.readAll(inputs); err != nil {
+		return nil, err
 	}
 	r.writer.Finish(inputs[0].minTime.Load(), newest.maxTime.Load())
 	if err := r.write(); err != nil {
@@ -216,6 +219,20 @@ func (r *compaction) run(inputs []*segmentFile, path string) (*segmentFile, erro
 		return nil, err
 	}
 	return r.open(path, header)
+}
+
+func (r *compaction) readAll(inputs []*segmentFile) error {
+	for i, s := range inputs {
+		r.firstFile = i == 0
+		if err := s.guarded(func() error { return r.read(s) }); err != nil {
+			return fmt.Errorf("%s: %w", s.path, err)
+		}
+		if err := s.mapping.ReleasePages(); err != nil { // the page releaser does not know of this read
+			return err
+		}
+		r.done.Files++
+	}
+	return nil
 }
 
 // open maps the file that was written, and reads its footer back.
@@ -252,6 +269,9 @@ func (r *compaction) record(record segment.Record, timeMs int64) error {
 		}
 		return err
 	case segment.KindTopology, segment.KindHorizon:
+		if r.messagesOnly && r.History != nil && record.Kind() == segment.KindTopology {
+			return r.add(r.History(record), timeMs)
+		}
 		if r.messagesOnly {
 			return nil
 		}
@@ -259,12 +279,19 @@ func (r *compaction) record(record segment.Record, timeMs int64) error {
 		if !r.firstFile || r.messagesOnly {
 			return nil
 		}
-		r.done.Survivors++
-		return r.writer.Add(record, timeMs)
+		return r.add(record, timeMs)
 	case segment.KindPublish:
 		return r.publish(record, timeMs)
 	}
 	if _, survives := r.Filter(record, nil); !survives {
+		return nil
+	}
+	return r.add(record, timeMs)
+}
+
+// add writes a record unchanged, unless it is nil.
+func (r *compaction) add(record segment.Record, timeMs int64) error {
+	if record == nil || r.DryRun {
 		return nil
 	}
 	r.done.Survivors++
@@ -287,7 +314,7 @@ func (r *compaction) publish(record segment.Record, timeMs int64) error {
 		return err
 	}
 	live, survives := r.Filter(record, r.queues)
-	if !survives {
+	if !survives || r.DryRun {
 		return nil
 	}
 	r.done.Survivors++
@@ -310,6 +337,9 @@ func (r *compaction) step(read int64) error {
 
 // write appends finished blocks to the file.
 func (r *compaction) write() error {
+	if r.DryRun {
+		return nil
+	}
 	bytes, at := r.writer.Take()
 	if len(bytes) == 0 {
 		return nil

@@ -74,9 +74,9 @@ type selected struct{ record, batch int32 }
 
 // selectRecords returns the records of a segment that may survive, and the route sets that they may refer to.
 func (r *compaction) selectRecords(footer *segment.Footer) (records []selected) {
-	wanted := segment.AffectsMessages
-	if r.AllSettles {
-		wanted |= segment.RemovesLocally
+	wanted := segment.Lasting
+	if r.ReadsLocal {
+		wanted |= segment.Local
 	}
 	lastNeeded := footer.Count() - 1
 	for lastNeeded >= 0 && !r.Needed(footer.First+segment.LSN(lastNeeded)) {
@@ -106,7 +106,7 @@ func (r *compaction) readSelected(s *segmentFile, footer *segment.Footer) error 
 		plan.add(first-segment.BatchHeaderSize, first)
 		plan.add(at, s.recordEnd(s.base+segment.LSN(sel.record), at))
 	}
-	data, timeMs := s.mapping.Bytes()[:footer.End], footer.MinTime
+	data, timeMs, hasAllSets := s.mapping.Bytes()[:footer.End], footer.MinTime, false
 	for _, sel := range records {
 		lsn, at := s.base+segment.LSN(sel.record), footer.At(int(sel.record))
 		if err := r.step(plan.loadTo(s.recordEnd(lsn, at))); err != nil {
@@ -122,11 +122,32 @@ func (r *compaction) readSelected(s *segmentFile, footer *segment.Footer) error 
 		if err != nil || record.LSN() != lsn || !record.Valid() {
 			return errMisplaced(at, lsn)
 		}
-		if err := r.record(record, timeMs); err != nil {
+		if !hasAllSets && record.Kind() == segment.KindPublish && footer.Flags(int(sel.record))&segment.Lasting != 0 {
+			hasAllSets, err = true, r.readSets(data, footer)
+		}
+		if err == nil {
+			err = r.record(record, timeMs)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return r.step(segment.FooterSize(footer.Count(), footer.SetCount()))
+}
+
+// readSets reads all route sets of a segment, for a publish that was selected only by its flag.
+func (r *compaction) readSets(data []byte, footer *segment.Footer) error {
+	for i := range footer.SetCount() {
+		lsn, at := footer.First+segment.LSN(footer.Set(i)), footer.At(footer.Set(i))
+		record, err := segment.RecordAt(data, int(at))
+		if err != nil || record.LSN() != lsn || !record.Valid() || record.Kind() != segment.KindRouteSet {
+			return errMisplaced(at, lsn)
+		}
+		if err := r.record(record, 0); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readBlocks reads the blocks of an old-generation file in which a record may survive. It bypasses the cache, which is for readers.

@@ -23,6 +23,7 @@ var plausibleValues = map[string]plausible{
 	"segment-size":     {zeroIsDefault: true},
 	"sync-gather":      {most: "500ms"},
 	"retain-bytes":     {least: "16KiB"},
+	"undo-time":        {least: "1s"},
 	"retain-time":      {least: "1s"},
 	"checkpoint-every": {least: "10ms", zeroIsDefault: true},
 	"max-message-size": {least: "1KiB", zeroIsDefault: true},

@@ -16,7 +16,7 @@ var flagGroups = []command.FlagGroup{
 	{Title: "Certificates", Flags: "tls-* https-*"},
 	{Title: "Proxies", Flags: "*-proxy-protocol trusted-proxies"},
 	{Title: "Users and definitions", Flags: "default-* loopback-users auth-mechanisms definitions* bridge-hosts"},
-	{Title: "Storage", Flags: "data sync* direct-writes segment-size retain-* keep-unroutable checkpoint-every backup-* repair"},
+	{Title: "Storage", Flags: "data sync* direct-writes segment-size retain-* undo-time keep-unroutable checkpoint-every backup-* repair"},
 	{Title: "Cluster", Flags: "cluster-peers node-name cluster-*"},
 	{Title: "Transactions", Flags: "transaction-* max-transaction* ignore-transaction-headers"},
 	{Title: "Limits", Flags: "max-* memory-limit disk-free-limit consumer-timeout quorum-nack-counts heavy-rate login-wait stall-timeout"},

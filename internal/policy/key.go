@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -15,6 +17,9 @@ const (
 	keyDelayedMessage    = "delayed-message"
 	keyDeliveryLimit     = "delivery-limit"
 )
+
+// KeyHistoryTime is the policy key that keeps a queue's messages in the log after they have left it.
+const KeyHistoryTime = "history-time"
 
 // key describes a key of a policy's definition.
 type key struct {
@@ -40,6 +45,7 @@ var keys = withArguments(map[string]key{
 	keyDeliveryLimit:           {onQuorum, integer(NoLimit, setDeliveryLimit), operatorKey("delivery limit")},
 	"stream-filter-size-bytes": {onStream, atMost(255, "value_too_large", integer(16, setFilterBytes)), userKey("filter size. Valid range is 16-255")},
 
+	KeyHistoryTime:    {notOnStream, historyTime, operatorKey(`history time; expected milliseconds, or a time such as "36h" or "7d"`)},
 	keyJMSDestination: {notOnStream, boolean(func(*Settings, bool) {}), operatorKey("jms-destination value; expected true or false")},
 
 	// Keys for exchanges.
@@ -68,6 +74,16 @@ var keys = withArguments(map[string]key{
 	"ha-promote-on-failure":  {everywhere, ignored, operatorKey("")},
 	"ha-promote-on-shutdown": {everywhere, ignored, operatorKey("")},
 })
+
+// historyTime accepts milliseconds, or an age as max-age has it. Days may also be written as in the commands' flags.
+func historyTime(s *Settings, value any) string {
+	if written, ok := value.(string); ok {
+		if age, ok := parseAge(strings.Replace(written, "d", "D", 1)); ok {
+			value = age.Milliseconds()
+		}
+	}
+	return duration(0, func(s *Settings) *Optional[time.Duration] { return &s.HistoryTime })(s, value)
+}
 
 // withArguments adds the keys that correspond to arguments.
 func withArguments(keys map[string]key) map[string]key {

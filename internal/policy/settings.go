@@ -137,6 +137,9 @@ type Settings struct {
 	// Expires is how long the queue lives unused (TTL-06).
 	Expires Optional[time.Duration]
 
+	// HistoryTime is how long the log keeps the queue's messages, counted from their arrival. Only a policy sets it.
+	HistoryTime Optional[time.Duration]
+
 	// MaxLength and MaxLengthBytes limit the number of ready messages and the bytes of their bodies. Either may be NoLimit.
 	MaxLength, MaxLengthBytes int64
 	Overflow                  Optional[Overflow]

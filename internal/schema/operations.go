@@ -91,10 +91,13 @@ const (
 	Rejected        Removal = "queue.reject"
 	DeletedSessions Removal = "mqtt.delete-session" // it counts sessions, not their messages
 	DeletedRetained Removal = "mqtt.delete-retained"
+	// These two follow an operator's decision, whose own record is a publish that compaction drops.
+	CommittedBranch  Removal = "transaction.commit"
+	RolledBackBranch Removal = "transaction.rollback"
 )
 
-// SecretValue is the field of [SetVHostParameter] that holds the value, with its passwords. Tools must not show it.
-const SecretValue = "secret_value"
+// Definition is the field in which the record of a deletion repeats what it deletes, as the entries of a topology snapshot.
+const Definition = "definition"
 
 // Operations holds every operation of a topology record, by name. Callers must not modify it.
 var Operations = map[string]Operation{

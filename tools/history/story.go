@@ -35,6 +35,7 @@ const (
 	Transferred   Happening = "transfer"      // it was republished as a dead letter or after its delay
 	Skipped       Happening = "seek"          // a seek, or the undo of one, removed it
 	QueueDeleted  Happening = "queue-deleted" // it was deleted with its queue
+	Left          Happening = "left"          // compaction has dropped the record that says how
 	Restarted     Happening = "restart"       // it was transient, and the broker restarted
 )
 
@@ -112,7 +113,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 	e := Event{LSN: r.LSN(), Time: when, Seek: t.seekOf(r)}
 	if t.snapshotEnded { // the record of the deletion is gone
 		for _, id := range slices.Clone(s.holding) {
-			if !t.has(id) {
+			if q := t.Queue(id); !t.has(id) && (q == nil || q.Deleted.LSN <= r.LSN()) {
 				s.leave(e, QueueDeleted, id)
 			}
 		}
@@ -272,6 +273,15 @@ func (s *Story) topology(e Event, r segment.Record, t *Topology) {
 	for _, id := range slices.Clone(s.holding) {
 		if !t.KeepsTransient(id, s.lsn) {
 			s.leave(e, Restarted, id)
+		}
+	}
+}
+
+// EndIn is called after the last record, with the former queues of the message's route. It has left those, unless a restore followed.
+func (s *Story) EndIn(former []segment.QueueID, by Moment) {
+	for _, id := range former {
+		if s.holds(id) && !slices.ContainsFunc(s.events, func(e Event) bool { return e.What == Restored && e.Queue == id }) {
+			s.leave(Event{LSN: by.LSN, Time: by.Time}, Left, id)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -33,6 +34,7 @@ type Topology struct {
 	shards    map[string][]int // likewise; nil unless the host is sharded
 	directory segment.LSN
 	keeping   schema.Keeping
+	pins      pins.Set
 	snapshot  segment.LSN // the last one that was applied
 
 	at            Moment
@@ -158,6 +160,8 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
 	case schema.NoteUsed:
+	case schema.RaiseFloor:
+		return t.applyFloor(f, lsn)
 	case schema.KeepTransient:
 		if c := f.KeepingChange(uint64(lsn)); f.Err == nil {
 			t.keeping = t.keeping.With(c)

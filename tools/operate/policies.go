@@ -75,7 +75,8 @@ func policySet() *cobra.Command {
 			"policy, its old settings are printed; they are not merged with the new ones.\n\n" +
 			"Common keys are message-ttl and expires (in milliseconds), max-length, max-length-bytes, overflow, dead-letter-exchange,\n" +
 			"dead-letter-routing-key, delivery-limit and alternate-exchange. Work queues also have retry-delays, message-groups,\n" +
-			"last-value-key and deduplicate-ids; see 'millrace queue declare --help'.",
+			"last-value-key and deduplicate-ids; see 'millrace queue declare --help'. " +
+			"history-time=7d keeps a queue's consumed messages for a week.",
 		Example: "\n  millrace policy set short '^log\\.' max-length=1000 message-ttl=60000 --apply-to queues",
 	}
 	c.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {

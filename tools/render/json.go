@@ -11,6 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/pins"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -412,8 +414,10 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
-		delete(change, "removed") // packed numbers, for an undo
-		for _, secret := range secretFields {
+		for _, packed := range []string{"removed", schema.Definition, pins.Field} { // only an undo or a compaction can use these
+			delete(change, packed)
+		}
+		for _, secret := range schema.SecretFields {
 			if _, ok := change[secret]; ok {
 				change[secret] = "hidden"
 			}

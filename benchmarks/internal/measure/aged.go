@@ -83,8 +83,8 @@ type agedBroker struct {
 	prepare            func(*exec.Cmd)
 
 	// An agedStart sets these.
-	name    string
-	process *proc.Process
+	name, binary string
+	process      *proc.Process
 }
 
 // agedStart starts a broker that logs to its standard output or error. The caller calls stop, unless there is an error.
@@ -92,14 +92,18 @@ type agedStart func(context.Context, *agedBroker) (stop func(), err error)
 
 func (b *bench) startAgedMillrace(_ context.Context, a *agedBroker) (stop func(), err error) {
 	cmd := exec.Command(b.millrace, "serve", "--data", a.dir+"/data", "--listen", a.amqp, "--stream", a.streams, "--http=none", "--mqtt=none")
-	if b.age.megabytes < fullAgedDisk { // a smaller disk holds as many files
-		cmd.Args = append(cmd.Args, fmt.Sprintf("--segment-size=%dMiB", 64*b.age.megabytes/fullAgedDisk))
-	}
-	cmd.Args = append(cmd.Args, strings.Fields(b.serve)...)
+	cmd.Args = append(cmd.Args, b.agedFlags()...)
 	a.prepare(cmd)
-	a.name = "Millrace"
+	a.name, a.binary = "Millrace", b.millrace
 	a.process, err = proc.Start(cmd)
 	return a.process.Kill, err
+}
+
+func (b *bench) agedFlags() (flags []string) {
+	if b.age.megabytes < fullAgedDisk { // a smaller disk holds as many files
+		flags = append(flags, fmt.Sprintf("--segment-size=%dMiB", 64*b.age.megabytes/fullAgedDisk))
+	}
+	return append(flags, strings.Fields(b.serve)...)
 }
 
 func (b *bench) startAgedRabbitMQ(ctx context.Context, a *agedBroker) (stop func(), err error) {
@@ -181,5 +185,8 @@ func (b *bench) confine(ctx context.Context, r *agedRun, start agedStart, log *o
 		return err
 	}
 	err = r.run(ctx, contender.NewMeter(a.process.PID()))
-	return cmp.Or(a.process.CheckRunning(), err)
+	if err = cmp.Or(a.process.CheckRunning(), err); err != nil || r.past == nil {
+		return err
+	}
+	return b.checkPast(ctx, r.past)
 }

@@ -78,6 +78,11 @@ func (r *agedRun) run(ctx context.Context, meter *contender.Meter) (err error) {
 			return err
 		}
 	}
+	if r.withQueues {
+		if r.past, err = r.openPast(ctx); err != nil {
+			return err
+		}
+	}
 	agedBodies()
 	if r.atBegin, err = r.readCounters(); err != nil {
 		return err
@@ -85,15 +90,7 @@ func (r *agedRun) run(ctx context.Context, meter *contender.Meter) (err error) {
 	if err := meter.Begin(); err != nil {
 		return err
 	}
-	var running sync.WaitGroup
-	for _, loads := range clients {
-		running.Go(func() {
-			if err := r.drive(ctx, loads); err != nil {
-				fail(err)
-			}
-		})
-	}
-	running.Wait()
+	r.driveAll(ctx, clients[:], fail)
 	r.usage, err = meter.End()
 	if err := cmp.Or(context.Cause(ctx), err); err != nil {
 		return err
@@ -113,6 +110,29 @@ func (r *agedRun) run(ctx context.Context, meter *contender.Meter) (err error) {
 		return fmt.Errorf("%w: %d of %d are accounted for", lab.ErrMessages, found, confirmed)
 	}
 	return nil
+}
+
+// driveAll runs the clients, and the quiet queue beside them. fail must end ctx.
+func (r *agedRun) driveAll(ctx context.Context, clients [][]agedLoad, fail func(error)) {
+	var running, trickling sync.WaitGroup
+	for _, loads := range clients {
+		running.Go(func() {
+			if err := r.drive(ctx, loads); err != nil {
+				fail(err)
+			}
+		})
+	}
+	done := make(chan struct{})
+	if r.past != nil {
+		trickling.Go(func() {
+			if err := r.past.trickle(ctx, done); err != nil {
+				fail(err)
+			}
+		})
+	}
+	running.Wait()
+	close(done)
+	trickling.Wait()
 }
 
 // awaitRetention waits while the broker frees space. RabbitMQ's retention can fall behind, and a reader that it overtakes gets no more messages.

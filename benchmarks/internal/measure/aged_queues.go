@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/benchmarks/internal/lab"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -31,8 +30,9 @@ type queueLoad struct {
 	body             []byte
 }
 
-func (l *queueLoad) dial(ctx context.Context) (*client.Conn, error) {
-	c, err := client.Dial(ctx, l.address, client.Config{Product: "millrace bench"})
+// dialAged returns a connection that ends with ctx.
+func dialAged(ctx context.Context, address client.Address) (*client.Conn, error) {
+	c, err := client.Dial(ctx, address, client.Config{Product: "millrace bench"})
 	if err == nil {
 		context.AfterFunc(ctx, c.HangUp)
 	}
@@ -48,7 +48,7 @@ func (r *agedRun) openQueues(ctx context.Context, number int) (*queueLoad, error
 	if number == agedClients-1 {
 		l.backlog = r.messages(backlogPercent)
 	}
-	c, err := l.dial(ctx)
+	c, err := dialAged(ctx, l.address)
 	if err == nil {
 		_, err = c.Ask(&amqp.QueueDeclare{Queue: l.work.name, Durable: true}, amqp.QueueDeclareOkID)
 	}
@@ -111,18 +111,14 @@ func (l *queueLoad) audit(ctx context.Context, t *tally) error {
 	if err := l.read(ctx); err != nil {
 		return err
 	}
-	c, err := l.dial(ctx)
+	c, err := dialAged(ctx, l.address)
 	if err != nil {
 		return err
 	}
 	end := l.broadcasts.sent
 	for _, queue := range l.idle {
-		answer, err := c.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
-		if err != nil {
+		if err := expectLength(c, queue, kept); err != nil {
 			return err
-		}
-		if n := uint64(answer.(*amqp.QueueDeclareOk).MessageCount); n != kept {
-			return fmt.Errorf("%w: %s has %d instead of %d", lab.ErrMessages, queue, n, kept)
 		}
 		reader, err := consume(ctx, l.address, queue, workBatch, nil)
 		if err != nil {

@@ -24,6 +24,7 @@ const agedPeriods = 20
 type agedRun struct {
 	agedSize
 	withQueues bool
+	past       *pastLoad // nil without queues
 	broker     agedBroker
 	volume     *smalldisk.Volume
 	progress   io.Writer

@@ -6,6 +6,8 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -37,4 +39,16 @@ func (c *Connection) noteMoveAway(name string, consumer *queue.Consumer) {
 	if _, err := c.findReadable(name); err == nil { // otherwise the subscription fails
 		c.LogRemoval(state.RemovalNote{How: schema.MovedAway, Name: name, To: []string{fmt.Sprintf("%.255s", to)}})
 	}
+}
+
+// noteDecision adds the audit trail's record to the batch of an operator's decision. Compaction keeps it, unlike the decision's own record.
+func noteDecision(vh *VHost, batch *state.Batch, d *state.Decision, messages int) {
+	if d.By.Operator == "" || !vh.broker.registry.HasLevel(group.LevelPins) {
+		return
+	}
+	note := &state.RemovalNote{How: schema.RolledBackBranch, Name: d.ID.Text(), Count: messages}
+	if d.Commit {
+		note.How = schema.CommittedBranch
+	}
+	batch.Note(vh.Host.Host, &state.Change{Op: schema.NoteRemoval, Note: note, By: access.Author{User: d.By.Operator, From: d.By.Peer}}, d.Now)
 }

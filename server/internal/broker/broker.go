@@ -46,6 +46,9 @@ type Config struct {
 	// RetainBytes and RetainTime keep recent history, including consumed messages, if disk space allows. 0 keeps none.
 	RetainBytes int64
 	RetainTime  time.Duration
+	// UndoTime keeps purged, discarded and deleted messages beyond that history, unless there is none. KeepsAudit keeps the audit trail.
+	UndoTime   time.Duration
+	KeepsAudit bool
 	// KeepUnroutable writes messages that no binding matches to the log, so that they can be rescued.
 	KeepUnroutable bool
 	// CheckpointEvery and CheckpointBytes limit what a restart replays: 5 s and 256 MiB of log by default.
@@ -338,6 +341,7 @@ func newBroker(cfg Config) *Broker {
 	b.journal = newJournalWriter(b)
 	b.store = store.New(b.state, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
+		UndoTime: cfg.UndoTime, KeepsAudit: cfg.KeepsAudit,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		DecidesFloor: !cfg.keepsFloor, Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
 		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),

@@ -140,6 +140,9 @@ func (w *journalWriter) Err() error {
 // Blocked reports whether the writer is in an append, as it is for as long as the disk is full.
 func (w *journalWriter) Blocked() bool { return w.blocked.Load() }
 
+// Full reports whether that append has been refused for lack of space.
+func (w *journalWriter) Full() bool { return w.full.Load() }
+
 // run writes the journal whenever it is woken, until the broker's stop channel is closed.
 func (w *journalWriter) run(stop <-chan struct{}) {
 	defer close(w.done)

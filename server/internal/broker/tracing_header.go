@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/message"
@@ -91,20 +92,22 @@ func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
 		batch.Reset()
 		batch.Begin(vh.Host.Host)
 		by.Record = info.Record
-		d := state.Decision{ID: info.ID, Commit: true, KeepsID: true, By: by, Now: vh.broker.Now()}
-		if refused := store.stage(&batch, &d); refused != nil {
+		d := state.Decision{ID: info.ID, Commit: true, KeepsID: true, By: by, Now: vh.broker.Now(), Exact: true}
+		if refused := store.stage(&batch, &d); refused != nil || batch.Count() == 0 {
 			if now, ok := vh.Branches.Find(info.ID); ok && now.Outcome == Undecided { // otherwise its producer was faster
 				err = cmp.Or(err, refused)
 			}
 			continue
 		}
-		if _, err := vh.commitDecisions(&batch); err != nil {
+		noteDecision(vh, &batch, &d, info.Messages)
+		if _, err := vh.commitDecisions(&batch); errors.Is(err, state.ErrBranchChanged) { // likewise
+			continue
+		} else if err != nil {
 			return messages, err
 		}
 		vh.UnlockAndDispatchAt(d.Now)
-		if vh.IndexMemory.Check(); !batch.Lost(0) {
-			messages += info.Messages
-		}
+		vh.IndexMemory.Check()
+		messages += info.Messages
 	}
 	vh.nextTracingWarning.Store(0)
 	// The caller's answer is a promise. One sync covers all the commits.

@@ -35,6 +35,9 @@ const LevelDenials = 7
 // LevelLayouts is the feature level from which on log files have the layouts of segment.FeatureSelective.
 const LevelLayouts = 8
 
+// LevelPins is the feature level at which history floors have pins, and policies the key history-time.
+const LevelPins = 8
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

@@ -17,7 +17,9 @@ import (
 // chronicle is the losses of the queues of one name, read from a place of the log on.
 type chronicle struct {
 	losses []*Loss
-	since  int64 // the time of the first record, in ms
+	// Before record whole, the log may have only the pinned records, which lack snapshots, declarations and bindings.
+	whole segment.LSN
+	since int64 // the time of the first record, in ms
 
 	// As of the record read last.
 	queue      queue.Declaration
@@ -30,9 +32,13 @@ type chronicle struct {
 	series     map[seriesKey]*Loss // those that may go on
 	deletions  map[segment.QueueID]*Loss
 
-	note   *state.RemovalNote // of the batch being read, until its settle
-	noteAt segment.LSN
+	note    *state.RemovalNote // of the batch being read, until its settle
+	noteAt  segment.LSN
+	hadNote bool // an earlier one has had its settle
 }
+
+// noteDistance is the most records from a note to its settle.
+const noteDistance = 4
 
 type seriesKey struct {
 	queue segment.QueueID
@@ -43,18 +49,33 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 	name := query.Queue
 	c := &chronicle{queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{}}
 	c.series, c.deletions = make(map[seriesKey]*Loss), make(map[segment.QueueID]*Loss)
+	c.whole = h.firstSnapshot()
+	var lineage []segment.QueueID
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
-		c.queue.ID, c.queue.Stream = q.ID, q.Stream
+		c.queue, lineage = q.Declaration, lineageOf(q)
+		if restored := q.Restores().Last(); restored < from {
+			c.restored, c.continues = restored, q.Restores().Predecessors()
+		}
 	}
-	complete := h.complete() // before that, compaction has left some settles and not others
+	complete, pinned := h.complete(), h.Host.History().Pins
+	isCertain := func(id segment.QueueID, lsn segment.LSN) bool { // of the other settles, compaction has left some and not others
+		return lsn >= complete || pinned.Covers(id, lsn) || pinned.Has(lsn)
+	}
 	view := h.Log.NewView()
 	defer view.Release()
 	return c, h.walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+		if r.LSN() == c.whole {
+			clear(c.bindings)
+		}
 		if c.since == 0 && r.Kind() != segment.KindTopologySnapshot { // which may be older than its place
 			c.since = r.Time()
 		}
-		if r.Kind() == segment.KindSettle && r.LSN() >= complete {
-			if s, err := r.Settle(); err == nil && c.hasSeries(s.Queue) {
+		if r.Kind() == segment.KindSettle {
+			s, err := r.Settle()
+			if r.LSN() < c.whole && c.deletions[s.Queue] == nil && slices.Contains(lineage, s.Queue) {
+				c.queue.ID = s.Queue
+			}
+			if err == nil && c.hasSeries(s.Queue) && isCertain(s.Queue, r.LSN()) {
 				c.extend(seriesKey{s.Queue, seriesKind(view, &s, query)}, r)
 				view.Release() // the records may be spread over all files of the log
 			}
@@ -85,7 +106,9 @@ func (c *chronicle) extend(key seriesKey, r segment.Record) {
 	l := c.series[key]
 	ended := l == nil || r.Time()-l.until > seriesPause && key.kind != DroppedLetters
 	note := c.note
-	c.note = nil
+	if c.note = nil; r.LSN() > c.noteAt+noteDistance { // its own settle is gone
+		note = nil
+	}
 	chosen := note != nil && note.How != schema.Moved
 	if note != nil && l != nil && (chosen || l.chosen) {
 		ended = !note.Resumes
@@ -93,11 +116,15 @@ func (c *chronicle) extend(key seriesKey, r segment.Record) {
 	if ended {
 		l = c.add(key.kind, r)
 		if c.series[key], l.series, l.chosen = l, roaring64.New(), chosen; note != nil {
-			l.notedBy = c.noteAt
+			l.notedBy, l.lacksStart = c.noteAt, chosen && note.Resumes && !c.hadNote
 		}
 	}
+	c.hadNote = c.hadNote || note != nil
 	if d := c.deletions[key.queue]; d != nil {
 		l.Queue, l.restored, l.predecessors, l.before = d.Queue, d.restored, d.predecessors, d.Records.From
+	}
+	if l.chosen { // its ranges span no other records
+		l.restored = r.LSN()
 	}
 	l.series.Add(uint64(r.LSN()))
 	l.Records.To, l.until = r.LSN(), r.Time()
@@ -152,6 +179,7 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 		delete(c.series, key)
 	case schema.DeleteQueue:
 		if happens {
+			c.define(change, r.LSN())
 			c.deleted(c.add(Deletion, r), change)
 		}
 		clear(c.bindings)
@@ -170,6 +198,26 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 			c.undo(change.Restore, r.LSN())
 		}
 	}
+}
+
+// define takes the queue from the record of its deletion, unless the log has shown all of it.
+func (c *chronicle) define(deletion *state.Change, at segment.LSN) {
+	if c.declared && at >= c.whole {
+		return
+	}
+	clear(c.bindings)
+	c.declared, c.stream = false, queue.StreamState{}
+	err := deletion.EachDefined(func(entry *state.Change) {
+		switch entry.Op {
+		case schema.RestoreQueue:
+			c.restored, c.continues = entry.Restore.At, entry.Restore.Predecessors
+		case schema.DeclareQueue:
+			c.queue, c.declared = entry.Queue, true
+		case schema.Bind, schema.DeclareExchange, schema.NoteStream: // these need no record
+			c.apply(entry, nil)
+		}
+	})
+	c.declared = c.declared && err == nil
 }
 
 func (c *chronicle) deleted(l *Loss, change *state.Change) {

@@ -52,11 +52,17 @@ func dueFrom(r segment.Record, at int64) bool {
 // walkBefore is walk for the history before a start, from the first message that may be due after it. It skips damaged records:
 // starting after them must remain a way around them.
 func (h History) walkBefore(from segment.LSN, s Start, visit func(segment.Record, []segment.QueueID) error) error {
-	first, err := h.firstDue(s.Time, s.Record)
-	if from = max(from, first, h.complete()); err != nil || from >= s.Record {
-		return err
+	from = max(from, h.complete())
+	if h.pinned.Record == 0 { // Schedules knows only the complete history
+		first, err := h.firstDue(s.Time, s.Record)
+		if from = max(from, first); err != nil {
+			return err
+		}
 	}
-	err = h.walk(from, s.Record-1, visit)
+	if from >= s.Record {
+		return nil
+	}
+	err := h.walk(from, s.Record-1, visit)
 	if _, damaged := errors.AsType[*refusal.Error](err); damaged || errors.Is(err, errFound) {
 		return nil
 	}
@@ -78,7 +84,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 	if c.record, err = h.Log.FindExactly(at); err != nil {
 		return nil, err
 	}
-	lineage := append(slices.Clone(q.Restores().Predecessors()), q.ID)
+	h, lineage := h.of(q), lineageOf(q)
 	own := func(id segment.QueueID) bool { return slices.Contains(lineage, id) }
 	return c, h.walkBefore(segment.LSN(lineage[0]), Start{c.record, at.UnixMilli()}, func(r segment.Record, queues []segment.QueueID) error {
 		switch {

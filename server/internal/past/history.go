@@ -2,6 +2,7 @@ package past
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/bundle"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/policy"
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -35,6 +37,8 @@ type History struct {
 	Replicated bool
 	// Schedules is required for a seek or a backfill.
 	Schedules *Schedules
+
+	pinned pins.Edge // see of
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
@@ -52,7 +56,7 @@ func Complete(log *wal.Log, floor segment.LSN) (from segment.LSN, since time.Tim
 // complete is Complete for a restore.
 func (h History) complete() segment.LSN {
 	from, _ := Complete(h.Log, h.Host.History().Floor)
-	return from
+	return cmp.Or(h.pinned.Record, from)
 }
 
 // Begin is the record that a client means by a place in the log; an age counts back from now. Records before needed are of no
@@ -94,6 +98,15 @@ func reach(log *wal.Log, floor segment.LSN) string {
 
 func (h History) reach() string { return reach(h.Log, h.Host.History().Floor) }
 
+// undoReach is reach for an undo.
+func (h History) undoReach() string {
+	undo := h.Host.History().Pins.Undo
+	if !undo.Covers(h.complete() - 1) {
+		return h.reach()
+	}
+	return fmt.Sprintf("%s; purges, discards and deletions are kept since %s", h.reach(), timeText(time.UnixMilli(undo.Time)))
+}
+
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // walk calls visit with the records of a range that the log has of the host, and with topology snapshots. queues are those of a publish.
@@ -115,6 +128,7 @@ func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues 
 			if queues, err = cursor.Queues(queues); err != nil {
 				return err
 			}
+			segment.Received(queues)
 		}
 		return visit(r, queues)
 	}

@@ -67,14 +67,16 @@ type Loss struct {
 	// Others are a few more losses of the queue that the search has met and that have not been undone, newest first.
 	Others []*Loss
 
-	series   *roaring64.Bitmap // the settle records of a series; nil for other losses
-	before   segment.LSN       // the queue's deletion, if the series was logged after it
-	notedBy  segment.LSN       // the record that names who cancelled, retried or discarded
-	chosen   bool              // the series is one retry or discard
-	removal  []byte
-	restored segment.LSN // the queue's last restore before it
-	until    int64       // the time of its last record
-	undoneBy segment.LSN
+	series     *roaring64.Bitmap // the settle records of a series; nil for other losses
+	before     segment.LSN       // the queue's deletion, if the series was logged after it
+	notedBy    segment.LSN       // the record that names who cancelled, retried or discarded
+	chosen     bool              // the series is one retry or discard
+	lacksStart bool              // the first batches of that command are no longer in the log
+	listedIn   segment.Range     // the settle records of a seek
+	removal    []byte
+	restored   segment.LSN // the queue's last restore before it
+	until      int64       // the time of its last record
+	undoneBy   segment.LSN
 
 	predecessors []segment.QueueID // of the queue
 }
@@ -87,7 +89,7 @@ func (h History) Loss(q Query) (*Loss, error) {
 		}
 	}
 	// Most accidents are recent, so the search begins near the end and goes back twice as far each time.
-	starts := h.starts()
+	starts := h.undoStarts(h.Host.QueueNamed(q.Queue))
 	for back := 1; ; back *= 2 {
 		start := max(len(starts)-back, 0)
 		if q.Record != 0 && starts[start] > q.Record && start > 0 {
@@ -113,10 +115,10 @@ func (h History) Loss(q Query) (*Loss, error) {
 
 // hasWhole reports whether a loss was found, and reading further back would not add to it.
 func (c *chronicle) hasWhole(q Query, l *Loss) bool {
-	if l != nil && l.Kind == DroppedLetters && q.Record == 0 { // no pause ends it
+	if l != nil && l.Kind == DroppedLetters && q.Record == 0 || l != nil && l.lacksStart { // no pause ends these
 		return false
 	}
-	return l != nil && (l.series == nil || q.Record != 0 && l.Kind != Cancellation || l.Time-c.since > seriesPause)
+	return l != nil && (l.series == nil || l.chosen || q.Record != 0 && l.Kind != Cancellation || l.Time-c.since > seriesPause)
 }
 
 // starts are the record from which on the log has all changes of the topology, and the topology snapshots behind it.
@@ -209,9 +211,9 @@ func (h History) check(q Query, l *Loss) error {
 	switch {
 	case l == nil && q.Kind == "":
 		return refusal.Errorf(refusal.Precondition, "the log has no purge, deletion or rejection of queue '%s' in vhost '%s', nor another loss. %s",
-			q.Queue, h.Host.Name, h.reach())
+			q.Queue, h.Host.Name, h.undoReach())
 	case l == nil:
-		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.reach())
+		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.undoReach())
 	case l.undoneBy != 0:
 		return refusal.Errorf(refusal.Precondition, "%s was already undone in record %d", l, l.undoneBy)
 	case (l.Kind == Purge || l.Kind == Deletion) && l.removal == nil:

@@ -60,6 +60,8 @@ func (r *repeats) replaced(l *Loss) map[string]access.Identity {
 func (h History) predecessors(lineage []segment.QueueID, q *queue.Queue) []segment.QueueID {
 	ids := slices.DeleteFunc(slices.Clone(lineage), func(id segment.QueueID) bool { return q != nil && id == q.ID })
 	complete, _ := Complete(h.Log, 0)
+	pinned := h.Host.History().Pins
+	complete = min(complete, pinned.OldestMessage())
 	for len(ids) > 1 && segment.LSN(ids[1]) < complete {
 		ids = ids[1:]
 	}

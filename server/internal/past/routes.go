@@ -54,7 +54,11 @@ func (h History) ExchangeOf(record segment.LSN) (name string, err error) {
 // *refusal.Error unless the log fails.
 func (h History) LostRoutes(exchange string, record segment.LSN) (*LostRoutes, error) {
 	c := routeChronicle{name: exchange, record: record, exchanges: map[string]declaredExchange{}, bindings: map[destination]map[string]router.Binding{}}
-	err := h.walk(h.starts()[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+	c.whole = h.firstSnapshot()
+	err := h.walk(h.undoStarts(nil)[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+		if r.LSN() == c.whole {
+			clear(c.bindings)
+		}
 		return h.changes(r, func(change *state.Change) { c.apply(change, r) }, exchange, "exchange.", schema.DeleteQueue)
 	})
 	if err != nil {
@@ -66,7 +70,7 @@ func (h History) LostRoutes(exchange string, record segment.LSN) (*LostRoutes, e
 		}
 	}
 	return nil, refusal.Errorf(refusal.Precondition, "the log has no deletion of exchange '%s' in vhost '%s', or of a binding from it, that is left to undo. %s",
-		exchange, h.Host.Name, h.reach())
+		exchange, h.Host.Name, h.undoReach())
 }
 
 // stillMisses reports whether an undo could bring back anything of a loss.
@@ -90,6 +94,7 @@ const maxRouteLosses = 1000
 type routeChronicle struct {
 	name   string
 	record segment.LSN // of the only loss that is wanted, or 0
+	whole  segment.LSN // as in a chronicle
 	losses []*LostRoutes
 
 	exchanges map[string]declaredExchange
@@ -109,6 +114,10 @@ type destination struct {
 func (c *routeChronicle) apply(change *state.Change, r segment.Record) {
 	b, name := change.Binding, change.Exchange.Name
 	to := destination{b.Destination, b.DestinationKind == router.ToExchange}
+	isLoss := change.Op == schema.Unbind && b.Source == c.name || change.Op == schema.DeleteExchange && name == c.name
+	if isLoss && r.LSN() < c.whole && !c.define(change, r) {
+		return
+	}
 	switch change.Op {
 	case schema.DeclareExchange:
 		c.declare(change, r.Kind() == segment.KindTopology)
@@ -138,6 +147,20 @@ func (c *routeChronicle) apply(change *state.Change, r segment.Record) {
 		delete(c.bindings, destination{name, true})
 		maps.DeleteFunc(c.bindings[destination{c.name, true}], func(_ string, b router.Binding) bool { return b.Source == name })
 	}
+}
+
+// define takes the exchanges and bindings from the record of a loss, and reports whether that has all that an undo needs.
+func (c *routeChronicle) define(loss *state.Change, r segment.Record) bool {
+	clear(c.bindings)
+	err := loss.EachDefined(func(entry *state.Change) {
+		switch entry.Op {
+		case schema.DeclareExchange:
+			c.declare(entry, false)
+		case schema.Bind:
+			c.apply(entry, r)
+		}
+	})
+	return err == nil && (len(loss.Definition) > 0 || loss.Op == schema.Unbind)
 }
 
 // declare notes an exchange. A snapshot only repeats a declaration, and lacks its user.

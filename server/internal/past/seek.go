@@ -30,6 +30,7 @@ type Sought struct {
 // Seek finds the messages that q has received from a time on and no longer has. now is in ms. Errors are *refusal.Error unless the log
 // fails.
 func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
+	whole, h := h.complete(), h.of(q)
 	to, cut, last, complete := c.time, c.record, h.Log.Barrier(), h.complete()
 	from := max(cut, complete)
 	live, err := h.live(q, min(cut, complete), last)
@@ -66,11 +67,11 @@ func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
 	if gone.IsEmpty() {
 		return found, nil
 	}
-	expired := h.Host.QueueRules(q).ExpiredBy(now)
+	expired, pinned := h.Host.QueueRules(q).ExpiredBy(now), h.pinnedIn(had.lineage)
 	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		c.dues.apply(p, had.lineage)
 		switch {
-		case !gone.Contains(uint64(p.LSN)) || !start.includes(p):
+		case !gone.Contains(uint64(p.LSN)) || !start.includes(p) || p.LSN < whole && !pinned(p):
 		case has.hasMessage(p):
 			found.Repeats++
 		case expired(&p.Restored):
@@ -93,6 +94,9 @@ func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *
 		return cmp.Or(cursor.Err(), fmt.Errorf("record %d: %w", complete, segment.ErrCorrupt))
 	}
 	earliest := cursor.Time().Add(time.Millisecond) // a record that is gone may share the millisecond of the first one
+	if h.pinned.Record != 0 {
+		earliest = time.UnixMilli(h.pinned.Time + 1)
+	}
 	if !to.Before(earliest) {
 		return nil
 	}
@@ -109,7 +113,7 @@ func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *
 		return err
 	}
 	return refusal.Errorf(refusal.Precondition, "cannot seek queue '%s' in vhost '%s' to %s: the history reaches back only to %s; "+
-		"choose that time or a later one. --retain-bytes and --retain-time keep more history",
+		"choose that time or a later one. --retain-bytes, --retain-time and the policy key history-time keep more history",
 		q.Name, h.Host.Name, state.SeekTime(to), state.SeekTime(earliest))
 }
 
@@ -207,12 +211,14 @@ func (h History) leaving(q *queue.Queue, within segment.Range, narrow func(*roar
 
 // skipped finds the messages that a seek has removed, and notes those that it has restored.
 func (h History) skipped(l *Loss) (*Lost, error) {
-	if l.Records.From < h.complete() { // compaction may have left only some records of its batch
+	pinned := h.Host.History().Pins
+	if l.Records.From < h.complete() && !pinned.Undo.Covers(l.Records.From) && !pinned.Covers(l.Queue.ID, l.Records.From) { // compaction may have left only some records of its batch
 		return nil, refusal.Errorf(refusal.Precondition, "%s cannot be undone: it is no longer in the history. %s", l, h.reach())
 	}
 	found, removed, after := &Lost{}, roaring64.New(), *l
 	err := h.walk(l.Records.From+1, h.Log.Barrier(), func(r segment.Record, _ []segment.QueueID) error {
 		switch {
+		case r.Time() != l.Time: // compaction has dropped the records in between
 		case r.Kind() == segment.KindRestore:
 			restore, err := r.Restore()
 			for m := range restore.Messages.All {
@@ -221,6 +227,7 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 			after.Records.From = r.LSN()
 			return err
 		case r.Kind() == segment.KindSettle && r.SettleReason() == segment.SettleSeek:
+			l.listedIn = segment.Range{From: cmp.Or(l.listedIn.From, r.LSN()), To: r.LSN()}
 			settled, err := r.Settle()
 			for span := range settled.Ranges() {
 				removed.AddRange(uint64(span.From), uint64(span.To)+1)

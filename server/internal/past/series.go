@@ -92,7 +92,8 @@ type deadLetters struct {
 // package queue's journal.
 func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	var spanned, ends roaring64.Bitmap
-	found, kept, covered := &Lost{}, h.Host.History(), true
+	found, kept, covered := &Lost{}, h.Host.History(), !l.lacksStart
+	pinned := pinnedFrom(&kept.Pins, l)
 	letters := &found.letters
 	view := h.Log.NewView()
 	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
@@ -104,7 +105,7 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 		for at := range s.Ranges() {
 			spanned.AddRange(uint64(at.From), uint64(at.To)+1)
 			ends.AddMany([]uint64{uint64(at.From), uint64(at.To)})
-			covered = covered && kept.CoversAll(at)
+			covered = covered && (kept.CoversAll(at) || pinned.Covers(at.From))
 			for lsn := s.Successor; lsn != 0 && (lsn == s.Successor || isFurtherLetter(view, lsn, at.From, l.Queue.Name)); lsn++ {
 				if letters.records.CheckedAdd(uint64(lsn)) {
 					letters.originals = append(letters.originals, at.From)

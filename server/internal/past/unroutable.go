@@ -53,14 +53,14 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	if !r.Named {
 		ledger.subscribed = newSubscriptions(h.Host)
 	}
-	if err := ledger.read(from, last); err != nil {
+	if err := ledger.read(h.oldestDeletedDelay(from), last); err != nil {
 		return nil, err
 	}
 	s := rescuer{Rescue: r, host: h.Host, reader: h.newReader(r.Permits), found: &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}}
 	found, total, kept := s.found, 0, h.Host.History()
 	had := make(map[*queue.Queue]*received)
 	err := h.messages(ledger.oldestAbandoned(), last, func(p *published) error {
-		if p.LSN < from && !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
+		if p.LSN < from && !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) && !ledger.isPinnedDelay(&kept.Pins, p) {
 			return nil
 		}
 		reached, needed, err := s.queuesFor(p, ledger)

@@ -112,6 +112,20 @@ func (r *Removal) Last() (last segment.LSN) {
 	return last
 }
 
+// Runs yields ranges that cover the messages, in no order.
+func (r *Removal) Runs(yield func(segment.Range) bool) {
+	for _, l := range r.lanes {
+		for _, run := range l.runs {
+			if !yield(run) {
+				return
+			}
+		}
+	}
+}
+
+// ExactTo returns the record up to which the runs span no other records. Later messages name the queue in their own records.
+func (r *Removal) ExactTo() segment.LSN { return r.restored }
+
 // Has reports whether a message is among them, and whether it may have been delivered. routed says that its record names the queue.
 func (r *Removal) Has(m *segment.Restored, routed bool) (has, delivered bool) {
 	message := messageOf(m)

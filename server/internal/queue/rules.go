@@ -8,6 +8,8 @@ type Rules struct {
 	TTL int64
 	// Expires is how long the queue may be unused, in milliseconds; 0 is for ever (TTL-06).
 	Expires int64
+	// HistoryTime is how long the log keeps the messages that have arrived, in ms. The store enforces it.
+	HistoryTime int64
 	// MaxLength and MaxBytes limit the ready messages and their bodies' bytes; negative is no limit (LEN-01).
 	MaxLength, MaxBytes int64
 	// Rejects: a full queue rejects new messages instead of dropping its oldest (LEN-03).

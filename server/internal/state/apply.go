@@ -33,15 +33,18 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.DeclareQueue:
 		return h.applyDeclareQueue(c, lsn, at)
 	case schema.DeleteQueue:
+		h.pinChange(c, lsn, at)
 		h.holdRemoval(c, lsn) // first, so that the messages are never unprotected
 		h.applyDeleteQueue(&c.Queue)
 		h.dropHolding(exchanges)
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 	case schema.PurgeQueue:
+		h.pinChange(c, lsn, at)
 		h.holdRemoval(c, lsn)
 	case schema.ReleaseWaiting, schema.CancelWaiting, schema.NoteRemoval: // their settle records have the effect
 	case schema.RestoreQueue:
+		h.pinChange(c, lsn, at)
 		h.applyRestoreQueue(c, lsn)
 	case schema.NoteStream:
 		h.applyStream(c)

@@ -25,7 +25,7 @@ type history struct {
 func (s *State) History() History {
 	s.history.Lock()
 	defer s.history.Unlock()
-	return History{Floor: s.history.Floor, Holds: slices.Clone(s.history.Holds)}
+	return s.history.clone()
 }
 
 // History calls [State.History].
@@ -35,7 +35,7 @@ func (h *Host) History() History { return h.of.History() }
 func (s *State) Protected() History {
 	s.history.Lock()
 	defer s.history.Unlock()
-	all := History{Floor: s.history.Floor, Holds: slices.Clone(s.history.Holds)}
+	all := s.history.clone()
 	for span := range s.history.purging {
 		all.hold(Hold{Range: *span, By: ^segment.LSN(0)})
 	}
@@ -122,7 +122,12 @@ func (s *State) CommitFloor(log Log, f Floor) error {
 	batch := segment.Batch{Vital: true} // it frees disk space
 	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), f.appendTo(nil))
 	may := func() error { return s.checkFloor(f) }
-	err := log.AppendIf(&batch, may, func(segment.LSN) { s.changeHistory(func(h *History) { h.Raise(f) }) })
+	err := log.AppendIf(&batch, may, func(lsn segment.LSN) {
+		s.changeHistory(func(h *History) { h.Raise(f) })
+		if f.Pins != nil && len(f.Pins.Queues) > 0 {
+			s.Arrivals.watch(s.History().Pins.Queues, lsn)
+		}
+	})
 	if err != nil {
 		return fmt.Errorf("history floor: %w", err)
 	}
@@ -133,8 +138,9 @@ func (s *State) CommitFloor(log Log, f Floor) error {
 func (s *State) applyFloor(t amqp.Table, lsn segment.LSN) (err error) {
 	s.changeHistory(func(h *History) { err = h.apply(t) })
 	if lsn == 0 { // it comes from the index
-		s.history.unstored = false
+		s.history.unstored, lsn = false, s.Index.Mark()
 	}
+	s.Arrivals.watch(s.History().Pins.Queues, lsn)
 	return err
 }
 
@@ -188,6 +194,7 @@ func (h *Host) HoldSettled(batch *segment.Batch) {
 func (h *Host) holdSettledLocked(batch *segment.Batch, from int) {
 	for place := from; place < batch.Count() && !h.Topology.Deleted; place++ {
 		record := batch.Record(place)
+		h.of.pinListed(record)
 		if record.Kind() != segment.KindSettle || !loses(record.SettleReason()) {
 			continue
 		}

@@ -163,6 +163,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			r.state.repeats.add(m.LSN)
 		}
 	}
+	r.state.Arrivals.noteReplayed(record, queues)
 	offsets := p.StreamOffsets()
 	for _, id := range queues {
 		if q := byID[id]; q != nil && q.Stream && p.Bundle() != nil {
@@ -186,7 +187,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 				q.Push(m)
 				q.Settled(m.LSN, m.LSN)
 			}
-		} else {
+		} else if !id.IsFormer() {
 			r.noteMissing(id, record)
 		}
 	}
@@ -198,6 +199,9 @@ func (r *Replayer) noteMissing(id segment.QueueID, record segment.Record) {
 	deleted := r.wasDeleted(id)
 	if !deleted {
 		r.WithoutQueue++
+	}
+	if record.LSN() > r.snapshotLSN && r.state.host(record.VHost()) != nil {
+		r.state.pinStranded(record, id)
 	}
 	// The queue of a message before the snapshot may have been deleted later.
 	if h := r.state.host(record.VHost()); h != nil && (deleted || r.following) && record.LSN() > r.snapshotLSN {
@@ -216,6 +220,7 @@ func (r *Replayer) applySettle(record segment.Record) error {
 	settled, err := record.Settle()
 	q := r.queue(record.VHost(), settled.Queue)
 	if err == nil && record.LSN() > r.snapshotLSN && r.state.host(record.VHost()) != nil { // the snapshot has the holds of older records
+		r.state.pinListed(record)
 		r.state.holdSettled(q, &settled, record.LSN())
 	}
 	if err != nil || q == nil {
@@ -242,6 +247,9 @@ func (r *Replayer) applySettle(record segment.Record) error {
 // since, and the record that says so may be gone too. That cannot be so for a follower, which is at the end of the log: it has diverged.
 func (r *Replayer) applyRestore(record segment.Record) error {
 	restore, err := record.Restore()
+	if err == nil && record.LSN() > r.snapshotLSN && r.state.host(record.VHost()) != nil {
+		r.state.pinListed(record)
+	}
 	q := r.queue(record.VHost(), restore.Queue)
 	if err != nil || q == nil {
 		return err

@@ -205,6 +205,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		}
 		b.applied = func(first segment.LSN) {
 			b.first = first
+			h.of.Arrivals.noteBatch(b)
 			h.LockQueues()
 			b.useOffsets(first)
 			if b.bundles != nil {
@@ -215,6 +216,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			}
 			if b.BranchSteps() > 0 {
 				h.Branches.noteChangeLocked()
+				b.pinCommitted()
 			}
 			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}

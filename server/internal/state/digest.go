@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -70,8 +71,10 @@ func (d *Digest) hashView(v *View) (err error) {
 		if err != nil {
 			return err
 		}
-		// Holds differ if one node has read records of an older version that the other knows only from a checkpoint.
-		if delete(t, "holds"); op == schema.RaiseFloor && t["record"] == int64(0) {
+		// Holds and pins differ if one node has read records of an older version that the other knows only from a checkpoint.
+		delete(t, "holds")
+		delete(t, pins.Field)
+		if op == schema.RaiseFloor && t["record"] == int64(0) {
 			return nil
 		}
 		delete(t, "horizon")

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -19,6 +20,8 @@ type History struct {
 	// Holds cover the messages that records at or above the floor have removed from queues, so that an undo finds them however old they
 	// are. They are ascending and disjoint.
 	Holds []Hold
+	// Pins keep single records for longer. They do not keep a file from being compacted, so the methods of History ignore them.
+	Pins pins.Set
 }
 
 // Hold is a range of the log that is kept until the floor has passed a record.
@@ -31,6 +34,7 @@ type Hold struct {
 type Floor struct {
 	Record   segment.LSN     // the new floor
 	Released []segment.Range // holds end here early; ascending and disjoint
+	Pins     *pins.Change    // or nil
 	// AsOf, unless 0, makes the decision void if a later record holds any of Released. It is not logged.
 	AsOf segment.LSN
 }
@@ -69,6 +73,14 @@ func (h *History) Raise(f Floor) {
 	for _, r := range f.Released {
 		h.cut(r)
 	}
+	if f.Pins != nil {
+		h.Pins.Apply(f.Pins)
+	}
+	h.Pins.Expire(h.Floor, f.Released)
+}
+
+func (h *History) clone() History {
+	return History{Floor: h.Floor, Holds: slices.Clone(h.Holds), Pins: h.Pins}
 }
 
 // cut removes a range from the holds, and returns the index at which a hold of that range belongs.
@@ -122,6 +134,9 @@ func (f *Floor) appendTo(dst []byte) []byte {
 		released = appendRange(released, r)
 	}
 	dst = amqp.AppendTextField(dst, "op", schema.RaiseFloor)
+	if f.Pins != nil {
+		dst = amqp.AppendTextField(dst, pins.Field, f.Pins.Encode())
+	}
 	dst = amqp.AppendInt64Field(dst, "record", int64(f.Record))
 	if released != nil {
 		dst = amqp.AppendTextField(dst, "released", string(released))
@@ -136,7 +151,11 @@ func (h *History) appendTo(dst []byte) []byte {
 		holds = binary.AppendUvarint(appendRange(holds, hold.Range), uint64(hold.By))
 	}
 	dst = amqp.AppendTextField(dst, "holds", string(holds))
-	return (&Floor{Record: h.Floor}).appendTo(dst)
+	floor := Floor{Record: h.Floor}
+	if !h.Pins.IsZero() {
+		floor.Pins = &pins.Change{Set: h.Pins}
+	}
+	return floor.appendTo(dst)
 }
 
 func appendRange(dst []byte, r segment.Range) []byte {
@@ -149,6 +168,9 @@ func (h *History) apply(t amqp.Table) error {
 	floor, whole := Floor{Record: segment.LSN(f.Int("record"))}, f.Has("holds")
 	holds, holdsSound := decodeHolds(schema.Optional[string](f, "holds"), true)
 	released, releasedSound := decodeHolds(schema.Optional[string](f, "released"), false)
+	if encoded := schema.Optional[string](f, pins.Field); f.Err == nil {
+		floor.Pins, f.Err = pins.Decode(encoded)
+	}
 	if f.Err == nil && (!holdsSound || !releasedSound || floor.Record > math.MaxInt64) {
 		f.Err = segment.ErrCorrupt
 	}

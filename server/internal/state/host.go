@@ -70,6 +70,8 @@ type Host struct {
 	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64
 
+	hadHistoryTime atomic.Bool // a queue has had that rule since the start
+
 	policyChanges uint64        // counts applied policy records; guarded like Topology
 	rulesApplied  atomic.Uint64 // the value of policyChanges whose rules all queues have
 

@@ -43,11 +43,16 @@ func (m *missedQueues) add(q MissedQueue) {
 
 // addReplayed adds a missing queue that a record names, if the record commits a held message.
 func (m *missedQueues) addReplayed(id segment.QueueID, record segment.Record) {
-	const notCommitted = segment.FlagDeadLettered | segment.FlagMoved | segment.FlagForwarded
-	p, _ := record.Publish() // the caller has decoded it
-	if link, _ := p.Link(); link.Original != 0 && record.Flags()&notCommitted == 0 {
+	if commitsHeld(record) {
 		m.add(MissedQueue{ID: id, at: record.Time()})
 	}
+}
+
+// commitsHeld reports whether a publish is the copy of a message that a prepared transaction has held.
+func commitsHeld(record segment.Record) bool {
+	p, _ := record.Publish() // a malformed one has no link
+	link, _ := p.Link()
+	return link.Original != 0 && record.Flags()&copyFlags == 0
 }
 
 // restored removes the queues whose messages a restore into a newer queue may have taken.

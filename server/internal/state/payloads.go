@@ -72,7 +72,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			put(&Change{Op: schema.Bind, VHost: h.ID, Binding: b})
 		}
 	}
-	if v.history.Floor > 0 || len(v.history.Holds) > 0 {
+	if v.history.Floor > 0 || len(v.history.Holds) > 0 || !v.history.Pins.IsZero() {
 		chunk = appendEntry(chunk, v.history.appendTo)
 	}
 	if len(chunk) > 0 {

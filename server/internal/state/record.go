@@ -39,6 +39,8 @@ type Change struct {
 	Messages int
 	// Removal lists the messages that a purge or a deletion removed, as [queue.Queue.Removal] does; nil if unknown.
 	Removal []byte
+	// Definition repeats what a deletion or an unbinding deletes, or is empty: see definition.go. Commit sets it.
+	Definition []byte
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
 	// Note is set for [schema.NoteRemoval]. A decoded one has no count and no destinations.
@@ -118,7 +120,7 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendFlagField(dst, "operator", c.Policy.Operator)
 	}
-	return amqp.AppendUint32Field(dst, "vhost", c.VHost)
+	return amqp.AppendUint32Field(c.appendDefinition(dst), "vhost", c.VHost)
 }
 
 func (c *Change) appendQueue(dst []byte) []byte {
@@ -176,6 +178,9 @@ func DecodeRecord(payload []byte) (t amqp.Table, op string, err error) {
 func DecodeChange(t amqp.Table) (Change, error) {
 	f := &schema.Fields{Table: t}
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
+	if entries, ok := t[schema.Definition].(string); ok {
+		c.Definition = []byte(entries)
+	}
 	switch c.Op {
 	case schema.DeclareExchange:
 		c.Exchange, c.Undone = f.Exchange(), schema.Optional[bool](f, "undone")

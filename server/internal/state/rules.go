@@ -81,6 +81,9 @@ func (h *Host) RulesOf(d *queue.Declaration) queue.Rules {
 	if r.Deduplication != (queue.Deduplication{}) {
 		h.Windows.want()
 	}
+	if r.HistoryTime > 0 {
+		h.hadHistoryTime.Store(true)
+	}
 	r.EveryReturnFails = r.CountsReturns && h.of.cfg.EveryReturnFails
 	if h.of.cfg.Clustered && d.Durable {
 		r.AfterSync, r.SyncHoldsExpiry = true, true
@@ -124,6 +127,7 @@ func rules(s *policy.Settings) queue.Rules {
 	if s.Expires.OK {
 		r.Expires = s.Expires.Value.Milliseconds()
 	}
+	r.HistoryTime = s.HistoryTime.Value.Milliseconds()
 	r.MaxLength, r.MaxBytes = s.MaxLength, s.MaxLengthBytes
 	r.Rejects = s.Overflow.Value == policy.RejectPublish || s.Overflow.Value == policy.RejectPublishDLX
 	r.DropsLowest = s.Overflow.Value == policy.DropLowestPriority

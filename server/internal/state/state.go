@@ -52,6 +52,7 @@ type State struct {
 	Snapshot Snapshot      // guarded by the log's append lock
 	changes  changes       // likewise
 	history  history
+	Arrivals Arrivals
 	keeping  keeping
 
 	dropped struct { // deleted queues that the index still has
@@ -162,6 +163,7 @@ func (s *State) Forget() {
 	s.all.Store(new([]*Host))
 	s.events.Store(nil)
 	s.history.History = History{}
+	s.Arrivals.watch(nil, 0)
 	s.Control.Publish(&access.State{})
 	s.Used = Used{}
 	s.repeats.clear()

@@ -210,7 +210,8 @@ func (c *Checkpointer) Write() error {
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
 	after := s.protected(unlogged)
-	if err := s.Log.Retire(min(needed, before.Oldest(), after.Oldest())); err != nil && !errors.Is(err, wal.ErrStopped) {
+	needed = min(needed, s.Compactor.retirableBelow(&before), s.Compactor.retirableBelow(&after))
+	if err := s.Log.Retire(needed); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 		s.Scrubber.findMissing()
 	}

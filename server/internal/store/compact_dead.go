@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -16,11 +17,14 @@ type pass struct {
 	files    []logFile   // all, as they were when the pass began
 	unlogged state.Floor // the result of raiseFloor
 	kept     state.History
+	reach    pinReach // of kept
 	picker   filePicker
 	pressure pressure
 
-	replaced    int  // groups
-	awaitsSends bool // unsent deliveries count for some file
+	replaced    int   // groups
+	awaitsSends bool  // unsent deliveries count for some file
+	weighed     int64 // bytes read by weighPins
+	weighedMore bool  // it has found a file that is not dead after all
 	faults      []error
 }
 
@@ -32,6 +36,7 @@ func (r *Compactor) beginPass() *pass {
 	p.files, p.kept, p.pressure = s.logFiles(), s.protected(p.unlogged), s.pressure()
 	r.maxLive.Store(p.pressure.maxLive())
 	markKept(p.files, &p.kept)
+	p.reach = reachOf(&p.kept.Pins)
 	p.picker = filePicker{
 		below: s.compactableBelow(&p.kept), snapshot: s.Log.SnapshotLSN(), target: s.cfg.SegmentSize, maxInput: segmentsPerGroup * s.cfg.SegmentSize,
 	}
@@ -58,8 +63,13 @@ func (p *pass) compactDead(ctx context.Context) (time.Duration, error) {
 			err = p.compactUpTo(ctx, maxLive)
 		}
 	}
+	costs := p.publishPinCosts()
+	if cfg := &p.store.cfg; cfg.DecidesFloor {
+		wait = min(wait, untilAging(&p.kept.Pins, cfg.UndoTime, costs, cfg.SegmentSize/2))
+	}
+	p.lacksSpace.Store(p.replaced == 0 && slices.ContainsFunc(p.faults, func(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }))
 	switch {
-	case p.replaced > 0: // small results may merge, and the pressure has changed
+	case p.replaced > 0 || p.weighedMore: // small results may merge, and the pressure has changed
 		wait = 0
 	case p.awaitsSends:
 		wait = min(wait, sendTime)
@@ -79,7 +89,8 @@ func (p *pass) survey(ctx context.Context) error {
 		}
 		p.picker.snapshot = s.Log.SnapshotLSN()
 	}
-	p.picker.from = min(p.estimateNeeded(), p.kept.Oldest())
+	p.picker.unneeded = min(p.estimateNeeded(), p.kept.Oldest())
+	p.picker.from = min(p.picker.unneeded, p.kept.Pins.Oldest())
 	p.watch.look(p.files, time.Now())
 	return nil
 }
@@ -95,6 +106,9 @@ func (p *pass) waitsForBackup(f logFile) bool { return p.pressure.urgent() && wa
 func (p *pass) compactUpTo(ctx context.Context, maxLive int64) error {
 	p.picker.setMaxLive(maxLive)
 	groups := p.picker.pick(p.files)
+	if err := p.weighPins(ctx, groups); err != nil {
+		return err
+	}
 	costly := maxLive > maxLivePercent && maxLive < anyPercent
 	if costly { // the oldest files are the next to expire by themselves
 		slices.Reverse(groups)

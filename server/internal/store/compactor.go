@@ -30,7 +30,7 @@ import (
 //  1. Take Store.compacting, so that no undo brings a dead record back. The live set can now only shrink.
 //  2. Collect the live records from the queues and connections.
 //  3. Wait until the journal has logged the settlements of all other messages.
-//  4. Check the history again. A purge since the group was picked may need these files for its undo.
+//  4. Check the history again, and collect the pinned records. A purge since the group was picked may need these files for its undo.
 //  5. Write the new file. Give up if a live record is missing, because replacing the files would hide that damage.
 //  6. Wait until the settlements are synced and safe, and rename. A sync alone is not enough in a cluster, where the next leader may
 //     cut an uncommitted acknowledgement.
@@ -43,6 +43,9 @@ type Compactor struct {
 
 	freeing freeing      // see PublishRate
 	maxLive atomic.Int64 // of the pressure when the last pass began
+
+	pinCosts   atomic.Pointer[[]pinShare] // as of the last pass, in log order
+	lacksSpace atomic.Bool                // the last pass freed nothing, for lack of disk space
 
 	passing sync.Mutex                 // held during a pass; guards the fields below
 	notes   map[segment.LSN]*fileNotes // by a file's first record

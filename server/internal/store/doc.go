@@ -30,8 +30,10 @@
 //     the newest, because the oldest are the next to empty by themselves.
 //   - A dead file in the middle of the log is compacted, never just deleted: its settlements must outlive the messages in older files.
 //   - Live segments are compressed only once they are cold, so the write path and the drain of a recent backlog pay nothing for it.
-//   - Files with removed messages are held whole, not compacted down to those messages. A compacted file then still has no message that
-//     had left its queue, which the rules for dropping settlements rely on. Compaction had already bounded their size.
+//   - Holds keep whole files until the floor has passed the removal. Pins keep single records for longer: see package pins. A pinned
+//     message names the queues that it has left as former ones, which a replay ignores. So no compacted file can bring back a message
+//     that had left its queue, which the rules for dropping settlements rely on.
+//   - The audit trail pins the log's oldest file, so dead files are usually compacted instead of retired. That reads only their footers.
 //   - A settlement may outlive its message in compacted files, until no older file can bring the message back.
 //   - Backups use hard links for files that no longer change.
 package store

@@ -77,7 +77,7 @@ func (s *Store) DiskIsLow() {
 		return
 	}
 	s.lowDiskScan = time.Now()
-	if kept := s.Protected(); due || s.Log.CanRetire(min(kept.Oldest(), s.neededFrom())) {
+	if kept := s.Protected(); due || s.Log.CanRetire(min(s.Compactor.retirableBelow(&kept), s.neededFrom())) {
 		s.freeDue.Store(true)
 	} else {
 		s.Compactor.wake()
@@ -108,6 +108,7 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
 		r.most = min(r.most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))
 	}
+	pinned := beginPinDecision(s, &kept, &r)
 	r.maxLive = s.pressure().maxLive()
 	if s.cfg.Uploads {
 		r.from = max(segment.LSN(s.uploaded.Load()), 1)
@@ -117,7 +118,8 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 		return f, false
 	}
 	f.Record = floor
-	due = f.Record > max(kept.Floor, files[0].first)
+	f.Pins, due = pinned.decide(kept.Floor, floor)
+	due = due || f.Record > max(kept.Floor, files[0].first)
 	kept.Raise(f)
 	markKept(files, &kept)
 	// As long as whole files fit, it does not matter how much of them is live.

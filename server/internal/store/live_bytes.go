@@ -42,6 +42,8 @@ type fileNotes struct {
 	others    int64
 	compacted time.Time
 
+	pinned []pinShare // the records that only pins keep, as of the last compaction or weighing
+
 	compressed int64 // the estimated size of a segment after compression, or 0
 }
 
@@ -62,6 +64,15 @@ func (n *fileNotes) measure(log *wal.Log, first segment.LSN, live *liveRecords) 
 		n.messages, n.sending, n.measured = queued, needed-queued, time.Now()
 	}
 	return err
+}
+
+// measurePins sets the bytes of the records that a filter has kept only for their pins. After an error there are none.
+func (n *fileNotes) measurePins(log *wal.Log, pinned *pinnedRecords) {
+	n.pinned = nil
+	if !pinned.tally.records.IsEmpty() {
+		onDisk, _ := log.NeededSize(pinned.From, pinned.tally.has)
+		n.pinned = pinned.shares(onDisk)
+	}
 }
 
 // isMeasured reports whether the last measurement still holds. An estimate of 0 does not change when the last message leaves.
@@ -142,6 +153,7 @@ func (p *pass) setNeeded(f *logFile, messages int64) {
 	if f.notes.sending > 0 && time.Since(f.notes.measured) < sendTime {
 		messages, p.awaitsSends = messages+f.notes.sending, true
 	}
+	messages += totalOf(p.reach.appendKept(nil, f.notes.pinned))
 	f.needed = min(messages, f.size-segment.HeaderSize)
 }
 

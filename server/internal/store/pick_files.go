@@ -24,6 +24,7 @@ type logFile struct {
 	messages    bool  // it has no topology records
 	continues   bool  // it does not begin with a topology snapshot
 	kept        bool  // the history covers some of it, or the pass is done with it
+	weighed     bool  // this pass has looked at its pinned records
 	overdue     bool  // it is held, but no message has left it since before the floor
 	newest      time.Time
 	lastRead    segment.LSN // see wal.Log.LastRead
@@ -81,6 +82,7 @@ type fileGroup struct {
 // filePicker picks the files that are worth compacting.
 type filePicker struct {
 	from     segment.LSN // skip files entirely below this record: the next checkpoint retires them
+	unneeded segment.LSN // only pins keep the files below this record from being retired
 	below    segment.LSN // pick only files entirely below this record
 	snapshot segment.LSN // the newest topology snapshot, which must begin a file
 	maxLive  int64       // a file with at most this percentage of live bytes is mostly dead
@@ -134,7 +136,7 @@ func (c *filePicker) pick(files []logFile) []fileGroup {
 			needed += files[i].needed
 			plain = plain || !files[i].old
 		}
-		if size-needed >= c.minGain || newest-i+1 >= segmentsPerGroup || plain && c.maxLive == anyPercent {
+		if size-needed >= c.minGain || newest-i+1 >= segmentsPerGroup || plain && (c.maxLive == anyPercent || files[newest].last < c.unneeded) {
 			groups = append(groups, fileGroup{files[i].first, files[newest].last, size})
 		}
 	}

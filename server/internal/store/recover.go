@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/millrace-mq/millrace/index"
@@ -141,6 +142,9 @@ func (s *Store) replayTail(r *state.Replayer, spill *spiller) (err error) {
 	files, applied, skipped := s.Log.Segments(), 0, 0
 	needsSnapshot := !r.HasTopology() && len(files) > 0 && files[0].Continues
 	filter := state.Filter{Record: func(record segment.Record) (bool, error) {
+		if record.Kind() == segment.KindTopology && isOnlyHistory(files, record.LSN()) {
+			return false, nil
+		}
 		if needsSnapshot = needsSnapshot && record.Kind() != segment.KindTopologySnapshot; !needsSnapshot {
 			applied++
 			spill.step(applied + r.Routed)
@@ -165,6 +169,12 @@ func (s *Store) replayTail(r *state.Replayer, spill *spiller) (err error) {
 		s.cfg.Logger.Warn("records skipped: no topology snapshot defines their queues", "records", skipped)
 	}
 	return s.checkOrphanedMessages(r, cursor.Skipped())
+}
+
+// isOnlyHistory reports whether a topology record is one of the few that compaction has kept for the audit trail.
+func isOnlyHistory(files []wal.SegmentInfo, lsn segment.LSN) bool {
+	i := sort.Search(len(files), func(i int) bool { return files[i].Last >= lsn })
+	return i < len(files) && files[i].MessagesOnly
 }
 
 // checkOrphanedMessages fails if messages would be lost because the records that name or declare their queues are damaged. Once no

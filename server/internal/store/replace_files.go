@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -25,25 +26,29 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		return err
 	}
 	live.files = within(p.files, s.Log.First(), ^segment.LSN(0))
-	settled, err := s.AwaitSettlements()
-	if err != nil {
+	if _, err := s.AwaitSettlements(); err != nil {
 		return err
 	}
-	// Messages may have been removed since the group was picked. Those that live lacks have their holds by now.
-	if kept := s.protected(p.unlogged); kept.Covers(segment.Range{From: v.from, To: v.to}) {
+	// Messages may have been removed since the group was picked. Those that live lacks have their holds and pins by now.
+	kept := s.protected(p.unlogged)
+	if kept.Covers(segment.Range{From: v.from, To: v.to}) {
 		return nil
 	}
-	if p.isAllLive(group, live) { // its records may still name queues that the messages have left, so it is no cleaner than before
-		p.noteCompacted(group, live, group[0].size, group[0].notes.cleanAsOf)
+	settled := s.Log.Last() // includes the floor that has ended any pins
+	pinned := findPinned(s, &kept.Pins, live)
+	c := pinned.compaction(live)
+	if p.isAllLive(group, live, &c) { // its records may still name queues that the messages have left, so it is no cleaner than before
+		p.noteCompacted(group, live, pinned, group[0].size, group[0].notes.cleanAsOf)
 		return nil
 	}
-	c := wal.Compaction{From: v.from, To: v.to, AllSettles: live.restoredSince(v.from), Urgent: urgent}
-	if !s.cfg.Offline { // the command reports damage to dead records too
-		c.Needed = live.needs
+	pinned.rewind()
+	if c.Urgent = urgent; s.cfg.Offline { // the command reports damage to dead records too
+		c.Needed = nil
 	}
+	filter := c.Filter
 	c.Filter = func(record segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
 		onRecord()
-		return live.filter(record, queues)
+		return filter(record, queues)
 	}
 	c.Ready = func() error { return p.awaitReplaceable(ctx, live, settled) }
 	got, err := s.Log.RunCompaction(ctx, c)
@@ -51,9 +56,9 @@ func (p *pass) replace(ctx context.Context, v fileGroup, onRecord func()) error 
 		p.noteFailure(group, err)
 		return err
 	}
-	p.noteCompacted(group, live, got.WrittenBytes, live.asOf)
+	p.noteCompacted(group, live, pinned, got.WrittenBytes, live.asOf)
 	p.replaced, freed = p.replaced+1, v.size-got.WrittenBytes
-	p.report(v, got)
+	p.report(v, got, v.to < p.picker.unneeded)
 	return nil
 }
 
@@ -72,11 +77,11 @@ func (p *pass) awaitReplaceable(ctx context.Context, live *liveRecords, settled 
 }
 
 // isAllLive reports whether a group is one old-generation file from which compaction would drop nothing.
-func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
+func (p *pass) isAllLive(group []logFile, live *liveRecords, c *wal.Compaction) bool {
 	if len(group) != 1 || !group[0].old || group[0].hasDeadTopology(p.store.Log.SnapshotLSN()) {
 		return false
 	}
-	if n := group[0].notes; !n.compacted.IsZero() && n.messages+n.sending+n.others < group[0].size-segment.HeaderSize { // messages have left since
+	if n := group[0].notes; !n.compacted.IsZero() && n.messages+n.sending+n.others+totalOf(n.pinned) < group[0].size-segment.HeaderSize { // messages have left since
 		return false
 	}
 	defer live.rewind()
@@ -88,7 +93,11 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
 		if queues = queues[:0]; record.Kind() == segment.KindPublish {
 			queues, err = cursor.Queues(queues)
 		}
-		_, keeps = live.filter(record, queues)
+		if record.Kind() == segment.KindTopology && group[0].messages {
+			keeps = c.History(record) != nil
+		} else {
+			_, keeps = c.Filter(record, queues)
+		}
 		return err
 	}
 	for cursor.LSN() < live.to && cursor.Next() && cursor.LSN() <= live.to {
@@ -100,14 +109,15 @@ func (p *pass) isAllLive(group []logFile, live *liveRecords) bool {
 }
 
 // noteCompacted records that one file of some size now holds the live records of a group. This pass leaves the group alone from now on.
-func (p *pass) noteCompacted(group []logFile, live *liveRecords, size int64, cleanAsOf segment.LSN) {
+func (p *pass) noteCompacted(group []logFile, live *liveRecords, pinned *pinnedRecords, size int64, cleanAsOf segment.LSN) {
 	notes := &fileNotes{cleanAsOf: cleanAsOf, compacted: time.Now()}
 	for info := range p.store.Log.SegmentsFrom(live.from) {
 		notes.epoch = info.Epoch
 		break
 	}
 	_ = notes.measure(p.store.Log, live.from, live) // after an error, all bytes count as others
-	notes.others = size - segment.HeaderSize - notes.messages - notes.sending
+	notes.measurePins(p.store.Log, pinned)
+	notes.others = size - segment.HeaderSize - notes.messages - notes.sending - totalOf(notes.pinned)
 	for i := range group {
 		f := &group[i]
 		notes.estimate += f.estimate
@@ -137,8 +147,8 @@ func (p *pass) noteFailure(group []logFile, err error) {
 	}
 }
 
-// report counts and logs a compaction.
-func (r *Compactor) report(v fileGroup, got wal.Compacted) {
+// report counts and logs a compaction. A routine one takes the place of retiring its files.
+func (r *Compactor) report(v fileGroup, got wal.Compacted, routine bool) {
 	returned := v.size - got.WrittenBytes
 	r.mu.Lock()
 	stats := &r.mu.stats
@@ -151,8 +161,11 @@ func (r *Compactor) report(v fileGroup, got wal.Compacted) {
 	stats.Records += got.Records
 	stats.Survivors += got.Survivors
 	r.mu.Unlock()
-	all := r.store.CompactionStats()
-	r.store.cfg.Logger.Info("log files compacted", "from", uint64(v.from), "to", uint64(v.to), "returned_bytes", returned,
+	all, level := r.store.CompactionStats(), slog.LevelInfo
+	if routine {
+		level = slog.LevelDebug
+	}
+	r.store.cfg.Logger.Log(context.Background(), level, "log files compacted", "from", uint64(v.from), "to", uint64(v.to), "returned_bytes", returned,
 		"log_bytes", all.Disk, "needed_bytes", all.Needed, "write_amplification", fmt.Sprintf("%.2f", all.Amplification()))
 }
 

@@ -65,6 +65,8 @@ type Config struct {
 	SegmentSize     int64
 	RetainBytes     int64
 	RetainTime      time.Duration
+	UndoTime        time.Duration // for which losses are pinned, unless both of the above are 0
+	KeepsAudit      bool          // pin the audit trail
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
 	DecidesFloor    bool   // log history floors through Term, as a leader does; otherwise the store only obeys those that it has applied
@@ -103,8 +105,10 @@ type Journal interface {
 	Await(timeout time.Duration) bool
 	// Err returns the error of the last write, or nil.
 	Err() error
-	// Blocked reports whether the journal is waiting for disk space.
+	// Blocked reports whether the journal may be waiting for disk space.
 	Blocked() bool
+	// Full reports whether it certainly is.
+	Full() bool
 }
 
 // New returns a store for an empty state. It does not touch the disk until Open.

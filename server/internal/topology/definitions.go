@@ -35,8 +35,8 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	}
 	checkNames(&faults, d, next)
 	for _, p := range d.Policies {
-		if p.NamesJMS() && !r.HasLevel(group.LevelConservation) {
-			faults.Add(p.Where, jmsNeedsLevel, group.LevelConservation)
+		if complaint := missingLevel(r, &p.Policy); complaint != "" {
+			faults.Add(p.Where, "%s", complaint)
 		}
 	}
 	hosts := hostsOf(d, previous)

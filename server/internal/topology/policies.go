@@ -17,7 +17,17 @@ import (
 // ErrNoPolicy answers the deletion of a policy that does not exist.
 var ErrNoPolicy = errors.New("no such policy")
 
-const jmsNeedsLevel = "jms-destination needs the cluster's feature level %d; upgrade and start all nodes"
+// missingLevel returns a complaint if a node of the cluster would ignore a key of the policy, and otherwise "".
+func missingLevel(r *Registry, p *policy.Policy) string {
+	const format = "%s needs the cluster's feature level %d; upgrade and start all nodes"
+	if p.NamesJMS() && !r.HasLevel(group.LevelConservation) {
+		return fmt.Sprintf(format, "jms-destination", group.LevelConservation)
+	}
+	if _, has := p.Definition[policy.KeyHistoryTime]; has && !r.HasLevel(group.LevelPins) {
+		return fmt.Sprintf(format, policy.KeyHistoryTime, group.LevelPins)
+	}
+	return ""
+}
 
 // SetPolicy adds a policy to the virtual host, or replaces the one of the same name in its list. It holds for
 // what exists and for what comes (POL-04), and is on disk when SetPolicy returns. A policy that is not valid
@@ -41,10 +51,11 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	if p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToAll
 	}
+	if complaint := missingLevel(h.of, &p); complaint != "" {
+		return refusal.Errorf(refusal.Precondition, "%s", complaint)
+	}
 	if h.of.HasLevel(group.LevelConservation) {
 		p.CoverJMS()
-	} else if p.NamesJMS() {
-		return refusal.Errorf(refusal.Precondition, jmsNeedsLevel, group.LevelConservation)
 	}
 	if h.Sharded() {
 		return h.sharePolicy(p, author)

@@ -43,8 +43,11 @@ func (n *removalNote) String() string {
 	return units.Count(n.count, "message") + " to " + display.Names(n.to)
 }
 
-// absorb adds the next entry to d, and reports true, if that is a later batch of the same move.
+// absorb adds the next entry to d, and reports true, if that is a later batch of the same move, or the note of the same decision.
 func (d *auditEntry) absorb(next *auditEntry) bool {
+	if how := next.removal.how; how == schema.CommittedBranch || how == schema.RolledBackBranch {
+		return d.removal.how == "" && next.Operation == d.Operation && next.Object == d.Object && next.VHost == d.VHost
+	}
 	if !next.removal.resumes || next.Operation != d.Operation || next.By != d.By || next.From != d.From || next.Object != d.Object || next.VHost != d.VHost {
 		return false
 	}

@@ -175,6 +175,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 	reader.Begin(reader.SnapshotBefore(lsn) - 1) // a settlement may name a consumer of the file before its own
 	reader.ShowProgress("follow", lsn)
 	e := &explanation{log: reader, story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
+	var former []segment.QueueID
 	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && reader.Next() {
 		r := reader.Record()
 		e.noteGroupRetry(r)
@@ -200,6 +201,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 				return nil, err
 			}
 			e.begin(reader, one)
+			former = e.queues[len(reader.Holders):]
 		} else if e.record == nil {
 			break
 		}
@@ -223,6 +225,7 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 		}
 		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted%s", lsn, reachOf(reader))
 	}
+	e.story.EndIn(former, history.Moment{LSN: e.last, Time: e.end})
 	e.names = reader.Topology
 	if p, in := reader.PublisherOf(lsn); p != nil {
 		e.publisher = &explainPublisher{p.User, p.Connection, p.Peer, in}

@@ -356,6 +356,8 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 		return out.Paint(terminal.Red, "dropped") + ": the queue was full, the dead letter was unroutable, or its rejection was undone"
 	case history.Transferred:
 		return e.transferText(event, by, out)
+	case history.Left:
+		return "had left the queue by then; the log does not say how"
 	case history.Restarted:
 		return out.Paint(terminal.Red, "lost") + " in a broker restart because it was transient"
 	}

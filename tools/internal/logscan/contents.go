@@ -86,7 +86,7 @@ func (r *Reader) Replay(at Position, before func(*history.Contents)) (contents *
 		if before != nil {
 			before(contents)
 		}
-		if err := contents.Apply(r.Record(), r.Queues, r.Topology); err != nil {
+		if err := contents.Apply(r.Record(), r.Holders, r.Topology); err != nil {
 			r.Fault(err)
 		}
 		last = history.Moment{LSN: r.LSN(), Time: r.Time}

@@ -47,7 +47,7 @@ func (r *Reader) contentsFromIndex(chosen QueueChooser) (*history.Contents, hist
 		if r.LSN() <= mark {
 			continue
 		}
-		if err := contents.Apply(r.Record(), r.Queues, r.Topology); err != nil {
+		if err := contents.Apply(r.Record(), r.Holders, r.Topology); err != nil {
 			r.Fault(err)
 		}
 	}

@@ -32,6 +32,7 @@ type Reader struct {
 	Topology      *history.Topology
 	Time          time.Time         // when it was written
 	Queues        []segment.QueueID // to which a publish was routed
+	Holders       []segment.QueueID // the first of Queues: without those for which compaction has kept it only as history
 	Restored      []*Restored       // the queues that received it later, according to Restores
 	LaterSnapshot segment.LSN       // the snapshot that supplies the topology if compaction has removed the record's own, or 0
 
@@ -145,7 +146,11 @@ func (r *Reader) Next() bool {
 	} else if r.LaterSnapshot != 0 && !r.File(r.LSN()).MessagesOnly {
 		r.LaterSnapshot = 0
 	}
-	if err := r.Topology.Apply(record, r.Time); err != nil {
+	apply := (*history.Topology).Apply
+	if record.Kind() == segment.KindTopology && r.File(r.LSN()).MessagesOnly {
+		apply = (*history.Topology).ApplyPinned
+	}
+	if err := apply(r.Topology, record, r.Time); err != nil {
 		r.Fault(err)
 	}
 	r.Queues, r.Restored = r.Queues[:0], r.Restored[:0]
@@ -159,6 +164,7 @@ func (r *Reader) Next() bool {
 	if r.Restricted() {
 		r.restrict(record)
 	}
+	r.Holders = r.Queues[:segment.Received(r.Queues)]
 	return true
 }
 
@@ -181,6 +187,7 @@ func (r *Reader) applyLaterSnapshot() {
 		}
 	}
 	r.Topology.Missed()
+	r.Topology.AddPinnedQueues()
 	if !r.File(r.LSN()).MessagesOnly { // the file was empty, and the cursor has passed it
 		r.LaterSnapshot = 0
 	}

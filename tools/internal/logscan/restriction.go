@@ -31,7 +31,9 @@ type restriction struct {
 func (r *Reader) Restricted() bool { return r.only.queues != nil }
 
 // MayRead reports whether the user may see a queue's name and messages.
-func (r *Reader) MayRead(id segment.QueueID) bool { return !r.Restricted() || r.only.queues[id] }
+func (r *Reader) MayRead(id segment.QueueID) bool {
+	return !r.Restricted() || r.only.queues[id.Plain()]
+}
 
 // Hidden reports whether the user must not see the current record.
 func (r *Reader) Hidden() bool { return r.only.hidden }
@@ -45,8 +47,8 @@ func (r *Reader) restrict(record segment.Record) {
 	only.hidden, only.newest, only.cleaned = true, 0, nil
 	switch record.Kind() {
 	case segment.KindPublish:
-		if len(r.Queues) > 0 {
-			only.newest = slices.Max(r.Queues)
+		for _, id := range r.Queues {
+			only.newest = max(only.newest, id.Plain())
 		}
 		r.Queues = slices.DeleteFunc(r.Queues, func(id segment.QueueID) bool { return !r.MayRead(id) })
 		only.hidden = len(r.Queues)+len(r.Restored) == 0 || only.clean(record, r.Queues) != nil

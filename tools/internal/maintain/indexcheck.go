@@ -240,10 +240,10 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *indexV
 		if reader.Topology.Started().LSN == reader.LSN() {
 			v.restart(reader.LSN(), contents.Fleeting(reader.Topology))
 		}
-		if err := contents.Apply(reader.Record(), reader.Queues, reader.Topology); err != nil {
+		if err := contents.Apply(reader.Record(), reader.Holders, reader.Topology); err != nil {
 			continue // the check of the log reports damage
 		}
-		v.apply(reader.Record(), reader.Queues, reader.Topology, contents)
+		v.apply(reader.Record(), reader.Holders, reader.Topology, contents)
 	}
 	if err := errors.Join(c.Context().Err(), reader.Err()); err != nil {
 		return err

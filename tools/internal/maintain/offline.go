@@ -58,8 +58,8 @@ func CompactCommand(offline Offline) *cobra.Command {
 		Use:   "compact",
 		Short: "remove consumed messages from the log; the broker must be stopped",
 		Long: `Remove all records that no queue needs, and compress the rest. A running broker compacts only the files where it
-pays off; this command compacts them all. It also removes history: consumed messages can no longer be searched or
-replayed.
+pays off; this command compacts them all. It also removes history, except for the audit trail: consumed and purged
+messages can no longer be searched, replayed or restored.
 
 Like a restart, it deletes queues that do not survive one. It is safe to stop with Ctrl-C.`,
 		Example: `

@@ -274,6 +274,7 @@ type noJournal struct{ follower *Follower }
 
 func (noJournal) Await(time.Duration) bool { return true }
 func (j noJournal) Err() error             { return j.follower.Err() }
+func (noJournal) Full() bool               { return false }
 func (j noJournal) Blocked() bool          { return j.follower.full.Load() }
 
 // passive is the [state.Leader] of a follower's virtual host. It delivers nothing, and only keeps deadlines up to date.

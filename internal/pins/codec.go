@@ -1,0 +1,121 @@
+package pins
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Field is the field of a history floor that holds an encoded Change. In a topology snapshot, that change applies to the empty set.
+const Field = "pins"
+
+// Encode returns the value of [Field]. docs/spec/format.md has the layout.
+func (c *Change) Encode() string {
+	var e encoder
+	e.edge(c.Audit)
+	e.edge(c.Undo)
+	e.numbers(uint64(c.UndoCut), uint64(len(c.Queues)))
+	for i := range c.Queues {
+		q := &c.Queues[i]
+		e.numbers(uint64(q.ID), uint64(q.VHost), uint64(q.Keep))
+		e.text(q.Name)
+		e.edge(q.From)
+		e.edge(q.Began)
+		e.edge(q.Deleted)
+	}
+	e.numbers(uint64(len(c.Losses)))
+	for i := range c.Losses {
+		l := &c.Losses[i]
+		e.numbers(uint64(l.Kind), uint64(l.Record), uint64(l.VHost), uint64(l.Queue), uint64(l.Span.From), uint64(l.Span.To), uint64(l.Cut), uint64(l.Time))
+		e.text(l.Name)
+	}
+	e.numbers(uint64(len(c.Cuts)))
+	for _, cut := range c.Cuts {
+		e.numbers(uint64(cut.Queue), uint64(cut.Record))
+	}
+	return string(e)
+}
+
+// Decode is the inverse of [Change.Encode]. It returns nil for the empty string. An error matches segment.ErrCorrupt.
+func Decode(encoded string) (*Change, error) {
+	if encoded == "" {
+		return nil, nil
+	}
+	d := &decoder{rest: []byte(encoded)}
+	c := &Change{Set: Set{Audit: d.edge(), Undo: d.edge(), UndoCut: d.time()}}
+	for n := d.count(); n > 0 && !d.failed; n-- {
+		c.Queues = append(c.Queues, Queue{ID: d.queue(), VHost: d.vhost(), Keep: d.time(), Name: d.text(), From: d.edge(), Began: d.edge(), Deleted: d.edge()})
+	}
+	for n, last := d.count(), segment.LSN(0); n > 0 && !d.failed; n-- {
+		l := Loss{
+			Kind: Kind(d.number(uint64(kinds - 1))), Record: d.record(), VHost: d.vhost(), Queue: d.queue(),
+			Span: segment.Range{From: d.record(), To: d.record()}, Cut: d.record(), Time: d.time(), Name: d.text(),
+		}
+		d.failed = d.failed || l.Record <= last
+		c.Losses, last = append(c.Losses, l), l.Record
+	}
+	for n := d.count(); n > 0 && !d.failed; n-- {
+		c.Cuts = append(c.Cuts, Cut{d.queue(), d.record()})
+	}
+	if d.failed || len(d.rest) > 0 {
+		return nil, fmt.Errorf("list of pins: %w", segment.ErrCorrupt)
+	}
+	return c, nil
+}
+
+type encoder []byte
+
+func (e *encoder) numbers(all ...uint64) {
+	for _, n := range all {
+		*e = binary.AppendUvarint(*e, n)
+	}
+}
+
+func (e *encoder) text(s string) {
+	e.numbers(uint64(len(s)))
+	*e = append(*e, s...)
+}
+
+func (e *encoder) edge(at Edge) {
+	short := uint64(0)
+	if at.Short {
+		short = 1
+	}
+	e.numbers(uint64(at.Record), uint64(at.Time), short)
+}
+
+// decoder returns zeros once it has failed.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+func (d *decoder) number(limit uint64) uint64 {
+	n, used := binary.Uvarint(d.rest)
+	if used <= 0 || n > limit {
+		d.rest, d.failed = nil, true
+		return 0
+	}
+	d.rest = d.rest[used:]
+	return n
+}
+
+func (d *decoder) count() int             { return int(d.number(uint64(len(d.rest)))) }
+func (d *decoder) time() int64            { return int64(d.number(math.MaxUint64)) }
+func (d *decoder) vhost() uint32          { return uint32(d.number(math.MaxUint32)) }
+func (d *decoder) record() segment.LSN    { return segment.LSN(d.number(math.MaxInt64)) }
+func (d *decoder) queue() segment.QueueID { return segment.QueueID(d.record()) }
+func (d *decoder) edge() Edge             { return Edge{d.record(), d.time(), d.number(1) == 1} }
+
+func (d *decoder) text() string {
+	n := d.count()
+	if n > len(d.rest) {
+		d.rest, d.failed = nil, true
+		return ""
+	}
+	s := string(d.rest[:n])
+	d.rest = d.rest[n:]
+	return s
+}

@@ -1,0 +1,106 @@
+package past
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/internal/pins"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Before the complete history, this node may have records that others have compacted away. A restore may name only the pinned ones.
+
+// lineageOf returns the ids of a queue's predecessors, followed by its own.
+func lineageOf(q *queue.Queue) []segment.QueueID {
+	return append(slices.Clone(q.Restores().Predecessors()), q.ID)
+}
+
+// of returns the history as far as it is complete for one queue, which its history-time may make longer.
+func (h History) of(q *queue.Queue) History {
+	set, complete := h.Host.History().Pins, h.complete()
+	if edge := set.Lineage(lineageOf(q), pins.Edge{Record: complete}); edge.Record < complete && edge.Record >= h.Log.First() {
+		h.pinned = edge
+	}
+	return h
+}
+
+// firstSnapshot returns the record from which on the log shows the whole topology.
+func (h History) firstSnapshot() segment.LSN {
+	start := h.starts()[0]
+	for f := range h.Log.SegmentsFrom(start) {
+		if !f.Continues {
+			return f.Base
+		}
+	}
+	return start
+}
+
+// undoStarts is starts, preceded by the records from which on only the pinned losses are known. q may be nil.
+func (h History) undoStarts(q *queue.Queue) []segment.LSN {
+	starts, set := h.starts(), h.Host.History().Pins
+	prepend := func(lsn segment.LSN) {
+		if lsn != 0 && lsn < starts[0] {
+			starts = slices.Insert(starts, 0, lsn)
+		}
+	}
+	prepend(set.Undo.Record)
+	if q != nil {
+		prepend(h.of(q).pinned.Record)
+	}
+	return starts
+}
+
+// pinnedIn returns a function that reports whether the history of a queue pins a message that it has received.
+func (h History) pinnedIn(lineage []segment.QueueID) func(*published) bool {
+	set := h.Host.History().Pins
+	var restored roaring64.Bitmap
+	for l := range set.Active {
+		if q, _ := set.Queue(l.Queue); l.Kind == pins.Restored && slices.Contains(lineage, l.Queue) {
+			restored.AddRange(uint64(max(l.Span.From, q.From.Record)), uint64(l.Span.To)+1)
+		}
+	}
+	return func(p *published) bool {
+		keeps := func(id segment.QueueID) bool { return set.Covers(id, p.LSN) && slices.Contains(p.queues, id) }
+		return slices.ContainsFunc(lineage, keeps) || restored.Contains(uint64(p.LSN))
+	}
+}
+
+// pinnedFrom returns the record from which on the messages of a loss are pinned, by the loss itself or by the history of its queue.
+func pinnedFrom(set *pins.Set, l *Loss) pins.Edge {
+	q, _ := set.Queue(l.Queue.ID)
+	if own := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)); own.Record != 0 && !q.From.Covers(own.Record) {
+		return own
+	}
+	return q.From
+}
+
+// pinnedBy returns a function that reports whether a message of a loss is pinned.
+func (h History) pinnedBy(l *Loss) func(*published) bool {
+	set := h.Host.History().Pins
+	own, inHistory := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)), h.pinnedIn([]segment.QueueID{l.Queue.ID})
+	return func(p *published) bool {
+		return own.Covers(p.LSN) && p.LSN <= l.Records.To || set.Has(p.LSN) || inHistory(p)
+	}
+}
+
+// oldestDeletedDelay returns the oldest pinned deletion of a delayed exchange, or limit if that is older.
+func (h History) oldestDeletedDelay(limit segment.LSN) segment.LSN {
+	set := h.Host.History().Pins
+	for l := range set.Active {
+		if l.VHost == h.Host.ID && l.IsOfExchange() {
+			return min(l.Span.From, limit)
+		}
+	}
+	return limit
+}
+
+// isPinnedDelay reports whether a message is pinned by the deletion of the exchange that delayed it.
+func (l *ledger) isPinnedDelay(set *pins.Set, p *published) bool {
+	return slices.ContainsFunc(p.queues, func(id segment.QueueID) bool {
+		d := l.delays[id]
+		return d != nil && p.LSN < d.record && set.Removed(id, segment.Range{From: d.record, To: d.record}).Covers(p.LSN)
+	}) && len(l.abandonedIn(p)) > 0
+}

@@ -1,0 +1,87 @@
+package state
+
+import (
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// The record of a deletion repeats what it deletes, as the entries that a topology snapshot would have. An undo then needs no snapshot,
+// whose size depends on all other queues.
+
+// maxDefinedBindings bounds such a record, and the time to make it. A larger deletion can be undone only within the complete history.
+const maxDefinedBindings = 10_000
+
+// definitionOf returns [Change.Definition] for a change that is about to be logged. The caller must hold the topology lock.
+func definitionOf(h *Host, c *Change) (entries []byte) {
+	routes, byUser := h.Topology.Router, c.By.User != ""
+	put := func(entry Change) {
+		entry.VHost = h.ID
+		entries = appendEntry(entries, entry.AppendTo)
+	}
+	var bindings []router.Binding
+	var exchanges []string
+	switch {
+	case c.Op == schema.Unbind && byUser && !schema.IsMQTTQueue(c.Binding.Destination):
+		exchanges = appendExchanges(nil, &c.Binding)
+	case c.Op == schema.DeleteExchange && byUser:
+		exchanges, bindings = []string{c.Exchange.Name}, routes.SomeBindings(router.ToExchange, c.Exchange.Name, maxDefinedBindings+1)
+	case c.Op == schema.DeleteQueue && c.Removal != nil:
+		q, exists := routes.Queue(c.Queue.Name)
+		if _, hasMessages := removedSpan(c.Removal); !exists || !hasMessages && !byUser && (!q.Durable || q.AutoDelete) {
+			return nil // clients leave such queues behind all day
+		}
+		put(Change{Op: schema.DeclareQueue, Queue: q.Declaration})
+		if at := q.Restores().Last(); at != 0 {
+			put(Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: &Restore{At: at, Predecessors: q.Restores().Predecessors()}})
+		}
+		if q.Stream {
+			entries = appendStreamEntry(entries, h.ID, q)
+		}
+		bindings = routes.SomeBindings(router.ToQueue, q.Name, maxDefinedBindings+1)
+	}
+	if len(bindings) > maxDefinedBindings {
+		return nil
+	}
+	for i := range bindings {
+		exchanges = appendExchanges(exchanges, &bindings[i])
+		put(Change{Op: schema.Bind, Binding: bindings[i]})
+	}
+	defined := make(map[string]bool)
+	for _, name := range exchanges {
+		if x, ok := routes.Exchange(name); ok && !defined[name] && !predeclared(name) {
+			put(Change{Op: schema.DeclareExchange, Exchange: x})
+		}
+		defined[name] = true
+	}
+	return entries
+}
+
+func appendExchanges(names []string, b *router.Binding) []string {
+	if b.DestinationKind == router.ToExchange {
+		names = append(names, b.Destination)
+	}
+	return append(names, b.Source)
+}
+
+func (c *Change) appendDefinition(dst []byte) []byte {
+	if len(c.Definition) == 0 {
+		return dst
+	}
+	return amqp.AppendTextField(dst, schema.Definition, string(c.Definition))
+}
+
+// EachDefined calls visit with the entries of c.Definition.
+func (c *Change) EachDefined(visit func(*Change)) error {
+	return EachChange(c.Definition, func(entry []byte) error {
+		t, _, err := DecodeRecord(entry)
+		if err != nil {
+			return err
+		}
+		defined, err := DecodeChange(t)
+		if err == nil {
+			visit(&defined)
+		}
+		return err
+	})
+}
