@@ -29,6 +29,8 @@ type Message struct {
 	Following int
 	// Ready is when a scheduled message takes its place in its queue: when it is due, or was released. Otherwise it is zero.
 	Ready time.Time
+	// Lag is how long before Time the broker received the message. A queue compares that moment with the Ready of others.
+	Lag time.Duration
 }
 
 // The fields of a message, in the order in which they are written; docs/spec/archive.md.
@@ -47,6 +49,7 @@ const (
 	messageDue       protowire.Number = 12
 	messageFollowing protowire.Number = 13
 	messageReady     protowire.Number = 14
+	messageLag       protowire.Number = 15
 )
 
 // AppendMessage appends a message as it is encoded in an archive.
@@ -78,12 +81,13 @@ func (m *Message) append(dst []byte) []byte {
 	dst = appendNumber(dst, messageOriginal, uint64(m.Original))
 	dst = appendTime(dst, messageDue, m.Due)
 	dst = appendNumber(dst, messageFollowing, uint64(m.Following))
-	return appendTime(dst, messageReady, m.Ready)
+	dst = appendTime(dst, messageReady, m.Ready)
+	return appendNumber(dst, messageLag, uint64(m.Lag.Milliseconds()))
 }
 
 // size is about how many bytes append appends, and no fewer.
 func (m *Message) size() int {
-	const fields = 120 // tags, lengths and numbers
+	const fields = 132 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
 		n += len(name) + 8
@@ -122,6 +126,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Following = int(f.uint())
 		case messageReady:
 			m.Ready = f.time()
+		case messageLag:
+			m.Lag = time.Duration(f.uint()) * time.Millisecond
 		case messageDue:
 			m.Due = f.time()
 		case messageHeader:

@@ -21,7 +21,7 @@ type planner struct {
 	links  copies.Links
 	sent   map[string]*copies.Set // by queue, or under "" if all messages take one route
 	last   segment.LSN
-	newest time.Time // of the messages so far
+	newest time.Time // the latest arrival so far
 }
 
 func newPlanner(config *republish.Config) *planner {
@@ -76,14 +76,15 @@ func (p *planner) isNew(destination string, m *archive.Message, flags segment.Fl
 // place leaves a Ready time only on a message that later ones may have overtaken. Those times never precede an earlier message, even if the
 // clock was set back, so a progress file can rely on their order.
 func (p *planner) place(m *archive.Message) {
-	if m.Time.After(p.newest) || m.LSN < p.last {
-		p.newest = m.Time
+	arrival := m.Time.Add(-m.Lag)
+	if arrival.After(p.newest) || m.LSN < p.last {
+		p.newest = arrival
 	}
 	p.last = m.LSN
 	if p.config.Route.Queue != "" && len(m.Queues) == 0 && !m.Time.IsZero() { // it bypasses the delayed exchange that may have held it
 		header, _ := amqp.ParseHeader(m.Header) // the sender reports a malformed one
 		if delay := message.DelayOf(&header); delay > 0 {
-			m.Ready = time.UnixMilli(m.Time.UnixMilli() + delay)
+			m.Ready = time.UnixMilli(arrival.UnixMilli() + delay)
 		}
 	}
 	if m.Ready.Before(p.newest) {

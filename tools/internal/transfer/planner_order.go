@@ -31,7 +31,7 @@ func (o *dueOrder) advance(next *archive.Message) error {
 	if anotherLog {
 		return o.flush()
 	}
-	return o.sendBefore(next.Time.UnixMilli())
+	return o.sendBefore(next.Time.Add(-next.Lag).UnixMilli())
 }
 
 // postpone calls send when it is a message's turn.

@@ -289,6 +289,7 @@ func (s *logSource) emit(fn func(*archive.Message) error, original segment.LSN, 
 		LSN: r.LSN(), Time: s.reader.Time, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
 		Header: publish.Header, Body: publish.Body, Following: s.reader.Following(), Original: original,
 	}
+	m.Lag = max(m.Time.Sub(time.UnixMilli(r.Time())), 0).Truncate(time.Millisecond)
 	m.VHost, _ = s.reader.VHostName(r.VHost())
 	s.host = m.VHost
 	s.reader.Former.Count(r, m.VHost)
