@@ -119,14 +119,17 @@ func (c *Checkpoint) Queue(q *Queue) {
 			c.chunk(chunk, committed)
 		}
 	}
-	c.forgotten = append(c.forgotten, q.deletedChunks...)
-	q.deletionsCopied = len(q.deletedChunks)
+	forgotten := 0
+	if d := q.deleted; d != nil {
+		c.forgotten = append(c.forgotten, d.numbers...)
+		d.copied, forgotten = len(d.numbers), len(d.numbers)
+	}
 	c.queues = append(c.queues, queueImage{
 		id:        q.levelID(),
 		chunks:    len(c.chunks) - chunks,
-		forgotten: len(q.deletedChunks),
+		forgotten: forgotten,
 		meta: meta{
-			last: q.last, horizon: q.horizon, redeliveredTo: q.redeliveredTo, next: q.next,
+			last: q.last, horizon: q.horizon, redeliveredTo: q.redeliveredTo, gaps: q.gaps.encode(), next: q.next,
 			chunks: uint64(len(q.chunks)), live: uint64(q.live), liveBytes: uint64(q.liveBytes), latestDue: q.storedLatestDue(),
 		},
 	})
@@ -137,10 +140,28 @@ func (c *Checkpoint) Queue(q *Queue) {
 
 // forgetDeleted forgets the numbers of chunks whose keys a committed checkpoint deleted.
 func (q *Queue) forgetDeleted() {
-	if q.deletionsCopied > 0 {
-		q.deletedChunks = append([]uint64(nil), q.deletedChunks[q.deletionsCopied:]...)
-		q.deletionsCopied = 0
+	switch d := q.deleted; {
+	case d == nil || d.copied == 0:
+	case d.copied == len(d.numbers):
+		q.deleted = nil
+	default:
+		d.numbers, d.copied = append([]uint64(nil), d.numbers[d.copied:]...), 0
 	}
+}
+
+// deletedChunks are the chunks of a queue that are gone, and have keys to delete.
+type deletedChunks struct {
+	numbers []uint64
+	copied  int // how many of them the queue's last checkpoint has copied
+}
+
+// with adds a chunk. d may be nil.
+func (d *deletedChunks) with(number uint64) *deletedChunks {
+	if d == nil {
+		d = new(deletedChunks)
+	}
+	d.numbers = append(d.numbers, number)
+	return d
 }
 
 // chunk copies the changes of one chunk.

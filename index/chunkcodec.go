@@ -346,7 +346,8 @@ type meta struct {
 	chunks        uint64
 	live          uint64
 	liveBytes     uint64
-	latestDue     uint64 // at least 1 if an entry may have a wait; otherwise 0, which is not stored
+	latestDue     uint64 // at least 1 if an entry may have a wait; otherwise 0, which is stored only before gaps
+	gaps          segment.Gaps
 }
 
 func (m *meta) each(fn func(*uint64)) {
@@ -361,10 +362,10 @@ func (m *meta) each(fn func(*uint64)) {
 
 func appendMeta(dst []byte, m meta) []byte {
 	m.each(func(v *uint64) { dst = binary.AppendUvarint(dst, *v) })
-	if m.latestDue != 0 {
+	if m.latestDue != 0 || m.gaps != "" {
 		dst = binary.AppendUvarint(dst, m.latestDue)
 	}
-	return dst
+	return append(dst, m.gaps...)
 }
 
 func decodeMeta(key, payload []byte) (meta, error) {
@@ -372,8 +373,11 @@ func decodeMeta(key, payload []byte) (meta, error) {
 	var m meta
 	m.each(func(v *uint64) { *v = d.uvarint() })
 	if len(d.rest) > 0 {
-		if m.latestDue = d.bounded(segment.MaxWaitTime, "due time"); m.latestDue == 0 {
+		if m.latestDue = d.bounded(segment.MaxWaitTime, "due time"); m.latestDue == 0 && len(d.rest) == 0 {
 			d.fault("due time out of range")
+		}
+		if m.gaps, d.rest = segment.Gaps(d.rest), nil; !m.gaps.Valid() {
+			d.fault("malformed gaps")
 		}
 	}
 	if m.next == 0 || m.next > maxNumber {

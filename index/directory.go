@@ -66,7 +66,7 @@ func (q *Queue) forget(c *chunk) {
 	q.readyBytes -= c.readyBytes
 	q.dirty = true
 	if c.generation != never {
-		q.deletedChunks = append(q.deletedChunks, c.number)
+		q.deleted = q.deleted.with(c.number)
 	}
 	if q.recent == c {
 		q.recent = nil

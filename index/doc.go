@@ -106,8 +106,9 @@
 // uvarints unless a width is given:
 //
 //	value   = version:1 payload crc:4      CRC32C over key, version, payload
-//	meta    = last horizon redeliveredTo next chunks live liveBytes [latestDue]
-//	          latestDue is missing if no entry has a wait
+//	meta    = last horizon redeliveredTo next chunks live liveBytes [latestDue [gaps]]
+//	          latestDue is 0 or missing if no entry has a wait
+//	          gaps: as in a horizon record; level 0 has those of horizon, and level 1 those of redeliveredTo
 //	dir     = base last-base lowest-base n live transient liveBytes least flags
 //	          least: earliest deadline, 0 = none; flags: 1 bitmaps are stored, 2 the number of further messages in live bundles follows
 //	entries = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines waits keys

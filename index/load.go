@@ -92,6 +92,7 @@ func (s *Store) LoadEmptyQueues() map[segment.QueueID]*Queue {
 // queueOf makes a queue of its meta value, as yet without chunks.
 func (s *Store) queueOf(id levelID, m meta) *Queue {
 	q := &Queue{store: &s.source, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
+	q.gaps = decodeGaps(m.gaps)
 	if m.latestDue != 0 {
 		q.makeWaits().latestDue = int64(m.latestDue)
 	}

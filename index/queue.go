@@ -85,13 +85,13 @@ type Queue struct {
 	last          segment.LSN // the last LSN pushed
 	horizon       segment.LSN
 	redeliveredTo segment.LSN // entries up to here are redelivered, whatever their bit says
+	gaps          *gaps       // exceptions to those two; nil = there were none
 
 	recent *chunk // the chunk of the last lookup
 
 	// State of checkpoints.
-	generation      uint64   // the last checkpoint that copied the queue; 0 = none since it was created or loaded
-	deletedChunks   []uint64 // numbers of chunks that are gone, and have keys to delete
-	deletionsCopied int      // how many of deletedChunks were copied in that generation
+	generation uint64         // the last checkpoint that copied the queue; 0 = none since it was created or loaded
+	deleted    *deletedChunks // nil = no chunk has keys to delete
 
 	readFailure *readFailure // nil = the last read did not fail
 }
@@ -239,7 +239,7 @@ func (q *Queue) makeRoom(lsn segment.LSN) *chunk {
 func (q *Queue) restart(c *chunk, lsn segment.LSN) {
 	p := c.page
 	if c.generation != never {
-		q.deletedChunks = append(q.deletedChunks, c.number)
+		q.deleted = q.deleted.with(c.number)
 		if c.generation > q.store.committed.Load() {
 			p = newPage(len(p.entries)) // a checkpoint may be reading the entries
 		}
@@ -321,7 +321,7 @@ func (q *Queue) read(e *Entry, c *chunk, slot int) {
 	e.Position = c.position(slot)
 	e.LSN = c.lsn(slot)
 	e.Size = p.entries[slot].size
-	e.Redelivered = e.LSN <= q.redeliveredTo || testBit(p.redelivered, slot)
+	e.Redelivered = e.LSN <= q.redeliveredTo && (q.gaps == nil || !contain(q.gaps.inRedelivered, e.LSN, e.LSN)) || testBit(p.redelivered, slot)
 	e.Transient = testBit(p.transient, slot)
 	if p.optional != nil {
 		if p.optional.read(e, slot); e.Redelivered && q.neverDelivered(e.Wait) {

@@ -2,7 +2,7 @@ package index
 
 // Recover prepares a queue for service after it was loaded and the log was replayed. Entries in flight are ready again,
 // and transient ones are removed. If the last run did not end cleanly, entries up to the horizon come back as
-// redelivered. It pages in only chunks of which some entries are transient and some are not.
+// redelivered, except those in its gaps. It pages in only chunks of which some entries are transient and some are not.
 func (q *Queue) Recover(clean bool) {
 	q.discardReadySummary()
 	// The horizon may have been set ahead: entries that come after this
@@ -10,6 +10,9 @@ func (q *Queue) Recover(clean bool) {
 	if h := min(q.horizon, q.last); !clean && h > q.redeliveredTo {
 		q.redeliveredTo = h
 		q.dirty = true
+	}
+	if g := q.gaps; !clean && g != nil {
+		g.inRedelivered, q.dirty = g.inHorizon, true
 	}
 	q.sweep(0, func(c *chunk) (keep, stop bool) {
 		if c.transient > 0 && c.transient == c.live && c != q.open {

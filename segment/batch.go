@@ -255,11 +255,17 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 
 // AppendHorizon adds a horizon record: entries of q up to h may have been handed to a client.
 func (b *Batch) AppendHorizon(time int64, vhost uint32, q QueueID, h LSN) {
-	if !b.begin(KindHorizon, 0, vhost, time, horizonSize) {
+	b.AppendHorizonWithGaps(time, vhost, q, h, "")
+}
+
+// AppendHorizonWithGaps is AppendHorizon with exceptions. A version that lacks [FeatureSelective] cannot read a record that has any.
+func (b *Batch) AppendHorizonWithGaps(time int64, vhost uint32, q QueueID, h LSN, gaps Gaps) {
+	if !b.begin(KindHorizon, 0, vhost, time, horizonSize+len(gaps)) {
 		return
 	}
 	b.buf = binary.LittleEndian.AppendUint64(b.buf, uint64(q))
 	b.buf = binary.LittleEndian.AppendUint64(b.buf, uint64(h))
+	b.buf = append(b.buf, gaps...)
 	b.end()
 }
 

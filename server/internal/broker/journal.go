@@ -51,11 +51,13 @@ type journalWriter struct {
 	places   []places
 	starts   []*queue.ConsumerRef
 	names    state.ConsumerNames // in the batch
+	logsGaps bool                // the cluster has reached group.LevelGaps
 }
 
 type raise struct {
 	queue *queue.Queue
 	to    segment.LSN
+	gaps  segment.Gaps
 }
 
 // places holds the changed consumer offsets of a stream.
@@ -224,7 +226,9 @@ func isPermanent(err error) bool {
 func (w *journalWriter) gather(vh *VHost) {
 	w.host = vh
 	now := w.broker.Now()
+	w.logsGaps = w.logsGaps || w.broker.registry.HasLevel(group.LevelGaps)
 	vh.LockQueues()
+	vh.Queues.Agenda.LogsGaps = w.logsGaps
 	vh.Queues.Agenda.DiskIsLow = w.broker.alarms.Active()&alarm.Disk != 0
 	w.starts = vh.Queues.Agenda.TakeStarts(w.starts[:0], state.StartsAtOnce)
 	for _, t := range w.starts {
@@ -244,8 +248,9 @@ func (w *journalWriter) gather(vh *VHost) {
 			}, ranges)
 		})
 		if to, ok := q.Horizon().Next(); ok {
-			w.batch.AppendHorizon(now, vh.ID, q.ID, to)
-			w.raises = append(w.raises, raise{q, to})
+			gaps := q.Horizon().Gaps()
+			w.batch.AppendHorizonWithGaps(now, vh.ID, q.ID, to, gaps)
+			w.raises = append(w.raises, raise{q, to, gaps})
 		}
 		if change := q.AsStream().TakePlaces(); change != nil {
 			vh.AppendStream(&w.batch, q, change, now)
@@ -313,7 +318,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		first = lsn
 		w.host.HoldSettled(&w.batch)
 		for _, r := range w.raises {
-			w.host.horizonLogged(r.queue, r.to)
+			w.host.horizonLogged(r.queue, r.to, r.gaps)
 		}
 		for _, p := range w.places {
 			w.host.ChangeStream(p.stream, p.change)
@@ -328,9 +333,9 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 }
 
 // horizonLogged notes a queue's horizon record for the next topology snapshot. The append lock is held.
-func (vh *VHost) horizonLogged(q *queue.Queue, at segment.LSN) {
-	q.Horizon().SetLogged(at)
-	vh.broker.state.Snapshot.Horizon(vh.ID, q.ID, at)
+func (vh *VHost) horizonLogged(q *queue.Queue, at segment.LSN, gaps segment.Gaps) {
+	q.Horizon().SetLogged(at, gaps)
+	vh.broker.state.Snapshot.Horizon(vh.ID, q.ID, at, gaps)
 }
 
 // AwaitSettlements returns when all messages that have left their queues so far are logged as gone, and that is safe. If the disk has no

@@ -22,7 +22,7 @@ func (b *Broker) DoubtDeliveries() error {
 			return nil
 		}
 		batch.AppendHorizon(now, vh.ID, q.ID, last)
-		return func() { vh.horizonLogged(q, last) }
+		return func() { vh.horizonLogged(q, last, "") }
 	})
 }
 

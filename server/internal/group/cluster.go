@@ -32,6 +32,9 @@ const LevelShards = 7
 // LevelDenials is the feature level at which topic permissions can have deny entries, and variables within a level.
 const LevelDenials = 7
 
+// LevelGaps is the feature level from which on delivery horizons may have gaps.
+const LevelGaps = 8
+
 // LevelLayouts is the feature level from which on log files have the layouts of segment.FeatureSelective.
 const LevelLayouts = 8
 

@@ -253,6 +253,9 @@ func (q *Queue) newDelivery(s *Session, c *Consumer, l *lane, e *index.Entry, no
 		l.reached = max(l.reached, e.LSN)
 	}
 	q.horizon.count(c)
+	if l.passing != nil {
+		l.passing.delivered(e.LSN)
+	}
 	d := Delivery{
 		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotated.get(e.LSN),
 		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,

@@ -16,11 +16,12 @@ import (
 // a rise's record and its taking effect.
 //
 // The log has one horizon for the queue, but each lane has its own in memory. A rise applies to all lanes. A fall goes to each lane's last
-// delivery, because a low priority may not have been served at all.
+// delivery, because a low priority may not have been served at all. Messages that were passed over are exempt: see horizon_gaps.go.
 type Horizon struct {
 	q *Queue
 	// logged is the horizon in the log. It is written under the append lock, so topology snapshots agree with the records before them.
-	logged atomic.Uint64
+	logged     atomic.Uint64
+	loggedGaps atomic.Pointer[segment.Gaps] // nil for none
 
 	at        segment.LSN // in effect: logged, or lowered and about to be logged
 	stored    segment.LSN // in the index: at, or the target of a pending rise
@@ -31,6 +32,8 @@ type Horizon struct {
 	requested bool        // the journal writer should see whether the horizon must move
 	mayFall   bool        // an interval has ended, or the last consumer has left
 	stopped   bool        // the remaining consumers get no more deliveries
+	blocked   bool        // a delivery waits for a gap to shrink
+	slack     bool        // the gaps may grow when the consumers pause
 }
 
 // openHorizon covers all future messages.
@@ -51,6 +54,7 @@ func (h *Horizon) init(q *Queue) {
 // addLoadedLane includes a lane that comes from the index with its own horizon.
 func (h *Horizon) addLoadedLane(l *lane) {
 	l.horizon = l.Horizon()
+	l.setGaps(l.Gaps())
 	h.at = max(h.at, l.horizon)
 	h.stored = h.at
 }
@@ -59,6 +63,7 @@ func (h *Horizon) addLoadedLane(l *lane) {
 func (h *Horizon) addNewLane(l *lane) {
 	l.horizon = h.at
 	l.SetHorizon(h.stored)
+	l.setGaps(h.LoggedGaps().Of(l.Level())) // a replay may have read a snapshot before the messages
 }
 
 // restarted marks the entries up to the horizon as redelivered, and caps the horizon at the start record lsn.
@@ -80,16 +85,20 @@ func (h *Horizon) recovered() {
 		h.at = max(h.at, l.horizon)
 	}
 	h.stored = h.at
-	h.logged.Store(uint64(h.at))
+	h.SetLogged(h.at, h.Gaps())
 }
 
 // At returns the highest LSN that may be delivered.
 func (h *Horizon) At() segment.LSN { return h.at }
 
 // Replay applies a horizon record.
-func (h *Horizon) Replay(at segment.LSN) {
+func (h *Horizon) Replay(at segment.LSN, gaps segment.Gaps) {
 	h.at = at
 	h.store(at)
+	h.setLoggedGaps(gaps)
+	for l := range h.q.lanes.each {
+		l.setGaps(gaps.Of(l.Level()))
+	}
 }
 
 // store sets the horizon in the index.
@@ -117,29 +126,38 @@ func (h *Horizon) awaitsFirst() bool {
 // covers reports whether an entry may be delivered. If not, it requests a rise, after which the queue is dispatched again. So the caller
 // must have a consumer with room for the entry.
 func (h *Horizon) covers(l *lane, lsn segment.LSN) bool {
-	if lsn <= l.horizon {
+	switch p := l.passing; {
+	case lsn > l.horizon:
+		h.needed = max(h.needed, lsn)
+	case p != nil && (inRanges(l.Gaps(), lsn) || inRanges(p.former, lsn)):
+		h.blocked, p.blocked = true, true
+	default:
 		return true
 	}
-	h.needed, h.q.agenda.urgent = max(h.needed, lsn), true
+	if p := h.passingOf(l); p != nil {
+		p.want(lsn)
+	}
+	h.q.agenda.urgent = true
 	h.request()
 	return false
 }
 
-// holdsBack reports whether a delivery waits for a rise.
-func (h *Horizon) holdsBack() bool { return h.needed != 0 }
+// holdsBack reports whether a delivery waits for a record.
+func (h *Horizon) holdsBack() bool { return h.needed != 0 || h.blocked }
 
 func (h *Horizon) request() {
 	h.requested = true
 	h.q.agenda.scheduleJournal(h.q)
 }
 
-// Next returns the horizon to log now, if there is one. The caller must call Raise once the record is in the log.
+// Next returns the horizon to log now, if there is one. The caller logs it with its Gaps, after the queue's journal, and then calls Raise.
 func (h *Horizon) Next() (segment.LSN, bool) {
 	if !take(&h.requested) || h.q.deleted || !h.q.Durable {
 		return 0, false
 	}
+	moved, mayFall := true, take(&h.mayFall)
 	// The horizon stays while it is between half and twice the lead ahead, so steady consumers cause few records.
-	switch lead, mayFall := h.lead(), take(&h.mayFall); {
+	switch lead := h.lead(); {
 	case h.needed != 0: // stay above the logged horizon, because other lanes may have been served up to it
 		h.store(max(h.ahead(max(lead, h.room(), 1)), h.at+1))
 	case h.at < h.ahead((lead+1)/2):
@@ -147,6 +165,9 @@ func (h *Horizon) Next() (segment.LSN, bool) {
 	case mayFall && (h.at > h.ahead(2*lead) || lead == 0 && h.at != openHorizon && h.isLoose()):
 		h.fall(h.ahead(lead), lead == 0)
 	default:
+		moved = false
+	}
+	if changed := h.moveGaps(moved, mayFall); !changed && !moved {
 		return 0, false
 	}
 	h.needed = 0
@@ -175,7 +196,26 @@ func (h *Horizon) fall(to segment.LSN, exactly bool) {
 }
 
 // SetLogged notes that a horizon record was appended. The caller holds the append lock.
-func (h *Horizon) SetLogged(at segment.LSN) { h.logged.Store(uint64(at)) }
+func (h *Horizon) SetLogged(at segment.LSN, gaps segment.Gaps) {
+	h.logged.Store(uint64(at))
+	h.setLoggedGaps(gaps)
+}
+
+func (h *Horizon) setLoggedGaps(gaps segment.Gaps) {
+	if gaps == "" {
+		h.loggedGaps.Store(nil)
+	} else {
+		h.loggedGaps.Store(new(gaps))
+	}
+}
+
+// LoggedGaps returns the gaps of the horizon in the log. The append lock suffices.
+func (h *Horizon) LoggedGaps() segment.Gaps {
+	if gaps := h.loggedGaps.Load(); gaps != nil {
+		return *gaps
+	}
+	return ""
+}
 
 // Logged returns the horizon in the log. The append lock suffices.
 func (h *Horizon) Logged() segment.LSN { return segment.LSN(h.logged.Load()) }
@@ -198,6 +238,10 @@ func (q *Queue) HandOver() {
 
 // Raise allows deliveries up to a horizon that has been logged.
 func (h *Horizon) Raise(to segment.LSN) {
+	if !h.q.deleted && h.dropFormerGaps() {
+		h.q.wake()
+		h.q.agenda.schedule(h.q)
+	}
 	if h.q.deleted || to <= h.at { // it was a fall, which has taken effect
 		return
 	}
@@ -215,11 +259,11 @@ func (h *Horizon) Raise(to segment.LSN) {
 // requestFall asks the journal writer to lower the horizon to the last delivered message.
 func (h *Horizon) requestFall() {
 	h.sent, h.pace = 0, 0
-	if h.q.Durable && h.isLoose() {
+	if h.q.Durable && (h.slack || h.isLoose()) {
 		h.mayFall = true
 		h.request()
 	}
 }
 
 // stop notes that deliveries have ended for good, so the horizon may fall although consumers remain.
-func (h *Horizon) stop() { h.needed, h.stopped = 0, true }
+func (h *Horizon) stop() { h.needed, h.blocked, h.stopped = 0, false, true }

@@ -27,7 +27,7 @@ func (h *Horizon) watch(now int64) {
 	case h.reviewAt != 0 || !q.Durable:
 		return
 	case h.at != openHorizon:
-		if h.sent == 0 && !h.isLoose() {
+		if h.sent == 0 && !h.slack && !h.isLoose() {
 			return
 		}
 	case h.awaitsFirst():
@@ -55,8 +55,16 @@ func (h *Horizon) review(now int64) {
 
 // lead returns how many further messages the consumers' pace calls for.
 func (h *Horizon) lead() int {
-	pace := int(min(max(h.pace, h.sent), maxLead))
-	if h.stopped || pace < 2 { // a sync for each delivery costs a slow worker little, and keeps the horizon exact
+	if h.stopped {
+		return 0
+	}
+	return leadAt(max(h.pace, h.sent))
+}
+
+// leadAt returns the lead for a number of deliveries in an interval.
+func leadAt(deliveries uint32) int {
+	pace := int(min(deliveries, maxLead))
+	if pace < 2 { // a sync for each delivery costs a slow worker little, and keeps the horizon exact
 		return 0
 	}
 	// The square spares fast consumers most syncs. Each would also write back all that publishers have appended without confirms.

@@ -24,6 +24,7 @@ type lane struct {
 	*index.Queue
 	horizon segment.LSN // see Horizon
 	reached segment.LSN // the highest LSN handed out
+	passing *passing    // nil if the horizon needs no gaps
 	due     *dueLists   // nil if no scheduled message is due
 }
 

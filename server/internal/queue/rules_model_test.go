@@ -225,7 +225,7 @@ func (m *ruledModel) crash(t *rapid.T) {
 	for _, r := range m.settled[m.q.ID] {
 		q.Settled(r.From, r.To)
 	}
-	q.Horizon().Replay(m.q.Horizon().At()) // all has been written
+	q.Horizon().Replay(m.q.Horizon().At(), m.q.Horizon().Gaps()) // all has been written
 	if err := q.Recovered(); err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	}
 	d.Quorum = !d.Stream && h.settingsOf(&d).Type == policy.Quorum
 	d.User = h.declarers.add(d.User)
-	q, err := h.of.newQueue(d, c.horizon, h.Queues.Agenda)
+	q, err := h.of.newQueue(d, c.horizon, c.gaps, h.Queues.Agenda)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 
 // newQueue creates a queue. In a recovery it loads the queue's entries, of all priority levels, from the index. horizon comes from a topology
 // snapshot and may be stale, so it counts only if the index has nothing.
-func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
+func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, gaps segment.Gaps, agenda *queue.Agenda) (*queue.Queue, error) {
 	var levels map[byte]*index.Queue
 	if r := s.recovery(); r != nil {
 		if base := r.loaded[d.ID]; base != nil {
@@ -161,7 +161,7 @@ func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue
 		}
 	}
 	if len(levels) == 0 && d.Durable {
-		q.Horizon().Replay(horizon)
+		q.Horizon().Replay(horizon, gaps)
 	}
 	return q, nil
 }

@@ -52,7 +52,7 @@ func (r *Replayer) applyToQueues(record segment.Record, queues []segment.QueueID
 	case segment.KindHorizon:
 		horizon, err := record.Horizon()
 		if q := r.queue(record.VHost(), horizon.Queue); err == nil && q != nil {
-			q.Horizon().Replay(horizon.LSN)
+			q.Horizon().Replay(horizon.LSN, record.HorizonGaps())
 		}
 		return err
 	}
@@ -110,6 +110,7 @@ type statedHorizon struct {
 	host  *Host
 	queue *queue.Queue
 	at    segment.LSN
+	gaps  segment.Gaps
 }
 
 // noteHorizon collects the horizon from a snapshot entry that declares a queue.
@@ -123,7 +124,7 @@ func (r *Replayer) noteHorizon(entry []byte) error {
 	}
 	c, err := DecodeChange(t)
 	if q := r.queue(c.VHost, c.Queue.ID); err == nil && q != nil && c.horizon != 0 {
-		r.horizons = append(r.horizons, statedHorizon{r.state.host(c.VHost), q, c.horizon})
+		r.horizons = append(r.horizons, statedHorizon{r.state.host(c.VHost), q, c.horizon, c.gaps})
 	}
 	return err
 }
@@ -132,7 +133,7 @@ func (r *Replayer) noteHorizon(entry []byte) error {
 func (r *Replayer) endSnapshot() {
 	for _, h := range r.horizons {
 		h.host.LockQueues()
-		h.queue.Horizon().Replay(h.at)
+		h.queue.Horizon().Replay(h.at, h.gaps)
 		h.host.UnlockQuiet()
 	}
 	clear(r.horizons)

@@ -78,6 +78,7 @@ func (d *Digest) hashView(v *View) (err error) {
 			return nil
 		}
 		delete(t, "horizon")
+		delete(t, "horizon_gaps")
 		delete(t, "untimed")
 		delete(t, "marks") // a replay adds one wherever this node's files begin
 		hash := sha256.Sum256(t.Raw())

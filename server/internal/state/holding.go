@@ -84,7 +84,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 		}
 		h.deleteHolding(key, old) // see RenewedHoldingLocked
 	}
-	q, err := h.of.newQueue(d, 0, h.Queues.Agenda)
+	q, err := h.of.newQueue(d, 0, "", h.Queues.Agenda)
 	if err != nil {
 		return err
 	}

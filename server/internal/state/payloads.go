@@ -58,7 +58,10 @@ func (v *View) Payloads(yield func(payload []byte)) {
 		}
 		for _, q := range h.router.Queues() {
 			untimed := h.staleRules || q.Untimed()
-			put(&Change{Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.Horizon().Logged(), untimed: untimed, paused: q.Paused()})
+			put(&Change{
+				Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration,
+				horizon: q.Horizon().Logged(), gaps: q.Horizon().LoggedGaps(), untimed: untimed, paused: q.Paused(),
+			})
 			if at := q.Restores().Last(); at != 0 {
 				restore := &Restore{At: at, Predecessors: q.Restores().Predecessors(), Renewal: q.Restores().Renewal()}
 				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: restore})

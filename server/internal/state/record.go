@@ -25,8 +25,9 @@ type Change struct {
 	Binding  router.Binding
 	Policy   policy.Policy
 	holds    queue.HoldingPurpose // the purpose of a holding queue, which has its exchange's name
-	// Only topology snapshots carry these three. horizon is the queue's delivery horizon, whose own record may be gone.
+	// Only topology snapshots carry these four. horizon is the queue's delivery horizon, whose own record may be gone.
 	horizon segment.LSN
+	gaps    segment.Gaps
 	// untimed is set if the queue has deadlines from an earlier TTL: see package queue.
 	untimed bool
 	// paused is set if consumers get no deliveries.
@@ -130,6 +131,9 @@ func (c *Change) appendQueue(dst []byte) []byte {
 	dst = amqp.AppendFlagField(dst, "exclusive", c.Queue.Exclusive)
 	if c.horizon != 0 {
 		dst = amqp.AppendInt64Field(dst, "horizon", int64(c.horizon))
+		if c.gaps != "" {
+			dst = amqp.AppendTextField(dst, "horizon_gaps", string(c.gaps))
+		}
 	}
 	dst = c.appendID(dst)
 	dst = amqp.AppendTextField(dst, "name", c.Queue.Name)
@@ -195,6 +199,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 			ServerNamed: schema.Optional[bool](f, "server_named"), User: by.Name, UserBackend: by.Backend, UserID: by.ID,
 		}
 		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
+		c.gaps = segment.Gaps(schema.Optional[string](f, "horizon_gaps"))
 		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")
 	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		c.Queue.Name, c.Queue.ID = f.Text("name"), segment.QueueID(f.OptionalInt("id"))

@@ -24,6 +24,7 @@ type Snapshot struct {
 	statesUsed bool                        // batch has the entry for Used, which the snapshot of an empty state lacks
 	entries    []byte                      // the changes since
 	moved      map[segment.QueueID]movedHorizon
+	gapBytes   int                     // in moved
 	streams    map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
 	history    *History                // the state's, if it changed
 
@@ -36,6 +37,7 @@ type Snapshot struct {
 type movedHorizon struct {
 	vhost uint32
 	at    segment.LSN
+	gaps  segment.Gaps
 }
 
 const (
@@ -148,7 +150,7 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 			r.since.Append(segment.KindTopologySnapshot, 0, 0, now, entries)
 		}
 		for id, h := range r.moved {
-			r.since.AppendHorizon(now, h.vhost, id, h.at)
+			r.since.AppendHorizonWithGaps(now, h.vhost, id, h.at, h.gaps)
 		}
 	}
 	return &r.since
@@ -182,14 +184,15 @@ func (r *Snapshot) entry(encode func(dst []byte) []byte) {
 }
 
 // Horizon notes a logged delivery horizon.
-func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN) {
+func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN, gaps segment.Gaps) {
 	if r.batch.Value() == nil {
 		return
 	}
 	if r.moved == nil {
 		r.moved = make(map[segment.QueueID]movedHorizon)
 	}
-	r.moved[id] = movedHorizon{vhost, at}
+	r.gapBytes += len(gaps) - len(r.moved[id].gaps)
+	r.moved[id] = movedHorizon{vhost, at, gaps}
 	r.changed()
 }
 
@@ -214,7 +217,7 @@ func (r *Snapshot) changed() {
 	if r.size > 0 {
 		most = min(max(least, r.size/4), most)
 	}
-	if len(r.entries)+horizon*len(r.moved) > most {
+	if len(r.entries)+horizon*len(r.moved)+r.gapBytes > most {
 		*r = Snapshot{}
 	}
 }
