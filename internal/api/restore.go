@@ -5,6 +5,20 @@ type Restore struct {
 	DryRun   bool `json:"dry_run"`
 	NoDryRun bool `json:"no_dry_run"`        // the broker remembers no dry run of this request
 	Replaced int  `json:"messages_replaced"` // by newer last values
+	// Of the messages that are queued already, restored last values replace QueuedReplaced, and length limits drop QueuedDropped.
+	QueuedReplaced int `json:"queued_replaced,omitzero"`
+	QueuedDropped  int `json:"queued_dropped,omitzero"`
+	// LetterExchanges get the dead letters of the messages that expire or are dropped at once.
+	LetterExchanges []string `json:"dead_letter_exchanges,omitzero"`
+}
+
+// Misses counts the messages that queues have missed since bindings were deleted. A rescue from the deletion's record delivers them, except to streams.
+type Misses struct {
+	Missed         map[string]int `json:"missed,omitzero"`
+	MissedByStream map[string]int `json:"missed_by_streams,omitzero"`
+	// DroppedBy names the queues whose dead letters reached no queue meanwhile.
+	DroppedBy []string    `json:"dead_letters_dropped_by,omitzero"`
+	Gap       *HistoryGap `json:"history_gap,omitzero"` // the counts begin there
 }
 
 // QueueRestore counts the messages that an undo or a seek returns to a queue, and those that it skips.
@@ -42,11 +56,20 @@ type Undo struct {
 	DeadLetters        int    `json:"dead_letters"`
 	DeadLettersLeftOut int    `json:"dead_letters_left_out"`
 	OtherLosses        []Loss `json:"other_losses"`
+
+	Misses
+	// Consumers have taken the moved copies of finished messages. Those are left out, unless the request has include_finished.
+	Finished        int            `json:"messages_finished,omitzero"`
+	FinishedLeftOut int            `json:"finished_left_out,omitzero"`
+	CopiesIn        map[string]int `json:"dead_letters_by_queue,omitzero"`
+	UpTo            uint64         `json:"up_to,omitzero"`      // the last record of a series
+	Partitions      int            `json:"partitions,omitzero"` // of a sharded super stream, whose name is in Queue
 }
 
 // UndoneRoutes is the answer to POST /api/undo/{vhost} for the kinds delete-exchange and unbind.
 type UndoneRoutes struct {
 	Loss
+	Misses
 	DryRun           bool     `json:"dry_run"`
 	Exchange         string   `json:"exchange"`
 	Declares         []string `json:"declares_exchanges,omitzero"`
@@ -84,5 +107,6 @@ type Rescue struct {
 	Forbidden int            `json:"forbidden"`
 	Withheld  int            `json:"withheld"` // another user has redeclared their queue or exchange
 	// BeforeSubscription counts the messages that MQTT clients do not get, because they subscribed later.
-	BeforeSubscription int `json:"before_subscription"`
+	BeforeSubscription int         `json:"before_subscription"`
+	Gap                *HistoryGap `json:"history_gap,omitzero"`
 }

@@ -1,12 +1,14 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,17 +41,25 @@ func undoCommand() *cobra.Command {
 	queue := c.Flags().String("queue", "", "undo the latest loss of the queue with this `name`")
 	kind := c.Flags().String("kind", "", "undo only this `kind`: "+lossKinds)
 	exchange := c.Flags().String("exchange", "", "undo the latest deletion of the exchange with this `name`, or of a binding from it")
+	upTo := c.Flags().Uint64("up-to", 0, "undo a series only up to this `record`")
+	finished := c.Flags().Bool("include-finished", false, "also restore messages whose retried or moved copies consumers have taken")
 	describe := func(answer object) []string {
 		if answer["exchange"] != nil {
 			return describeUndoneRoutes(c, api.As[api.UndoneRoutes](answer))
 		}
-		return describeUndo(api.As[api.Undo](answer))
+		u := api.As[api.Undo](answer)
+		return append(describeUndo(u), describeMisses(c, u.Misses, u.Record, u.DryRun)...)
 	}
-	return restoring(c, "undo", describe, func(args []string) (object, error) {
-		ask := object{"queue": *queue, "kind": *kind, "exchange": *exchange}
+	return restoring(c, "undo", describe, exactUndo, func(args []string) (object, error) {
+		ask := object{"queue": *queue, "kind": *kind, "exchange": *exchange, "include_finished": *finished}
+		if c.Flag("up-to").Changed {
+			ask["up_to"] = *upTo
+		}
 		switch {
 		case *exchange != "" && *queue+*kind != "":
 			return nil, command.Usagef("--exchange cannot be used with --queue or --kind")
+		case *exchange != "" && (*finished || *upTo != 0):
+			return nil, command.Usagef("--exchange cannot be used with --up-to or --include-finished")
 		case *kind != "" && lossTitles[*kind] == "":
 			return nil, command.Usagef("--kind must be %s, not %q", lossKinds, *kind)
 		case len(args) == 0 && *queue+*exchange == "":
@@ -66,6 +76,53 @@ func undoCommand() *cobra.Command {
 	})
 }
 
+// exactUndo returns the command that undoes what a dry run has shown, whatever is lost later.
+func exactUndo(c *cobra.Command, answer object) string {
+	u := api.As[api.Undo](answer)
+	words := []string{"undo", fmt.Sprint(u.Record)}
+	if u.Queue != "" {
+		words = append(words, "--queue", u.Queue)
+	}
+	if u.UpTo != 0 {
+		words = append(words, "--kind", u.Kind, "--up-to", fmt.Sprint(u.UpTo))
+	}
+	return command.Suggest(c, words...) + command.Given(c, "include-finished", "force")
+}
+
+// describeMisses says what queues have missed since a record deleted their bindings, and how to deliver it.
+func describeMisses(c *cobra.Command, m api.Misses, record uint64, dryRun bool) (lines []string) {
+	from, when := fmt.Sprint(record), onlyIf(dryRun, " after the undo")
+	for _, name := range slices.Sorted(maps.Keys(m.Missed)) {
+		lines = append(lines, fmt.Sprintf("Queue %s has missed %s meanwhile.", name, messages(m.Missed[name])))
+	}
+	if len(m.Missed) > 0 {
+		lines = append(lines, fmt.Sprintf("To deliver them%s: %s", when, command.Suggest(c, "rescue", "--from", from)))
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.MissedByStream)) {
+		lines = append(lines, fmt.Sprintf("Stream %s has missed %s since record %s. Only 'millrace replay --to-queue' can append them.", name, messages(m.MissedByStream[name]), from))
+	}
+	for _, name := range m.DroppedBy {
+		lines = append(lines, fmt.Sprintf("Dead letters of queue %s reached no queue meanwhile. To return them to it: %s",
+			name, command.Suggest(c, "undo", "--queue", name, "--kind", "dead-letter")))
+	}
+	if m.Gap != nil {
+		lines = append(lines, "Further messages may have been missed; "+m.Gap.String())
+	}
+	return lines
+}
+
+// appendSideEffects appends what a restore does beyond its own messages.
+func appendSideEffects(lines []string, r api.Restore) []string {
+	lines = appendCounts(lines, []tally{
+		{r.QueuedReplaced, "messages already in the queue that restored last values replace"},
+		{r.QueuedDropped, "messages already in the queue that its length limit drops ('undo --kind drop' restores them)"},
+	})
+	for _, name := range r.LetterExchanges {
+		lines = append(lines, "  messages that expire or are dropped at once are dead-lettered to exchange "+cmp.Or(name, "amq.default"))
+	}
+	return lines
+}
+
 func describeUndoneRoutes(c *cobra.Command, u api.UndoneRoutes) []string {
 	lines := []string{fmt.Sprintf("Deletion of %sexchange %s, record %d, %s", onlyIf(u.Kind == "unbind", "a binding from "), u.Exchange, u.Record, u.Time)}
 	for _, name := range u.Declares {
@@ -79,7 +136,8 @@ func describeUndoneRoutes(c *cobra.Command, u api.UndoneRoutes) []string {
 		{u.BindingsLeftOut, "bindings skipped because one end no longer exists"},
 		{u.BindingsWithheld, "bindings skipped because another user has redeclared one end (--force restores them)"},
 	})
-	if u.DryRun {
+	lines = append(lines, describeMisses(c, u.Misses, u.Record, u.DryRun)...)
+	if u.DryRun || len(u.Missed) > 0 {
 		return lines
 	}
 	return append(lines, "To deliver the messages that were unroutable meanwhile: "+command.Suggest(c, "rescue", "--from", fmt.Sprint(u.Record)))
@@ -100,7 +158,10 @@ func describeUndo(u api.Undo) []string {
 	case u.Partial:
 		lines = append(lines, "  partial undo; no longer in the history: "+missing)
 	}
-	if u.DeclaresQueue {
+	if u.Partitions > 0 {
+		lines[0] = fmt.Sprintf("Deletion of super stream %s, record %d, %s", u.Queue, u.Record, u.Time)
+		lines = append(lines, fmt.Sprintf("  to redeclare: its exchange and %s, in all shards", units.Count(u.Partitions, "partition")))
+	} else if u.DeclaresQueue {
 		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
 	if ms := u.QueueExpires; ms > 0 {
@@ -120,10 +181,17 @@ func describeUndo(u api.Undo) []string {
 		{u.OverLimit, "messages skipped because of the length limit (undo again when there is room)"},
 		{u.Replaced, "messages skipped because newer last values replace them"},
 		{u.RepeatsLeftOut, "messages skipped because they have since come back to this queue or the one that they came from"},
+		{u.FinishedLeftOut, "messages skipped because consumers have finished or are processing their copies (--include-finished restores them)"},
+		{u.Finished, "messages to restore although consumers have finished or are processing their copies"},
 		{u.Bindings, "bindings to restore"},
 		{u.BindingsLeftOut, "bindings skipped because their exchange no longer exists"},
 		{u.BindingsWithheld, "bindings skipped because another user has redeclared their exchange (--force restores them)"},
 		{u.DeadLetters, copies + " to remove from their queues"},
+	})
+	for _, name := range slices.Sorted(maps.Keys(u.CopiesIn)) {
+		lines = append(lines, fmt.Sprintf("    from queue %s: %d", name, u.CopiesIn[name]))
+	}
+	lines = appendCounts(appendSideEffects(lines, u.Restore), []tally{
 		{u.DeadLettersLeftOut, copies + " that have already left their queues or remain in a stream"},
 		{seek.UnackedLeftOut, "messages restored by the seek that stay because they are unacked"},
 		{seek.ConsumedLeftOut, "messages restored by the seek that have already left the queue"},
@@ -166,9 +234,15 @@ func rescueCommand() *cobra.Command {
 		Example: "\n  millrace rescue\n  millrace rescue --exchange shop --key order.created --yes",
 	}
 	c.Flags().String("exchange", "", "only messages published to the exchange with this `name`")
-	c.Flags().String("key", "", "only messages with this routing `key`")
-	from := c.Flags().Uint64("from", 0, "only messages from this `record` on")
-	return restoring(c, "rescue", describeRescue, func([]string) (object, error) {
+	key := c.Flags().String("key", "", "only messages with this routing `key`")
+	from := c.Flags().Uint64("from", 0, "only messages from this `record` on; if it deleted bindings, also all that their queues have missed")
+	exact := func(c *cobra.Command, _ object) string {
+		return command.Suggest(c, "rescue") + command.Given(c, "exchange", "key", "force") + onlyIf(*from > 0, fmt.Sprint(" --from ", *from))
+	}
+	return restoring(c, "rescue", describeRescue, exact, func([]string) (object, error) {
+		if strings.ContainsAny(*key, "*#+") {
+			note(c, "Note: --key %s is not a pattern. It matches only that exact routing key.", command.Quote(*key))
+		}
 		ask := object{"from": max(*from, 1)}
 		for name, field := range map[string]string{"exchange": "exchange", "key": "routing_key"} {
 			if flag := c.Flags().Lookup(name); flag.Changed {
@@ -188,6 +262,10 @@ func describeRescue(r api.Rescue) (lines []string) {
 		{r.OverLimit, "messages that length limits drop unless consumers take them ('undo --kind drop' restores them)"},
 		{r.Replaced, "further messages that newer last values replace at once"},
 	})
+	lines = appendSideEffects(lines, r.Restore)
+	if r.Gap != nil {
+		lines = append(lines, r.Gap.String())
+	}
 	lines = append(lines, "still unroutable: "+messages(r.Left))
 	return appendCounts(lines, []tally{
 		{r.Forbidden, "skipped because you have no read permission for their exchange or topic"},
@@ -196,8 +274,10 @@ func describeRescue(r api.Rescue) (lines []string) {
 	})
 }
 
-// restoring makes c put messages from the history into queues. Without --yes it is a dry run.
-func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []string, request func(args []string) (object, error)) *cobra.Command {
+// restoring makes c put messages from the history into queues. Without --yes it is a dry run, and exact returns the command that applies it.
+func restoring[T any](
+	c *cobra.Command, endpoint string, describe func(T) []string, exact func(*cobra.Command, object) string, request func(args []string) (object, error),
+) *cobra.Command {
 	vhost, asJSON, yes := vhostFlag(c), jsonFlag(c), applyFlag(c)
 	force := c.Flags().Bool("force", false, "proceed even if another user has redeclared a deleted queue or exchange")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
@@ -214,7 +294,7 @@ func restoring[T any](c *cobra.Command, endpoint string, describe func(T) []stri
 		if err := a.send(ctx, *yes, http.MethodPost, at, ask, &answer); err != nil {
 			return err
 		}
-		return printEffects(c, answer, describe, *asJSON, *yes)
+		return printEffects(c, answer, describe, exact(c, answer), *asJSON, *yes)
 	})
 }
 
@@ -229,14 +309,14 @@ func applyFlag(c *cobra.Command) *bool {
 }
 
 // printEffects prints the answer to a request that was either applied or a dry run.
-func printEffects[T any](c *cobra.Command, answer object, describe func(T) []string, asJSON, applied bool) error {
+func printEffects[T any](c *cobra.Command, answer object, describe func(T) []string, exact string, asJSON, applied bool) error {
 	if asJSON {
 		return printJSON(c.OutOrStdout(), answer)
 	}
 	if api.As[api.Restore](answer).NoDryRun {
 		noteNoDryRun(c)
 	}
-	end := "Dry run: nothing was changed. Add --yes to apply."
+	end := "Dry run: nothing was changed. To apply: " + exact + " --yes"
 	if applied {
 		end = "Done."
 	}
@@ -266,11 +346,18 @@ func queueSeek() *cobra.Command {
 			return err
 		}
 		ask := object{"to": at.UnixMilli(), "to_text": *to, "dry_run": !*yes}
+		if _, err := time.Parse(time.RFC3339, *to); err == nil { // an absolute time needs no remembered dry run
+			delete(ask, "to_text")
+		}
 		var answer object
 		if err := a.send(ctx, *yes, http.MethodPost, path("queues", *vhost, args[0], "seek"), ask, &answer); err != nil {
 			return err
 		}
-		return printEffects(c, answer, describeSeek, *asJSON, *yes)
+		if at.After(time.Now()) {
+			note(c, "Note: --to %s is in the future, so the seek removes all messages that are due before then.", *to)
+		}
+		exact := command.Suggest(c, "queue", "seek", args[0], "--to", answer.text("to"))
+		return printEffects(c, answer, describeSeek, exact, *asJSON, *yes)
 	})
 }
 
@@ -292,7 +379,7 @@ func seekTime(text string, now time.Time) (time.Time, error) {
 func describeSeek(s api.Seek) []string {
 	head := fmt.Sprintf("Seek of queue %s to %s", s.Queue, s.To) + onlyIf(s.Record > 0, fmt.Sprint(", record ", s.Record))
 	lines := []string{head, toRestore(s.QueueRestore), "  to remove: " + messages(s.Removed)}
-	return appendCounts(lines, []tally{
+	return appendCounts(appendSideEffects(lines, s.Restore), []tally{
 		{s.UnackedLeftOut, "older messages that stay because they are unacked"},
 		{s.WaitingLeftOut, "older messages that stay because they are due, retried or parked after that time"},
 		{s.RepeatsLeftOut, "messages skipped because the queue would have them twice"},

@@ -1,8 +1,8 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,20 +20,32 @@ func undo(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if query := r.URL.Query(); isPart(r.Request) && query.Has(superStreamParameter) {
+		return undoInShard(c, query)
+	}
 	record, dryRun, undo := b.number("record", 0), b.flag("dry_run", false), c.Undo
 	if b.flag("force", false) {
 		undo = c.ForceUndo
 	}
-	query := past.Query{Record: segment.LSN(record), Queue: b.text("queue"), Kind: past.Kind(b.text("kind"))}
+	query := b.lossQuery(b.text("queue"))
+	query.Record = segment.LSN(record)
 	exchange := b.text("exchange")
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	if lost, err := c.LostSuperStream(query, exchange); err != nil {
+		return nil, err
+	} else if lost != nil {
+		return undoSuperStream(r, lost, dryRun, b.flag("force", false))
+	}
 	if record > 0 && exchange == "" && query.Queue == "" && query.Kind == "" {
 		exchange, err = c.ExchangeOf(query.Record)
 	}
 	switch {
-	case b.fault != nil || err != nil:
-		return nil, cmp.Or[error](b.fault, err)
+	case err != nil:
+		return nil, err
 	case exchange != "" && record >= 0 && query.Queue == "":
-		return undoRoutes(c, exchange, query.Record, dryRun, b.flag("force", false))
+		return undoRoutes(r, c, exchange, query.Record, dryRun, b.flag("force", false))
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
 	case query.Kind != "" && !query.Kind.Valid():
@@ -43,7 +55,11 @@ func undo(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return undoAnswer(&u, dryRun), nil
+	answer := undoAnswer(&u, dryRun)
+	if len(u.Bindings) > 0 {
+		answer.Misses = missesAnswer(&u.Misses, gapAfter(r, c, u.Records.From))
+	}
+	return objectOf(answer), nil
 }
 
 // undoTriage reverses a retry, a move or a discard.
@@ -55,7 +71,7 @@ func undoTriage(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	query := past.Query{Queue: r.names["queue"], Kind: past.Kind(b.text("kind"))}
+	query := b.lossQuery(r.names["queue"])
 	if b.has("record") {
 		query.Record = b.record("record", 0)
 	}
@@ -67,7 +83,37 @@ func undoTriage(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return undoAnswer(&u, dryRun), nil
+	return objectOf(undoAnswer(&u, dryRun)), nil
+}
+
+// lossQuery reads the fields that all undos of a queue's losses have.
+func (b *body) lossQuery(queue string) past.Query {
+	query := past.Query{Queue: queue, Kind: past.Kind(b.text("kind")), Finished: b.flag("include_finished", false)}
+	if b.has("up_to") {
+		query.UpTo = b.record("up_to", 0)
+	}
+	return query
+}
+
+// gapAfter returns nil if the history is complete from a record on.
+func gapAfter(r *request, c *topology.Caller, record segment.LSN) *api.HistoryGap {
+	if complete, since := past.Complete(r.api.Broker.Log(), c.Host.History().Floor); record < complete {
+		return api.NewHistoryGap(complete, since)
+	}
+	return nil
+}
+
+func missesAnswer(m *past.Misses, gap *api.HistoryGap) api.Misses {
+	return api.Misses{Missed: m.Queues, MissedByStream: m.Streams, DroppedBy: m.DroppedBy, Gap: gap}
+}
+
+// addSideEffects adds what a restore does beyond its own messages.
+func addSideEffects(to *api.Restore, f *past.Forecast) {
+	to.QueuedReplaced += f.Superseded
+	to.QueuedDropped += f.Displaced
+	if f.LetterExchange != nil {
+		to.LetterExchanges = slices.Compact(slices.Sorted(slices.Values(append(to.LetterExchanges, *f.LetterExchange))))
+	}
 }
 
 // record reads a record number.
@@ -79,7 +125,7 @@ func (b *body) record(name string, otherwise segment.LSN) segment.LSN {
 	return segment.LSN(n)
 }
 
-func undoRoutes(c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
+func undoRoutes(r *request, c *topology.Caller, exchange string, record segment.LSN, dryRun, force bool) (any, error) {
 	const shown = 20
 	u, err := c.UndoRoutes(exchange, record, dryRun, force)
 	if err != nil {
@@ -89,13 +135,14 @@ func undoRoutes(c *topology.Caller, exchange string, record segment.LSN, dryRun,
 		Loss:   api.Loss{Kind: string(u.Kind), Record: uint64(u.Record), Time: timeText(u.Time)},
 		DryRun: dryRun, Exchange: exchange, Declares: u.Declared, Bindings: len(u.Bound), BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
 	}
+	answer.Misses = missesAnswer(&u.Misses, gapAfter(r, c, u.Record))
 	for _, b := range u.Bound[:min(len(u.Bound), shown)] {
 		answer.Shown = append(answer.Shown, fmt.Sprintf("%s to %s %s with key %q", b.Source, b.DestinationKind, b.Destination, b.Key))
 	}
 	return objectOf(answer), nil
 }
 
-func undoAnswer(u *topology.Undone, dryRun bool) object {
+func undoAnswer(u *topology.Undone, dryRun bool) api.Undo {
 	f := u.Forecast
 	answer := api.Undo{
 		Loss: api.Loss{Kind: string(u.Kind), Record: uint64(u.Records.From), Time: timeText(u.Time)},
@@ -107,6 +154,21 @@ func undoAnswer(u *topology.Undone, dryRun bool) object {
 		DeclaresQueue: u.Declares, QueueExpires: u.Expires, Bindings: u.Bound, BindingsLeftOut: u.Unbound, BindingsWithheld: u.Withheld,
 		DeadLetters: u.LettersFound, DeadLettersLeftOut: u.LettersTaken, OtherLosses: []api.Loss{},
 	}
+	addSideEffects(&answer.Restore, f)
+	if u.WithFinished {
+		answer.Finished = u.Finished
+	} else {
+		answer.FinishedLeftOut = u.Finished
+	}
+	if u.MayGrow() {
+		answer.UpTo = uint64(u.Records.To)
+	}
+	answer.CopiesIn = make(map[string]int)
+	for q, ranges := range u.Letters {
+		for _, r := range ranges {
+			answer.CopiesIn[q.Name] += int(r.To-r.From) + 1
+		}
+	}
 	for _, l := range u.Others {
 		answer.OtherLosses = append(answer.OtherLosses, api.Loss{Kind: string(l.Kind), Record: uint64(l.Records.From), Time: timeText(l.Time)})
 	}
@@ -114,7 +176,7 @@ func undoAnswer(u *topology.Undone, dryRun bool) object {
 		consumed := u.Sought - u.Removed.Count - u.Removed.Unacked
 		answer.UndoneSeek = &api.UndoneSeek{To: u.Seek.To, Removed: u.Removed.Count, UnackedLeftOut: u.Removed.Unacked, ConsumedLeftOut: consumed}
 	}
-	return objectOf(answer)
+	return answer
 }
 
 // rescue gives unroutable messages to the queues that they reach now.
@@ -154,7 +216,9 @@ func rescue(r *request) (any, error) {
 	rescued()
 	answer := api.Rescue{Queues: map[string]int{}, Left: found.Left, Forbidden: found.Forbidden, Withheld: found.Withheld}
 	answer.DryRun, answer.NoDryRun, answer.BeforeSubscription = asked.DryRun, found.NoDryRun, found.BeforeSubscription
+	answer.Gap = gapAfter(r, c, asked.From)
 	for q, f := range found.Forecasts {
+		addSideEffects(&answer.Restore, f)
 		answer.Queues[q.Name] = f.Staying
 		answer.Expired += f.Expired
 		answer.Replaced += f.Replaced
@@ -195,7 +259,7 @@ func seekQueue(r *request) (any, error) {
 	f := s.Forecast
 	return objectOf(api.Seek{
 		QueueRestore: api.QueueRestore{
-			Restore: api.Restore{DryRun: dryRun, NoDryRun: s.NoDryRun, Replaced: f.Replaced},
+			Restore: api.Restore{DryRun: dryRun, NoDryRun: s.NoDryRun, Replaced: f.Replaced, QueuedReplaced: f.Superseded},
 			Queue:   r.names["queue"], Messages: f.Staying, Bytes: f.StayingBytes, RepeatsLeftOut: s.Repeats, ExpiredLeftOut: s.Expired + f.Expired,
 		},
 		To: state.SeekTime(s.To), Record: uint64(s.Record), Removed: s.Removed.Count, UnackedLeftOut: s.Removed.Unacked, WaitingLeftOut: s.Removed.Waiting,

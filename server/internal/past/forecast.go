@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -22,6 +23,10 @@ type Forecast struct {
 	Expired, Replaced, NoRoom int
 	// Stale counts the expired messages of a target that SkipsExpired. Parked counts those of Staying that are parked because they expire.
 	Stale, Parked int
+	// Of the messages that the queue has already, restored last values replace Superseded, and the length limits drop Displaced.
+	Superseded, Displaced int
+	// LetterExchange gets the dead letters of the messages that expire or are dropped. It is nil if there are none.
+	LetterExchange *string
 
 	unfit roaring64.Bitmap // those that are stale, are replaced or have no room
 }
@@ -34,6 +39,8 @@ type Target struct {
 
 	SkipsExpired bool // expired messages are left out
 	OldestFirst  bool // the oldest messages get the room, and none overtakes another
+	Displaces    bool // all messages enter, and the length limits apply afterwards
+	Cut          *Cut // of a seek, which removes the older messages
 }
 
 // byPrecedence yields messages in the order in which they get room.
@@ -62,7 +69,12 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 	}
 	defer values.view.Release()
 	room := h.roomOf(t)
-	f, expired := &Forecast{}, t.Rules.ExpiredBy(t.Now)
+	displaced, err := room.displace(h, messages)
+	if err != nil {
+		return nil, err
+	}
+	room.messages, room.bytes = room.messages-displaced.Messages, room.bytes-displaced.Bytes
+	f, expired := &Forecast{Displaced: displaced.Messages}, t.Rules.ExpiredBy(t.Now)
 	var m segment.Restored // escapes, so there is only one
 	for m = range t.byPrecedence(messages) {
 		over, replaced := expired(&m), false
@@ -92,6 +104,10 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 				f.Parked++
 			}
 		}
+	}
+	f.Superseded = values.superseded(&f.unfit)
+	if t.Rules.DeadLetters && (f.Expired > 0 || t.Displaces && f.NoRoom+f.Displaced > 0) {
+		f.LetterExchange = &t.Rules.DeadLetterExchange
 	}
 	return f, nil
 }
@@ -140,6 +156,7 @@ type lastValues struct {
 	view   *wal.View
 	header string // empty if the queue has no such key
 	newest map[queue.Key]segment.LSN
+	queued map[queue.Key]segment.LSN // newest before the restore
 }
 
 // lastValues returns those of a target's ready messages. The caller releases the view.
@@ -151,10 +168,7 @@ func (h History) lastValues(t Target) (*lastValues, error) {
 	if v.header == "" || t.Queue == nil {
 		return v, nil
 	}
-	ready, err := h.live(t.Queue, 1, h.Log.Barrier())
-	if err == nil {
-		ready, err = h.choose(t.Queue, ready, t.Queue.IsReady)
-	}
+	ready, err := t.ready(h)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +178,18 @@ func (h History) lastValues(t Target) (*lastValues, error) {
 			return nil, err
 		}
 	}
+	v.queued = maps.Clone(v.newest)
 	return v, nil
+}
+
+// superseded counts the queued messages that restored ones replace.
+func (v *lastValues) superseded(leftOut *roaring64.Bitmap) (n int) {
+	for key, lsn := range v.queued {
+		if newest := v.newest[key]; newest != lsn && !leftOut.Contains(uint64(newest)) {
+			n++
+		}
+	}
+	return n
 }
 
 // add adds a message, and reports whether a newer one has its key.

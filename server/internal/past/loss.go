@@ -44,9 +44,11 @@ func (k Kind) Valid() bool { return nouns[k] != "" }
 
 // Query names a loss: by one of its records, or as the last one of a queue. A series counts from that record on.
 type Query struct {
-	Record segment.LSN
-	Queue  string
-	Kind   Kind // empty is any
+	Record   segment.LSN
+	Queue    string
+	Kind     Kind        // empty is any
+	UpTo     segment.LSN // the last record of a series that is wanted, or 0 for all
+	Finished bool        // finished messages are wanted too
 }
 
 // Loss is a purge, a deletion, a seek or a series of removals.

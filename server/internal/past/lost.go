@@ -28,6 +28,8 @@ type Lost struct {
 
 	// Repeats counts the messages that are left out because the queue, or the one that they came from, has them back.
 	Repeats int
+	// Finished counts the messages whose moved copies consumers have taken: see [History.FindFinished].
+	Finished int
 	// Into is the queue that has the name now, or nil. Continues is true if it is the queue of the loss, or an undo has made it continue
 	// that queue.
 	Into      *queue.Queue

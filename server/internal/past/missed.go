@@ -50,20 +50,30 @@ func (h History) Missed(q *queue.Queue, b router.Binding, start Start, cause sta
 		return nil, err
 	}
 	m := &Missed{history: h, cause: cause, queue: q, source: b.Source, reader: h.newReader(permits), start: start, next: from, began: began}
-	m.way.delaying = make(map[segment.QueueID]bool)
-	delays := make(map[string]bool)
-	h.Host.Topology.RLock()
-	for key, holding := range h.Host.Topology.Holding {
-		if key.Purpose == queue.ForLater {
-			m.way.delaying[holding.ID], delays[key.Exchange] = true, true
-		}
-	}
-	h.Host.Topology.RUnlock()
-	return m, m.makeRouter(b, h.Host.Inventory(), delays)
+	return m, m.makeRouter(b, h.Host.Inventory(), m.way.findDelays(h.Host))
 }
 
-// makeRouter makes the router. It has no alternate exchanges: what went there depended on the bindings of its time. delays names the
-// exchanges that may have held messages, be it under a former policy.
+// findDelays notes the holding queues of delayed messages. It returns the exchanges that may have held messages, be it under a former policy.
+func (w *way) findDelays(host *state.Host) map[string]bool {
+	w.delaying = make(map[segment.QueueID]bool)
+	delays := make(map[string]bool)
+	host.Topology.RLock()
+	defer host.Topology.RUnlock()
+	for key, holding := range host.Topology.Holding {
+		if key.Purpose == queue.ForLater {
+			w.delaying[holding.ID], delays[key.Exchange] = true, true
+		}
+	}
+	return delays
+}
+
+// forPastMessages returns an exchange without its alternate exchange: what went there depended on the bindings of its time.
+func forPastMessages(x router.Exchange, delays map[string]bool) router.Exchange {
+	x.Arguments, x.Alternate, x.Delays = maps.Clone(x.Arguments), "", delays[x.Name]
+	delete(x.Arguments, "alternate-exchange")
+	return x
+}
+
 func (m *Missed) makeRouter(b router.Binding, now state.Inventory, delays map[string]bool) error {
 	exchanges, bindings, err := m.history.upstream(b.Source, now)
 	if err != nil {
@@ -72,9 +82,7 @@ func (m *Missed) makeRouter(b router.Binding, now state.Inventory, delays map[st
 	r := router.New[*queue.Queue]()
 	m.router = r
 	for _, x := range exchanges {
-		x.Arguments, x.Alternate, x.Delays = maps.Clone(x.Arguments), "", delays[x.Name]
-		delete(x.Arguments, "alternate-exchange")
-		if _, err := r.Declare(x); err != nil {
+		if _, err := r.Declare(forPastMessages(x, delays)); err != nil {
 			return err
 		}
 	}

@@ -67,6 +67,9 @@ var deathKinds = map[string]Kind{
 	queue.CauseExpired.String(): Expiry, queue.CauseMaxLength.String(): Overflow,
 }
 
+// MayGrow reports whether later removals may become part of the loss.
+func (l *Loss) MayGrow() bool { return l.series != nil && l.Kind != Cancellation }
+
 // Narrow limits a series to its records within a range, and reports whether any are left. If not, or for another loss, it changes nothing.
 func (l *Loss) Narrow(to segment.Range) bool {
 	if l.series == nil {

@@ -14,6 +14,7 @@ type transfer struct {
 	link
 	source segment.QueueID
 	settle segment.LSN
+	byMove bool
 }
 
 // transfers visits the transfers whose settle records are in a range, in the order of their copies.
@@ -33,15 +34,17 @@ func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
 		switch {
 		case s.Successor != 0:
 			for span := range s.Ranges() {
-				visit(transfer{link{s.Successor, span.From}, s.Queue, r.LSN()})
+				visit(transfer{link{s.Successor, span.From}, s.Queue, r.LSN(), false})
 			}
 		case isMove(&s):
-			moved := 0
+			var moved roaring64.Bitmap
 			for span := range s.Ranges() {
-				moved += int(span.To-span.From) + 1
+				moved.AddRange(uint64(span.From), uint64(span.To)+1)
 			}
-			for _, c := range lastCopies(copies, moved) {
-				visit(transfer{c.link, s.Queue, r.LSN()})
+			for _, c := range lastCopies(copies, int(moved.GetCardinality())) {
+				if moved.Contains(uint64(c.original)) { // compaction may have dropped some copies
+					visit(transfer{c.link, s.Queue, r.LSN(), true})
+				}
 			}
 			copies = copies[:0]
 		}

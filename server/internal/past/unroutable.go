@@ -19,7 +19,7 @@ import (
 type Rescue struct {
 	Wanted  func(exchange, key []byte) bool
 	Named   bool          // the user has named an exchange or a key, so MQTT clients get messages from before their subscriptions too
-	From    segment.LSN   // older unroutable messages are left alone
+	From    segment.LSN   // older messages are left alone. If it began an [Outage], the rescue includes all that was missed
 	Permits *access.Cache // of the user, who must be allowed to read the messages
 	// Inherits reports whether a queue may have a message that was sent to its name before it was declared.
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
@@ -42,7 +42,7 @@ type Unroutable struct {
 	// NoDryRun is for the caller to set if it rescues the messages without a dry run to keep to.
 	NoDryRun bool
 
-	letters roaring64.Bitmap // the dropped dead letters among the messages
+	letters roaring64.Bitmap // the dropped or missed dead letters among the messages
 }
 
 // Unroutable finds the messages of a rescue.
@@ -57,6 +57,9 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		return nil, err
 	}
 	s := rescuer{Rescue: r, host: h.Host, reader: h.newReader(r.Permits), found: &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}}
+	if err := s.findOutage(h, last); err != nil {
+		return nil, err
+	}
 	found, total, kept := s.found, 0, h.Host.History()
 	had := make(map[*queue.Queue]*received)
 	err := h.messages(ledger.oldestAbandoned(), last, func(p *published) error {
@@ -64,7 +67,10 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 			return nil
 		}
 		reached, needed, err := s.queuesFor(p, ledger)
-		if err != nil || !needed {
+		if err == nil {
+			reached, err = s.addMissed(reached, p, ledger)
+		}
+		if err != nil || !needed && len(reached) == 0 {
 			return err
 		}
 		if len(reached) == 0 || total+len(reached) > MaxMessages { // the next rescue takes the rest
@@ -74,10 +80,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		if r.Found != nil && p.unroutable {
 			r.Found(p.message.Keys)
 		}
-		letter := p.isDroppedLetter()
-		if letter {
-			found.letters.Add(uint64(p.LSN))
-		}
+		letter := (p.unroutable || !needed) && found.noteLetter(p)
 		for _, q := range reached {
 			if had[q] == nil {
 				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Restores().Predecessors())), new(state.Messages)
@@ -90,7 +93,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 		}
 		return nil
 	})
-	if err == nil && (ledger.links.Len() > 0 || !found.letters.IsEmpty()) {
+	if err == nil && (ledger.links.Len() > 0 || !found.letters.IsEmpty() || s.outage != nil) {
 		err = found.dropRouted(ledger, from, last)
 	}
 	maps.DeleteFunc(found.ByQueue, func(_ *queue.Queue, m *state.Messages) bool { return m.Count == 0 })
@@ -104,6 +107,41 @@ type rescuer struct {
 	reader *reader
 	way    way
 	found  *Unroutable
+	outage *outageSearch // nil if From began none
+}
+
+func (s *rescuer) findOutage(h History, last segment.LSN) error {
+	o, err := outageAt(h, s.From)
+	if err == nil {
+		s.outage, err = o.search(h, s.reader, last)
+	}
+	return err
+}
+
+// addMissed adds the queues that have missed a message in the outage.
+func (s *rescuer) addMissed(reached []*queue.Queue, p *published, l *ledger) ([]*queue.Queue, error) {
+	for _, q := range s.outage.missedBy(p, l) {
+		if slices.Contains(reached, q) || !p.rescuableInto(q) || !p.isWanted(s.Wanted) {
+			continue
+		}
+		if inherits, err := s.Inherits(q, s.From-1); err != nil {
+			return nil, err
+		} else if inherits {
+			reached = append(reached, q)
+		} else {
+			s.found.Withheld++
+		}
+	}
+	return reached, nil
+}
+
+// noteLetter reports whether a message is a dead letter, and remembers it if so.
+func (u *Unroutable) noteLetter(p *published) bool {
+	is := p.message.Flags&segment.FlagDeadLettered != 0
+	if is {
+		u.letters.Add(uint64(p.LSN))
+	}
+	return is
 }
 
 // queuesFor returns the queues that get a message, and whether the message needs a rescue.

@@ -60,6 +60,22 @@ func (q *Queue) IsReady(lsn segment.LSN) bool {
 	return state&readyStates != 0
 }
 
+// IsUnacked reports whether a message has been taken, and is not known to be dead.
+func (q *Queue) IsUnacked(lsn segment.LSN) bool {
+	_, e, state := q.lanes.lookup(lsn)
+	return state == index.StateTaken && !isDead(e.Returns)
+}
+
+// DropRank orders the priorities of a queue's messages: a length limit drops the lowest rank first.
+func (r *Rules) DropRank(d *Declaration, restored *segment.Restored) uint8 {
+	m := messageOf(restored)
+	priority := levelOf(&m, r.MinPriority, r.MaxPriority, d.normalPriority()) + d.normalPriority()
+	if r.DropsLowest {
+		return priority
+	}
+	return ^priority
+}
+
 // ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules.
 func (r Rules) ExpiredBy(now int64) func(*segment.Restored) bool {
 	snapshot := &Queue{rules: &r}

@@ -45,7 +45,9 @@ func (c *Caller) Rescue(asked RescueRequest) (*past.Unroutable, error) {
 		if err := cmp.Or(c.MayUse(access.Write, access.Queue(q.Name)), h.admits(q, messages)); err != nil {
 			return nil, err
 		}
-		if found.Forecasts[q], err = h.history().Forecast(h.targetOf(q, nil), messages); err != nil {
+		t := h.targetOf(q, nil)
+		t.Displaces = true
+		if found.Forecasts[q], err = h.history().Forecast(t, messages); err != nil {
 			return nil, err
 		}
 	}

@@ -50,6 +50,7 @@ func (c *Caller) Seek(name string, to time.Time, dryRun bool) (s Sought, err err
 		return s, err
 	}
 	t := h.targetOf(q, nil)
+	t.Cut = cut
 	t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1 // see checkRoom
 	if s.Forecast, err = h.history().Forecast(t, &s.Messages); err != nil {
 		return s, err

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -31,6 +32,10 @@ type Undone struct {
 	Expires int64
 	// NoDryRun is set if the undo chose the latest loss without a dry run to keep to.
 	NoDryRun bool
+	// WithFinished is set if the finished messages are restored too.
+	WithFinished bool
+	// Misses counts the messages that a deleted queue has missed since.
+	Misses past.Misses
 
 	renewal queue.Renewal
 }
@@ -86,6 +91,10 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 
 // undoAsShown undoes u.Loss, unless the query's dry run has shown another.
 func (c *Caller) undoAsShown(u Undone, query past.Query, dryRun, force bool) (_ Undone, err error) {
+	u.WithFinished = query.Finished
+	if query.UpTo != 0 && !u.Narrow(segment.Range{From: 1, To: query.UpTo}) {
+		return u, refusal.Errorf(refusal.Precondition, "%s began after record %d", u.Loss, query.UpTo)
+	}
 	if !dryRun {
 		shown, ok := c.lastDryRun(state.Undo, u.Queue.Name)
 		u.NoDryRun = query.Record == 0 && (!ok || query != shown.query)
@@ -109,17 +118,9 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 	if err := c.mayUndo(u, q); err != nil {
 		return err
 	}
-	if err := h.fitUndo(u); err != nil {
-		return err
-	}
-	resume := func() {}
-	if u.HasLetters() && !dryRun {
-		if resume, err = h.pauseTransfers(); err != nil {
-			return err
-		}
-		defer resume()
-	}
-	if err := h.history().FindLetters(u.Lost); err != nil {
+	resume, err := h.chooseMessages(u, dryRun)
+	defer resume()
+	if err != nil {
 		return err
 	}
 	for other := range u.Letters {
@@ -135,6 +136,10 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 			return err
 		}
 		c.withholdBindings(u)
+	}
+	outage := past.Outage{Record: u.Records.From, Bindings: u.Bindings, Exchanges: u.Exchanges, Queue: &u.Queue}
+	if u.Misses, err = outage.Misses(h.history(), c.Permits); err != nil {
+		return err
 	}
 	if q == nil && u.Queue.Stream {
 		if u.Stream, err = h.history().StreamState(u.Loss, &u.Messages); err != nil {
@@ -154,7 +159,8 @@ func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
 		err = c.undoLocked(u, q, changes)
 	}
 	h.Topology.Unlock()
-	if resume(); err != nil || dryRun {
+	resume()
+	if err != nil || dryRun {
 		return err
 	}
 	return h.settleRestore()
@@ -179,10 +185,10 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	case q.Stream:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream now has that name, and its offsets must not change; "+
 			"delete it, then undo record %d", u.Loss, u.Records.From)
-	case u.Kind == past.Seek: // it removes messages too, which may make room
+	case u.Kind == past.Seek:
 		return c.MayUse(access.Read, access.Queue(q.Name))
 	}
-	return c.Host.admits(q, &u.Messages)
+	return nil
 }
 
 // checkHeir refuses to give a deleted queue's messages to another user's queue of that name.
@@ -293,7 +299,8 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	restore, err := c.restoreLocked(q, &state.Restore{
 		Cause: state.Undo, Undoes: u.Records, Predecessors: u.Predecessors, Messages: &u.Messages, Leaving: u.Letters,
 		// Dropped dead letters are only a part of the series that their records belong to.
-		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom+u.Forecast.Stale > 0 || u.Kind == past.DroppedLetters, Renewal: u.renewal,
+		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom+u.Forecast.Stale > 0 || u.Finished > 0 && !u.WithFinished || u.Kind == past.DroppedLetters,
+		Renewal:    u.renewal,
 	})
 	if err == nil {
 		_, err = h.commit(append(changes, restore)...)

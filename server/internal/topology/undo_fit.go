@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/millrace-mq/millrace/internal/refusal"
+	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -47,6 +48,55 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	case f.Stale > 0:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the TTL of its messages has ended in that queue; "+
 			"move their copies back with 'millrace queue move', which starts the TTL again", u.Loss)
+	case u.Finished > 0:
+		return refusal.Errorf(refusal.Precondition, "nothing is left to undo of %s: consumers have finished or are processing the copies of %s; "+
+			"--include-finished restores those too", u.Loss, units.Count(u.Finished, "message"))
 	}
 	return nil
+}
+
+// frozenQueues deliver nothing, so that no consumer takes a copy that an undo is about to remove.
+type frozenQueues map[*queue.Queue]bool
+
+func (f frozenQueues) add(h *Host, q *queue.Queue) {
+	if !f[q] {
+		f[q] = true
+		h.setSeeking(q, queue.Frozen)
+	}
+}
+
+func (f frozenQueues) release(h *Host) {
+	for q := range f {
+		h.setSeeking(q, queue.NotSeeking)
+	}
+	clear(f)
+}
+
+// chooseMessages decides which messages an undo restores, and which copies it removes. Unless this is a dry run, the copies stay where they
+// are until resume is called. It must be called after an error too, and is idempotent.
+func (h *Host) chooseMessages(u *Undone, dryRun bool) (resume func(), err error) {
+	resume, hold := func() {}, func(*queue.Queue) {}
+	if u.HasLetters() && !dryRun {
+		resumeTransfers, err := h.pauseTransfers()
+		if err != nil {
+			return resume, err
+		}
+		frozen := frozenQueues{}
+		hold = func(q *queue.Queue) { frozen.add(h, q) }
+		resume = func() {
+			frozen.release(h)
+			resumeTransfers()
+		}
+	}
+	err = h.history().FindFinished(u.Loss, u.Lost, u.WithFinished, hold)
+	if err == nil && u.Into != nil && u.Kind != past.Seek { // which removes messages too, and so may make room
+		err = h.admits(u.Into, &u.Messages)
+	}
+	if err == nil {
+		err = h.fitUndo(u)
+	}
+	if err == nil {
+		err = h.history().FindLetters(u.Lost)
+	}
+	return resume, err
 }

@@ -23,6 +23,7 @@ type UndoneRoutes struct {
 	Bound    []router.Binding
 	// Unbound counts the bindings that cannot be made, and Withheld those of which another user's queue or exchange has taken an end's name.
 	Unbound, Withheld int
+	Misses            past.Misses
 }
 
 // ExchangeOf returns the exchange that a record has deleted or unbound from, or "".
@@ -39,10 +40,17 @@ func (c *Caller) UndoRoutes(exchange string, record segment.LSN, dryRun, force b
 	}
 	release := h.of.cfg.KeepHistory()
 	u.LostRoutes, err = h.history().LostRoutes(exchange, record)
-	if release(); err != nil {
+	release()
+	if err != nil {
 		return u, err
 	}
 	ends, err := c.vetRoutes(&u, force)
+	if err != nil {
+		return u, err
+	}
+	release = h.of.cfg.KeepHistory()
+	u.Misses, err = past.Outage{Record: u.Record, Bindings: u.Bindings, Exchanges: u.Exchanges}.Misses(h.history(), c.Permits)
+	release()
 	if err != nil {
 		return u, err
 	}
@@ -52,7 +60,8 @@ func (c *Caller) UndoRoutes(exchange string, record segment.LSN, dryRun, force b
 		last, err = h.commit(changes...)
 	}
 	h.Topology.Unlock()
-	if c.forgetDryRun(routesUndo, exchange); dryRun {
+	c.forgetDryRun(routesUndo, exchange)
+	if dryRun {
 		c.noteShownRoutes(u.LostRoutes)
 	}
 	if err != nil || last == 0 {

@@ -1,0 +1,75 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+// superStreamParameter has the number of a super stream in the request to one shard.
+const superStreamParameter = "super_stream"
+
+// undoSuperStream restores a sharded super stream. It changes nothing unless the dry runs of all shards succeed.
+func undoSuperStream(r *request, l *past.LostSuperStream, dryRun, force bool) (any, error) {
+	answer, err := undoInShards(r, l, true, force)
+	if err == nil && !dryRun {
+		answer, err = undoInShards(r, l, false, force)
+	}
+	return objectOf(answer), err
+}
+
+// undoInShards asks the shards in turn, the first one last, and adds up their answers.
+func undoInShards(r *request, l *past.LostSuperStream, dryRun, force bool) (api.Undo, error) {
+	total := api.Undo{Loss: api.Loss{Kind: string(past.Deletion), Record: uint64(l.Record), Time: timeText(l.Time)}, OtherLosses: []api.Loss{}}
+	total.Queue, total.DryRun, total.DeclaresQueue, total.Partitions, total.Bindings = l.Name, dryRun, true, len(l.Partitions), len(l.Partitions)
+	shards := *r
+	shards.Request, shards.parts = r.Clone(r.Context()), nil
+	shards.URL.Path, shards.URL.RawPath = "/api/undo/"+l.VHost, "/api/undo/"+url.PathEscape(l.VHost)
+	for _, group := range slices.Backward(r.groupsOf(l.VHost)) {
+		p := shards.ask(group, url.Values{
+			"group": {fmt.Sprint(group)}, superStreamParameter: {fmt.Sprint(l.Number)}, "dry_run": {fmt.Sprint(dryRun)}, "force": {fmt.Sprint(force)},
+		}, nil)
+		r.parts = append(r.parts, p)
+		if !p.await(r.Context()) {
+			r.lose(p)
+			return total, r.errMissing()
+		}
+		if p.status != http.StatusOK {
+			return total, p.refusal(r.memory)
+		}
+		var one api.Undo
+		if err := p.decode(r.memory, &one); err != nil {
+			return total, err
+		}
+		total.Messages += one.Messages
+		total.Bytes += one.Bytes
+		total.Missing += one.Missing
+		total.Bindings += one.Bindings
+		total.BindingsWithheld += one.BindingsWithheld
+	}
+	total.Partial = total.Missing > 0
+	return total, nil
+}
+
+// undoInShard answers one request of undoInShards. It does not count the bindings that make up the super stream.
+func undoInShard(c *topology.Caller, query url.Values) (any, error) {
+	number, err := strconv.ParseUint(query.Get(superStreamParameter), 10, 64)
+	if err != nil {
+		return nil, badRequest("super_stream must be a number")
+	}
+	partitions, routes, err := c.UndoInShard(number, query.Get("dry_run") != "false", query.Get("force") == "true")
+	answer := api.Undo{Bindings: len(routes.Bound), BindingsWithheld: routes.Withheld}
+	for _, u := range partitions {
+		answer.Messages += u.Forecast.Staying
+		answer.Bytes += u.Forecast.StayingBytes
+		answer.Missing += u.Missing
+		answer.Bindings += u.Bound
+	}
+	return objectOf(answer), err
+}
