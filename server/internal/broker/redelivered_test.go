@@ -39,6 +39,7 @@ func (o overtaking) run(c *coretest.Client) {
 			c.Post("", "q", o.fast, fmt.Sprint("fast", i/66-1))
 		}
 	}
+	c.F.Succeeds(c.F.Broker.AwaitAllSafe())
 	consumer := c.MustConsume("q", queue.Consumer{Tag: "c", Limit: 3, Arguments: o.consumer})
 	coretest.Want(c.F, "delivered", c.Received(3), "fast0 fast1 fast2")
 	c.CancelConsumer(consumer)
@@ -77,7 +78,7 @@ func TestMessagesThatWerePassedOverAreNotFlagged(t *testing.T) {
 			wantOnlyDeliveredFlagged(r.promote(f.Config.Clock))
 		})
 		t.Run(name+" after compaction", func(t *testing.T) {
-			coretest.AfterEachCompaction(t, func(_ *coretest.Fixture, c *coretest.Client) { o.run(c) },
+			coretest.AfterEachCompaction(t, func(f *coretest.Fixture, c *coretest.Client) { o.run(c); f.Traffic(300); f.Pass() },
 				func(f *coretest.Fixture, _ *coretest.Client) { wantOnlyDeliveredFlagged(f) })
 		})
 	}

@@ -70,6 +70,13 @@ func (h *Horizon) passingOf(l *lane) *passing {
 	return l.passing
 }
 
+// expectPassing is called for a queue's first selector, whose consumer may be gone before the horizon next moves.
+func (h *Horizon) expectPassing() {
+	if h.q.Durable {
+		h.passingOf(&h.q.lanes.base)
+	}
+}
+
 // setGaps gives a lane gaps that the log has.
 func (l *lane) setGaps(gaps []segment.Range) {
 	l.SetGaps(gaps)

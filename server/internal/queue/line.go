@@ -39,6 +39,7 @@ func (q *Queue) startSelecting(c *Consumer) {
 	c.selection = &selection{places: make(map[byte]*place)}
 	if q.line == nil {
 		q.line = &line{q: q, consumers: slices.Collect(q.consumers.each)}
+		q.horizon.expectPassing()
 	}
 	q.line.selecting = append(q.line.selecting, c)
 }
