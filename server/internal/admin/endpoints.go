@@ -68,7 +68,7 @@ func endpoints() []endpoint {
 		{get, "/api/digest", administrator, ofLog, "Show a digest of the durable state and its record number: group; 503 while the log keeps growing", digest},
 		{post, backupstream.Path, administrator, ofNode, "Stream a backup of all groups to 'millrace backup'", sendBackup},
 		{post, "/api/replay/{vhost}", administrator, ofHost, "Replay messages from the log: queue and at, or select; to_queue, or to_exchange and routing_key, or to_origin; missing, rate, dry_run", replayMessages},
-		{post, "/api/undo/{vhost}", administrator, ofHost, "Undo a purge, a deletion or another loss: record, exchange, or queue and kind; force, dry_run", undo},
+		{post, "/api/undo/{vhost}", administrator, ofHost, "Undo a purge, a deletion or another loss: record, exchange, or queue and kind; up_to, include_finished, force, dry_run", undo},
 		{post, "/api/rescue/{vhost}", administrator, ofHost, "Route unroutable messages again with the current bindings: exchange, routing_key, from, force, dry_run", rescue},
 		{get, "/api/extensions", management, ofAny, "List the scripts by which tools recognize the shovel and federation plugins", extensions},
 		{get, "/api/auth", public, ofAny, "Show the login method", authentication},
@@ -179,7 +179,7 @@ func endpoints() []endpoint {
 		{post, "/api/queues/{vhost}/{queue}/messages/download", inside, ofHost, "Send whole messages, and note that in the audit trail: a filter", downloadMessages},
 		{post, "/api/queues/{vhost}/{queue}/messages/retry", inside, ofHost, "Return dead letters to their source queues: a filter, to_queue, edit, dry_run", retryMessages},
 		{post, "/api/queues/{vhost}/{queue}/messages/discard", inside, ofHost, "Delete messages: a filter, dry_run", discardMessages},
-		{post, "/api/queues/{vhost}/{queue}/messages/undo", inside, ofHost, "Undo a retry, a move or a discard: record, dry_run", undoTriage},
+		{post, "/api/queues/{vhost}/{queue}/messages/undo", inside, ofHost, "Undo a retry, a move or a discard: record, up_to, include_finished, dry_run", undoTriage},
 		{post, "/api/queues/{vhost}/{queue}/actions", inside, ofHost, "Sync a queue; has no effect", queueAction},
 		{get, "/api/queues/quorum/{vhost}/{queue}/status", inside, ofHost, "List the replicas of a quorum queue, which are the nodes of the cluster or of its group", quorumStatus},
 
