@@ -34,7 +34,7 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		if _, exited := errors.AsType[*exec.ExitError](err); exited {
 			for line := range strings.Lines(told.String()) {
 				line = strings.TrimPrefix(strings.TrimSpace(line), "millrace log "+args[1]+": ")
-				if !strings.HasPrefix(line, api.HistoryGapWarning) {
+				if !strings.HasPrefix(line, api.HistoryGapWarning) && !strings.HasPrefix(line, warningPrefix) {
 					return errors.New(line)
 				}
 			}

@@ -43,9 +43,11 @@ func main() {
 
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
-	return command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
+	root := command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
 		tools.BackupCommand(offline()), tools.RestoreCommandWith(offline()),
 		tools.ReplayCommand(), tools.MoveCommand(), tools.FileCommand(), tools.AuditCommand(), versionCommand())...)
+	root.PersistentPreRun = warnOfSelectors
+	return root
 }
 
 // offline gives the maintenance commands the server's operations on a data folder.

@@ -33,4 +33,7 @@ type Finding struct {
 	Group    *int    `json:"group,omitzero"`    // that has not answered
 	Exchange *string `json:"exchange,omitzero"` // of unroutable messages
 	Key      *string `json:"routing_key,omitzero"`
+
+	DeadLetters bool   `json:"dead_letters,omitzero"` // Queue is filling with failed messages
+	Source      string `json:"source,omitzero"`       // the queue in which most of the latest have failed
 }

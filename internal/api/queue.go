@@ -45,7 +45,7 @@ type WaitingMessage struct {
 	ParkedAt string `json:"parked_at,omitzero"`
 }
 
-// The only fields of the answers to POST /api/queues/{vhost}/{queue}/waiting/release and /cancel. They count messages.
+// The fields of the answers to POST /api/queues/{vhost}/{queue}/waiting/release and /cancel. They count messages.
 const (
 	Released  = "released"
 	Cancelled = "cancelled"
@@ -53,6 +53,7 @@ const (
 
 // Move is the answer to POST /api/queues/{vhost}/{queue}/move.
 type Move struct {
+	Forecast
 	Full       []string `json:"full,omitempty"`     // queues that have rejected messages
 	HeldBack   int      `json:"held_back,omitzero"` // those of Left that wait for an earlier message of their group
 	Left       int      `json:"left"`

@@ -9,7 +9,8 @@ type MessageGroup struct {
 	Messages int    `json:"messages"`
 	First    string `json:"first"` // when the oldest entered the queue
 	Last     string `json:"last"`
-	Stays    string `json:"stays,omitzero"` // in the dry run of a retry: why these messages cannot return
+	Stays    string `json:"stays,omitzero"` // in the dry run of a retry: why some or all of these messages cannot return
+	Left     int    `json:"left,omitzero"`  // how many
 }
 
 // TriageLine is a line in the answer of a route below /api/queues/{vhost}/{queue}/messages. An answer without a line of the kind end or
@@ -23,6 +24,8 @@ type TriageLine struct {
 	UpTo    uint64 `json:"up_to"`         // as a filter, it leaves out the messages that have arrived since
 	Next    string `json:"next,omitzero"` // the value of from for the next page
 
+	Warnings []string `json:"warnings,omitzero"` // input that is ignored, or probably misread
+
 	Groups    []MessageGroup `json:"groups,omitzero"`    // largest first
 	Ungrouped int            `json:"ungrouped,omitzero"` // messages beyond the limit on groups
 
@@ -33,5 +36,31 @@ type TriageLine struct {
 	Left       int      `json:"left,omitzero"` // stay, because no queue took them
 	Full       []string `json:"full,omitzero"`
 	Overflowed []string `json:"overflowed,omitzero"`
-	Undo       uint64   `json:"undo,omitzero"` // the record that an undo must name
+	Undo       uint64   `json:"undo,omitzero"`    // the record that an undo must name
+	Edited     string   `json:"edited,omitzero"`  // the parts of the message that an edit changes
+	Effects    []Effect `json:"effects,omitzero"` // of a dry run
+}
+
+// Effect is what an operation would do to one queue. The counts are of messages.
+type Effect struct {
+	Queue       string `json:"queue"`
+	Text        string `json:"text"`                  // all of it as a sentence
+	Gets        int    `json:"gets,omitzero"`         // dead letters of other queues too
+	Refuses     int    `json:"refuses,omitzero"`      // they stay in their source
+	Drops       int    `json:"drops,omitzero"`        // over a length limit
+	DeadLetters int    `json:"dead_letters,omitzero"` // those of Drops that go on to another queue
+	Replaces    int    `json:"replaces,omitzero"`     // older last values
+	Unselected  int    `json:"unselected,omitzero"`   // those of Drops and Replaces that the operation has not selected
+	Unblocks    int    `json:"unblocks,omitzero"`     // cancelled messages that hold back their groups
+
+	TTL       *int64 `json:"message_ttl,omitzero"` // in ms
+	Consumers int    `json:"consumers,omitzero"`   // they may make room meanwhile
+	Partial   bool   `json:"partial,omitzero"`     // the losses were too many to predict, so there may be more
+}
+
+// Forecast has the fields that a dry run adds to the answer of a move, a release or a cancel.
+type Forecast struct {
+	DryRun  bool     `json:"dry_run,omitzero"`
+	UpTo    uint64   `json:"up_to,omitzero"` // in a request, it leaves out the messages that have arrived since
+	Effects []Effect `json:"effects,omitzero"`
 }

@@ -28,6 +28,17 @@ func (e *Edit) ChangesProperties() bool {
 	return e.Set != nil || len(e.Remove)+len(e.RemoveHeaders) > 0
 }
 
+// Parts names what the edit changes, for the audit trail.
+func (e *Edit) Parts() string {
+	switch {
+	case e.Body == nil:
+		return "properties"
+	case e.ChangesProperties():
+		return "body and properties"
+	}
+	return "body"
+}
+
 // Apply returns a new message, ready to be published with the given keys. Whatever the edit does not name keeps its bytes. A message from
 // MQTT stays one if only its body changes: otherwise its native part would hide the change from subscribers.
 func (e *Edit) Apply(stored *Message, keys amqp.Keys) (m Message, err error) {

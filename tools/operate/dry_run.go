@@ -2,11 +2,16 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
@@ -44,5 +49,72 @@ func deleteObject(ctx context.Context, c *cobra.Command, a *client, at, kind, na
 func noteUndo(c *cobra.Command, queue, kind string) {
 	if !isDryRun(c) {
 		note(c, "To undo: %s", command.Suggest(c, "undo", "--queue", queue, "--kind", kind, "--yes"))
+	}
+}
+
+// upToFlag gives c the flag by which a command acts on no more than its dry run has shown.
+func upToFlag(c *cobra.Command) *uint64 {
+	return c.Flags().Uint64("up-to", 0, "leave out the messages after this `record`")
+}
+
+// postOrPredict posts a request, or in a dry run asks the route below it.
+func postOrPredict(ctx context.Context, a *client, at string, ask object) (answer object, err error) {
+	err = a.send(ctx, !a.dryRun, http.MethodPost, at+onlyIf(a.dryRun, "/dry-run"), ask, &answer)
+	return answer, err
+}
+
+// lacksRoute reports whether an error may come from an older broker that does not have the route.
+func lacksRoute(err error) bool {
+	answer, ok := errors.AsType[*refused](err)
+	return ok && (answer.status == http.StatusNotFound || answer.status == http.StatusMethodNotAllowed)
+}
+
+func printQueueEffects(c *cobra.Command, effects []api.Effect) {
+	for _, e := range effects {
+		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(e.Text))
+	}
+}
+
+// printApply prints the command that does what the dry run c has shown. upTo may be 0.
+func printApply(c *cobra.Command, args []string, upTo uint64) {
+	words := strings.Fields(c.CommandPath())[1:]
+	names := ""
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		names = " --"
+		for _, arg := range args {
+			names += " " + command.Quote(arg)
+		}
+	} else {
+		words = append(words, args...)
+	}
+	c.Flags().Visit(func(f *pflag.Flag) {
+		list, isList := f.Value.(pflag.SliceValue)
+		switch {
+		case slices.Contains([]string{"dry-run", "yes", "up-to", "url"}, f.Name): // Suggest adds the URL without its password
+		case isList:
+			for _, value := range list.GetSlice() {
+				words = append(words, "--"+f.Name, value)
+			}
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, f.Value.String())
+		case f.Value.String() == "true":
+			words = append(words, "--"+f.Name)
+		}
+	})
+	if upTo != 0 {
+		words = append(words, "--up-to", fmt.Sprint(upTo))
+	}
+	if c.Flag("yes") != nil {
+		words = append(words, "--yes")
+	}
+	fmt.Fprintf(c.OutOrStdout(), "To apply: %s%s\n", command.Suggest(c, words...), names)
+}
+
+// printForecast ends the dry run of a move, a release or a cancel of n messages.
+func printForecast(c *cobra.Command, args []string, answer object, n int) {
+	f := api.As[api.Forecast](answer)
+	printQueueEffects(c, f.Effects)
+	if n > 0 {
+		printApply(c, args, f.UpTo)
 	}
 }

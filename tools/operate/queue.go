@@ -282,6 +282,8 @@ func queueMove() *cobra.Command {
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
 	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
 	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages; 0 moves all")
+	upTo := upToFlag(c)
+	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		ask := object{}
 		if len(args) == 2 {
@@ -298,39 +300,65 @@ func queueMove() *cobra.Command {
 		}
 		if *limit > 0 {
 			ask["count"] = *limit
+		} else if *limit < 0 {
+			note(c, "warning: a negative --limit is ignored")
+		}
+		if c.Flags().Changed("up-to") {
+			ask["up_to"] = *upTo
 		}
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
-		var answer object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &answer); err != nil {
+		answer, err := postOrPredict(ctx, a, path("queues", *vhost, args[0], "move"), ask)
+		if isDryRun(c) && lacksRoute(err) && a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, nil) == nil &&
+			(*exchange == "" || a.do(ctx, http.MethodGet, path("exchanges", *vhost, *exchange), nil, nil) == nil) {
+			return errors.New("this broker is too old for a dry run of a move; nothing was changed")
+		}
+		if err != nil {
 			return err
 		}
 		done := api.As[api.Move](answer)
-		if err := printAnswer(c.OutOrStdout(), *asJSON, answer, messages(done.Moved)+" moved\n"); err != nil {
+		if err := printAnswer(c.OutOrStdout(), *asJSON, answer, outcomeLine(c, messages(done.Moved), "moved")); err != nil {
 			return err
 		}
-		for _, name := range done.Overflowed {
-			note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
-				"To restore dropped messages, make room and run: %s", name, command.Suggest(c, "undo", "--queue", name, "--kind", "drop"))
+		if isDryRun(c) && !*asJSON {
+			printForecast(c, args, answer, done.Moved)
 		}
-		if done.Left > 0 {
-			if refused := done.Left - done.HeldBack - done.Superseded; refused > 0 {
-				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(refused))
-			}
-			if done.Superseded > 0 {
-				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: the origin has another value for the same last-value key; "+
-					"to replace that value, name the queue instead of --to-origin\n", messages(done.Superseded))
-			}
-			if done.HeldBack > 0 {
-				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: an earlier message of the same group is unacked, retrying or not accepted; "+
-					"move again later, or after 'millrace queue release'\n", messages(done.HeldBack))
-			}
-			for _, name := range done.Full {
-				fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
-			}
-			return command.ErrFaults
-		}
-		return nil
+		return noteMove(c, &done)
 	})
+}
+
+// noteMove names the side effects of a move, and the messages that stay. It returns an error if a real move has left any.
+func noteMove(c *cobra.Command, done *api.Move) error {
+	stay := func(n int) string {
+		if done.DryRun {
+			return messages(n) + " would stay"
+		}
+		return messages(n) + " not moved"
+	}
+	for _, name := range done.Overflowed {
+		note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
+			"To restore dropped messages, make room and run: %s", name, command.Suggest(c, "undo", "--queue", name, "--kind", "drop"))
+	}
+	if done.Left > 0 {
+		if refused := done.Left - done.HeldBack - done.Superseded; refused > 0 {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: not accepted by any queue\n", stay(refused))
+		}
+		if done.Superseded > 0 {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: the origin has another value for the same last-value key; "+
+				"to replace that value, name the queue instead of --to-origin\n", stay(done.Superseded))
+		}
+		if done.HeldBack > 0 {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: an earlier message of the same group is unacked, retrying or not accepted; "+
+				"move again later, or after 'millrace queue release'\n", stay(done.HeldBack))
+		}
+		if done.DryRun {
+			return nil
+		}
+		for _, name := range done.Full {
+			fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
+		}
+		return command.ErrFaults
+	}
+	return nil
 }

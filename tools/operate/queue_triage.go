@@ -8,13 +8,17 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/internal/remote"
+	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -28,11 +32,11 @@ type messageFilter struct {
 
 // textFilters are the flags that go to the broker as they are, with their usage.
 var textFilters = [][2]string{
-	{"cause", "only dead letters with this `cause`: rejected, expired, maxlen or delivery_limit"},
+	{"cause", "only dead letters with this `cause`: rejected, expired, maxlen, delivery_limit, or an exception as 'queue groups' shows it"},
 	{"source", "only dead letters from this `queue`"},
 	{"header", "the `header` to group by, or to compare with --value"},
 	{"value", "only messages whose --header has this `value`"},
-	{"text", "only messages whose key, properties or body contain exactly this `text`"},
+	{"text", "only messages whose key, properties or body contain this `text`, also inside a longer word"},
 	{"selector", "only messages for which this SQL `condition` is true"},
 }
 
@@ -41,10 +45,12 @@ func filterFlags(c *cobra.Command) *messageFilter {
 	for _, flag := range textFilters {
 		c.Flags().String(flag[0], "", flag[1])
 	}
+	c.Flags().String("since", "", "only messages that entered the queue at or after this `time`, such as 2h (ago) or 15:04")
+	c.Flags().String("until", "", "only messages that entered the queue up to this `time`; that moment or day is included")
 	return &messageFilter{
 		c: c, vhost: vhostFlag(c),
 		records: c.Flags().Int64Slice("record", nil, "only the messages with these record `numbers`"),
-		upTo:    c.Flags().Uint64("up-to", 0, "leave out the messages after this `record`"),
+		upTo:    upToFlag(c),
 	}
 }
 
@@ -65,8 +71,45 @@ func (f *messageFilter) request() object {
 	return ask
 }
 
+// addTimes adds the time range to a request. It makes the flags absolute, so that a printed command means the same range later.
+func (f *messageFilter) addTimes(ask object, now time.Time) error {
+	for _, name := range []string{"since", "until"} {
+		flag := f.c.Flag(name)
+		if !flag.Changed {
+			continue
+		}
+		m, err := timeflag.Parse(flag.Value.String(), now)
+		if err != nil {
+			return command.Usagef("--%s %w", name, err)
+		}
+		if m.OfToday && m.First.After(now) {
+			note(f.c, "warning: --%s %s is in the future; did you mean 'yesterday %[2]s'?", name, flag.Value)
+		}
+		at := m.First
+		if name == "until" {
+			at = m.Last
+		}
+		ask[name] = at.UnixMilli()
+		_ = flag.Value.Set(at.UTC().Format("2006-01-02T15:04:05.000Z")) // any string is valid
+	}
+	return nil
+}
+
+// warn prints the broker's warnings, except those about the selector's text, which precede every command.
+func (f *messageFilter) warn(warnings []string) {
+	printed := selector.Doubts(f.c.Flag("selector").Value.String())
+	for _, text := range warnings {
+		if !slices.Contains(printed, text) {
+			note(f.c, "warning: %s", text)
+		}
+	}
+}
+
 // scan calls a route, and passes on the lines that are messages. It returns the last report, with an error too.
 func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string, ask object, each func(json.RawMessage) error) (last api.TriageLine, err error) {
+	if err := f.addTimes(ask, time.Now()); err != nil {
+		return last, err
+	}
 	at := path("queues", *f.vhost, queue, "messages", route)
 	body, err := a.broker.Stream(ctx, http.MethodPost, at, ask)
 	if refusal, ok := errors.AsType[*remote.Refusal](err); ok {
@@ -76,7 +119,10 @@ func (f *messageFilter) scan(ctx context.Context, a *client, queue, route string
 	}
 	defer body.Close()
 	progress := new(terminal.Progress)
-	defer func() { progress.Close() }()
+	defer func() {
+		progress.Close()
+		f.warn(last.Warnings)
+	}()
 	for lines := json.NewDecoder(body); err == nil && last.Kind != "end"; {
 		var raw json.RawMessage
 		var line api.TriageLine
@@ -181,33 +227,55 @@ func printGroups(c *cobra.Command, end *api.TriageLine) error {
 		note(c, "There are too many groups; not counted below: %s", messages(end.Ungrouped))
 	}
 	return printTable(c.OutOrStdout(), end.Groups,
-		left("source", func(g group) string { return g.Source }), left("cause", func(g group) string { return g.Cause }),
+		left("source", func(g group) string { return g.Source }), left("cause", func(g group) string { return shortened(g.Cause, 80) }),
 		optional(left("value", func(g group) string { return shortened(g.Value, 80) })), right("messages", func(g group) int { return g.Messages }),
 		left("first", func(g group) string { return g.First }), left("last", func(g group) string { return g.Last }),
-		optional(left("stays because", func(g group) string { return g.Stays })))
+		optional(left("stays because", func(g group) string {
+			return g.Stays + onlyIf(0 < g.Left && g.Left < g.Messages, fmt.Sprintf(" (%d of them)", g.Left))
+		})))
 }
 
 func queueRetry() *cobra.Command {
 	c := &cobra.Command{
 		Use: "retry NAME", Short: "return dead letters to the queues that they came from",
-		Long:    "Return all dead letters, or those that the flags choose, to the queues that they came from.\nWithout --yes, this is a dry run.",
-		Example: "\n  millrace queue retry dead --cause rejected --yes\n  millrace queue retry dead --record 4711 --body-file fixed.json --yes",
+		Long: "Return all dead letters, or those that the flags choose, to the queues that they came from. That includes the error\n" +
+			"queues of Spring AMQP, MassTransit and NServiceBus. Without --yes, this is a dry run.",
+		Example: "\n  millrace queue retry dead --cause rejected --yes\n  millrace queue retry dead --since 2h --limit 1000 --rate 50 --yes" +
+			"\n  millrace queue retry dead --record 4711 --body-file fixed.json --yes",
 	}
 	to := c.Flags().String("to", "", "send them to this `queue` instead")
 	file := c.Flags().String("body-file", "", "with one --record: take the new body from this `file`")
 	edit := c.Flags().String("edit", "", "with one --record: `JSON` with properties, remove_properties or remove_headers")
+	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages, oldest first; 0 retries all")
+	rate := c.Flags().Int("rate", 0, "retry at most this many `messages` per second; 0 is unlimited")
 	return triaging(c, "retried", func(ask object) (err error) {
+		for name, n := range map[string]int{"limit": *limit, "rate": *rate} {
+			if n < 0 {
+				return command.Usagef("--%s must not be negative", name)
+			}
+			if n > 0 { // an older broker refuses these fields
+				ask[name] = n
+			}
+		}
+		for _, name := range []string{"to", "body-file", "edit"} {
+			if flag := c.Flag(name); flag.Changed && flag.Value.String() == "" {
+				note(c, "warning: an empty --%s is ignored", name)
+			}
+		}
 		changes := map[string]json.RawMessage{}
 		if *edit != "" && (json.Unmarshal([]byte(*edit), &changes) != nil || changes == nil) {
 			return command.Usagef(`--edit must be a JSON object, such as {"properties": {"headers": {"tenant": "north"}}}`)
 		}
 		if *file != "" {
+			if changes["payload"] != nil {
+				note(c, "warning: the payload in --edit is ignored, because --body-file replaces it")
+			}
 			var body []byte
 			body, err = os.ReadFile(*file)
 			changes["payload"], _ = json.Marshal(body) // bytes always encode
 			changes["payload_encoding"] = []byte(`"base64"`)
 		}
-		if len(changes) > 0 {
+		if len(changes) > 0 || *edit != "" {
 			ask["edit"] = changes
 		}
 		if *to != "" {
@@ -245,14 +313,20 @@ func triaging(c *cobra.Command, participle string, complete func(ask object) err
 			return err
 		}
 		skipped := onlyIf(end.Gone > 0, fmt.Sprintf("; %d skipped: already consumed, unacked or waiting", end.Gone))
+		outcome := participle + onlyIf(end.Edited != "", " with edited "+terminal.Safe(end.Edited))
 		switch {
 		case *asJSON:
 			err = cmp.Or(err, json.NewEncoder(out).Encode(end))
 		case !*yes:
 			err = printGroups(c, &end)
-			fmt.Fprintf(out, "Dry run: %s would be %s%s. Add --up-to %d --yes to apply.\n", messages(end.Matched-end.Left), participle, skipped, end.UpTo)
+			printQueueEffects(c, end.Effects)
+			skipped += onlyIf(end.Left > 0, fmt.Sprintf("; %d would stay", end.Left))
+			fmt.Fprintf(out, "Dry run: %s would be %s%s. Add --up-to %d --yes to apply.\n", messages(end.Matched-end.Left), outcome, skipped, end.UpTo)
+			if end.Matched > end.Left {
+				printApply(c, args, end.UpTo)
+			}
 		default:
-			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), participle, skipped)
+			fmt.Fprintf(out, "%s%s %s%s\n", onlyIf(end.Kind == "progress", "at least "), messages(end.Done), outcome, skipped)
 		}
 		if !*yes {
 			return err

@@ -176,6 +176,7 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 	c.Args = command.Args("NAME")
 	s := waitingFlags(c)
 	all := c.Flags().Bool("all", false, "select all waiting messages, or all in --state")
+	upTo := upToFlag(c)
 	dryRunFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *client, args []string) error {
 		if err := s.check(c); err != nil {
@@ -185,9 +186,11 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 			return command.Usagef("specify exactly one of --message-id, --record and --all")
 		}
 		ask := object{"state": strings.Join(s.states, ","), "message_ids": s.ids, "records": s.records, "all": *all}
-		var answer object
-		err := a.do(ctx, http.MethodPost, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask, &answer)
-		if isDryRun(c) { // nothing was sent
+		if c.Flags().Changed("up-to") {
+			ask["up_to"] = *upTo
+		}
+		answer, err := postOrPredict(ctx, a, path("queues", *s.vhost, args[0], "waiting", c.Name()), ask)
+		if isDryRun(c) && lacksRoute(err) { // an older broker can only list the messages
 			n := 0
 			_, err = s.list(ctx, a, args[0], 0, func(page []object) error { n += len(page); return nil })
 			answer = object{outcome: float64(n), "dry_run": true}
@@ -197,6 +200,9 @@ func changingWaiting(outcome string, c *cobra.Command) *cobra.Command {
 		}
 		n := int(answer.number(outcome))
 		err = printAnswer(c.OutOrStdout(), *s.asJSON, answer, outcomeLine(c, messages(n), outcome))
+		if isDryRun(c) && !*s.asJSON {
+			printForecast(c, args, answer, n)
+		}
 		if n > 0 && outcome == api.Cancelled {
 			noteUndo(c, args[0], "cancel")
 		}

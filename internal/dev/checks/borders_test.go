@@ -11,7 +11,7 @@ import (
 )
 
 func TestNothingAboveTheBrokerTakesAHostsLocks(t *testing.T) {
-	below := []string{"broker", "topology", "past", "events", "deadletter", "intake", "store", "timeline", "state", "state/running", "coretest"}
+	below := []string{"broker", "topology", "past", "events", "deadletter", "dryrun", "intake", "store", "timeline", "state", "state/running", "coretest"}
 	locking := regexp.MustCompile(`\.(LockQueues|QueuesInTurn|Transfers\.R?Lock|Topology)\b`)
 	for _, f := range goFiles(t) {
 		if !within(f.dir, "server") || slices.Contains(below, strings.TrimPrefix(f.dir, "server/internal/")) {

@@ -50,8 +50,11 @@ var waysBack = []wayBack{
 	way("rescue", boundLate, unbound, "queues.orders", "rescue --yes"),
 	way("API rescue", boundLate, unbound, "queues.orders", `POST /api/rescue/$vhost {"exchange":"shop"}`),
 
-	{name: "move", lose: movedAway, traits: fromContents, count: "moved", run: "queue move dead orders --json"},
-	{name: "API move", lose: rejected, traits: fromContents | toOrigin, count: "moved", run: `POST /api/queues/$vhost/dead/move {"to_origin":true}`},
+	{name: "move", lose: movedAway, traits: fromContents, count: "moved", run: "queue move dead orders --json", dryRun: "queue move dead orders --json --dry-run"},
+	{
+		name: "API move", lose: rejected, traits: fromContents | toOrigin, count: "moved",
+		run: `POST /api/queues/$vhost/dead/move {"to_origin":true}`, dryRun: `POST /api/queues/$vhost/dead/move/dry-run {"to_origin":true}`,
+	},
 
 	retry("retry", "queue retry dead --yes"),
 	retry("API retry", `POST /api/queues/$vhost/dead/messages/retry {"source":"orders"}`),

@@ -147,6 +147,8 @@ type request struct {
 	memory   *claim  // nil for the operator
 	live     bool    // the answer goes into an event stream
 	bodyRead bool
+
+	warnings []string // about its input
 }
 
 // ServeHTTP serves clients that log in with a name and password, or with a token (API-02).
@@ -337,6 +339,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		answer, err := r.run(e)
 		if err == nil {
 			r.warnOfReverts(w.Header())
+			warnOfInput(w.Header(), r)
 		}
 		a.answer(w, r, answer, err)
 		return

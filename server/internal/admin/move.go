@@ -11,11 +11,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/server/internal/triage"
 )
 
 func pauseQueue(r *request) (any, error)  { return r.pause(true) }
@@ -77,6 +78,14 @@ func moveMessages(r *request) (any, error) {
 		return nil, err
 	}
 	count := min(b.number("count", math.MaxInt), math.MaxInt)
+	limits, dryRun := broker.MoveLimits{Most: int(count), UpTo: b.record("up_to", math.MaxInt64)}, isDryRun(r, b)
+	r.warnings = b.ignored("to_queue", "to_exchange", "routing_key", "to_origin", "count", "up_to", "dry_run")
+	if b.has("routing_key") && !b.has("to_exchange") {
+		r.warnings = append(r.warnings, "the routing key is ignored, because the destination is no exchange")
+	}
+	if dryRun && r.api.Broker.Alarms().Active()&alarm.Disk != 0 {
+		r.warnings = append(r.warnings, diskAlarmWarning)
+	}
 	switch {
 	case b.fault != nil:
 		return nil, b.fault
@@ -92,8 +101,11 @@ func moveMessages(r *request) (any, error) {
 			return err
 		}
 		defer address.close()
-		result, err = c.session.Move(q.Name, int(count), address.of, func() error {
-			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a move writes each message again
+		if dryRun {
+			limits.DryRun, limits.UpTo = broker.NewDryRun(c.Connection), min(limits.UpTo, r.api.Broker.Log().Barrier())
+		}
+		result, err = c.session.Move(q.Name, limits, address.of, func() error {
+			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 && !dryRun { // a move writes each message again
 				return blocked(active)
 			}
 			return cmp.Or(address.err, context.Cause(r.Context()))
@@ -102,15 +114,24 @@ func moveMessages(r *request) (any, error) {
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
 		f := *r.api.failureOf(r, err)
-		if result.Moved > 0 {
+		if result.Moved > 0 && !dryRun {
 			f.reason = fmt.Sprintf("%v; %s already moved", f.reason, units.Count(result.Moved, "message"))
 		}
 		return nil, &f
 	}
 	left := result.Unrouted + result.Refused + result.HeldBack
 	return api.Move{
-		Moved: result.Moved, Left: left, HeldBack: result.HeldBack, Superseded: result.Superseded, Overflowed: result.Overflowed, Full: result.Full,
+		Forecast: forecastOf(limits.DryRun, limits.UpTo),
+		Moved:    result.Moved, Left: left, HeldBack: result.HeldBack, Superseded: result.Superseded, Overflowed: result.Overflowed, Full: result.Full,
 	}, nil
+}
+
+// forecastOf returns the fields that a dry run adds to an answer. d may be nil.
+func forecastOf(d *broker.DryRun, upTo segment.LSN) api.Forecast {
+	if d == nil {
+		return api.Forecast{}
+	}
+	return api.Forecast{DryRun: true, UpTo: uint64(upTo), Effects: d.Effects()}
 }
 
 // moveBytes is the memory that a move or a replay needs for its batch. It needs twice the size of its largest message as well.
@@ -124,6 +145,7 @@ type addresser struct {
 	values  broker.LastValues
 	reserve func(bytes int) error
 	typed   bool  // a person has typed the routing key
+	edits   bool  // the messages are changed on their way
 	largest int   // the size of the largest message so far
 	err     error // why a message got no address; the operation must end
 }
@@ -139,23 +161,43 @@ func (r *request) addresser(c *connection, to *destination) (*addresser, error) 
 
 func (a *addresser) close() { a.heirs.Close() }
 
-// of is a [broker.Addresser].
-func (a *addresser) of(m *message.Message) (to broker.Address, ok bool) {
+// fits reserves the memory for a message, and reports whether the operation can go on.
+func (a *addresser) fits(m *message.Message) bool {
 	if size := m.Size(); a.err == nil && size > a.largest {
 		a.err, a.largest = a.reserve(2*(size-a.largest)), size
 	}
-	if a.err == nil {
-		to, ok, a.err = a.find(m)
+	return a.err == nil
+}
+
+// of is a [broker.Addresser].
+func (a *addresser) of(m *message.Message) (to broker.Address, ok bool) {
+	death := triage.DeathOf(m)
+	if a.fits(m) {
+		to, ok, a.err = a.find(m, &death)
 	}
-	// Under another key than the queue's name a message could forge a topic, so it needs the permission that a binding would.
-	if ok && a.err == nil && to.Queue != "" && to.Key != to.Queue {
-		a.err = a.client.MayUse(access.Write, access.Queue(router.CleanName(to.Queue)))
+	if ok && a.err == nil && to.Queue != "" {
+		a.err = a.authorize(&to, &death)
 	}
 	return to, ok && a.err == nil
 }
 
+// authorize checks the permission on the queue of an address, and sets Returns if that permission suffices. It does for an unchanged
+// message that the broker itself has dead-lettered from there: the user can add nothing that the queue has not had.
+func (a *addresser) authorize(to *broker.Address, death *triage.Origin) error {
+	returns := death.Witness == triage.Broker && death.Queue == to.Queue && !a.edits
+	if !returns && to.Key == to.Queue {
+		return nil
+	}
+	// Under another key than the queue's name a message could forge a topic, so it needs the permission that a binding would.
+	err := a.client.MayUse(access.Write, access.Queue(router.CleanName(to.Queue)))
+	if to.Returns = returns && err == nil; to.Key == to.Queue {
+		return nil
+	}
+	return err
+}
+
 // find returns a message's address. A dead letter has no origin if another user's queue has taken that name.
-func (a *addresser) find(m *message.Message) (to broker.Address, ok bool, err error) {
+func (a *addresser) find(m *message.Message, death *triage.Origin) (to broker.Address, ok bool, err error) {
 	if !a.to.origin {
 		if to = a.to.Address; a.to.keepKey {
 			to.Key = string(m.Keys.RoutingKey())
@@ -163,29 +205,9 @@ func (a *addresser) find(m *message.Message) (to broker.Address, ok bool, err er
 		m.KeyMayBeTopic = a.typed && !a.to.keepKey
 		return to, true, nil
 	}
-	to, ok = origin(m)
-	to.Protects = a.values
+	to, ok = broker.Address{Queue: death.Queue, Key: death.Key, Protects: a.values}, death.Queue != ""
 	if q := a.client.VHost().QueueNamed(router.CleanName(to.Queue)); ok && q != nil {
 		ok, err = a.heirs.Inherits(q, m.Link.Original)
 	}
 	return to, ok, err
-}
-
-// origin returns the queue in which a dead letter last died, and the routing key that it had there. Its present key may be the
-// queue's x-dead-letter-routing-key. A publisher can write x-death too, so nothing in it is taken for granted.
-func origin(m *message.Message) (broker.Address, bool) {
-	p, err := m.Header.Properties()
-	deaths, _ := p.Headers["x-death"].([]any)
-	if err != nil || len(deaths) == 0 {
-		return broker.Address{}, false
-	}
-	last, _ := deaths[0].(amqp.Table)
-	to := broker.Address{Key: string(m.Keys.RoutingKey())}
-	to.Queue, _ = last["queue"].(string)
-	if keys, _ := last["routing-keys"].([]any); len(keys) > 0 {
-		if key, ok := keys[0].(string); ok && len(key) <= math.MaxUint8 {
-			to.Key = key
-		}
-	}
-	return to, to.Queue != "" && len(to.Queue) <= math.MaxUint8
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -73,6 +74,7 @@ func replayMessages(r *request) (any, error) {
 		}
 	} else {
 		maps.Copy(flags, b.selection("select"))
+		r.warnings = selector.Doubts(flags.Get("selector"))
 	}
 	if p.dryRun {
 		flags.Set("show", strconv.Itoa(shownFirst))

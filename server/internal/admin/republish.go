@@ -27,6 +27,7 @@ func republishMessage(r *request) (any, error) {
 		return nil, err
 	}
 	b.need("record")
+	r.warnings = b.ignored(append([]string{"record", "offset", "routing_key"}, editFields...)...)
 	lsn, key, edit := segment.LSN(b.number("record", 0)), b.routingKey(), b.edit()
 	offset := uint64(b.number("offset", -1))
 	if b.fault != nil {

@@ -9,11 +9,9 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/api"
-	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -66,6 +64,7 @@ func (s *queueScan) send(from match, count int, truncate int64) error {
 				continue
 			}
 			if f.written == count {
+				s.stopped = true
 				s.line.Next = strings.TrimSuffix(fmt.Sprintf("%d.%d", m.lsn, m.place), ".0")
 				break
 			}
@@ -115,18 +114,23 @@ func (s *queueScan) group() error {
 				continue
 			}
 			s.line.Matched++
-			groups.Add(m.Key, m.time)
+			groups.Add(m.Key, m.time, "")
 		}
 		return nil
 	})
-	s.line.Gone += max(len(s.records)-s.line.Scanned, 0)
+	s.countMissing()
+	s.setGroups(&groups)
+	return err
+}
+
+func (s *queueScan) setGroups(groups *triage.Groups) {
 	s.line.Ungrouped = groups.Ungrouped
 	for _, g := range groups.Sorted() {
 		s.line.Groups = append(s.line.Groups, api.MessageGroup{
 			Cause: g.Cause, Source: g.Source, Value: g.Value, Messages: g.Messages, First: timeText(g.First), Last: timeText(g.Last),
+			Stays: g.Stays, Left: g.Left,
 		})
 	}
-	return err
 }
 
 func discardMessages(r *request) (any, error) {
@@ -140,96 +144,34 @@ func discardMessages(r *request) (any, error) {
 		if err != nil {
 			return err
 		}
-		return s.take(t, t.Take)
+		if s.line.DryRun {
+			return s.group()
+		}
+		if err = s.each(func(found []match) error { return s.act(t, found) }); err == nil {
+			s.countMissing()
+		}
+		return err
 	}
 	return s, b.fault
 }
 
-func retryMessages(r *request) (any, error) {
-	s, b, err := r.newScan("dry_run", "to_queue", "edit")
-	if err != nil {
-		return nil, err
+// act gives messages to t, and counts the result.
+func (s *queueScan) act(t broker.Triage, found []match) error {
+	lsns := make([]segment.LSN, len(found))
+	for i := range found {
+		lsns[i] = found[i].lsn
 	}
-	s.line.DryRun = b.flag("dry_run", false)
-	var edit *message.Edit
-	if changes := b.nested("edit"); b.has("edit") {
-		edit = new(changes.edit())
-		if b.fail(changes.fault); len(s.records) != 1 {
-			b.fail(badRequest("an edit needs exactly one record"))
-		}
-	}
-	to := destination{origin: true}
-	if b.has("to_queue") {
-		to, err = r.destination(b)
-	}
-	s.work = func() error { return s.retry(&to, edit) }
-	return s, cmp.Or(b.fault, err)
-}
-
-func (s *queueScan) retry(to *destination, edit *message.Edit) error {
-	address, err := s.r.addresser(s.client, to)
-	defer address.close()
-	if err = cmp.Or(err, s.client.MayUse(access.Write, access.Exchange(""))); err != nil {
-		return err
-	}
-	t, err := s.client.session.Retrying(s.queue.Name, func(m *message.Message) (broker.Address, bool) {
-		at, ok := address.of(m)
-		return at, ok && (!to.origin || s.whyStays(at.Queue) == "")
-	}, edit)
-	if err != nil {
-		return err
-	}
-	err = s.take(t, func(lsns []segment.LSN) error {
-		if active := s.r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a retry writes each message again
-			return blocked(active)
-		}
-		if err := t.Take(lsns); err != nil {
-			return err
-		}
-		return address.err
-	})
-	for i := range s.line.Groups {
-		if g := &s.line.Groups[i]; to.origin {
-			if g.Stays = s.whyStays(g.Source); g.Stays != "" {
-				s.line.Left += g.Messages
-			}
-		}
-	}
-	return err
-}
-
-// whyStays says why a dead letter does not return to its source queue, or returns "".
-func (s *queueScan) whyStays(source string) string {
-	vh := s.client.VHost()
-	q := vh.QueueNamed(source)
-	if q == nil {
-		return "there is no source queue"
-	}
-	if rules := vh.QueueRules(q); rules.KeyHeader != "" && !rules.Groups {
-		return "a retry could replace newer last values"
-	}
-	return ""
-}
-
-// take gives the chosen messages to act, which passes them to t. A dry run only counts them.
-func (s *queueScan) take(t broker.Triage, act func([]segment.LSN) error) error {
+	err := t.Take(lsns)
 	l := &s.line
-	if l.DryRun {
-		return s.group()
-	}
-	err := s.each(func(found []match) error {
-		lsns := make([]segment.LSN, len(found))
-		for i := range found {
-			lsns[i] = found[i].lsn
-		}
-		err := act(lsns)
-		result, undo := t.Result() // these counts rely on the sync for which Take has waited
-		l.Matched, l.Done, l.Gone, l.Left = l.Matched+len(found), result.Moved, result.Gone, result.Unrouted+result.Refused+result.HeldBack
-		l.Full, l.Overflowed, l.Undo = result.Full, result.Overflowed, uint64(undo)
-		return err
-	})
-	if err == nil {
-		l.Gone += max(len(s.records)-l.Scanned, 0)
-	}
+	result, undo := t.Result() // these counts rely on the sync for which Take has waited
+	l.Matched, l.Done, l.Gone, l.Left = l.Matched+len(found), result.Moved, result.Gone, result.Unrouted+result.Refused+result.HeldBack
+	l.Full, l.Overflowed, l.Undo = result.Full, result.Overflowed, uint64(undo)
 	return err
+}
+
+// countMissing counts the named records that a complete scan has not found.
+func (s *queueScan) countMissing() {
+	if !s.stopped {
+		s.line.Gone += max(len(s.records)-s.line.Scanned, 0)
+	}
 }

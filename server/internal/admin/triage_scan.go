@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/triage"
 	"github.com/millrace-mq/millrace/wal"
@@ -30,7 +31,7 @@ const (
 )
 
 // filterFields are the fields of a body that choose messages.
-var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "up_to"}
+var filterFields = []string{"selector", "text", "cause", "source", "header", "value", "records", "offsets", "up_to", "since", "until"}
 
 // queueScan is an answer that reads a queue's messages in log order, and reports in lines of [api.TriageLine]. It runs in the broker,
 // unlike a search of the log, because it reads only what the queue's index names, and an action must claim what it finds.
@@ -38,6 +39,7 @@ type queueScan struct {
 	filter  triage.Filter
 	within  segment.Range
 	records []segment.LSN // ascending; nil is all
+	offsets []uint64      // of the messages in those records that are bundles; ascending; nil is all
 	work    func() error
 	quiet   bool // send no progress, so that all lines but the last are messages
 
@@ -48,6 +50,7 @@ type queueScan struct {
 	out      *lines
 	line     api.TriageLine
 	reported time.Time
+	stopped  bool // a page or a limit is full
 	bundles  message.Unbundler
 }
 
@@ -68,12 +71,14 @@ func (r *request) newScan(more ...string) (*queueScan, *body, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	for name := range b.fields {
-		if !slices.Contains(filterFields, name) && !slices.Contains(more, name) {
-			b.fail(badRequest(fmt.Sprintf("unknown field %.100q", name)))
-		}
+	for _, name := range b.unknown(append(more, filterFields...)...) {
+		b.fail(badRequest(fmt.Sprintf("unknown field %.100q", name)))
 	}
-	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords()}
+	s := &queueScan{r: r, filter: b.filter(), records: b.chosenRecords(), offsets: b.chosenOffsets()}
+	s.line.Warnings = selector.Doubts(b.text("selector"))
+	if slices.Contains(more, "dry_run") && s.filter.Header != "" && s.filter.Value == nil {
+		s.warn("without a value, the header only groups the messages, and leaves none out")
+	}
 	s.within = segment.Range{From: 1, To: min(b.record("up_to", math.MaxInt64), r.api.Broker.Log().Barrier())}
 	if n := len(s.records); n > 0 {
 		s.within = segment.Range{From: s.records[0], To: min(s.within.To, s.records[n-1])}
@@ -91,6 +96,14 @@ func (b *body) filter() triage.Filter {
 	f := triage.Filter{Text: []byte(b.text("text")), Header: b.text("header"), Cause: given("cause"), Source: given("source"), Value: given("value")}
 	if f.Value != nil && *f.Value != "" && f.Header == "" {
 		b.fail(badRequest("value needs a header"))
+	}
+	if b.has("since") {
+		f.Since = b.moment("since").UnixMilli()
+	}
+	if b.has("until") {
+		if f.Before = b.moment("until").UnixMilli() + 1; f.Before <= f.Since {
+			b.fail(badRequest("until is before since"))
+		}
 	}
 	if text := b.text("selector"); text != "" {
 		var err error
@@ -115,6 +128,35 @@ func (b *body) chosenRecords() (records []segment.LSN) {
 	return slices.Compact(records)
 }
 
+func (b *body) chosenOffsets() (offsets []uint64) {
+	for _, text := range b.list("offsets") {
+		n, err := strconv.ParseUint(text, 10, 64)
+		if err != nil || !b.has("records") || len(offsets) == maxChosenRecords {
+			b.wrong("offsets", fmt.Sprintf("a list of up to %d stream offsets, beside records", maxChosenRecords))
+			break
+		}
+		offsets = append(offsets, n)
+	}
+	slices.Sort(offsets)
+	return offsets
+}
+
+// hasOffset reports whether the request's offsets include the message at a place in the current record.
+func (s *queueScan) hasOffset(record segment.Record, place int) bool {
+	if s.offsets == nil || !record.IsBundle() {
+		return true
+	}
+	first, _ := s.bundles.Offsets()
+	_, found := slices.BinarySearch(s.offsets, first+uint64(place))
+	return found
+}
+
+func (s *queueScan) warn(text string) {
+	if l := &s.line; len(l.Warnings) < maxWarnings && !slices.Contains(l.Warnings, text) {
+		l.Warnings = append(l.Warnings, text)
+	}
+}
+
 // write implements list. An error after the first change is a line, because the caller needs the record for an undo.
 func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 	ctx, out, end := r.streamLines(w)
@@ -126,9 +168,10 @@ func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 		if !exists || s.queue == nil {
 			return notFound
 		}
-		s.line.Total = shown.Messages()
+		s.line.Total, s.filter.Origins = shown.Messages(), broker.FailureOrigins(c.VHost().Host.Host, s.queue)
 		return s.work()
 	})
+	s.line.Warnings = append(s.line.Warnings, s.filter.Doubts()...)
 	if s.line.Kind = "end"; err != nil {
 		if !out.begun && s.line.Done == 0 || ctx.Err() != nil {
 			return err
@@ -138,12 +181,12 @@ func (s *queueScan) write(w http.ResponseWriter, r *request) error {
 	return out.send(s.line)
 }
 
-// each calls visit with the chosen messages, some at a time, until it fails or has set the next page.
+// each calls visit with the chosen messages, some at a time, until it fails or has stopped the scan.
 func (s *queueScan) each(visit func([]match) error) error {
 	next, err := s.client.Browse(s.queue.Name, queue.BrowsingIn(s.within))
 	var lsns []segment.LSN
 	var found []match
-	for err == nil && s.line.Next == "" {
+	for err == nil && !s.stopped {
 		if len(lsns) == 0 {
 			if lsns, err = next(nil); err != nil || len(lsns) == 0 {
 				break
@@ -175,7 +218,7 @@ func (s *queueScan) appendMatches(found []match, lsns []segment.LSN) (_ []match,
 		}
 		err := view.Read(lsn, func(record segment.Record) error {
 			return s.bundles.Each(record, func(one segment.Record) bool {
-				if key, ok := s.filter.Match(one, now); ok {
+				if key, ok := s.filter.Match(one, now); ok && s.hasOffset(record, place) {
 					found = append(found, match{key, lsn, place, one.Time()})
 				}
 				size, place = size+len(one), place+1

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -128,17 +129,23 @@ func waitingFields(m broker.WaitingMessage) object {
 	return objectOf(w)
 }
 
+// waitingChanger is a connection, or its dry run.
+type waitingChanger interface {
+	ReleaseWaiting(context.Context, string, broker.WaitingQuery) (int, error)
+	DropWaiting(context.Context, string, broker.WaitingQuery) (int, error)
+}
+
 func releaseWaiting(r *request) (any, error) {
-	return r.changeWaiting(api.Released, (*broker.Connection).ReleaseWaiting)
+	return r.changeWaiting(api.Released, waitingChanger.ReleaseWaiting)
 }
 
 func cancelWaiting(r *request) (any, error) {
-	return r.changeWaiting(api.Cancelled, (*broker.Connection).DropWaiting)
+	return r.changeWaiting(api.Cancelled, waitingChanger.DropWaiting)
 }
 
 // changeWaiting applies change to the messages that the body selects. The body must ask for all of them explicitly, so that a misspelt
 // field or an empty list selects none.
-func (r *request) changeWaiting(outcome string, change func(*broker.Connection, context.Context, string, broker.WaitingQuery) (int, error)) (any, error) {
+func (r *request) changeWaiting(outcome string, change func(waitingChanger, context.Context, string, broker.WaitingQuery) (int, error)) (any, error) {
 	if err := r.mayReadQueue(); err != nil {
 		return nil, err
 	}
@@ -148,6 +155,8 @@ func (r *request) changeWaiting(outcome string, change func(*broker.Connection, 
 	}
 	ids, records, all := b.list("message_ids"), b.list("records"), b.flag("all", false)
 	query, err := waitingQuery(b.text("state"), ids, records)
+	dryRun := isDryRun(r, b)
+	query.UpTo, r.warnings = b.record("up_to", math.MaxInt64), b.ignored("message_ids", "records", "all", "state", "up_to", "dry_run")
 	if err := cmp.Or(b.fault, err); err != nil {
 		return nil, err
 	}
@@ -155,12 +164,20 @@ func (r *request) changeWaiting(outcome string, change func(*broker.Connection, 
 		return nil, badRequest("specify exactly one of message_ids, records and all")
 	}
 	var n int
+	var dry *broker.DryRun
 	err = r.connected(func(c *connection) (err error) {
-		n, err = change(c.Connection, r.Context(), r.names["queue"], query)
+		var by waitingChanger = c.Connection
+		if dryRun {
+			dry, query.UpTo = broker.NewDryRun(c.Connection), min(query.UpTo, r.api.Broker.Log().Barrier())
+			by = dry
+		}
+		n, err = change(by, r.Context(), r.names["queue"], query)
 		return err
 	})
-	if n > 0 {
+	if n > 0 && !dryRun {
 		r.api.Logger.Info("waiting messages "+outcome, "count", n, "vhost", r.names["vhost"], "queue", r.names["queue"], "user", r.user.Name)
 	}
-	return object{outcome: n}, err
+	answer := objectOf(forecastOf(dry, query.UpTo))
+	answer[outcome] = n
+	return answer, err
 }

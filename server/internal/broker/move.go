@@ -29,6 +29,13 @@ type Address struct {
 	FollowsCopies bool
 	// Protects is set for dead letters that return to their queue. All addresses of a move or replay must share it.
 	Protects LastValues
+	// Only, unless empty, is the one queue behind Exchange that gets the message.
+	Only string
+	// Returns says that the log shows that the message died in Queue. It then needs write permission on that queue, and not on the default
+	// exchange, which reaches every queue.
+	Returns bool
+	// FromHeaders says that the message has named the address. A refusal then keeps only this message, and does not end the move.
+	FromHeaders bool
 }
 
 // Addresser returns the address of a message, or false if it has none.
@@ -48,7 +55,11 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	} else {
 		p.Keys = amqp.MakeKeys(to.Exchange, to.Key)
 	}
-	if err := c.Rights.mayWrite(p); err != nil {
+	if to.Returns {
+		if err := c.Rights.mayChooseKeys(to.Queue); err != nil {
+			return nil, err
+		}
+	} else if err := c.Rights.mayWrite(p); err != nil {
 		return nil, err
 	}
 	route, err := c.routes.find(p, p.FurtherKeys())
@@ -60,6 +71,9 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	}
 	if route, err = c.routes.addTopicRoute(p, route, c.Permits); err != nil {
 		return nil, err
+	}
+	if to.Only != "" {
+		route = route.Without(c.host, func(q *queue.Queue) bool { return q.Name != to.Only })
 	}
 	if to.Queue != "" && route.Reached() {
 		p.Keys = amqp.MakeKeys("", to.Key)
@@ -77,6 +91,14 @@ type MoveResult struct {
 	Gone       int      // had left their queue, or the log
 	Full       []string // queues that refused a message
 	Overflowed []string // queues that got more than their length limits, and drop or dead-letter the excess
+	Denied     error    // the first refusal of an address with FromHeaders; such messages count as Unrouted
+}
+
+// MoveOptions are the optional parts of a move or a retry.
+type MoveOptions struct {
+	Edit   *message.Edit
+	DryRun *DryRun                           // gets the messages, which stay where they are
+	Stays  func(lsn segment.LSN, why string) // hears of each ready message that does not move
 }
 
 func (r *MoveResult) noteOverflow(q *queue.Queue) {
@@ -88,10 +110,10 @@ func (r *MoveResult) noteOverflow(q *queue.Queue) {
 // mover copies messages of the log to other queues, and removes them from their source in the same batch. The connection's reader
 // owns it.
 type mover struct {
+	MoveOptions
 	session *Session
 	source  *queue.Queue  // nil in a replay
 	address Addresser     // nil discards the messages
-	edit    *message.Edit // usually nil
 	audit   *state.Change // nil in a replay, and while the cluster cannot log it
 	result  MoveResult
 	first   segment.LSN // the first record that removed messages from the source
@@ -115,16 +137,24 @@ const movedAtOnce = 256
 // errDestinationChanged refuses a batch: one of its queues has filled up, got a new last value or been deleted since it was staged.
 var errDestinationChanged = errors.New("destination has changed")
 
-// Move moves a queue's ready messages in order. The argument most limits how many it tries. A message leaves the queue and enters all
+// MoveLimits restrict a move.
+type MoveLimits struct {
+	Most   int         // how many messages it tries
+	UpTo   segment.LSN // it leaves out later records, unless this is 0
+	DryRun *DryRun     // nil for a real move
+}
+
+// Move moves a queue's ready messages in order. A message leaves the queue and enters all
 // queues at its address in one batch of the log. If any of them refuses, or there is none but the source, the message stays untouched, and
 // so does the rest of its group. proceed is called before each batch and ends the move with an error. The result is valid with an error
 // too.
-func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
+func (s *Session) Move(name string, limits MoveLimits, to Addresser, proceed func() error) (MoveResult, error) {
 	m, err := s.newMover(name, to, schema.Moved)
 	if err != nil {
 		return MoveResult{}, err
 	}
-	vh, source := s.connection.vhost, m.source
+	m.DryRun = limits.DryRun
+	vh, source, most := s.connection.vhost, m.source, limits.Most
 	if err := m.findHeldGroups(); err != nil {
 		return m.result, err
 	}
@@ -143,6 +173,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 			if len(rest) == 0 {
 				return m.result, vh.broker.awaitCommitted() // another move may have emptied the queue
 			}
+			rest = slices.DeleteFunc(rest, func(lsn segment.LSN) bool { return limits.UpTo != 0 && lsn > limits.UpTo })
 		}
 		if err := proceed(); err != nil {
 			return m.result, err
@@ -243,13 +274,12 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		return m.passOver(view, lsn)
 	}
 	if m.staying.has(m.record) {
-		r.HeldBack++
+		m.stay(&r.HeldBack, "an earlier message of the same group stays")
 		return nil
 	}
 	to, known := m.address(&p)
 	if !known {
-		r.Unrouted++
-		m.staying.add(m.record)
+		m.stay(&r.Unrouted, "there is no destination")
 		return nil
 	}
 	if err := m.applyEdit(&p); err != nil {
@@ -260,31 +290,53 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, place int, r *MoveResult)
 		return fmt.Errorf("record %d: %w", lsn, err)
 	}
 	route, err := c.routeMoved(&p, to)
+	if err != nil && to.FromHeaders {
+		r.Denied = cmp.Or(r.Denied, err)
+		m.stay(&r.Unrouted, RefusalText(err))
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	if !route.Without(c.host, func(q *queue.Queue) bool { return q == m.source }).Reached() {
-		r.Unrouted++
-		m.staying.add(m.record)
+		m.stay(&r.Unrouted, "no other queue would get them")
 		return nil
 	}
 	m.values = to.Protects
 	if ok, err := m.values.stage(c.vhost, route, m.record); !ok {
-		r.Unrouted++
 		r.Superseded++
-		m.staying.add(m.record)
+		m.stay(&r.Unrouted, "the queue has newer last values")
 		return err
 	}
-	switch a := m.admit(&p, route, r); {
+	if m.DryRun != nil {
+		m.predict(&p, route, r)
+		return nil
+	}
+	return m.stageRouted(view, lsn, &p, route, r)
+}
+
+// stay counts the current message as one that does not move.
+func (m *mover) stay(count *int, why string) {
+	*count++
+	m.staying.add(m.record)
+	if m.Stays != nil {
+		m.Stays(segment.Record(m.record).LSN(), why)
+	}
+}
+
+// stageRouted adds a message to the batch if its queues have room.
+func (m *mover) stageRouted(view *wal.View, lsn segment.LSN, p *message.Message, route *state.Route, r *MoveResult) error {
+	c := m.session.connection
+	switch a := m.admit(p, route, r); {
 	case a.Refused:
-		r.Refused++
-		m.staying.add(m.record)
+		m.stay(&r.Refused, "a queue is full")
 	case !m.claim(lsn, p.Time):
 		r.Gone++
 		return m.passOver(view, lsn)
 	default:
-		if m.session.countPublish(&p, route); len(a.Open.Queues) > 0 {
-			m.batch.Publish(c.host, &p, a.Open)
+		m.session.countPublish(p, route)
+		if len(a.Open.Queues) > 0 {
+			m.batch.Publish(c.host, p, a.Open)
 		}
 		a.StageLetters(&m.batch, c.host)
 		for _, q := range a.Full {
@@ -367,6 +419,9 @@ func (m *mover) claim(lsn segment.LSN, now int64) bool {
 // commit appends the batch and returns its last record, or 0 if it is empty. It notes overflowing queues in r.
 func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	c := m.session.connection
+	if m.DryRun != nil {
+		return 0, m.DryRun.EndBatch()
+	}
 	if err := c.Flush(); err != nil || m.batch.Messages()+len(m.claims) == 0 { // counts and traces
 		return 0, err
 	}
@@ -385,7 +440,7 @@ func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 			m.claims[i].Finish()
 		}
 	}
-	if m.first = cmp.Or(m.first, stored.Last); m.edit != nil {
+	if m.first = cmp.Or(m.first, stored.Last); m.Edit != nil {
 		c.notePublisherLocked(&m.batch, stored)
 	}
 	m.claims = m.claims[:0]

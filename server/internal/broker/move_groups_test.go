@@ -44,7 +44,7 @@ func TestMoveLeavesTheGroupOfAnUnroutableMessage(t *testing.T) {
 	c := coretest.Open(t).Client()
 	fillGroups(c, "a1 a2 b1")
 	calls := 0
-	_, err := c.Ch.Move("source", math.MaxInt, func(*message.Message) (broker.Address, bool) {
+	_, err := c.Ch.Move("source", broker.MoveLimits{Most: math.MaxInt}, func(*message.Message) (broker.Address, bool) {
 		calls++
 		return broker.Address{Queue: "target"}, calls > 1
 	}, func() error { return nil })

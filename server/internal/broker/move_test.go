@@ -54,7 +54,7 @@ func TestAFailedMoveLeavesItsSourceAsItWas(t *testing.T) {
 		}), broker.MoveResult{Unrouted: 3})
 
 		stopped := errors.New("stopped")
-		if _, err := c.Ch.Move("source", 3, nil, func() error { return stopped }); err != stopped {
+		if _, err := c.Ch.Move("source", broker.MoveLimits{Most: 3}, nil, func() error { return stopped }); err != stopped {
 			t.Errorf("a stopped move returns %v", err)
 		}
 	}

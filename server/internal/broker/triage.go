@@ -2,8 +2,10 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/millrace-mq/millrace/internal/message"
+	"github.com/millrace-mq/millrace/internal/refusal"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -13,13 +15,16 @@ import (
 // Triage retries or discards chosen messages of one queue. All its calls make one entry of the audit trail, and one loss for an undo.
 type Triage struct{ mover *mover }
 
-// Retrying returns a Triage that moves messages as [Session.Move] does. edit may be nil.
-func (s *Session) Retrying(name string, to Addresser, edit *message.Edit) (Triage, error) {
+// Retrying returns a Triage that moves messages as [Session.Move] does.
+func (s *Session) Retrying(name string, to Addresser, how MoveOptions) (Triage, error) {
 	m, err := s.newMover(name, to, schema.Retried)
-	if err == nil {
-		m.edit, err = edit, m.findHeldGroups()
+	if err != nil {
+		return Triage{}, err
 	}
-	return Triage{m}, err
+	if m.MoveOptions = how; m.Edit != nil && m.audit != nil {
+		m.audit.Note.Edited = m.Edit.Parts()
+	}
+	return Triage{m}, m.findHeldGroups()
 }
 
 // Discarding returns a Triage that removes messages without dead-lettering them. The user must be allowed to undo that.
@@ -64,10 +69,10 @@ func (m *mover) stageDiscard(lsn segment.LSN, r *MoveResult) {
 
 // applyEdit edits a message. The result must pass the checks of a publish, but stays linked to its original, so that an undo finds it.
 func (m *mover) applyEdit(p *message.Message) error {
-	if m.edit == nil {
+	if m.Edit == nil {
 		return nil
 	}
-	edited, err := m.edit.Apply(p, p.Keys)
+	edited, err := m.Edit.Apply(p, p.Keys)
 	if err != nil {
 		return err
 	}
@@ -77,4 +82,12 @@ func (m *mover) applyEdit(p *message.Message) error {
 	*p = edited
 	_, err = c.routes.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	return cmp.Or(err, message.CheckHeaderSize(&p.Header), p.CheckExpiration(), c.Rights.checkUser(p))
+}
+
+// RefusalText returns the reason for which an address was refused. A client must not see the text of any other error.
+func RefusalText(err error) string {
+	if refused, ok := errors.AsType[*refusal.Error](err); ok {
+		return refused.Text
+	}
+	return "the destination was refused"
 }

@@ -43,6 +43,7 @@ type WaitingQuery struct {
 	MessageIDs []string
 	Records    []segment.LSN
 	After      segment.LSN
+	UpTo       segment.LSN // the last record, unless it is 0
 }
 
 // waitersAtOnce is how many waiting messages are handled before others get the state lock.
@@ -146,6 +147,9 @@ func (c *Connection) eachWaiting(ctx context.Context, name string, query Waiting
 	}
 	filter := newWaiterFilter(query)
 	after, last := query.After, vh.broker.log.Barrier()
+	if query.UpTo != 0 {
+		last = min(last, query.UpTo)
+	}
 	if len(query.Records) > 0 && len(query.MessageIDs) == 0 {
 		after, last = max(after, max(slices.Min(query.Records), 1)-1), min(last, slices.Max(query.Records))
 	}

@@ -77,7 +77,7 @@ func (c *Client) Empty(queueName string) string {
 
 // MoveAll moves all messages of a queue. before, if not nil, is called before each message is routed.
 func (c *Client) MoveAll(from string, to broker.Address, before func()) (broker.MoveResult, error) {
-	return c.Ch.Move(from, math.MaxInt, func(*message.Message) (broker.Address, bool) {
+	return c.Ch.Move(from, broker.MoveLimits{Most: math.MaxInt}, func(*message.Message) (broker.Address, bool) {
 		if before != nil {
 			before()
 		}

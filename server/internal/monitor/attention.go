@@ -91,7 +91,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 		awaitSecondLook(ctx)
 		queues = m.Queues(pass)
 	}
-	all = append(all, growing(queues)...)
+	all = append(all, m.growing(queues)...)
 	all = append(all, parked(queues)...)
 	all = append(all, m.misreadHeaders(pass)...)
 	all = append(all, m.overdueTransactions(pass)...)
@@ -133,13 +133,16 @@ func some(found []Finding) []Finding {
 	if len(found) <= findingsOfKind {
 		return found
 	}
-	more := len(found) - findingsOfKind
+	more, advice := len(found)-findingsOfKind, found[0].Advice
+	if found[0].DeadLetters { // its advice may not fit the others
+		advice = "'millrace queue ls' lists them"
+	}
 	found = found[:findingsOfKind:findingsOfKind]
-	return append(found, Finding{Kind: found[0].Kind, Text: fmt.Sprintf("and %d more of this kind", more), Advice: found[0].Advice})
+	return append(found, Finding{Kind: found[0].Kind, Text: fmt.Sprintf("and %d more of this kind", more), Advice: advice})
 }
 
 // growing finds queues with a growing or stuck backlog.
-func growing(all []Queue) []Finding {
+func (m *Monitor) growing(all []Queue) []Finding {
 	byKind := make(map[string][]Finding)
 	slices.SortStableFunc(all, func(a, b Queue) int { return cmp.Compare(b.Ready+b.Unsettled, a.Ready+a.Unsettled) })
 	for i := range all {
@@ -147,6 +150,11 @@ func growing(all []Queue) []Finding {
 		f, ok := q.finding()
 		if ok {
 			f.VHost, f.Queue = q.VHost, q.Name
+			if f.Kind == NoConsumer || f.Kind == SlowConsumers && !q.Paused && q.Waiting.BlockedGroups == 0 {
+				if len(byKind[f.Kind]) < findingsOfKind { // the others are only counted
+					m.explainDeadLetters(&f, q)
+				}
+			}
 			byKind[f.Kind] = append(byKind[f.Kind], f)
 		}
 	}

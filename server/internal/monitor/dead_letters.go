@@ -1,10 +1,16 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/triage"
 )
 
 // droppedLetters finds the dead letters that a queue should have got, and did not.
@@ -26,4 +32,43 @@ func (m *Monitor) droppedLetters(pass func(string) bool) (found []Finding) {
 		}
 	}
 	return some(found)
+}
+
+// explainDeadLetters rewrites the finding of a growing queue if most of its latest messages have failed elsewhere. The fault is then in
+// their source, and unbinding this queue would lose them.
+func (m *Monitor) explainDeadLetters(f *Finding, q *Queue) {
+	const namedSources = 3
+	origins := broker.RecentOrigins(m.broker, q.host, q.live)
+	counts, causes, failed := map[string]int{}, map[string]string{}, 0
+	for _, o := range origins {
+		// A queue with consumers may be the work queue to which expired or retried messages return.
+		if o.Witness == triage.Nobody || o.Queue == q.Name || q.Consumers > 0 && o.Cause == queue.CauseExpired.String() {
+			continue
+		}
+		// Users who may not read the queue see this finding, so it quotes no text that a publisher has written.
+		if failed++; q.host.QueueNamed(o.Queue) != nil {
+			counts[o.Queue]++
+			if causes[o.Queue] = "failed"; o.Witness == triage.Broker {
+				causes[o.Queue] = o.Cause
+			}
+		}
+	}
+	if 2*failed <= len(origins) {
+		return
+	}
+	sources := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	f.DeadLetters = true
+	f.Text += "; they are dead letters"
+	for i, name := range sources[:min(len(sources), namedSources)] {
+		if i == 0 {
+			f.Source = name
+		} else {
+			f.Text += " and"
+		}
+		f.Text += fmt.Sprintf(" from queue %q (%s)", name, causes[name])
+	}
+	f.Advice = "see why they failed with 'millrace queue groups'; fix the cause, then return them with 'millrace queue retry'"
+	if causes[f.Source] == queue.CauseExpired.String() { // the source may only delay them
+		f.Advice += ". If they are meant for this queue, start its consumer"
+	}
 }

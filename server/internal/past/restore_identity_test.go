@@ -168,7 +168,7 @@ func TestRestoresCountAMovedMessageAsItsOriginal(t *testing.T) {
 	back := func(*message.Message) (broker.Address, bool) {
 		return broker.Address{Exchange: "amq.direct", Key: "k"}, true
 	}
-	result, err := c.Ch.Move("dead", 1, back, func() error { return nil })
+	result, err := c.Ch.Move("dead", broker.MoveLimits{Most: 1}, back, func() error { return nil })
 	coretest.Want(t, "moved", fmt.Sprint(result.Moved, err), fmt.Sprint(1, nil))
 	c.UndoLast("work", past.Rejection)
 	backfill(c, "amq.direct", "late", "k")

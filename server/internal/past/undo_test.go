@@ -145,7 +145,7 @@ func TestUndoOfAMoveTakesItsCopiesBack(t *testing.T) {
 	c.SendTransient("q", "transient")
 	toWrong := func(*message.Message) (broker.Address, bool) { return broker.Address{Queue: "wrong"}, true }
 	for _, name := range []string{"other", "q"} {
-		_, err := c.Ch.Move(name, 10, toWrong, func() error { return nil })
+		_, err := c.Ch.Move(name, broker.MoveLimits{Most: 10}, toWrong, func() error { return nil })
 		coretest.Want(t, "move", err, nil)
 	}
 	coretest.Want(t, "kind", c.UndoLast("q", "").Kind, past.Move)
@@ -275,7 +275,7 @@ func TestUndoTakesBackACopyThatIsMovingOn(t *testing.T) {
 	c.MoveTo("a", c.Durable("b"))
 	c.Durable("c")
 	operator, undone, addressed := c.F.Client(), make(chan error, 1), 0
-	_, err := c.Ch.Move("b", 2, func(*message.Message) (broker.Address, bool) {
+	_, err := c.Ch.Move("b", broker.MoveLimits{Most: 2}, func(*message.Message) (broker.Address, bool) {
 		if addressed++; addressed == 2 { // the move has taken the first message
 			go func() {
 				_, err := operator.Undo(past.Query{Queue: "a"}, false)

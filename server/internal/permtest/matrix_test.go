@@ -50,7 +50,7 @@ var (
 func shows(text string) effect { return effect{shows: text, silent: true} }
 
 func allRows() []row {
-	return slices.Concat(routeRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
+	return slices.Concat(routeRows(), retryRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
 		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), mqttGatewayRows(), stompRows(),
 		streamRows(), streamRouteRows(), shovelRows(), listenerRows())
 }

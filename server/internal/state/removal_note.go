@@ -14,11 +14,15 @@ type RemovalNote struct {
 	To    []string // where the messages went
 	// Resumes says that the note adds to the previous one of its operation, which takes several batches.
 	Resumes bool
+	Edited  string // the parts of a retried message that were changed
 }
 
 func (c *Change) appendRemovalNote(dst []byte) []byte {
 	n := c.Note
 	dst = c.By.AppendTo(dst)
+	if n.Edited != "" {
+		dst = amqp.AppendTextField(dst, "edited", n.Edited)
+	}
 	dst = amqp.AppendTextField(dst, "how", string(n.How))
 	dst = amqp.AppendInt64Field(dst, "messages", int64(n.Count))
 	dst = amqp.AppendTextField(dst, "name", n.Name)

@@ -24,26 +24,47 @@ type Filter struct {
 	Header   string // gives [Key.Value]
 
 	Cause, Source, Value *string // nil is any
+	Origins              Origins // gives the cause and the source
+
+	Since, Before int64 // bound the time at which a message entered the queue, in ms; 0 is no bound
+
+	evidence evidence
 }
 
 // Match reports whether the filter chooses a message, and returns its key. now is in ms.
 func (f *Filter) Match(record segment.Record, now int64) (Key, bool) {
 	m, err := message.Stored(record)
-	if err != nil {
+	if at := record.Time(); err != nil || at < f.Since || f.Before != 0 && at >= f.Before {
 		return Key{}, false
 	}
 	header, _ := amqp.ParseHeader(m.VisibleHeader()) // a filter must not reveal the headers that consumers do not get
-	key := Key{Cause: textOf(message.LastDeath(&header, "reason")), Source: textOf(message.LastDeath(&header, "queue"))}
+	key := f.keyOf(m)
 	if table, _ := header.Headers(); f.Header != "" {
-		value, _, _ := table.Lookup(f.Header)
-		key.Value = textOf(value)
+		value, found, _ := table.Lookup(f.Header)
+		key.Value, f.evidence.hasHeader = textOf(value), f.evidence.hasHeader || found
 	}
-	if differs(f.Cause, key.Cause) || differs(f.Source, key.Source) || differs(f.Value, key.Value) ||
-		!bytes.Contains(m.Keys, f.Text) && !bytes.Contains(header.Raw, f.Text) && !bytes.Contains(m.Body[0], f.Text) {
+	f.evidence.noteNames(f.Selector, record, now)
+	if differs(f.Cause, key.Cause) || differs(f.Source, key.Source) || differs(f.Value, key.Value) {
+		return key, false
+	}
+	if !bytes.Contains(m.Keys, f.Text) && !bytes.Contains(header.Raw, f.Text) && !bytes.Contains(m.Body[0], f.Text) {
+		f.evidence.noteMiss(&header)
 		return key, false
 	}
 	matches, _ := message.Evaluate(f.Selector, record, now, 0)
+	if matches && len(f.Text) > 0 {
+		f.evidence.noteText(f.Text, &m, &header)
+	}
 	return key, matches
+}
+
+// keyOf returns a message's cause and source. For the broker's own dead letters it decodes nothing else, because a scan reads millions.
+func (f *Filter) keyOf(m message.Message) Key {
+	if m.Flags&segment.FlagDeadLettered != 0 {
+		return Key{Cause: textOf(message.LastDeath(&m.Header, "reason")), Source: textOf(message.LastDeath(&m.Header, "queue"))}
+	}
+	origin := f.Origins.Of(new(m))
+	return Key{Cause: origin.Cause, Source: origin.Source()}
 }
 
 func differs(wanted *string, has string) bool { return wanted != nil && *wanted != has }
@@ -59,4 +80,12 @@ func textOf(v amqp.Value) string {
 		}
 	}
 	return strings.ToValidUTF8(string(text[:min(len(text), maxPart)]), "\uFFFD")
+}
+
+// cut is textOf for a string. The result does not keep a longer text alive.
+func cut(text string) string {
+	if len(text) > maxPart {
+		text = strings.Clone(text[:maxPart])
+	}
+	return strings.ToValidUTF8(text, "\uFFFD")
 }

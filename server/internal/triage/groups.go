@@ -13,7 +13,9 @@ const MaxGroups = 1000
 type Group struct {
 	Key
 	Messages    int
-	First, Last int64 // in ms
+	First, Last int64  // in ms
+	Left        int    // messages that a retry would leave
+	Stays       string // the reason for the first of them
 }
 
 // Groups counts messages by their keys. The zero value is empty.
@@ -22,17 +24,23 @@ type Groups struct {
 	byKey     map[Key]*Group
 }
 
-// Add counts a message that entered its queue at a time.
-func (all *Groups) Add(key Key, at int64) {
-	switch g := all.byKey[key]; {
-	case g != nil:
-		g.Messages, g.First, g.Last = g.Messages+1, min(g.First, at), max(g.Last, at)
-	case len(all.byKey) == MaxGroups:
-		all.Ungrouped++
-	case all.byKey == nil:
-		all.byKey = map[Key]*Group{key: {key, 1, at, at}}
-	default:
-		all.byKey[key] = &Group{key, 1, at, at}
+// Add counts a message that entered its queue at a time. stays is why a retry would leave it, or empty.
+func (all *Groups) Add(key Key, at int64, stays string) {
+	g := all.byKey[key]
+	if g == nil {
+		if len(all.byKey) == MaxGroups {
+			all.Ungrouped++
+			return
+		}
+		if all.byKey == nil {
+			all.byKey = make(map[Key]*Group)
+		}
+		g = &Group{Key: key, First: at}
+		all.byKey[key] = g
+	}
+	g.Messages, g.First, g.Last = g.Messages+1, min(g.First, at), max(g.Last, at)
+	if stays != "" {
+		g.Left, g.Stays = g.Left+1, cmp.Or(g.Stays, stays)
 	}
 }
 

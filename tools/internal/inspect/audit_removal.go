@@ -15,12 +15,14 @@ type removalNote struct {
 	how     schema.Removal
 	count   int64
 	to      []string
+	edited  string
 	resumes bool // it is a later batch of a move
 }
 
 func readRemovalNote(t amqp.Table) removalNote {
 	f := &schema.Fields{Table: t}
 	n := removalNote{how: schema.Removal(f.Text("how")), count: f.Int("messages"), resumes: schema.Optional[bool](f, "resumes")}
+	n.edited = schema.Optional[string](f, "edited")
 	for _, place := range schema.Optional[[]any](f, "to") {
 		if name, ok := place.(string); ok {
 			n.to = append(n.to, name)
@@ -37,10 +39,14 @@ func (n *removalNote) String() string {
 	case schema.DeletedSessions:
 		return units.Count(n.count, "session")
 	}
-	if len(n.to) == 0 {
-		return units.Count(n.count, "message")
+	text := units.Count(n.count, "message")
+	if len(n.to) > 0 {
+		text += " to " + display.Names(n.to)
 	}
-	return units.Count(n.count, "message") + " to " + display.Names(n.to)
+	if n.edited != "" {
+		text += "; edited: " + n.edited
+	}
+	return text
 }
 
 // absorb adds the next entry to d, and reports true, if that is a later batch of the same move, or the note of the same decision.

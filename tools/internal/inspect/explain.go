@@ -143,6 +143,7 @@ type explanation struct {
 	story         *history.Story
 	origin        origin
 	publisher     *explainPublisher // nil if unknown
+	edit          *logscan.Edit     // of the message or its original, or nil
 	duplicates    duplicates
 	deaths        map[segment.LSN]string // why it died, by successor
 	last          segment.LSN            // how far the log was read
@@ -227,7 +228,8 @@ func explainOne(reader *logscan.Reader, ref messageRef, restored segment.LSN) (*
 	}
 	e.story.EndIn(former, history.Moment{LSN: e.last, Time: e.end})
 	e.names = reader.Topology
-	if p, in := reader.PublisherOf(lsn); p != nil {
+	p, in, edit := reader.PublisherOf(lsn)
+	if e.edit = edit; p != nil {
 		e.publisher = &explainPublisher{p.User, p.Connection, p.Peer, in}
 	}
 	e.findDeathReasons(reader)

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
+	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -41,6 +42,7 @@ type (
 		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 
 		Publisher *explainPublisher `json:"publisher,omitempty"`
+		Edit      *logscan.Edit     `json:"edit,omitempty"` // Publisher is then the editor
 		Gap       *api.HistoryGap   `json:"history_gap,omitempty"`
 	}
 	explainPublisher struct {
@@ -136,7 +138,7 @@ func (e *explanation) message() explainMessage {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Gap: e.gap(),
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held, Publisher: e.publisher, Edit: e.edit, Gap: e.gap(),
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -176,16 +178,32 @@ func (e *explanation) describeMessage(b *strings.Builder, out terminal.Terminal)
 		fmt.Fprintf(b, ", group %q", m.Group)
 	}
 	b.WriteByte('\n')
-	if p := m.Publisher; p != nil {
+	if m.Edit != nil {
+		describeEdit(b, m.Edit, m.Publisher)
+	} else if p := m.Publisher; p != nil {
 		fmt.Fprintf(b, "Published by user %s, connection %s\n", display.Name(p.User), display.Name(strings.TrimSpace(p.Connection+" "+p.Peer)))
 	}
 	if m.FromLSN != 0 {
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, display.Name(m.FromQueue))
+	} else if m.Edit != nil && m.Edit.Record == m.LSN {
+		return
 	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
 		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
 		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")
 	}
+}
+
+// describeEdit writes who has changed a message. editor may be nil.
+func describeEdit(b *strings.Builder, edit *logscan.Edit, editor *explainPublisher) {
+	b.WriteString("Edited")
+	if edit.User != "" {
+		b.WriteString(" by user " + display.Name(edit.User))
+	}
+	if editor != nil {
+		b.WriteString(", connection " + display.Name(strings.TrimSpace(editor.Connection+" "+editor.Peer)))
+	}
+	fmt.Fprintf(b, ": a retry changed the %s of message %d\n", terminal.Safe(edit.Changed), edit.Original)
 }
 
 // describeRouting writes the exchanges, bindings and queues of the message.

@@ -3,7 +3,6 @@ package inspect
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -214,9 +213,6 @@ func (o *searchOutput) message(group int, m *searchLine) error {
 	return display.Print(o.command.OutOrStdout(), b.String()+"\n")
 }
 
-// comparesWithName matches a selector such as tenant = "north", which is valid but compares two headers.
-var comparesWithName = regexp.MustCompile(`[=<>]\s*"`)
-
 // end prints the totals of the searches that have not failed.
 func (o *searchOutput) end(searches []*groupSearch) error {
 	o.closeBar()
@@ -239,9 +235,6 @@ func (o *searchOutput) end(searches []*groupSearch) error {
 	case o.flags.asJSON || len(searches) == 0:
 		return nil
 	case o.found == 0:
-		if comparesWithName.MatchString(o.command.Flag("selector").Value.String()) {
-			display.Warn(o.command, "in a selector, double quotes enclose a header's name; put text in single quotes")
-		}
 		return display.Printf(o.command.OutOrStdout(), "No match in %s.\n", units.Count(searched, "message"))
 	}
 	more, options := "", groupOption(o.command)

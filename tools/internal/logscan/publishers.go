@@ -22,18 +22,24 @@ func (r *Reader) maySee(p *segment.Publisher) bool {
 func (r *Reader) SeesAllPublishers() bool { return !r.Restricted() || r.only.viewer == api.AnyLogin }
 
 // PublisherOf returns who published a message or, if the broker has copied it, its original. in is the record that was published. The
-// publisher is nil if the log does not say, or the user may not see it.
-func (r *Reader) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.LSN) {
+// publisher is nil if the log does not say, or the user may not see it. If that record is an edit, its publisher is the editor.
+func (r *Reader) PublisherOf(lsn segment.LSN) (_ *segment.Publisher, in segment.LSN, _ *Edit) {
 	for i := 0; i < maxCopies && lsn != 0; i++ {
 		p, original := r.ownPublisher(lsn)
-		if p != nil && !r.maySee(p) {
-			break
-		} else if p != nil {
-			return p, lsn
+		edit := r.notedEdit(lsn)
+		if p == nil && edit == nil {
+			lsn = original
+			continue
 		}
-		lsn = original
+		if p == nil || !r.maySee(p) {
+			return nil, 0, edit
+		}
+		if edit != nil {
+			edit.User = p.User
+		}
+		return p, lsn, edit
 	}
-	return nil, 0
+	return nil, 0, nil
 }
 
 // ownPublisher finds the publisher of one record. Of the copies, only a moved one can have a publisher: the user who has edited it.
