@@ -20,6 +20,7 @@ func floodAway(t *testing.T, b *brokertest.Broker, dirs ...string) {
 	t.Helper()
 	c, landmark := b.Connect(t), rand.Text()
 	defer c.Disconnect()
+	c.ConfirmMode()
 	b.Operate(t, "queue", "declare", "flood")
 	pass := func(body string) {
 		c.SendConfirmed("", "flood", brokertest.Persistent(body))
@@ -43,6 +44,7 @@ func liveThroughIncidents(t *testing.T, b *brokertest.Broker, dirs ...string) {
 	b.Operate(t, "policy", "set", "week", "^orders$", "history-time=7d")
 	c := b.Connect(t)
 	defer c.Disconnect()
+	c.ConfirmMode()
 	for _, name := range []string{"orders", "purged", "deleted"} {
 		b.Operate(t, "queue", "declare", name)
 		b.Operate(t, "binding", "add", "amq.direct", name, "created")
@@ -74,6 +76,7 @@ func wantTheWayBack(t *testing.T, b *brokertest.Broker) {
 		}
 	}
 	c := b.Connect(t)
+	c.ConfirmMode()
 	c.WantReady("orders", 0)
 	c.WantReady("purged", 0)
 	b.Operate(t, "queue", "declare", "replayed")
