@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -107,7 +108,9 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 			}
 			lines = append(lines, line)
 		}
-	}, func(cfg *server.Config) { cfg.Stream.Listen = streams })
+	}, func(cfg *server.Config) {
+		cfg.Stream.Listen, cfg.SegmentSize, cfg.RetainBytes, cfg.CheckpointEvery = streams, 256<<10, 256<<10, 10*time.Millisecond
+	})
 	at := " --data " + b.Data
 	runAll(t, "queue declare orders"+at, "queue declare secret"+at, "queue publish orders order-1"+at, "queue publish orders order-2"+at,
 		"queue publish secret order-3"+at, "user add ann --tags management"+at, "permission set ann ^$ ^$ ^orders$"+at)
@@ -142,6 +145,14 @@ func TestLogCommandsAnswerTheQueriesOfTheAPI(t *testing.T) {
 	c.Must(streamwire.DeclarePublisher, uint8(0), "", "events")
 	c.Publish(streamtest.Numbered(70, 73)...)
 	ask("guest", "/api/search?text=m7&limit=1", "", `"m70"`) // a page ends only with its record
+	runAll(t, "queue declare flood"+at)
+	brokertest.Eventually(t, "the history to move on", func() bool {
+		runAll(t, "queue publish flood "+strings.Repeat("x", 100_000)+at)
+		ask("guest", "/api/queues/%2F/flood/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`, "xxx")
+		ask("ann", "/api/search?text=nothing", "", `"found":0`)
+		return lines[len(lines)-1].Gap != nil
+	})
+	ask("ann", "/api/search?text=nothing", "", `"history_gap"`)
 
 	for field := range reflect.TypeFor[api.LogLine]().Fields() {
 		if _, ok := printed[field.Tag.Get("json")]; !ok {

@@ -33,6 +33,14 @@ groups:
           summary: "{{ $labels.instance }} is low on disk space: publishers are blocked"
           description: Consume or purge queued messages, lower --retain-bytes, or free disk space.
 
+      - alert: MillraceHistoryShort
+        expr: millrace_history_short{job="millrace"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot keep its {{ $labels.kind }} history for the configured time"
+          description: Add disk space, or lower the time. millrace attention names the setting and the queues.
+
       - alert: MillraceDiskFills
         # A follower of an older version reports no limit, so 0 stands in for it.
         expr: >-

@@ -208,6 +208,17 @@ tests:
           - {labels: '{alertname="MillraceGroupNoLeader",raft_group="0"}', value: 1}
           - {labels: '{alertname="MillraceGroupLagging",raft_group="1"}', value: 1}
 
+  - name: history
+    interval: 1m
+    input_series:
+      - {series: 'millrace_history_short{job="millrace",instance="a",kind="messages"}', values: '0x10'}
+      - {series: 'millrace_history_short{job="millrace",instance="a",kind="undo"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="MillraceHistoryShort",kind="undo"}', value: 1}
+
   - name: continuous backup
     interval: 1m
     input_series:

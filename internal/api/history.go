@@ -32,3 +32,11 @@ func (g *HistoryGap) Later(other *HistoryGap) *HistoryGap {
 	}
 	return g
 }
+
+// HistoryReach is the field millrace_history of the overview: the times since which the log has all messages, the losses for an undo,
+// and the audit trail. With several raft groups, each is the latest of all.
+type HistoryReach struct {
+	Messages string `json:"messages_since"`
+	Undo     string `json:"undo_since"`
+	Audit    string `json:"audit_since"`
+}

@@ -119,7 +119,7 @@ type LogLine struct {
 	Next     int64 `json:"next"`     // the record at which the search would continue; 0 if it is complete
 
 	// Kind end:
-	Gap *HistoryGap `json:"history_gap,omitempty"`
+	Gap *HistoryGap `json:"history_gap"`
 }
 
 // PlanLine is a JSON line of the command plan. Each message of a replay has a line of the kind send, in order, and the last line has the

@@ -78,11 +78,25 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 		}
 	}
 	c.Declare("copies", brokertest.QueueSpec{Durable: true})
+	c.Declare("kept", brokertest.QueueSpec{Durable: true})
+	b.Operate(t, "policy", "set", "week", "^kept$", "history-time=7d")
+	c.SendConfirmed("", "kept", brokertest.Persistent("kept order"))
+	c.Must(c.Fetch("kept").Ack(false))
 	consume("old order")
 	everywhere("--queue billing --since 1h", false)
 	outliveHistory(t, b, c)
 	consume("new order")
 	everywhere("--queue billing --since 1h", true)
+	everywhere("--queue kept --since 1h", false)
+	everywhere("--queue kept --queue billing", true)
+	if got := brokertest.Run(t, "audit", "--url", url); got.Stderr != "" || !strings.Contains(got.Stdout, "policy.put") {
+		t.Errorf("the audit trail is complete, but got %+v", got)
+	}
+	for _, shown := range []string{b.Operate(t, "status"), b.Operate(t, "queue", "show", "kept")} {
+		if !strings.Contains(shown, "reaches back") {
+			t.Errorf("no history in %s", shown)
+		}
+	}
 
 	var newest api.LogLine
 	check(t, json.Unmarshal([]byte(answerOf(t, "GET", url+"/api/log/tail?lines=1&queue=billing&kind=publish", "")), &newest))
@@ -90,6 +104,8 @@ func TestRangeBeforeTheHistoryIsReported(t *testing.T) {
 
 	for _, route := range [][3]string{
 		{"GET", "/api/search?text=nothing"},
+		{"POST", "/api/replay/%2F", `{"select":{"since":"1h"},"to_queue":"copies","dry_run":true}`},
+		{"POST", "/api/rescue/%2F", `{"dry_run":true}`},
 		{"GET", "/api/log/stat?since=1h"},
 		{"GET", fmt.Sprint("/api/log/queue?name=billing&at=", newest.LSN)},
 	} {

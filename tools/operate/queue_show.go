@@ -92,6 +92,9 @@ func describe(q object, past *chart) string {
 	if own.OldestAge != nil {
 		line("oldest", "%s ago", duration(*own.OldestAge))
 	}
+	if since := own.HistorySince; since != "" && !isStream {
+		line("history", "reaches back %s, to %s", ageOf(since), since)
+	}
 	if n := own.HeadReturns; n > 0 {
 		line("next message", "requeued %s", units.Count(n, "time"))
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -56,10 +57,22 @@ func statusText(o, n object) string {
 	diskAlarm := onlyIf(n.flag("disk_free_alarm"), "; ALARM: publishers are blocked until you free up space in "+terminal.Safe(n.text("db_dir")))
 	line("memory", "%s used; limit %s%s", units.RoundSize(n.number("mem_used")), units.RoundSize(n.number("mem_limit")), memoryAlarm)
 	line("disk", "%s free; minimum %s%s", units.RoundSize(n.number("disk_free")), units.RoundSize(n.number("disk_free_limit")), diskAlarm)
+	if h := api.As[*api.HistoryReach](o["millrace_history"]); h != nil {
+		line("history", "reaches back %s; undo %s; audit trail %s", ageOf(h.Messages), ageOf(h.Undo), ageOf(h.Audit))
+	}
 	if s := api.As[*api.BackupSummary](o["millrace_backup"]); s != nil {
 		line("backup", "%s", backupText(s))
 	}
 	return b.String()
+}
+
+// ageOf formats the time since a time of the API.
+func ageOf(text string) string {
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return "unknown"
+	}
+	return duration(max(time.Since(t), 0).Seconds())
 }
 
 // backupText describes a continuous backup in one line. The findings have the cause of a problem.

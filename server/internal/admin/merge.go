@@ -71,6 +71,7 @@ func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 			addFields(base.body, a.body, overviewTotals...)
 		}
 	}
+	base.body["millrace_history"] = objectOf(shortestHistory(all))
 	if worst := worstBackup(all); worst != nil {
 		if len(r.missing) > 0 { // their last records may not be uploaded
 			worst.Problem = cmp.Or(worst.Problem, unavailable(r.missing))
@@ -78,6 +79,15 @@ func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 		base.body["millrace_backup"] = api.As[object](worst.At(time.UnixMilli(r.api.Broker.Now())))
 	}
 	return base.body, nil
+}
+
+// shortestHistory merges the reach of the groups' overviews. The times have one format, so they compare as text.
+func shortestHistory(all []answerFrom[object]) (h api.HistoryReach) {
+	for _, a := range all {
+		one := api.As[api.HistoryReach](a.body["millrace_history"])
+		h = api.HistoryReach{Messages: max(h.Messages, one.Messages), Undo: max(h.Undo, one.Undo), Audit: max(h.Audit, one.Audit)}
+	}
+	return h
 }
 
 // worstBackup merges the continuous backups of the groups' overviews. It returns nil if none has one.

@@ -96,6 +96,9 @@ func overview(r *request) (any, error) {
 		}
 	}
 	o["object_totals"] = objectOf(totals)
+	reach := r.api.Broker.HistoryReach()
+	since := func(k monitor.Kept) string { return timeText(k.Since.UnixMilli()) }
+	o["millrace_history"] = objectOf(api.HistoryReach{Messages: since(reach.Messages), Undo: since(reach.Undo), Audit: since(reach.Audit)})
 	r.checkBackup()
 	if backup := r.api.Monitor.Backup(); backup != nil && r.user.MayMonitor() {
 		o["millrace_backup"] = api.As[object](backup)

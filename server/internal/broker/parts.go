@@ -81,6 +81,9 @@ func (b *Broker) Checkpointed() segment.LSN { return b.state.Index.Mark() }
 // CompactionStats calls [store.Store.CompactionStats].
 func (b *Broker) CompactionStats() store.CompactionStats { return b.store.CompactionStats() }
 
+// HistoryReach says how far back the log reaches.
+func (b *Broker) HistoryReach() *store.HistoryReach { return b.store.HistoryReach() }
+
 // Backup calls [store.Store.Backup].
 func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
 	return b.store.Backup(ctx, to)

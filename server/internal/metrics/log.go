@@ -57,6 +57,8 @@ var logMetrics = []metric{
 	{heading{"", "millrace_log_needed_bytes", "Log space used by queued messages, as estimated by the last compaction.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Needed) })},
 	{heading{"", "millrace_log_damaged_records", "Damaged records found so far.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Damaged) })},
 
+	{heading{"", "millrace_history_seconds", "How far back the history reaches, by kind: messages, undo or audit.", gauge}, historySeconds},
+	{heading{"", "millrace_history_short", "1 if there is no room to keep a history for its configured time, by kind: messages, undo, audit or queue.", gauge}, historyShort},
 	{heading{"", "millrace_unroutable_kept_total", "Unroutable messages kept in the log for a rescue.", counter}, number(func(s *scrape) float64 { return float64(s.history.Kept) })},
 	{heading{"", "millrace_unroutable_omitted_total", "Unroutable messages not kept because they exceeded their share of the log.", counter}, number(func(s *scrape) float64 { return float64(s.history.Omitted) })},
 	{heading{"", "millrace_messages_deduplicated_total", "Messages dropped as duplicates.", counter}, number(func(s *scrape) float64 { return float64(s.history.Duplicates) })},

@@ -29,6 +29,7 @@ type scrape struct {
 	links     monitor.LinkTotals
 	node      monitor.Node
 	churn     broker.Churn
+	reach     monitor.Reach
 	history   broker.HistoryCounts
 	logins    []broker.LoginCount
 	log       monitor.Log

@@ -52,6 +52,7 @@ func (v view) look(endpoint string) *scrape {
 		return s
 	}
 	s.uptime, s.node, s.log, s.mqtt = v.Monitor.Uptime(), v.Monitor.Node(), v.Monitor.Log(), v.MQTT()
+	s.reach = v.Monitor.Reach(v.scope.VHost)
 	s.churn, s.history, s.logins = v.Broker.Churn(), v.Broker.HistoryCounts(), v.Broker.LoginCounts()
 	s.counts, s.clients = v.Broker.Counts()
 	s.links, s.backup = v.Monitor.LinkTotals(), v.Monitor.Backup()

@@ -33,6 +33,7 @@ const (
 	LowMemory        = "low-memory"
 	VHostMemory      = "vhost-memory"
 	DiskFills        = "disk-fills"
+	HistoryShort     = "history-short"
 	MappingsLow      = "mappings-low"
 	DamagedRecords   = "damaged-records"
 	CertificateEnds  = "certificate-expires"
@@ -100,6 +101,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, m.droppedLetters(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)
+	all = append(all, m.shortHistory(pass, machine)...)
 	if machine {
 		all = append(all, m.machine(certificates)...)
 		all = append(all, m.backupFindings()...)

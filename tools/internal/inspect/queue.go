@@ -133,7 +133,7 @@ func showQueue(c *cobra.Command, data, name, host string, at logscan.Position, o
 		state.Published, state.Left = nil, nil
 	}
 	if at != (logscan.Position{}) {
-		state.Complete, state.Gap = 1, reader.Gap(nil, &selection.Selection{VHosts: []string{q.Host}, Queues: []string{q.Name}})
+		state.Complete, state.Gap = 1, reader.Gap(nil, new(selection.Selection))
 		if state.Gap != nil {
 			state.Complete = segment.LSN(state.Gap.From)
 		}

@@ -1,32 +1,90 @@
 package logscan
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/selection"
+	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
-// log. The reader stays where it is.
+// log. The selected queues may have a longer history than others. The reader stays where it is.
 func (r *Reader) Gap(filter *selection.Filter, selected *selection.Selection) *api.HistoryGap {
-	from := r.CompleteFrom()
-	return gapBefore(filter, from, r.File(from).MinTime)
+	complete := r.completeEdge()
+	if gap := gapBefore(filter, complete); gap == nil || len(selected.Queues) == 0 {
+		return gap
+	}
+	t := r.newestTopology()
+	var gap *api.HistoryGap
+	for _, name := range selected.Queues {
+		known := false
+		for _, host := range t.VHosts() {
+			named := slices.DeleteFunc(t.Find(host, name), func(q *history.Queue) bool { return !r.MayRead(q.ID) })
+			if len(named) > 0 && (len(selected.VHosts) == 0 || slices.Contains(selected.VHosts, host)) {
+				gap, known = gap.Later(gapBefore(filter, edgeOf(t.Pins(), named, complete))), true
+			}
+		}
+		if !known {
+			return gapBefore(filter, complete)
+		}
+	}
+	return gap
+}
+
+// edgeOf returns where the history of a name's successive queues begins. It is zero if history-time has kept all of it.
+func edgeOf(set pins.Set, named []*history.Queue, complete pins.Edge) pins.Edge {
+	ids := make([]segment.QueueID, len(named))
+	for i, q := range named {
+		ids[i] = q.ID
+	}
+	edge, declared := set.Lineage(ids, complete), segment.LSN(ids[0])
+	if set.Covers(ids[0], declared) && edge.Covers(declared) {
+		return pins.Edge{}
+	}
+	return edge
 }
 
 // AuditGap is Gap for the audit trail.
 func (r *Reader) AuditGap(filter *selection.Filter) *api.HistoryGap {
-	return r.Gap(filter, new(selection.Selection))
+	complete := r.completeEdge()
+	gap := gapBefore(filter, complete)
+	if gap == nil {
+		return nil
+	}
+	if trail := r.newestTopology().Pins().Audit; trail.Covers(complete.Record) && trail.Record >= r.Log.First() {
+		return gapBefore(filter, trail)
+	}
+	return gap
 }
 
-// gapBefore is Gap for a history that is complete from a record on. The log cannot find a time whose records are gone, so times are
+func (r *Reader) completeEdge() pins.Edge {
+	from := r.CompleteFrom()
+	since := cmp.Or(r.File(from).MinTime, r.File(from-1).MaxTime) // the newest file may be empty
+	return pins.Edge{Record: from, Time: since.UnixMilli()}
+}
+
+// newestTopology is GoToEnd without moving the reader. The result has the deleted queues whose messages are kept.
+func (r *Reader) newestTopology() *history.Topology {
+	other := &Reader{Log: r.Log, command: r.command, progress: new(terminal.Progress)}
+	other.GoToEnd()
+	other.cursor.Close()
+	other.Topology.AddPinnedQueues()
+	return other.Topology
+}
+
+// gapBefore is Gap for a history that is complete from an edge on. The log cannot find a time whose records are gone, so times are
 // compared as times.
-func gapBefore(filter *selection.Filter, from segment.LSN, since time.Time) *api.HistoryGap {
-	since = since.Truncate(time.Millisecond).Add(time.Millisecond) // earlier records of the same millisecond may be gone
+func gapBefore(filter *selection.Filter, edge pins.Edge) *api.HistoryGap {
+	from, since := edge.Record, time.UnixMilli(edge.Time+1) // earlier records of the same millisecond may be gone
 	find := func(start time.Time) segment.LSN {
 		if start.Before(since) {
 			return 1

@@ -10,7 +10,11 @@ func (s *logSource) noteGap() {
 	if s.held && !s.command.Flags().Changed("at") { // the log has all that queues hold now
 		return
 	}
-	gap := s.reader.Gap(s.filter, &s.selected)
+	selected := s.selected
+	if s.held { // past contents need the complete history
+		selected.Queues = nil
+	}
+	gap := s.reader.Gap(s.filter, &selected)
 	if s.gap == nil {
 		logscan.WarnGap(s.command, gap)
 	}

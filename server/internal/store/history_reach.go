@@ -1,0 +1,74 @@
+package store
+
+import (
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/pins"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Kept says how far back one kind of history reaches.
+type Kept struct {
+	Since  time.Time
+	Wanted time.Duration // 0 if no time is configured
+	// Short says that a lack of space has removed records that are younger than Wanted. A new log or a raised setting is not short.
+	Short bool
+}
+
+// HistoryReach is a snapshot of how far back the log reaches.
+type HistoryReach struct {
+	Messages, Undo, Audit Kept
+
+	pins     pins.Set
+	complete pins.Edge
+	now      int64
+}
+
+// HistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
+func (s *Store) HistoryReach() *HistoryReach {
+	kept := s.History()
+	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastOld+1))}
+	if r.complete.Time <= 0 { // its file has no record yet
+		r.complete.Time = r.now
+	}
+	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && s.fillsAllowance(r.complete.Record)}, s.cfg.RetainTime)
+	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
+	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
+		r.Undo = r.kept(r.pins.Undo, s.cfg.UndoTime)
+		r.Undo.Short = r.Undo.Short || r.pins.UndoCut != 0 && r.now-r.pins.UndoCut < s.cfg.UndoTime.Milliseconds()
+	}
+	return r
+}
+
+// fillsAllowance reports whether the disk may be what limits the history from a record on. The floor rises by whole files, and the pins
+// can take half of the allowance.
+func (s *Store) fillsAllowance(from segment.LSN) bool {
+	most := s.Allowance()
+	if cluster := s.cfg.Term.Cluster(); cluster != nil {
+		most = min(most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))
+	}
+	return s.Log.TotalsFrom(from).Bytes+2*s.cfg.SegmentSize >= most/2
+}
+
+// kept describes a pin's edge, or the complete history's if that is older.
+func (r *HistoryReach) kept(e pins.Edge, wanted time.Duration) Kept {
+	if !e.Covers(r.complete.Record) {
+		e.Time = r.complete.Time
+	}
+	// Earlier records of the edge's millisecond may be gone.
+	return Kept{Since: time.UnixMilli(e.Time + 1), Wanted: wanted, Short: e.Short && r.now-e.Time < wanted.Milliseconds()}
+}
+
+// QueueSince returns the time since which the log has all messages of a queue. ids are its predecessors, followed by the queue.
+func (r *HistoryReach) QueueSince(ids []segment.QueueID) time.Time {
+	return r.kept(r.pins.Lineage(ids, r.complete), 0).Since
+}
+
+// ShortQueues yields the queues whose history-time is not kept. Some may have been deleted.
+func (r *HistoryReach) ShortQueues(yield func(pins.Queue, Kept) bool) {
+	for _, q := range r.pins.Queues {
+		if k := r.kept(q.From, time.Duration(q.Keep)*time.Millisecond); k.Short && !yield(q, k) {
+			return
+		}
+	}
+}
