@@ -61,3 +61,6 @@ export function duration(seconds: number): string {
 }
 
 export const counted = (n: number, one: string, many = `${one}s`): string => `${count(n)} ${n === 1 ? one : many}`;
+
+/** age is the time since an RFC 3339 time. */
+export const age = (since: string): string => duration(Math.max(Date.now() - Date.parse(since), 0) / 1000);

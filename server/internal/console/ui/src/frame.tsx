@@ -4,6 +4,7 @@ import { logOut, reason } from './api';
 import { brief } from './format';
 import { forget, useLive } from './live';
 import { Logo } from './logo';
+import { AuditPage } from './pages/audit';
 import { Bridges } from './pages/bridges';
 import { ChannelPage, Channels } from './pages/channels';
 import { ConnectionPage } from './pages/connection';
@@ -72,6 +73,7 @@ const places: Place[] = [
   { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
   { name: 'transactions', title: 'Transactions', page: () => <Transactions /> },
   { name: 'search', title: 'Search', page: () => <SearchPage /> },
+  { name: 'audit', title: 'Audit trail', page: () => <AuditPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
   { name: 'policies', title: 'Policies', may: maySetPolicies, page: () => <Policies /> },
   { name: 'bridges', title: 'Bridges', may: maySeeBridges, page: () => <Bridges /> },

@@ -4,6 +4,7 @@ import { Failure, pieces, request } from './api';
 import { parseAnswer } from './exact';
 import { count } from './format';
 import { useAnswer } from './log';
+import type { Forecast } from './parts/forecast';
 import type { Message } from './types';
 
 /** Choice is a filter of messages. */
@@ -14,7 +15,10 @@ export interface Choice {
   source?: string;
   header?: string;
   value?: string;
+  since?: number; // ms since 1970
+  until?: number;
   records?: number[];
+  offsets?: number[]; // choose among the messages of bundles
 }
 
 export interface Queued extends Message {
@@ -35,9 +39,10 @@ export interface Group {
   first: string;
   last: string;
   stays?: string;
+  left?: number;
 }
 
-export interface Report {
+export interface Report extends Forecast {
   kind: 'progress' | 'end' | 'error';
   reason?: string;
   scanned: number;
@@ -53,6 +58,7 @@ export interface Report {
   full?: string[];
   overflowed?: string[];
   undo?: number;
+  edited?: string;
 }
 
 export const cutShort = 'The broker stopped answering before it was done.';
@@ -73,10 +79,12 @@ export async function scan(to: string, asked: object, signal: AbortSignal, onRep
   throw new Error(cutShort);
 }
 
-/** useScan calls a route whenever the request or the version changes. */
-export function useScan(to: string, asked: object, version = 0) {
+/** useScan calls a route whenever the request or the version changes, unless the request is undefined. */
+export function useScan(to: string, asked: object | undefined, version = 0) {
   const [report, setReport] = useState<Report>();
-  const answer = useAnswer(JSON.stringify([to, asked, version]), (signal) => scan(to, asked, signal, setReport));
+  const answer = useAnswer(asked ? JSON.stringify([to, asked, version]) : '', (signal) =>
+    scan(to, asked ?? {}, signal, setReport),
+  );
   const far = report?.kind === 'progress' ? ` ${count(report.scanned)} of ${count(report.total)} messages` : '';
   return { ...answer, progress: `Reading${far}…` };
 }

@@ -33,6 +33,7 @@ export interface Overview {
   listeners?: { protocol: string; ip_address: string; port: number; tls: boolean }[];
   millrace_cluster?: { leader: string; nodes: number; running: number; may_fail: number; groups?: number };
   millrace_backup?: Backup;
+  millrace_history?: { messages_since: string; undo_since: string; audit_since: string };
 }
 
 /** Backup is the state of the continuous backup. An age is absent if there is no such record or base backup. */
@@ -94,6 +95,7 @@ export interface Finding {
   advice: string;
   vhost?: string;
   queue?: string;
+  dead_letters?: boolean; // the queue is filling with them
   exchange?: string; // where messages with routing_key were unroutable
   routing_key?: string;
 }
@@ -196,6 +198,7 @@ export interface Queue extends QueueRow {
   messages_deduplicated?: number;
   consumer_details: Consumer[];
   millrace: {
+    history_since?: string;
     oldest_message_age?: number;
     empty_in_seconds?: number;
     head_message_returns?: number;

@@ -1,5 +1,5 @@
 // A private broker on free ports, and access to it from outside the browser.
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -7,6 +7,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
 
 /** pathPrefix makes every step fail if the console uses an absolute URL. */
 const pathPrefix = '/mq';
@@ -107,6 +108,8 @@ export async function startBroker(program, flags = []) {
     url,
     amqp,
     api,
+    /** bench runs 'millrace bench' to its end. */
+    bench: (...flags) => promisify(execFile)(program, ['bench', '--url', `amqp://guest:guest@${amqp}`, ...flags]),
     mqttPort: async () => (await api('GET', '/api/overview')).listeners.find(({ protocol }) => protocol === 'mqtt').port,
     /** publish sends persistent messages in the virtual host /, and waits until each is confirmed. */
     async publish(exchange, key, count) {

@@ -87,7 +87,7 @@ try {
     await seen('60,000 messages (rejected) will return to billing.', dialog);
     await accessible('the retry');
     await press('Retry 60,000 messages', dialog);
-    await seen('60,000 messages retried.', region('Your changes'));
+    await seen(/^60,?000 messages to/, region('Your changes'));
   });
 
   await step('one message is edited and retried', async () => {
@@ -98,8 +98,9 @@ try {
     await press('Edit and retry…');
     await field('Body').fill('<img src=x onerror=alert(1)>');
     await field('To another queue instead').fill('billing');
+    await seen('The edit changes: body.', dialog);
     await press('Retry 1 message', dialog);
-    await seen('1 message retried.', region('Your changes'));
+    await seen(/^1 message .*billing/, region('Your changes'));
     await field('Selector').fill('');
     await press('Show');
   });
@@ -118,7 +119,7 @@ try {
     await press('Discard 39,998 messages', dialog);
     await seen('The queue is empty.');
     await page.reload();
-    await press(/^Undo: 39,998 messages discarded/);
+    await press(/^Undo: queue.discard, orders.dead, 39,?998 messages/);
     await press('Restore 39,998 messages', dialog);
     await row(/expired mail 29,998/).waitFor();
   });
@@ -129,6 +130,13 @@ try {
     same(await downloadAll('orders.dead'), [...orders('mail').filter((_, n) => n !== 0 && n !== 7), ...orders('shipping')]);
     same(await downloadAll('billing'), [...orders('billing'), '<img src=x onerror=alert(1)>']);
     for (const queue of ['mail', 'shipping']) await hasLength(queue, 0);
+  });
+
+  await step('an edited message names its editor', async () => {
+    await open('queues/%2F/billing/messages?text=onerror');
+    await eventually(async () => (await summaries.count()) === 1);
+    await summaries.press('Enter');
+    await seen(/Edited copy of record \d+ by on-call: body/);
   });
 
   await step('huge, binary and deeply nested messages do not freeze the page', async () => {

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { path, send } from '../api';
-import { brief, count, counted, dateTime, duration, perSecond, size } from '../format';
+import { age, brief, count, counted, dateTime, duration, perSecond, size } from '../format';
 import { chartsOf, useHistory } from '../history';
 import { useLive } from '../live';
 import { useAnswer } from '../log';
@@ -65,6 +65,12 @@ export function OverviewPage() {
             {node.millrace_disk_full_in_seconds
               ? `full in ${duration(node.millrace_disk_full_in_seconds)}`
               : `alarm below ${size(node.disk_free_limit)}`}
+          </Tile>
+        )}
+        {overview?.millrace_history && (
+          <Tile label="History" value={all.missing ? 'unknown' : age(overview.millrace_history.messages_since)}>
+            {!all.missing &&
+              `undo ${age(overview.millrace_history.undo_since)}, audit trail ${age(overview.millrace_history.audit_since)}`}
           </Tile>
         )}
         {overview?.millrace_backup && <BackupTile of={overview.millrace_backup} />}
@@ -189,7 +195,7 @@ function Attention({ of }: { of: Finding }) {
         <p class="dim">{of.advice}</p>
       </div>
       {of.queue && of.vhost && (
-        <a href={href('queues', of.vhost, of.queue)} aria-label={`Open ${of.queue}`}>
+        <a href={href('queues', of.vhost, of.queue) + (of.dead_letters ? '/messages' : '')} aria-label={`Open ${of.queue}`}>
           Open
         </a>
       )}

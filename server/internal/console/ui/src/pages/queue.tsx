@@ -1,8 +1,9 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
-import { count, counted, duration, outRate, perSecond, size } from '../format';
+import { age, count, counted, duration, outRate, perSecond, size } from '../format';
 import { chartsOf, type History, useHistory } from '../history';
 import { useLive } from '../live';
+import { useAnswer } from '../log';
 import { AsOf, openMoment, useMoment } from '../parts/as_of';
 import { BindDialog, Bindings } from '../parts/bindings';
 import { HistoryPanel } from '../parts/chart';
@@ -10,6 +11,7 @@ import { Consumers } from '../parts/consumers';
 import { Destination, destinationOf, type Way } from '../parts/destination';
 import { DeleteDialog, Dialog, Field } from '../parts/dialog';
 import { StateChip } from '../parts/features';
+import { Effects, type Forecast, useTyped } from '../parts/forecast';
 import { Messages } from '../parts/messages';
 import { act, type Notice } from '../parts/notice';
 import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
@@ -131,6 +133,7 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
     ...(own.named_consumers ?? []).map(
       ({ name, lag }): Fact => [`Lag of ${visible(name)}`, lag === undefined ? 'unknown' : counted(lag, 'message')],
     ),
+    ['History reaches back', queue.type !== 'stream' && own.history_since !== undefined && age(own.history_since)],
     ['Size', size(queue.message_bytes)],
     ['Shard', queue.shard !== undefined && `${queue.shard}, on ${visible(queue.node)}`],
     ['Virtual host', <Name key="vhost" of={queue.vhost} />],
@@ -222,18 +225,35 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
   );
 }
 
+interface Moved extends Forecast {
+  moved: number;
+  left: number;
+  held_back?: number;
+}
+
 function Move({ address, ready, onClose }: { address: string; ready: number; onClose: () => void }) {
   const [way, setWay] = useState<Way>('to_queue');
-  const move = async (fields: Record<string, string>) => {
-    const body = destinationOf(way, fields);
-    if (fields.limit) body.count = Number(fields.limit);
-    const done = await send<{ moved: number; left: number; held_back?: number }>('POST', `${address}/move`, body);
+  const [typed, onInput] = useTyped();
+  const asked = typed &&
+    (typed.to || way === 'to_origin') && { ...destinationOf(way, typed), ...(typed.limit && { count: Number(typed.limit) }) };
+  const { body: plan, fault } = useAnswer(asked ? JSON.stringify(asked) : '', () =>
+    send<Moved>('POST', `${address}/move/dry-run`, asked),
+  );
+  const move = async () => {
+    const done = await send<Moved>('POST', `${address}/move`, { ...asked, up_to: plan?.up_to });
     const why = done?.held_back ? 'they wait for their group, or no queue accepted them' : 'no queue accepted them';
     const left = done?.left ? ` ${counted(done.left, 'message')} stayed because ${why}.` : '';
     return `${counted(done?.moved ?? 0, 'message')} moved.${left}`;
   };
   return (
-    <Dialog title="Move messages" submit="Move" act={move} onClose={onClose}>
+    <Dialog
+      title="Move messages"
+      submit="Move"
+      act={move}
+      waits={!plan}
+      onInput={(fields) => onInput(fields.way === way ? fields : { ...fields, to: '' })}
+      onClose={onClose}
+    >
       <Destination
         way={way}
         onWay={setWay}
@@ -244,6 +264,15 @@ function Move({ address, ready, onClose }: { address: string; ready: number; onC
         ]}
       />
       <Field label="Limit" name="limit" type="number" hint={`Leave empty to move all ready messages (${count(ready)}).`} />
+      <div class="effects" role="status">
+        {fault && <p class="fault">{fault}</p>}
+        {plan && (
+          <p>
+            {counted(plan.moved, 'message')} will move{plan.left > 0 && `, and ${count(plan.left)} will stay`}.
+          </p>
+        )}
+        <Effects of={plan} />
+      </div>
     </Dialog>
   );
 }

@@ -3,14 +3,15 @@ import { path } from '../api';
 import { count, counted, size } from '../format';
 import { useLive } from '../live';
 import { timeOf } from '../log';
+import { OwnChanges } from '../parts/changes';
+import { Effects } from '../parts/forecast';
 import { Input } from '../parts/input';
 import { Journey } from '../parts/journey';
 import { atOnce, Content, maxBodyBytes, previewOf } from '../parts/messages';
 import { Chip, Empty, Head, Missing, Panel } from '../parts/panel';
-import { UndoDialog } from '../parts/restore';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
-import { type Intent, type Outcome, TriageDialog } from '../parts/triage_actions';
+import { type Intent, TriageDialog } from '../parts/triage_actions';
 import { href, setQuery, useRoute } from '../route';
 import { type Choice, type Group, type Queued, useScan } from '../triage';
 import type { Queue } from '../types';
@@ -29,13 +30,16 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
   const { body: queue, failure } = useLive<Queue>(`/api/queues${path(vhost, name)}`);
   const { query } = useRoute();
   const [intent, intend] = useState<Intent>();
-  const [undoing, setUndoing] = useState(0);
   const [version, setVersion] = useState(0);
-  const [outcomes, changeOutcomes] = useOutcomes(path(vhost, name));
   const [group, setGroup] = useState<Group>();
   if (!queue) return <Missing what="Queue" failure={failure} />;
 
-  const filter = { text: query.get('text') ?? '', selector: query.get('selector') ?? '', header: query.get('header') ?? '' };
+  const filter = {
+    text: query.get('text') ?? '',
+    selector: query.get('selector') ?? '',
+    header: query.get('header') ?? '',
+    ...rangeOf(query),
+  };
   const choice = { ...filter, ...(group && keyOf(group)) };
   const address = `/api/queues${path(vhost, name)}/messages`;
   const verbs: PartProps['verbs'] = queue.type === 'stream' ? ['Download'] : ['Retry', 'Download', 'Discard'];
@@ -65,22 +69,16 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
           <Input label="Contains text" placeholder="Contains text" name="text" value={filter.text} />
           <Input label="Selector" placeholder="Selector: body.total > 100" name="selector" value={filter.selector} />
           <Input label="Group by header" placeholder="Group by header" name="header" value={filter.header} />
+          {bounds.map(([field, label]) => (
+            <label key={`${field} ${query.get(field)}`}>
+              {label} <input type="datetime-local" step="1" name={field} defaultValue={query.get(field) ?? ''} />
+            </label>
+          ))}
           <button type="submit" class="btn primary">
             Show
           </button>
         </form>
-        {outcomes.length > 0 && (
-          <Panel title="Your changes">
-            {outcomes.map(({ text, undo }) => (
-              <p key={undo} class="bar">
-                <span>{text}</span>
-                <Action label={`Undo: ${text}`} does={() => setUndoing(undo)}>
-                  Undo…
-                </Action>
-              </p>
-            ))}
-          </Panel>
-        )}
+        <OwnChanges vhost={vhost} name={name} group={queue.group} version={version} onUndone={reload} />
         {queue.messages > 0 && (queue.type !== 'stream' || filter.header) && (
           <Groups {...common} choice={filter} chosen={group} onChoose={setGroup} />
         )}
@@ -91,43 +89,30 @@ export function QueueMessages({ vhost, name }: { vhost: string; name: string }) 
           {...intent}
           address={address}
           queue={name}
-          onOutcome={(outcome) => {
-            if (outcome) changeOutcomes((all) => [outcome, ...all]);
+          onChanged={() => {
             if (!intent.choice.records) setGroup(undefined);
             reload();
           }}
           onClose={() => intend(undefined)}
         />
       )}
-      {undoing > 0 && (
-        <UndoDialog
-          vhost={vhost}
-          queue={name}
-          record={undoing}
-          onUndone={() => changeOutcomes((all) => all.filter(({ undo }) => undo !== undoing))}
-          onClose={() => {
-            setUndoing(0);
-            reload();
-          }}
-        />
-      )}
     </>
   );
 }
 
-/** useOutcomes keeps a queue's last actions for as long as the tab is open, so that a reload does not lose their undo. */
-function useOutcomes(queue: string): [Outcome[], (change: (all: Outcome[]) => Outcome[]) => void] {
-  const key = `outcomes ${queue}`;
-  const stored = () => JSON.parse(sessionStorage.getItem(key) ?? '[]') as Outcome[];
-  const [all, setAll] = useState(stored);
-  return [
-    all,
-    (change) => {
-      sessionStorage.setItem(key, JSON.stringify(change(stored()).slice(0, 10)));
-      setAll(stored());
-    },
-  ];
-}
+const bounds = [
+  ['since', 'Arrived from'],
+  ['until', 'Arrived until'],
+] as const;
+
+/** rangeOf reads the times of a URL. It passes on a malformed one for the broker to refuse, since leaving it out would choose more. */
+const rangeOf = (query: URLSearchParams): Choice =>
+  Object.fromEntries(
+    bounds.flatMap(([field]) => {
+      const text = query.get(field);
+      return text ? [[field, Date.parse(text) || text]] : [];
+    }),
+  );
 
 const keyOf = ({ cause, source, value }: Group) => ({ cause, source, value });
 const idOf = (group: Group | undefined) => JSON.stringify(group && keyOf(group));
@@ -157,7 +142,7 @@ function Groups({
   const isChosen = (group: Group) => idOf(group) === idOf(chosen);
   const name = (title: string, field: keyof ReturnType<typeof keyOf>) => ({
     title,
-    wraps: field !== 'cause',
+    wraps: true,
     cell: (group: Group) => <Name of={group[field]} empty="(none)" />,
   });
   const actions = (group: Group) => (
@@ -191,7 +176,7 @@ function Groups({
           stacks
           columns={[
             name('Cause', 'cause'),
-            name('Source queue', 'source'),
+            name('Source', 'source'),
             ...(choice.header ? [name(`Header ${visible(choice.header)}`, 'value')] : []),
             { title: 'Messages', num: true, cell: ({ messages }) => count(messages) },
             { title: 'First', cell: ({ first }) => secondOf(first) },
@@ -212,16 +197,24 @@ function Groups({
   );
 }
 
+/** placeOf names a message. The messages of a stream may share a record. */
+const placeOf = ({ record, offset }: Queued) => `record ${record}${offset === undefined ? '' : `, offset ${offset}`}`;
+
+function choiceOf(messages: Queued[]): Choice {
+  const offsets = messages.flatMap(({ offset }) => offset ?? []);
+  return { records: messages.map(({ record }) => record), ...(offsets.length > 0 && { offsets }) };
+}
+
 function List({ address, choice, verbs, intend, log }: PartProps & { log: Record<string, string> }) {
   const [starts, setStarts] = useState<string[]>([]); // of the pages after the first
-  const [records, select] = useState<number[]>([]);
+  const [ticked, tick] = useState<Queued[]>([]);
   const { body, ...pending } = useScan(`${address}/list`, {
     ...choice,
     from: starts.at(-1),
     count: atOnce,
     truncate: maxBodyBytes,
   });
-  const scope = records.length ? `${count(records.length)} selected` : 'all';
+  const scope = ticked.length ? `${count(ticked.length)} selected` : 'all';
   return (
     <Panel
       title={choice.cause === undefined ? 'Messages' : 'Messages of the group'}
@@ -233,7 +226,7 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
                 key={verb}
                 type="button"
                 class="btn small"
-                onClick={() => intend({ verb, choice: records.length ? { records } : choice })}
+                onClick={() => intend({ verb, choice: ticked.length ? choiceOf(ticked) : choice })}
               >
                 {verb} {scope}…
               </button>
@@ -243,16 +236,17 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
       }
     >
       {!body && <Pending {...pending} />}
+      <Effects of={body} />
       {body?.messages.length === 0 && <Empty>{body.total ? 'No message matches.' : 'The queue is empty.'}</Empty>}
       <div class="messages">
         {body?.messages.map((message) => (
-          <div key={`${message.record} ${message.offset}`} class="queued">
+          <div key={placeOf(message)} class="queued">
             <input
               type="checkbox"
-              aria-label={`Select record ${message.record}`}
-              checked={records.includes(message.record)}
+              aria-label={`Select ${placeOf(message)}`}
+              checked={ticked.some((other) => placeOf(other) === placeOf(message))}
               onChange={({ currentTarget: { checked } }) =>
-                select(checked ? [...records, message.record] : records.filter((r) => r !== message.record))
+                tick(checked ? [...ticked, message] : ticked.filter((other) => placeOf(other) !== placeOf(message)))
               }
             />
             <Row of={message} verbs={verbs} intend={intend} log={log} />
@@ -280,7 +274,7 @@ function List({ address, choice, verbs, intend, log }: PartProps & { log: Record
 
 function Row({ of, verbs, intend, log }: Pick<PartProps, 'verbs' | 'intend'> & { of: Queued; log: Record<string, string> }) {
   const [open, setOpen] = useState(false);
-  const choice = { records: [of.record] };
+  const choice = choiceOf([of]);
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>

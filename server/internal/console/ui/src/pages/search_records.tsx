@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import { count, counted, size } from '../format';
 import { type LogRecord, messageOf, timeOf, useLog } from '../log';
 import { Bars } from '../parts/bars';
+import { type Gap, GapWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -34,7 +35,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
   const { vhost = '' } = flags;
   const log: Record<string, string> = groups > 1 ? { group, vhost } : {};
   const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, group, lines: `${mostFound}` });
-  const stat = useLog<Bar & { records: number }>('stat', { ...flags, group, by: 'time' }).body;
+  const stat = useLog<Bar & { records: number; history_gap?: Gap }>('stat', { ...flags, group, by: 'time' }).body;
   const records = newest?.toReversed();
   const total = stat?.[0]?.records ?? records?.length ?? 0;
   const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
@@ -70,6 +71,7 @@ export function LogRecords({ asked: { group = '', ...flags }, chosen, offset: ch
           }
         >
           {fault && <p class="fault">{fault}</p>}
+          <GapWarning of={stat?.[0]?.history_gap} />
           {!records && !fault && <Empty>Reading the log…</Empty>}
           <Bars of={(stat ?? []).filter(({ kind }) => kind === 'time').map(barOf)} />
           {records?.length === 0 && (

@@ -2,6 +2,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { reason, request } from '../api';
 import { count, counted } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
+import { type Gap, GapWarning } from '../parts/gap';
 import { Journey } from '../parts/journey';
 import { Content } from '../parts/messages';
 import { Chip, Empty, Panel } from '../parts/panel';
@@ -29,7 +30,7 @@ interface Result extends LogRecord {
 }
 
 /** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
-type Line = { resume?: string } & (
+type Line = { resume?: string; history_gap?: Gap } & (
   | Result
   | { kind: 'progress'; percent: number; searched?: number; next?: number }
   | { kind: 'end'; searched?: number; next?: number }
@@ -43,6 +44,7 @@ interface State {
   next?: number | undefined; // the record to resume from
   cursor?: string | undefined; // takes the place of next in a search of several raft groups
   resumed?: boolean;
+  gap?: Gap | undefined;
   fault?: string;
 }
 
@@ -59,7 +61,7 @@ const fieldNames: Record<string, string> = {
 };
 
 function advance(earlier: State, line: Line): State {
-  const state = { ...earlier, cursor: line.resume };
+  const state = { ...earlier, cursor: line.resume, gap: line.history_gap ?? earlier.gap };
   const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
   switch (line.kind) {
     case 'publish':
@@ -87,6 +89,7 @@ function useSearch(query: string) {
       results: from.results,
       next: from.next,
       cursor: from.cursor,
+      gap: from.gap,
       resumed: (from.cursor ?? from.next) !== undefined,
     };
     setState(now);
@@ -155,6 +158,7 @@ export function Results({ asked, chosen }: { asked: Record<string, string>; chos
         }
       >
         {search.fault && <p class="fault">{search.fault}</p>}
+        <GapWarning of={search.gap} />
         {status === 'complete' && results.length === 0 && (
           <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
         )}

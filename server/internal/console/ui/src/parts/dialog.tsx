@@ -14,12 +14,20 @@ interface Props {
   submit?: string;
   danger?: boolean;
   act?: Action; // without one, the dialog only shows its content
+  waits?: boolean; // for a dry run
+  onInput?: (fields: Record<string, string>) => void;
   onClose: () => void;
   children?: ComponentChildren;
 }
 
+function fieldsOf(form: HTMLFormElement) {
+  const fields: Record<string, string> = {};
+  for (const [name, value] of new FormData(form)) if (typeof value === 'string') fields[name] = value;
+  return fields;
+}
+
 /** Dialog is a modal form. Escape closes it and restores the focus. */
-export function Dialog({ title, submit, danger, act, onClose, children }: Props) {
+export function Dialog({ title, submit, danger, act, waits, onInput, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const [fault, setFault] = useState('');
   const [busy, setBusy] = useState(false);
@@ -28,9 +36,7 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
   const send = async (event: SubmitEvent) => {
     event.preventDefault();
     if (!act) return;
-    const fields: Record<string, string> = {};
-    for (const [name, value] of new FormData(event.target as HTMLFormElement))
-      if (typeof value === 'string') fields[name] = value;
+    const fields = fieldsOf(event.target as HTMLFormElement);
     setBusy(true);
     try {
       notify(await act(fields));
@@ -43,7 +49,7 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
   };
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby={heading}>
-      <form onSubmit={send}>
+      <form onSubmit={send} onInput={(event) => onInput?.(fieldsOf(event.currentTarget))}>
         <h2 id={heading}>{typeof title === 'string' ? <Name of={title} /> : title}</h2>
         {children}
         {fault && (
@@ -56,7 +62,7 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
             {act ? 'Cancel' : 'Close'}
           </button>
           {act && (
-            <button type="submit" class={danger ? 'btn primary danger' : 'btn primary'} disabled={busy}>
+            <button type="submit" class={danger ? 'btn primary danger' : 'btn primary'} disabled={busy || !!waits}>
               {submit}
             </button>
           )}

@@ -30,6 +30,7 @@ type Line =
       queues: string[];
       from_queue?: string;
       held?: boolean;
+      edit?: { original: number; user?: string; changed?: string };
       publisher?: Omit<Consumer, 'tag'>;
     }
   | { kind: 'transaction'; lsn: number; transaction: string; step: string; time: string; by?: string }
@@ -135,9 +136,25 @@ function stopOf(line: Line, i: number, onRecord?: (record: number) => void): Com
           <p>
             record {line.lsn}, key <Name of={line.routing_key} mono />
           </p>
+          {line.edit && (
+            <p>
+              <b>Edited</b> copy of record {line.edit.original}
+              {line.edit.user && (
+                <>
+                  {' '}
+                  by <Name of={line.edit.user} />
+                </>
+              )}
+              {line.edit.changed && (
+                <>
+                  : <Name of={line.edit.changed} />
+                </>
+              )}
+            </p>
+          )}
           {line.publisher && (
             <p>
-              published by user <Publisher name={line.publisher.user} />
+              {line.edit ? 'edited' : 'published'} by user <Publisher name={line.publisher.user} />
               {line.publisher.connection && (
                 <>
                   , connection <Publisher name={line.publisher.connection} />

@@ -6,6 +6,7 @@ import { useScope } from '../scope';
 import { MomentField } from './as_of';
 import { Destination, destinationOf, type Way } from './destination';
 import { Dialog, Field, HostField } from './dialog';
+import { type Gap, GapWarning, gapText } from './gap';
 import { type Notice, run } from './notice';
 import { Name, visible } from './text';
 
@@ -20,6 +21,9 @@ interface Found {
   first: number; // records
   last: number;
   time?: string; // of the moment, if a queue was asked for
+  history_gap?: Gap;
+  dead_letters_left_out?: number;
+  moved_copies_left_out?: number;
 }
 
 interface Replayed {
@@ -68,7 +72,9 @@ export function ReplayDialog({ vhost, group = '', source, way: first, onClose }:
     const to = way === 'back' ? back : destinationOf(way, fields);
     const body = JSON.stringify({ ...exactly, ...to, rate: Number(fields.rate || 0) });
     return run((signal, tell) =>
-      follow(address, { body, signal }, (done) => tell(`${count(done)} of ${counted(found.messages, 'message')} replayed`)),
+      follow(address, { body, signal }, found.history_gap, (done) =>
+        tell(`${count(done)} of ${counted(found.messages, 'message')} replayed`),
+      ),
     );
   };
   const ways: [Ways, string][] = [
@@ -102,10 +108,13 @@ export function ReplayDialog({ vhost, group = '', source, way: first, onClose }:
       )}
       {look.fault && <p class="fault">{look.fault}</p>}
       {!found && !look.fault && <p class="dim">Reading the log…</p>}
+      <GapWarning of={found?.history_gap} />
       {found && (
         <div>
           <p>
             {counted(found.messages, 'message')}, {size(found.bytes)}
+            {!!found.dead_letters_left_out && `; ${counted(found.dead_letters_left_out, 'dead letter')} skipped`}
+            {!!found.moved_copies_left_out && `; ${counted(found.moved_copies_left_out, 'moved copy', 'moved copies')} skipped`}
           </p>
           <ul class="few">
             {messages?.map((record) => (
@@ -125,9 +134,10 @@ export function ReplayDialog({ vhost, group = '', source, way: first, onClose }:
 }
 
 /** follow runs a replay and reports its progress. */
-async function follow(address: string, init: RequestInit, tell: (done: number) => void): Promise<Notice> {
+async function follow(address: string, init: RequestInit, gap: Gap | undefined, tell: (done: number) => void): Promise<Notice> {
   let last: Replayed | undefined;
   for await (const line of linesOf<Found | Replayed>(await request('POST', address, init))) {
+    if (line.kind === 'found') gap = line.history_gap ?? gap; // the history may have moved on since the dry run
     if (line.kind !== 'replayed') continue;
     last = line;
     tell(line.messages);
@@ -137,5 +147,6 @@ async function follow(address: string, init: RequestInit, tell: (done: number) =
   const texts = [`${counted(messages, 'message')} replayed.`];
   if (unrouted) texts.push(`${count(unrouted)} could not be routed.`);
   if (gone) texts.push(`${count(gone)} no longer in the log.`);
+  if (gap) texts.push(gapText(gap));
   return { text: texts.join(' '), bad: unrouted + gone > 0 };
 }

@@ -1,22 +1,57 @@
-import { useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { counted, size } from '../format';
 import { timeOf, useAnswer } from '../log';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayAdminister, useScope } from '../scope';
 import { Checkbox, Dialog } from './dialog';
+import { type Gap, GapWarning, gapText } from './gap';
 import type { Notice } from './notice';
 import { visible } from './text';
 
+/** SideEffects is what a restore does to other messages. */
+export interface SideEffects {
+  queued_replaced?: number;
+  queued_dropped?: number;
+  dead_letter_exchanges?: string[];
+}
+
+export const sideEffects = ({ queued_replaced, queued_dropped, dead_letter_exchanges = [] }: SideEffects) => [
+  queued_replaced && `Restored last values will replace ${counted(queued_replaced, 'queued message')}.`,
+  queued_dropped && `Length limits will drop ${counted(queued_dropped, 'queued message')}.`,
+  ...dead_letter_exchanges.map(
+    (name) => `Dead letters will go to ${name ? `exchange ${visible(name)}` : 'the default exchange'}.`,
+  ),
+];
+
+/** Misses counts the messages that queues have missed since their bindings were deleted. */
+interface Misses {
+  missed?: Record<string, number>;
+  missed_by_streams?: Record<string, number>;
+  dead_letters_dropped_by?: string[];
+  history_gap?: Gap;
+}
+
+const misses = ({ missed = {}, missed_by_streams = {}, dead_letters_dropped_by = [], history_gap }: Misses) => [
+  ...Object.entries(missed).map(
+    ([queue, n]) => `${visible(queue)} has missed ${counted(n, 'message')}. The next step offers them.`,
+  ),
+  ...Object.entries(missed_by_streams).map(
+    ([stream, n]) => `Stream ${visible(stream)} has missed ${counted(n, 'message')}. A replay can send them.`,
+  ),
+  ...dead_letters_dropped_by.map((queue) => `Dead letters of ${visible(queue)} were dropped meanwhile. Undo that on its page.`),
+  history_gap && `Missed messages: ${gapText(history_gap)}`,
+];
+
 /** Forecast counts the messages of a restore that the queue's rules would remove at once. */
-interface Forecast {
+interface Forecast extends SideEffects {
   messages_expired: number;
   messages_over_limit: number;
   messages_replaced: number;
 }
 
 /** Undone describes the effects of an undo. */
-interface Undone extends Forecast {
+interface Undone extends Forecast, Misses {
   kind: keyof typeof losses;
   record: number;
   time: string;
@@ -31,6 +66,11 @@ interface Undone extends Forecast {
   repeats_left_out: number;
   dead_letters: number;
   dead_letters_left_out: number;
+  dead_letters_by_queue?: Record<string, number>;
+  messages_finished?: number;
+  finished_left_out?: number;
+  up_to?: number;
+  partitions?: number;
   // Only the undo of a seek has these.
   messages_removed?: number;
   unacked_left_out?: number;
@@ -73,29 +113,51 @@ interface UndoProps {
   vhost: string;
   queue: string;
   kind?: string;
-  record?: number; // of a retry or a discard, whose undo needs no administrator
-  onUndone?: () => void; // nothing of the loss is left
+  record?: number;
+  triage?: boolean; // the loss is a retry, a move or a discard, whose undo needs no administrator
+  onUndone?: () => void;
   onClose: () => void;
 }
 
 /** UndoDialog shows a loss of a queue, by default the last one, and reverses it. */
-export function UndoDialog({ vhost, queue, kind, record, onUndone, onClose }: UndoProps) {
-  const address = record ? `/api/queues${path(vhost, queue)}/messages/undo` : `/api/undo${path(vhost)}`;
+export function UndoDialog({ vhost, queue, kind, record, triage, onUndone, onClose }: UndoProps) {
+  const address = triage ? `/api/queues${path(vhost, queue)}/messages/undo` : `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
-  const { plan, fault, pending } = useDryRun<Undone>(address, { queue, record, kind: kind === lastLoss ? '' : kind, force });
+  const [finished, setFinished] = useState(false);
+  const missed = useRef(0); // the record from which a rescue is offered once this dialog has closed
+  const [missedFrom, setMissedFrom] = useState(0);
+  const asked = { queue, force: force || undefined, include_finished: finished || undefined };
+  const { plan, fault, pending } = useDryRun<Undone>(address, { ...asked, record, kind: kind === lastLoss ? '' : kind });
   const [forceOffered, offerForce] = useState(false);
-  if (!forceOffered && (fault.includes('--force') || plan?.bindings_withheld)) offerForce(true);
+  const [finishedOffered, offerFinished] = useState(false);
+  if (!forceOffered && !triage && (fault.includes('--force') || plan?.bindings_withheld)) offerForce(true);
+  if (!finishedOffered && (fault.includes('--include-finished') || plan?.finished_left_out)) offerFinished(true);
   const undo = async () => {
     if (!plan) throw new Error('Nothing to undo.');
-    const done = await send<Undone>('POST', address, { queue, record: plan.record, force });
-    if (!done?.messages_over_limit) onUndone?.();
+    const done = await send<Undone>('POST', address, { ...asked, record: plan.record, up_to: plan.up_to });
+    onUndone?.();
+    if (Object.keys(done?.missed ?? {}).length > 0) missed.current = plan.record;
     const removed = done?.messages_removed ? `, ${counted(done.messages_removed, 'message')} removed` : '';
-    return `${counted(done?.messages ?? 0, 'message')} restored${removed}.`;
+    const skipped = (done?.finished_left_out ?? 0) + (done?.messages_over_limit ?? 0);
+    const rest =
+      (skipped ? `, ${counted(skipped, 'message')} skipped` : '') + (done?.partial ? '; others are no longer in the log' : '');
+    return { text: `${counted(done?.messages ?? 0, 'message')} restored${removed}${rest}.`, bad: !!done?.partial };
   };
+  if (missedFrom) return <RescueDialog vhost={vhost} from={missedFrom} onClose={onClose} />;
   return (
-    <Dialog title={`Undo in ${visible(queue)}`} submit={submitText(plan)} act={undo} onClose={onClose}>
+    <Dialog
+      title={`Undo in ${visible(queue)}`}
+      submit={submitText(plan)}
+      act={undo}
+      onClose={() => (missed.current ? setMissedFrom(missed.current) : onClose())}
+    >
       <div class="effects">{plan ? effects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
       {forceOffered && <Force onChange={setForce} />}
+      {finishedOffered && (
+        <Checkbox name="finished" onChange={setFinished}>
+          Also restore the messages that consumers have finished since. Their work may be done twice.
+        </Checkbox>
+      )}
     </Dialog>
   );
 }
@@ -106,9 +168,13 @@ function submitText(plan: Undone | undefined): string {
 }
 
 function effects(plan: Undone): string[] {
+  const holders = visible(Object.keys(plan.dead_letters_by_queue ?? {}).join(', '));
   const copy = plan.kind === 'move' ? 'moved message' : 'dead letter';
   return [
     `${losses[plan.kind]} at ${timeOf(plan.time)} removed ${counted(plan.messages, 'message')} (${size(plan.bytes)}). Undo restores the original order.`,
+    plan.finished_left_out && `${counted(plan.finished_left_out, 'more message')} will be skipped: consumers have finished them.`,
+    plan.messages_finished && `Consumers have already finished ${counted(plan.messages_finished, 'message')} of these.`,
+    plan.partitions && `The super stream returns with ${counted(plan.partitions, 'partition')}.`,
     plan.kind === 'expire' && 'Their TTL starts again.',
     plan.messages_expired && `${counted(plan.messages_expired, 'more message')} will expire at once.`,
     plan.messages_over_limit &&
@@ -124,9 +190,12 @@ function effects(plan: Undone): string[] {
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: the exchange was deleted.`,
     plan.bindings_withheld &&
       `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared the exchange again.`,
-    plan.dead_letters && `${counted(plan.dead_letters, copy)} will be removed, so that none is doubled.`,
+    plan.dead_letters &&
+      `${counted(plan.dead_letters, copy)} will be removed${holders && ` from ${holders}`}, so that none is doubled.`,
     plan.dead_letters_left_out &&
       `${counted(plan.dead_letters_left_out, copy)} cannot be removed: already consumed, or in a stream.`,
+    ...sideEffects(plan),
+    ...misses(plan),
   ].filter((text) => typeof text === 'string');
 }
 
@@ -135,6 +204,7 @@ interface Rescued extends Forecast {
   left: number;
   forbidden: number;
   withheld: number;
+  history_gap?: Gap;
 }
 
 const total = (of: Rescued | undefined) =>
@@ -156,12 +226,13 @@ export function RescueDialog({ vhost, from, onClose }: { vhost: string; from?: n
   };
   return (
     <Dialog
-      title={`Rescue unroutable messages in ${visible(vhost)}`}
+      title={`Rescue ${from ? 'missed' : 'unroutable'} messages in ${visible(vhost)}`}
       submit={`Deliver ${total(plan)}`}
       act={rescue}
       onClose={onClose}
     >
       <div class="effects">{plan ? rescueEffects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
+      <GapWarning of={plan?.history_gap} />
       {forceOffered && <Force onChange={setForce} />}
     </Dialog>
   );
@@ -173,13 +244,14 @@ function rescueEffects({ queues, left, forbidden, withheld, ...plan }: Rescued):
     plan.messages_expired && `${counted(plan.messages_expired, 'more message')} will expire at once.`,
     plan.messages_over_limit && `Length limits may drop ${counted(plan.messages_over_limit, 'message')}.`,
     plan.messages_replaced && `Newer last values will replace ${counted(plan.messages_replaced, 'more message')}.`,
+    ...sideEffects(plan),
     `Still unroutable: ${counted(left, 'message')}.`,
     forbidden && `You lack read permission for the exchange or topic of ${counted(forbidden, 'message')}.`,
     withheld && `${counted(withheld, 'message')} will be skipped: another user has declared the queue again.`,
   ].filter((text) => typeof text === 'string');
 }
 
-interface UndoneRoutes {
+interface UndoneRoutes extends Misses {
   kind: 'delete-exchange' | 'unbind';
   record: number;
   time: string;
@@ -223,7 +295,8 @@ function UndoRoutesDialog({
 }) {
   const address = `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
-  const { plan, pending } = useDryRun<UndoneRoutes>(address, { exchange, force });
+  const record = Number(useRoute().query.get('undo')) || undefined;
+  const { plan, pending } = useDryRun<UndoneRoutes>(address, { exchange, record, force });
   const undo = async () => {
     if (!plan) throw new Error('Nothing to undo.');
     const done = await send<UndoneRoutes>('POST', address, { exchange, record: plan.record, force });
@@ -248,5 +321,6 @@ function routeEffects({ declares_exchanges = [], first_bindings = [], ...plan }:
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: one end was deleted.`,
     plan.bindings_withheld &&
       `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared one end again.`,
+    ...misses(plan),
   ].filter((text) => typeof text === 'string');
 }

@@ -5,10 +5,11 @@ import { timeOf, useAnswer } from '../log';
 import { go, href } from '../route';
 import { Dialog } from './dialog';
 import type { Notice } from './notice';
+import { type SideEffects, sideEffects } from './restore';
 import { visible } from './text';
 
 /** Sought describes the effects of a seek. */
-interface Sought {
+interface Sought extends SideEffects {
   to: string;
   record?: number; // absent if nothing has changed
   messages: number;
@@ -70,5 +71,6 @@ function effects(plan: Sought): string[] {
     plan.waiting_left_out && `${counted(plan.waiting_left_out, 'older message')} will stay: due, retried or parked later.`,
     plan.repeats_left_out && `${counted(plan.repeats_left_out, 'message')} will be skipped: the queue would have them twice.`,
     plan.expired_left_out && `${counted(plan.expired_left_out, 'message')} will be skipped: expired.`,
+    ...sideEffects(plan),
   ].filter((text) => typeof text === 'string');
 }

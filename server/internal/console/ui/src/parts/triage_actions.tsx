@@ -2,6 +2,7 @@ import { reason, request } from '../api';
 import { count, counted } from '../format';
 import { type Choice, cutShort, type Queued, type Report, scan, useScan } from '../triage';
 import { Dialog, Field } from './dialog';
+import { Effects, useTyped } from './forecast';
 import { type Notice, run } from './notice';
 import { EditFields, editOf } from './republish';
 import { visible } from './text';
@@ -12,69 +13,102 @@ export interface Intent {
   edits?: Queued; // the message to edit before a retry
 }
 
-/** Outcome is what an action has done, with the record for its undo. */
-export interface Outcome {
-  text: string;
-  undo: number;
-}
-
 interface Props extends Intent {
   address: string;
   queue: string;
-  onOutcome: (outcome: Outcome | undefined) => void;
+  onChanged: () => void;
   onClose: () => void;
 }
 
 const shownGroups = 4;
 
 /** TriageDialog shows what an action will do. The action then takes only messages that were in the queue at that time. */
-export function TriageDialog({ address, queue, verb, choice, edits, onOutcome, onClose }: Props) {
+export function TriageDialog({ address, queue, verb, choice, edits, onChanged, onClose }: Props) {
   const to = `${address}/${verb.toLowerCase()}`;
   const changes = verb !== 'Download';
-  const {
-    body: plan,
-    fault,
-    progress,
-  } = useScan(changes ? to : `${address}/groups`, changes ? { ...choice, dry_run: true } : choice);
-  const act = async ({ to_queue, ...fields }: Record<string, string>) => {
-    const asked = { ...choice, up_to: plan?.up_to, ...(to_queue && { to_queue }), ...(edits && { edit: editOf(edits, fields) }) };
+  const [typed, onInput] = useTyped();
+  const { asked, wrong } = requestOf(choice, edits, typed);
+  const { body: plan, ...pending } = useScan(
+    changes ? to : `${address}/groups`,
+    changes ? asked && { ...asked, dry_run: true } : choice,
+  );
+  const fault = wrong ?? pending.fault;
+  const taken = plan ? plan.matched - (plan.left ?? 0) : 0;
+  const act = () => {
+    const shown = { ...asked, up_to: plan?.up_to };
     return run((signal, tell) =>
-      changes ? change(to, asked, verb, signal, tell, onOutcome) : download(to, asked, queue, signal, tell),
+      changes ? change(to, shown, verb, signal, tell, onChanged) : download(to, shown, queue, signal, tell),
     );
   };
   return (
     <Dialog
       title={`${edits ? 'Edit and retry' : verb} from ${visible(queue)}`}
-      submit={`${verb} ${counted(plan?.matched ?? 0, 'message')}`}
+      submit={plan ? `${verb} ${counted(taken, 'message')}` : verb}
       danger={verb === 'Discard'}
-      {...(plan?.matched ? { act } : {})}
+      act={act}
+      waits={!taken}
+      onInput={onInput}
       onClose={onClose}
     >
-      <div class="effects" role="status">
-        {plan ? (
-          effects(verb, plan).map((text) => <p key={text}>{text}</p>)
-        ) : (
-          <p class={fault ? 'fault' : 'dim'}>{fault || progress}</p>
-        )}
-      </div>
       {edits && <EditFields of={edits} />}
       {verb === 'Retry' && <Field label="To another queue instead" name="to_queue" hint="Optional." mono />}
+      {verb === 'Retry' && choice.records?.length !== 1 && (
+        <>
+          <Field label="Limit" name="limit" type="number" hint="Leave empty to retry all." />
+          <Field label="Messages per second" name="rate" type="number" hint="Leave empty for no limit." />
+        </>
+      )}
+      <div class="effects" role="status">
+        {plan ? (
+          effects(verb, plan, typed?.to_queue).map((text) => <p key={text}>{text}</p>)
+        ) : (
+          <p class={fault ? 'fault' : 'dim'}>{fault || pending.progress}</p>
+        )}
+        <Effects of={plan} />
+      </div>
     </Dialog>
   );
 }
 
-function effects(verb: Intent['verb'], { groups = [], matched, gone }: Report): string[] {
+/** requestOf returns the request for a dialog's fields, or what is wrong with them. Both the dry run and the action send it. */
+function requestOf(
+  choice: Choice,
+  edits: Queued | undefined,
+  typed?: Record<string, string>,
+): { asked?: object; wrong?: string } {
+  if (!typed) return {};
+  const { to_queue, limit, rate, ...fields } = typed;
+  if ([limit, rate].some((text) => text && !(Number(text) >= 1))) return { wrong: 'A limit or rate must be at least 1.' };
+  try {
+    const edit = edits && 'properties' in fields ? editOf(edits, fields) : undefined;
+    return {
+      asked: {
+        ...choice,
+        to_queue: to_queue || undefined,
+        limit: Number(limit) || undefined,
+        rate: Number(rate) || undefined,
+        edit,
+      },
+    };
+  } catch (fault) {
+    return { wrong: reason(fault) };
+  }
+}
+
+function effects(verb: Intent['verb'], { groups = [], matched, gone, edited }: Report, toQueue = ''): string[] {
   const shown = groups.slice(0, shownGroups);
   const others = shown.reduce((left, { messages }) => left - messages, matched);
   return [
-    ...shown.map(({ messages, cause, source, value, stays }) => {
+    ...shown.map(({ messages, cause, source, value, stays, left = messages }) => {
       const why = [cause, value].filter(Boolean).join(', ');
       const what = counted(messages, 'message') + (why && ` (${visible(why)})`);
       if (verb !== 'Retry') return source ? `${what} from ${visible(source)}` : what;
-      return stays ? `${what} will stay, unless you name a queue: ${stays}.` : `${what} will return to ${visible(source)}.`;
+      if (stays) return `${left < messages ? `${count(left)} of ` : ''}${what} will stay: ${visible(stays)}.`;
+      return toQueue ? `${what} will go to ${visible(toQueue)}.` : `${what} will return to ${visible(source)}.`;
     }),
     others > 0 && `And ${counted(others, 'more message')}.`,
     gone && goneText(gone),
+    edited && `The edit changes: ${visible(edited)}.`,
     !matched && 'Nothing to do.',
     matched &&
       (verb === 'Download'
@@ -103,21 +137,21 @@ async function change(
   verb: string,
   signal: AbortSignal,
   tell: (text: string) => void,
-  onOutcome: Props['onOutcome'],
+  onChanged: () => void,
 ): Promise<Notice> {
-  let outcome: Outcome | undefined;
+  let outcome = '';
   try {
     const end = await scan(to, asked, signal, (report) => {
       const { undo, kind, done, scanned, total } = report;
-      if (undo) outcome = { text: (kind === 'progress' ? 'At least ' : '') + resultText(verb, report), undo };
+      if (undo) outcome = (kind === 'progress' ? 'At least ' : '') + resultText(verb, report);
       tell(`${verb}: ${count(done)} done, ${count(scanned)} of ${count(total)} read`);
     });
     return { text: resultText(verb, end), bad: !!end.left };
   } catch (fault) {
     if (!outcome || signal.aborted) throw fault;
-    return { text: `${outcome.text} ${reason(fault)}`, bad: true };
+    return { text: `${outcome} ${reason(fault)}`, bad: true };
   } finally {
-    onOutcome(outcome);
+    onChanged();
   }
 }
 

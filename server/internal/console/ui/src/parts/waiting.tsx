@@ -2,9 +2,11 @@
 import { useState } from 'preact/hooks';
 import { send } from '../api';
 import { count, counted, dateTime } from '../format';
+import { useAnswer } from '../log';
 import { usePolled } from '../poll';
 import type { Totals, WaitingMessage, WaitState } from '../types';
 import { Dialog } from './dialog';
+import { Effects, type Forecast } from './forecast';
 import { atOnce, Content, maxBodyBytes } from './messages';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
@@ -111,7 +113,7 @@ export function Waiting({ address, queue }: { address: string; queue: Totals }) 
           <Content of={shown} />
         </Dialog>
       )}
-      {asking && <Confirm of={asking} state={state} apply={apply} onClose={() => setAsking(undefined)} />}
+      {asking && <Confirm address={address} of={asking} state={state} apply={apply} onClose={() => setAsking(undefined)} />}
     </Panel>
   );
 }
@@ -123,21 +125,26 @@ function stateText({ state, retries, due, parked_at: parkedAt }: WaitingMessage)
 }
 
 interface ConfirmProps {
+  address: string;
   of: Change;
   state: string;
   apply: (change: Change) => Promise<string>;
   onClose: () => void;
 }
 
-function Confirm({ of, state, apply, onClose }: ConfirmProps) {
+function Confirm({ address, of, state, apply, onClose }: ConfirmProps) {
+  const { body: plan, fault } = useAnswer(of.verb, () =>
+    send<Forecast & { released?: number; cancelled?: number }>('POST', `${address}/waiting/${of.verb}/dry-run`, of.body),
+  );
   const cancels = of.verb === 'cancel';
   const verb = cancels ? 'Delete' : 'Release';
   return (
     <Dialog
       title={`${verb} ${state || 'waiting'} ${of.messages === 1 ? 'message' : 'messages'}?`}
-      submit={`${verb} ${counted(of.messages, 'message')}`}
+      submit={`${verb} ${counted(plan?.released ?? plan?.cancelled ?? of.messages, 'message')}`}
       danger={cancels}
-      act={() => apply(of)}
+      waits={!plan}
+      act={() => apply({ ...of, body: { ...of.body, up_to: plan?.up_to } })}
       onClose={onClose}
     >
       <p>
@@ -145,6 +152,8 @@ function Confirm({ of, state, apply, onClose }: ConfirmProps) {
           ? 'Cancelled messages are neither delivered nor dead-lettered.'
           : 'Released messages are ready at once. Parked ones start their retries again.'}
       </p>
+      {fault && <p class="fault">{fault}</p>}
+      <Effects of={plan} />
     </Dialog>
   );
 }

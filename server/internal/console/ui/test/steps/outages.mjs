@@ -23,7 +23,18 @@ export default async function (test) {
     await page.route('**/api/live?*', (route) => route.fulfill({ status: 503, json: { reason: 'this node has no leader' } }));
     await open('');
     await seen('Outage: this node has no leader');
-    for (const address of ['', 'queues', 'exchanges', 'connections', 'mqtt', 'transactions', 'search', 'policies', 'nodes']) {
+    for (const address of [
+      '',
+      'queues',
+      'exchanges',
+      'connections',
+      'mqtt',
+      'transactions',
+      'search',
+      'audit',
+      'policies',
+      'nodes',
+    ]) {
       await open(address);
       assert.match(await page.getByRole('main').innerText(), /^Outage\D+unknown\D+$/);
     }
