@@ -2,6 +2,7 @@ package contract
 
 import (
 	"slices"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -100,7 +101,7 @@ func publishForTomorrow(c *incident) {
 func releaseOneByOne(c *incident) {
 	for _, id := range three[:2] {
 		c.must(`POST /api/queues/$vhost/orders/waiting/release {"message_ids":["` + id + `"]}`)
-		c.markTime("released")
+		brokertest.LetRealTimePass(2 * time.Millisecond) // turns are in ms
 	}
 	c.publish("shop", brokertest.Persistent("m2"))
 }

@@ -5,8 +5,10 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -43,7 +45,7 @@ func whyNot(s *site, w wayBack, h history) string {
 	case h.stream && !w.is(forStreams):
 		return "these messages pass no exchange, and never leave their stream"
 	case w.is(unbound) && (h.then != nil || h.deadLetters):
-		return "a rescue is for messages that have reached no queue"
+		return "a rescue is for messages that the queue never had"
 	case h.released && !w.is(fromContents):
 		return "a release belongs to the queue's contents; the message itself keeps its due time"
 	case h.replaced > 0 && w.is(toOrigin) && strings.Contains(w.run, "retry"):
@@ -116,13 +118,14 @@ func (c *incident) wantMessages(after string) {
 	}
 }
 
-// happen plays the history between the times $begin and $end, and then the loss.
+// happen plays the history between the time $begin and the record $end, and then the loss. A time would not do for the end, because a
+// cluster's clock may be a little behind the machine's.
 func (c *incident) happen() {
 	h := c.history
 	if !h.stream {
 		c.declareShop()
 	}
-	c.markTime("begin")
+	c.variables["begin"] = time.Now().Add(-time.Minute).UTC().Format(time.RFC3339)
 	h.publish(c)
 	c.variables["queue"], c.variables["archive"] = c.queue, filepath.Join(c.t.TempDir(), "archive")
 	if h.deadLetters {
@@ -133,8 +136,9 @@ func (c *incident) happen() {
 	}
 	if !h.stream && !c.way.is(unbound) {
 		c.WantReady(c.queue, len(h.want))
+		c.declare("history.done", nil) // the log has all removals once it has a later declaration
 	}
-	c.markTime("end")
+	c.variables["end"] = strconv.Itoa(c.number(c.must("POST /api/queues/$vhost/$queue/messages/groups {}"), "up_to"))
 	c.way.lose(c)
 	if c.way.prepare != "" {
 		c.must(c.way.prepare)
@@ -152,8 +156,12 @@ func (c *incident) declareShop() {
 	maps.Copy(arguments, c.history.arguments)
 	c.declare("orders", arguments)
 	c.Bind(c.declare("dead", nil), "", "amq.fanout", nil)
-	if !c.way.is(unbound) {
+	if !c.way.is(unbound) || c.way.is(wasBound) {
 		c.Bind("orders", "", "shop", nil)
+	}
+	if c.way.is(wasBound) {
+		c.Bind(c.declare("audit", nil), "", "shop", nil)
+		c.Must(c.QueueUnbind("orders", "", "shop", nil))
 	}
 }
 

@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +27,7 @@ const (
 	fromContents                      // it takes what the queue held, and not all that was published
 	forStreams                        // it works on streams too
 	unbound                           // the queue has no binding while the messages are published
+	wasBound                          // with unbound: it has lost its binding, and the queue audit still gets the messages
 	toOrigin                          // dead letters go to the queue in which they died
 )
 
@@ -40,6 +42,8 @@ var waysBack = []wayBack{
 	way("API undo of a move", movedAway, 0, "messages", `POST /api/undo/$vhost {"queue":"$queue","kind":"move"}`),
 	way("API undo of a discard", triaged("discard {}"), 0, "messages", `POST /api/queues/$vhost/$queue/messages/undo {"record":$record}`),
 	way("API undo of a retry", triaged(`retry {"to_queue":"dead"}`), 0, "messages", `POST /api/queues/$vhost/$queue/messages/undo {"record":$record}`),
+	way("API undo of a partly finished retry", retriedAndOneFinished, 0, "messages", `POST /api/undo/$vhost {"record":$record}`),
+	way("API undo of finished work", retriedAndAllFinished, 0, "messages", `POST /api/undo/$vhost {"record":$record,"include_finished":true}`),
 
 	way("seek", consumed, 0, "messages", "queue seek $queue --to $begin --yes"),
 	way("API seek", consumed, 0, "messages", `POST /api/queues/$vhost/$queue/seek {"to":"$begin"}`),
@@ -49,6 +53,7 @@ var waysBack = []wayBack{
 
 	way("rescue", boundLate, unbound, "queues.orders", "rescue --yes"),
 	way("API rescue", boundLate, unbound, "queues.orders", `POST /api/rescue/$vhost {"exchange":"shop"}`),
+	way("API rescue after an unbind", unbindUndone, unbound|wasBound, "queues.orders", `POST /api/rescue/$vhost {"from":$record}`),
 
 	{name: "move", lose: movedAway, traits: fromContents, count: "moved", run: "queue move dead orders --json", dryRun: "queue move dead orders --json --dry-run"},
 	{
@@ -138,6 +143,30 @@ func triaged(action string) func(*incident) {
 	return func(c *incident) {
 		c.variables["record"] = strconv.Itoa(c.number(c.must("POST /api/queues/$vhost/orders/messages/"+action), "undo"))
 	}
+}
+
+// retriedAndOneFinished lets a consumer finish the first retried message, which must then not come back.
+func retriedAndOneFinished(c *incident) {
+	triaged(`retry {"to_queue":"dead"}`)(c)
+	d := c.Fetch("dead")
+	c.Must(d.Ack(false))
+	c.WantReady("dead", len(c.history.want)-1)
+	finished := slices.Index(c.history.want, string(d.Body))
+	c.history.want = slices.Delete(slices.Clone(c.history.want), finished, finished+1)
+}
+
+func retriedAndAllFinished(c *incident) {
+	triaged(`retry {"to_queue":"dead"}`)(c)
+	for range c.history.want {
+		c.Must(c.Fetch("dead").Ack(false))
+	}
+	c.WantReady("dead", 0)
+}
+
+// unbindUndone brings the binding back, and sets $record for the rescue that the undo offers.
+func unbindUndone(c *incident) {
+	c.WantReady("audit", len(c.history.want)+c.history.replaced)
+	c.variables["record"] = strconv.Itoa(c.number(c.must(`POST /api/undo/$vhost {"exchange":"shop"}`), "record"))
 }
 
 // newService needs the messages in a queue that did not exist when they were published.

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -146,14 +145,6 @@ func (c *cell) number(output, field string) int {
 	}
 	n, _ := value.(float64)
 	return int(n)
-}
-
-// markTime sets a variable to a time between all earlier and all later records.
-func (c *cell) markTime(variable string) {
-	const tick = 2 * time.Millisecond // the log's times are in ms
-	brokertest.LetRealTimePass(tick)
-	c.variables[variable] = time.Now().UTC().Format("2006-01-02T15:04:05.000Z")
-	brokertest.LetRealTimePass(tick)
 }
 
 // corkedConn can join writes, so that messages reach the broker at the same time however busy the machine is.
