@@ -68,7 +68,7 @@ export function OverviewPage() {
           </Tile>
         )}
         {overview?.millrace_history && (
-          <Tile label="History" value={all.missing ? 'unknown' : age(overview.millrace_history.messages_since)}>
+          <Tile label="History kept" value={all.missing ? 'unknown' : age(overview.millrace_history.messages_since)}>
             {!all.missing &&
               `undo ${age(overview.millrace_history.undo_since)}, audit trail ${age(overview.millrace_history.audit_since)}`}
           </Tile>
