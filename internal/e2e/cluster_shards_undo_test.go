@@ -2,9 +2,11 @@ package e2e_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/api"
+	"github.com/millrace-mq/millrace/internal/dev/brokertest"
 	"github.com/millrace-mq/millrace/internal/dev/streamtest"
 	wire "github.com/millrace-mq/millrace/internal/streamwire"
 )
@@ -39,5 +41,31 @@ func TestShardedSuperStreamComesBackWholeByAnyName(t *testing.T) {
 		for i := range partitionCount {
 			wantPartitionFrom(t, conn, i, 0, streamtest.Bodies(0, round+1))
 		}
+	}
+}
+
+func TestShardedSuperStreamComesBackAfterAFlood(t *testing.T) {
+	c := startShardedCluster(t, secondsOfHistory...)
+	conn := c.dial(t, 0)
+	publishToAll(conn, 0, 3)
+	c.dial(t, 1).Must(wire.DeleteSuperStream, "orders")
+	var undo api.Undo
+	untilAnswered(t, c.Nodes[0], http.MethodPost, "/api/undo/events", map[string]any{"exchange": "orders", "dry_run": true}, &undo)
+	untilAnswered(t, c.Nodes[0], http.MethodPut, "/api/queues/events/flood", map[string]any{"durable": true}, nil)
+	flood := c.Nodes[0].As("guest", "guest", "events").Connect(t)
+	flood.Must(flood.Confirm(false))
+	brokertest.Eventually(t, "the end of the first shard's history", func() bool {
+		for range 10 {
+			flood.SendConfirmed("", "flood", brokertest.Persistent(strings.Repeat("x", 100_000)))
+			flood.Must(flood.Fetch("flood").Ack(false))
+		}
+		var rescue api.Rescue
+		untilAnswered(t, c.Nodes[0], http.MethodPost, "/api/rescue/events", map[string]any{"dry_run": true}, &rescue)
+		return rescue.Gap != nil && rescue.Gap.From > undo.Record+200
+	})
+	untilAnswered(t, c.Nodes[0], http.MethodPost, "/api/undo/events", map[string]any{"queue": orders(1)}, &undo)
+	conn = c.dial(t, 2)
+	for i := range partitionCount {
+		wantPartitionFrom(t, conn, i, 0, streamtest.Bodies(0, 3))
 	}
 }

@@ -3,7 +3,9 @@ package past_test
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/message"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/coretest"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -62,4 +64,20 @@ func TestUndoOfARejectionSkipsWhatWasRetriedAndFinished(t *testing.T) {
 			coretest.Want(t, "messages", c.InOrder("work")+c.InOrder("other"), "logged waiting")
 		})
 	}
+}
+
+func TestFinishedWorkStaysFinishedAfterAFlood(t *testing.T) {
+	afterFloods(t, func(c *coretest.Client, pass func() *coretest.Client) {
+		c.Durable("work")
+		c.Send(c.Durable("dead"), "a", "b", "c")
+		contents, err := c.F.Contents()
+		c.F.Succeeds(err)
+		retry, err := c.Ch.Retrying("dead", func(*message.Message) (broker.Address, bool) { return broker.Address{Queue: "work"}, true }, broker.MoveOptions{})
+		c.F.Succeeds(err)
+		c.F.Succeeds(retry.Take(contents[c.VHost().QueueNamed("dead").ID]))
+		c.GiveBack("work", queue.Acked)
+		c = pass()
+		coretest.Want(c.F, "finished", c.UndoLast("dead", past.Move).Finished, 1)
+		coretest.Want(c.F, "messages", c.InOrder("dead")+"|"+c.InOrder("work"), "b c|")
+	})
 }

@@ -38,7 +38,7 @@ func (h History) LostSuperStream(wanted func(*LostSuperStream) bool) (*LostSuper
 		return nil, err
 	}
 	c := superStreamChronicle{history: h, wanted: wanted, existing: map[string]*LostSuperStream{}, partitions: map[string]*LostSuperStream{}}
-	cursor := h.Log.Cursor(max(from, h.starts()[0])) // walk leaves out the directory's records
+	cursor := h.Log.Cursor(max(from, h.undoStarts(nil)[0])) // walk leaves out the directory's records
 	defer cursor.Close()
 	for last := h.Log.Last(); cursor.LSN() < last && cursor.Next(); {
 		select {
@@ -62,19 +62,25 @@ type superStreamChronicle struct {
 }
 
 func (c *superStreamChronicle) read(r segment.Record) error {
-	switch r.Kind() {
-	case segment.KindTopologySnapshot:
-		return state.EachChange(r.Payload(), func(entry []byte) error { return c.readShared(entry, r) })
-	case segment.KindTopology:
-		return cmp.Or(c.readShared(r.Payload(), r), c.history.changes(r, func(change *state.Change) {
-			if l := c.partitions[change.Queue.Name]; l != nil && change.Op == schema.DeleteQueue {
-				l.Streams[change.Queue.Name] = r.LSN()
-			} else if l := c.existing[change.Exchange.Name]; l != nil && change.Op == schema.DeleteExchange {
-				l.Exchange = r.LSN()
-			}
-		}, schema.DeleteQueue, schema.DeleteExchange))
+	readEntry := func(entry []byte) error { return c.readShared(entry, r) }
+	if r.Kind() == segment.KindTopologySnapshot {
+		return state.EachChange(r.Payload(), readEntry)
 	}
-	return nil
+	if r.Kind() != segment.KindTopology {
+		return nil
+	}
+	var change state.Change
+	if err := c.history.changes(r, func(read *state.Change) { change = *read }, schema.DeleteQueue, schema.DeleteExchange); err != nil {
+		return err
+	}
+	// The exchange's deletion repeats the super stream, whose own record may be gone.
+	err := cmp.Or(readEntry(r.Payload()), state.EachChange(change.Definition, readEntry))
+	if l := c.partitions[change.Queue.Name]; l != nil && change.Op == schema.DeleteQueue {
+		l.Streams[change.Queue.Name] = r.LSN()
+	} else if l := c.existing[change.Exchange.Name]; l != nil && change.Op == schema.DeleteExchange {
+		l.Exchange = r.LSN()
+	}
+	return err
 }
 
 func (c *superStreamChronicle) readShared(entry []byte, r segment.Record) error {

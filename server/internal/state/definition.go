@@ -4,6 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
 // The record of a deletion repeats what it deletes, as the entries that a topology snapshot would have. An undo then needs no snapshot,
@@ -24,7 +25,12 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 	switch {
 	case c.Op == schema.Unbind && byUser && !schema.IsMQTTQueue(c.Binding.Destination):
 		exchanges = appendExchanges(nil, &c.Binding)
-	case c.Op == schema.DeleteExchange && byUser:
+	case c.Op == schema.DeleteExchange:
+		if s := h.of.Control.State().Shared(h.Name, access.SuperStream, c.Exchange.Name); s != nil { // the shard follows the directory
+			entries = appendEntry(entries, func(dst []byte) []byte { return append(dst, access.Encode(access.PutShared{Shared: s}).Raw()...) })
+		} else if !byUser {
+			return nil
+		}
 		exchanges, bindings = []string{c.Exchange.Name}, routes.SomeBindings(router.ToExchange, c.Exchange.Name, maxDefinedBindings+1)
 	case c.Op == schema.DeleteQueue && c.Removal != nil:
 		q, exists := routes.Queue(c.Queue.Name)
@@ -71,11 +77,11 @@ func (c *Change) appendDefinition(dst []byte) []byte {
 	return amqp.AppendTextField(dst, schema.Definition, string(c.Definition))
 }
 
-// EachDefined calls visit with the entries of c.Definition.
+// EachDefined calls visit with the entries of c.Definition, except that of a sharded super stream.
 func (c *Change) EachDefined(visit func(*Change)) error {
 	return EachChange(c.Definition, func(entry []byte) error {
-		t, _, err := DecodeRecord(entry)
-		if err != nil {
+		t, op, err := DecodeRecord(entry)
+		if err != nil || op == schema.PutShared {
 			return err
 		}
 		defined, err := DecodeChange(t)
