@@ -169,6 +169,9 @@ func (r *run) checkConservation() error {
 		}
 		return ""
 	})
+	for range r.rounds {
+		ledger.Fault()
+	}
 	owed := 0
 	for _, l := range r.loads {
 		for queue := range durableQueues {

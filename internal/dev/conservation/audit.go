@@ -13,16 +13,12 @@ import (
 var (
 	// ErrLost says that a confirmed message was neither consumed nor removed at a user's request.
 	ErrLost = errors.New("confirmed messages are not accounted for")
-	// ErrLoop says that a message is stored or consumed over and over.
-	ErrLoop = errors.New("messages loop")
+	// ErrLoop says that a message is stored or consumed more often than the run explains.
+	ErrLoop = errors.New("messages loop or are doubled")
 )
 
-const (
-	// maxRepeats is how often a message may be stored, and how often consumed. No workload comes near it.
-	maxRepeats = 100
-	// An error shows this many messages, and this many events of each.
-	maxShown = 12
-)
+// An error shows this many messages, and this many events of each.
+const maxShown = 12
 
 // audit compares the two accounts of a ledger, whose lock it needs.
 type audit struct {
@@ -45,6 +41,10 @@ type account struct {
 	fates          []Fate
 	faults         []string
 	events         []event
+
+	routed            map[source]int
+	entries, restores int    // how often it has entered a queue, and how often by a restore
+	surplus           string // describes copies that nothing explains
 }
 
 type event struct {
@@ -115,8 +115,11 @@ func (l *Ledger) judge() (map[Fate]int, error) {
 	fates := map[Fate]int{}
 	var looping, lost []*account
 	for name, a := range all.accounts {
-		if a.copies > maxRepeats || l.consumed[name] > maxRepeats {
-			a.faults = []string{fmt.Sprintf("was stored %d times and consumed %d times", a.copies, l.consumed[name])}
+		if l.drained[name] > max(a.entries, 1)+l.faults {
+			a.surplus = fmt.Sprintf("has entered queues %d times, but was drained %d times", a.entries, l.drained[name])
+		}
+		if a.surplus != "" {
+			a.faults = []string{a.surplus}
 			looping = append(looping, a)
 		} else if a.balance(l.consumed[name], l.republished[name]); len(a.faults) > 0 {
 			lost = append(lost, a)

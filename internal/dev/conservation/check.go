@@ -77,7 +77,7 @@ func (l *Ledger) await(ctx context.Context, brokers []Broker, step, verdict func
 		case quiet == 0 && late:
 			return errors.Join(stepErr, err, verdict())
 		case quiet == quietPolls:
-			if err := verdict(); err == nil || late {
+			if err := verdict(); err == nil || late || errors.Is(err, ErrLoop) {
 				return err
 			}
 			quiet = 0

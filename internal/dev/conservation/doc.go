@@ -12,7 +12,9 @@
 //
 // [Ledger.Check] commits open transactions, resumes queues, releases waiting messages, and consumes from every queue. Then:
 //
-//   - The broker comes to rest: its queues are empty, its logs stop growing, and no message was stored or consumed over and over.
+//   - The broker comes to rest: its queues are empty, and its logs stop growing.
+//   - A queue gets a message once, and once more for each injected fault or requested copy: see [Ledger.Fault] and [Ledger.AllowReturn].
+//     Each time that a copy has entered a queue explains one move or dead letter of it, whatever the faults.
 //   - Each confirmed message was consumed, can be rescued, or was removed for a cause that a user asked for.
 //   - That holds for each durable copy too, so a message that reached one queue does not excuse its loss in another.
 //   - Each ack in the log has a client that consumed the message, or a new copy that a move or a bridge has stored.
@@ -29,5 +31,5 @@
 //
 // Any goroutine may use a ledger. Check runs a goroutine for each consumer, and waits for them.
 //
-// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice several kinds of loss, and a loop.
+// Its controls are TestConservationCheck… in server/internal/modeltest, where it must notice several kinds of loss, a duplicate and a loop.
 package conservation

@@ -116,12 +116,13 @@ func (d *drain) consume(q listedQueue) error {
 }
 
 func (d *drain) record(q listedQueue, message string) {
-	if q.Type != "stream" {
-		d.ledger.Consume(message)
-		return
-	}
 	d.ledger.mu.Lock()
 	defer d.ledger.mu.Unlock()
+	if q.Type != "stream" {
+		d.ledger.consumed[message]++
+		d.ledger.drained[message]++
+		return
+	}
 	d.ledger.streamed[streamRead{q.queueName, message}] = true
 }
 

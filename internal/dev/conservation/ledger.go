@@ -47,6 +47,11 @@ type Ledger struct {
 	republished map[string]int
 	logs        map[logName][]record
 	discarded   map[string]int // copies of each message that restores have discarded
+
+	drained map[string]int // the part of consumed that the check itself has taken
+	faults  int
+	resent  map[string]int // by message
+	returns map[string]int // by the prefix of queues
 }
 
 type queueName struct{ VHost, Name string }
@@ -78,6 +83,7 @@ func NewLedger(nameOf func(body []byte) string) *Ledger {
 		nameOf: nameOf, confirmed: map[string]confirmation{}, consumed: map[string]int{}, streamed: map[streamRead]bool{},
 		requests: map[Fate][]request{}, forbidden: map[queueName][]Fate{}, republished: map[string]int{},
 		logs: map[logName][]record{}, discarded: map[string]int{},
+		drained: map[string]int{}, resent: map[string]int{}, returns: map[string]int{},
 	}
 }
 
@@ -106,6 +112,7 @@ func (l *Ledger) Republish(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.republished[message]++
+	l.resent[message]++
 }
 
 // Consume records that a client has taken a message, which justifies one ack in the log.

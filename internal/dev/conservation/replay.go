@@ -32,6 +32,8 @@ type replay struct {
 	held     map[branch][]*account
 	removed  []removal
 	restored map[place]segment.LSN // the last record that brought a copy back
+	entries  map[slot]int          // how often a copy has entered a queue
+	moved    map[segment.LSN]bool
 }
 
 // slot is a confirmed message in a record.
@@ -70,6 +72,7 @@ func nameOfQueue(q *history.Queue) queueName { return queueName{q.Host, q.Name} 
 func (a *audit) replay(name logName, log []record) error {
 	p := &replay{
 		audit: a, ofPeer: name.broker > 0, topology: history.NewTopology(), restored: map[place]segment.LSN{},
+		entries: map[slot]int{}, moved: map[segment.LSN]bool{},
 		stored: map[segment.LSN][]entry{}, queued: map[segment.QueueID]map[slot]entry{}, held: map[branch][]*account{},
 	}
 	// The topology comes first, because a compacted log has messages before the snapshot that names their queues.
@@ -80,6 +83,7 @@ func (a *audit) replay(name logName, log []record) error {
 			p.topology.Missed()
 		}
 		last = r.LSN()
+		p.noteMoves(r)
 		if err := p.topology.Apply(r.Record, time.UnixMilli(r.Time())); err != nil {
 			return fmt.Errorf("record %d: %w", r.LSN(), err)
 		}
@@ -106,6 +110,7 @@ func (p *replay) apply(r record, earlier []record) error {
 				if p.enter(restore.Queue, e, r.LSN()) {
 					p.restored[place{nameOfQueue(p.topology.Queue(restore.Queue)), m.LSN}] = r.LSN()
 					e.arrivals = max(e.arrivals, 1) // a rescued message arrives only now
+					e.restores++
 				}
 			}
 		}
@@ -146,7 +151,7 @@ func (p *replay) publish(r record, message *segment.Publish) error {
 	if a.copies++; entered {
 		a.arrivals++
 	}
-	return nil
+	return p.countCopy(r, message, &header, a)
 }
 
 // enter puts a message into a queue, and reports whether the check covers that queue.
@@ -156,6 +161,8 @@ func (p *replay) enter(id segment.QueueID, e entry, at segment.LSN) bool {
 		return false
 	}
 	e.note(at, "enters", q)
+	e.entries++
+	p.entries[e.slot]++
 	if !q.Durable || !e.persistent && !p.topology.KeepsTransient(id, e.lsn) {
 		e.fates = append(e.fates, Transient)
 		return true
@@ -197,7 +204,7 @@ func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle, at segment.
 		e.fates = append(e.fates, AutoAck)
 	case s.Reason == segment.SettleAck && p.ofPeer && e.discarded > 0: // a bridge had stored it in the broker that was then restored
 		e.fates, e.discarded = append(e.fates, Discarded), e.discarded-1
-	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck:
+	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck || s.Cause() == segment.RemovedMoved:
 		e.acks++
 	case s.Reason == segment.SettleTransfer:
 		if next := p.stored[s.Successor]; len(next) == 1 && next[0].account == e.account {

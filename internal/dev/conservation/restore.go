@@ -26,6 +26,7 @@ func (l *Ledger) Backup() Backup {
 func (l *Ledger) Restore(b Backup, dir string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.faults++
 	l.republished = maps.Clone(b.republished)
 	for message, c := range l.confirmed {
 		c.afterBackup = c.afterBackup || c.order >= b.confirmed

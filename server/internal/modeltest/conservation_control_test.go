@@ -3,6 +3,7 @@ package modeltest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -82,6 +83,22 @@ func TestConservationCheckExcusesOnlyWhatIsNewerThanTheBackup(t *testing.T) {
 	})
 	if !errors.Is(err, conservation.ErrLost) || !strings.Contains(err.Error(), "1 of 3\n  unsaved has disappeared") {
 		t.Fatalf("got %v, want the loss of one message", err)
+	}
+}
+
+func TestConservationCheckAllowsOneCopyForEachFault(t *testing.T) {
+	for copies, want := range map[int]error{2: nil, 3: conservation.ErrLoop} {
+		t.Run(fmt.Sprint(copies), func(t *testing.T) {
+			err := playControl(t, func(r *run, h *model.Host) {
+				r.ledger.Fault()
+				for range copies {
+					r.fill(h, "orders", "audit")
+				}
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		})
 	}
 }
 

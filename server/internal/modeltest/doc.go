@@ -21,6 +21,8 @@
 // TestRestoresToRandomTimesMatchTheModel plays on a single node with a continuous backup, and saves the model at random times. It then
 // restores to each time, and compares a broker on that folder with the saved model.
 //
+// Replays and imports go to a queue of their own, which must get each message of the range once, however often it was retried.
+//
 // # Restores
 //
 // Clients carry on between a backup and its restore. The model then goes back, but remembers the deliveries and offsets that they have seen.

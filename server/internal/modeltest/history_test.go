@@ -16,9 +16,9 @@ func shared(q *model.Queue) bool { return !q.Exclusive && q.Type != model.Stream
 
 func purge(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.All()) > 0 })
-	want, byAPI := q.Purge(), r.oneIn(3)
+	want, overHTTP := q.Purge(), r.oneIn(3)
 	r.plan("%s: purge %s", h.Name, q.Name)
-	if byAPI {
+	if overHTTP {
 		r.call("DELETE", path("queues", h.Name, q.Name, "contents"), nil, nil)
 		return
 	}
@@ -40,15 +40,15 @@ func undo(r *run) {
 
 func (r *run) undo(h *model.Host, name string, kind model.LossKind) {
 	r.skipUnless(h.Queues[name] == nil || !h.Queues[name].Exclusive)
-	force := r.oneIn(4)
+	force, finished := r.oneIn(4), r.oneIn(4)
 	r.m.Replicated = r.cluster != nil || r.replica != nil
-	want, accepted := h.Undo(name, kind, force)
-	r.plan("%s: undo the last %s of %s, force %t", h.Name, kind, name, force)
+	want, accepted := h.Undo(name, kind, force, finished)
+	r.plan("%s: undo the last %s of %s, force %t, with finished %t", h.Name, kind, name, force, finished)
 	var reply struct {
 		Messages int
 		forecast
 	}
-	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind, "force": force}, &reply), accepted)
+	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind, "force": force, "include_finished": finished}, &reply), accepted)
 	if kind == model.Seek { // other undos skip them
 		reply.Messages += reply.Replaced
 	}
@@ -86,6 +86,7 @@ func (r *run) backfillFromRecord(h *model.Host, b model.Binding) {
 	at := slices.IndexFunc(q.All(), func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
 	r.skipUnless(at >= 0)
 	from := q.All()[at]
+	r.skipUnless(q.HasDenseOffset(from)) // after a restore, a record number is not the position that a client must give
 	b.Marker = model.Backfill
 	accepted := h.Bind(b, from.Seq)
 	r.plan("%s: bind %+v from the record of %s in %s", h.Name, b, label(from.Body), q.Name)

@@ -132,6 +132,7 @@ func (r *run) stoppedBridge() string {
 func (r *run) interrupt(proxy *brokertest.Proxy) {
 	how := pick(r, "cut the bridges", "stop", "kill -9")
 	r.plan("%s", how)
+	r.ledger.Fault()
 	if how == "cut the bridges" {
 		proxy.Cut()
 		return

@@ -16,6 +16,9 @@ import (
 // work publishes, consumes and operates for a while. It leaves messages in every state behind.
 func (a *app) work() {
 	defer a.disconnect()
+	if a.has(federated) || a.has(shovelled) {
+		a.ledger.AllowReturn(a.queue)
+	}
 	if a.has(shovelled) {
 		// The backlog goes away, and later comes back. A shovel against a federation link would be a loop that the user has built.
 		if a.messages == 0 && !a.has(federated) {

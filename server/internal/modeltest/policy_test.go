@@ -16,11 +16,13 @@ func (r *run) policies(h *model.Host) (kind string, policies map[string]model.Po
 
 func setPolicy(r *run) {
 	h := r.host()
-	kind, policies := r.policies(h)
+	kind, _ := r.policies(h)
 	name, p := pick(r, "p0", "p1"), model.Policy{Pattern: pick(r, model.Patterns...), Priority: pick(r, 0, 1), Definition: model.Table{}}
 	switch {
 	case kind == "operator-policies":
 		p.Definition["max-length"] = pick(r, 2, 8)
+	case r.oneIn(6):
+		p.Definition[model.HistoryTime] = day
 	case r.oneIn(6):
 		p.Definition["delivery-limit"] = pick(r, 1, 3)
 	case r.oneIn(5):
@@ -34,7 +36,15 @@ func setPolicy(r *run) {
 		p.ApplyTo = "queues"
 	}
 	r.skipUnless(len(p.Definition) > 0)
-	policies[name] = p
+	r.putPolicy(h, kind, name, p)
+}
+
+func (r *run) putPolicy(h *model.Host, kind, name string, p model.Policy) {
+	if kind == "policies" {
+		h.Policies[name] = p
+	} else {
+		h.OperatorPolicies[name] = p
+	}
 	r.plan("%s: set %s %s %+v", h.Name, kind, name, p)
 	r.call("PUT", path(kind, h.Name, name), object{"pattern": p.Pattern, "priority": p.Priority, "apply-to": p.ApplyTo, "definition": p.Definition}, nil)
 }

@@ -134,7 +134,7 @@ func (r *run) republish(h *model.Host, q *model.Queue) {
 	r.expect("routed", reply.Routed, want.Routed)
 	if again.Body != "" {
 		r.confirmedIf(want.Routed, m)
-	} else if want.Stored && !r.killFollows {
-		r.ledger.Republish(label(m.Body))
+	} else if want.Stored {
+		r.noteRepublished(m.Body)
 	}
 }

@@ -134,8 +134,8 @@ func compact(r *run) {
 
 // forgetHistory says after a plan that the broker may have lost all history.
 func (r *run) forgetHistory() {
-	r.m.Forget(r.m.Now())
-	r.saved.Forget(r.m.Now())
+	r.m.Erase()
+	r.saved.Erase()
 }
 
 // killAfterAnswer plays another operation, and kills the broker as soon as it has answered. Everything that the answer promises must

@@ -47,11 +47,14 @@ func (r *run) writeTimes() (times []time.Time) {
 // seek moves a queue to a recent moment, to its beginning or to its end.
 func seek(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return !q.Exclusive && (q.Type != model.Stream || r.oneIn(5)) })
-	end := model.Moment{After: r.m.Now(), BeyondWaits: true}
-	to := pick(r, moment{time: time.UnixMilli(0)}, moment{end, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)})
+	to := pick(r, moment{time: time.UnixMilli(0)}, r.endOfTime())
 	if len(r.moments) > 0 && !r.oneIn(4) {
 		to = pick(r, r.moments[max(len(r.moments)-3, 0):]...)
 	}
+	r.seek(h, q, to)
+}
+
+func (r *run) seek(h *model.Host, q *model.Queue, to moment) {
 	restored, removed, accepted := q.Seek(to.Moment)
 	r.plan("%s: seek %s to moment %d", h.Name, q.Name, to.After)
 	for _, dryRun := range []bool{true, false} {

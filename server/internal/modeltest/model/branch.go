@@ -93,7 +93,7 @@ func (b *Branch) Decide(commit, byOperator bool) {
 	for _, seq := range b.accepted() {
 		unsynced := h.broker.effects.Unsynced
 		if b.source.entry(seq).branch = 0; commit {
-			b.source.remove(seq)
+			b.source.finish(seq)
 			h.broker.effects.Unsynced = unsynced // the commit's batch has it
 		} else {
 			b.source.settle(seq, Fail, false)

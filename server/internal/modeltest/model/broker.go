@@ -20,6 +20,7 @@ type Broker struct {
 
 	now       Seq
 	forgotten Seq // events up to here may have left the history
+	erased    Seq // the same for the history that policies keep
 	effects   Effects
 
 	firstRestore, lastRestore Seq           // 0 if there was none
@@ -58,6 +59,7 @@ type Host struct {
 	Branches         map[Seq]*Branch // open ones, and those whose outcome is remembered
 
 	broker     *Broker
+	created    Seq
 	log        []*Message
 	declared   map[string]Seq // of exchanges
 	tenants    map[string]Seq // who declared them; 0 is Admin
@@ -107,7 +109,7 @@ func New() *Broker {
 func (b *Broker) PutHost(name string, defaultType Type) {
 	if b.Hosts[name] == nil {
 		b.Hosts[name] = &Host{
-			Name: name, broker: b, Permissions: map[string]Permission{Admin: {".*", ".*", ".*"}},
+			Name: name, broker: b, created: b.now, Permissions: map[string]Permission{Admin: {".*", ".*", ".*"}},
 			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{}, Parameters: map[ParameterName]Parameter{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},

@@ -58,7 +58,7 @@ func (q *Queue) Take() (e Entry, ok bool) {
 	q.attended = true
 	if e, ok = q.next(""); ok {
 		q.hold(e.Seq)
-		q.remove(e.Seq)
+		q.finish(e.Seq)
 	}
 	return e, ok
 }
@@ -111,7 +111,7 @@ func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 	}
 	switch {
 	case v == Ack:
-		q.remove(seq)
+		q.finish(seq)
 	case v == Reject:
 		q.reject(*e)
 	case q.exhausted(e):

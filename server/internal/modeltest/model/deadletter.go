@@ -45,6 +45,7 @@ func (q *Queue) die(e Entry, reason string) {
 }
 
 func (h *Host) settle() {
+	h.noteKeeping()
 	// The broker moves dead letters in batches of any size, and takes their queues in any order.
 	sources := map[*Queue]string{}
 	for h.broker.effects.Unspecified == "" {

@@ -265,6 +265,6 @@ func (q *Queue) sendToSubscriber(seq Seq) {
 	}
 	h.deliver(d)
 	if d.QoS <= 0 || !subscribers[0].Connection.Lazy {
-		q.remove(seq)
+		q.finish(seq)
 	}
 }

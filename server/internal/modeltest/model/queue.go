@@ -41,6 +41,8 @@ type Queue struct {
 	lineage   []Seq              // the declarations of the queues that it continues by an undo, and its own
 	had       []arrival          // all messages that those have had
 	delivered []Seq              // those of them that a consumer has seen
+	finished  []Seq              // that its consumers have processed, and that it has not got back
+	keptSince Seq                // when it got a history time, or 0
 	series    map[LossKind]*Loss // that the next removal of their kind continues
 
 	attended bool  // a client has asked for its messages
@@ -154,6 +156,7 @@ func (q *Queue) insert(e Entry) {
 	} else {
 		q.place(e)
 	}
+	q.finished = slices.DeleteFunc(q.finished, func(seq Seq) bool { return seq == e.Seq })
 	q.had = append(q.had, arrival{e.Message, q.host.broker.next(), e.restored})
 	q.touch()
 }

@@ -68,7 +68,7 @@ func (h *Host) Losses() []*Loss {
 }
 
 // Undo reverses the last loss of a kind that a queue of that name had. It returns the number of messages, or false if the broker refuses.
-func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bool) {
+func (h *Host) Undo(name string, kind LossKind, force, withFinished bool) (messages int, ok bool) {
 	var l *Loss
 	for _, other := range h.losses {
 		if other.Queue.Name == name && other.Kind == kind {
@@ -108,10 +108,13 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		}
 		return len(lost), true
 	}
+	all := len(lost)
+	if !withFinished {
+		lost = slices.DeleteFunc(lost, l.isFinished)
+	}
 	if !isNew && !q.admits(len(lost)) {
 		return 0, false
 	}
-	all := len(lost)
 	if kind == Move || len(l.letters) > 0 && !q.DeadLetters() { // the copies of expired messages stay
 		h.unspecifiedIf(kind == Expiry, "a renewed TTL may not have ended yet")
 		lost = slices.DeleteFunc(lost, func(e Entry) bool { return q.expires(e.Message) })
