@@ -71,7 +71,9 @@ func mergeOverview(r *request, all []answerFrom[object]) (any, error) {
 			addFields(base.body, a.body, overviewTotals...)
 		}
 	}
-	base.body["millrace_history"] = objectOf(shortestHistory(all))
+	if base.body["millrace_history"] != nil {
+		base.body["millrace_history"] = objectOf(shortestHistory(all))
+	}
 	if worst := worstBackup(all); worst != nil {
 		if len(r.missing) > 0 { // their last records may not be uploaded
 			worst.Problem = cmp.Or(worst.Problem, unavailable(r.missing))

@@ -82,7 +82,7 @@ func (b *Broker) Checkpointed() segment.LSN { return b.state.Index.Mark() }
 func (b *Broker) CompactionStats() store.CompactionStats { return b.store.CompactionStats() }
 
 // HistoryReach says how far back the log reaches.
-func (b *Broker) HistoryReach() *store.HistoryReach { return b.store.HistoryReach() }
+func (b *Broker) HistoryReach() *store.HistoryReach { return store.NewHistoryReach(b.store) }
 
 // Backup calls [store.Store.Backup].
 func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {

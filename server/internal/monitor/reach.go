@@ -58,8 +58,7 @@ func (m *Monitor) HistorySince(q *Queue) time.Time {
 }
 
 // shortHistory finds the configured times that are not kept.
-func (m *Monitor) shortHistory(pass func(string) bool, machine bool) (found []Finding) {
-	r := m.Reach(pass)
+func shortHistory(r Reach, machine bool) (found []Finding) {
 	add := func(k Kept, text, advice string) {
 		if k.Short && machine {
 			found = append(found, Finding{Kind: HistoryShort, Text: text, Advice: advice})

@@ -24,14 +24,14 @@ type HistoryReach struct {
 	now      int64
 }
 
-// HistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
-func (s *Store) HistoryReach() *HistoryReach {
+// NewHistoryReach returns the reach that the logged floor guarantees. Older records may remain until they are compacted.
+func NewHistoryReach(s *Store) *HistoryReach {
 	kept := s.History()
 	r := &HistoryReach{pins: kept.Pins, now: s.cfg.Now(), complete: fileEdge(s.Log, max(kept.Floor, s.Log.TotalsFrom(0).LastOld+1))}
 	if r.complete.Time <= 0 { // its file has no record yet
 		r.complete.Time = r.now
 	}
-	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && s.fillsAllowance(r.complete.Record)}, s.cfg.RetainTime)
+	r.Messages = r.kept(pins.Edge{Short: s.cfg.RetainTime > 0 && r.complete.Record > 1 && fillsAllowance(s, r.complete.Record)}, s.cfg.RetainTime)
 	r.Undo, r.Audit = r.kept(r.pins.Undo, 0), r.kept(r.pins.Audit, AuditTime)
 	if s.cfg.RetainBytes > 0 || s.cfg.RetainTime > 0 {
 		r.Undo = r.kept(r.pins.Undo, s.cfg.UndoTime)
@@ -42,7 +42,7 @@ func (s *Store) HistoryReach() *HistoryReach {
 
 // fillsAllowance reports whether the disk may be what limits the history from a record on. The floor rises by whole files, and the pins
 // can take half of the allowance.
-func (s *Store) fillsAllowance(from segment.LSN) bool {
+func fillsAllowance(s *Store, from segment.LSN) bool {
 	most := s.Allowance()
 	if cluster := s.cfg.Term.Cluster(); cluster != nil {
 		most = min(most, HistoryAllowance(cluster.Room(), s.cfg.DiskFree()))

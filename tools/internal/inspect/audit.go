@@ -33,8 +33,8 @@ func AuditCommand() *cobra.Command {
 		Short: "list purges, deletions and changes to users, permissions and policies",
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
 that made each one. The list has every other way in which an operator removes or releases messages: moves, gets, seeks,
-cancellations, deleted MQTT state and transactions that were decided by hand. It comes from the log, so
---retain-bytes and --retain-time of millrace serve limit its age. The broker can be running. With --url, the user
+cancellations, deleted MQTT state and transactions that were decided by hand. The log keeps it for 90 days,
+within 256MiB and as far as the disk has room. The broker can be running. With --url, the user
 needs the administrator tag.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/units"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -20,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/internal/display"
 	"github.com/millrace-mq/millrace/tools/internal/logscan"
 	"github.com/millrace-mq/millrace/tools/render"
+	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -76,7 +78,8 @@ type bindingsState struct {
 	Time     render.Time `json:"time"`
 	Bindings int         `json:"bindings"` // all, also those beyond --limit
 	// LaterSnapshot is the record that supplies the bindings, if compaction has removed the changes before it.
-	LaterSnapshot segment.LSN `json:"stated_by,omitempty"`
+	LaterSnapshot segment.LSN     `json:"stated_by,omitempty"`
+	Gap           *api.HistoryGap `json:"history_gap,omitempty"`
 }
 
 // bindingLine is a binding, with the fields that it has in a definitions file.
@@ -106,6 +109,9 @@ func showBindings(c *cobra.Command, data string, a bindingsQuery, at logscan.Pos
 		return err
 	}
 	state := bindingsState{Kind: "bindings", LSN: last.LSN, Time: render.Time{Time: last.Time.UTC()}, Bindings: len(found), LaterSnapshot: reader.LaterSnapshot}
+	if state.LaterSnapshot != 0 {
+		state.Gap = reader.Gap(nil, new(selection.Selection))
+	}
 	if a.limit > 0 && len(found) > a.limit {
 		found = found[:a.limit]
 	}

@@ -19,11 +19,11 @@ import (
 // Gap says where the history begins if a filter's range begins earlier, and otherwise returns nil. A nil filter stands for the whole
 // log. The selected queues may have a longer history than others. The reader stays where it is.
 func (r *Reader) Gap(filter *selection.Filter, selected *selection.Selection) *api.HistoryGap {
-	complete := r.completeEdge()
+	complete := completeEdge(r)
 	if gap := gapBefore(filter, complete); gap == nil || len(selected.Queues) == 0 {
 		return gap
 	}
-	t := r.newestTopology()
+	t := newestTopology(r)
 	var gap *api.HistoryGap
 	for _, name := range selected.Queues {
 		known := false
@@ -55,25 +55,25 @@ func edgeOf(set pins.Set, named []*history.Queue, complete pins.Edge) pins.Edge 
 
 // AuditGap is Gap for the audit trail.
 func (r *Reader) AuditGap(filter *selection.Filter) *api.HistoryGap {
-	complete := r.completeEdge()
+	complete := completeEdge(r)
 	gap := gapBefore(filter, complete)
 	if gap == nil {
 		return nil
 	}
-	if trail := r.newestTopology().Pins().Audit; trail.Covers(complete.Record) && trail.Record >= r.Log.First() {
+	if trail := newestTopology(r).Pins().Audit; trail.Covers(complete.Record) && trail.Record >= r.Log.First() {
 		return gapBefore(filter, trail)
 	}
 	return gap
 }
 
-func (r *Reader) completeEdge() pins.Edge {
+func completeEdge(r *Reader) pins.Edge {
 	from := r.CompleteFrom()
 	since := cmp.Or(r.File(from).MinTime, r.File(from-1).MaxTime) // the newest file may be empty
 	return pins.Edge{Record: from, Time: since.UnixMilli()}
 }
 
 // newestTopology is GoToEnd without moving the reader. The result has the deleted queues whose messages are kept.
-func (r *Reader) newestTopology() *history.Topology {
+func newestTopology(r *Reader) *history.Topology {
 	other := &Reader{Log: r.Log, command: r.command, progress: new(terminal.Progress)}
 	other.GoToEnd()
 	other.cursor.Close()

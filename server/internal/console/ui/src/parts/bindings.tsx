@@ -7,6 +7,7 @@ import { href } from '../route';
 import { bindingKeyOf, topicHint } from '../topic';
 import type { Binding, Page } from '../types';
 import { Dialog, Field, table } from './dialog';
+import { type Gap, gapText } from './gap';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
 import { useUndoOffer } from './restore';
@@ -39,9 +40,12 @@ export function BoundThen({ title, asked, shows }: { title: string; asked: Recor
 export function useBoundThen(asked: Record<string, string> | undefined, limit: number) {
   const { body, fault } = useLog<{ bindings: number } | Binding>('bindings', asked && { ...asked, limit: `${limit}` });
   if (!body) return { body, fault };
-  const [state, ...lines] = body as [{ bindings: number }, ...Binding[]];
+  const [state, ...lines] = body as [{ bindings: number; history_gap?: Gap }, ...Binding[]];
   const bindings = lines.map((line) => ({ ...line, properties_key: JSON.stringify([line.routing_key, line.arguments]) }));
-  return { body: { total: state.bindings, bindings }, fault };
+  return {
+    body: { total: state.bindings, bindings },
+    fault: state.history_gap ? `${gapText(state.history_gap)} These bindings are of a later time.` : fault,
+  };
 }
 
 interface ListProps {

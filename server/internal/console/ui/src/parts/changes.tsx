@@ -112,6 +112,7 @@ export function ChangeRows({ of, brief, onUndone }: { of: Change[]; brief?: bool
           vhost={undoing.vhost ?? ''}
           queue={undoing.what}
           record={undoing.lsn}
+          group={undoing.group}
           triage={isTriage(undoing)}
           onUndone={onUndone}
           onClose={() => setUndoing(undefined)}

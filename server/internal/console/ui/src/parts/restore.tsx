@@ -114,14 +114,16 @@ interface UndoProps {
   queue: string;
   kind?: string;
   record?: number;
+  group?: number; // whose log has the record
   triage?: boolean; // the loss is a retry, a move or a discard, whose undo needs no administrator
   onUndone?: () => void;
   onClose: () => void;
 }
 
 /** UndoDialog shows a loss of a queue, by default the last one, and reverses it. */
-export function UndoDialog({ vhost, queue, kind, record, triage, onUndone, onClose }: UndoProps) {
-  const address = triage ? `/api/queues${path(vhost, queue)}/messages/undo` : `/api/undo${path(vhost)}`;
+export function UndoDialog({ vhost, queue, kind, record, group, triage, onUndone, onClose }: UndoProps) {
+  const inGroup = group === undefined ? '' : `?group=${group}`;
+  const address = (triage ? `/api/queues${path(vhost, queue)}/messages/undo` : `/api/undo${path(vhost)}`) + inGroup;
   const [force, setForce] = useState(false);
   const [finished, setFinished] = useState(false);
   const missed = useRef(0); // the record from which a rescue is offered once this dialog has closed
@@ -143,7 +145,7 @@ export function UndoDialog({ vhost, queue, kind, record, triage, onUndone, onClo
       (skipped ? `, ${counted(skipped, 'message')} skipped` : '') + (done?.partial ? '; others are no longer in the log' : '');
     return { text: `${counted(done?.messages ?? 0, 'message')} restored${removed}${rest}.`, bad: !!done?.partial };
   };
-  if (missedFrom) return <RescueDialog vhost={vhost} from={missedFrom} onClose={onClose} />;
+  if (missedFrom) return <RescueDialog vhost={vhost} from={missedFrom} inGroup={inGroup} onClose={onClose} />;
   return (
     <Dialog
       title={`Undo in ${visible(queue)}`}
@@ -214,8 +216,18 @@ const total = (of: Rescued | undefined) =>
   );
 
 /** RescueDialog shows which queues the unroutable messages of a virtual host reach now, and delivers them. */
-export function RescueDialog({ vhost, from, onClose }: { vhost: string; from?: number; onClose: () => void }) {
-  const address = `/api/rescue${path(vhost)}`;
+export function RescueDialog({
+  vhost,
+  from,
+  inGroup = '',
+  onClose,
+}: {
+  vhost: string;
+  from?: number;
+  inGroup?: string;
+  onClose: () => void;
+}) {
+  const address = `/api/rescue${path(vhost)}${inGroup}`;
   const [force, setForce] = useState(false);
   const { plan, pending } = useDryRun<Rescued>(address, { force, from });
   const [forceOffered, offerForce] = useState(false);
