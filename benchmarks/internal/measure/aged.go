@@ -188,5 +188,5 @@ func (b *bench) confine(ctx context.Context, r *agedRun, start agedStart, log *o
 	if err = cmp.Or(a.process.CheckRunning(), err); err != nil || r.past == nil {
 		return err
 	}
-	return b.checkPast(ctx, r.past)
+	return r.past.checkAll(ctx, b)
 }

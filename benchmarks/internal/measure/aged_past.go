@@ -151,8 +151,8 @@ func expectLength(c *client.Conn, queue string, want uint64) error {
 	return nil
 }
 
-// checkPast goes through all stages. It kills the run's broker.
-func (b *bench) checkPast(ctx context.Context, l *pastLoad) error {
+// checkAll goes through all stages. It kills the run's broker.
+func (l *pastLoad) checkAll(ctx context.Context, b *bench) error {
 	a := &l.run.broker
 	if err := l.check(ctx, 0, a.site()); err != nil {
 		return err
@@ -179,11 +179,11 @@ func (b *bench) checkPast(ctx context.Context, l *pastLoad) error {
 		return err
 	}
 	stop()
-	return b.checkRestoredPast(ctx, l, dir, backup)
+	return l.checkRestored(ctx, b, dir, backup)
 }
 
-// checkRestoredPast grows a cluster from a backup, and checks its first two leaders.
-func (b *bench) checkRestoredPast(ctx context.Context, l *pastLoad, dir, backup string) error {
+// checkRestored grows a cluster from a backup, and checks its first two leaders.
+func (l *pastLoad) checkRestored(ctx context.Context, b *bench, dir, backup string) error {
 	var ports proc.Ports
 	defer ports.Release()
 	nodes, err := proc.NewCluster(b.millrace, dir, 3, &ports, b.agedFlags()...)
