@@ -27,6 +27,7 @@ type Cursor struct {
 	relisted             segment.LSN  // record whose file seemed to be missing, so that the directory was listed again
 	batch                batchPlace   // of the record that Time was called for last
 	damaged              segment.LSN  // end of the damaged range that was counted last
+	skim                 *skimmer     // nil unless Skim was called
 	err                  error
 }
 
@@ -58,6 +59,9 @@ func (c *Cursor) Next() bool {
 		switch {
 		case err == nil:
 			c.next++
+			if c.skim != nil {
+				c.skim.inSnapshot = c.record.Kind() == segment.KindTopologySnapshot
+			}
 			return true
 		case c.files.reader != nil && c.findMoved(err):
 		case errors.Is(err, segment.ErrCorrupt), errors.Is(err, ErrUnreadable) && c.skipsUnreadable():
@@ -102,7 +106,8 @@ func (c *Cursor) findMoved(cause error) bool {
 // nextKept returns the number of the next record that compaction has kept, or of one that may have been kept.
 func (c *Cursor) nextKept() segment.LSN {
 	next := c.next
-	if s, err := c.view.at(next); err == nil && s.old != nil {
+	s, err := c.view.at(next)
+	if err == nil && s.old != nil {
 		if s.messagesOnly && s != c.withoutTopology {
 			c.withoutTopology = s
 			c.filesWithoutTopology++
@@ -110,6 +115,9 @@ func (c *Cursor) nextKept() segment.LSN {
 		// If this cannot be read, Record returns the error.
 		_ = s.guarded(func() error { next = s.seek(c.next); return nil })
 		c.countLost(s, next)
+	}
+	if err == nil && c.skim != nil {
+		return c.skim.from(s, next)
 	}
 	return next
 }

@@ -49,7 +49,7 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 	name := query.Queue
 	c := &chronicle{queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{}}
 	c.series, c.deletions = make(map[seriesKey]*Loss), make(map[segment.QueueID]*Loss)
-	c.whole = h.firstSnapshot()
+	c.whole = firstSnapshot(h.Log)
 	var lineage []segment.QueueID
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
 		c.queue, lineage = q.Declaration, lineageOf(q)
@@ -63,7 +63,7 @@ func (h History) chronicle(query Query, from segment.LSN) (*chronicle, error) {
 	}
 	view := h.Log.NewView()
 	defer view.Release()
-	return c, h.walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+	return c, h.skimming(0, lineage...).walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
 		if r.LSN() == c.whole {
 			clear(c.bindings)
 		}

@@ -38,7 +38,8 @@ type History struct {
 	// Schedules is required for a seek or a backfill.
 	Schedules *Schedules
 
-	pinned pins.Edge // see of
+	pinned pins.Edge         // see of
+	skims  func(*wal.Cursor) // see skimming; may be nil
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
@@ -119,6 +120,9 @@ func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues 
 	from = max(from, absent)
 	cursor := h.Log.Cursor(from)
 	defer cursor.Close()
+	if h.skims != nil {
+		h.skims(cursor)
+	}
 	var queues []segment.QueueID
 	one := func(r segment.Record) (err error) {
 		if r.VHost() != h.Host.ID && r.Kind() != segment.KindTopologySnapshot {

@@ -55,7 +55,7 @@ func (h History) Namesakes() (*Namesakes, error) {
 	}
 	// Only the first snapshot can have a queue whose declaration the history lacks.
 	inSnapshot, afterSnapshot := false, false
-	err := h.walk(h.starts()[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+	err := h.walk(startsIn(h.Log)[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() != segment.KindTopologySnapshot {
 			afterSnapshot = inSnapshot
 		} else if inSnapshot = true; afterSnapshot {

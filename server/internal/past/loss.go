@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // Kind is how a queue has lost messages.
@@ -123,10 +124,10 @@ func (c *chronicle) hasWhole(q Query, l *Loss) bool {
 	return l != nil && (l.series == nil || l.chosen || q.Record != 0 && l.Kind != Cancellation || l.Time-c.since > seriesPause)
 }
 
-// starts are the record from which on the log has all changes of the topology, and the topology snapshots behind it.
-func (h History) starts() []segment.LSN {
-	starts := []segment.LSN{h.Log.First()}
-	for _, f := range h.Log.Segments() {
+// startsIn returns the record from which on the log has all changes of the topology, and the topology snapshots after it.
+func startsIn(log *wal.Log) []segment.LSN {
+	starts := []segment.LSN{log.First()}
+	for _, f := range log.Segments() {
 		if f.MessagesOnly {
 			starts = append(starts[:0], f.Last+1)
 		} else if f.Base > starts[0] && !f.Continues {

@@ -60,7 +60,8 @@ func (found *Lost) add(p *published, repeats *repeats) error {
 // A follower's queue takes only the messages that outlast a restart. The follower may discard the others as soon as the floor has passed
 // them, before their removal holds them. That matters only if into would keep such a message.
 func (h History) restorable(l *Loss, into *queue.Queue) func(*published) bool {
-	kept, pinned := h.Host.History(), h.pinnedBy(l)
+	kept := h.Host.History()
+	pinned := pinnedBy(kept.Pins, l)
 	toOtherQueue := h.Replicated && into != nil && into.ID != l.Queue.ID
 	return func(p *published) bool {
 		if toOtherQueue && h.keeps(&into.Declaration, p) && !h.keeps(&l.Queue, p) {

@@ -9,6 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // Before the complete history, this node may have records that others have compacted away. A restore may name only the pinned ones.
@@ -27,10 +29,27 @@ func (h History) of(q *queue.Queue) History {
 	return h
 }
 
+// skimming returns a history whose searches for a loss leave the backlogs and streams of other queues unread, from a record up to the
+// complete history. All that an undo may rely on there is pinned, and can be found without them. A queue with a history-time has more.
+func (h History) skimming(after segment.LSN, ids ...segment.QueueID) History {
+	set, within := h.Host.History().Pins, segment.Range{From: after + 1, To: h.complete() - 1}
+	for _, id := range ids {
+		if q, ok := set.Queue(id); ok {
+			within.To = min(within.To, q.From.Record-1)
+		}
+	}
+	var losses []segment.LSN
+	for l := range set.Active {
+		losses = append(losses, l.Record)
+	}
+	h.skims = func(c *wal.Cursor) { c.Skim(within, losses) }
+	return h
+}
+
 // firstSnapshot returns the record from which on the log shows the whole topology.
-func (h History) firstSnapshot() segment.LSN {
-	start := h.starts()[0]
-	for f := range h.Log.SegmentsFrom(start) {
+func firstSnapshot(log *wal.Log) segment.LSN {
+	start := startsIn(log)[0]
+	for f := range log.SegmentsFrom(start) {
 		if !f.Continues {
 			return f.Base
 		}
@@ -38,9 +57,9 @@ func (h History) firstSnapshot() segment.LSN {
 	return start
 }
 
-// undoStarts is starts, preceded by the records from which on only the pinned losses are known. q may be nil.
+// undoStarts is startsIn, preceded by the records from which on only the pinned losses are known. q may be nil.
 func (h History) undoStarts(q *queue.Queue) []segment.LSN {
-	starts, set := h.starts(), h.Host.History().Pins
+	starts, set := startsIn(h.Log), h.Host.History().Pins
 	prepend := func(lsn segment.LSN) {
 		if lsn != 0 && lsn < starts[0] {
 			starts = slices.Insert(starts, 0, lsn)
@@ -54,8 +73,7 @@ func (h History) undoStarts(q *queue.Queue) []segment.LSN {
 }
 
 // pinnedIn returns a function that reports whether the history of a queue pins a message that it has received.
-func (h History) pinnedIn(lineage []segment.QueueID) func(*published) bool {
-	set := h.Host.History().Pins
+func pinnedIn(set pins.Set, lineage []segment.QueueID) func(*published) bool {
 	var restored roaring64.Bitmap
 	for l := range set.Active {
 		if q, _ := set.Queue(l.Queue); l.Kind == pins.Restored && slices.Contains(lineage, l.Queue) {
@@ -78,19 +96,18 @@ func pinnedFrom(set *pins.Set, l *Loss) pins.Edge {
 }
 
 // pinnedBy returns a function that reports whether a message of a loss is pinned.
-func (h History) pinnedBy(l *Loss) func(*published) bool {
-	set := h.Host.History().Pins
-	own, inHistory := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)), h.pinnedIn([]segment.QueueID{l.Queue.ID})
+func pinnedBy(set pins.Set, l *Loss) func(*published) bool {
+	own, inHistory := set.Removed(l.Queue.ID, cmp.Or(l.listedIn, l.Records)), pinnedIn(set, []segment.QueueID{l.Queue.ID})
 	return func(p *published) bool {
 		return own.Covers(p.LSN) && p.LSN <= l.Records.To || set.Has(p.LSN) || inHistory(p)
 	}
 }
 
 // oldestDeletedDelay returns the oldest pinned deletion of a delayed exchange, or limit if that is older.
-func (h History) oldestDeletedDelay(limit segment.LSN) segment.LSN {
-	set := h.Host.History().Pins
+func oldestDeletedDelay(h *state.Host, limit segment.LSN) segment.LSN {
+	set := h.History().Pins
 	for l := range set.Active {
-		if l.VHost == h.Host.ID && l.IsOfExchange() {
+		if l.VHost == h.ID && l.IsOfExchange() {
 			return min(l.Span.From, limit)
 		}
 	}

@@ -23,7 +23,7 @@ type repeats struct {
 // repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
 // It sets what found says about the queue.
 func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
-	r, last := &repeats{ledger: h.newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
+	r, last := &repeats{ledger: h.skimming(l.Records.To, l.Queue.ID).newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
 	r.restoresAfter, r.dues = l.Records.From, restoredDues{}
 	if err := r.read(min(first, l.Records.From), last); err != nil {
 		return nil, err

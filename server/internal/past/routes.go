@@ -54,8 +54,8 @@ func (h History) ExchangeOf(record segment.LSN) (name string, err error) {
 // *refusal.Error unless the log fails.
 func (h History) LostRoutes(exchange string, record segment.LSN) (*LostRoutes, error) {
 	c := routeChronicle{name: exchange, record: record, exchanges: map[string]declaredExchange{}, bindings: map[destination]map[string]router.Binding{}}
-	c.whole = h.firstSnapshot()
-	err := h.walk(h.undoStarts(nil)[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
+	c.whole = firstSnapshot(h.Log)
+	err := h.skimming(0).walk(h.undoStarts(nil)[0], h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
 		if r.LSN() == c.whole {
 			clear(c.bindings)
 		}

@@ -18,7 +18,7 @@ func (p *published) strandedBy(l *Loss) bool {
 // addStranded adds the stranded messages to those of a deletion.
 func (h History) addStranded(l *Loss, found *Lost, repeats *repeats) error {
 	restorable := h.restorable(l, found.Into)
-	return h.messages(l.Records.To+1, h.Log.Barrier(), func(p *published) error {
+	return h.skimming(l.Records.To, l.Queue.ID).messages(l.Records.To+1, h.Log.Barrier(), func(p *published) error {
 		if !p.strandedBy(l) || !restorable(p) {
 			return nil
 		}

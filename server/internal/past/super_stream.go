@@ -39,6 +39,7 @@ func (h History) LostSuperStream(wanted func(*LostSuperStream) bool) (*LostSuper
 	}
 	c := superStreamChronicle{history: h, wanted: wanted, existing: map[string]*LostSuperStream{}, partitions: map[string]*LostSuperStream{}}
 	cursor := h.Log.Cursor(max(from, h.undoStarts(nil)[0])) // walk leaves out the directory's records
+	h.skimming(0).skims(cursor)
 	defer cursor.Close()
 	for last := h.Log.Last(); cursor.LSN() < last && cursor.Next(); {
 		select {

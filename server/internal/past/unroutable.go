@@ -53,7 +53,7 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	if !r.Named {
 		ledger.subscribed = newSubscriptions(h.Host)
 	}
-	if err := ledger.read(h.oldestDeletedDelay(from), last); err != nil {
+	if err := ledger.read(oldestDeletedDelay(h.Host, from), last); err != nil {
 		return nil, err
 	}
 	s := rescuer{Rescue: r, host: h.Host, reader: h.newReader(r.Permits), found: &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}}
