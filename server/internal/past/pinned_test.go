@@ -202,6 +202,23 @@ func TestRetriedMessageIsOneMessageInTheHistoryOfItsQueue(t *testing.T) {
 	})
 }
 
+func TestUndoOfOldRejectionsSkipsFinishedMessages(t *testing.T) {
+	afterFloods(t, func(c *coretest.Client, pass func() *coretest.Client) {
+		c.F.Policy("^orders$", amqp.Table{"history-time": "7d"})
+		c.DeadLettering("orders", "", amqp.Table{"x-dead-letter-routing-key": c.Durable("dead")})
+		c.Send("orders", "finished", "failed")
+		c.GiveBack("orders", queue.Rejected)
+		c.AwaitReady("dead", 1)
+		c.MoveTo("dead", c.Durable("manual"))
+		c.Empty("manual")
+		c.GiveBack("orders", queue.Rejected)
+		c.AwaitReady("dead", 1)
+		c = pass()
+		c.UndoLast("orders", past.Rejection)
+		coretest.Want(c.F, "messages", []string{c.InOrder("orders"), c.InOrder("dead")}, []string{"failed", ""})
+	})
+}
+
 // The oracle is a broker that keeps its whole log.
 func TestPinsGiveTheSameResultsAsAWholeLog(t *testing.T) {
 	for seed := range uint64(testsize.Pick(1, 12, 500)) {

@@ -138,6 +138,9 @@ func (p *pinnedRecords) ownerAmong(span segment.Range) (pinOwner, bool) {
 	return p.messages[i].owner, true
 }
 
+// moveBatch is more records than a move writes at once.
+const moveBatch = 1024
+
 func (p *pinnedRecords) ownerOfSettle(r segment.Record) (pinOwner, bool) {
 	s, _ := r.Settle() // a malformed one is live
 	q, lsn := p.queues[s.Queue], r.LSN()
@@ -151,6 +154,10 @@ func (p *pinnedRecords) ownerOfSettle(r segment.Record) (pinOwner, bool) {
 		q.undone.has(lsn) && (s.Successor != 0 || s.Cause() == segment.RemovedMoved),
 		q.deleted != 0 && lsn > q.deleted: // an undo skips what a transaction has acknowledged since
 		return pinOwner{forUndo, q.id}, true
+	}
+	// The rest matters only if it has made a pinned copy, which precedes it in its batch.
+	if s.Reason.Removes() && s.Cause() == segment.RemovedMoved {
+		return p.ownerAmong(segment.Range{From: max(lsn, moveBatch) - moveBatch, To: lsn})
 	}
 	return p.ownerAmong(segment.Range{From: s.Successor, To: s.Successor})
 }
