@@ -30,6 +30,7 @@ func (c *Change) Encode() string {
 		l := &c.Losses[i]
 		e.numbers(uint64(l.Kind), uint64(l.Record), uint64(l.VHost), uint64(l.Queue), uint64(l.Span.From), uint64(l.Span.To), uint64(l.Cut), uint64(l.Time))
 		e.text(l.Name)
+		e.flag(l.Routine)
 	}
 	e.numbers(uint64(len(c.Cuts)))
 	for _, cut := range c.Cuts {
@@ -51,7 +52,7 @@ func Decode(encoded string) (*Change, error) {
 	for n, last := d.count(), segment.LSN(0); n > 0 && !d.failed; n-- {
 		l := Loss{
 			Kind: Kind(d.number(uint64(kinds - 1))), Record: d.record(), VHost: d.vhost(), Queue: d.queue(),
-			Span: segment.Range{From: d.record(), To: d.record()}, Cut: d.record(), Time: d.time(), Name: d.text(),
+			Span: segment.Range{From: d.record(), To: d.record()}, Cut: d.record(), Time: d.time(), Name: d.text(), Routine: d.flag(),
 		}
 		d.failed = d.failed || l.Record <= last
 		c.Losses, last = append(c.Losses, l), l.Record
@@ -79,11 +80,16 @@ func (e *encoder) text(s string) {
 }
 
 func (e *encoder) edge(at Edge) {
-	short := uint64(0)
-	if at.Short {
-		short = 1
+	e.numbers(uint64(at.Record), uint64(at.Time))
+	e.flag(at.Short)
+}
+
+func (e *encoder) flag(set bool) {
+	if set {
+		e.numbers(1)
+	} else {
+		e.numbers(0)
 	}
-	e.numbers(uint64(at.Record), uint64(at.Time), short)
 }
 
 // decoder returns zeros once it has failed.
@@ -107,7 +113,8 @@ func (d *decoder) time() int64            { return int64(d.number(math.MaxUint64
 func (d *decoder) vhost() uint32          { return uint32(d.number(math.MaxUint32)) }
 func (d *decoder) record() segment.LSN    { return segment.LSN(d.number(math.MaxInt64)) }
 func (d *decoder) queue() segment.QueueID { return segment.QueueID(d.record()) }
-func (d *decoder) edge() Edge             { return Edge{d.record(), d.time(), d.number(1) == 1} }
+func (d *decoder) edge() Edge             { return Edge{d.record(), d.time(), d.flag()} }
+func (d *decoder) flag() bool             { return d.number(1) == 1 }
 
 func (d *decoder) text() string {
 	n := d.count()

@@ -34,10 +34,15 @@ type Loss struct {
 	// Name and Time are set if the record deleted the queue, which later topology snapshots therefore lack.
 	Name string
 	Time int64
+	// Routine is set if that queue was a temporary one.
+	Routine bool
 }
 
 // MaxLosses bounds the size of a Set, which every topology snapshot repeats.
 const MaxLosses = 1 << 15
+
+// routineLosses is how many routine losses each virtual host keeps at least. Devices and clients may cause millions a day.
+const routineLosses = 1 << 9
 
 // Kept returns the part of the span that is still pinned. It is empty if From is above To.
 func (l *Loss) Kept() segment.Range {
@@ -52,11 +57,22 @@ func (s *Set) Add(l Loss, now int64) {
 	if n := len(s.Losses); n > 0 && s.Losses[n-1].Record >= l.Record || l.Span.From == 0 || l.Span.From > l.Span.To {
 		return
 	}
+	if len(s.Losses)%routineLosses == 0 {
+		s.evictRoutine()
+	}
 	if len(s.Losses) >= MaxLosses {
 		s.evict()
 		s.UndoCut = max(s.UndoCut, now)
 	}
 	s.Losses = append(s.Losses, l)
+}
+
+// evictRoutine removes the older routine losses of the virtual host that has the most, once it has twice its number.
+func (s *Set) evictRoutine() {
+	host, n := mostFrequent(s.Losses, func(l *Loss) (uint32, bool) { return l.VHost, l.Routine })
+	if n >= 2*routineLosses {
+		s.removeOldest(n-routineLosses, func(l Loss) bool { return l.VHost == host && l.Routine })
+	}
 }
 
 // evict removes the older half of the losses of the virtual host that has the most. If one queue has an eighth of those, only that queue
@@ -67,12 +83,15 @@ func (s *Set) evict() {
 	if n < inHost/8 {
 		queue, n = 0, inHost
 	}
-	left := (n + 1) / 2
+	s.removeOldest((n+1)/2, func(l Loss) bool { return l.VHost == host && (queue == 0 || l.Queue == queue) })
+}
+
+func (s *Set) removeOldest(n int, matches func(Loss) bool) {
 	s.Losses = slices.DeleteFunc(slices.Clone(s.Losses), func(l Loss) bool {
-		if left == 0 || l.VHost != host || queue != 0 && l.Queue != queue {
+		if n == 0 || !matches(l) {
 			return false
 		}
-		left--
+		n--
 		return true
 	})
 }

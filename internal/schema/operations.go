@@ -96,6 +96,9 @@ const (
 	RolledBackBranch Removal = "transaction.rollback"
 )
 
+// Routine is the flag of a deletion that is a part of a client's ordinary work. The audit trail does not keep it beyond the complete history.
+const Routine = "routine"
+
 // Definition is the field in which the record of a deletion repeats what it deletes, as the entries of a topology snapshot.
 const Definition = "definition"
 

@@ -414,7 +414,7 @@ func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Fl
 func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
-		for _, packed := range []string{"removed", schema.Definition, pins.Field} { // only an undo or a compaction can use these
+		for _, packed := range []string{"removed", schema.Definition, schema.Routine, pins.Field} { // only an undo or a compaction can use these
 			delete(change, packed)
 		}
 		for _, secret := range schema.SecretFields {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/internal/pins"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -169,6 +170,27 @@ func TestRemovedPolicyFreesTheHistory(t *testing.T) {
 		f.wantLogWithin(0, 5*oneFile)
 		_, err := c.Seek("orders", coretest.LongAgo, true)
 		coretest.Want(f, "the seek is refused", err != nil && strings.Contains(err.Error(), "reaches back only"), true)
+	})
+}
+
+func TestTemporaryQueuesDoNotCrowdOutThePast(t *testing.T) {
+	withPins(t, oneFile, func(f *coldFixture, c *coretest.Client) {
+		c.Send("orders", "a")
+		c.DiscardQueue("orders")
+		var names []string
+		for i := range 3400 {
+			names = append(names, c.Queue(topology.QueueDeclaration{Exclusive: i%2 == 0}))
+			c.Send(names[i], "reply")
+			c.DiscardQueue(names[i])
+		}
+		f.Restart()
+		c = f.Client()
+		sendNoise(c, "flood", 2<<20) // up to the next topology snapshot
+		floodPast(c)
+		if set := f.pins(); len(set.Losses) > 1024 || set.UndoCut != 0 || f.logHas(names[3398]) {
+			f.Errorf("%d losses, cut at %d; the log has an exclusive queue: %t", len(set.Losses), set.UndoCut, f.logHas(names[3398]))
+		}
+		coretest.Want(f, "restored messages", c.UndoLast("orders", past.Deletion).Count, 1)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 
 // pinChange pins the messages that the change in record lsn has removed, or the transfers that it has reversed.
 func (h *Host) pinChange(c *Change, lsn segment.LSN, at int64) {
-	l := pins.Loss{Record: lsn, VHost: h.ID, Queue: c.Queue.ID}
+	l := pins.Loss{Record: lsn, VHost: h.ID, Queue: c.Queue.ID, Routine: c.Routine}
 	span, removes := removedSpan(c.Removal)
 	switch {
 	case removes && c.Op == schema.DeleteQueue: // more messages may have arrived since they were listed

@@ -20,7 +20,8 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		changes = append(slices.Clip(changes), purge)
 	}
 	for _, c := range changes {
-		c.VHost, c.Definition = h.ID, definitionOf(h, c)
+		c.VHost, c.Routine = h.ID, isRoutine(h, c)
+		c.Definition = definitionOf(h, c)
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
 		s.batch.Append(segment.KindTopology, 0, h.ID, now, s.encoded)

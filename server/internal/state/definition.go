@@ -5,6 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // The record of a deletion repeats what it deletes, as the entries that a topology snapshot would have. An undo then needs no snapshot,
@@ -12,6 +13,19 @@ import (
 
 // maxDefinedBindings bounds such a record, and the time to make it. A larger deletion can be undone only within the complete history.
 const maxDefinedBindings = 10_000
+
+// isRoutine returns [Change.Routine] for a change that is about to be logged. The caller must hold the topology lock.
+func isRoutine(h *Host, c *Change) bool {
+	isTemporary := func(d *queue.Declaration) bool { return d.Exclusive || d.ServerNamed || schema.IsMQTTQueue(d.Name) }
+	switch {
+	case c.Op == schema.DeleteQueue:
+		return isTemporary(&c.Queue) || c.By.User == "" && (c.Queue.AutoDelete || !c.Queue.Durable)
+	case c.Op == schema.Unbind && c.Binding.DestinationKind == router.ToQueue:
+		q, exists := h.Topology.Router.Queue(c.Binding.Destination)
+		return exists && isTemporary(&q.Declaration)
+	}
+	return false
+}
 
 // definitionOf returns [Change.Definition] for a change that is about to be logged. The caller must hold the topology lock.
 func definitionOf(h *Host, c *Change) (entries []byte) {
@@ -23,7 +37,7 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 	var bindings []router.Binding
 	var exchanges []string
 	switch {
-	case c.Op == schema.Unbind && byUser && !schema.IsMQTTQueue(c.Binding.Destination):
+	case c.Op == schema.Unbind && byUser && !c.Routine:
 		exchanges = appendExchanges(nil, &c.Binding)
 	case c.Op == schema.DeleteExchange:
 		if s := h.of.Control.State().Shared(h.Name, access.SuperStream, c.Exchange.Name); s != nil { // the shard follows the directory
@@ -34,8 +48,8 @@ func definitionOf(h *Host, c *Change) (entries []byte) {
 		exchanges, bindings = []string{c.Exchange.Name}, routes.SomeBindings(router.ToExchange, c.Exchange.Name, maxDefinedBindings+1)
 	case c.Op == schema.DeleteQueue && c.Removal != nil:
 		q, exists := routes.Queue(c.Queue.Name)
-		if _, hasMessages := removedSpan(c.Removal); !exists || !hasMessages && !byUser && (!q.Durable || q.AutoDelete) {
-			return nil // clients leave such queues behind all day
+		if _, hasMessages := removedSpan(c.Removal); !exists || !hasMessages && c.Routine {
+			return nil
 		}
 		put(Change{Op: schema.DeclareQueue, Queue: q.Declaration})
 		if at := q.Restores().Last(); at != 0 {
@@ -71,6 +85,9 @@ func appendExchanges(names []string, b *router.Binding) []string {
 }
 
 func (c *Change) appendDefinition(dst []byte) []byte {
+	if c.Routine {
+		dst = amqp.AppendFlagField(dst, schema.Routine, true)
+	}
 	if len(c.Definition) == 0 {
 		return dst
 	}

@@ -42,6 +42,8 @@ type Change struct {
 	Removal []byte
 	// Definition repeats what a deletion or an unbinding deletes, or is empty: see definition.go. Commit sets it.
 	Definition []byte
+	// Routine marks the deletion of a temporary queue, or of its binding. Clients cause those all day. Commit sets it.
+	Routine bool
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
 	// Note is set for [schema.NoteRemoval]. A decoded one has no count and no destinations.
@@ -182,6 +184,7 @@ func DecodeRecord(payload []byte) (t amqp.Table, op string, err error) {
 func DecodeChange(t amqp.Table) (Change, error) {
 	f := &schema.Fields{Table: t}
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
+	c.Routine = schema.Optional[bool](f, schema.Routine)
 	if entries, ok := t[schema.Definition].(string); ok {
 		c.Definition = []byte(entries)
 	}

@@ -160,7 +160,7 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
 	entry.By, entry.Declarer, entry.Removal, entry.Undone = access.Author{}, access.Identity{}, nil, false // only the original record has these
-	entry.Definition = nil
+	entry.Definition, entry.Routine = nil, false
 	if entry.Op == schema.RestoreQueue {
 		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors, Renewal: c.Restore.Renewal}
 	}

@@ -200,6 +200,9 @@ func (p *pinnedRecords) filterTopology(r segment.Record) segment.Record {
 	if len(text("by")) == 0 && len(text(schema.Definition)) == 0 && !slices.Contains(trailOperations, string(text("op"))) {
 		return nil
 	}
+	if _, routine, _ := amqp.RawTable(r.Payload()).Lookup(schema.Routine); routine && !p.pins.Has(r.LSN()) {
+		return nil
+	}
 	p.tally.add(pinOwner{purpose: forAudit}, r)
 	if slices.ContainsFunc(schema.SecretFields, func(name string) bool { return len(text(name)) > 0 }) {
 		return r.WithPayload(schema.Masked(r.Payload()))
