@@ -76,7 +76,8 @@ func TestDryRunsSendNoChanges(t *testing.T) {
 	w := newWorld(t)
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if r.Method != http.MethodGet && r.URL.Query().Get("dry_run") != "true" && !strings.Contains(string(body), `"dry_run":true`) {
+		dry := strings.HasSuffix(r.URL.Path, "/dry-run") || r.URL.Query().Get("dry_run") == "true" || strings.Contains(string(body), `"dry_run":true`)
+		if r.Method != http.MethodGet && !dry {
 			t.Errorf("a dry run has sent %s %s %s", r.Method, r.URL, body)
 		}
 		front{w, byURLFlag}.ServeHTTP(out, r)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/api"
 	"github.com/millrace-mq/millrace/internal/dev/proc"
 )
 
@@ -101,11 +102,12 @@ func (b *Broker) Operate(t *testing.T, args ...string) string {
 	return out.Stdout
 }
 
-// LogCommand runs a command that must succeed with empty stderr, and returns the lines of its stdout.
+// LogCommand runs a command that must succeed, and returns the lines of its stdout. It may warn only that the history is shorter than its range.
 func LogCommand(t *testing.T, dir string, args ...string) []string {
 	t.Helper()
 	got := Run(t, append(append([]string{"log"}, args...), "--data", dir)...)
-	if got.Code != 0 || got.Stderr != "" {
+	onlyGap := strings.Count(got.Stderr, "\n") == 1 && strings.Contains(got.Stderr, api.HistoryGapWarning)
+	if got.Code != 0 || got.Stderr != "" && !onlyGap {
 		t.Errorf("log %s: exit code %d: %s", strings.Join(args, " "), got.Code, got.Stderr)
 	}
 	return slices.Collect(strings.Lines(got.Stdout))
