@@ -237,6 +237,14 @@ func (f *Follower) Access() *access.Control { return f.store.Control }
 // Checkpointed returns the last record that the latest checkpoint covers.
 func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
 
+// Compact frees now what the applied history floors have given up.
+func (f *Follower) Compact(ctx context.Context) error {
+	if err := f.store.Checkpoints.WriteNow(); err != nil {
+		return err
+	}
+	return f.store.Compactor.Compact(ctx)
+}
+
 // KeepAll calls [store.Store.KeepAll].
 func (f *Follower) KeepAll() { f.store.KeepAll() }
 

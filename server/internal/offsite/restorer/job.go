@@ -110,6 +110,9 @@ func (j *job) follow(ctx context.Context) (err error) {
 	if err := j.open(wal.Entry{}); err != nil {
 		return err
 	}
+	if err := j.follower.Compact(ctx); err != nil && ctx.Err() == nil {
+		j.source.Warn("%sthe restored log keeps more history than the broker did: %v", j.label, err)
+	}
 	digest, err := j.follower.Digest()
 	if err != nil {
 		return err
